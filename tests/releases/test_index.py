@@ -156,7 +156,7 @@ def test_a_changed_layout_has_a_new_version(tmp_path: Path) -> None:
     now = (tmp_path / "now.sdx").read_bytes()
     released = (FIXTURES / list(FORMATS)[-1] / "index" / "index.sdx").read_bytes()
     assert image(now) == image(released) or trailer(now)[2] > trailer(released)[2], (
-        "raise LAYOUT in rust/index/src/image.rs"
+        "raise LAYOUT in rust/index/src/segment/image.rs"
     )
 
 

@@ -5,7 +5,7 @@
 use sardonyx_document::{Limits, Parser as Reader};
 use sardonyx_index::Dialect;
 use sardonyx_index::Population;
-use sardonyx_index::bulk::{Registration, build};
+use sardonyx_index::build::bulk::{Registration, build};
 use sardonyx_index::matcher::Inverted;
 use sardonyx_query::syntax::xpath::parser::StaticContext;
 use std::time::Instant;

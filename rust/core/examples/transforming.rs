@@ -4,7 +4,7 @@
 #![allow(clippy::print_stdout)]
 
 use sardonyx_document::{Document, Limits, Parser as Reader};
-use sardonyx_index::population::Segment as _;
+use sardonyx_index::population::PopulationSegment as _;
 use sardonyx_transform::bulk::{Unparsed, parse_all};
 use sardonyx_transform::execute::Worker;
 use sardonyx_transform::results::{Form, profile};

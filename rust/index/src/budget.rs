@@ -1,15 +1,18 @@
-//! What the evaluations of one document may cost together.
+//! The limit on the total evaluation cost of one document.
 //!
-//! What one will cost is not known before. So each gets a small allowance first, and those that need more wait until all
-//! others have been answered. They are tried again in rounds, in a fixed order, each time with a larger allowance: when
-//! the budget is spent, what is left undecided is what costs most.
+//! The cost of an evaluation is not known beforehand, so evaluations run in rounds. Each first gets a small
+//! *allowance*. Evaluations that exceed it wait until all others have finished, and then restart in a fixed order with
+//! a larger allowance. If the budget runs out, only the most expensive subscriptions stay undecided.
 
-/// The first allowance is at least this, which is enough for most evaluations.
+/// A lower bound for the first allowance, which is enough for most evaluations.
 const MIN_ALLOWANCE: u64 = 1_000;
-/// Each round allows so many times what the one before did.
+/// The factor by which the allowance grows from round to round.
 const GROWTH: u64 = 10;
 
-/// What is left for the evaluations of one document, in whatever unit.
+/// The remaining cost units of one document, and the allowance of the current round.
+///
+/// The budget only keeps count: the caller limits each evaluation to [`Self::allowance`], and then reports the actual
+/// cost to [`Self::charge`]. The caller also defines the unit.
 #[derive(Clone, Copy, Debug)]
 pub struct Budget {
     limit: u64,
@@ -18,52 +21,50 @@ pub struct Budget {
 }
 
 impl Budget {
-    /// A budget for up to so many evaluations: the first round leaves half of it to the next ones, if it can.
+    /// Creates a budget for up to `count` evaluations. The first round spends at most half of `limit`, unless that
+    /// would make the allowance smaller than `MIN_ALLOWANCE`.
     #[inline]
     pub fn new(limit: u64, count: usize) -> Budget {
         let share = limit / (2 * count as u64).max(1);
         Budget { limit, left: limit, allowance: share.max(MIN_ALLOWANCE).min(limit) }
     }
 
-    /// A budget of which one evaluation may take all that is left.
+    /// Creates a budget without rounds, in which a single evaluation may spend all remaining units.
     #[inline]
     pub(crate) fn whole(limit: u64) -> Budget {
         Budget { limit, left: limit, allowance: limit }
     }
 
-    /// The whole budget.
     #[inline]
     pub fn limit(&self) -> u64 {
         self.limit
     }
 
-    /// What is left.
     #[inline]
     pub fn left(&self) -> u64 {
         self.left
     }
 
-    /// What the next evaluation may take.
+    /// The most that the next evaluation may cost.
     #[inline]
     pub fn allowance(&self) -> u64 {
         self.allowance.min(self.left)
     }
 
-    /// Takes what something has cost.
     #[inline]
     pub fn charge(&mut self, cost: u64) {
         self.left = self.left.saturating_sub(cost);
     }
 
-    /// Begins the next round; false if those that still wait have had all that there is.
+    /// Starts the next round. Returns false if the allowance cannot grow, so that retrying is pointless.
     pub fn next_round(&mut self) -> bool {
         let before = self.allowance();
         self.allowance = self.allowance.saturating_mul(GROWTH).min(self.limit);
         self.allowance() > before
     }
 
-    /// Begins the next round for so many evaluations. Each may take at least an equal share of what is left, which saves
-    /// the last few evaluations from spending the budget on attempts that are cut short.
+    /// Like [`Self::next_round`], but allows each of the `waiting` evaluations at least an equal share of the
+    /// remainder. Otherwise the last few evaluations would waste the budget on attempts that are cut short.
     pub fn next_round_for(&mut self, waiting: usize) -> bool {
         let has_grown = self.next_round();
         self.allowance = self.allowance.max(self.left / waiting.max(1) as u64);
@@ -75,12 +76,12 @@ impl Budget {
 mod tests {
     use super::*;
 
-    /// What of these costs is answered, and what all attempts cost together.
+    /// Simulates the rounds. Returns the costs of the evaluations that finished, and the total spent.
     fn answered(limit: u64, costs: &[u64]) -> (Vec<u64>, u64) {
         let mut budget = Budget::new(limit, costs.len());
-        let (mut open, mut answered, mut spent) = (costs.to_vec(), Vec::new(), 0);
+        let (mut pending, mut answered, mut spent) = (costs.to_vec(), Vec::new(), 0);
         loop {
-            open.retain(|cost| {
+            pending.retain(|cost| {
                 let allowance = budget.allowance();
                 let paid = (*cost).min(allowance);
                 budget.charge(paid);
@@ -90,7 +91,7 @@ mod tests {
                 }
                 *cost > allowance
             });
-            if open.is_empty() || !budget.next_round_for(open.len()) {
+            if pending.is_empty() || !budget.next_round_for(pending.len()) {
                 return (answered, spent);
             }
         }

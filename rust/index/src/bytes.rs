@@ -1,45 +1,44 @@
-//! Numbers and texts as bytes: little endian, texts behind their length.
+//! The binary encoding of catalogs, schemas and saved join state.
+//!
+//! Integers are little-endian. Strings, byte blocks and lists are preceded by their length as a `u64`. The encoding has
+//! no type tags, so a [`Reader`] must repeat the calls of the [`Writer`] in order.
 
-/// Adds values to bytes.
+/// Appends encoded values to a buffer.
 #[derive(Debug, Default)]
 pub struct Writer {
-    /// What was written.
     pub bytes: Vec<u8>,
 }
 
 impl Writer {
-    /// Four bytes.
     #[inline]
     pub fn write_u32(&mut self, number: u32) {
         self.bytes.extend(number.to_le_bytes());
     }
 
-    /// A length.
+    /// Writes the length of a list, whose elements the caller writes next.
     #[inline]
     pub fn length(&mut self, length: usize) {
         self.write_u64(length as u64);
     }
 
-    /// Eight bytes.
     #[inline]
     pub fn write_u64(&mut self, number: u64) {
         self.bytes.extend(number.to_le_bytes());
     }
 
-    /// Eight bytes, in two's complement.
     #[inline]
     pub fn write_i64(&mut self, number: i64) {
         self.bytes.extend(number.to_le_bytes());
     }
 
-    /// Bytes.
+    /// Writes bytes, preceded by their length.
     #[inline]
     pub fn block(&mut self, bytes: &[u8]) {
         self.length(bytes.len());
         self.bytes.extend(bytes);
     }
 
-    /// A value that may be missing.
+    /// Writes a byte that says whether the value is present, and then the value.
     pub fn option<T>(&mut self, value: Option<T>, write: impl FnOnce(&mut Writer, T)) {
         self.bytes.push(u8::from(value.is_some()));
         if let Some(value) = value {
@@ -48,91 +47,85 @@ impl Writer {
     }
 }
 
-/// Bytes that are not what is expected.
+/// A decoding error, with a reason that can be shown to the user.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
 pub struct Malformed(pub &'static str);
 
-/// Result of reading.
 pub type Read<T> = Result<T, Malformed>;
 
-const CUT: Malformed = Malformed("the bytes are cut off");
+const TRUNCATED: Malformed = Malformed("the bytes are cut off");
 
-/// Reads values from bytes.
+/// A cursor over encoded bytes. Every read checks its bounds, so damaged input gives [`Malformed`] and no panic.
 #[derive(Debug)]
 pub struct Reader<'b> {
     bytes: &'b [u8],
 }
 
 impl<'b> Reader<'b> {
-    /// A reader of these bytes.
     pub fn new(bytes: &'b [u8]) -> Reader<'b> {
         Reader { bytes }
     }
 
-    /// Whether everything has been read.
     #[inline]
     pub fn is_empty(&self) -> bool {
         self.bytes.is_empty()
     }
 
-    /// How many bytes are unread.
+    /// The number of unread bytes.
     #[inline]
     pub fn remaining(&self) -> usize {
         self.bytes.len()
     }
 
-    /// That many bytes.
+    /// Reads `count` bytes that have no length prefix.
     #[inline]
     pub fn take(&mut self, count: usize) -> Read<&'b [u8]> {
-        let (taken, rest) = self.bytes.split_at_checked(count).ok_or(CUT)?;
+        let (taken, rest) = self.bytes.split_at_checked(count).ok_or(TRUNCATED)?;
         self.bytes = rest;
         Ok(taken)
     }
 
     #[inline]
     fn array<const N: usize>(&mut self) -> Read<[u8; N]> {
-        self.take(N)?.try_into().map_err(|_| CUT)
+        self.take(N)?.try_into().map_err(|_| TRUNCATED)
     }
 
-    /// Four bytes.
     #[inline]
     pub fn read_u32(&mut self) -> Read<u32> {
         Ok(u32::from_le_bytes(self.array()?))
     }
 
-    /// Eight bytes.
     #[inline]
     pub fn read_u64(&mut self) -> Read<u64> {
         Ok(u64::from_le_bytes(self.array()?))
     }
 
-    /// Eight bytes, in two's complement.
     #[inline]
     pub fn read_i64(&mut self) -> Read<i64> {
         Ok(i64::from_le_bytes(self.array()?))
     }
 
-    /// How many things of at least one byte follow.
+    /// Reads the length of a list whose elements take at least one byte each. A length beyond the remaining bytes is an
+    /// error.
     #[inline]
     pub fn length(&mut self) -> Read<usize> {
-        let length = usize::try_from(self.read_u64()?).map_err(|_| CUT)?;
-        if length > self.bytes.len() { Err(CUT) } else { Ok(length) }
+        let length = usize::try_from(self.read_u64()?).map_err(|_| TRUNCATED)?;
+        if length > self.bytes.len() { Err(TRUNCATED) } else { Ok(length) }
     }
 
-    /// Bytes.
+    /// Reads the bytes written by [`Writer::block`].
     #[inline]
     pub fn block(&mut self) -> Read<&'b [u8]> {
         let length = self.length()?;
         self.take(length)
     }
 
-    /// A text.
+    /// Reads a block, and checks that it is UTF-8.
     pub fn text(&mut self) -> Read<&'b str> {
         std::str::from_utf8(self.block()?).map_err(|_| Malformed("a text is not UTF-8"))
     }
 
-    /// A value that may be missing.
     pub fn option<T>(&mut self, read: impl FnOnce(&mut Reader<'b>) -> Read<T>) -> Read<Option<T>> {
         match self.take(1)?[0] {
             0 => Ok(None),
@@ -141,7 +134,7 @@ impl<'b> Reader<'b> {
         }
     }
 
-    /// Several values.
+    /// Reads a length, and then calls `read` for each element.
     pub fn list<T>(&mut self, mut read: impl FnMut(&mut Reader<'b>) -> Read<T>) -> Read<Vec<T>> {
         (0..self.length()?).map(|_| read(self)).collect()
     }

@@ -1,72 +1,45 @@
 //! The index of filters, and the matchers that search it: which of millions of filters does a document satisfy?
 //!
-//! Registration goes from text to a table. The [`Compiler`] parses a filter and brings it to a normal form. Filters that
-//! differ only in constants share a [`Signature`]: its constants are columns, and subscriptions point to its rows.
-//! [`pattern`] derives what a row requires of a document, and the row is indexed by the most selective of these
-//! conditions, its *access predicate*. A [`SegmentBuilder`] collects all that in a [`Segment`], which is immutable and lies
-//! in one buffer, in memory or in a mapped file ([`image`]). A [`population`] is a few segments, and changes by replacing
-//! them.
+//! Start with `ARCHITECTURE.md` beside this crate's manifest, which has a worked example and the glossary.
 //!
-//! Matching goes from a document to rows. One walk follows all [`paths`] at once, and looks up each value among the
-//! [`predicates`]. The [`matcher`] then decides the rows that were found, within one [`budget`] for the document.
+//! [`build`] compiles filters into an immutable [`Segment`], a [`Population`] publishes a changing list of segments as
+//! snapshots, and a [`matcher`] searches a [`Snapshot`] for the subscriptions that a document satisfies. This file
+//! connects the generic [`population`] to segments of filters.
 //!
-//! Transformations and joins keep filters of their own in this index, and share its [`bytes`] and [`schema`].
+//! The crates for transformations and joins index their derived filters here, and share [`bytes`] and [`schema`].
 #![deny(unsafe_code)]
+// A field or accessor whose name says everything has no comment, and the lint cannot exempt only those.
+#![allow(missing_docs)]
 
-mod access;
 pub mod budget;
-mod builder;
-pub mod bulk;
+pub mod build;
 pub mod bytes;
-mod choice;
-mod circuits;
-mod columns;
-mod compiler;
-mod computed;
-mod error;
-mod families;
-pub mod file;
-mod freeze;
-pub mod groups;
-pub mod image;
-mod joins;
-mod labels;
-mod map;
 pub mod matcher;
-pub mod memory;
 pub mod parallel;
 pub mod paths;
 pub mod pattern;
 pub mod population;
-mod postings;
-pub mod predicates;
-mod rows;
+mod priority;
 pub mod schema;
-mod segment;
-pub mod table;
-mod templates;
-mod unindexed;
-mod unselective;
-mod zones;
+pub mod segment;
+pub mod statistics;
 
-pub use builder::SegmentBuilder;
-pub use columns::{Comparand, Comparands, Half, Value};
-pub use compiler::{Compiled, Compiler, Dialect};
-pub use computed::{Computed, Finding};
-pub use error::IndexFormatError;
-pub use segment::{ANY_STREAM, Filter, Locating, Segment, Signature, View};
-pub use unselective::{RARE_FORMS, UnselectiveKey};
-pub use zones::{ZONE_ROWS, Zones};
+pub use build::builder::SegmentBuilder;
+pub use build::compiler::{Compiled, Compiler, Dialect};
+pub use segment::constants::{EncodedConstant, StoredConstant};
+pub use segment::error::IndexFormatError;
+pub use segment::unselective::{RARE_FORMS, UnselectiveKey};
+pub use segment::{ANY_STREAM, CircuitMode, Filter, Segment, SegmentView, Signature};
 
 use crate::population::{CapacityError, SnapshotSegment};
 use std::sync::Arc;
 
 /// A population of filters.
-pub type Population = population::Population<Segment>;
+pub type Population = population::PopulationOf<Segment>;
 /// The state of a population of filters at one moment.
-pub type Snapshot = population::Snapshot<Segment>;
+pub type Snapshot = population::SnapshotOf<Segment>;
 
-impl population::Segment for Segment {
+impl population::PopulationSegment for Segment {
     const MERGED_IN_A_MILLISECOND: usize = 1 << 10;
 
     fn number(&self) -> u64 {
@@ -85,37 +58,38 @@ impl population::Segment for Segment {
         self.ids().find(id)
     }
 
-    fn merge(parts: &[SnapshotSegment<Segment>]) -> Result<Segment, CapacityError> {
+    fn merge(entries: &[SnapshotSegment<Segment>]) -> Result<Segment, CapacityError> {
         let mut builder = SegmentBuilder::default();
-        builder.reserve(parts.iter().map(|part| part.live_count() as usize).sum());
-        for part in parts {
-            builder.insert_segment(&part.segment, |subscription| !part.removed.contains(subscription))?;
+        builder.reserve(entries.iter().map(|entry| entry.live_count() as usize).sum());
+        for entry in entries {
+            builder.insert_segment(&entry.segment, |subscription| !entry.removed.contains(subscription))?;
         }
         Ok(builder.freeze())
     }
 }
 
 impl Population {
-    /// The filters of a file that has the current [`image::LAYOUT`], used in place.
+    /// Uses a file with the current [`LAYOUT`](segment::image::LAYOUT) in place, as the only segment of a new
+    /// population.
     ///
     /// # Errors
     /// If the file is damaged.
-    pub fn open(file: file::IndexFile) -> Result<Population, IndexFormatError> {
+    pub fn open(file: segment::file::IndexFile) -> Result<Population, IndexFormatError> {
         let path = file.path().to_owned();
-        let segment = image::Image::open(file).and_then(Segment::read);
+        let segment = segment::image::Image::open(file).and_then(Segment::read);
         segment.map(Population::of).map_err(|reason| IndexFormatError::damaged(&path, reason))
     }
 }
 
 impl Snapshot {
-    /// Its live subscriptions as one segment.
+    /// Returns the live subscriptions as one segment, merging only if necessary.
     ///
     /// # Errors
-    /// If they are more than one segment can number.
+    /// If they exceed the capacity of a segment.
     pub fn merged(&self) -> Result<Arc<Segment>, CapacityError> {
         match &self.segments[..] {
-            [part] if part.removed.count() == 0 => Ok(part.segment.clone()),
-            parts => <Segment as population::Segment>::merge(parts).map(Arc::new),
+            [entry] if entry.removed.count() == 0 => Ok(entry.segment.clone()),
+            entries => <Segment as population::PopulationSegment>::merge(entries).map(Arc::new),
         }
     }
 }

@@ -1,13 +1,16 @@
-//! Work for several threads: whoever needs it does it, and others help from the background.
+//! Fork-join helpers for building segments.
+//!
+//! The calling thread always takes part in the work. Helper threads run at low priority, so that they do not slow
+//! matching down.
 
-use crate::population::work_in_background;
+use crate::priority::lower_thread_priority;
 use std::ops::Range;
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread::ScopedJoinHandle;
 
-/// Processors that this process may use. Asking the system means to read files, which takes longer than to register a
-/// subscription.
+/// The number of processors available to this process. It is cached because the query reads files, which takes longer
+/// than registering a subscription.
 pub fn processors() -> usize {
     static COUNT: OnceLock<usize> = OnceLock::new();
     *COUNT.get_or_init(|| std::thread::available_parallelism().map_or(1, usize::from))
@@ -17,46 +20,54 @@ fn join<T>(handle: ScopedJoinHandle<'_, T>) -> T {
     handle.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))
 }
 
-/// Does two pieces of work that need nothing of each other; the second on a thread of its own if it is `large`.
-pub(super) fn both<A, B: Send>(large: bool, own: impl FnOnce() -> A, aside: impl FnOnce() -> B + Send) -> (A, B) {
-    if !large {
-        return (own(), aside());
+/// Runs two independent tasks. With `in_parallel`, the second one runs on a helper thread.
+pub(crate) fn run_both<A, B: Send>(
+    in_parallel: bool,
+    foreground: impl FnOnce() -> A,
+    background: impl FnOnce() -> B + Send,
+) -> (A, B) {
+    if !in_parallel {
+        return (foreground(), background());
     }
     std::thread::scope(|scope| {
-        let aside = scope.spawn(|| {
-            work_in_background();
-            aside()
+        let background = scope.spawn(|| {
+            lower_thread_priority();
+            background()
         });
-        let own = own();
-        (own, join(aside))
+        let foreground = foreground();
+        (foreground, join(background))
     })
 }
 
-/// Does the work for numbers below `count`, a `part` of them at a time, and puts the results in order. Threads take the
-/// next part when they have done one, so that none waits for another that is kept from its processor.
-pub(super) fn parts<T: Send>(count: usize, part: usize, work: impl Fn(Range<usize>) -> Vec<T> + Sync) -> Vec<T> {
-    let helpers = if count < 2 * part { 0 } else { processors().min(count / part) - 1 };
+/// Calls `work` on chunks of `0..count`, and concatenates the results in order. Threads claim one chunk at a time, so a
+/// thread that gets little CPU time holds up little work.
+pub(crate) fn map_chunks<T: Send>(
+    count: usize,
+    chunk_size: usize,
+    work: impl Fn(Range<usize>) -> Vec<T> + Sync,
+) -> Vec<T> {
+    let helpers = if count < 2 * chunk_size { 0 } else { processors().min(count / chunk_size) - 1 };
     if helpers == 0 {
         return work(0..count);
     }
     let next = AtomicUsize::new(0);
-    let take = || {
-        let starts = std::iter::repeat_with(|| next.fetch_add(part, Ordering::Relaxed));
+    let take_chunks = || {
+        let starts = std::iter::repeat_with(|| next.fetch_add(chunk_size, Ordering::Relaxed));
         let starts = starts.take_while(|start| *start < count);
-        starts.map(|start| (start, work(start..count.min(start + part)))).collect::<Vec<_>>()
+        starts.map(|start| (start, work(start..count.min(start + chunk_size)))).collect::<Vec<_>>()
     };
-    let mut done = std::thread::scope(|scope| {
+    let mut finished = std::thread::scope(|scope| {
         let help = || {
-            work_in_background();
-            take()
+            lower_thread_priority();
+            take_chunks()
         };
         let handles: Vec<_> = (0..helpers).map(|_| scope.spawn(help)).collect();
-        let mut done = take();
-        done.extend(handles.into_iter().flat_map(join));
-        done
+        let mut finished = take_chunks();
+        finished.extend(handles.into_iter().flat_map(join));
+        finished
     });
-    done.sort_unstable_by_key(|(start, _)| *start);
-    done.into_iter().flat_map(|(_, results)| results).collect()
+    finished.sort_unstable_by_key(|(start, _)| *start);
+    finished.into_iter().flat_map(|(_, results)| results).collect()
 }
 
 #[cfg(test)]
@@ -66,10 +77,10 @@ mod tests {
     #[test]
     fn results_are_in_order() {
         for count in [0, 1, 9, 10, 20, 21, 1000] {
-            assert_eq!(parts(count, 10, |numbers| numbers.collect()), (0..count).collect::<Vec<_>>());
+            assert_eq!(map_chunks(count, 10, |numbers| numbers.collect()), (0..count).collect::<Vec<_>>());
         }
-        for large in [false, true] {
-            assert_eq!(both(large, || 1, || 2), (1, 2));
+        for in_parallel in [false, true] {
+            assert_eq!(run_both(in_parallel, || 1, || 2), (1, 2));
         }
     }
 }

@@ -1,7 +1,7 @@
-//! What a DTD says of documents, as far as matching makes use of it.
+//! The facts from a DTD that transformations and the XPush matcher use for optimisation.
 //!
-//! Nothing of it is believed: documents need not be valid. Whoever relies on it looks first whether a document agrees,
-//! and has another way for one that does not. So a DTD changes costs, never answers.
+//! Documents need not be valid. Code that relies on these facts first checks that the document agrees with them, and
+//! has a fallback if it does not. A DTD therefore changes costs, but never answers.
 
 use crate::bytes::{Read, Reader, Writer};
 use foldhash::fast::FixedState;
@@ -9,20 +9,19 @@ use hashbrown::{HashMap, HashSet};
 use sardonyx_document::{Document, NodeKind};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Deepest way that is looked for.
+/// Beyond this depth, the search assumes that there are several paths.
 const MAX_LEVELS: u16 = 64;
 
-/// What a DTD says.
+/// The nesting and the sibling order of elements that a DTD allows.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Schema {
-    /// Which elements may contain which.
     pub elements: ElementGraph,
     /// Chains of element names: among the children of one element, an earlier name never comes after a later one.
     pub sibling_order: Vec<Vec<String>>,
 }
 
 impl Schema {
-    /// As bytes. Released index files hold this encoding: only append to it.
+    /// Serialises the schema. Released index files hold this encoding, so only append to it.
     pub fn encode(&self) -> Vec<u8> {
         let mut out = Writer::default();
         out.length(self.elements.len());
@@ -37,10 +36,10 @@ impl Schema {
         out.bytes
     }
 
-    /// What [`Self::encode`] wrote.
+    /// Reverses [`Self::encode`].
     ///
     /// # Errors
-    /// For bytes that it did not write.
+    /// If the bytes are truncated or malformed.
     pub fn decode(bytes: &[u8]) -> Read<Schema> {
         let mut reader = Reader::new(bytes);
         let elements = reader.list(|reader| Ok((reader.text()?, reader.list(Reader::text)?)))?;
@@ -54,91 +53,93 @@ fn write_texts<'t>(out: &mut Writer, texts: impl ExactSizeIterator<Item = &'t st
     texts.for_each(|text| out.block(text.as_bytes()));
 }
 
-/// Stands for the document node among the names of elements.
+/// The name of the document node in an [`ElementGraph`].
 pub const DOCUMENT: &str = "";
 
-/// Which elements may contain which, the document node among them. Where there is exactly one way from one element down to another, a `//` between
-/// them says no more than the steps of that way do (VLDB 2003 §4.3: superfluous `//`).
+/// The allowed children of each element, and of the document node.
+///
+/// If exactly one path leads from one element down to another, a `//` between them can be replaced by the steps of that
+/// path (Diao and Franklin, VLDB 2003, section 4.3).
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ElementGraph {
     children: BTreeMap<Box<str>, BTreeSet<Box<str>>>,
 }
 
-/// Ways from one element down to another.
+/// How many paths lead from one element down to another.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Ways<'g> {
+enum PathCount<'g> {
     None,
-    /// One, which goes by this child.
+    /// Exactly one path, which starts with this child.
     One(&'g str),
     Many,
 }
 
-type KnownWays<'g> = HashMap<&'g str, Option<Ways<'g>>, FixedState>;
+type PathCounts<'g> = HashMap<&'g str, Option<PathCount<'g>>, FixedState>;
 
 impl ElementGraph {
-    /// A graph from each element with its possible children; elements are in no namespace. Documents start with one that
-    /// no other contains.
+    /// Builds the graph from each element's allowed children. Names have no namespace. An element that no other element
+    /// contains may be the document element.
     pub fn new<'n>(elements: impl IntoIterator<Item = (&'n str, Vec<&'n str>)>) -> ElementGraph {
         let mut children: BTreeMap<Box<str>, BTreeSet<Box<str>>> = BTreeMap::new();
         let mut inner: HashSet<&str, FixedState> = HashSet::default();
-        for (name, inside) in elements {
-            inner.extend(inside.iter().filter(|child| **child != name));
-            for child in &inside {
+        for (name, allowed_children) in elements {
+            inner.extend(allowed_children.iter().filter(|child| **child != name));
+            for child in &allowed_children {
                 children.entry((*child).into()).or_default();
             }
-            children.entry(name.into()).or_default().extend(inside.into_iter().map(Into::into));
+            children.entry(name.into()).or_default().extend(allowed_children.into_iter().map(Into::into));
         }
         let outermost = children.keys().filter(|name| !inner.contains(&***name)).cloned().collect();
         children.insert(DOCUMENT.into(), outermost);
         ElementGraph { children }
     }
 
-    /// How many elements there are.
+    /// The number of elements, without the document node.
     pub fn len(&self) -> usize {
         self.children.len().saturating_sub(1)
     }
 
-    /// Whether there is no element.
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }
 
-    /// The elements below one element down to another, which comes last, if there is exactly one way.
+    /// If exactly one path leads from `from` down to `to`, returns its elements, without `from` and with `to`.
     pub fn only_way(&self, from: &str, to: &str) -> Option<Vec<&str>> {
-        let mut known = KnownWays::default();
-        self.ways(from, to, &mut known, 0);
-        let mut way = Vec::new();
+        let mut known = PathCounts::default();
+        self.count_paths(from, to, &mut known, 0);
+        let mut path = Vec::new();
         let mut at = from;
         loop {
-            let Some(Some(Ways::One(next))) = known.get(at) else { return None };
-            way.push(*next);
+            let Some(Some(PathCount::One(next))) = known.get(at) else { return None };
+            path.push(*next);
             if *next == to {
-                return Some(way);
+                return Some(path);
             }
             at = next;
         }
     }
 
-    fn ways<'g>(&'g self, from: &str, to: &str, known: &mut KnownWays<'g>, depth: u16) -> Ways<'g> {
-        let Some((from, children)) = self.children.get_key_value(from) else { return Ways::None };
+    /// A depth-first search, memoised in `known`. An entry of `None` marks an element whose search is in progress.
+    fn count_paths<'g>(&'g self, from: &str, to: &str, known: &mut PathCounts<'g>, depth: u16) -> PathCount<'g> {
+        let Some((from, children)) = self.children.get_key_value(from) else { return PathCount::None };
         match known.get(&**from) {
-            Some(Some(ways)) => return *ways,
-            // A cycle: if it leads to the element at all, it does so in many ways.
-            Some(None) => return if self.reaches(from, to) { Ways::Many } else { Ways::None },
+            Some(Some(count)) => return *count,
+            // A cycle: if it reaches the target at all, it does so by many paths.
+            Some(None) => return if self.reaches(from, to) { PathCount::Many } else { PathCount::None },
             None => {}
         }
         if depth > MAX_LEVELS {
-            return Ways::Many;
+            return PathCount::Many;
         }
         known.insert(from, None);
-        let mut found = Ways::None;
+        let mut found = PathCount::None;
         for child in children {
-            let below = if **child == *to { Ways::One(child) } else { Ways::None };
-            for ways in [below, self.ways(child, to, known, depth + 1)] {
-                found = match (found, ways) {
-                    (Ways::None, Ways::One(_)) => Ways::One(child),
-                    (found, Ways::None) => found,
-                    _ => Ways::Many,
+            let below = if **child == *to { PathCount::One(child) } else { PathCount::None };
+            for count in [below, self.count_paths(child, to, known, depth + 1)] {
+                found = match (found, count) {
+                    (PathCount::None, PathCount::One(_)) => PathCount::One(child),
+                    (found, PathCount::None) => found,
+                    _ => PathCount::Many,
                 };
             }
         }
@@ -147,22 +148,22 @@ impl ElementGraph {
     }
 
     fn reaches(&self, from: &str, to: &str) -> bool {
-        let mut open = vec![from];
+        let mut stack = vec![from];
         let mut seen: HashSet<&str, FixedState> = HashSet::default();
-        while let Some(name) = open.pop() {
+        while let Some(name) = stack.pop() {
             for child in self.children.get(name).into_iter().flatten() {
                 if **child == *to {
                     return true;
                 }
                 if seen.insert(child) {
-                    open.push(child);
+                    stack.push(child);
                 }
             }
         }
         false
     }
 
-    /// Whether all elements of a document are where the graph allows them.
+    /// Whether the graph allows every element of the document below its parent.
     pub fn agrees_with(&self, document: &Document) -> bool {
         let names = document.names();
         let mut checked: HashSet<(u32, u32), FixedState> = HashSet::default();
@@ -172,7 +173,7 @@ impl ElementGraph {
             if !is_outermost && !checked.insert((parent.name, node.name)) {
                 return true;
             }
-            // Elements above have been looked at before.
+            // The parent's namespace was checked when the parent was visited.
             let outer = if is_outermost { DOCUMENT } else { &names[parent.name as usize].local };
             inner.uri.is_empty() && self.children.get(outer).is_some_and(|children| children.contains(&*inner.local))
         })
@@ -195,7 +196,7 @@ mod tests {
     }
 
     #[test]
-    fn ways() {
+    fn only_unique_paths_are_found() {
         let graph = graph();
         assert_eq!(graph.only_way("bib", "last"), Some(vec!["book", "author", "last"]));
         assert_eq!(graph.only_way("book", "price"), Some(vec!["price"]));

@@ -7,7 +7,7 @@ use arrow_array::{Array, ArrayRef, DictionaryArray, RecordBatch, StringArray, UI
 use arrow_buffer::{Buffer, OffsetBuffer, ScalarBuffer};
 use arrow_schema::{ArrowError, DataType, Field, Schema};
 use sardonyx_index::matcher::Matches;
-use sardonyx_index::population::{Segment as _, SnapshotSegment};
+use sardonyx_index::population::{PopulationSegment as _, SnapshotSegment};
 use sardonyx_index::{Segment, Snapshot};
 use std::sync::Arc;
 

@@ -5,7 +5,7 @@ use super::necessary::NecessaryFilter;
 use super::segment::PlanId;
 use sardonyx_document::Document;
 use sardonyx_index::matcher::{Inverted, Settings};
-use sardonyx_index::population::Segment as _;
+use sardonyx_index::population::PopulationSegment as _;
 use sardonyx_index::{SegmentBuilder, Snapshot};
 use sardonyx_query::ir::display::query_text;
 use sardonyx_query::ir::symbols::Symbols;

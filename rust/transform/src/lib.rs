@@ -35,6 +35,6 @@ pub use results::Transformer;
 pub use segment::filters_of;
 
 /// Transformations that change while documents are transformed.
-pub type Transformations = sardonyx_index::population::Population<segment::Segment>;
+pub type Transformations = sardonyx_index::population::PopulationOf<segment::Segment>;
 /// Transformations at one moment.
-pub type Snapshot = sardonyx_index::population::Snapshot<segment::Segment>;
+pub type Snapshot = sardonyx_index::population::SnapshotOf<segment::Segment>;

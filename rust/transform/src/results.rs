@@ -6,7 +6,7 @@ use super::execute::{Execution, GroupResult, Worker};
 use super::segment::{PlanId, Segment, Subscriber, SubscriberId};
 use sardonyx_document::Document;
 use sardonyx_index::budget::Budget;
-use sardonyx_index::population::{Removed, SnapshotSegment};
+use sardonyx_index::population::{SnapshotSegment, Tombstones};
 use std::borrow::Cow;
 use std::sync::{Mutex, PoisonError};
 use std::time::Instant;
@@ -72,7 +72,7 @@ fn relies_on_schema(part: &SnapshotSegment<Segment>) -> bool {
 /// The live subscriptions of a plan that read a stream.
 fn readers<'p>(
     segment: &'p Segment,
-    removed: &'p Removed,
+    removed: &'p Tombstones,
     plan: PlanId,
     stream: Option<&'p str>,
 ) -> impl Iterator<Item = SubscriberId> + 'p {

@@ -518,7 +518,7 @@ impl Segment {
     }
 }
 
-impl population::Segment for Segment {
+impl population::PopulationSegment for Segment {
     const MERGED_IN_A_MILLISECOND: usize = 1 << 6;
 
     fn number(&self) -> u64 {

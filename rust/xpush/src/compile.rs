@@ -6,8 +6,8 @@
 
 use super::automaton::{Automaton, Reach, State, Test};
 use super::builder::{AutomatonBuilder, FALSE, TRUE};
-use sardonyx_index::predicates::Strings;
-use sardonyx_index::{Comparand, Segment, Signature, Value, View};
+use sardonyx_index::segment::predicates::Strings;
+use sardonyx_index::{EncodedConstant, Segment, SegmentView, Signature, StoredConstant};
 use sardonyx_query::ir::alternatives::is_several;
 use sardonyx_query::ir::cells::{
     Axis, CompareOp, Expr, ExprId, Function, ListId, NONE, NodeTest, PathStart, Query, Step,
@@ -75,7 +75,7 @@ enum Leaf {
 #[derive(Clone, Copy)]
 enum Goal {
     Exists,
-    Compare(CompareOp, Value),
+    Compare(CompareOp, StoredConstant),
     /// `contains` or `starts-with`.
     Pattern(Function, u32),
 }
@@ -83,7 +83,7 @@ enum Goal {
 struct Compiler<'b, 'a> {
     builder: &'b mut AutomatonBuilder,
     query: Query<'a>,
-    view: View<'a>,
+    view: SegmentView<'a>,
     signature: &'a Signature,
     row: u32,
     strings: Strings<'a>,
@@ -139,7 +139,7 @@ impl Compiler<'_, '_> {
         if holds(self) { TRUE } else { FALSE }
     }
 
-    fn value_of(&self, slot: u32) -> Value {
+    fn value_of(&self, slot: u32) -> StoredConstant {
         self.view.value(self.signature, self.row, slot)
     }
 
@@ -147,7 +147,7 @@ impl Compiler<'_, '_> {
         self.value_of(slot).as_string().map(|number| self.strings.get(number))
     }
 
-    fn constant(&self, expr: ExprId) -> Option<Value> {
+    fn constant(&self, expr: ExprId) -> Option<StoredConstant> {
         match self.query.expr(expr) {
             Expr::StringConstant(slot) | Expr::NumberConstant(slot) => Some(self.value_of(slot)),
             _ => None,
@@ -165,7 +165,7 @@ impl Compiler<'_, '_> {
                 self.builder.not(inner)
             }
             (Function::Contains | Function::StartsWith, Some(subject), Some(pattern)) => {
-                let Some(number) = self.constant(pattern).and_then(Value::as_string) else {
+                let Some(number) = self.constant(pattern).and_then(StoredConstant::as_string) else {
                     return self.unknown(over);
                 };
                 if self.strings.get(number).is_empty() {

@@ -27,8 +27,8 @@ use foldhash::fast::FixedState;
 use hashbrown::HashMap;
 use machine::{Machine, Subject};
 use sardonyx_document::Document;
-use sardonyx_index::matcher::{Answers, Found, Matches};
-use sardonyx_index::population::Segment as _;
+use sardonyx_index::matcher::{FoundRow, MatchCollector, Matches};
+use sardonyx_index::population::PopulationSegment as _;
 use sardonyx_index::{Segment, Snapshot};
 use sardonyx_query::ir::symbols::DocumentSymbols;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
@@ -189,7 +189,7 @@ impl XPush {
         document: &Document,
         stream: Option<&str>,
     ) -> Matches {
-        let mut answers = Answers::new(snapshot, document, stream, self.settings.cost_limit);
+        let mut answers = MatchCollector::new(snapshot, document, stream, self.settings.cost_limit);
         let ordered = self.settings.order.as_ref().is_some_and(|order| order.holds(document));
         for (number, (part, (_, own))) in snapshot.segments.iter().zip(&mut worker.parts).enumerate() {
             let segment = &*part.segment;
@@ -199,10 +199,10 @@ impl XPush {
             let verified = &mut own.counts.verified;
             let found = own.machine.rows.iter().map(|marked| {
                 if marked & INEXACT == 0 {
-                    return Found::Satisfied(*marked);
+                    return FoundRow::Satisfied(*marked);
                 }
                 *verified += 1;
-                Found::Candidate(marked & !INEXACT)
+                FoundRow::Candidate(marked & !INEXACT)
             });
             answers.add(number, &own.symbols, found);
         }

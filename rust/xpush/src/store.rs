@@ -12,7 +12,7 @@ use super::sets::{EMPTY, SetId, Sets};
 use super::values::{ValueClass, ValueIndex};
 use foldhash::fast::FixedState;
 use hashbrown::{HashMap, HashTable};
-use sardonyx_index::{Segment, View};
+use sardonyx_index::{Segment, SegmentView};
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 use std::hash::BuildHasher;
@@ -67,7 +67,7 @@ pub(super) struct Frame {
 pub(super) struct Parts<'a> {
     pub(super) automaton: &'a Automaton,
     pub(super) segment: &'a Segment,
-    pub(super) view: View<'a>,
+    pub(super) view: SegmentView<'a>,
     pub(super) order: Option<&'a SymbolOrder>,
 }
 

@@ -4,8 +4,8 @@ use super::automaton::{Automaton, State, Test};
 use super::sets::{EMPTY, SetId, Sets};
 use foldhash::fast::FixedState;
 use hashbrown::HashMap;
-use sardonyx_index::View;
-use sardonyx_index::predicates::{Patterns, Strings};
+use sardonyx_index::SegmentView;
+use sardonyx_index::segment::predicates::{Strings, SubstringSearcher};
 use sardonyx_query::ir::cells::CompareOp;
 use sardonyx_query::library::xpath1_number::to_number;
 
@@ -69,7 +69,7 @@ pub(super) struct ValueIndex {
     equal: Vec<(u32, State)>,
     /// String functions by the number of their constant; `true` for those that want it at the start.
     pattern_tests: Vec<(u32, bool, State)>,
-    patterns: Option<Patterns>,
+    patterns: Option<SubstringSearcher>,
 }
 
 impl ValueIndex {
@@ -103,7 +103,7 @@ impl ValueIndex {
             index.pattern_tests.sort_unstable();
             let mut constants: Vec<u32> = index.pattern_tests.iter().map(|(string, ..)| *string).collect();
             constants.dedup();
-            index.patterns = Some(Patterns::over(constants, strings));
+            index.patterns = Some(SubstringSearcher::over(constants, strings));
         }
         index
     }
@@ -140,7 +140,7 @@ impl ValueIndex {
     /// Where the value state of a value is kept, and its class, if all tests compare strings or all compare numbers: the
     /// most frequent cases, which need one table less.
     #[inline]
-    pub(super) fn kept(&mut self, value: &str, view: &View<'_>) -> Option<(&mut Option<u32>, ValueClass)> {
+    pub(super) fn kept(&mut self, value: &str, view: &SegmentView<'_>) -> Option<(&mut Option<u32>, ValueClass)> {
         if self.patterns.is_some() {
             return None;
         }
@@ -174,7 +174,13 @@ impl ValueIndex {
 
     /// The class of a value: a hash of the string, a binary search of its number, a run of the pattern automaton —
     /// each only if some test asks for it.
-    pub(super) fn class(&self, value: &str, view: &View<'_>, strings: Strings<'_>, sets: &mut Sets) -> ValueClass {
+    pub(super) fn class(
+        &self,
+        value: &str,
+        view: &SegmentView<'_>,
+        strings: Strings<'_>,
+        sets: &mut Sets,
+    ) -> ValueClass {
         let string = if self.strings.is_empty() {
             NO_STRING
         } else {
@@ -237,6 +243,6 @@ impl ValueIndex {
             + (self.cuts.capacity() + self.blocks.capacity()) * size_of::<Cut>()
             + (self.less.capacity() + self.greater.capacity() + self.equal.capacity()) * 8
             + self.pattern_tests.capacity() * 12
-            + self.patterns.as_ref().map_or(0, Patterns::memory_bytes)
+            + self.patterns.as_ref().map_or(0, SubstringSearcher::memory_bytes)
     }
 }

@@ -14,8 +14,9 @@ use self::follow::Unread;
 use self::screens::Screens;
 use crate::subscriptions::View;
 use sardonyx_document::{Document, Locator, NodeId, NodeKind, Source};
-use sardonyx_index::population::{CapacityError, Removed, SnapshotSegment};
-use sardonyx_index::{Dialect, bulk};
+use sardonyx_index::Dialect;
+use sardonyx_index::build::bulk;
+use sardonyx_index::population::{CapacityError, SnapshotSegment, Tombstones};
 use sardonyx_join::filter_of;
 use sardonyx_query::ir::symbols::{DocumentSymbols, SymbolCache};
 use sardonyx_query::syntax::xpath::parser::{QueryLimits, StaticContext};
@@ -151,7 +152,7 @@ fn blocks(joins: &sardonyx_join::Population, only: Option<&str>) -> Result<Optio
         bulk::Registration { row, id, stream: stream.as_deref(), query, dialect: Dialect::Block, context }
     });
     let segment = Arc::new(bulk::build(registrations)?.0.freeze());
-    Ok(Some(Screens::new(SnapshotSegment { segment, removed: Removed::default() }, None)))
+    Ok(Some(Screens::new(SnapshotSegment { segment, removed: Tombstones::default() }, None)))
 }
 
 /// What people call a node: an attribute by its own name, anything else by that of its element.

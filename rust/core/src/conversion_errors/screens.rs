@@ -5,7 +5,7 @@ use foldhash::fast::FixedState;
 use hashbrown::{HashMap, HashSet};
 use sardonyx_document::{Document, Node, NodeId, NodeKind};
 use sardonyx_index::population::SnapshotSegment;
-use sardonyx_index::{ANY_STREAM, Comparand, Segment, Signature, Value};
+use sardonyx_index::{ANY_STREAM, EncodedConstant, Segment, Signature, StoredConstant};
 use sardonyx_query::eval::{EvaluateError, Evaluator};
 use sardonyx_query::ir::cells::{CompareOp, Expr, ExprId, NodeTest, Query, Type};
 use sardonyx_query::ir::display::Printer;
@@ -25,7 +25,7 @@ const MOST_OPERANDS: usize = 16;
 /// The cost of deriving a conversion, for each cell of its query.
 const DERIVING: u32 = 16;
 
-type Constants = SmallVec<[Value; 4]>;
+type Constants = SmallVec<[StoredConstant; 4]>;
 
 /// A conversion that is tried at every node of some name, whatever the way to the node.
 #[derive(Debug)]

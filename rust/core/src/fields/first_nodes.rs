@@ -4,7 +4,7 @@ use super::expressions::{Context, Evaluation, Selected, Workers, within_budget};
 use sardonyx_document::{Document, Locator, NodeKind, Source};
 use sardonyx_index::Snapshot;
 use sardonyx_index::matcher::Failure;
-use sardonyx_index::population::Segment as _;
+use sardonyx_index::population::PopulationSegment as _;
 use sardonyx_query::eval::NodeRef;
 use std::sync::Arc;
 

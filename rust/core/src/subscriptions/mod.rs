@@ -22,7 +22,7 @@ pub use saved::{Loading, Origin};
 pub use searches::searches;
 pub use unindexed::Unindexed;
 
-use sardonyx_index::population::{CapacityError, Segment};
+use sardonyx_index::population::{CapacityError, PopulationSegment};
 use sardonyx_index::schema::Schema;
 use sardonyx_join::Joins;
 use sardonyx_query::ir::alternatives::is_ignoring;
@@ -242,6 +242,6 @@ fn ignores_namespaces(source: Query<'_>, symbols: &dyn SymbolTable) -> bool {
     !source.is_xpath3() && source.names().any(|name| matches!(symbols.resolve(name), NameTest::Local(_)))
 }
 
-fn ids<S: Segment>(snapshot: &sardonyx_index::population::Snapshot<S>) -> impl Iterator<Item = &str> {
+fn ids<S: PopulationSegment>(snapshot: &sardonyx_index::population::SnapshotOf<S>) -> impl Iterator<Item = &str> {
     snapshot.segments.iter().flat_map(|part| part.live().map(|subscription| part.segment.id(subscription)))
 }

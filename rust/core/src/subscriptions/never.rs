@@ -10,7 +10,7 @@ use sardonyx_query::lint::never::Judge;
 /// Judges the rows of one segment.
 struct Hopeless<'v> {
     segment: &'v Segment,
-    view: sardonyx_index::View<'v>,
+    view: sardonyx_index::SegmentView<'v>,
     constants: Vec<ConstantRef<'v>>,
 }
 

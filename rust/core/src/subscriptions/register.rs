@@ -3,7 +3,7 @@
 use super::Subscriptions;
 use foldhash::fast::FixedState;
 use hashbrown::{HashMap, HashSet};
-use sardonyx_index::bulk;
+use sardonyx_index::build::bulk;
 use sardonyx_index::population::{self, CapacityError};
 use sardonyx_index::{Compiled, Compiler, Dialect, Segment, SegmentBuilder};
 use sardonyx_query::ir::alternatives::IGNORING;
@@ -289,8 +289,8 @@ pub fn panic_message(panic: &(dyn std::any::Any + Send)) -> String {
 }
 
 /// A change of a population by which a segment is added, if there is anything in it.
-fn added<S: population::Segment>(
-    population: &population::Population<S>,
+fn added<S: population::PopulationSegment>(
+    population: &population::PopulationOf<S>,
     segment: S,
     began: Instant,
 ) -> Result<population::Change<'_, S>, CapacityError> {

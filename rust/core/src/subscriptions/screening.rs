@@ -6,7 +6,7 @@
 use super::View;
 use foldhash::fast::FixedState;
 use hashbrown::HashMap;
-use sardonyx_index::population::{Segment as _, SnapshotSegment};
+use sardonyx_index::population::{PopulationSegment as _, SnapshotSegment};
 use sardonyx_index::{Segment, Signature};
 
 /// Screening a signature or a row costs at most this fraction of looking up an id.

@@ -97,7 +97,7 @@ fn warning_of_conditions(count: &str) -> String {
 }
 
 /// The variants of a group in a segment that have live subscriptions whose ids start with `prefix`.
-fn variants<S: population::Segment>(
+fn variants<S: population::PopulationSegment>(
     part: &SnapshotSegment<S>,
     groups: &UnselectiveGroups,
     group: u64,

@@ -68,7 +68,7 @@ impl Pitfalls {
 /// Finds the rows of one segment that may mislead.
 struct Misleading<'v> {
     segment: &'v Segment,
-    view: sardonyx_index::View<'v>,
+    view: sardonyx_index::SegmentView<'v>,
     /// For the first cells of the segment, whether there is a pitfall in the cell or below it.
     has_pitfall: Vec<bool>,
     /// The signature of the last row, and its pitfalls.

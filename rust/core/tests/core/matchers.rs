@@ -4,9 +4,9 @@
 
 use sardonyx_document::{Limits, parse};
 use sardonyx_index::Dialect;
-use sardonyx_index::bulk::{Registration, build};
-use sardonyx_index::file::IndexFile;
+use sardonyx_index::build::bulk::{Registration, build};
 use sardonyx_index::matcher::{Inverted, Matches, Settings, naive};
+use sardonyx_index::segment::file::IndexFile;
 use sardonyx_index::{Population, Segment, SegmentBuilder, Snapshot};
 use sardonyx_query::syntax::xpath::parser::{Parser, StaticContext};
 use std::path::PathBuf;

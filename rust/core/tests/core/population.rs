@@ -2,12 +2,12 @@
 
 use sardonyx_document::{Limits, Parser};
 use sardonyx_index::Dialect;
-use sardonyx_index::bulk::{Registration, build};
-use sardonyx_index::file::IndexFile;
-use sardonyx_index::groups::largest_groups;
+use sardonyx_index::build::bulk::{Registration, build};
 use sardonyx_index::matcher::Inverted;
-use sardonyx_index::memory::Memory;
-use sardonyx_index::population::Segment as _;
+use sardonyx_index::population::PopulationSegment as _;
+use sardonyx_index::segment::file::IndexFile;
+use sardonyx_index::statistics::groups::largest_groups;
+use sardonyx_index::statistics::memory::Memory;
 use sardonyx_index::{Population, Segment, Snapshot};
 use sardonyx_query::syntax::xpath::parser::StaticContext;
 use std::collections::BTreeMap;

@@ -1,28 +1,30 @@
-//! Many documents, several threads.
+//! Parses and processes a batch of documents on several threads.
+//!
+//! The processing is a callback, so filters, transformations and joins all use this module. Threads claim chunks of
+//! documents from an atomic counter, and their results are put back into input order at the end.
 
 use sardonyx_document::{Content, Document, DocumentError, Limits, Parsed, Parser};
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-/// One document to match.
+/// One document of a batch.
 #[derive(Clone, Copy, Debug)]
 pub struct DocumentInput<'a> {
-    /// Its XML.
     pub content: Content<'a>,
-    /// What parsing it gave before.
+    /// The result of an earlier parse, which is reused if possible.
     pub parsed: Option<&'a Parsed>,
-    /// Its stream.
     pub stream: Option<&'a str>,
     /// See [`Document::now`].
     pub now: i64,
 }
 
-/// Documents taken at once by a thread, so that threads seldom meet.
-const CHUNK: usize = 16;
+/// A thread claims this many documents at a time, to keep contention low.
+const CHUNK_DOCUMENTS: usize = 16;
 
-/// Does something with the tree of each document, on up to `threads` threads; the outcomes are in the documents' order.
+/// Calls `process` on the tree of each document, on up to `threads` threads. Returns each result or parse error, in
+/// input order.
 ///
-/// A document is parsed unless it brings its tree. Each thread has its own `worker` and gives it back when all
-/// documents are taken.
+/// A document is parsed unless it carries its tree. Each thread gets its state from `worker`, and passes it to
+/// `give_back` at the end.
 pub fn process_documents<W, T: Send>(
     documents: &[DocumentInput<'_>],
     limits: &Limits,
@@ -34,7 +36,7 @@ pub fn process_documents<W, T: Send>(
     process_first_documents(documents, limits, threads, None, worker, process, give_back)
 }
 
-/// Does something with the tree of one document, on this thread.
+/// Calls `process` on the tree of one document, on the calling thread.
 ///
 /// # Errors
 /// If the document cannot be parsed.
@@ -67,7 +69,7 @@ fn with_tree<T>(
     }
 }
 
-/// A bound on the size of the outcomes of one batch, in any unit.
+/// A thread-safe counter that ends a batch early once its results are large enough. The caller defines the unit.
 #[derive(Debug)]
 pub struct SizeLimit {
     limit: usize,
@@ -75,24 +77,23 @@ pub struct SizeLimit {
 }
 
 impl SizeLimit {
-    /// Nothing is used yet. The first document is processed even if the limit is zero.
+    /// The first document is processed even if `limit` is zero.
     pub fn new(limit: usize) -> SizeLimit {
         SizeLimit { limit: limit.max(1), size: AtomicUsize::new(0) }
     }
 
-    /// Counts the outcome of a document.
+    /// Counts the size of one document's result.
     pub fn add(&self, size: usize) {
         self.size.fetch_add(size, Ordering::Relaxed);
     }
 
-    /// The sum of what was counted.
     pub fn size(&self) -> usize {
         self.size.load(Ordering::Relaxed)
     }
 }
 
-/// As [`process_documents`], but no further document is begun once `process` has added enough to `size_limit`. The
-/// outcomes are those of the first documents, and exceed the limit by at most one outcome for each thread.
+/// Like [`process_documents`], but starts no further document once `process` has filled `size_limit`. The results
+/// belong to a prefix of the batch, and exceed the limit by at most one result for each thread.
 pub fn process_first_documents<W, T: Send>(
     documents: &[DocumentInput<'_>],
     limits: &Limits,
@@ -103,42 +104,44 @@ pub fn process_first_documents<W, T: Send>(
     give_back: impl Fn(W) + Sync,
 ) -> Vec<Result<T, DocumentError>> {
     let next = AtomicUsize::new(0);
-    // Every document that is taken is processed, so that the outcomes have no gap.
-    let taken = if size_limit.is_some() { 1 } else { CHUNK };
-    let threads = threads.clamp(1, documents.len().div_ceil(CHUNK).max(1));
+    // Every claimed document must be processed, so that the results have no gap. With a limit, claim one at a time.
+    let chunk_size = if size_limit.is_some() { 1 } else { CHUNK_DOCUMENTS };
+    let threads = threads.clamp(1, documents.len().div_ceil(CHUNK_DOCUMENTS).max(1));
     let expected = if size_limit.is_some() { 0 } else { documents.len() / threads };
-    let read = |parser: &mut Parser| {
-        let mut own = worker();
-        // The outcomes, and where among the documents each run of them starts.
-        let (mut done, mut starts) = (Vec::with_capacity(expected), Vec::new());
-        while size_limit.is_none_or(|own| own.size() < own.limit) {
-            let start = next.fetch_add(taken, Ordering::Relaxed);
+    let process_chunks = |parser: &mut Parser| {
+        let mut thread_worker = worker();
+        // This thread's results, and the batch position of each chunk that it claimed.
+        let (mut results, mut starts) = (Vec::with_capacity(expected), Vec::new());
+        while size_limit.is_none_or(|bound| bound.size() < bound.limit) {
+            let start = next.fetch_add(chunk_size, Ordering::Relaxed);
             if start >= documents.len() {
                 break;
             }
             starts.push(start);
-            for input in documents[start..].iter().take(taken) {
-                done.push(with_tree(parser, input, limits, |document| process(&mut own, document, input.stream)));
+            for input in documents[start..].iter().take(chunk_size) {
+                results.push(with_tree(parser, input, limits, |document| {
+                    process(&mut thread_worker, document, input.stream)
+                }));
             }
         }
-        give_back(own);
-        (done, starts)
+        give_back(thread_worker);
+        (results, starts)
     };
-    let work = || Parser::with_cached(limits, read);
+    let work = || Parser::with_cached(limits, process_chunks);
     if threads == 1 {
         return work().0;
     }
-    let (mut outcomes, mut runs) = (Vec::new(), Vec::new());
+    let (mut outcomes, mut chunks) = (Vec::new(), Vec::new());
     std::thread::scope(|scope| {
         let handles: Vec<_> = (0..threads).map(|_| scope.spawn(work)).collect();
         for (thread, handle) in handles.into_iter().enumerate() {
-            let (done, starts) = handle.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic));
-            runs.extend(starts.into_iter().map(|start| (start, thread)));
-            outcomes.push(done.into_iter());
+            let (results, starts) = handle.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic));
+            chunks.extend(starts.into_iter().map(|start| (start, thread)));
+            outcomes.push(results.into_iter());
         }
     });
-    runs.sort_unstable();
-    let mut done = Vec::with_capacity(outcomes.iter().map(ExactSizeIterator::len).sum());
-    runs.into_iter().for_each(|(_, thread)| done.extend(outcomes[thread].by_ref().take(taken)));
-    done
+    chunks.sort_unstable();
+    let mut results = Vec::with_capacity(outcomes.iter().map(ExactSizeIterator::len).sum());
+    chunks.into_iter().for_each(|(_, thread)| results.extend(outcomes[thread].by_ref().take(chunk_size)));
+    results
 }

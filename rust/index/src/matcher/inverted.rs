@@ -1,18 +1,20 @@
-//! The inverted matcher: candidates from shared structures, then only what has to be verified.
+//! The default matcher, and the pool of caches that its threads use.
 //!
-//! `document → walk (path DFA, predicate index) → postings → runs of rows → decided rows, columns, exact verification`.
-//! The cost of a document depends on the postings it hits, not on the number of subscriptions.
+//! For each segment, the matcher walks the document to find the postings that it hits (`walk/`), and then decides the
+//! rows of those postings (`decide/`). Finally it retries the rows that exceeded their allowance. The cost of a
+//! document depends on the postings that it hits, and not on the number of subscriptions.
 
-use super::decide::{self, Decider, Decisions, Kept, RowCounts};
-use super::postings::{Index, Walker};
+use super::decide::{self, Decider, DeciderBuffers, Decisions, RowCounts};
 use super::postponed;
-use super::recent::Recent;
+use super::recent::RecentDocuments;
 use super::results::Matches;
-use super::routing::{SegmentTargets, Tally};
+use super::routing::{SegmentTargets, TargetTally};
+use super::walk::{SegmentReader, Walker};
+use crate::Snapshot;
 use crate::budget::Budget;
-use crate::population::Segment as _;
-use crate::predicates::PatternSets;
-use crate::{Segment, Snapshot};
+use crate::population::PopulationSegment as _;
+use crate::segment::Segment;
+use crate::segment::predicates::SubstringIndex;
 use foldhash::fast::FixedState;
 use hashbrown::HashMap;
 use sardonyx_document::Document;
@@ -20,12 +22,12 @@ use sardonyx_query::ir::symbols::{DocumentSymbols, SymbolCache};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
 use std::time::{Duration, Instant};
 
-/// Settings of a matcher.
+/// The limits on a matcher's time and memory.
 #[derive(Clone, Copy, Debug)]
 pub struct Settings {
-    /// Most that all evaluations of one document may cost, see [`Evaluator`](sardonyx_query::eval::Evaluator).
+    /// The budget of one document, in the cost units of the [`Evaluator`](sardonyx_query::eval::Evaluator).
     pub cost_limit: u64,
-    /// Bytes that the path cache of one worker may use per segment.
+    /// The capacity of each worker's path cache for each segment.
     pub path_cache_bytes: usize,
 }
 
@@ -35,42 +37,43 @@ impl Default for Settings {
     }
 }
 
-/// What all workers share for one segment.
+/// The idle caches of one segment, and the derived data that its workers share. The weak reference shows when the
+/// segment has been dropped.
 #[derive(Debug)]
-struct Shared {
+struct SegmentPool {
     segment: Weak<Segment>,
-    patterns: Arc<OnceLock<PatternSets>>,
+    substrings: Arc<OnceLock<SubstringIndex>>,
     targets: Arc<OnceLock<Arc<SegmentTargets>>>,
-    #[allow(clippy::vec_box)] // each match takes them and gives them back, and small documents feel what that copies
+    #[allow(clippy::vec_box)] // every match moves these out and back, and copying them would slow small documents
     idle: Vec<Box<SegmentCaches>>,
 }
 
-/// What one worker keeps for one segment between documents.
+/// The mutable state that one thread needs to match against one segment, reused between documents.
 #[derive(Debug)]
 pub(super) struct SegmentCaches {
-    patterns: Arc<OnceLock<PatternSets>>,
+    substrings: Arc<OnceLock<SubstringIndex>>,
     walker: Walker,
     symbols: DocumentSymbols,
     symbol_cache: SymbolCache,
-    kept: Kept,
+    buffers: DeciderBuffers,
     rows: RowCounts,
 }
 
 impl SegmentCaches {
-    fn new(patterns: Arc<OnceLock<PatternSets>>, settings: &Settings) -> Box<SegmentCaches> {
+    fn new(substrings: Arc<OnceLock<SubstringIndex>>, settings: &Settings) -> Box<SegmentCaches> {
         Box::new(SegmentCaches {
-            patterns,
+            substrings,
             walker: Walker::new(settings.path_cache_bytes),
             symbols: DocumentSymbols::default(),
             symbol_cache: SymbolCache::default(),
-            kept: Kept::default(),
+            buffers: DeciderBuffers::default(),
             rows: RowCounts::default(),
         })
     }
 
-    /// Decides the rows of a segment by a document.
+    /// Walks the document and decides the candidates. If the walk is abandoned, every row is postponed.
     fn decide(&mut self, segment: &Segment, document: &Document, budget: &mut Budget) -> Decisions {
-        let index = Index::new(segment, &self.patterns);
+        let index = SegmentReader::new(segment, &self.substrings);
         self.symbols.fill_cached(document, segment.symbols(), &mut self.symbol_cache);
         self.walker.walk(&index, document, &self.symbols, budget);
         let satisfied = std::mem::take(&mut self.walker.found.satisfied);
@@ -78,187 +81,193 @@ impl SegmentCaches {
             return Decisions { undecided: (0..index.view.row_count()).collect(), ..Decisions::default() };
         }
         let decisions =
-            Decider::new(&index, &self.walker, document, &self.symbols, &mut self.kept, budget, satisfied).run_all();
-        // Rather too many than too few, since growing copies them.
-        self.walker.expected = decisions.satisfied.len().max(self.walker.expected * 7 / 8);
+            Decider::new(&index, &self.walker, document, &self.symbols, &mut self.buffers, budget, satisfied).run_all();
+        // Let the estimate shrink slowly, since a vector that is too small has to be copied.
+        self.walker.expected_ranges = decisions.satisfied.len().max(self.walker.expected_ranges * 7 / 8);
         decisions
     }
 
-    /// Tells which targets want a document; gives rows that need more than one evaluation may cost at first.
+    /// Like [`Self::decide`], but reports at most one match for each target to `tally`. Returns the rows to postpone.
     pub(super) fn route(
         &mut self,
         segment: &Segment,
         targets: &SegmentTargets,
         document: &Document,
         budget: &mut Budget,
-        mut tally: Tally<'_>,
+        mut tally: TargetTally<'_>,
     ) -> Vec<u32> {
-        let index = Index { targets: Some(targets), ..Index::new(segment, &self.patterns) };
+        let index = SegmentReader { targets: Some(targets), ..SegmentReader::new(segment, &self.substrings) };
         self.symbols.fill_cached(document, segment.symbols(), &mut self.symbol_cache);
         self.walker.walk(&index, document, &self.symbols, budget);
         if self.walker.is_overrun {
             return (0..index.view.row_count()).collect();
         }
-        let Walker { leads, found, .. } = &mut self.walker;
-        leads.tell(found, &index, &mut tally);
+        let Walker { posting_cache, found, .. } = &mut self.walker;
+        posting_cache.report_targets(found, &index, &mut tally);
         if tally.is_closed() {
             return Vec::new();
         }
-        let decide = Decider::new(&index, &self.walker, document, &self.symbols, &mut self.kept, budget, Vec::new());
-        let decisions = decide.for_targets(tally).run_all();
+        let decider =
+            Decider::new(&index, &self.walker, document, &self.symbols, &mut self.buffers, budget, Vec::new());
+        let decisions = decider.for_targets(tally).run_all();
         self.rows += decisions.rows;
         decisions.undecided
     }
 }
 
-impl Shared {
-    fn of<'p>(pool: &'p mut HashMap<u64, Shared, FixedState>, segment: &Arc<Segment>) -> &'p mut Shared {
-        pool.entry(segment.number()).or_insert_with(|| Shared {
+impl SegmentPool {
+    fn of<'p>(pool: &'p mut HashMap<u64, SegmentPool, FixedState>, segment: &Arc<Segment>) -> &'p mut SegmentPool {
+        pool.entry(segment.number()).or_insert_with(|| SegmentPool {
             segment: Arc::downgrade(segment),
-            patterns: Arc::default(),
+            substrings: Arc::default(),
             targets: Arc::default(),
             idle: Vec::new(),
         })
     }
 
-    /// Takes out those of segments that are gone; freeing them takes time, in which nobody should be locked out.
-    fn take_gone(pool: &mut HashMap<u64, Shared, FixedState>) -> Vec<Shared> {
-        pool.extract_if(|_, shared| shared.segment.strong_count() == 0).map(|(_, shared)| shared).collect()
+    /// Removes the pools of dropped segments. Freeing them is slow, so the caller does that after releasing the lock.
+    fn take_dropped(pool: &mut HashMap<u64, SegmentPool, FixedState>) -> Vec<SegmentPool> {
+        pool.extract_if(|_, segment_pool| segment_pool.segment.strong_count() == 0)
+            .map(|(_, segment_pool)| segment_pool)
+            .collect()
     }
 }
 
 /// Sizes and counters of the caches, summed over idle workers.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct InvertedStatistics {
-    /// States of the path automata.
     pub path_states: usize,
-    /// Bytes of the caches.
     pub cache_bytes: usize,
-    /// How often a path cache was full and started again.
+    /// How often a path cache was full and had to be cleared.
     pub path_cache_clears: u64,
-    /// What happened to rows.
     pub rows: RowCounts,
 }
 
-/// The caches that wait for a thread, and, if somebody prepares new ones, what with.
+/// The pools of all segments, by segment number. `recent` is set only if [`Inverted::preparation`] is in use.
 #[derive(Debug, Default)]
-struct Pool {
-    segments: Mutex<HashMap<u64, Shared, FixedState>>,
-    recent: OnceLock<Recent>,
+struct CachePool {
+    segments: Mutex<HashMap<u64, SegmentPool, FixedState>>,
+    recent: OnceLock<RecentDocuments>,
 }
 
-/// Most that evaluations may cost while caches are prepared; they leave nothing in them.
+/// The budget of a document during cache warming. It is small, because evaluations add nothing to the caches.
 const PREPARATION_COST: u64 = 10_000;
 
-/// The default matcher, which looks up a document's paths and values in the index and evaluates only the rows it finds.
+/// The default matcher, which looks up a document's paths and values in the index, and evaluates only the rows that it
+/// finds.
 ///
-/// It has settings and a pool of caches, but no subscriptions: each call names a snapshot. Threads share it, and each takes
-/// a [`Worker`] from the pool.
+/// The matcher holds settings and a pool of caches, but no subscriptions: each call names a snapshot. Threads share one
+/// matcher, and each borrows a [`Worker`] from it, so that the caches need no lock during a match.
 #[derive(Debug, Default)]
 pub struct Inverted {
     settings: Settings,
-    pool: Arc<Pool>,
+    pool: Arc<CachePool>,
 }
 
-/// The caches of one thread for the segments of one snapshot; give it back with [`Inverted::give_back`].
+/// One thread's caches for the segments of one snapshot. Use the worker only with that snapshot, and return it with
+/// [`Inverted::give_back`].
 #[derive(Debug)]
 pub struct Worker {
-    pub(super) parts: Vec<(u64, Box<SegmentCaches>)>,
+    pub(super) segment_caches: Vec<(u64, Box<SegmentCaches>)>,
 }
 
-impl Pool {
-    fn lock(&self) -> MutexGuard<'_, HashMap<u64, Shared, FixedState>> {
+impl CachePool {
+    fn lock(&self) -> MutexGuard<'_, HashMap<u64, SegmentPool, FixedState>> {
         self.segments.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
 impl Inverted {
-    /// A matcher with these settings.
     pub fn new(settings: Settings) -> Inverted {
         Inverted { settings, pool: Arc::default() }
     }
 
-    /// Its settings.
     pub fn settings(&self) -> &Settings {
         &self.settings
     }
 
-    /// Takes caches for the segments of a snapshot out of the pool, or makes new ones.
+    /// Takes caches for the segments of a snapshot from the pool, creating any that are missing.
     pub fn worker(&self, snapshot: &Snapshot) -> Worker {
         let mut pool = self.pool.lock();
-        let parts = snapshot.segments.iter().map(|part| {
-            let segment = &part.segment;
-            let shared = Shared::of(&mut pool, segment);
-            let own = shared.idle.pop().unwrap_or_else(|| SegmentCaches::new(shared.patterns.clone(), &self.settings));
-            (segment.number(), own)
+        let segment_caches = snapshot.segments.iter().map(|entry| {
+            let segment = &entry.segment;
+            let segment_pool = SegmentPool::of(&mut pool, segment);
+            let caches = segment_pool
+                .idle
+                .pop()
+                .unwrap_or_else(|| SegmentCaches::new(segment_pool.substrings.clone(), &self.settings));
+            (segment.number(), caches)
         });
-        Worker { parts: parts.collect() }
+        Worker { segment_caches: segment_caches.collect() }
     }
 
-    /// The targets of the segments of a snapshot, to be found out by whoever needs them first.
+    /// The routing targets of each segment, in a cell that the first worker to need them fills.
     pub(super) fn targets(&self, snapshot: &Snapshot) -> Vec<Arc<OnceLock<Arc<SegmentTargets>>>> {
         let mut pool = self.pool.lock();
-        snapshot.segments.iter().map(|part| Shared::of(&mut pool, &part.segment).targets.clone()).collect()
+        snapshot.segments.iter().map(|entry| SegmentPool::of(&mut pool, &entry.segment).targets.clone()).collect()
     }
 
-    /// What prepares caches for a segment that nobody has matched with yet: it matches one of the last documents, and more
-    /// until `at_most` is over. Without that, the first matches with a segment take many times as long.
+    /// Returns a hook for `Population::prepare_by` that warms the caches of a new segment, and starts sampling
+    /// documents for it.
+    ///
+    /// The hook matches at least one recent document, and more until its time limit. Without it, the first matches
+    /// against a segment take many times as long.
     pub fn preparation(&self) -> impl Fn(&Arc<Segment>, Duration) + Send + Sync + use<> {
         let (pool, settings) = (self.pool.clone(), self.settings);
-        pool.recent.get_or_init(Recent::default);
-        move |segment, at_most| {
+        pool.recent.get_or_init(RecentDocuments::default);
+        move |segment, time_limit| {
             let began = Instant::now();
-            let documents = pool.recent.get_or_init(Recent::default).documents();
+            let documents = pool.recent.get_or_init(RecentDocuments::default).documents();
             if documents.is_empty() {
                 return;
             }
-            let patterns = Shared::of(&mut pool.lock(), segment).patterns.clone();
-            let mut part = SegmentCaches::new(patterns, &settings);
+            let substrings = SegmentPool::of(&mut pool.lock(), segment).substrings.clone();
+            let mut caches = SegmentCaches::new(substrings, &settings);
             for document in documents.iter().rev() {
-                part.decide(segment, document, &mut Budget::new(PREPARATION_COST, 1));
-                if began.elapsed() >= at_most {
+                caches.decide(segment, document, &mut Budget::new(PREPARATION_COST, 1));
+                if began.elapsed() >= time_limit {
                     break;
                 }
             }
             let mut segments = pool.lock();
-            Shared::of(&mut segments, segment).idle.push(part);
-            // Registering may go on for long while nobody matches.
-            let gone = Shared::take_gone(&mut segments);
+            SegmentPool::of(&mut segments, segment).idle.push(caches);
+            // Clean up here too, since registration may continue for a long time without any match.
+            let dropped = SegmentPool::take_dropped(&mut segments);
             drop(segments);
-            drop(gone);
+            drop(dropped);
         }
     }
 
-    /// Returns caches to the pool and forgets those of segments that are gone.
+    /// Returns a worker's caches to the pool, and frees the caches of dropped segments.
     pub fn give_back(&self, worker: Worker) {
         let mut pool = self.pool.lock();
-        for (number, part) in worker.parts {
-            if let Some(shared) = pool.get_mut(&number) {
-                shared.idle.push(part);
+        for (number, caches) in worker.segment_caches {
+            if let Some(segment_pool) = pool.get_mut(&number) {
+                segment_pool.idle.push(caches);
             }
         }
-        let gone = Shared::take_gone(&mut pool);
+        let dropped = SegmentPool::take_dropped(&mut pool);
         drop(pool);
-        drop(gone);
+        drop(dropped);
     }
 
-    /// Sizes and counters of the idle caches.
     pub fn statistics(&self) -> InvertedStatistics {
         let pool = self.pool.lock();
-        let recent = self.pool.recent.get().map_or(0, Recent::memory_bytes);
+        let recent = self.pool.recent.get().map_or(0, RecentDocuments::memory_bytes);
         let mut total = InvertedStatistics { cache_bytes: recent, ..Default::default() };
         #[allow(clippy::iter_over_hash_type)] // a sum does not depend on the order
-        for part in pool.values().flat_map(|shared| &shared.idle) {
-            let (states, bytes, clears) = part.walker.statistics();
+        for caches in pool.values().flat_map(|segment_pool| &segment_pool.idle) {
+            let (states, bytes, clears) = caches.walker.statistics();
             total.path_states += states;
-            total.cache_bytes += bytes + part.kept.memory_bytes() + part.symbol_cache.memory_bytes();
+            total.cache_bytes += bytes + caches.buffers.memory_bytes() + caches.symbol_cache.memory_bytes();
             total.path_cache_clears += clears;
-            total.rows += part.rows;
+            total.rows += caches.rows;
         }
         total
     }
 
-    /// Matches one document.
+    /// Finds the live subscriptions that read `stream` and that the document satisfies, within the configured cost
+    /// limit.
     pub fn match_document(
         &self,
         worker: &mut Worker,
@@ -269,41 +278,41 @@ impl Inverted {
         self.match_within(worker, snapshot, document, stream, &mut self.settings.cost_limit.clone())
     }
 
-    /// Matches one document with what is left of a budget, and takes what that costs.
+    /// Like [`Self::match_document`], but takes its cost limit from `budget_left`, and subtracts the cost from it.
     pub fn match_within(
         &self,
         worker: &mut Worker,
         snapshot: &Snapshot,
         document: &Document,
         stream: Option<&str>,
-        left: &mut u64,
+        budget_left: &mut u64,
     ) -> Matches {
         let mut matches = Matches::default();
-        let mut budget = postponed::budget(*left, snapshot);
-        let mut put_off = Vec::new();
-        for (number, (part, (_, own))) in snapshot.segments.iter().zip(&mut worker.parts).enumerate() {
-            let segment = &*part.segment;
-            let Decisions { satisfied, undecided, rows } = own.decide(segment, document, &mut budget);
-            own.rows += rows;
+        let mut budget = postponed::budget(*budget_left, snapshot);
+        let mut postponed_rows = Vec::new();
+        for (number, (entry, (_, caches))) in snapshot.segments.iter().zip(&mut worker.segment_caches).enumerate() {
+            let segment = &*entry.segment;
+            let Decisions { satisfied, undecided, rows } = caches.decide(segment, document, &mut budget);
+            caches.rows += rows;
             matches.add(snapshot, number, stream, satisfied);
-            put_off.extend(undecided.into_iter().map(|row| (number, row)));
+            postponed_rows.extend(undecided.into_iter().map(|row| (number, row)));
         }
-        *left = postponed::decide(put_off, budget, snapshot, document, stream, &mut matches);
-        if let (Some(recent), Some((_, first))) = (self.pool.recent.get(), worker.parts.first()) {
+        *budget_left = postponed::decide(postponed_rows, budget, snapshot, document, stream, &mut matches);
+        if let (Some(recent), Some((_, first))) = (self.pool.recent.get(), worker.segment_caches.first()) {
             recent.offer(first.walker.document_number, document);
         }
         matches
     }
 
-    /// Whether the shared structures lead from a document to a row of a segment.
+    /// Whether the index selects a row for a document. This walks with fresh caches, and is meant for explanations.
     pub fn is_candidate(&self, segment: &Arc<Segment>, document: &Document, row: u32) -> bool {
         let mut walker = Walker::new(self.settings.path_cache_bytes);
         let mut symbols = DocumentSymbols::default();
         symbols.fill(document, segment.symbols());
-        let patterns = OnceLock::new();
-        let index = Index::new(segment, &patterns);
+        let substrings = OnceLock::new();
+        let index = SegmentReader::new(segment, &substrings);
         let mut budget = Budget::new(self.settings.cost_limit, 1);
         walker.walk(&index, document, &symbols, &mut budget);
-        walker.is_overrun || decide::leads_to(&index, &walker, row)
+        walker.is_overrun || decide::is_candidate(&index, &walker, row)
     }
 }

@@ -1,33 +1,30 @@
-//! Matchers: which subscriptions of a population does a document satisfy?
+//! Matchers find the subscriptions of a snapshot that a document satisfies.
 //!
-//! [`Inverted`] is the one to use; [`naive`] evaluates every expression with the exact evaluator and is the oracle of all
-//! others. All answer with [`Matches`]; one outside of this crate makes them with [`Answers`].
+//! [`Inverted`] is the default. It walks the document (`walk/`), and decides the candidates (`decide/`) with the help
+//! of `structural/`, `columnar/` and `verify.rs`. [`Routing`] is a variant that stops at the first match for each
+//! target. [`naive`] evaluates every filter, and is the oracle for all other matchers.
+//!
+//! Every matcher returns [`Matches`]; a matcher in another crate builds them with a [`MatchCollector`].
+//! `rust/py/src/matchers.rs` chooses the matcher.
 
-mod answers;
 mod batch;
-mod bits;
-mod checks;
-mod child_texts;
-mod circuits;
-mod columns;
-mod computed;
+mod bit_set;
+mod collector;
+mod columnar;
 mod decide;
-mod hit_nodes;
 mod inverted;
-mod joins;
-mod leads;
 pub mod naive;
 pub mod parts;
-mod postings;
 mod postponed;
-mod probes;
 mod recent;
 mod results;
 mod routing;
+mod structural;
 mod verify;
+mod walk;
 
-pub use answers::{Answers, Found};
 pub use batch::{DocumentInput, SizeLimit, process_document, process_documents, process_first_documents};
+pub use collector::{FoundRow, MatchCollector};
 pub use decide::RowCounts;
 pub use inverted::{Inverted, InvertedStatistics, Settings, Worker};
 pub use results::{Failure, Matches};

@@ -1,7 +1,8 @@
-//! The naive matcher: every expression, one after the other, by the exact evaluator. The oracle of all others.
+//! The naive matcher, which evaluates every row without using the index. It is the oracle for all other matchers.
 //!
-//! It evaluates filters as they are written, not their normal forms. It shares the evaluator and the axes with those that it judges. That these are right is for oracles outside of the core to
-//! say: the tests compare it with libxml2 and with an evaluator in Python.
+//! It evaluates filters as written, so comparisons with it also test normalisation. It shares the evaluator and the
+//! axes with the other matchers, and so cannot reveal their faults. For those, the tests compare it with libxml2 and
+//! with an evaluator in Python.
 
 use super::postponed;
 use super::results::Matches;
@@ -15,9 +16,9 @@ use sardonyx_query::ir::symbols::DocumentSymbols;
 pub fn match_document(snapshot: &Snapshot, document: &Document, stream: Option<&str>, cost_limit: u64) -> Matches {
     let mut matches = Matches::default();
     let mut budget = postponed::budget(cost_limit, snapshot);
-    let mut put_off = Vec::new();
-    for (number, part) in snapshot.segments.iter().enumerate() {
-        let segment = &*part.segment;
+    let mut postponed_rows = Vec::new();
+    for (number, entry) in snapshot.segments.iter().enumerate() {
+        let segment = &*entry.segment;
         let symbols = DocumentSymbols::new(document, segment.symbols());
         let view = segment.view();
         let (mut cells, mut constants) = (Vec::new(), Vec::new());
@@ -33,13 +34,13 @@ pub fn match_document(snapshot: &Snapshot, document: &Document, stream: Option<&
                 match evaluator.boolean(query, &constants) {
                     Ok(true) => satisfied.push(subscriptions),
                     Ok(false) => {}
-                    Err(_) => put_off.push((number, row)),
+                    Err(_) => postponed_rows.push((number, row)),
                 }
                 budget.charge(evaluator.cost());
             }
         }
         matches.add(snapshot, number, stream, satisfied);
     }
-    postponed::decide(put_off, budget, snapshot, document, stream, &mut matches);
+    postponed::decide(postponed_rows, budget, snapshot, document, stream, &mut matches);
     matches
 }

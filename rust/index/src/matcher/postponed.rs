@@ -1,4 +1,7 @@
-//! Rows that cost more than the first allowance of a document's [`Budget`].
+//! The last step of every matcher: retries the rows that exceeded their first allowance of the [`Budget`].
+//!
+//! The rows of all segments are evaluated together, in a fixed order and in rounds with growing allowances. Rows that
+//! remain when the budget is spent are reported as failures, and are never dropped silently.
 
 use crate::Snapshot;
 use crate::budget::Budget;
@@ -9,19 +12,23 @@ use sardonyx_query::ir::symbols::DocumentSymbols;
 use sardonyx_query::library::search::SearchedNodes;
 use std::ops::Range;
 
-/// A budget for all filters of a document, in units of the [`Evaluator`].
+/// Creates a document's budget, with a first allowance based on the number of rows in the snapshot.
 pub(super) fn budget(cost_limit: u64, snapshot: &Snapshot) -> Budget {
-    Budget::new(cost_limit, snapshot.segments.iter().map(|part| part.segment.view().row_count() as usize).sum())
+    Budget::new(cost_limit, snapshot.segments.iter().map(|entry| entry.segment.view().row_count() as usize).sum())
 }
 
-/// Takes what is found out about rows.
-pub(super) trait Verdicts {
-    /// Whether it matters if subscriptions are satisfied.
-    fn matter(&mut self, snapshot: &Snapshot, segment: usize, stream: Option<&str>, subscriptions: Range<u32>) -> bool;
-    /// Subscriptions are satisfied.
-    fn hold(&mut self, snapshot: &Snapshot, segment: usize, stream: Option<&str>, subscriptions: Range<u32>);
-    /// Subscriptions can not be judged.
-    fn fail(
+/// Receives the outcomes of retried rows. Ordinary matching and routing each have an implementation.
+pub(super) trait VerdictSink {
+    /// Whether the outcome for any of these subscriptions can still change the result.
+    fn is_needed(
+        &mut self,
+        snapshot: &Snapshot,
+        segment: usize,
+        stream: Option<&str>,
+        subscriptions: Range<u32>,
+    ) -> bool;
+    fn report_match(&mut self, snapshot: &Snapshot, segment: usize, stream: Option<&str>, subscriptions: Range<u32>);
+    fn report_failure(
         &mut self,
         snapshot: &Snapshot,
         segment: usize,
@@ -31,57 +38,59 @@ pub(super) trait Verdicts {
     );
 }
 
-/// Decides rows that were put off, given by segment, as far as the budget goes; gives what is left of it.
+/// Retries the `pending` pairs of a segment and a row, and returns the unspent budget.
 pub(super) fn decide(
-    mut open: Vec<(usize, u32)>,
+    mut pending: Vec<(usize, u32)>,
     mut budget: Budget,
     snapshot: &Snapshot,
     document: &Document,
     stream: Option<&str>,
-    verdicts: &mut impl Verdicts,
+    verdicts: &mut impl VerdictSink,
 ) -> u64 {
-    // Rows that nobody reads must not cost the others anything.
-    open.retain(|(segment, row)| {
+    // Drop the rows that no subscriber needs first, so that they do not reduce the allowance of the others.
+    pending.retain(|(segment, row)| {
         let subscriptions = snapshot.segments[*segment].segment.view().subscriptions_of(*row);
-        verdicts.matter(snapshot, *segment, stream, subscriptions)
+        verdicts.is_needed(snapshot, *segment, stream, subscriptions)
     });
-    if open.is_empty() {
+    if pending.is_empty() {
         return budget.left();
     }
-    open.sort_unstable();
+    pending.sort_unstable();
     let symbols: Vec<DocumentSymbols> =
-        snapshot.segments.iter().map(|part| DocumentSymbols::new(document, part.segment.symbols())).collect();
+        snapshot.segments.iter().map(|entry| DocumentSymbols::new(document, entry.segment.symbols())).collect();
     let (mut cells, mut constants) = (Vec::new(), Vec::new());
     let mut searched = SearchedNodes::default();
-    while !open.is_empty() && budget.next_round_for(open.len()) {
-        open.retain(|(number, row)| {
-            let view = snapshot.segments[*number].segment.view();
-            if !verdicts.matter(snapshot, *number, stream, view.subscriptions_of(*row)) {
+    while !pending.is_empty() && budget.next_round_for(pending.len()) {
+        pending.retain(|(segment_index, row)| {
+            let view = snapshot.segments[*segment_index].segment.view();
+            if !verdicts.is_needed(snapshot, *segment_index, stream, view.subscriptions_of(*row)) {
                 return false;
             }
             let signature = view.signature_of(*row);
             view.constants(&signature, *row, &mut constants);
             let root = view.query(&signature).extract(&mut cells);
-            let mut evaluator = Evaluator::new(document, &symbols[*number], budget.allowance());
+            let mut evaluator = Evaluator::new(document, &symbols[*segment_index], budget.allowance());
             std::mem::swap(evaluator.searched(), &mut searched);
             let outcome = evaluator.boolean(Query { cells: &cells, root }, &constants);
             std::mem::swap(evaluator.searched(), &mut searched);
             budget.charge(evaluator.cost());
             match outcome {
-                Ok(true) => verdicts.hold(snapshot, *number, stream, view.subscriptions_of(*row)),
+                Ok(true) => verdicts.report_match(snapshot, *segment_index, stream, view.subscriptions_of(*row)),
                 Ok(false) => {}
                 Err(EvaluateError::CostLimit { .. }) => return true,
                 // A larger allowance would not help.
-                Err(error) => verdicts.fail(snapshot, *number, stream, view.subscriptions_of(*row), &error),
+                Err(error) => {
+                    verdicts.report_failure(snapshot, *segment_index, stream, view.subscriptions_of(*row), &error)
+                }
             }
             false
         });
     }
     let error = EvaluateError::CostLimit { limit: budget.limit() };
-    for (number, row) in open {
-        let subscriptions = snapshot.segments[number].segment.view().subscriptions_of(row);
-        if verdicts.matter(snapshot, number, stream, subscriptions.clone()) {
-            verdicts.fail(snapshot, number, stream, subscriptions, &error);
+    for (segment_index, row) in pending {
+        let subscriptions = snapshot.segments[segment_index].segment.view().subscriptions_of(row);
+        if verdicts.is_needed(snapshot, segment_index, stream, subscriptions.clone()) {
+            verdicts.report_failure(snapshot, segment_index, stream, subscriptions, &error);
         }
     }
     budget.left()

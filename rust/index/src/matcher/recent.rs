@@ -1,45 +1,42 @@
-//! Documents that were matched lately, for preparing caches with.
+//! Keeps a sample of recently matched documents, with which the inverted matcher warms the caches of a new segment.
 
 use sardonyx_document::Document;
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, PoisonError};
 
-/// So many are kept.
-const KEPT: usize = 64;
-/// One in so many is taken.
-const INTERVAL: u64 = 16;
-/// Those that take more as trees are not: about 50 KB of XML.
+const MAX_DOCUMENTS: usize = 64;
+const SAMPLE_INTERVAL: u64 = 16;
+/// Larger trees are not sampled. The limit corresponds to about 50 KB of XML.
 const MAX_BYTES: usize = 128 << 10;
 
-/// Some of the last documents.
+/// A bounded queue of document copies, oldest first, which all threads of a matcher share.
 #[derive(Debug, Default)]
-pub(super) struct Recent {
-    kept: Mutex<VecDeque<Arc<Document>>>,
+pub(super) struct RecentDocuments {
+    sample: Mutex<VecDeque<Arc<Document>>>,
 }
 
-impl Recent {
-    /// Keeps a document if it is its turn; `number` counts those of the caller.
+impl RecentDocuments {
+    /// Copies one document in [`SAMPLE_INTERVAL`], if it is small enough. `number` is the caller's running count of
+    /// documents.
     #[inline]
     pub(super) fn offer(&self, number: u64, document: &Document) {
-        if number.is_multiple_of(INTERVAL) && document.copy_bytes() <= MAX_BYTES {
+        if number.is_multiple_of(SAMPLE_INTERVAL) && document.copy_bytes() <= MAX_BYTES {
             self.keep(Arc::new(document.clone()));
         }
     }
 
     fn keep(&self, document: Arc<Document>) {
-        let mut kept = self.kept.lock().unwrap_or_else(PoisonError::into_inner);
-        let oldest = if kept.len() == KEPT { kept.pop_front() } else { None };
-        kept.push_back(document);
-        drop(kept);
+        let mut sample = self.sample.lock().unwrap_or_else(PoisonError::into_inner);
+        let oldest = if sample.len() == MAX_DOCUMENTS { sample.pop_front() } else { None };
+        sample.push_back(document);
+        drop(sample);
         drop(oldest);
     }
 
-    /// Those that are kept.
     pub(super) fn documents(&self) -> Vec<Arc<Document>> {
-        self.kept.lock().unwrap_or_else(PoisonError::into_inner).iter().cloned().collect()
+        self.sample.lock().unwrap_or_else(PoisonError::into_inner).iter().cloned().collect()
     }
 
-    /// Bytes in use.
     pub(super) fn memory_bytes(&self) -> usize {
         self.documents().iter().map(|document| document.copy_bytes()).sum()
     }
@@ -53,17 +50,17 @@ mod tests {
     #[test]
     fn some_of_the_last_small_documents_are_kept() {
         let mut parser = Parser::new(Limits::default());
-        let recent = Recent::default();
-        let last = INTERVAL * KEPT as u64 * 2;
+        let recent = RecentDocuments::default();
+        let last = SAMPLE_INTERVAL * MAX_DOCUMENTS as u64 * 2;
         for number in 0..=last {
             recent.offer(number, &parser.parse(format!("<a>{number}</a>").as_bytes()).expect("well-formed"));
         }
         let large = format!("<a>{}</a>", "x".repeat(MAX_BYTES));
         recent.offer(0, &parser.parse(large.as_bytes()).expect("well-formed"));
-        let mut kept: Vec<u64> =
-            recent.documents().iter().map(|it| it.string_value(0).parse().expect("number")).collect();
-        kept.sort_unstable();
-        let expected: Vec<u64> = (0..=last).filter(|number| number.is_multiple_of(INTERVAL)).collect();
-        assert_eq!(kept, expected[expected.len() - KEPT..]);
+        let mut sample: Vec<u64> =
+            recent.documents().iter().map(|document| document.string_value(0).parse().expect("number")).collect();
+        sample.sort_unstable();
+        let expected: Vec<u64> = (0..=last).filter(|number| number.is_multiple_of(SAMPLE_INTERVAL)).collect();
+        assert_eq!(sample, expected[expected.len() - MAX_DOCUMENTS..]);
     }
 }

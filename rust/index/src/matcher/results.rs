@@ -1,61 +1,62 @@
-//! What a match answers.
+//! The result of matching one document, which is the same type for all matchers.
+//!
+//! Matchers decide rows without regard to tombstones and streams. Both are applied here, when subscriptions are added
+//! to the result.
 
-use super::postponed::Verdicts;
-use crate::{ANY_STREAM, Snapshot};
+use super::postponed::VerdictSink;
+use crate::Snapshot;
+use crate::segment::ANY_STREAM;
 use sardonyx_query::eval::EvaluateError;
 use smallvec::SmallVec;
 use std::ops::Range;
 
-/// A subscription whose expression could not be evaluated on a document.
+/// A subscription that could not be decided for a document, for example because the budget ran out.
 #[derive(Clone, Debug)]
 pub struct Failure {
-    /// Number of the segment in the snapshot.
+    /// The position of the segment in the snapshot.
     pub segment: usize,
-    /// Number of the subscription in the segment.
     pub subscription: u32,
-    /// Why.
     pub error: EvaluateError,
 }
 
-/// The subscriptions that a document satisfies, as ranges of subscription numbers per segment.
+/// The subscriptions that a document satisfies, as ranges of subscription numbers in the segments of one snapshot.
 ///
-/// Every subscription occurs at most once. The order is that of the index: fixed for a generation, not meaningful.
+/// Each subscription occurs at most once. The order follows the layout of the index, and has no meaning.
 #[derive(Clone, Debug, Default)]
 pub struct Matches {
-    /// Segment number and ranges of subscriptions in it; segments without any are left out.
+    /// Pairs of a segment's position and its satisfied subscriptions. A segment may occur several times, but never
+    /// without subscriptions.
     pub segments: SmallVec<[(u32, Vec<Range<u32>>); 1]>,
-    /// Subscriptions that could not be judged.
     pub failures: Vec<Failure>,
 }
 
 impl Matches {
-    /// Number of subscriptions.
+    /// The number of satisfied subscriptions.
     pub fn len(&self) -> usize {
         self.segments.iter().flat_map(|(_, ranges)| ranges).map(|range| range.len()).sum()
     }
 
-    /// Whether no subscription is satisfied.
     pub fn is_empty(&self) -> bool {
         self.segments.is_empty()
     }
 
-    /// Segment and number of each subscription.
+    /// Yields the segment position and the number of each satisfied subscription.
     pub fn iter(&self) -> impl Iterator<Item = (u32, u32)> + '_ {
         self.segments.iter().flat_map(|(segment, ranges)| {
             ranges.iter().cloned().flatten().map(move |subscription| (*segment, subscription))
         })
     }
 
-    /// The same with the subscriptions that could not be judged among the satisfied ones.
+    /// Counts the undecided subscriptions as satisfied, for callers that must not miss a match.
     pub fn with_failures(mut self) -> Matches {
         for Failure { segment, subscription, .. } in self.failures.drain(..) {
-            let own = subscription..subscription + 1;
-            self.segments.push((segment as u32, vec![own]));
+            let single = subscription..subscription + 1;
+            self.segments.push((segment as u32, vec![single]));
         }
         self
     }
 
-    /// Adds the satisfied subscriptions of a segment, without those that were removed or read another stream.
+    /// Adds satisfied subscriptions of a segment, except those that were removed or read another stream.
     pub(super) fn add(
         &mut self,
         snapshot: &Snapshot,
@@ -63,14 +64,14 @@ impl Matches {
         stream: Option<&str>,
         mut satisfied: Vec<Range<u32>>,
     ) {
-        let part = &snapshot.segments[segment];
-        let all_streams = part.segment.streams().is_empty();
-        if part.removed.count() > 0 || !all_streams {
-            let own_stream = stream.and_then(|name| part.segment.stream_number(name)).unwrap_or(ANY_STREAM);
-            let all = std::mem::take(&mut satisfied);
-            for subscriptions in all {
-                part.segment.visit_readers(subscriptions, own_stream, |subscription| {
-                    if !part.removed.contains(subscription) {
+        let entry = &snapshot.segments[segment];
+        let all_streams = entry.segment.streams().is_empty();
+        if entry.removed.count() > 0 || !all_streams {
+            let stream_number = stream.and_then(|name| entry.segment.stream_number(name)).unwrap_or(ANY_STREAM);
+            let unfiltered = std::mem::take(&mut satisfied);
+            for subscriptions in unfiltered {
+                entry.segment.visit_readers(subscriptions, stream_number, |subscription| {
+                    if !entry.removed.contains(subscription) {
                         append(&mut satisfied, subscription..subscription + 1);
                     }
                 });
@@ -82,20 +83,26 @@ impl Matches {
     }
 }
 
-impl Verdicts for Matches {
-    /// Whether any of them is live and reads the stream.
-    fn matter(&mut self, snapshot: &Snapshot, segment: usize, stream: Option<&str>, subscriptions: Range<u32>) -> bool {
-        let mut own = Matches::default();
-        own.add(snapshot, segment, stream, vec![subscriptions]);
-        !own.is_empty()
+impl VerdictSink for Matches {
+    /// Whether any of the subscriptions is live and reads the stream.
+    fn is_needed(
+        &mut self,
+        snapshot: &Snapshot,
+        segment: usize,
+        stream: Option<&str>,
+        subscriptions: Range<u32>,
+    ) -> bool {
+        let mut live = Matches::default();
+        live.add(snapshot, segment, stream, vec![subscriptions]);
+        !live.is_empty()
     }
 
-    fn hold(&mut self, snapshot: &Snapshot, segment: usize, stream: Option<&str>, subscriptions: Range<u32>) {
+    fn report_match(&mut self, snapshot: &Snapshot, segment: usize, stream: Option<&str>, subscriptions: Range<u32>) {
         self.add(snapshot, segment, stream, vec![subscriptions]);
     }
 
     /// Adds a failure for each live subscription of a row that reads the stream.
-    fn fail(
+    fn report_failure(
         &mut self,
         snapshot: &Snapshot,
         segment: usize,
@@ -103,13 +110,13 @@ impl Verdicts for Matches {
         subscriptions: Range<u32>,
         error: &EvaluateError,
     ) {
-        let mut own = Matches::default();
-        own.add(snapshot, segment, stream, vec![subscriptions]);
-        self.failures.extend(own.iter().map(|(_, subscription)| Failure { segment, subscription, error: *error }));
+        let mut live = Matches::default();
+        live.add(snapshot, segment, stream, vec![subscriptions]);
+        self.failures.extend(live.iter().map(|(_, subscription)| Failure { segment, subscription, error: *error }));
     }
 }
 
-/// Adds a range, to the one before if they are neighbours.
+/// Appends a range, merging it with the last range if they are adjacent.
 #[inline]
 pub(super) fn append(ranges: &mut Vec<Range<u32>>, next: Range<u32>) {
     match ranges.last_mut() {

@@ -1,8 +1,8 @@
-//! Exact verification of one row: does the document satisfy this expression with these constants?
+//! Verification: evaluates one row's filter on a document, when the index cannot decide the row.
 //!
-//! Plain expressions — no positions — are decided node by node, depth first, stopping at the first node that answers.
-//! That visits few nodes, but without memory it can visit the same ones again and again; so it may visit so many only,
-//! and when these are used up, or where it meets something it does not know, the exact evaluator decides.
+//! A *plain* filter, which uses no positions, is first tried by a depth-first search that stops at the first matching
+//! node. That usually visits few nodes. But the search remembers nothing and may revisit nodes many times, so its
+//! visits are limited. If it reaches the limit or an unsupported expression, the general evaluator decides.
 
 use crate::budget::Budget;
 use sardonyx_document::{Document, NodeId};
@@ -15,14 +15,14 @@ use sardonyx_query::ir::symbols::DocumentSymbols;
 use sardonyx_query::library::xpath1_number::to_number;
 use std::cell::Cell;
 
-/// Nodes that the depth-first attempt may visit per row.
-const VISITS: u64 = 4096;
-/// An attempt that costs more is compared with the evaluator.
-const LONG_ATTEMPT: u64 = 96;
-/// So many bytes of text are read for what a unit of the budget costs.
-const BYTES_OF_A_UNIT: u64 = 16;
+/// The most nodes that the depth-first search may visit for one row.
+const MAX_VISITS: u64 = 4096;
+/// A longer search starts an [`EvaluatorTrial`].
+const LONG_SEARCH_VISITS: u64 = 96;
+/// The bytes of text that one unit of the budget pays for.
+const BYTES_PER_UNIT: u64 = 16;
 
-/// Why the depth-first attempt gave up.
+/// The depth-first search reached a limit or an unsupported expression.
 struct GiveUp;
 
 impl From<Spent> for GiveUp {
@@ -31,55 +31,55 @@ impl From<Spent> for GiveUp {
     }
 }
 
-/// Verifies rows against one document.
+/// Verifies rows of one segment against one document, choosing between the depth-first search and the evaluator.
 pub(super) struct Verifier<'d> {
-    /// One for all rows, which thereby share subexpressions.
+    /// Shared by all rows, so that they reuse its cached subexpressions.
     pub(super) evaluator: Evaluator<'d>,
-    /// The root of the last expression whose attempt visited many nodes, and how the evaluator has done since.
-    rival: Rival,
+    trial: EvaluatorTrial,
 }
 
-/// Rows of one signature may share what costs most, such as the nodes of `//s[not(@d)]`, and only the evaluator keeps
-/// that. So it gets the rows that follow a long attempt, for as long as it is cheaper.
+/// Tracks whether the evaluator beats the depth-first search for one expression.
+///
+/// The rows of a signature may share their most expensive part, such as the nodes of `//s[not(@d)]`, and only the
+/// evaluator caches it. So after a long search, the evaluator gets the following rows for as long as it is cheaper.
 #[derive(Clone, Copy, Default)]
-struct Rival {
+struct EvaluatorTrial {
     root: Option<ExprId>,
-    /// What the attempt cost.
+    /// The cost of the long search.
     cost: u64,
-    /// How often the evaluator cost more; the first time it computes what is shared.
+    /// How often the evaluator was not cheaper. The first loss is forgiven, since that run fills the cache.
     losses: u8,
 }
 
-/// The depth-first attempt at one row.
-struct Attempt<'a, 'd> {
+/// The search for one row, which builds no node-sets.
+struct DepthFirstSearch<'a, 'd> {
     evaluator: &'a Evaluator<'d>,
     query: Query<'d>,
     constants: &'a [ConstantRef<'d>],
     visits: Visits,
-    /// Bytes of text that it may still read.
-    text: Cell<u64>,
+    /// The bytes of text that the search may still read.
+    text_bytes: Cell<u64>,
 }
 
-/// What is asked of the node behind a path.
+/// The test to apply to a node at the end of a path.
 #[derive(Clone, Copy)]
-enum Goal<'g, 'a> {
-    /// Nothing: it is there.
+enum PathGoal<'g, 'a> {
     Exists,
-    /// A comparison with a constant, as in `node op constant`.
+    /// `node op constant`.
     Compare(CompareOp, ConstantRef<'g>),
-    /// Nothing, but its value is wanted.
-    Keep(&'g Cell<&'a str>),
+    /// Accepts the first node, and stores its string-value.
+    Capture(&'g Cell<&'a str>),
 }
 
 impl<'d> Verifier<'d> {
     pub(super) fn new(document: &'d Document, symbols: &'d DocumentSymbols) -> Self {
-        Verifier { evaluator: Evaluator::new(document, symbols, 0), rival: Rival::default() }
+        Verifier { evaluator: Evaluator::new(document, symbols, 0), trial: EvaluatorTrial::default() }
     }
 
-    /// Whether the expression is true at a node; charges the budget.
+    /// Whether the expression is true at `node`. Charges the budget.
     ///
     /// # Errors
-    /// If that costs more than one evaluation may at the moment.
+    /// If the evaluation exceeds the current allowance, or another limit of the evaluator.
     pub(super) fn verify(
         &mut self,
         query: Query<'d>,
@@ -91,42 +91,43 @@ impl<'d> Verifier<'d> {
         if budget.allowance() == 0 {
             return Err(EvaluateError::CostLimit { limit: budget.limit() });
         }
-        let is_same = self.rival.root == Some(query.root);
-        if plain && !(is_same && self.rival.losses < 2) {
-            let text = budget.allowance().saturating_mul(BYTES_OF_A_UNIT);
-            let (visits, left) = (Visits::new(VISITS), Cell::new(text));
-            let attempt = Attempt { evaluator: &self.evaluator, query, constants, visits, text: left };
-            let outcome = attempt.boolean(query.root, node);
-            let cost = VISITS - attempt.visits.left();
-            budget.charge(cost + (text - attempt.text.get()) / BYTES_OF_A_UNIT);
-            if cost > LONG_ATTEMPT && !is_same {
-                self.rival = Rival { root: Some(query.root), cost, losses: 0 };
+        let is_on_trial = self.trial.root == Some(query.root);
+        if plain && !(is_on_trial && self.trial.losses < 2) {
+            let text_bytes = budget.allowance().saturating_mul(BYTES_PER_UNIT);
+            let (visits, left) = (Visits::new(MAX_VISITS), Cell::new(text_bytes));
+            let search = DepthFirstSearch { evaluator: &self.evaluator, query, constants, visits, text_bytes: left };
+            let outcome = search.boolean(query.root, node);
+            let cost = MAX_VISITS - search.visits.left();
+            budget.charge(cost + (text_bytes - search.text_bytes.get()) / BYTES_PER_UNIT);
+            if cost > LONG_SEARCH_VISITS && !is_on_trial {
+                self.trial = EvaluatorTrial { root: Some(query.root), cost, losses: 0 };
             }
-            if let Ok(held) = outcome {
-                return Ok(held);
+            if let Ok(holds) = outcome {
+                return Ok(holds);
             }
         }
         self.evaluator.allow(budget.allowance());
         let outcome = match node {
             0 => self.evaluator.boolean(query, constants),
-            _ => {
-                self.evaluator.truth_at(query, query.root, constants, &Focus::node(node)).map(|held| held == Some(true))
-            }
+            _ => self
+                .evaluator
+                .truth_at(query, query.root, constants, &Focus::node(node))
+                .map(|holds| holds == Some(true)),
         };
         budget.charge(self.evaluator.cost());
-        if is_same && self.evaluator.cost() >= self.rival.cost {
-            self.rival.losses = self.rival.losses.saturating_add(1);
+        if is_on_trial && self.evaluator.cost() >= self.trial.cost {
+            self.trial.losses = self.trial.losses.saturating_add(1);
         }
         outcome
     }
 }
 
-impl<'a> Attempt<'a, '_> {
+impl<'a> DepthFirstSearch<'a, '_> {
     fn boolean(&self, expr: ExprId, node: NodeId) -> Result<bool, GiveUp> {
         match self.query.expr(expr) {
             Expr::And(a, b) => Ok(self.boolean(a, node)? && self.boolean(b, node)?),
             Expr::Or(a, b) | Expr::Union(a, b) => Ok(self.boolean(a, node)? || self.boolean(b, node)?),
-            Expr::Path(start, first) => self.path(start, first, node, Goal::Exists),
+            Expr::Path(start, first) => self.path(start, first, node, PathGoal::Exists),
             Expr::Compare(op, a, b) => {
                 let (op, path, constant) = match (self.constant(a), self.constant(b)) {
                     (None, Some(constant)) => (op, a, constant),
@@ -134,7 +135,7 @@ impl<'a> Attempt<'a, '_> {
                     _ => return Err(GiveUp),
                 };
                 let Expr::Path(start, first) = self.query.expr(path) else { return Err(GiveUp) };
-                self.path(start, first, node, Goal::Compare(op, constant))
+                self.path(start, first, node, PathGoal::Compare(op, constant))
             }
             Expr::Call(function, arguments) => {
                 let mut list = self.query.list(arguments);
@@ -143,10 +144,14 @@ impl<'a> Attempt<'a, '_> {
                     (Function::Boolean, Some(argument), None) => self.boolean(argument, node),
                     (Function::True, None, None) => Ok(true),
                     (Function::False, None, None) => Ok(false),
-                    (Function::Contains | Function::StartsWith, Some(subject), Some(part)) => {
-                        let Some(ConstantRef::String(part)) = self.constant(part) else { return Err(GiveUp) };
+                    (Function::Contains | Function::StartsWith, Some(subject), Some(needle)) => {
+                        let Some(ConstantRef::String(needle)) = self.constant(needle) else { return Err(GiveUp) };
                         let value = self.first_value(subject, node)?;
-                        Ok(if function == Function::Contains { value.contains(part) } else { value.starts_with(part) })
+                        Ok(if function == Function::Contains {
+                            value.contains(needle)
+                        } else {
+                            value.starts_with(needle)
+                        })
                     }
                     _ => Err(GiveUp),
                 }
@@ -162,21 +167,22 @@ impl<'a> Attempt<'a, '_> {
         }
     }
 
-    /// The string-value of the first node of `.`, `@name` or a chain of child steps without predicates; empty if none.
+    /// The string-value of the first node of `.`, `@name` or a chain of child steps without predicates. Empty if there
+    /// is no node.
     fn first_value(&self, subject: ExprId, node: NodeId) -> Result<&'a str, GiveUp> {
         let Expr::Path(start, first) = self.query.expr(subject) else { return Err(GiveUp) };
-        // These steps reach nodes in document order, so the first one met is the first one.
+        // These steps visit nodes in document order, so the search finds the first node first.
         let is_ordered =
             |step: Step| step.predicates == NONE && matches!(step.axis, Axis::Child | Axis::Attribute | Axis::SelfAxis);
         if !self.query.steps(first).all(is_ordered) {
             return Err(GiveUp);
         }
         let found = Cell::new("");
-        self.path(start, first, node, Goal::Keep(&found))?;
+        self.path(start, first, node, PathGoal::Capture(&found))?;
         Ok(found.get())
     }
 
-    fn path(&self, start: PathStart, first: StepId, node: NodeId, goal: Goal<'_, 'a>) -> Result<bool, GiveUp> {
+    fn path(&self, start: PathStart, first: StepId, node: NodeId, goal: PathGoal<'_, 'a>) -> Result<bool, GiveUp> {
         let node = match start {
             PathStart::Root => 0,
             PathStart::Context => node,
@@ -185,16 +191,16 @@ impl<'a> Attempt<'a, '_> {
         self.steps(first, node, goal)
     }
 
-    /// Whether some node behind the steps from `at` on is as asked for. Recursion is as deep as the steps, which plain
-    /// expressions have few of.
-    fn steps(&self, at: StepId, node: NodeId, goal: Goal<'_, 'a>) -> Result<bool, GiveUp> {
+    /// Whether the steps from `at` on lead to a node that meets the goal. The recursion has one level for each step,
+    /// and plain filters have few steps.
+    fn steps(&self, at: StepId, node: NodeId, goal: PathGoal<'_, 'a>) -> Result<bool, GiveUp> {
         if at == NONE {
             return self.passes(node, goal);
         }
         let step = self.query.step(at);
-        // Keeping answers of parts without constants, by cell and node, for all rows of a document was tried: the
-        // look-ups cost a fifth more than they saved.
-        let goes_on = |node: NodeId| {
+        // Caching the results of constant-free predicates by cell and node, for all rows of a document, was rejected:
+        // the look-ups cost a fifth more than they saved.
+        let matches_rest = |node: NodeId| {
             for predicate in self.query.list(step.predicates) {
                 if !self.boolean(predicate, node)? {
                     return Ok(false);
@@ -208,37 +214,37 @@ impl<'a> Attempt<'a, '_> {
             (Axis::Descendant, NodeTest::Name(symbol)) if symbols.is_expanded_only(symbol) => {
                 for found in self.evaluator.lists().within(symbol, node + 1, document.node(node).last) {
                     self.visits.take()?;
-                    if goes_on(*found)? {
+                    if matches_rest(*found)? {
                         return Ok(true);
                     }
                 }
                 Ok(false)
             }
             (axis, test) => walk(document, node, axis, &self.visits, |found| {
-                Ok(passes(symbols, document.node(found), axis, test) && goes_on(found)?)
+                Ok(passes(symbols, document.node(found), axis, test) && matches_rest(found)?)
             }),
         }
     }
 
-    /// Whether the value of a node is as asked for (XPath 1.0 §3.4).
-    fn passes(&self, node: NodeId, goal: Goal<'_, 'a>) -> Result<bool, GiveUp> {
-        if matches!(goal, Goal::Exists) {
+    /// Whether a node meets the goal, by the comparison rules of XPath 1.0 (section 3.4).
+    fn passes(&self, node: NodeId, goal: PathGoal<'_, 'a>) -> Result<bool, GiveUp> {
+        if matches!(goal, PathGoal::Exists) {
             return Ok(true);
         }
         let value = self.evaluator.document().string_value(node);
-        self.text.set(self.text.get().checked_sub(value.len() as u64).ok_or(GiveUp)?);
+        self.text_bytes.set(self.text_bytes.get().checked_sub(value.len() as u64).ok_or(GiveUp)?);
         Ok(match goal {
-            Goal::Exists => true,
-            Goal::Keep(found) => {
+            PathGoal::Exists => true,
+            PathGoal::Capture(found) => {
                 found.set(value);
                 true
             }
-            Goal::Compare(CompareOp::Equal, ConstantRef::String(constant)) => value == constant,
-            Goal::Compare(CompareOp::NotEqual, ConstantRef::String(constant)) => value != constant,
-            Goal::Compare(op, ConstantRef::String(constant)) => {
+            PathGoal::Compare(CompareOp::Equal, ConstantRef::String(constant)) => value == constant,
+            PathGoal::Compare(CompareOp::NotEqual, ConstantRef::String(constant)) => value != constant,
+            PathGoal::Compare(op, ConstantRef::String(constant)) => {
                 compare_numbers(op, to_number(value), to_number(constant))
             }
-            Goal::Compare(op, ConstantRef::Number(constant)) => compare_numbers(op, to_number(value), constant),
+            PathGoal::Compare(op, ConstantRef::Number(constant)) => compare_numbers(op, to_number(value), constant),
         })
     }
 }

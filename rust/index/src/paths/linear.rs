@@ -1,27 +1,30 @@
-//! Linear paths: what shared path matching understands.
+//! Linear paths: location paths without predicates, as sequences of edge labels (Tian et al., section 3.2).
+//!
+//! `/a//b/@c` has four edges: the element `a`, a *gap* for the `//`, the element `b` and the attribute `c`. Only
+//! downward steps have edges, so a path is cut off at a step such as `..`.
 
 use sardonyx_query::ir::alternatives::shown;
 use sardonyx_query::ir::cells::{Axis, NodeTest, Step};
 use sardonyx_query::ir::symbols::{NameTest, Symbol, SymbolTable};
 use smallvec::SmallVec;
 
-/// What one edge of the path automaton consumes.
+/// The input that an edge of the path automaton consumes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 #[repr(u32)]
 pub enum EdgeKind {
-    /// One element, a child.
+    /// A child element.
     Element = 0,
-    /// One attribute of the current element; always last.
+    /// An attribute, which ends the path.
     Attribute = 1,
-    /// One text node child; always last.
+    /// A text child, which ends the path.
     Text = 2,
-    /// Any number of elements, none included: the `//` between two steps.
+    /// Zero or more levels of elements: the `//` between two steps.
     Gap = 3,
-    /// A value that is computed at the current node; always last.
+    /// A value computed at the current node, which ends the path.
     Computed = 4,
 }
 
-/// An edge label in four bytes: kind and name test.
+/// An edge label. The top two bits hold the kind, and the others hold the name test's symbol plus 1, or 0 for any name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, bytemuck::Pod, bytemuck::Zeroable)]
 #[repr(transparent)]
 pub struct Edge(u32);
@@ -29,25 +32,22 @@ pub struct Edge(u32);
 const TEST_BITS: u32 = 30;
 
 impl Edge {
-    /// The gap edge.
-    pub const GAP: Edge = Edge((EdgeKind::Gap as u32) << TEST_BITS);
-    /// Any text node.
-    pub const TEXT: Edge = Edge((EdgeKind::Text as u32) << TEST_BITS);
+    pub(crate) const GAP: Edge = Edge((EdgeKind::Gap as u32) << TEST_BITS);
+    pub(crate) const TEXT: Edge = Edge((EdgeKind::Text as u32) << TEST_BITS);
 
-    /// An edge whose test is a symbol, or any name.
+    /// Creates an edge that tests for `symbol`, or accepts any name if that is `None`.
     pub fn new(kind: EdgeKind, symbol: Option<Symbol>) -> Edge {
         let test = symbol.map_or(0, |symbol| symbol + 1);
         debug_assert!(test < 1 << TEST_BITS);
         Edge((kind as u32) << TEST_BITS | test)
     }
 
-    /// A computed value of this number. Of all edges these come last.
+    /// The edge to a computed value. These edges sort after all others.
     pub fn computed(number: u32) -> Edge {
-        // A gap has no test, so that its kind serves both.
+        // A gap has no name test, so the gap's kind bits with a non-zero test are free for computed values.
         Edge((EdgeKind::Gap as u32) << TEST_BITS | (number + 1))
     }
 
-    /// What it consumes.
     #[inline]
     pub fn kind(self) -> EdgeKind {
         match self.0 >> TEST_BITS {
@@ -59,17 +59,16 @@ impl Edge {
         }
     }
 
-    /// The number of its computed value, if it is one.
-    pub fn computed_number(self) -> Option<u32> {
+    pub(crate) fn computed_number(self) -> Option<u32> {
         (self.kind() == EdgeKind::Computed).then(|| (self.0 & ((1 << TEST_BITS) - 1)) - 1)
     }
 
-    /// Whether everything that passes the other edge passes this one.
+    /// Whether every node that passes `other` also passes this edge.
     fn covers(self, other: Edge) -> bool {
         self == other || self.kind() == other.kind() && self.symbol().is_none()
     }
 
-    /// Its name test; `None` for any name (and for text and gaps).
+    /// The name test, or `None` for a wildcard, a text node or a gap.
     #[inline]
     pub fn symbol(self) -> Option<Symbol> {
         let test = self.0 & ((1 << TEST_BITS) - 1);
@@ -77,38 +76,40 @@ impl Edge {
     }
 }
 
-/// Whether a node behind `path` is there only if a node behind `general` is, from the same node on.
+/// Whether the existence of `path` implies the existence of `general`, from the same context node.
 ///
-/// Between two gaps, the earliest place where the edges fit is the best one, because `path` may go on behind them.
-pub fn implies(path: &[Edge], general: &[Edge]) -> bool {
+/// The pieces between the gaps of `general` are matched greedily. The earliest position is always the best, because
+/// `path` may continue beyond the match.
+pub(crate) fn implies(path: &[Edge], general: &[Edge]) -> bool {
     let mut rest = path;
     for (number, edges) in general.split(|edge| *edge == Edge::GAP).enumerate() {
         let fits = |from: &[Edge]| {
             from.len() >= edges.len() && edges.iter().zip(from).all(|(general, edge)| general.covers(*edge))
         };
-        let places = if number == 0 { 0 } else { rest.len() };
-        let Some(at) = (0..=places).find(|at| fits(&rest[*at..])) else { return false };
+        let last_start = if number == 0 { 0 } else { rest.len() };
+        let Some(at) = (0..=last_start).find(|at| fits(&rest[*at..])) else { return false };
         rest = &rest[at + edges.len()..];
     }
     true
 }
 
-/// Most edges of a path: what is longer is followed so far. Copies of paths take memory.
+/// Longer paths are truncated, because patterns hold many copies of a path.
 const MAX_EDGES: usize = 256;
 
-/// A path without branches: the longest beginning of a location path that the automaton can follow.
+/// The longest prefix of a location path that the automaton can follow, starting at the document node. The default
+/// value selects the document node.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct LinearPath {
-    /// Edges from the document node on.
     pub edges: SmallVec<[Edge; 12]>,
-    /// Whether the path ends in a pending gap (`a//`), waiting for the next step.
-    gap: bool,
+    /// The path ends in `//`, whose edge is added together with the next step.
+    has_pending_gap: bool,
     /// Whether a step could not be followed; the edges are then only a necessary condition.
     pub truncated: bool,
 }
 
 impl LinearPath {
-    /// Appends a step (its predicates are not looked at). Does nothing once truncated.
+    /// Appends a step, ignoring its predicates. A step that has no edge truncates the path, and all later steps are
+    /// ignored.
     pub fn push(&mut self, step: &Step) {
         if self.truncated {
             return;
@@ -123,12 +124,12 @@ impl LinearPath {
             (Axis::SelfAxis, NodeTest::Node, _) => return,
             _ if at_leaf => None,
             (Axis::DescendantOrSelf, NodeTest::Node, _) => {
-                self.gap = true;
+                self.has_pending_gap = true;
                 return;
             }
             (Axis::Child, _, Some(symbol)) => Some(Edge::new(EdgeKind::Element, symbol)),
             (Axis::Descendant, _, Some(symbol)) => {
-                self.gap = true;
+                self.has_pending_gap = true;
                 Some(Edge::new(EdgeKind::Element, symbol))
             }
             (Axis::Attribute, _, Some(symbol)) => Some(Edge::new(EdgeKind::Attribute, symbol)),
@@ -136,14 +137,14 @@ impl LinearPath {
             (Axis::Attribute, NodeTest::Node, _) => Some(Edge::new(EdgeKind::Attribute, None)),
             (Axis::Child, NodeTest::Text, _) => Some(Edge::TEXT),
             (Axis::Descendant, NodeTest::Text, _) => {
-                self.gap = true;
+                self.has_pending_gap = true;
                 Some(Edge::TEXT)
             }
             _ => None,
         };
         match edge.filter(|_| self.edges.len() < MAX_EDGES) {
             Some(edge) => {
-                if std::mem::take(&mut self.gap) {
+                if std::mem::take(&mut self.has_pending_gap) {
                     self.edges.push(Edge::GAP);
                 }
                 self.edges.push(edge);
@@ -152,15 +153,16 @@ impl LinearPath {
         }
     }
 
-    /// Whether the edges say exactly what the steps said: nothing was cut off and no gap is left open.
+    /// Whether the edges select exactly the nodes that the steps select.
     ///
-    /// An open gap (`/a//.`) also selects text and comments; the edges so far are then only necessary.
+    /// A truncated path is only a necessary condition. So is a path with a pending gap, since `/a//.` also selects text
+    /// and comments.
     pub fn is_exact(&self) -> bool {
-        !self.truncated && !self.gap
+        !self.truncated && !self.has_pending_gap
     }
 
-    /// Whether no document has several nodes at this path: it has one document node, and one document element.
-    pub fn is_unique(&self) -> bool {
+    /// Whether the path selects at most one node in any document: the document node or the document element.
+    pub(crate) fn is_unique(&self) -> bool {
         match self.edges[..] {
             [] => true,
             [edge] => edge.kind() == EdgeKind::Element,
@@ -168,12 +170,12 @@ impl LinearPath {
         }
     }
 
-    /// The path up to where a step could not be followed, if that is exact.
+    /// The exact path before the point of truncation, or `None` if a gap is pending there.
     pub fn followed(&self) -> Option<LinearPath> {
-        (!self.gap).then(|| self.prefix(self.edges.len()))
+        (!self.has_pending_gap).then(|| self.prefix(self.edges.len()))
     }
 
-    /// The path as text, names as in `Q{uri}local`.
+    /// Prints the path with names of the form `Q{uri}local`.
     pub fn text(&self, symbols: &dyn SymbolTable) -> String {
         self.text_with(|symbol| match symbols.resolve(symbol) {
             NameTest::Expanded("", local) => local.to_owned(),
@@ -183,8 +185,8 @@ impl LinearPath {
         })
     }
 
-    /// The path as text, names in Clark notation: `{uri}local`, and `{*}local` where the namespace does not matter. Of several
-    /// namespaces the URI is their list, see [`alternatives`](sardonyx_query::ir::alternatives).
+    /// Prints the path with names in Clark notation: `{uri}local`, or `{*}local` for any namespace. A test for several
+    /// namespaces has their list as its URI; see [`alternatives`](sardonyx_query::ir::alternatives).
     pub fn clark_text(&self, symbols: &dyn SymbolTable) -> String {
         self.text_with(|symbol| match symbols.resolve(symbol) {
             NameTest::Expanded("", local) => local.to_owned(),
@@ -214,18 +216,17 @@ impl LinearPath {
         text
     }
 
-    /// Number of steps.
+    /// The number of edges other than gaps.
     pub fn step_count(&self) -> usize {
         self.edges.iter().filter(|edge| **edge != Edge::GAP).count()
     }
 
-    /// Its first edges as a path.
     pub fn prefix(&self, edges: usize) -> LinearPath {
-        LinearPath { edges: self.edges[..edges].into(), gap: false, truncated: false }
+        LinearPath { edges: self.edges[..edges].into(), has_pending_gap: false, truncated: false }
     }
 
-    /// Number of steps with a name.
-    pub fn named_count(&self) -> usize {
+    /// The number of steps with a name test.
+    pub(crate) fn named_count(&self) -> usize {
         self.edges.iter().filter(|edge| edge.symbol().is_some()).count()
     }
 }

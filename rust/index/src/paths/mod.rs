@@ -1,13 +1,18 @@
-//! Shared path matching: all linear paths of a population as one trie-shaped NFA, run through a lazy DFA.
+//! Matches all linear paths of a segment in one pass over a document.
 //!
-//! The NFA is YFilter's (Diao et al., "Path Sharing and Predicate Evaluation for High-Performance XML Filtering",
-//! TODS 2003, §3): one node per distinct path prefix, `//` as a node that loops on every element. The DFA over it is
-//! built only where documents lead (Green et al., "Processing XML Streams with Deterministic Automata", ICDT 2003).
+//! The paths form a trie, which is the NFA of YFilter (Diao et al., "Path Sharing and Predicate Evaluation for
+//! High-Performance XML Filtering", TODS 2003, section 3). It has a node for each distinct path prefix, and `//` is a
+//! node that loops on every element. A DFA is built over it lazily, only for the paths that occur in documents (Green
+//! et al., "Processing XML Streams with Deterministic Automata", ICDT 2003).
 
-mod lazy;
+mod lazy_dfa;
 mod linear;
+mod reach;
 mod trie;
 
-pub use lazy::{Class, DEAD, PathCache, StateId};
-pub use linear::{Edge, EdgeKind, LinearPath, implies};
-pub use trie::{Ending, FlatTrie, Trie, TrieBuilder, TrieNode};
+pub use lazy_dfa::{Class, DEAD, PathCache, StateId};
+pub(crate) use linear::implies;
+pub use linear::{Edge, EdgeKind, LinearPath};
+pub(crate) use reach::Reach;
+pub(crate) use trie::PathSuffix;
+pub use trie::{FlatTrie, Trie, TrieBuilder, TrieNode};

@@ -1,13 +1,13 @@
-//! The path NFA: a trie of edges, flat.
+//! The trie of all linear paths of a segment, which serves as an NFA.
 //!
-//! Nodes are numbered breadth-first, so that the edges of one node are neighbours and the node behind edge `e` is
-//! `e + 1`: a node costs its edge label and one offset.
+//! The stored trie is two flat arrays. Nodes are numbered breadth-first, so the edges of a node are consecutive and
+//! edge `e` leads to node `e + 1`. A node therefore takes only one edge label and one offset.
 
 use super::linear::{Edge, EdgeKind, LinearPath};
 use foldhash::fast::FixedState;
 use hashbrown::HashMap;
 
-/// Number of a trie node; 0 is the document node.
+/// A node of the trie, which identifies a linear path. Node 0 is the empty path.
 pub type TrieNode = u32;
 
 /// A trie under construction; node numbers are provisional until [`TrieBuilder::freeze`].
@@ -24,12 +24,12 @@ impl Default for TrieBuilder {
 }
 
 impl TrieBuilder {
-    /// Adds a path; returns its (provisional) node.
+    /// Adds a path, and returns its provisional node.
     pub fn insert(&mut self, path: &LinearPath) -> TrieNode {
         path.edges.iter().fold(0, |node, edge| self.follow(node, *edge))
     }
 
-    /// The node behind an edge, which is added if it is new.
+    /// Returns the target of an edge, adding the edge if it is new.
     pub fn follow(&mut self, node: TrieNode, edge: Edge) -> TrieNode {
         let next = self.parents.len() as TrieNode;
         *self.edges.entry((node, edge)).or_insert_with(|| {
@@ -38,17 +38,17 @@ impl TrieBuilder {
         })
     }
 
-    /// Number of nodes.
+    /// The number of nodes, including the root.
     pub fn len(&self) -> usize {
         self.parents.len()
     }
 
-    /// Whether only the document node is there.
+    /// Whether the trie has only its root.
     pub fn is_empty(&self) -> bool {
         self.parents.len() == 1
     }
 
-    /// The flat form and, for each provisional number, the final one.
+    /// Renumbers the nodes breadth-first. Returns the flat trie, and the final number of each provisional node.
     pub fn freeze(self) -> (FlatTrie, Vec<TrieNode>) {
         let count = self.parents.len();
         let mut children: Vec<(TrieNode, Edge, TrieNode)> = self
@@ -72,9 +72,9 @@ impl TrieBuilder {
         order.push(0);
         let mut at = 0;
         while at < order.len() {
-            let old = order[at] as usize;
+            let provisional = order[at] as usize;
             flat.starts.push(flat.edges.len() as u32);
-            for (_, edge, child) in &children[first[old]..first[old + 1]] {
+            for (_, edge, child) in &children[first[provisional]..first[provisional + 1]] {
                 flat.edges.push(*edge);
                 numbers[*child as usize] = order.len() as TrieNode;
                 order.push(*child);
@@ -86,55 +86,54 @@ impl TrieBuilder {
     }
 }
 
-/// The arrays of a frozen trie, owned.
+/// The owned arrays of a finished trie.
 #[derive(Debug, Default)]
 pub struct FlatTrie {
-    /// For each node, where its edges start; one more at the end.
+    /// Node `n` has the edges `starts[n]..starts[n + 1]`.
     pub starts: Vec<u32>,
     /// Edge labels, sorted within a node; edge `e` leads to node `e + 1`.
     pub edges: Vec<Edge>,
 }
 
 impl FlatTrie {
-    /// The last edges of each node's path, last first.
-    pub fn endings(&self) -> Vec<Ending> {
-        let mut endings = vec![[Edge::GAP; 3]; self.edges.len() + 1];
-        for node in 0..endings.len() {
-            let [last, before, _] = endings[node];
+    /// The suffix of each node's path. Sorting by suffix brings together the paths that can match the same document
+    /// node.
+    pub(crate) fn suffixes(&self) -> Vec<PathSuffix> {
+        let mut suffixes = vec![[Edge::GAP; 3]; self.edges.len() + 1];
+        for node in 0..suffixes.len() {
+            let [last, before, _] = suffixes[node];
             for edge in self.starts[node]..self.starts[node + 1] {
-                // The parents of a node come before it.
-                endings[edge as usize + 1] = [self.edges[edge as usize], last, before];
+                // A parent precedes its children, so its suffix is already known.
+                suffixes[edge as usize + 1] = [self.edges[edge as usize], last, before];
             }
         }
-        endings
+        suffixes
     }
 }
 
-/// The last edges of a path, last first; gaps where it has fewer.
-pub type Ending = [Edge; 3];
+/// The last three edges of a path in reverse order, padded with gaps.
+pub(crate) type PathSuffix = [Edge; 3];
 
-/// A frozen trie, borrowed (from memory or from a memory map).
+/// The arrays of a [`FlatTrie`], borrowed from the heap or from a mapped file.
 #[derive(Clone, Copy, Debug)]
 pub struct Trie<'a> {
-    /// See [`FlatTrie::starts`].
     pub starts: &'a [u32],
-    /// See [`FlatTrie::edges`].
     pub edges: &'a [Edge],
 }
 
 impl<'a> Trie<'a> {
-    /// The edges of a node, and the number of the node behind the first of them.
+    /// The outgoing edges of a node, and the target of the first edge. The other targets follow consecutively.
     #[inline]
-    pub fn edges_of(&self, node: TrieNode) -> (&'a [Edge], TrieNode) {
+    pub(crate) fn edges_of(&self, node: TrieNode) -> (&'a [Edge], TrieNode) {
         let (start, end) = (self.starts[node as usize], self.starts[node as usize + 1]);
         (&self.edges[start as usize..end as usize], start + 1)
     }
 
-    /// The node behind an edge.
+    /// The target of an edge, if the node has that edge.
     #[inline]
     pub fn follow(&self, node: TrieNode, edge: Edge) -> Option<TrieNode> {
         let (edges, first) = self.edges_of(node);
-        // Most nodes have a handful of edges: a scan beats a search there.
+        // Most nodes have few edges, for which a linear scan beats a binary search.
         let found = if edges.len() <= 8 {
             edges.iter().position(|candidate| *candidate == edge)
         } else {
@@ -143,24 +142,23 @@ impl<'a> Trie<'a> {
         found.map(|at| first + at as TrieNode)
     }
 
-    /// The numbers of the values that are computed where a path leads to this node.
+    /// The numbers of the values to compute at each document node that matches this trie node.
     pub fn computed(&self, node: TrieNode) -> impl Iterator<Item = u32> + use<'a> {
-        // Their edges are the last ones.
+        // Edges to computed values sort last.
         self.edges_of(node).0.iter().rev().map_while(|edge| edge.computed_number())
     }
 
     /// Whether this node loops on every element, that is, whether a gap edge leads to it.
     #[inline]
-    pub fn is_gap(&self, node: TrieNode) -> bool {
+    pub(crate) fn is_gap(&self, node: TrieNode) -> bool {
         node > 0 && self.edges[node as usize - 1].kind() == EdgeKind::Gap
     }
 
-    /// Number of nodes.
+    /// The number of nodes, including the root.
     pub fn len(&self) -> usize {
         self.starts.len().saturating_sub(1)
     }
 
-    /// Whether the trie has no node at all.
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }
@@ -168,11 +166,11 @@ impl<'a> Trie<'a> {
 
 #[cfg(test)]
 mod tests {
-    use super::super::linear::EdgeKind;
     use super::*;
+    use crate::paths::linear::EdgeKind;
 
     #[test]
-    fn endings_are_the_last_edges_backwards() {
+    fn suffixes_are_the_last_edges_backwards() {
         let edge = |symbol| Edge::new(EdgeKind::Element, Some(symbol));
         let paths = [vec![edge(1)], vec![edge(2), Edge::GAP, edge(1), edge(3)], vec![edge(2), edge(1)]];
         let mut trie = TrieBuilder::default();
@@ -183,12 +181,12 @@ mod tests {
         };
         let nodes: Vec<TrieNode> = paths.iter().map(&mut insert).collect();
         let (flat, numbers) = trie.freeze();
-        let endings = flat.endings();
-        assert_eq!(endings.len(), 7);
-        assert_eq!(endings[0], [Edge::GAP; 3]);
+        let suffixes = flat.suffixes();
+        assert_eq!(suffixes.len(), 7);
+        assert_eq!(suffixes[0], [Edge::GAP; 3]);
         for (path, node) in paths.iter().zip(nodes) {
             let mut backwards = path.iter().rev().copied().chain(std::iter::repeat(Edge::GAP));
-            assert_eq!(endings[numbers[node as usize] as usize], [(); 3].map(|()| backwards.next().unwrap()));
+            assert_eq!(suffixes[numbers[node as usize] as usize], [(); 3].map(|()| backwards.next().unwrap()));
         }
     }
 }

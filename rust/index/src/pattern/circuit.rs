@@ -1,101 +1,98 @@
-//! Circuits: a query as `and`, `or` and `not` of atoms, each asked of the node at which the query asks for it.
+//! Translates a filter into a circuit: a tree of `and`, `or` and `not` over atoms.
 //!
-//! A [`Pattern`](super::Pattern) multiplies alternatives out, and drops what it cannot say. A circuit keeps the shape of the
-//! query, so it is no larger than the query, and it is always exact: a part that no posting answers stays an expression,
-//! which is evaluated at the nodes that the other parts leave.
+//! A [`Pattern`](super::Pattern) multiplies alternatives out, and drops the conditions that it cannot express. A
+//! circuit keeps the structure of the filter, so it is no larger than the filter, and it is always exact. A condition
+//! that no posting answers stays an expression, which is evaluated only at the nodes that pass the other conditions.
 
-use super::derive::{Place, parts_at};
-use super::parts::Part;
+use super::derive::{ContextPath, disjuncts_at};
+use super::dnf::Disjunct;
 use super::{Atom, AtomTest, Leaf, TOP};
-use crate::paths::{Edge, LinearPath};
-use crate::predicates::circuits::Reach;
+use crate::paths::{Edge, LinearPath, Reach};
 use sardonyx_query::ir::cells::{ConstantRef, Expr, ExprId, Function, NONE, PathStart, Query, StepId};
 use sardonyx_query::ir::semantics::is_positional_list;
 
-/// A condition on one node, its context. That of the whole query is the document node.
+/// A condition on a context node. The context of the whole filter is the document node, and each `Branch` sets a new
+/// context for its child.
 #[derive(Clone, Debug)]
 pub(crate) enum Circuit {
-    /// All of them hold.
     All(Vec<Circuit>),
-    /// One of them holds.
     Any(Vec<Circuit>),
-    /// It does not hold.
     Not(Box<Circuit>),
-    /// The atom, which has a posting, holds at a node within reach.
+    /// The atom's posting was hit at a node within reach of the context.
     Leaf(Atom, Reach),
-    /// A node of this path is within reach, and is a context at which the circuit holds.
+    /// Some node of the path is within reach of the context, and satisfies the child circuit.
     Branch(LinearPath, Reach, Box<Circuit>),
-    /// The expression is true.
+    /// The expression has to be evaluated at the context.
     Evaluated(ExprId),
 }
 
 impl Circuit {
-    /// The circuit of a query. Its leaves are atoms for which `is_usable` holds.
+    /// Builds the circuit of a filter. Only atoms that pass `is_usable` become leaves.
     pub(crate) fn new(query: &Query<'_>, constants: &[ConstantRef<'_>], is_usable: &dyn Fn(&Atom) -> bool) -> Circuit {
-        Wiring { query, constants, is_usable }.holds(query.root, &LinearPath::default())
+        CircuitBuilder { query, constants, is_usable }.condition(query.root, &LinearPath::default())
     }
 
-    fn parts(&self) -> &[Circuit] {
+    fn children(&self) -> &[Circuit] {
         match self {
-            Circuit::All(parts) | Circuit::Any(parts) => parts,
-            Circuit::Not(part) | Circuit::Branch(_, _, part) => std::slice::from_ref(part),
+            Circuit::All(children) | Circuit::Any(children) => children,
+            Circuit::Not(child) | Circuit::Branch(_, _, child) => std::slice::from_ref(child),
             Circuit::Leaf(..) | Circuit::Evaluated(_) => &[],
         }
     }
 
-    /// Whether it, or a part of it, passes a test.
+    /// Whether this circuit or any descendant passes `test`.
     pub(crate) fn has(&self, test: &dyn Fn(&Circuit) -> bool) -> bool {
-        test(self) || self.parts().iter().any(|part| part.has(test))
+        test(self) || self.children().iter().any(|child| child.has(test))
     }
 
-    /// Whether it, or a part of it that is not negated, passes a test.
+    /// Like [`Self::has`], but does not look below a `Not`.
     pub(crate) fn has_positive(&self, test: &dyn Fn(&Circuit) -> bool) -> bool {
-        test(self) || !matches!(self, Circuit::Not(_)) && self.parts().iter().any(|part| part.has_positive(test))
+        test(self) || !matches!(self, Circuit::Not(_)) && self.children().iter().any(|child| child.has_positive(test))
     }
 
-    /// Whether it has a path of which only some nodes need be looked at: those to which postings lead.
+    /// Whether some repeatable branch has to be tried only at the nodes that contain a hit.
     pub(crate) fn skips_nodes(&self) -> bool {
-        self.has(&|part| matches!(part, Circuit::Branch(path, _, below) if !path.is_unique() && below.is_located()))
+        self.has(&|child| matches!(child, Circuit::Branch(path, _, below) if !path.is_unique() && below.requires_hit()))
     }
 
-    /// Whether it holds only at contexts to which the nodes of postings lead.
-    fn is_located(&self) -> bool {
+    /// Whether the circuit can hold only at a context that contains a hit.
+    fn requires_hit(&self) -> bool {
         match self {
-            Circuit::All(parts) => parts.iter().any(Circuit::is_located),
-            Circuit::Any(parts) => parts.iter().all(Circuit::is_located),
+            Circuit::All(children) => children.iter().any(Circuit::requires_hit),
+            Circuit::Any(children) => children.iter().all(Circuit::requires_hit),
             Circuit::Leaf(_, reach) => *reach != Reach::DOCUMENT,
-            Circuit::Branch(_, reach, below) => *reach != Reach::DOCUMENT && below.is_located(),
+            Circuit::Branch(_, reach, below) => *reach != Reach::DOCUMENT && below.requires_hit(),
             Circuit::Not(_) | Circuit::Evaluated(_) => false,
         }
     }
 
-    /// Whether postings leave a part to be evaluated.
     pub(crate) fn evaluates(&self) -> bool {
         self.has(&|part| matches!(part, Circuit::Evaluated(_)))
     }
 
-    /// `or` or `and` of some circuits; those that evaluate something come last.
-    fn joined(is_any: bool, members: impl IntoIterator<Item = Circuit>) -> Circuit {
-        let mut parts = Vec::new();
+    /// Builds a flattened `Any` or `All`. Children that need the evaluator go last, so that cheaper children can decide
+    /// first.
+    fn connective(is_any: bool, members: impl IntoIterator<Item = Circuit>) -> Circuit {
+        let mut children = Vec::new();
         for member in members {
             match (member, is_any) {
-                (Circuit::Any(own), true) | (Circuit::All(own), false) => parts.extend(own),
-                (member, _) => parts.push(member),
+                (Circuit::Any(nested), true) | (Circuit::All(nested), false) => children.extend(nested),
+                (member, _) => children.push(member),
             }
         }
-        parts.sort_by_cached_key(Circuit::evaluates);
-        match parts.len() {
-            1 => parts.remove(0),
-            _ if is_any => Circuit::Any(parts),
-            _ => Circuit::All(parts),
+        children.sort_by_cached_key(Circuit::evaluates);
+        match children.len() {
+            1 => children.remove(0),
+            _ if is_any => Circuit::Any(children),
+            _ => Circuit::All(children),
         }
     }
 
-    /// A leaf or a branch whose path begins with `context`, as a condition on the nodes of that path.
+    /// Sets the reach of a leaf or branch whose path starts with `context`.
     ///
-    /// The depths of two nodes tell whether steps lead from one to the other, unless a gap follows the first step. Then the
-    /// step before the gap becomes a branch.
-    fn below(mut self, context: &LinearPath) -> Circuit {
+    /// The depths of two nodes show whether the remaining steps connect them, unless a gap follows the first step. In
+    /// that case, the step before the gap becomes an additional branch.
+    fn relative_to(mut self, context: &LinearPath) -> Circuit {
         let start = context.edges.len();
         while let Circuit::Leaf(Atom { path, .. }, reach) | Circuit::Branch(path, reach, _) = &mut self
             && !context.is_unique()
@@ -111,52 +108,54 @@ impl Circuit {
     }
 }
 
-struct Wiring<'w> {
+struct CircuitBuilder<'w> {
     query: &'w Query<'w>,
     constants: &'w [ConstantRef<'w>],
     is_usable: &'w dyn Fn(&Atom) -> bool,
 }
 
-impl Wiring<'_> {
-    /// Whether an expression is true at a node of a path.
-    fn holds(&self, expr: ExprId, context: &LinearPath) -> Circuit {
-        let wired = match self.query.expr(expr) {
+impl CircuitBuilder<'_> {
+    /// The circuit for "`expr` is true at a node of the path `context`".
+    fn condition(&self, expr: ExprId, context: &LinearPath) -> Circuit {
+        let circuit = match self.query.expr(expr) {
             Expr::And(..) => Some(self.junction(false, expr, context)),
             Expr::Or(..) => Some(self.junction(true, expr, context)),
             Expr::Call(Function::Boolean, arguments) => {
-                self.query.list(arguments).next().map(|operand| self.holds(operand, context))
+                self.query.list(arguments).next().map(|operand| self.condition(operand, context))
             }
             Expr::Call(Function::Not, arguments) => {
-                // What ends in an error is neither true nor false. Predicates do not pass their errors on.
+                // An operand that raises an error is neither true nor false, so `Not` would be wrong. Paths are safe,
+                // because predicates do not propagate errors.
                 let is_known = |operand: &ExprId| {
                     !self.query.facts(*operand).can_fail()
                         || matches!(self.query.expr(*operand), Expr::Path(PathStart::Root | PathStart::Context, _))
                 };
                 let operand = self.query.list(arguments).next().filter(is_known);
-                operand.map(|operand| Circuit::Not(Box::new(self.holds(operand, context))))
+                operand.map(|operand| Circuit::Not(Box::new(self.condition(operand, context))))
             }
             Expr::Path(PathStart::Context, first) => self.path(expr, first, context),
             Expr::Path(PathStart::Root, first) if context.edges.is_empty() => self.path(expr, first, context),
             _ => None,
         };
-        wired.unwrap_or_else(|| self.by_pattern(expr, context))
+        circuit.unwrap_or_else(|| self.by_pattern(expr, context))
     }
 
-    /// A chain of `or`, or of `and`.
+    /// The circuit of a chain of `or` (`is_any`) or of `and`.
     fn junction(&self, is_any: bool, expr: ExprId, context: &LinearPath) -> Circuit {
-        let (mut open, mut members) = (vec![expr], Vec::new());
-        while let Some(expr) = open.pop() {
+        let (mut stack, mut members) = (vec![expr], Vec::new());
+        while let Some(expr) = stack.pop() {
             match (self.query.expr(expr), is_any) {
-                (Expr::Or(a, b), true) | (Expr::And(a, b), false) => open.extend([b, a]),
-                _ => members.push(self.holds(expr, context)),
+                (Expr::Or(a, b), true) | (Expr::And(a, b), false) => stack.extend([b, a]),
+                _ => members.push(self.condition(expr, context)),
             }
         }
-        Circuit::joined(is_any, members)
+        Circuit::connective(is_any, members)
     }
 
-    /// Whether a path has nodes; `None` if the automaton cannot follow it, or if its predicates count positions.
+    /// The circuit for "the path selects a node". Returns `None` if the automaton cannot follow the path, or a
+    /// predicate is positional.
     fn path(&self, expr: ExprId, first: StepId, context: &LinearPath) -> Option<Circuit> {
-        // Each stop is the beginning of the path up to a step with predicates, and these.
+        // For each step with predicates, `stops` has the length of the path so far and the predicates.
         let (mut path, mut stops) = (context.clone(), Vec::new());
         for step in self.query.steps(first) {
             path.push(&step);
@@ -170,63 +169,72 @@ impl Wiring<'_> {
         if !path.is_exact() {
             return None;
         }
-        let (mut at, mut members) = (path.clone(), Vec::new());
+        let (mut current_path, mut members) = (path.clone(), Vec::new());
         for (length, predicates) in stops.into_iter().rev() {
-            if length < at.edges.len() {
+            if length < current_path.edges.len() {
                 let outer = path.prefix(length);
-                members = vec![Wiring::branch(std::mem::replace(&mut at, outer), members).below(&at)];
+                members = vec![
+                    CircuitBuilder::branch(std::mem::replace(&mut current_path, outer), members)
+                        .relative_to(&current_path),
+                ];
             }
-            members.extend(self.query.list(predicates).map(|predicate| self.holds(predicate, &at)));
+            members.extend(self.query.list(predicates).map(|predicate| self.condition(predicate, &current_path)));
         }
-        let whole = match at.edges.len() > context.edges.len() {
-            true => Wiring::branch(at, members).below(context),
-            false => Circuit::joined(false, members),
+        let whole = match current_path.edges.len() > context.edges.len() {
+            true => CircuitBuilder::branch(current_path, members).relative_to(context),
+            false => Circuit::connective(false, members),
         };
-        let is_of_no_use = whole.evaluates() && !whole.has(&|part| matches!(part, Circuit::Leaf(..)));
-        Some(if is_of_no_use { Circuit::Evaluated(expr) } else { whole })
+        let is_useless = whole.evaluates() && !whole.has(&|child| matches!(child, Circuit::Leaf(..)));
+        Some(if is_useless { Circuit::Evaluated(expr) } else { whole })
     }
 
-    /// A node of a path at which some circuits hold.
+    /// The circuit for "some node of `path` satisfies all `members`".
     fn branch(path: LinearPath, members: Vec<Circuit>) -> Circuit {
         if members.is_empty() {
             return Circuit::Leaf(Atom { path, value: None, test: AtomTest::Exists }, Reach::DOCUMENT);
         }
-        Circuit::Branch(path, Reach::DOCUMENT, Box::new(Circuit::joined(false, members)))
+        Circuit::Branch(path, Reach::DOCUMENT, Box::new(Circuit::connective(false, members)))
     }
 
-    /// A comparison, or anything else that is no connective: its atoms if they decide it, else the expression, together with
-    /// the constants that it needs.
+    /// Translates any other expression, such as a comparison, through its pattern. If the atoms are exact, they replace
+    /// the expression. Otherwise the expression is evaluated, after the most selective atom of each alternative has
+    /// been tested.
     fn by_pattern(&self, expr: ExprId, context: &LinearPath) -> Circuit {
-        let (parts, branches, Place { branch: own, .. }) = parts_at(self.query, self.constants, expr, context);
+        let (disjuncts, branches, ContextPath { branch: context_branch, .. }) =
+            disjuncts_at(self.query, self.constants, expr, context);
         let is_usable =
             |leaf: &&Leaf| leaf.atom.test.alternatives().all(AtomTest::is_posting) && (self.is_usable)(&leaf.atom);
-        let wired = |leaf: &Leaf| {
+        let leaf_circuit = |leaf: &Leaf| {
             let mut branch = leaf.branch;
-            while branch > own {
+            while branch > context_branch {
                 branch = branches[branch].above;
             }
             let leaves = leaf.atom.test.alternatives().map(|test| {
                 let leaf = Circuit::Leaf(Atom { test, ..leaf.atom.clone() }, Reach::DOCUMENT);
-                // A path from the root does not begin at the context.
-                if branch == own { leaf.below(context) } else { leaf }
+                // An absolute path does not depend on the context.
+                if branch == context_branch { leaf.relative_to(context) } else { leaf }
             });
-            Circuit::joined(true, leaves)
+            Circuit::connective(true, leaves)
         };
-        let exactly = |part: &Part| {
-            let leaves = || part.leaves.iter().filter(|leaf| !leaf.follows);
-            let are_apart = leaves().count() == 1 || leaves().all(|leaf| leaf.branch == own || leaf.branch == TOP);
-            let decide =
-                part.is_exact && part.exclusions.is_empty() && are_apart && leaves().all(|leaf| is_usable(&leaf));
-            decide.then(|| Circuit::joined(false, leaves().map(wired)))
+        let exact_circuit = |disjunct: &Disjunct| {
+            let leaves = || disjunct.leaves.iter().filter(|leaf| !leaf.is_implied);
+            let are_independent =
+                leaves().count() == 1 || leaves().all(|leaf| leaf.branch == context_branch || leaf.branch == TOP);
+            let decide = disjunct.is_exact
+                && disjunct.exclusions.is_empty()
+                && are_independent
+                && leaves().all(|leaf| is_usable(&leaf));
+            decide.then(|| Circuit::connective(false, leaves().map(leaf_circuit)))
         };
-        if let Some(alternatives) = parts.iter().map(exactly).collect::<Option<Vec<Circuit>>>() {
-            return Circuit::joined(true, alternatives);
+        if let Some(alternatives) = disjuncts.iter().map(exact_circuit).collect::<Option<Vec<Circuit>>>() {
+            return Circuit::connective(true, alternatives);
         }
-        let needed = |part: &Part| {
-            let constants = part.leaves.iter().filter(|leaf| leaf.atom.test.is_looked_up()).filter(is_usable);
-            constants.min_by_key(|leaf| leaf.atom.rank()).map(wired)
+        let needed = |disjunct: &Disjunct| {
+            let constants = disjunct.leaves.iter().filter(|leaf| leaf.atom.test.is_looked_up()).filter(is_usable);
+            constants.min_by_key(|leaf| leaf.atom.rank()).map(leaf_circuit)
         };
-        let needed = parts.iter().map(needed).collect::<Option<Vec<Circuit>>>().map(|any| Circuit::joined(true, any));
-        Circuit::joined(false, needed.into_iter().chain([Circuit::Evaluated(expr)]))
+        let needed =
+            disjuncts.iter().map(needed).collect::<Option<Vec<Circuit>>>().map(|any| Circuit::connective(true, any));
+        Circuit::connective(false, needed.into_iter().chain([Circuit::Evaluated(expr)]))
     }
 }

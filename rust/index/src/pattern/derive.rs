@@ -1,7 +1,11 @@
-//! From an expression to its pattern.
+//! Derives the [`Pattern`] of a filter, by recursion over its normal form.
+//!
+//! Each rule returns a [`Dnf`] that holds whenever its expression is true. A rule may always require less, provided
+//! that it marks the result as inexact; `Dnf::empty(false)` requires nothing, and is the fallback for unknown
+//! expressions. A rule must never require more, or the index would miss matches.
 
-use super::parts::{Part, Parts};
-use super::value::{Value, is_constant, own_slots};
+use super::computed::{ComputedValue, computed_slots, is_constant};
+use super::dnf::{Disjunct, Dnf};
 use super::{Atom, AtomTest, Branch, Conjunction, Exclusion, Leaf, Pattern, TOP, constant_class};
 use crate::paths::LinearPath;
 use sardonyx_query::ir::cells::{
@@ -10,55 +14,58 @@ use sardonyx_query::ir::cells::{
 use sardonyx_query::ir::semantics::{Type, static_type};
 use smallvec::smallvec;
 
-/// Of more branches nothing is known: each conjunction has a copy of them.
+/// Steps beyond this limit get no branch, because each conjunction holds a copy of all branches.
 const MAX_BRANCHES: usize = 128;
 
 pub(super) fn derive(query: &Query<'_>, constants: &[ConstantRef<'_>]) -> Pattern {
-    let mut deriver = Deriver::new(query, constants);
-    let parts = deriver.holds(query.root, Some(&Place::default())).0;
-    let count = parts.len();
-    let conjunctions = parts.into_iter().enumerate().map(|(number, Part { leaves, mut exclusions, is_exact })| {
-        let is_last = number + 1 == count;
-        let branches = if is_last { std::mem::take(&mut deriver.branches) } else { deriver.branches.clone() };
-        exclusions.retain(|_| is_exact);
-        let mut conjunction = Conjunction { leaves, branches, is_exact: is_exact && exclusions.is_empty(), exclusions };
-        conjunction.simplify();
-        conjunction
-    });
+    let mut deriver = PatternDeriver::new(query, constants);
+    let disjuncts = deriver.holds(query.root, Some(&ContextPath::default())).0;
+    let count = disjuncts.len();
+    let conjunctions =
+        disjuncts.into_iter().enumerate().map(|(number, Disjunct { leaves, mut exclusions, is_exact })| {
+            let is_last = number + 1 == count;
+            let branches = if is_last { std::mem::take(&mut deriver.branches) } else { deriver.branches.clone() };
+            exclusions.retain(|_| is_exact);
+            let mut conjunction =
+                Conjunction { leaves, branches, is_exact: is_exact && exclusions.is_empty(), exclusions };
+            conjunction.simplify();
+            conjunction
+        });
     let conjunctions = conjunctions.collect();
     Pattern { conjunctions, has_alternatives: deriver.has_alternatives || count > 1 }
 }
 
-/// The conjunctions of a subexpression at the nodes of a path, their branches, and the place of these nodes.
-pub(super) fn parts_at(
+/// Derives a subexpression at the nodes of `path`, for a circuit. Returns the disjuncts, their branches, and the
+/// context that stands for `path`.
+pub(super) fn disjuncts_at(
     query: &Query<'_>,
     constants: &[ConstantRef<'_>],
     expr: ExprId,
     path: &LinearPath,
-) -> (Vec<Part>, Vec<Branch>, Place) {
-    let mut deriver = Deriver::new(query, constants);
-    let mut place = Place { path: path.clone(), branch: TOP };
+) -> (Vec<Disjunct>, Vec<Branch>, ContextPath) {
+    let mut deriver = PatternDeriver::new(query, constants);
+    let mut context = ContextPath { path: path.clone(), branch: TOP };
     if !path.edges.is_empty() {
-        deriver.branch(&mut place);
+        deriver.add_branch(&mut context);
     }
-    (deriver.holds(expr, Some(&place)).0, deriver.branches, place)
+    (deriver.holds(expr, Some(&context)).0, deriver.branches, context)
 }
 
-/// The nodes at which an expression is asked for.
+/// The context nodes of a subexpression, as a path from the document node.
 #[derive(Clone, Default)]
-pub(super) struct Place {
+pub(super) struct ContextPath {
     path: LinearPath,
-    /// The last branch on the way to them.
+    /// The innermost branch on that path.
     pub(super) branch: usize,
 }
 
-impl Place {
-    fn leaf(&self, value: Option<Value>, test: AtomTest) -> Leaf {
-        Leaf { atom: Atom { path: self.path.clone(), value, test }, branch: self.branch, follows: false }
+impl ContextPath {
+    fn leaf(&self, value: Option<ComputedValue>, test: AtomTest) -> Leaf {
+        Leaf { atom: Atom { path: self.path.clone(), value, test }, branch: self.branch, is_implied: false }
     }
 }
 
-/// The test of a value that is compared with a constant in this way.
+/// The atom test for `value op constant`, if there is one.
 fn value_test(op: CompareOp, constant: Expr) -> Option<AtomTest> {
     match (constant, op) {
         (Expr::StringConstant(slot) | Expr::NumberConstant(slot), CompareOp::NotEqual) => Some(AtomTest::Unequal(slot)),
@@ -69,28 +76,30 @@ fn value_test(op: CompareOp, constant: Expr) -> Option<AtomTest> {
     }
 }
 
-struct Deriver<'q, 'c> {
+/// The state of one derivation. In its methods, `at` is the context of the expression, or `None` if no linear path
+/// describes the context exactly.
+struct PatternDeriver<'q, 'c> {
     query: &'q Query<'q>,
     constants: &'c [ConstantRef<'c>],
     branches: Vec<Branch>,
     has_alternatives: bool,
 }
 
-impl<'q, 'c> Deriver<'q, 'c> {
+impl<'q, 'c> PatternDeriver<'q, 'c> {
     fn new(query: &'q Query<'q>, constants: &'c [ConstantRef<'c>]) -> Self {
         let top = Branch { path: LinearPath::default(), above: TOP, number: TOP };
-        Deriver { query, constants, branches: vec![top], has_alternatives: false }
+        PatternDeriver { query, constants, branches: vec![top], has_alternatives: false }
     }
 
-    /// Makes the nodes of a place a branch.
-    fn branch(&mut self, place: &mut Place) {
+    /// Makes the context a branch, so that the leaves derived from it must hold below the same node.
+    fn add_branch(&mut self, context: &mut ContextPath) {
         let number = self.branches.len();
-        self.branches.push(Branch { path: place.path.clone(), above: place.branch, number });
-        place.branch = number;
+        self.branches.push(Branch { path: context.path.clone(), above: context.branch, number });
+        context.branch = number;
     }
 
-    /// Where an expression is true at some node of this place; none if it is not known where exactly it is asked.
-    fn holds(&mut self, expr: ExprId, at: Option<&Place>) -> Parts {
+    /// The requirements for `expr` to be true at some context node.
+    fn holds(&mut self, expr: ExprId, at: Option<&ContextPath>) -> Dnf {
         match self.query.expr(expr) {
             Expr::And(a, b) => {
                 let a = self.holds(a, at);
@@ -110,49 +119,52 @@ impl<'q, 'c> Deriver<'q, 'c> {
                 let a = self.not_empty(a, at);
                 a.and(self.not_empty(b, at))
             }
-            _ => Parts::empty(false),
+            _ => Dnf::empty(false),
         }
     }
 
-    /// A condition with what follows from it.
-    fn hinted(&mut self, hint: ExprId, condition: ExprId, at: Option<&Place>) -> Parts {
-        let (mut hints, own) = (self.holds(hint, at), self.holds(condition, at));
-        let is_decided = hints.0.len() == 1 && own.0.iter().all(|part| part.is_exact);
-        for part in &mut hints.0 {
-            part.is_exact = is_decided;
-            part.leaves.iter_mut().for_each(|leaf| leaf.follows |= is_decided);
+    /// Derives a condition together with its hint: a weaker, indexable condition that normalisation has attached.
+    fn hinted(&mut self, hint: ExprId, condition: ExprId, at: Option<&ContextPath>) -> Dnf {
+        let (mut hints, condition_dnf) = (self.holds(hint, at), self.holds(condition, at));
+        let is_decided = hints.0.len() == 1 && condition_dnf.0.iter().all(|disjunct| disjunct.is_exact);
+        for disjunct in &mut hints.0 {
+            disjunct.is_exact = is_decided;
+            disjunct.leaves.iter_mut().for_each(|leaf| leaf.is_implied |= is_decided);
         }
-        // The alternatives of a list say more than that the value is there.
-        if hints.0.len() > 1 { hints } else { own.and(hints) }
+        // A hint with alternatives lists values, which is more selective than the existence that the condition
+        // requires.
+        if hints.0.len() > 1 { hints } else { condition_dnf.and(hints) }
     }
 
-    /// Where a condition is not true: an exclusion, if one posting says where it is.
-    fn negated(&mut self, condition: ExprId, at: Option<&Place>) -> Option<Parts> {
-        let (place, before) = (at?, self.branches.len());
-        let Parts(mut parts) = self.holds(condition, at);
+    /// Derives `not(condition)` as an exclusion. Returns `None` unless the condition is equivalent to a single posting.
+    fn negated(&mut self, condition: ExprId, at: Option<&ContextPath>) -> Option<Dnf> {
+        let (context, before) = (at?, self.branches.len());
+        let Dnf(mut disjuncts) = self.holds(condition, at);
         let branches = self.branches.clone();
         self.branches.truncate(before);
-        let Part { leaves, .. } =
-            parts.pop().filter(|part| parts.is_empty() && part.is_exact && part.exclusions.is_empty())?;
+        let Disjunct { leaves, .. } = disjuncts
+            .pop()
+            .filter(|disjunct| disjuncts.is_empty() && disjunct.is_exact && disjunct.exclusions.is_empty())?;
         let mut inner = Conjunction { leaves, branches, is_exact: true, exclusions: Vec::new() };
         inner.simplify();
-        inner.leaves.retain(|leaf| !leaf.follows);
+        inner.leaves.retain(|leaf| !leaf.is_implied);
         let atom = inner.leaves.pop().filter(|leaf| inner.leaves.is_empty() && leaf.atom.test.is_posting())?.atom;
-        let mut found = Parts::empty(true);
-        // Predicates do not pass their errors on. Anything else has to be false, not unknown.
+        let mut dnf = Dnf::empty(true);
+        // A path is safe, because predicates do not propagate errors. Any other condition must be false and not an
+        // error, so its computed value has to exist.
         if self.query.facts(condition).can_fail() && !matches!(self.query.expr(condition), Expr::Path(..)) {
-            let is_here = atom.value.is_some() && atom.path.edges == place.path.edges;
+            let is_here = atom.value.is_some() && atom.path.edges == context.path.edges;
             if !is_here || matches!(self.query.expr(condition), Expr::General(..)) {
                 return None;
             }
-            found.add(&place.leaf(atom.value.clone(), AtomTest::Exists));
+            dnf.add(&context.leaf(atom.value.clone(), AtomTest::Exists));
         }
-        found.0[0].exclusions.push(Exclusion { atom, place: place.path.clone() });
-        Some(found)
+        dnf.0[0].exclusions.push(Exclusion { atom, context: context.path.clone() });
+        Some(dnf)
     }
 
-    /// What has to be there so that an expression is not the empty sequence.
-    fn not_empty(&mut self, expr: ExprId, at: Option<&Place>) -> Parts {
+    /// The requirements for `expr` not to be the empty sequence.
+    fn not_empty(&mut self, expr: ExprId, at: Option<&ContextPath>) -> Dnf {
         match self.query.expr(expr) {
             Expr::Cast(_, _, a) | Expr::Minus(a) | Expr::Each(a, _) | Expr::Map(a, _) | Expr::Key(_, _, a) => {
                 self.not_empty(a, at)
@@ -165,102 +177,104 @@ impl<'q, 'c> Deriver<'q, 'c> {
         }
     }
 
-    /// A general comparison that the normal form has left: of a sequence that is computed with a string, for example.
-    fn general(&mut self, op: CompareOp, a: ExprId, b: ExprId, at: Option<&Place>) -> Parts {
-        let found = self.not_empty(a, at);
+    /// Derives a general comparison that normalisation has kept, such as that of a computed sequence with a string.
+    fn general(&mut self, op: CompareOp, a: ExprId, b: ExprId, at: Option<&ContextPath>) -> Dnf {
+        let dnf = self.not_empty(a, at);
         match (op, self.query.expr(b)) {
             (CompareOp::Equal, Expr::StringConstant(slot)) if static_type(*self.query, a).is_sequence() => {
-                self.computed(found, a, AtomTest::StringEqual(slot), at)
+                self.add_computed(dnf, a, AtomTest::StringEqual(slot), at)
             }
-            _ => found.and(self.not_empty(b, at)),
+            _ => dnf.and(self.not_empty(b, at)),
         }
     }
 
-    /// Where some node of a node-set passes a test. Whether the leaves say that; else only that there are such nodes.
-    fn nodes(&mut self, expr: ExprId, at: Option<&Place>, test: AtomTest) -> (Parts, bool) {
+    /// The requirements for some node of a node-set to pass `test`. The flag is true if the leaves include the test,
+    /// and false if they only require nodes to exist.
+    fn nodes(&mut self, expr: ExprId, at: Option<&ContextPath>, test: AtomTest) -> (Dnf, bool) {
         match self.query.expr(expr) {
             Expr::Path(start, first) => self.path(start, first, at, test),
             Expr::Union(a, b) => {
-                let ((a, is_tested), (b, also)) = (self.nodes(a, at, test), self.nodes(b, at, test));
-                (a.or(b), is_tested && also)
+                let ((a, is_tested), (b, is_b_tested)) = (self.nodes(a, at, test), self.nodes(b, at, test));
+                (a.or(b), is_tested && is_b_tested)
             }
             Expr::Filter(primary, _) | Expr::Intersect(primary, _) | Expr::Except(primary, _) => {
-                let (found, is_tested) = self.nodes(primary, at, test);
-                (found.inexact(), is_tested)
+                let (dnf, is_tested) = self.nodes(primary, at, test);
+                (dnf.inexact(), is_tested)
             }
-            // `id(…)` selects by value; nothing is known about where.
-            _ => (Parts::empty(false), false),
+            // `id(…)` selects by value, so the path of its nodes is unknown.
+            _ => (Dnf::empty(false), false),
         }
     }
 
-    fn path(&mut self, start: PathStart, first: StepId, at: Option<&Place>, test: AtomTest) -> (Parts, bool) {
-        let mut place = match (start, at) {
-            (PathStart::Root, _) => Place::default(),
-            (PathStart::Context, Some(place)) => place.clone(),
-            (PathStart::Context, None) => return (Parts::empty(false), false),
+    /// Like [`Self::nodes`], for a location path. Each step with predicates becomes a branch.
+    fn path(&mut self, start: PathStart, first: StepId, at: Option<&ContextPath>, test: AtomTest) -> (Dnf, bool) {
+        let mut context = match (start, at) {
+            (PathStart::Root, _) => ContextPath::default(),
+            (PathStart::Context, Some(context)) => context.clone(),
+            (PathStart::Context, None) => return (Dnf::empty(false), false),
             (PathStart::Expr(primary), _) => return (self.nodes(primary, at, AtomTest::Exists).0.inexact(), false),
         };
-        let mut found = Parts::empty(true);
-        // Where steps begin that the path automaton cannot follow.
-        let mut beyond: Option<(Place, StepId)> = None;
+        let mut dnf = Dnf::empty(true);
+        // The first step that the automaton cannot follow, and the context before it.
+        let mut truncation: Option<(ContextPath, StepId)> = None;
         let mut at = first;
         while at != NONE {
             let step = self.query.step(at);
-            place.path.push(&step);
-            if place.path.truncated && beyond.is_none() {
-                beyond = place.path.followed().map(|path| (Place { path, branch: place.branch }, at));
+            context.path.push(&step);
+            if context.path.truncated && truncation.is_none() {
+                truncation = context.path.followed().map(|path| (ContextPath { path, branch: context.branch }, at));
             }
             let has_room = step.predicates == NONE || self.branches.len() < MAX_BRANCHES;
-            let is_known = place.path.is_exact() && has_room;
-            if is_known && step.predicates != NONE && !place.path.edges.is_empty() {
-                self.branch(&mut place);
+            let is_known = context.path.is_exact() && has_room;
+            if is_known && step.predicates != NONE && !context.path.edges.is_empty() {
+                self.add_branch(&mut context);
             }
             for (number, predicate) in self.query.list(step.predicates).enumerate() {
                 if let (true, 0, Axis::Child, Expr::NumberConstant(slot)) =
                     (is_known, number, step.axis, self.query.expr(predicate))
                 {
-                    found.add(&place.leaf(Some(Value::Place(at)), AtomTest::NumberEqual(slot)));
+                    dnf.add(&context.leaf(Some(ComputedValue::Position(at)), AtomTest::NumberEqual(slot)));
                 }
-                found = found.and(self.holds(predicate, is_known.then_some(&place)));
-                if let Some((place, first)) = &beyond {
-                    self.along(predicate, place, (*first, step.next), &mut found);
+                dnf = dnf.and(self.holds(predicate, is_known.then_some(&context)));
+                if let Some((context, first)) = &truncation {
+                    self.add_values_along(predicate, context, (*first, step.next), &mut dnf);
                 }
             }
             at = step.next;
         }
-        let is_linear = place.path.is_exact();
+        let is_linear = context.path.is_exact();
         if !is_linear {
-            found = found.inexact();
+            dnf = dnf.inexact();
         }
-        if place.path.edges.is_empty() {
-            return (found, false);
+        if context.path.edges.is_empty() {
+            return (dnf, false);
         }
-        found.add(&place.leaf(None, if is_linear { test } else { AtomTest::Exists }));
-        (found, is_linear)
+        dnf.add(&context.leaf(None, if is_linear { test } else { AtomTest::Exists }));
+        (dnf, is_linear)
     }
 
-    /// Adds the values that a predicate compares behind steps that the automaton cannot follow.
-    fn along(&self, predicate: ExprId, place: &Place, steps: (StepId, StepId), found: &mut Parts) {
+    /// Indexes the comparisons in a predicate that lies beyond the truncation of its path, as [`ComputedValue::Along`].
+    fn add_values_along(&self, predicate: ExprId, context: &ContextPath, steps: (StepId, StepId), dnf: &mut Dnf) {
         match self.query.expr(predicate) {
             Expr::And(a, b) => {
-                self.along(a, place, steps, found);
-                self.along(b, place, steps, found);
+                self.add_values_along(a, context, steps, dnf);
+                self.add_values_along(b, context, steps, dnf);
             }
             Expr::Compare(op, nodes, value) if op != CompareOp::NotEqual => {
                 if let (Expr::Path(PathStart::Context, first), Some(test)) =
                     (self.query.expr(nodes), value_test(op, self.query.expr(value)))
                 {
-                    found.add(&place.leaf(Some(Value::Along(smallvec![steps, (first, NONE)])), test));
+                    dnf.add(&context.leaf(Some(ComputedValue::Along(smallvec![steps, (first, NONE)])), test));
                 }
             }
             _ => {}
         }
     }
 
-    fn compare(&mut self, op: CompareOp, a: ExprId, b: ExprId, at: Option<&Place>) -> Parts {
+    fn compare(&mut self, op: CompareOp, a: ExprId, b: ExprId, at: Option<&ContextPath>) -> Dnf {
         match (self.is_node_set(a), self.is_node_set(b)) {
             (true, true) => {
-                // Some pair of nodes must compare: neither side may be empty.
+                // The comparison needs a pair of nodes, so neither side may be empty.
                 let a = self.nodes(a, at, AtomTest::Exists).0;
                 a.and(self.nodes(b, at, AtomTest::Exists).0).inexact()
             }
@@ -270,61 +284,61 @@ impl<'q, 'c> Deriver<'q, 'c> {
         }
     }
 
-    /// A node-set against something that is not one.
-    fn compare_nodes(&mut self, op: CompareOp, nodes: ExprId, value: ExprId, at: Option<&Place>) -> Parts {
+    /// Derives the comparison of a node-set with a value of another type.
+    fn compare_nodes(&mut self, op: CompareOp, nodes: ExprId, value: ExprId, at: Option<&ContextPath>) -> Dnf {
         if static_type(*self.query, value) == Type::Boolean {
-            return Parts::empty(false); // an empty node-set counts as false and may well be equal
+            return Dnf::empty(false); // an empty node-set counts as false and may well be equal
         }
         let Some(test) = value_test(op, self.query.expr(value)) else {
             return self.nodes(nodes, at, AtomTest::Exists).0.inexact();
         };
-        let (found, is_tested) = self.nodes(nodes, at, test);
-        if is_tested { found } else { self.computed(found, nodes, test, at) }
+        let (dnf, is_tested) = self.nodes(nodes, at, test);
+        if is_tested { dnf } else { self.add_computed(dnf, nodes, test, at) }
     }
 
-    /// Adds the value of an expression at this place, if it is the same for many subscriptions. It decides, and what was
-    /// known before follows from it.
-    fn computed(&self, mut found: Parts, expr: ExprId, test: AtomTest, at: Option<&Place>) -> Parts {
-        let is_shared = own_slots(self.query, expr).is_some() && !matches!(test, AtomTest::Unequal(_));
-        let Some(place) = at.filter(|_| is_shared) else { return found.inexact() };
+    /// Adds a leaf that tests `expr` as a computed value, if subscriptions can share that value. When the new leaf is
+    /// exact, the earlier leaves are marked as implied.
+    fn add_computed(&self, mut dnf: Dnf, expr: ExprId, test: AtomTest, at: Option<&ContextPath>) -> Dnf {
+        let is_shared = computed_slots(self.query, expr).is_some() && !matches!(test, AtomTest::Unequal(_));
+        let Some(context) = at.filter(|_| is_shared) else { return dnf.inexact() };
         // A string function looks at the first node of a node-set only.
         let is_exact = !(matches!(test, AtomTest::Contains(_) | AtomTest::StartsWith(_)) && self.is_node_set(expr));
-        for part in &mut found.0 {
-            part.is_exact = is_exact;
-            part.exclusions.clear();
-            part.leaves.iter_mut().for_each(|leaf| leaf.follows |= is_exact);
+        for disjunct in &mut dnf.0 {
+            disjunct.is_exact = is_exact;
+            disjunct.exclusions.clear();
+            disjunct.leaves.iter_mut().for_each(|leaf| leaf.is_implied |= is_exact);
         }
-        found.add(&place.leaf(Some(Value::Of(expr)), test));
-        found
+        dnf.add(&context.leaf(Some(ComputedValue::Of(expr)), test));
+        dnf
     }
 
-    /// `string(path) = 'x'`, `normalize-space(path) = 'x'`, `count(path) >= 1` and the like.
-    fn compare_values(&mut self, op: CompareOp, a: ExprId, b: ExprId, at: Option<&Place>) -> Parts {
+    /// Derives a comparison without node-set operands, such as `normalize-space(path) = 'x'` or `count(path) >= 1`.
+    fn compare_values(&mut self, op: CompareOp, a: ExprId, b: ExprId, at: Option<&ContextPath>) -> Dnf {
         let (computed, constant, op) = if is_constant(self.query, b) {
             (a, b, op)
         } else if is_constant(self.query, a) {
             (b, a, op.mirrored())
         } else {
-            return Parts::empty(false);
+            return Dnf::empty(false);
         };
         let value = self.query.expr(constant);
-        let found = self.argument(op, computed, value, at);
+        let dnf = self.argument_requirements(op, computed, value, at);
         let test = match (value, static_type(*self.query, computed)) {
-            // Truth values and numbers compare with texts in ways of their own.
+            // Booleans, and numbers compared with strings, need conversions that no atom test performs.
             (_, Type::Boolean) | (Expr::StringConstant(_), Type::Number) => None,
             _ => value_test(op, value),
         };
         match test {
-            Some(test) => self.computed(found, computed, test, at),
-            None => found.inexact(),
+            Some(test) => self.add_computed(dnf, computed, test, at),
+            None => dnf.inexact(),
         }
     }
 
-    /// What has to be there so that a function of a node-set has such a value.
-    fn argument(&mut self, op: CompareOp, call: ExprId, value: Expr, at: Option<&Place>) -> Parts {
+    /// The requirements on the node-set argument of `call` for `call op value` to be true.
+    fn argument_requirements(&mut self, op: CompareOp, call: ExprId, value: Expr, at: Option<&ContextPath>) -> Dnf {
         let (Expr::Call(function, arguments) | Expr::Apply(function, arguments)) = self.query.expr(call) else {
-            // An order key of nothing is not a number.
-            return if op == CompareOp::NotEqual { Parts::empty(false) } else { self.not_empty(call, at) };
+            // The order key of an empty sequence is NaN, which passes only `!=`.
+            return if op == CompareOp::NotEqual { Dnf::empty(false) } else { self.not_empty(call, at) };
         };
         let test = match (function, value) {
             (Function::String | Function::NormalizeSpace, Expr::StringConstant(slot))
@@ -338,60 +352,62 @@ impl<'q, 'c> Deriver<'q, 'c> {
             {
                 AtomTest::Exists
             }
-            _ => return Parts::empty(false),
+            _ => return Dnf::empty(false),
         };
         match self.query.list(arguments).next().filter(|argument| self.is_node_set(*argument)) {
             Some(argument) => self.nodes(argument, at, test).0.inexact(),
-            None => Parts::empty(false),
+            None => Dnf::empty(false),
         }
     }
 
-    fn call(&mut self, function: Function, arguments: ListId, at: Option<&Place>) -> Parts {
+    fn call(&mut self, function: Function, arguments: ListId, at: Option<&ContextPath>) -> Dnf {
         let mut list = self.query.list(arguments);
         match (function, list.next(), list.next()) {
             (Function::Boolean, Some(argument), None) => self.holds(argument, at),
-            (Function::Not, Some(argument), None) => self.negated(argument, at).unwrap_or_else(|| Parts::empty(false)),
-            (Function::Contains | Function::StartsWith, Some(subject), Some(part)) => {
-                let Expr::StringConstant(slot) = self.query.expr(part) else { return Parts::empty(false) };
+            (Function::Not, Some(argument), None) => self.negated(argument, at).unwrap_or_else(|| Dnf::empty(false)),
+            (Function::Contains | Function::StartsWith, Some(subject), Some(needle)) => {
+                let Expr::StringConstant(slot) = self.query.expr(needle) else { return Dnf::empty(false) };
                 let is_text = matches!(static_type(*self.query, subject), Type::String | Type::NodeSet);
                 if constant_class(self.constants[slot as usize]) == 1 || !is_text {
-                    return Parts::empty(false); // everything contains the empty string
+                    return Dnf::empty(false); // everything contains the empty string
                 }
                 let test =
                     if function == Function::Contains { AtomTest::Contains(slot) } else { AtomTest::StartsWith(slot) };
-                let (found, is_tested) = match self.query.expr(subject) {
+                let (dnf, is_tested) = match self.query.expr(subject) {
                     _ if self.is_node_set(subject) => self.nodes(subject, at, test),
                     Expr::Call(Function::String, nodes) | Expr::Apply(Function::String, nodes) if nodes != NONE => {
                         let nodes = self.query.list(nodes).next().unwrap_or(subject);
                         (self.nodes(nodes, at, test).0, false)
                     }
-                    _ => (Parts::empty(false), false),
+                    _ => (Dnf::empty(false), false),
                 };
-                // Only the first node counts, unless it is the context node itself.
-                let is_own = matches!(self.query.expr(subject), Expr::Path(PathStart::Context, first)
+                // The function reads only the first node, while a leaf accepts any node. The two agree for the context
+                // node itself.
+                let is_context_node = matches!(self.query.expr(subject), Expr::Path(PathStart::Context, first)
                     if self.query.steps(first).all(|step| step.axis == Axis::SelfAxis));
                 match is_tested {
-                    false => self.computed(found, subject, test, at),
-                    true if is_own => found,
-                    true if self.is_child_path(subject) => self.first(found, subject, test, at),
-                    true => found.inexact(),
+                    false => self.add_computed(dnf, subject, test, at),
+                    true if is_context_node => dnf,
+                    true if self.is_child_path(subject) => self.add_first_value(dnf, subject, test, at),
+                    true => dnf.inexact(),
                 }
             }
-            _ => Parts::empty(false),
+            _ => Dnf::empty(false),
         }
     }
 
-    /// Adds the value of a path's first node, which decides a string function. What was known before follows from it.
-    fn first(&self, mut found: Parts, path: ExprId, test: AtomTest, at: Option<&Place>) -> Parts {
-        let Some(place) = at else { return found.inexact() };
-        for part in &mut found.0 {
-            part.leaves.iter_mut().for_each(|leaf| leaf.follows = true);
+    /// Adds a leaf that tests the first node of `path`, which makes a substring test exact. The earlier leaves are
+    /// marked as implied.
+    fn add_first_value(&self, mut dnf: Dnf, path: ExprId, test: AtomTest, at: Option<&ContextPath>) -> Dnf {
+        let Some(context) = at else { return dnf.inexact() };
+        for disjunct in &mut dnf.0 {
+            disjunct.leaves.iter_mut().for_each(|leaf| leaf.is_implied = true);
         }
-        found.add(&place.leaf(Some(Value::First(path)), test));
-        found
+        dnf.add(&context.leaf(Some(ComputedValue::First(path)), test));
+        dnf
     }
 
-    /// Whether an expression has nothing but child and attribute steps without predicates.
+    /// Whether `expr` is a relative path of child and attribute steps without predicates.
     fn is_child_path(&self, expr: ExprId) -> bool {
         let Expr::Path(PathStart::Context, first) = self.query.expr(expr) else { return false };
         self.query
@@ -406,12 +422,12 @@ impl<'q, 'c> Deriver<'q, 'c> {
 
 #[cfg(test)]
 mod tests {
-    use super::super::parts::MAX_LEAVES;
     use super::*;
+    use crate::pattern::dnf::MAX_LEAVES;
     use sardonyx_query::ir::symbols::Symbols;
     use sardonyx_query::syntax::xpath::parser::{Parser, StaticContext};
 
-    /// Of each conjunction whether it is exact, its leaves and its branches.
+    /// Returns the exactness, the leaves and the branches of each conjunction.
     fn pattern(text: &str) -> Vec<(bool, Vec<String>, Vec<String>)> {
         let mut symbols = Symbols::default();
         let mut parser = Parser::default();
@@ -465,11 +481,11 @@ mod tests {
         ];
         assert_eq!(pattern("/a[b = 1 or c]/d"), both);
         assert_eq!(pattern("/a[b or not(c)]"), [(false, owned(&["/a exists"]), Vec::new())]);
-        // Where there are too many, less is asked for.
+        // With too many alternatives, the pattern requires less.
         let many = |name: &str| (0..100).map(|number| format!("{name} = {number}")).collect::<Vec<_>>().join(" or ");
         let found = pattern(&format!("/a[{}][{}]/d", many("b"), many("c")));
         assert_eq!((found.len(), found[0].clone()), (100, (false, owned(&["/a/b = 0"]), Vec::new())));
-        // Constants that one value is compared with become a list.
+        // Equalities on the same value collapse into a list.
         let lists = ["/a/b = (0, … 99)", "/a/c = (0, … 99)"].map(|list| (true, owned(&[list]), Vec::new()));
         assert_eq!(pattern(&format!("/a[{} or {}]", many("b"), many("c"))), lists);
         let names: Vec<String> = (0..200).map(|number| format!("b{number}")).collect();

@@ -1,149 +1,144 @@
-//! What a query asks of a document, in one form for everybody who looks for queries by documents.
+//! Patterns: the conditions that a filter requires of a document, in a form that can be indexed.
 //!
-//! `/a/b[c = 1][.//d]/e` asks for three *leaves*, `/a/b/c = 1`, `/a/b//d` and `/a/b/e`, that meet in a *branch*, `/a/b`:
-//! they have to be found below the same `b`. A [`Conjunction`] is made of these. Where a query has an `or`, a document
-//! satisfies it by one of several conjunctions: its [`Pattern`] is a disjunctive normal form, within bounds. What cannot
-//! be said in leaves is left out, and the conjunction is no longer exact: it holds whenever the query
-//! does, but the query has to be evaluated where it holds.
+//! `/a/b[c = 1][.//d]/e` has three *leaves*: `/a/b/c = 1`, `/a/b//d` and `/a/b/e`. They must hold below the same `b`,
+//! so `/a/b` is a *branch*. Leaves and branches form a [`Conjunction`]. This is the decomposition of Tian et al.
+//! (section 3.2); Bruno et al. call it a twig ("Holistic twig joins", SIGMOD 2002). A filter with `or` has several
+//! conjunctions, so a [`Pattern`] is a disjunctive normal form of bounded size.
 //!
-//! (Conjunctions with branches are called twigs by Bruno et al., "Holistic twig joins", SIGMOD 2002. That candidates may be
-//! too many and never too few is how relational publish/subscribe systems and percolators index predicates.)
+//! A condition that leaves cannot express is dropped, and the conjunction becomes *inexact*: it still holds whenever
+//! the filter does, but the filter must then be evaluated. As in other publish/subscribe systems and in percolators,
+//! there may be too many candidates, but never too few.
 
+pub(crate) mod access;
 mod circuit;
+mod computed;
 mod derive;
-mod parts;
-mod value;
+mod dnf;
 
 pub(crate) use circuit::Circuit;
-pub use value::{Value, all_own_slots};
+pub use computed::ComputedValue;
+pub(crate) use computed::all_computed_slots;
 
 use crate::paths::{LinearPath, implies};
 use sardonyx_query::ir::cells::{CompareOp, ConstantRef, ExprId, Function, Query};
 use sardonyx_query::ir::display::{Printer, compare_sign, constant_text};
 use sardonyx_query::ir::symbols::SymbolTable;
 
-/// The branch that is no branch: the document node, of which there is one.
+/// The outermost branch of every conjunction. It stands for the document node, so it needs no join.
 pub const TOP: usize = 0;
 
-/// What is asked of the value at a path.
+/// The test that an atom applies to a value. Each `u32` is the slot of a constant, so one test serves all rows of a
+/// signature.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum AtomTest {
-    /// Nothing: a node is there.
     Exists,
-    /// Its string-value equals the string constant in this slot.
     StringEqual(u32),
-    /// Its number equals the number constant in this slot.
     NumberEqual(u32),
-    /// Its string-value or number, as the constant in this slot is one, differs from it.
+    /// `!=`, on strings or on numbers according to the type of the constant.
     Unequal(u32),
-    /// Its string-value contains the string constant in this slot.
     Contains(u32),
-    /// Its string-value starts with the string constant in this slot.
     StartsWith(u32),
-    /// `value op constant`, with an order operator, as numbers.
+    /// The numeric comparison `value op constant`, where `op` is `<`, `<=`, `>` or `>=`.
     Range(CompareOp, u32),
-    /// It equals one of the constants in the slots from the first up to the second: strings, or with true numbers.
+    /// Equality with any constant in the slots `first..end`. The flag is true for numbers, and false for strings.
     OneOf(u32, u32, bool),
 }
 
 impl AtomTest {
-    /// The tests of which one has to hold: the equalities of a list, or the test itself.
+    /// Expands `OneOf` into its equalities. Any other test yields itself.
     pub fn alternatives(self) -> impl Iterator<Item = AtomTest> {
         let (slots, are_numbers) = match self {
             AtomTest::OneOf(first, end, are_numbers) => (first..end, are_numbers),
             _ => (0..0, false),
         };
-        let own = slots.is_empty().then_some(self);
-        own.into_iter().chain(slots.map(if are_numbers { AtomTest::NumberEqual } else { AtomTest::StringEqual }))
+        let single = slots.is_empty().then_some(self);
+        single.into_iter().chain(slots.map(if are_numbers { AtomTest::NumberEqual } else { AtomTest::StringEqual }))
     }
 
-    /// Whether one posting says where it holds.
-    pub fn is_posting(self) -> bool {
+    /// Whether the test is equivalent to a hit of a single posting.
+    pub(crate) fn is_posting(self) -> bool {
         !matches!(self, AtomTest::Unequal(_) | AtomTest::Range(..) | AtomTest::OneOf(..))
     }
 
-    /// Whether rows are found by their constants.
-    pub fn is_looked_up(self) -> bool {
+    /// Whether the index can find rows by the constant of this test.
+    pub(crate) fn is_looked_up(self) -> bool {
         !matches!(self, AtomTest::Exists | AtomTest::Unequal(_))
     }
 }
 
-/// An atomic predicate: a linear path and a test of a value found there.
+/// An atomic predicate, such as `/order/@total > ?`. It holds if some node of the path has a value that passes the
+/// test.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Atom {
-    /// The path from the document node.
     pub path: LinearPath,
-    /// What is computed at such a node and tested; none: the node's own value.
-    pub value: Option<Value>,
-    /// The test.
+    /// The value to compute at each node, or `None` to test the node's string-value.
+    pub value: Option<ComputedValue>,
     pub test: AtomTest,
 }
 
-/// Something that has to hold.
+/// An atom that a conjunction requires below one of its branches.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Leaf {
-    /// The path from the document node, and what is asked of the value.
     pub atom: Atom,
-    /// The branch below which it lies; its path begins with the branch's.
+    /// An index into [`Conjunction::branches`]. The branch's path is a prefix of the atom's path.
     pub branch: usize,
-    /// Whether it follows from the other leaves, and is there for those who cannot use all of them.
-    pub follows: bool,
+    /// Whether the other leaves imply this one. It is kept for consumers that cannot use those leaves.
+    pub is_implied: bool,
 }
 
-/// Something that must not hold below a node at which a conjunction does. Where a document has it nowhere, it says
-/// nothing; where it has it and only one such node, the conjunction is false.
+/// An atom that must not hold below a context node, as in `/a/b[not(c)]`.
+///
+/// If the atom holds nowhere in a document, the exclusion is satisfied. If the atom holds and there is only one context
+/// node, the conjunction is false. Otherwise, the hits alone do not decide.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Exclusion {
-    /// What is excluded; its path begins with that of the node.
     pub atom: Atom,
-    /// The path of the node.
-    pub place: LinearPath,
+    /// The path of the context node, which is a prefix of the atom's path.
+    pub context: LinearPath,
 }
 
-/// A node in which leaves or other branches meet.
+/// A branching point: a path at which a single node must satisfy several leaves or inner branches.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Branch {
-    /// Its path from the document node.
     pub path: LinearPath,
-    /// The branch below which it lies, one before it; its path begins with that one's.
+    /// The index of the enclosing branch, which comes earlier and whose path is a prefix of this one.
     pub above: usize,
-    /// Its number in the query, the same in all conjunctions.
+    /// Identifies the branch across the conjunctions of a pattern, in which its index may differ.
     pub number: usize,
 }
 
-/// Leaves that have to hold together.
+/// One alternative of a pattern: a tree of branches whose leaves must all hold.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Conjunction {
-    /// What has to hold.
     pub leaves: Vec<Leaf>,
-    /// Where leaves meet, [`TOP`] first; each comes behind the one above it.
+    /// Starts with [`TOP`], and lists outer branches before inner ones.
     pub branches: Vec<Branch>,
-    /// Whether the query holds wherever the leaves do; else they are only necessary.
+    /// Whether the leaves are sufficient for the filter, and not merely necessary.
     pub is_exact: bool,
-    /// What must not hold, if that is all that the leaves lack to be exact.
+    /// Non-empty only if leaves and exclusions together are sufficient. `is_exact` is then false.
     pub exclusions: Vec<Exclusion>,
 }
 
-/// The conjunctions of a query: where it holds, one of them does.
+/// A necessary condition for a filter: whenever the filter is true, at least one conjunction holds.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Pattern {
-    /// At least one.
+    /// Never empty.
     pub conjunctions: Vec<Conjunction>,
     /// Whether the query has an `or`, even if the conjunctions do not show it.
     pub has_alternatives: bool,
 }
 
-/// Whether a slot's constant changes the pattern of a query: an empty string is contained in everything, also where there
-/// is no node; a count of zero nodes is satisfied by none. Rows that differ here must not share a plan.
-pub fn constant_class(constant: ConstantRef<'_>) -> u64 {
+/// Classifies a constant by the properties that can change a pattern. `contains(b, '')` and `count(b) >= 0` are true
+/// without any `b`, whereas other constants require one. Rows of different classes must not share a signature.
+pub(crate) fn constant_class(constant: ConstantRef<'_>) -> u64 {
     match constant {
         ConstantRef::String(value) => u64::from(value.is_empty()),
         ConstantRef::Number(value) => u64::from(value >= 1.0),
     }
 }
 
-/// Whether the slots of this expression have to be told apart by [`constant_class`].
-pub fn depends_on_constants(query: &Query<'_>) -> bool {
+/// Whether the query calls a function whose pattern may depend on [`constant_class`].
+pub(crate) fn depends_on_constants(query: &Query<'_>) -> bool {
     (0..query.cells.len() as u32).any(|id| {
         query.call(id).is_some_and(|function| {
             matches!(
@@ -159,17 +154,15 @@ pub fn depends_on_constants(query: &Query<'_>) -> bool {
 }
 
 impl Pattern {
-    /// The pattern of an expression.
     pub fn new(query: &Query<'_>, constants: &[ConstantRef<'_>]) -> Pattern {
         derive::derive(query, constants)
     }
 
-    /// The conjunction that stands for all: the first one.
     pub fn first(&self) -> &Conjunction {
         &self.conjunctions[0]
     }
 
-    /// Of the first conjunction, the leaves that all others ask for of the same nodes.
+    /// The leaves that every conjunction requires at the same branch.
     pub fn shared(&self) -> impl Iterator<Item = &Leaf> {
         let (first, others) = (self.first(), &self.conjunctions[1..]);
         let branch = |conjunction: &Conjunction, leaf: &Leaf| conjunction.branches[leaf.branch].number;
@@ -181,70 +174,72 @@ impl Pattern {
         })
     }
 
-    /// The pattern of something of which nothing is known.
+    /// A pattern that requires nothing and decides nothing.
     pub fn unknown() -> Pattern {
         let top = Branch { path: LinearPath::default(), above: TOP, number: TOP };
-        let nothing = Conjunction { leaves: Vec::new(), branches: vec![top], is_exact: false, exclusions: Vec::new() };
-        Pattern { conjunctions: vec![nothing], has_alternatives: false }
+        let unconstrained =
+            Conjunction { leaves: Vec::new(), branches: vec![top], is_exact: false, exclusions: Vec::new() };
+        Pattern { conjunctions: vec![unconstrained], has_alternatives: false }
     }
 }
 
 impl Conjunction {
-    /// The atoms of its leaves and exclusions.
+    /// The atoms of the leaves and of the exclusions.
     pub fn atoms(&self) -> impl Iterator<Item = &Atom> {
         self.leaves.iter().map(|leaf| &leaf.atom).chain(self.exclusions.iter().map(|exclusion| &exclusion.atom))
     }
 
-    /// Whether an atom decides it: nothing else is asked for.
-    pub fn is_decided_by(&self, atom: &Atom) -> bool {
+    /// Whether a look-up of `atom` alone proves the conjunction, and thereby the filter.
+    pub(crate) fn is_decided_by(&self, atom: &Atom) -> bool {
         let is_looked_up = !matches!(atom.test, AtomTest::Unequal(_));
-        self.is_exact && is_looked_up && self.leaves.iter().all(|leaf| leaf.follows || leaf.atom == *atom)
+        self.is_exact && is_looked_up && self.leaves.iter().all(|leaf| leaf.is_implied || leaf.atom == *atom)
     }
 
-    /// The same for those who cannot compute values or look up lists: what has one only has to be there.
+    /// Weakens the conjunction for consumers that support neither computed values nor lists. Such leaves become
+    /// existence tests, and exclusions are dropped.
     pub fn without_computed(mut self) -> Conjunction {
-        let is_beyond = |atom: &Atom| atom.value.is_some() || matches!(atom.test, AtomTest::OneOf(..));
+        let is_unsupported = |atom: &Atom| atom.value.is_some() || matches!(atom.test, AtomTest::OneOf(..));
         self.exclusions.clear();
-        if self.leaves.iter().any(|leaf| is_beyond(&leaf.atom)) {
+        if self.leaves.iter().any(|leaf| is_unsupported(&leaf.atom)) {
             self.is_exact = false;
             self.leaves.retain(|leaf| leaf.atom.value.is_none() || !leaf.atom.path.edges.is_empty());
             for leaf in &mut self.leaves {
-                if is_beyond(&leaf.atom) {
+                if is_unsupported(&leaf.atom) {
                     (leaf.atom.value, leaf.atom.test) = (None, AtomTest::Exists);
                 }
-                leaf.follows = false;
+                leaf.is_implied = false;
             }
             self.simplify();
         }
         self
     }
 
-    /// Leaves out what says nothing new: leaves that others cannot do without, and branches in which nothing meets.
+    /// Removes redundant leaves and branches, without changing the meaning.
     fn simplify(&mut self) {
         self.drop_implied();
-        self.contract();
+        self.contract_branches();
     }
 
-    /// Drops leaves that only have to exist where another leaf below the same branch cannot do without them.
+    /// Drops each existence test that another leaf below the same branch implies.
     fn drop_implied(&mut self) {
         let mut at = 0;
         while at < self.leaves.len() {
             let leaf = &self.leaves[at];
-            let own = self.branches[leaf.branch].path.edges.len();
+            let branch_length = self.branches[leaf.branch].path.edges.len();
             let implying = |(other, known): &(usize, &Leaf)| {
                 *other != at
                     && self.lies_below(known.branch, leaf.branch)
-                    && implies(&known.atom.path.edges[own..], &leaf.atom.path.edges[own..])
+                    && implies(&known.atom.path.edges[branch_length..], &leaf.atom.path.edges[branch_length..])
             };
             let implied = leaf.atom.value.is_none() && leaf.atom.test == AtomTest::Exists;
             let mut known = self.leaves.iter().enumerate().filter(|_| implied).filter(implying).map(|(_, leaf)| leaf);
-            // Values that are computed are not for everybody.
+            // If only computed values imply the leaf, keep it for the consumers that cannot compute them.
             match known.next() {
                 Some(first) if first.atom.value.is_none() || known.any(|leaf| leaf.atom.value.is_none()) => {
                     self.leaves.remove(at);
                     continue;
                 }
-                Some(_) => self.leaves[at].follows = true,
+                Some(_) => self.leaves[at].is_implied = true,
                 None => {}
             }
             at += 1;
@@ -252,48 +247,48 @@ impl Conjunction {
     }
 
     fn lies_below(&self, mut branch: usize, above: usize) -> bool {
-        // Branches come behind those above them.
+        // An enclosing branch always has a smaller index.
         while branch > above {
             branch = self.branches[branch].above;
         }
         branch == above
     }
 
-    /// Keeps the branches that more than one way leads to; what is the only one goes to the branch above. Leaves that
-    /// follow from others need not meet them.
-    fn contract(&mut self) {
-        let mut ways = vec![0_usize; self.branches.len()];
-        for leaf in self.leaves.iter().filter(|leaf| !leaf.follows) {
-            ways[leaf.branch] += 1;
+    /// Removes the branches with fewer than two children, which need no join, and moves an only child to the enclosing
+    /// branch. Implied leaves do not count as children.
+    fn contract_branches(&mut self) {
+        let mut child_counts = vec![0_usize; self.branches.len()];
+        for leaf in self.leaves.iter().filter(|leaf| !leaf.is_implied) {
+            child_counts[leaf.branch] += 1;
         }
-        // For each branch, the one that takes its place.
+        // A branch counts as a child of the enclosing branch if it has children itself.
         for number in (1..self.branches.len()).rev() {
             let above = self.branches[number].above;
-            ways[above] += usize::from(ways[number] > 0);
+            child_counts[above] += usize::from(child_counts[number] > 0);
         }
-        let mut places = vec![TOP; self.branches.len()];
+        let mut new_numbers = vec![TOP; self.branches.len()];
         let mut kept = 0;
         for number in 0..self.branches.len() {
-            let above = places[self.branches[number].above];
-            if number == TOP || ways[number] > 1 {
+            let above = new_numbers[self.branches[number].above];
+            if number == TOP || child_counts[number] > 1 {
                 self.branches.swap(kept, number);
                 self.branches[kept].above = above;
-                places[number] = kept;
+                new_numbers[number] = kept;
                 kept += 1;
             } else {
-                places[number] = above;
+                new_numbers[number] = above;
             }
         }
         self.branches.truncate(kept);
         for leaf in &mut self.leaves {
-            leaf.branch = places[leaf.branch];
+            leaf.branch = new_numbers[leaf.branch];
         }
     }
 }
 
 impl Atom {
-    /// Smaller is more selective, as far as the form tells: equality, then string functions, then ranges, then existence;
-    /// then the path with more names.
+    /// Estimates selectivity without looking at constants; smaller is more selective. The order is equality, substring,
+    /// range and existence. Among equal kinds, the path with more name tests wins.
     pub fn rank(&self) -> (u32, u32) {
         let kind = match self.test {
             AtomTest::StringEqual(_) | AtomTest::NumberEqual(_) | AtomTest::OneOf(..) => 0,
@@ -304,7 +299,7 @@ impl Atom {
         (kind, 1000 - self.path.named_count().min(1000) as u32)
     }
 
-    /// The atom of a query as text, for explanations.
+    /// Prints the atom with the constants of one row, for explanations.
     pub fn text(&self, query: Query<'_>, symbols: &dyn SymbolTable, constants: &[ConstantRef<'_>]) -> String {
         let mut path = self.path.text(symbols);
         if let Some(value) = &self.value {

@@ -1,90 +1,89 @@
-//! Populations that change while documents are matched.
+//! A set of subscriptions that can change while documents are being matched.
 //!
-//! A population is a few immutable segments and the subscriptions removed from them. A change never touches what a match
-//! may be looking at. It makes a new [`Snapshot`] aside — a new small segment for registrations, a new set of removals
-//! otherwise — and swaps it in; a match keeps the snapshot it began with. Small segments are merged as they pile up
-//! ([`merging`]), on a thread of their own if that takes long.
+//! A population is a short list of immutable segments, each with tombstones for its removed subscriptions. A change
+//! never modifies data that a match may be reading. It builds a new snapshot, with an added segment or added
+//! tombstones, and swaps it in. Running matches keep the snapshot that they started with. The module is generic,
+//! because transformations have another type of segment.
 //!
-//! A merge works on the snapshot that it began with, while changes go on; then it replaces the segments it merged in the
-//! snapshot of that moment and repeats the removals that happened meanwhile. What a population holds is the same before
-//! and after, and so is its generation. One merge runs at a time.
+//! Segments are merged as they pile up (`merge_policy.rs`), long merges on a background thread and one at a time. Such
+//! a merge reads its starting snapshot while changes continue. It then replaces its inputs in the current snapshot, and
+//! replays the removals that happened meanwhile. A merge changes neither the set of subscriptions nor the generation.
 
-mod merging;
-mod priority;
+mod merge_policy;
 mod replaced;
 mod snapshot;
 mod unselective;
 
-pub use snapshot::{Generation, Removed, Snapshot, SnapshotSegment};
+pub use snapshot::{Generation, SnapshotOf, SnapshotSegment, Tombstones};
 pub use unselective::{Member, UnselectiveGroups};
 
-pub(crate) use priority::work_in_background;
-
-use merging::{MAX_SEGMENTS, aside, at_once};
+use crate::priority::lower_thread_priority;
+use merge_policy::{MAX_SEGMENTS, background_merge, foreground_merge};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, OnceLock, PoisonError, RwLock, Weak};
 use std::time::{Duration, Instant};
 
-/// A population that outgrew what one segment can number.
+/// The subscriptions exceed a limit of a segment, such as the range of its 32-bit offsets.
 #[derive(Clone, Debug, thiserror::Error)]
 #[error("the population is too large for one index: {what} exceeds {limit}")]
 pub struct CapacityError {
-    /// What there is too much of.
+    /// The quantity that is too large, as the message names it.
     pub what: &'static str,
-    /// The most that fits.
     pub limit: u64,
 }
 
-/// An immutable part of a population.
-pub trait Segment: std::fmt::Debug + Send + Sync + Sized + 'static {
-    /// How many subscriptions are merged in about a millisecond.
+/// The operations that a population needs from an immutable segment. Subscriptions are numbered from 0 within the
+/// segment.
+pub trait PopulationSegment: std::fmt::Debug + Send + Sync + Sized + 'static {
+    /// Roughly how many subscriptions can be merged in a millisecond. The merge policy estimates durations from it.
     const MERGED_IN_A_MILLISECOND: usize;
 
     /// A number that no other segment of this process has.
     fn number(&self) -> u64;
 
-    /// Number of subscriptions, the removed ones included.
+    /// The number of subscriptions, including removed ones.
     fn subscription_count(&self) -> u32;
 
-    /// The id of a subscription.
     fn id(&self, subscription: u32) -> &str;
 
-    /// The subscription of an id.
+    /// The number of the subscription with this id, even if it was removed.
     fn find(&self, id: &str) -> Option<u32>;
 
-    /// One segment with the live subscriptions of several.
+    /// Builds one segment from the live subscriptions of several.
     ///
     /// # Errors
-    /// If they are more than one segment can number.
-    fn merge(parts: &[SnapshotSegment<Self>]) -> Result<Self, CapacityError>;
+    /// If they exceed the capacity of a segment.
+    fn merge(entries: &[SnapshotSegment<Self>]) -> Result<Self, CapacityError>;
 }
 
-/// A copy-on-write set of subscriptions, in segments of type `S`.
+/// A thread-safe, copy-on-write set of subscriptions, in segments of type `S`.
 ///
-/// Readers take a [`Snapshot`] and keep it for as long as they match. Writers make a [`Change`], one at a time.
+/// Readers take a [`SnapshotOf`] and keep it while they match. Writers make one [`Change`] at a time. In every
+/// snapshot, an id is live in at most one segment.
 #[derive(Debug)]
-pub struct Population<S> {
-    shared: Arc<Shared<S>>,
+pub struct PopulationOf<S> {
+    shared: Arc<PopulationState<S>>,
 }
 
-impl<S> Default for Population<S> {
+impl<S> Default for PopulationOf<S> {
     fn default() -> Self {
-        Population { shared: Arc::default() }
+        PopulationOf { shared: Arc::default() }
     }
 }
 
-/// What the threads that change a population share.
+/// The state shared with the background thread. The `writer` lock serialises changes, and is taken before `current`,
+/// which is held only to clone or swap the pointer.
 #[derive(Debug)]
-struct Shared<S> {
-    current: RwLock<Arc<Snapshot<S>>>,
-    writer: Mutex<Writer>,
-    /// Told whenever a merge or the merging thread ends.
+struct PopulationState<S> {
+    current: RwLock<Arc<SnapshotOf<S>>>,
+    writer: Mutex<MergeState>,
+    /// Notified whenever a merge or the background thread ends.
     merged: Condvar,
     preparation: Preparation<S>,
 }
 
-impl<S> Default for Shared<S> {
+impl<S> Default for PopulationState<S> {
     fn default() -> Self {
-        Shared {
+        PopulationState {
             current: RwLock::default(),
             writer: Mutex::default(),
             merged: Condvar::new(),
@@ -93,10 +92,10 @@ impl<S> Default for Shared<S> {
     }
 }
 
-/// What is done with a new segment before matches see it, for about so long at most.
-struct Preparation<S>(OnceLock<Box<Prepare<S>>>);
+/// The optional hook set by [`PopulationOf::prepare_by`].
+struct Preparation<S>(OnceLock<Box<PrepareFn<S>>>);
 
-type Prepare<S> = dyn Fn(&Arc<S>, Duration) + Send + Sync;
+type PrepareFn<S> = dyn Fn(&Arc<S>, Duration) + Send + Sync;
 
 impl<S> std::fmt::Debug for Preparation<S> {
     fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
@@ -104,47 +103,52 @@ impl<S> std::fmt::Debug for Preparation<S> {
     }
 }
 
-/// What is known to whoever changes a population.
+/// The progress of merging, protected by the writer lock.
 #[derive(Debug, Default)]
-struct Writer {
-    /// Numbers of the segments that are being merged; nobody else may merge them.
+struct MergeState {
+    /// The numbers of the segments that the running merge has reserved.
     merging: Vec<u64>,
-    /// Whether there is a thread that merges what is due.
+    /// Whether the background thread exists.
     running: bool,
-    /// How many wait for compacting everything, which goes before what is due.
+    /// The number of waiting calls of `compact`, which take precedence over background merges.
     compacting: usize,
-    /// Why that thread gave up.
+    /// The error that stopped the background thread. It blocks additions until a subscription is removed.
     failure: Option<CapacityError>,
 }
 
-impl<S: Segment> Population<S> {
+impl<S: PopulationSegment> PopulationOf<S> {
     /// A population that consists of one segment.
-    pub fn of(segment: S) -> Population<S> {
-        let snapshot = Snapshot { generation: 1, segments: vec![SnapshotSegment::new(segment)] };
-        Population { shared: Arc::new(Shared { current: RwLock::new(Arc::new(snapshot)), ..Shared::default() }) }
+    pub fn of(segment: S) -> PopulationOf<S> {
+        let snapshot = SnapshotOf { generation: 1, segments: vec![SnapshotSegment::new(segment)] };
+        PopulationOf {
+            shared: Arc::new(PopulationState {
+                current: RwLock::new(Arc::new(snapshot)),
+                ..PopulationState::default()
+            }),
+        }
     }
 
-    /// Has new segments prepared before matches see them, by the thread that made them. `prepare` is told how long it may
-    /// take: as long as a merge in the background, or a quarter of the time that somebody who registers waits anyway.
-    /// Only the first call counts.
+    /// Sets a hook that warms caches for each new segment before matches see it. Only the first call has an effect.
+    ///
+    /// The hook runs on the thread that built the segment, and receives a time limit: the duration of the background
+    /// merge, or a quarter of the time that the registration has already taken.
     pub fn prepare_by(&self, prepare: impl Fn(&Arc<S>, Duration) + Send + Sync + 'static) {
         let _ = self.shared.preparation.0.set(Box::new(prepare));
     }
 
-    /// The current state.
-    pub fn snapshot(&self) -> Arc<Snapshot<S>> {
+    pub fn snapshot(&self) -> Arc<SnapshotOf<S>> {
         self.shared.snapshot()
     }
 
-    /// Begins a change; others wait until it ends, but for those who match.
+    /// Begins a change. Other writers block until it ends, but matching continues.
     pub fn change(&self) -> Change<'_, S> {
         Change::new(&self.shared, self.shared.write())
     }
 
-    /// Begins a change that adds subscriptions. Waits for the thread that merges if [`MAX_SEGMENTS`] have piled up.
+    /// Begins a change that adds subscriptions. If `MAX_SEGMENTS` have piled up, first waits for the background thread.
     ///
     /// # Errors
-    /// If a merge before outgrew what one segment can number.
+    /// If an earlier merge exceeded the capacity of a segment.
     pub fn growth(&self) -> Result<Change<'_, S>, CapacityError> {
         let mut writer = self.shared.write();
         while writer.running && self.snapshot().segments.len() >= MAX_SEGMENTS {
@@ -156,10 +160,10 @@ impl<S: Segment> Population<S> {
         }
     }
 
-    /// Adds the subscriptions of a segment as one generation; ids already there are replaced.
+    /// Adds a segment as one generation, replacing subscriptions with the same ids.
     ///
     /// # Errors
-    /// If a merge, this one's or one before, outgrew what one segment can number; nothing is changed then.
+    /// If this or an earlier merge exceeded the capacity of a segment. The population is then unchanged.
     pub fn register(&self, segment: impl Into<S>) -> Result<Generation, CapacityError> {
         let began = Instant::now();
         let segment = segment.into();
@@ -168,7 +172,7 @@ impl<S: Segment> Population<S> {
         Ok(change.commit())
     }
 
-    /// Removes subscriptions as one generation; returns the ids that were not there.
+    /// Removes subscriptions as one generation, and returns the ids that were not found.
     pub fn unregister<'a>(&self, ids: impl IntoIterator<Item = &'a str>) -> Vec<&'a str> {
         let mut change = self.change();
         let missing = change.remove(ids);
@@ -176,11 +180,10 @@ impl<S: Segment> Population<S> {
         missing
     }
 
-    /// Merges all segments of this moment into one without the removed subscriptions. Matching, registering and
-    /// unregistering go on meanwhile.
+    /// Merges all current segments into one without tombstones. Matching and changes continue meanwhile.
     ///
     /// # Errors
-    /// If the result would outgrow what one segment can number; nothing is changed then.
+    /// If the result would exceed the capacity of a segment. The population is then unchanged.
     pub fn compact(&self) -> Result<Generation, CapacityError> {
         let mut writer = self.shared.write();
         writer.compacting += 1;
@@ -189,7 +192,7 @@ impl<S: Segment> Population<S> {
         }
         writer.compacting -= 1;
         let segments = self.snapshot().segments.clone();
-        if segments.len() > 1 || segments.iter().any(|part| part.removed.count() > 0) {
+        if segments.len() > 1 || segments.iter().any(|entry| entry.removed.count() > 0) {
             self.shared.merge(writer, segments)?.wait();
         } else {
             drop(writer);
@@ -199,54 +202,56 @@ impl<S: Segment> Population<S> {
     }
 }
 
-/// A change of a population that nobody sees before it is published; dropped before that, it never was.
+/// A transaction on a population. It holds the writer lock and edits a private copy of the snapshot. Readers see
+/// nothing until the change is published, and dropping it earlier discards the edits.
 #[derive(Debug)]
-pub struct Change<'p, S: Segment> {
-    shared: &'p Arc<Shared<S>>,
-    writer: MutexGuard<'p, Writer>,
-    next: Arc<Snapshot<S>>,
+pub struct Change<'p, S: PopulationSegment> {
+    shared: &'p Arc<PopulationState<S>>,
+    writer: MutexGuard<'p, MergeState>,
+    next: Arc<SnapshotOf<S>>,
     has_changed: bool,
 }
 
-impl<'p, S: Segment> Change<'p, S> {
-    fn new(shared: &'p Arc<Shared<S>>, writer: MutexGuard<'p, Writer>) -> Change<'p, S> {
+impl<'p, S: PopulationSegment> Change<'p, S> {
+    fn new(shared: &'p Arc<PopulationState<S>>, writer: MutexGuard<'p, MergeState>) -> Change<'p, S> {
         Change { shared, writer, next: shared.snapshot(), has_changed: false }
     }
 
-    /// The state that it leads to.
-    pub fn next(&self) -> &Snapshot<S> {
+    /// The snapshot with the edits so far.
+    pub fn next(&self) -> &SnapshotOf<S> {
         &self.next
     }
 
-    /// The state that it leads to, a generation later than the current one.
-    fn changed(&mut self) -> &mut Snapshot<S> {
-        // The current snapshot is shared, so this is a copy of it the first time.
+    /// The snapshot to edit. The first call advances its generation.
+    fn next_mut(&mut self) -> &mut SnapshotOf<S> {
+        // The current snapshot is shared, so the first call copies it.
         let next = Arc::make_mut(&mut self.next);
         next.generation += u64::from(!std::mem::replace(&mut self.has_changed, true));
         next
     }
 
-    /// Adds the subscriptions of a segment, which took since `began` to make; ids already there are replaced.
+    /// Adds a segment, replacing subscriptions with the same ids, and does any small merge that is due. `began` is when
+    /// the caller started to build the segment.
     ///
     /// # Errors
-    /// If a merge outgrew what one segment can number; the change must be dropped then.
+    /// If the merge exceeds the capacity of a segment. The change must then be dropped.
     pub fn add(&mut self, segment: S, began: Instant) -> Result<(), CapacityError> {
         if segment.subscription_count() == 0 {
             return Ok(());
         }
-        let next = self.changed();
+        let next = self.next_mut();
         replaced::remove_replaced(&mut next.segments, &segment);
-        next.segments.retain(|part| part.live_count() > 0);
+        next.segments.retain(|entry| entry.live_count() > 0);
         next.segments.push(SnapshotSegment::new(segment));
         let merging = &self.writer.merging;
-        // Segments that are being merged stand before those that came since.
-        let taken = |part: &SnapshotSegment<S>| merging.contains(&part.segment.number());
+        // Only the segments after the last reserved one may be merged here.
+        let is_being_merged = |entry: &SnapshotSegment<S>| merging.contains(&entry.segment.number());
         let next = Arc::make_mut(&mut self.next);
-        let free = next.segments.iter().rposition(taken).map_or(0, |at| at + 1);
-        let live: Vec<usize> = next.segments[free..].iter().map(|part| part.live_count() as usize).collect();
-        if let Some(from) = at_once::<S>(&live) {
-            let merged = S::merge(&next.segments[free + from..])?;
-            next.segments.truncate(free + from);
+        let first_free = next.segments.iter().rposition(is_being_merged).map_or(0, |at| at + 1);
+        let live: Vec<usize> = next.segments[first_free..].iter().map(|entry| entry.live_count() as usize).collect();
+        if let Some(from) = foreground_merge::<S>(&live) {
+            let merged = S::merge(&next.segments[first_free + from..])?;
+            next.segments.truncate(first_free + from);
             next.segments.push(SnapshotSegment::new(merged));
         }
         if let Some(newest) = next.segments.last() {
@@ -255,30 +260,30 @@ impl<'p, S: Segment> Change<'p, S> {
         Ok(())
     }
 
-    /// Removes subscriptions; returns the ids that were not there.
+    /// Removes subscriptions, and returns the ids that were not found.
     pub fn remove<'a>(&mut self, ids: impl IntoIterator<Item = &'a str>) -> Vec<&'a str> {
         let before = self.next.len();
         let mut missing: Vec<&str> = Vec::new();
         let mut found = Vec::new();
         for id in ids {
             match self.next.find(id) {
-                Some(place) => found.push(place),
+                Some(location) => found.push(location),
                 None => missing.push(id),
             }
         }
         if found.is_empty() || before == 0 {
             return missing;
         }
-        let next = self.changed();
+        let next = self.next_mut();
         for (number, subscription) in found {
             next.segments[number].removed.insert(subscription);
         }
-        next.segments.retain(|part| part.live_count() > 0);
+        next.segments.retain(|entry| entry.live_count() > 0);
         self.writer.failure = None;
         missing
     }
 
-    /// Lets everybody see it. This only swaps pointers; [`Self::commit`] does the rest.
+    /// Makes the edits visible to readers. This only swaps pointers; [`Self::commit`] does the slower work.
     pub fn publish(&mut self) {
         if self.has_changed {
             let mut current = self.shared.current.write().unwrap_or_else(PoisonError::into_inner);
@@ -287,67 +292,69 @@ impl<'p, S: Segment> Change<'p, S> {
         }
     }
 
-    /// Lets everybody see it, if that has not happened, and ends it.
+    /// Publishes the change if necessary, starts any background merge that is due, and releases the writer lock.
     pub fn commit(mut self) -> Generation {
         self.publish();
         self.shared.start_merging(&mut self.writer);
         self.shared.snapshot().generation
-        // What only the former state held is freed here, where nobody is locked out but those who change it.
+        // The previous snapshot is dropped here, where freeing it cannot block readers.
     }
 }
 
-impl<S: Segment> Shared<S> {
-    fn snapshot(&self) -> Arc<Snapshot<S>> {
-        // A poisoned lock still holds a whole snapshot: it is only ever replaced in one assignment.
+impl<S: PopulationSegment> PopulationState<S> {
+    fn snapshot(&self) -> Arc<SnapshotOf<S>> {
+        // A poisoned lock still holds a complete snapshot, since the pointer is replaced in one assignment.
         self.current.read().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    fn write(&self) -> MutexGuard<'_, Writer> {
+    fn write(&self) -> MutexGuard<'_, MergeState> {
         self.writer.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn wait<'a>(&self, writer: MutexGuard<'a, Writer>) -> MutexGuard<'a, Writer> {
+    fn wait<'a>(&self, writer: MutexGuard<'a, MergeState>) -> MutexGuard<'a, MergeState> {
         self.merged.wait(writer).unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn publish(&self, snapshot: Snapshot<S>) {
+    fn publish(&self, snapshot: SnapshotOf<S>) {
         let mut current = self.current.write().unwrap_or_else(PoisonError::into_inner);
         let former = std::mem::replace(&mut *current, Arc::new(snapshot));
-        // Freeing what only the former state held takes time, in which nobody should be locked out.
+        // Freeing the previous snapshot can be slow, so release the lock first.
         drop(current);
         drop(former);
     }
 
-    /// Prepares a segment that nobody has matched with yet.
-    fn prepare(&self, segment: &Arc<S>, at_most: Duration) {
+    fn prepare(&self, segment: &Arc<S>, time_limit: Duration) {
         if let Some(prepare) = self.preparation.0.get() {
-            prepare(segment, at_most);
+            prepare(segment, time_limit);
         }
     }
 
-    /// Merges segments of the current snapshot, which are returned; the lock is given up while that takes.
+    /// Merges segments of the current snapshot and publishes the result. The writer lock is released while the new
+    /// segment is built. Returns the replaced segments.
     fn merge(
         &self,
-        mut writer: MutexGuard<'_, Writer>,
-        parts: Vec<SnapshotSegment<S>>,
-    ) -> Result<Retired<S>, CapacityError> {
-        writer.merging = parts.iter().map(|part| part.segment.number()).collect();
+        mut writer: MutexGuard<'_, MergeState>,
+        entries: Vec<SnapshotSegment<S>>,
+    ) -> Result<RetiredSegments<S>, CapacityError> {
+        writer.merging = entries.iter().map(|entry| entry.segment.number()).collect();
         drop(writer);
-        let reserved = Reserved(self);
+        let reserved = MergeReservation(self);
         let began = Instant::now();
-        let mut merged = SnapshotSegment::new(S::merge(&parts)?);
+        let mut merged = SnapshotSegment::new(S::merge(&entries)?);
         self.prepare(&merged.segment, began.elapsed());
         let writer = self.write();
         let mut next = (*self.snapshot()).clone();
         let mut at = None;
-        for part in &parts {
-            let number = next.segments.iter().position(|now| now.segment.number() == part.segment.number());
-            // A segment that is no longer there has lost its last subscription.
-            let now = number.map(|number| next.segments.remove(number));
+        for entry in &entries {
+            let number = next.segments.iter().position(|current| current.segment.number() == entry.segment.number());
+            // A segment that has left the snapshot has lost all its subscriptions.
+            let current = number.map(|number| next.segments.remove(number));
             at = at.or(number);
-            let gone = part.live().filter(|gone| now.as_ref().is_none_or(|now| now.removed.contains(*gone)));
-            gone.for_each(|gone| {
-                merged.remove(part.segment.id(gone));
+            let removed_meanwhile = entry
+                .live()
+                .filter(|subscription| current.as_ref().is_none_or(|current| current.removed.contains(*subscription)));
+            removed_meanwhile.for_each(|subscription| {
+                merged.remove(entry.segment.id(subscription));
             });
         }
         if let Some(at) = at.filter(|_| merged.live_count() > 0) {
@@ -356,22 +363,22 @@ impl<S: Segment> Shared<S> {
         self.publish(next);
         drop(writer);
         drop(reserved);
-        Ok(Retired(parts))
+        Ok(RetiredSegments(entries))
     }
 
-    /// Starts a thread that merges what is due, if there is anything and nobody merges.
-    fn start_merging(self: &Arc<Self>, writer: &mut Writer) {
-        if writer.running || !writer.merging.is_empty() || aside(&self.snapshot().segments).is_none() {
+    /// Starts the background thread if a merge is due and none is running.
+    fn start_merging(self: &Arc<Self>, writer: &mut MergeState) {
+        if writer.running || !writer.merging.is_empty() || background_merge(&self.snapshot().segments).is_none() {
             return;
         }
         let shared = Arc::downgrade(self);
         let thread = std::thread::Builder::new().name("sardonyx-merge".to_owned());
-        // Without a thread nothing is lost: the next change tries again.
+        // A failure to spawn is harmless, since the next change tries again.
         writer.running = thread.spawn(move || merge_all_due(&shared)).is_ok();
     }
 
-    /// Marks the end of the merging thread.
-    fn stop_merging(&self, mut writer: MutexGuard<'_, Writer>, failure: Option<CapacityError>) {
+    /// Records the end of the background thread, and wakes the waiting writers.
+    fn stop_merging(&self, mut writer: MutexGuard<'_, MergeState>, failure: Option<CapacityError>) {
         writer.running = false;
         writer.failure = failure;
         drop(writer);
@@ -379,10 +386,10 @@ impl<S: Segment> Shared<S> {
     }
 }
 
-/// Merges until nothing is due, or the population is gone.
-fn merge_all_due<S: Segment>(shared: &Weak<Shared<S>>) {
-    work_in_background();
-    let mut retired = Retired(Vec::new());
+/// The body of the background thread, which merges until nothing is due or the population is dropped.
+fn merge_all_due<S: PopulationSegment>(shared: &Weak<PopulationState<S>>) {
+    lower_thread_priority();
+    let mut retired = RetiredSegments(Vec::new());
     while let Some(shared) = shared.upgrade() {
         let _panic = PanicGuard(&shared);
         let mut writer = shared.write();
@@ -390,13 +397,13 @@ fn merge_all_due<S: Segment>(shared: &Weak<Shared<S>>) {
             writer = shared.wait(writer);
         }
         let segments = shared.snapshot().segments.clone();
-        let Some(chosen) = aside(&segments) else {
+        let Some(chosen) = background_merge(&segments) else {
             shared.stop_merging(writer, None);
             break;
         };
-        let parts = segments[chosen].to_vec();
+        let entries = segments[chosen].to_vec();
         drop(segments);
-        match shared.merge(writer, parts) {
+        match shared.merge(writer, entries) {
             Ok(merged) => retired.add(merged),
             Err(failure) => {
                 shared.stop_merging(shared.write(), Some(failure));
@@ -407,20 +414,20 @@ fn merge_all_due<S: Segment>(shared: &Weak<Shared<S>>) {
     retired.wait();
 }
 
-/// Ends the reservation of the segments that are being merged, however the merge ends.
-struct Reserved<'a, S: Segment>(&'a Shared<S>);
+/// Releases the reserved segments when a merge ends, also by an error or a panic.
+struct MergeReservation<'a, S: PopulationSegment>(&'a PopulationState<S>);
 
-impl<S: Segment> Drop for Reserved<'_, S> {
+impl<S: PopulationSegment> Drop for MergeReservation<'_, S> {
     fn drop(&mut self) {
         self.0.write().merging.clear();
         self.0.merged.notify_all();
     }
 }
 
-/// Lets others merge again, and nobody wait for ever, if the merging thread panics.
-struct PanicGuard<'a, S: Segment>(&'a Shared<S>);
+/// Marks the background thread as stopped if it panics, so that writers do not wait for ever and merging can restart.
+struct PanicGuard<'a, S: PopulationSegment>(&'a PopulationState<S>);
 
-impl<S: Segment> Drop for PanicGuard<'_, S> {
+impl<S: PopulationSegment> Drop for PanicGuard<'_, S> {
     fn drop(&mut self) {
         if std::thread::panicking() {
             self.0.stop_merging(self.0.write(), None);
@@ -428,22 +435,21 @@ impl<S: Segment> Drop for PanicGuard<'_, S> {
     }
 }
 
-/// Segments that were merged. They are let go of after the matches that still read them, so that not one of those has
-/// to free the memory.
-struct Retired<S>(Vec<SnapshotSegment<S>>);
+/// Segments that a merge has replaced. The merging thread holds them until running matches have finished, so that no
+/// match pays for freeing them.
+struct RetiredSegments<S>(Vec<SnapshotSegment<S>>);
 
-impl<S> Retired<S> {
-    /// Adds some, and lets go of those that nobody reads any more.
-    fn add(&mut self, more: Retired<S>) {
+impl<S> RetiredSegments<S> {
+    fn add(&mut self, more: RetiredSegments<S>) {
         self.0.extend(more.0);
         self.free_unused();
     }
 
     fn free_unused(&mut self) {
-        self.0.retain(|part| Arc::strong_count(&part.segment) > 1);
+        self.0.retain(|entry| Arc::strong_count(&entry.segment) > 1);
     }
 
-    /// Waits a little for those who read them.
+    /// Frees the segments as their readers finish, and gives up after about 100 ms.
     fn wait(mut self) {
         for _ in 0..100 {
             self.free_unused();
@@ -458,15 +464,15 @@ impl<S> Retired<S> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::SegmentBuilder;
+    use crate::build::builder::SegmentBuilder;
 
     #[test]
-    fn merged_segments_wait_for_those_who_read_them() {
-        let part = || SnapshotSegment::new(SegmentBuilder::default().freeze());
-        let (read, unread) = (part(), part());
+    fn retired_segments_outlive_their_readers() {
+        let entry = || SnapshotSegment::new(SegmentBuilder::default().freeze());
+        let (read, unread) = (entry(), entry());
         let reader = read.clone();
-        let mut retired = Retired(Vec::new());
-        retired.add(Retired(vec![read, unread]));
+        let mut retired = RetiredSegments(Vec::new());
+        retired.add(RetiredSegments(vec![read, unread]));
         assert_eq!(retired.0.len(), 1);
         assert_eq!(retired.0[0].segment.number(), reader.segment.number());
         drop(reader);

@@ -1,28 +1,29 @@
-//! The state of a population at one moment: its segments and what was removed from them.
+//! Snapshots: the segments and tombstones of a population at one moment.
+//!
+//! Every change clones the snapshot. That is cheap, because segments and blocks of tombstones are reference-counted.
 
-use super::Segment;
+use super::PopulationSegment;
 use std::sync::Arc;
 
-/// Number of a population's state; every change of what it holds counts one up.
+/// The version of a population's subscriptions. Each change adds 1, and a merge adds nothing.
 pub type Generation = u64;
 
 const BLOCK_BITS: usize = 1 << 15;
 
-/// A set of subscription numbers, in blocks that are shared between generations until one changes.
+/// The removed subscriptions of a segment, as a bit set. Snapshots share its blocks, and a removal copies only the
+/// block that it changes.
 #[derive(Clone, Debug, Default)]
-pub struct Removed {
+pub struct Tombstones {
     blocks: Vec<Option<Arc<[u64; BLOCK_BITS / 64]>>>,
     count: u32,
 }
 
-impl Removed {
-    /// Number of members.
+impl Tombstones {
     #[inline]
     pub fn count(&self) -> u32 {
         self.count
     }
 
-    /// Whether a subscription is in it.
     #[inline]
     pub fn contains(&self, subscription: u32) -> bool {
         let at = subscription as usize;
@@ -32,7 +33,6 @@ impl Removed {
         }
     }
 
-    /// Bytes of the set.
     pub fn memory_bytes(&self) -> usize {
         let blocks = self.blocks.iter().flatten().count() * (BLOCK_BITS / 8);
         blocks + self.blocks.capacity() * size_of::<Option<Arc<[u64; BLOCK_BITS / 64]>>>()
@@ -50,13 +50,11 @@ impl Removed {
     }
 }
 
-/// A segment and what was removed from it.
+/// A segment with its tombstones in one snapshot. A subscription without a tombstone is *live*.
 #[derive(Debug)]
 pub struct SnapshotSegment<S> {
-    /// The segment.
     pub segment: Arc<S>,
-    /// Subscriptions of it that are gone.
-    pub removed: Removed,
+    pub removed: Tombstones,
 }
 
 impl<S> Clone for SnapshotSegment<S> {
@@ -65,12 +63,12 @@ impl<S> Clone for SnapshotSegment<S> {
     }
 }
 
-impl<S: Segment> SnapshotSegment<S> {
+impl<S: PopulationSegment> SnapshotSegment<S> {
     pub(super) fn new(segment: S) -> Self {
-        SnapshotSegment { segment: Arc::new(segment), removed: Removed::default() }
+        SnapshotSegment { segment: Arc::new(segment), removed: Tombstones::default() }
     }
 
-    /// Forgets a subscription of this id; whether it was here.
+    /// Sets the tombstone of an id. Returns whether the id was live in this segment.
     pub(super) fn remove(&mut self, id: &str) -> bool {
         let found = self.find(id);
         if let Some(subscription) = found {
@@ -79,57 +77,57 @@ impl<S: Segment> SnapshotSegment<S> {
         found.is_some()
     }
 
-    /// Number of live subscriptions.
-    pub fn live_count(&self) -> u32 {
+    pub(crate) fn live_count(&self) -> u32 {
         self.segment.subscription_count() - self.removed.count()
     }
 
-    /// The number of a live subscription.
+    /// The number of the live subscription with this id.
     pub fn find(&self, id: &str) -> Option<u32> {
         self.segment.find(id).filter(|subscription| !self.removed.contains(*subscription))
     }
 
-    /// Numbers of the live subscriptions.
+    /// The numbers of the live subscriptions.
     pub fn live(&self) -> impl Iterator<Item = u32> + '_ {
         (0..self.segment.subscription_count()).filter(|subscription| !self.removed.contains(*subscription))
     }
 }
 
-/// The state of a population at one generation; never changes.
+/// A consistent view of a population, which never changes once it is published.
+///
+/// Match results name a subscription by a position in `segments` and a number in that segment, so they are meaningful
+/// only together with their snapshot.
 #[derive(Debug)]
-pub struct Snapshot<S> {
-    /// Which state this is.
+pub struct SnapshotOf<S> {
     pub generation: Generation,
-    /// Segments, oldest first.
+    /// Oldest first.
     pub segments: Vec<SnapshotSegment<S>>,
 }
 
-impl<S> Clone for Snapshot<S> {
+impl<S> Clone for SnapshotOf<S> {
     fn clone(&self) -> Self {
-        Snapshot { generation: self.generation, segments: self.segments.clone() }
+        SnapshotOf { generation: self.generation, segments: self.segments.clone() }
     }
 }
 
-impl<S> Default for Snapshot<S> {
+impl<S> Default for SnapshotOf<S> {
     fn default() -> Self {
-        Snapshot { generation: 0, segments: Vec::new() }
+        SnapshotOf { generation: 0, segments: Vec::new() }
     }
 }
 
-impl<S: Segment> Snapshot<S> {
-    /// Number of live subscriptions.
+impl<S: PopulationSegment> SnapshotOf<S> {
+    /// The number of live subscriptions.
     pub fn len(&self) -> usize {
-        self.segments.iter().map(|part| part.live_count() as usize).sum()
+        self.segments.iter().map(|entry| entry.live_count() as usize).sum()
     }
 
-    /// Whether no subscription is live.
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }
 
-    /// Where a subscription is: number of the segment, and its number there.
+    /// Finds a live subscription. Returns the position of its segment, and its number in that segment.
     pub fn find(&self, id: &str) -> Option<(usize, u32)> {
-        // Newest first: recent registrations are asked for most.
-        self.segments.iter().enumerate().rev().find_map(|(number, part)| Some((number, part.find(id)?)))
+        // Search the newest segment first, since recent registrations are looked up most often.
+        self.segments.iter().enumerate().rev().find_map(|(number, entry)| Some((number, entry.find(id)?)))
     }
 }

@@ -9,7 +9,7 @@ use pyo3::types::{PyDict, PyList};
 use sardonyx_document::{Document, Locator, Source};
 use sardonyx_index::matcher::Inverted;
 use sardonyx_index::pattern::Atom;
-use sardonyx_index::{Filter, Locating, Snapshot};
+use sardonyx_index::{CircuitMode, Filter, Snapshot};
 use sardonyx_query::describe::clauses::{Clause, explain_clauses};
 use sardonyx_query::eval::Evaluator;
 use sardonyx_query::ir::alternatives::shown;
@@ -140,9 +140,9 @@ fn explain_filter(
                 atoms.iter().map(|atom| atom.text(segment.view().query(signature), segment.symbols(), constants));
             texts.map(|text| with_prefixes(text, &prefixes)).collect()
         },
-        evaluation: segment.locating(signature).map(|locating| match locating {
-            Locating::Decides => "decided by where the index finds its conditions",
-            Locating::Evaluates => "evaluated only where the index finds its conditions",
+        evaluation: segment.circuit_mode(signature).map(|locating| match locating {
+            CircuitMode::Decides => "decided by where the index finds its conditions",
+            CircuitMode::Evaluates => "evaluated only where the index finds its conditions",
         }),
         candidate: inverted.is_candidate(segment, document, *row),
         stream_matched,

@@ -7,9 +7,9 @@ use pyo3::exceptions::PyValueError;
 use pyo3::prelude::*;
 use pyo3::types::{PyDict, PyList};
 use sardonyx_index::Segment;
-use sardonyx_index::groups::largest_groups;
-use sardonyx_index::memory::Memory;
 use sardonyx_index::population::SnapshotSegment;
+use sardonyx_index::statistics::groups::largest_groups;
+use sardonyx_index::statistics::memory::Memory;
 use sardonyx_transform::results::{Form, Transformer as _};
 use std::sync::atomic::Ordering;
 

@@ -11,7 +11,7 @@
 //! ```
 //!
 //! A query is its group's pieces with its literals in the gaps. Released files use this encoding: extend it only by new
-//! languages and flags, or under a new [`FORMAT`](sardonyx_index::file::FORMAT).
+//! languages and flags, or under a new [`FORMAT`](sardonyx_index::segment::file::FORMAT).
 
 use crate::subscriptions::Language;
 use foldhash::fast::FixedState;

@@ -1,0 +1,316 @@
+//! Specialises comparisons and substring tests.
+//!
+//! A comparison of sequences becomes an `or` over all pairs of items. Numbers are compared in the formula. Formulas
+//! have no strings, so a test on a string column is translated here into a comparison of string numbers or dictionary
+//! codes, or into an explicit list of rows.
+
+use super::numbers::TypedTerm;
+use super::paths::NodeBuffer;
+use super::sequences::{RowItem, RowSequence};
+use super::{NoFormula, RowFocus, Specialised, Specialiser, catch_dynamic_error};
+use crate::matcher::columnar::formula::{ColumnRef, Condition, Conditions, NEVER, Term};
+use crate::segment::table::{Column, Dictionary, EvaluationMode, NumericType, Subexpr, TextColumn};
+use crate::segment::zones::ZONE_ROWS;
+use memchr::memmem::Finder;
+use sardonyx_document::NodeId;
+use sardonyx_query::ir::cells::{CompareOp, Function, Type};
+use sardonyx_query::library::xpath1_number::to_number;
+use sardonyx_query::library::{self, Atomic, AtomicType, compare};
+use smallvec::SmallVec;
+
+/// A string that occurs in more rows is found through the zones of its code, instead of a list of its rows.
+const MAX_LISTED_ROWS: usize = 4 * ZONE_ROWS;
+/// The fewest candidates that justify a dictionary for a substring test. The next constant is the same for an equality.
+const MIN_SEARCHED_CANDIDATES: usize = 256;
+const MIN_LOOKED_UP_CANDIDATES: usize = 1024;
+
+fn is_equality(op: CompareOp) -> bool {
+    matches!(op, CompareOp::Equal | CompareOp::NotEqual)
+}
+
+impl<'d> Specialiser<'_, 'd> {
+    /// The condition under which an XPath 1.0 comparison has the value `wanted`.
+    pub(super) fn xpath1_comparison(
+        &mut self,
+        op: CompareOp,
+        a: &Subexpr,
+        b: &Subexpr,
+        context: &RowFocus<'d>,
+        wanted: bool,
+    ) -> Specialised<Condition> {
+        let kinds = [self.kind(a), self.kind(b)];
+        let has_nodes = kinds.contains(&Type::NodeSet);
+        if kinds.contains(&Type::Boolean) && (is_equality(op) || has_nodes) {
+            let (a, b) = (self.truth_values(a, context)?, self.truth_values(b, context)?);
+            return self.any_pair(op, &a, &b, wanted);
+        }
+        let (op, a, b) = if has_nodes && kinds[0] != Type::NodeSet { (op.mirrored(), b, a) } else { (op, a, b) };
+        if let Some(holds) = self.nodes_against_column(op, a, b, context, wanted)? {
+            return Ok(holds);
+        }
+        let mut a = self.values(a, context)?;
+        if has_nodes && a.items.is_empty() {
+            return Ok(self.formula.and_not((!wanted).into(), a.fails));
+        }
+        let mut b = self.values(b, context)?;
+        if has_nodes && b.fails != NEVER {
+            // The other operand is evaluated only if there are nodes.
+            let exists = a.exists(self.formula);
+            b.fails = self.formula.and(exists, b.fails);
+        }
+        if !(is_equality(op) && kinds.iter().all(|kind| kind.is_text())) {
+            self.convert_to_numbers(&mut a)?;
+            self.convert_to_numbers(&mut b)?;
+        }
+        self.any_pair(op, &a, &b, wanted)
+    }
+
+    /// A fast path for the commonest comparison, a simple path against a column, which builds no [`RowSequence`].
+    /// Returns `None` for other operands.
+    fn nodes_against_column(
+        &mut self,
+        op: CompareOp,
+        path: &Subexpr,
+        constant: &Subexpr,
+        context: &RowFocus<'d>,
+        wanted: bool,
+    ) -> Specialised<Option<Condition>> {
+        let (EvaluationMode::Steps, EvaluationMode::Column(column)) = (path.mode, constant.mode) else {
+            return Ok(None);
+        };
+        let is_text = match self.table.columns[column as usize] {
+            Column::Numbers(_, NumericType::Double) => false,
+            Column::Texts(_) if is_equality(op) => true,
+            _ => return Ok(None),
+        };
+        let mut buffer = NodeBuffer::new();
+        let Some(nodes) = self.nodes_of_steps(path, context, &mut buffer)? else { return Ok(None) };
+        let mut compare = |node: NodeId| -> Specialised<Condition> {
+            let text = self.document.string_value(node);
+            self.charge_text(text.len())?;
+            let holds = if is_text {
+                self.compare_text(op, column, text)?
+            } else {
+                let numbers = Term::Column(ColumnRef { column, is_coded: false });
+                self.formula.compare(op.mirrored(), numbers, Term::Known(to_number(text)))
+            };
+            Ok(self.formula.has_value(wanted, holds))
+        };
+        if let [node] = nodes {
+            return compare(*node).map(Some);
+        }
+        let conditions: Conditions = nodes.iter().map(|node| compare(*node)).collect::<Result<_, _>>()?;
+        Ok(Some(self.formula.junction(wanted, conditions)))
+    }
+
+    /// The condition under which a general comparison of XPath 3.1 has the value `wanted`.
+    pub(super) fn general_comparison(
+        &mut self,
+        op: CompareOp,
+        a: &Subexpr,
+        b: &Subexpr,
+        context: &RowFocus<'d>,
+        wanted: bool,
+    ) -> Specialised<Condition> {
+        let (a, b) = (self.values(a, context)?, self.values(b, context)?);
+        self.any_pair(op, &a, &b, wanted)
+    }
+
+    /// If `wanted`, the condition that some pair of items satisfies `op`. Otherwise, the condition that every pair
+    /// compares as false.
+    pub(super) fn any_pair(
+        &mut self,
+        op: CompareOp,
+        a: &RowSequence<'d>,
+        b: &RowSequence<'d>,
+        wanted: bool,
+    ) -> Specialised<Condition> {
+        let mut conditions = Conditions::new();
+        for (has_left, left) in &a.items {
+            for (has_right, right) in &b.items {
+                let holds = self
+                    .compare_items(op, true, left, right)?
+                    .map_or(NEVER, |holds| self.formula.has_value(wanted, holds));
+                if holds != (!wanted).into() {
+                    let has_both = self.formula.and(*has_left, *has_right);
+                    conditions.push(self.for_item(wanted, has_both, holds));
+                }
+            }
+        }
+        let (holds, fails) = (self.formula.junction(wanted, conditions), self.formula.or(a.fails, b.fails));
+        Ok(self.formula.and_not(holds, fails))
+    }
+
+    pub(super) fn value_comparison(
+        &mut self,
+        op: CompareOp,
+        a: &Subexpr,
+        b: &Subexpr,
+        context: &RowFocus<'d>,
+    ) -> Specialised<RowSequence<'d>> {
+        let a = self.values(a, context)?.at_most_one(self.formula);
+        let b = self.values(b, context)?.at_most_one(self.formula);
+        self.for_pairs(&a, &b, |this, left, right| {
+            Ok(this
+                .compare_items(op, false, left, right)?
+                .map_or(RowSequence::uniform(None), |holds| this.booleans(holds, NEVER)))
+        })
+    }
+
+    /// The condition for `a op b`, in a general or a value comparison. Returns `None` if comparing the items is an
+    /// error.
+    fn compare_items(
+        &mut self,
+        op: CompareOp,
+        is_general: bool,
+        a: &RowItem<'d>,
+        b: &RowItem<'d>,
+    ) -> Specialised<Option<Condition>> {
+        self.charge(1)?;
+        Ok(match (a, b) {
+            (RowItem::Known(a), RowItem::Known(b)) => {
+                let (a, b) = (self.atomise(a)?, self.atomise(b)?);
+                let holds = if is_general { compare::general(op, &a, &b) } else { compare::value(op, &a, &b) };
+                catch_dynamic_error(holds)?.map(Condition::from)
+            }
+            (RowItem::Known(_), _) => return self.compare_items(op.mirrored(), is_general, b, a),
+            (RowItem::Text(column), RowItem::Known(item)) => match self.atomise(item)?.as_text() {
+                Some(text) => Some(self.compare_text(op, *column, text)?),
+                None => None,
+            },
+            (RowItem::Number(term, numeric_type), RowItem::Known(item)) => {
+                let value = match (self.atomise(item)?, numeric_type) {
+                    (Atomic::Untyped(_), _) if !is_general => None,
+                    (text @ Atomic::Untyped(_), NumericType::Key(kind)) => {
+                        catch_dynamic_error(library::cast(&text, kind.atomic_type()))?
+                    }
+                    (text @ Atomic::Untyped(_), _) => catch_dynamic_error(library::cast(&text, AtomicType::Double))?,
+                    (Atomic::String(_) | Atomic::Boolean(_), _) => None,
+                    (value, _) => Some(value),
+                };
+                let Some(value) = value else { return Ok(None) };
+                let known = self.number(&value)?;
+                Some(self.compare_numbers(op, (*term, *numeric_type), known)?)
+            }
+            (RowItem::Number(a, left), RowItem::Number(b, right)) => {
+                Some(self.compare_numbers(op, (*a, *left), (*b, *right))?)
+            }
+            _ => return Err(NoFormula::Opaque),
+        })
+    }
+
+    fn compare_numbers(&mut self, op: CompareOp, a: TypedTerm, b: TypedTerm) -> Specialised<Condition> {
+        let (a, b) = match (a.1, b.1) {
+            (NumericType::Key(left), NumericType::Key(right)) if left == right => (a.0, b.0),
+            _ => self.promote(a, b)?.0,
+        };
+        Ok(self.formula.compare(op, a, b))
+    }
+
+    fn texts(&self, column: u32) -> Specialised<&'d TextColumn> {
+        if let Column::Texts(texts) = &self.table.columns[column as usize] { Ok(texts) } else { Err(NoFormula::Opaque) }
+    }
+
+    /// The condition for `column op text`.
+    fn compare_text(&mut self, op: CompareOp, column: u32, text: &str) -> Specialised<Condition> {
+        let texts = self.texts(column)?;
+        if !is_equality(op) {
+            let dictionary = texts.dictionary(self.constants);
+            self.charge(u64::from(dictionary.strings().len().ilog2()))?;
+            let includes_text = matches!(op, CompareOp::LessEqual | CompareOp::Greater);
+            let before =
+                dictionary.partition_point(|constant| if includes_text { constant <= text } else { constant < text });
+            let codes = Term::Column(ColumnRef { column, is_coded: true });
+            let is_less = matches!(op, CompareOp::Less | CompareOp::LessEqual);
+            let op = if is_less { CompareOp::Less } else { CompareOp::GreaterEqual };
+            return Ok(self.formula.compare(op, codes, Term::Known(before.into())));
+        }
+        let is_equal = if texts.numbers.is_some()
+            && (texts.is_clustered || self.candidates.1 < MIN_LOOKED_UP_CANDIDATES)
+        {
+            let numbers = Term::Column(ColumnRef { column, is_coded: false });
+            let number = self.constants.strings.find(text);
+            number.map_or(NEVER, |number| self.formula.compare(CompareOp::Equal, numbers, Term::Known(number.into())))
+        } else {
+            let dictionary = texts.dictionary(self.constants);
+            self.one_of_codes(column, dictionary, dictionary.strings().find(text).as_slice())?
+        };
+        Ok(self.formula.has_value(op == CompareOp::Equal, is_equal))
+    }
+
+    /// The condition that a row's string has one of the distinct `codes`.
+    fn one_of_codes(&mut self, column: u32, dictionary: &Dictionary, codes: &[u32]) -> Specialised<Condition> {
+        let is_rare = |code: &&u32| dictionary.rows(**code).len() <= MAX_LISTED_ROWS;
+        let rows = codes.iter().filter(is_rare).flat_map(|code| dictionary.rows(*code)).copied();
+        self.charge((codes.len() + rows.clone().count()) as u64)?;
+        let mut conditions = Conditions::from_slice(&[self.formula.one_of_rows(rows)]);
+        let column = Term::Column(ColumnRef { column, is_coded: true });
+        for code in codes.iter().filter(|code| !is_rare(code)) {
+            conditions.push(self.formula.compare(CompareOp::Equal, column, Term::Known((*code).into())));
+        }
+        Ok(self.formula.junction(true, conditions))
+    }
+
+    /// The condition for `contains`, `starts-with` or `ends-with` between a column and a text. `is_subject` means that
+    /// the column is the first argument.
+    pub(super) fn search(
+        &mut self,
+        function: Function,
+        column: u32,
+        is_subject: bool,
+        text: &str,
+    ) -> Specialised<Condition> {
+        if self.candidates.1 < MIN_SEARCHED_CANDIDATES {
+            return self.search_row_by_row(function, column, is_subject, text);
+        }
+        let dictionary = self.texts(column)?.dictionary(self.constants);
+        let (mut codes, needle) = (Vec::new(), text.as_bytes());
+        let bytes_read = match (function, is_subject) {
+            (_, true) if text.is_empty() => return Ok(true.into()),
+            (Function::Contains, true) => {
+                let finder = Finder::new(needle);
+                dictionary.containing(text, |constant| finder.find(constant).is_some(), &mut codes)
+            }
+            (Function::StartsWith, true) => {
+                let start = dictionary.partition_point(|constant| constant < text);
+                let end = dictionary.partition_point(|constant| constant < text || constant.starts_with(text));
+                let codes = Term::Column(ColumnRef { column, is_coded: true });
+                let from = self.formula.compare(CompareOp::GreaterEqual, codes, Term::Known(start.into()));
+                let to = self.formula.compare(CompareOp::Less, codes, Term::Known(end.into()));
+                self.charge(2 * u64::from(dictionary.strings().len().ilog2()))?;
+                return Ok(if start == end { NEVER } else { self.formula.and(from, to) });
+            }
+            (_, true) => dictionary.containing(text, |constant| constant.ends_with(needle), &mut codes),
+            (Function::Contains, false) => {
+                dictionary.contained_in(text, &mut codes);
+                4 * text.len()
+            }
+            (_, false) => dictionary.affixes(text, function == Function::EndsWith, &mut codes),
+        };
+        self.charge_text(bytes_read)?;
+        self.one_of_codes(column, dictionary, &codes)
+    }
+
+    /// Like [`Self::search`] without a dictionary, for few candidates.
+    fn search_row_by_row(
+        &mut self,
+        function: Function,
+        column: u32,
+        is_subject: bool,
+        text: &str,
+    ) -> Specialised<Condition> {
+        let (texts, mut matching_rows) = (self.texts(column)?, SmallVec::<[u32; 64]>::new());
+        for row in self.candidates.0.iter().cloned().flatten() {
+            let constant = texts.get(self.constants, row as usize);
+            let (subject, needle) = if is_subject { (constant, text) } else { (text, constant) };
+            self.charge_text(if function == Function::Contains { subject.len() / 4 } else { 0 })?;
+            let holds = match function {
+                Function::Contains => subject.contains(needle),
+                Function::StartsWith => subject.starts_with(needle),
+                _ => subject.ends_with(needle),
+            };
+            matching_rows.extend(holds.then_some(row));
+        }
+        Ok(self.formula.one_of_rows(matching_rows))
+    }
+}

@@ -1,0 +1,488 @@
+//! Partial evaluation: specialises the expression of a signature to one document, which leaves a [`Formula`] over its
+//! columns.
+//!
+//! The specialiser is an interpreter that runs for all rows at once, and each of its cases mirrors one in
+//! [`sardonyx_query::eval`]. It hands uniform subexpressions to the evaluator, once for each context node. Any other
+//! subexpression yields a [`RowSequence`], in which each item has a condition on the rows.
+//!
+//! A dynamic error makes a boolean expression neither true nor false, so "false" is not simply the negation of "true".
+//! Methods therefore take `wanted`, and return the condition under which the expression has that value.
+
+mod aggregates;
+mod calls;
+mod comparisons;
+mod failures;
+mod numbers;
+mod paths;
+mod sequences;
+mod times;
+mod windows;
+
+pub(super) use windows::Window;
+
+use super::formula::{ALWAYS, ColumnRef, Condition, Conditions, Formula, NEVER, OPAQUE, Term};
+use crate::segment::table::{Column, EvaluationMode, ItemClass, NumericType, SignatureConstants, Subexpr, Table};
+use sardonyx_document::Document;
+use sardonyx_query::eval::{EvaluateError, Evaluator, Focus};
+use sardonyx_query::ir::cells::{Binder, CompareOp, ConstantRef, Expr, Function, PathStart, Query, Type};
+use sardonyx_query::library::{self, Atomic, Environment, Failure, Item, Meter, Outcome, Sequence, effective_boolean};
+use sequences::{RowItem, RowSequence};
+use smallvec::SmallVec;
+use std::ops::Range;
+
+/// The cost of specialising one subexpression, in units of the budget.
+const SUBEXPR_COST: u64 = 2;
+
+/// The reason why a subexpression could not be specialised.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum NoFormula {
+    /// The operation is unsupported. The nearest enclosing condition becomes [`OPAQUE`].
+    Opaque,
+    /// The cost limit or an overflow ends the whole attempt. Verification then reports the cause for each row.
+    Abandoned,
+}
+
+type Specialised<T> = Result<T, NoFormula>;
+
+impl From<EvaluateError> for NoFormula {
+    fn from(_: EvaluateError) -> NoFormula {
+        NoFormula::Abandoned
+    }
+}
+
+/// Maps a dynamic error of the function library to `None`. An overflow or an exceeded limit abandons the attempt.
+fn catch_dynamic_error<T>(outcome: Outcome<T>) -> Specialised<Option<T>> {
+    match outcome {
+        Ok(value) => Ok(Some(value)),
+        Err(failure @ Failure::Dynamic(_)) if failure.as_overflow().is_none() => Ok(None),
+        Err(_) => Err(NoFormula::Abandoned),
+    }
+}
+
+/// The XPath focus. The context item is the same for all rows, but its position and the size may differ.
+#[derive(Clone, Debug)]
+struct RowFocus<'d> {
+    item: Item<'d>,
+    position: Term,
+    size: Term,
+}
+
+impl<'d> RowFocus<'d> {
+    /// A focus for subexpressions that read neither position nor size.
+    fn of(item: Item<'d>) -> RowFocus<'d> {
+        RowFocus { item, position: Term::Known(1.0), size: Term::Known(1.0) }
+    }
+
+    /// The evaluator's focus for a uniform subexpression, which reads position and size only if all rows agree on them.
+    fn focus(&self) -> Focus<'d> {
+        let known = |term| if let Term::Known(number) = term { number as usize } else { 1 };
+        Focus { item: self.item.clone(), position: known(self.position), size: known(self.size) }
+    }
+}
+
+/// Builds the formula of one signature for one window of a document. Each file of this folder adds the methods for one
+/// kind of expression.
+///
+/// All work is charged to `meter`. If the limit is reached, the formula is [`OPAQUE`], and the candidates go to
+/// verification.
+pub(super) struct Specialiser<'s, 'd> {
+    formula: &'s mut Formula,
+    table: &'d Table,
+    constants: &'s SignatureConstants<'d>,
+    query: Query<'d>,
+    document: &'d Document,
+    evaluator: &'s mut Evaluator<'d>,
+    meter: Meter,
+    /// The rows for which the formula must be correct, and their count.
+    candidates: (&'s [Range<u32>], usize),
+    /// The constants of the current variant's first row, with which uniform subexpressions are evaluated.
+    row: SmallVec<[ConstantRef<'d>; 8]>,
+    /// The variables in scope whose values differ between rows, innermost last. The evaluator holds the uniform
+    /// variables.
+    variables: Vec<(u32, RowSequence<'d>)>,
+    /// Inside [`Expr::Fails`], the conditions under which any subexpression raises an error, even one that a filter
+    /// ignores.
+    errors: Option<Conditions>,
+    window: Window,
+    /// Whether the next condition or path may be divided into [`windows`]. Reading the flag clears it.
+    is_divisible: bool,
+}
+
+impl<'s, 'd> Specialiser<'s, 'd> {
+    pub(super) fn new(
+        formula: &'s mut Formula,
+        (table, constants): (&'d Table, &'s SignatureConstants<'d>),
+        candidates: (&'s [Range<u32>], usize),
+        evaluator: &'s mut Evaluator<'d>,
+        cost_limit: u64,
+    ) -> Self {
+        formula.clear();
+        Specialiser {
+            formula,
+            table,
+            constants,
+            query: constants.query,
+            document: evaluator.document(),
+            evaluator,
+            meter: Meter::new(cost_limit),
+            candidates,
+            row: SmallVec::new(),
+            variables: Vec::new(),
+            errors: None,
+            window: Window::FIRST,
+            is_divisible: false,
+        }
+    }
+
+    /// Returns the condition under which this window satisfies a row, the cost of building it, and the next window to
+    /// try for the other rows, if any.
+    pub(super) fn run(mut self, window: Window) -> (Condition, u64, Option<Window>) {
+        self.window = window;
+        let (root, next) = match self.root() {
+            _ if self.formula.is_too_large() => {
+                self.window.smaller().map_or((OPAQUE, None), |next| (NEVER, Some(next)))
+            }
+            Ok(root) => (root, self.window.next()),
+            Err(_) => (OPAQUE, None),
+        };
+        (root, self.meter.cost, next)
+    }
+
+    /// Specialises each variant of the table, and leaves the table's exception rows to verification.
+    fn root(&mut self) -> Specialised<Condition> {
+        let table = self.table;
+        let mut variants = Conditions::new();
+        for (number, row) in table.variants.iter().enumerate() {
+            self.row = self.constants.of_row(*row as usize);
+            self.window.begin_variant();
+            self.is_divisible = true;
+            let holds = self.condition(table.root(), &RowFocus::of(Item::Node(0)), true)?;
+            let is_variant = table.variant_column.map_or(ALWAYS, |column| {
+                let column = Term::Column(ColumnRef { column, is_coded: false });
+                self.formula.compare(CompareOp::Equal, column, Term::Known(number as f64))
+            });
+            variants.push(self.formula.and(is_variant, holds));
+        }
+        let holds = self.formula.junction(true, variants.iter().copied());
+        self.charge(table.exceptions.len() as u64)?;
+        if table.exceptions.is_empty() {
+            return Ok(holds);
+        }
+        let is_exception = self.formula.one_of_rows(table.exceptions.iter().copied());
+        let (regular_rows, exception_rows) =
+            (self.formula.and_not(holds, is_exception), self.formula.and(is_exception, OPAQUE));
+        Ok(self.formula.or(regular_rows, exception_rows))
+    }
+
+    #[inline]
+    fn charge(&mut self, units: u64) -> Specialised<()> {
+        if self.meter.charge(units).is_err() || self.formula.is_too_large() {
+            Err(NoFormula::Abandoned)
+        } else {
+            Ok(())
+        }
+    }
+
+    #[inline]
+    fn charge_text(&mut self, bytes: usize) -> Specialised<()> {
+        self.charge(1 + bytes as u64 / 16)
+    }
+
+    fn cost_left(&self) -> u64 {
+        self.meter.limit.saturating_sub(self.meter.cost)
+    }
+
+    #[inline]
+    fn kind(&self, subexpr: &Subexpr) -> Type {
+        self.query.facts(subexpr.expr).kind()
+    }
+
+    fn environment(&mut self) -> Environment<'d, '_> {
+        Environment { document: self.document, meter: &mut self.meter, now: self.document.now() }
+    }
+
+    /// Atomises an item, and charges for the bytes read.
+    #[inline]
+    fn atomise(&mut self, item: &Item<'d>) -> Specialised<Atomic<'d>> {
+        let value = library::atomize(item, &mut self.environment()).map_err(|_| NoFormula::Abandoned)?;
+        self.charge_text(value.read_bytes())?;
+        Ok(value)
+    }
+
+    /// Runs the evaluator within the remaining cost limit.
+    #[inline]
+    fn run_evaluator<T>(
+        &mut self,
+        evaluate: impl FnOnce(&mut Evaluator<'d>, Query<'d>, &[ConstantRef<'d>]) -> Result<T, EvaluateError>,
+    ) -> Specialised<T> {
+        self.evaluator.allow(self.cost_left());
+        let outcome = evaluate(self.evaluator, self.query, &self.row);
+        self.charge(self.evaluator.cost())?;
+        Ok(outcome?)
+    }
+
+    /// The condition under which the effective boolean value of a subexpression is `wanted`.
+    fn condition(&mut self, subexpr: &Subexpr, context: &RowFocus<'d>, wanted: bool) -> Specialised<Condition> {
+        match self.try_condition(subexpr, context, wanted) {
+            Err(NoFormula::Opaque) if self.errors.is_none() => Ok(OPAQUE),
+            Ok(holds) if self.errors.is_some() => self.note_unknown(subexpr, context, (holds, wanted)).map(|()| holds),
+            other => other,
+        }
+    }
+
+    fn try_condition(&mut self, subexpr: &Subexpr, context: &RowFocus<'d>, wanted: bool) -> Specialised<Condition> {
+        let is_divisible = std::mem::take(&mut self.is_divisible) && wanted;
+        self.charge(SUBEXPR_COST)?;
+        if subexpr.mode == EvaluationMode::Uniform {
+            let focus = context.focus();
+            let holds =
+                self.run_evaluator(|evaluator, query, row| evaluator.truth_at(query, subexpr.expr, row, &focus))?;
+            return Ok((holds == Some(wanted)).into());
+        }
+        match (self.query.expr(subexpr.expr), &subexpr.operands[..]) {
+            _ if subexpr.mode != EvaluationMode::Varying => {}
+            (junction @ (Expr::And(..) | Expr::Or(..)), members) => {
+                let is_any = matches!(junction, Expr::Or(..)) == wanted;
+                let mut conditions = Conditions::new();
+                for member in members {
+                    self.is_divisible = is_divisible;
+                    let condition = self.condition(member, context, wanted)?;
+                    if condition == is_any.into() {
+                        return Ok(condition);
+                    }
+                    conditions.push(condition);
+                }
+                return Ok(self.formula.junction(is_any, conditions.iter().copied()));
+            }
+            (Expr::Call(Function::Not, _) | Expr::Apply(Function::Not, _), [operand]) => {
+                return self.condition(operand, context, !wanted);
+            }
+            (Expr::Hinted(..) | Expr::Call(Function::Boolean, _) | Expr::Apply(Function::Boolean, _), [operand]) => {
+                self.is_divisible = is_divisible;
+                return self.condition(operand, context, wanted);
+            }
+            (Expr::Path(start @ (PathStart::Root | PathStart::Context), first), predicates) if is_divisible => {
+                self.charge(SUBEXPR_COST)?;
+                let nodes = self.path((start, first), predicates, context, true)?;
+                return self.effective_boolean_is(nodes, wanted);
+            }
+            (Expr::Fails(_), [operand]) => return self.fails(operand, context, wanted),
+            (Expr::Compare(op, ..), [a, b]) => return self.xpath1_comparison(op, a, b, context, wanted),
+            (Expr::General(op, ..), [a, b]) => return self.general_comparison(op, a, b, context, wanted),
+            (Expr::Bind(binder @ (Binder::Some | Binder::Every), slot, ..), [value, body]) => {
+                let is_any = (binder == Binder::Some) == wanted;
+                let (items, mut conditions) = (self.values(value, context)?, Conditions::new());
+                for (has_item, operand) in items.items {
+                    let holds = self.with_item(slot, value, operand, |this| this.condition(body, context, wanted))?;
+                    conditions.push(self.for_item(is_any, has_item, holds));
+                }
+                let holds = self.formula.junction(is_any, conditions);
+                return Ok(self.formula.and_not(holds, items.fails));
+            }
+            _ => {}
+        }
+        let values = self.values(subexpr, context)?;
+        self.effective_boolean_is(values, wanted)
+    }
+
+    /// One item's contribution to a quantifier: `has_item and holds` for "some" (`is_any`), and
+    /// `has_item implies holds` for "every".
+    #[inline]
+    fn for_item(&mut self, is_any: bool, has_item: Condition, holds: Condition) -> Condition {
+        if is_any {
+            return self.formula.and(has_item, holds);
+        }
+        let lacks_item = self.formula.not(has_item);
+        self.formula.or(lacks_item, holds)
+    }
+
+    /// The condition under which the effective boolean value of a sequence is `wanted`.
+    fn effective_boolean_is(&mut self, values: RowSequence<'d>, wanted: bool) -> Specialised<Condition> {
+        if values.items.iter().all(|(_, operand)| matches!(operand, RowItem::Known(Item::Node(_)))) {
+            let exists = values.exists(self.formula);
+            let holds = self.formula.has_value(wanted, exists);
+            return Ok(self.formula.and_not(holds, values.fails));
+        }
+        let (values, mut conditions) = (values.boolean_item(self.formula), Conditions::new());
+        for (has_item, operand) in &values.items {
+            let holds = match operand {
+                RowItem::Known(item) => (effective_boolean(std::slice::from_ref(item)).ok() == Some(wanted)).into(),
+                RowItem::Number(_, NumericType::Key(_)) => NEVER,
+                RowItem::Number(term, _) => {
+                    let signs = [CompareOp::Less, CompareOp::Greater];
+                    let [below, above] = signs.map(|op| self.formula.compare(op, *term, Term::Known(0.0)));
+                    let is_true = self.formula.or(below, above);
+                    self.formula.has_value(wanted, is_true)
+                }
+                RowItem::Text(_) => return Err(NoFormula::Opaque),
+            };
+            conditions.push(self.for_item(wanted, *has_item, holds));
+        }
+        let holds = self.formula.junction(wanted, conditions);
+        Ok(self.formula.and_not(holds, values.fails))
+    }
+
+    /// The effective boolean value of a subexpression, as a sequence of one boolean.
+    fn truth_values(&mut self, subexpr: &Subexpr, context: &RowFocus<'d>) -> Specialised<RowSequence<'d>> {
+        let yes = self.condition(subexpr, context, true)?;
+        if !self.query.facts(subexpr.expr).can_fail() && !self.kind(subexpr).is_sequence() {
+            return Ok(self.booleans(yes, NEVER));
+        }
+        let no = self.condition(subexpr, context, false)?;
+        let is_known = self.formula.or(yes, no);
+        let fails = self.formula.not(is_known);
+        Ok(self.booleans(yes, fails))
+    }
+
+    /// Turns a condition into a sequence of one boolean.
+    fn booleans(&mut self, holds: Condition, fails: Condition) -> RowSequence<'d> {
+        let mut values = RowSequence::alternatives(fails);
+        values.push(holds, Atomic::Boolean(true).into());
+        values.push(self.formula.not(holds), Atomic::Boolean(false).into());
+        values
+    }
+
+    /// Specialises a subexpression to its sequence of items.
+    #[inline]
+    fn values(&mut self, subexpr: &Subexpr, context: &RowFocus<'d>) -> Specialised<RowSequence<'d>> {
+        if self.errors.is_some() { self.strict_values(subexpr, context) } else { self.lenient_values(subexpr, context) }
+    }
+
+    fn lenient_values(&mut self, subexpr: &Subexpr, context: &RowFocus<'d>) -> Specialised<RowSequence<'d>> {
+        self.charge(SUBEXPR_COST)?;
+        match subexpr.mode {
+            EvaluationMode::Opaque => Err(NoFormula::Opaque),
+            EvaluationMode::Column(column) => Ok(RowSequence::single(
+                match self.table.columns[column as usize] {
+                    Column::Numbers(_, numeric_type) => {
+                        RowItem::Number(Term::Column(ColumnRef { column, is_coded: false }), numeric_type)
+                    }
+                    Column::Texts(_) => RowItem::Text(column),
+                },
+                NEVER,
+            )),
+            EvaluationMode::Uniform => match self.query.expr(subexpr.expr) {
+                Expr::NumberConstant(slot) | Expr::StringConstant(slot) => {
+                    let value = match self.row[slot as usize] {
+                        ConstantRef::Number(number) => Atomic::Double(number),
+                        ConstantRef::String(text) => Atomic::String(text.into()),
+                    };
+                    Ok(RowSequence::single(value.into(), NEVER))
+                }
+                _ => {
+                    let focus = context.focus();
+                    self.run_evaluator(|evaluator, query, row| evaluator.items_in(query, subexpr.expr, row, &focus))
+                        .map(RowSequence::uniform)
+                }
+            },
+            EvaluationMode::Steps | EvaluationMode::Varying => self.computed_values(subexpr, context),
+        }
+    }
+
+    fn computed_values(&mut self, subexpr: &Subexpr, context: &RowFocus<'d>) -> Specialised<RowSequence<'d>> {
+        let mut fails = Conditions::new();
+        let mut values = match (self.query.expr(subexpr.expr), &subexpr.operands[..]) {
+            (Expr::Path(start, first), operands) => return self.path((start, first), operands, context, false),
+            (Expr::Filter(..), [primary, predicates @ ..]) => {
+                let mut values = self.values(primary, context)?;
+                self.filter(&mut values.items, predicates, false)?;
+                return Ok(values);
+            }
+            (Expr::Union(..), [a, b]) => {
+                let (mut values, appended) = (self.values(a, context)?, self.values(b, context)?);
+                values.append(self.formula, ALWAYS, appended, &mut fails);
+                values.are_alternatives = false;
+                self.sort_nodes(&mut values.items)?;
+                values
+            }
+            (set @ (Expr::Intersect(..) | Expr::Except(..)), [a, b]) => {
+                return self.intersect_or_except(a, b, matches!(set, Expr::Intersect(..)), context);
+            }
+            (step @ (Expr::Each(..) | Expr::Map(..)), [a, b]) => {
+                return self.map(a, b, matches!(step, Expr::Each(..)), context);
+            }
+            (Expr::Sequence(_), members) => {
+                let mut values = RowSequence::sequence(NEVER);
+                for member in members {
+                    let appended = self.values(member, context)?;
+                    values.append(self.formula, ALWAYS, appended, &mut fails);
+                }
+                values
+            }
+            (Expr::If(..), [condition, yes, no]) => {
+                let choice = self.truth_values(condition, context)?;
+                let mut values = RowSequence::alternatives(choice.fails);
+                for (is_taken, holds) in choice.items {
+                    let is_yes = matches!(holds, RowItem::Known(Item::Atomic(Atomic::Boolean(true))));
+                    let appended = self.values(if is_yes { yes } else { no }, context)?;
+                    values.are_alternatives &= appended.is_single();
+                    values.append(self.formula, is_taken, appended, &mut fails);
+                }
+                values
+            }
+            (Expr::Variable(slot), _) => {
+                let (_, values) =
+                    self.variables.iter().rfind(|(bound_slot, _)| *bound_slot == slot).ok_or(NoFormula::Opaque)?;
+                let values = values.clone();
+                self.charge(values.items.len() as u64)?;
+                return Ok(values);
+            }
+            (Expr::Bind(Binder::Let, slot, ..), [value, body]) => {
+                let values = self.values(value, context)?;
+                if !value.is_uniform() {
+                    return self.with_variable(slot, values, |this| this.values(body, context));
+                }
+                self.evaluator.bind(slot, values.into_uniform());
+                return self.values(body, context);
+            }
+            (Expr::Bind(Binder::For, slot, ..), [value, body]) => {
+                let items = self.values(value, context)?;
+                let mut values = RowSequence::sequence(items.fails);
+                for (has_item, operand) in items.items {
+                    let appended = self.with_item(slot, value, operand, |this| this.values(body, context))?;
+                    values.append(self.formula, has_item, appended, &mut fails);
+                }
+                values
+            }
+            (Expr::Value(op, ..), [a, b]) => return self.value_comparison(op, a, b, context),
+            (
+                Expr::Call(Function::Not | Function::Boolean, _) | Expr::Apply(Function::Not | Function::Boolean, _),
+                _,
+            )
+            | (Expr::And(..) | Expr::Or(..) | Expr::Compare(..) | Expr::General(..), _)
+            | (Expr::Hinted(..) | Expr::Bind(..) | Expr::Fails(_), _) => return self.truth_values(subexpr, context),
+            (call @ (Expr::Call(function, _) | Expr::Apply(function, _)), arguments) => {
+                return self.call(function, matches!(call, Expr::Call(..)), arguments, context);
+            }
+            (expr, operands) => return self.numeric(expr, operands, context),
+        };
+        fails.push(values.fails);
+        values.fails = self.formula.junction(true, fails);
+        Ok(values)
+    }
+
+    /// Runs `body` with the variable of a loop over `value` bound to one item.
+    fn with_item<T>(
+        &mut self,
+        slot: u32,
+        value: &Subexpr,
+        operand: RowItem<'d>,
+        body: impl FnOnce(&mut Self) -> Specialised<T>,
+    ) -> Specialised<T> {
+        match (value.class, operand) {
+            (ItemClass::Known, RowItem::Known(item)) => {
+                self.evaluator.bind(slot, Ok(Sequence::from_buf([item])));
+                body(self)
+            }
+            (ItemClass::Known, _) => Err(NoFormula::Opaque),
+            (_, operand) => self.with_variable(slot, RowSequence::single(operand, NEVER), body),
+        }
+    }
+
+    fn with_variable<T>(&mut self, slot: u32, values: RowSequence<'d>, body: impl FnOnce(&mut Self) -> T) -> T {
+        self.variables.push((slot, values));
+        let result = body(self);
+        self.variables.pop();
+        result
+    }
+}

@@ -1,0 +1,215 @@
+//! The circuit stage of the [`Decider`], which chooses between circuits and columnar evaluation for each signature.
+//!
+//! A circuit's cost grows with the rows and with the hits of each row. The columnar cost grows with the nodes of the
+//! filter's branches, but hardly with the rows, so it is lower if many rows hit the same few elements. This stage
+//! estimates the columnar cost, runs circuits while they stay below it, and passes the other rows on.
+
+use super::circuits::{CircuitRow, STEPS_PER_UNIT, may_hold};
+use super::{Decider, DeciderBuffers};
+use crate::matcher::columnar::ColumnarEvaluator;
+use crate::matcher::results::append;
+use crate::matcher::structural::hit_nodes::DocumentHits;
+use crate::segment::Signature;
+use crate::segment::predicates::Posting;
+use crate::segment::predicates::circuits::{GateKind, StoredCircuit};
+use std::ops::Range;
+
+/// The estimated columnar cost for each gate and branch node, in units of the budget, if the circuit has a `contains`
+/// test. The next constant applies otherwise.
+const SEARCH_GATE_COST: u64 = 64;
+const COMPARE_GATE_COST: u64 = 4;
+/// This many rows add one unit to the columnar cost at each branch node.
+const ROWS_PER_UNIT: u64 = 8;
+/// A lower bound on the cost of running a circuit for one row.
+const MIN_ROW_COST: u64 = 4;
+/// Rows differ in cost, so circuits may exceed the columnar estimate by the share of this many rows, plus one in
+/// `TRIAL_DIVISOR` of all rows.
+const TRIAL_ROWS: u64 = 4;
+const TRIAL_DIVISOR: u64 = 64;
+/// If a circuit gives up, the row is evaluated on the whole document, which is rarely cheaper. So until half of the
+/// budget is spent, a circuit gets this many allowances, but at most the budget divided by `ROW_BUDGET_DIVISOR`.
+const ALLOWANCES_PER_ROW: u64 = 64;
+const ROW_BUDGET_DIVISOR: u64 = 64;
+
+/// Pairs of a signature number and a range of its rows.
+type DeferredRuns = [(u32, Range<u32>)];
+
+/// The candidates of one signature that has a circuit.
+struct CircuitGroup<'g, 'a> {
+    signature: Signature,
+    circuit: StoredCircuit<'a>,
+    runs: &'g DeferredRuns,
+    count: u64,
+    /// The estimated cost of columnar evaluation, or `None` if that cannot take these rows.
+    column_cost: Option<u64>,
+    /// This group's range in the list of rows that passed [`may_hold`].
+    survivors: Range<usize>,
+}
+
+impl<'a> CircuitGroup<'_, 'a> {
+    fn operands(&self, row: u32) -> &'a [Posting] {
+        self.circuit.operands(row - self.signature.rows.start)
+    }
+
+    /// The postings of the circuit's branches, which are the same for all rows.
+    fn branches(&self) -> impl Iterator<Item = Posting> {
+        let operands = self.circuit.operands(0);
+        let branches = self.circuit.gates.iter().filter(|gate| gate.kind() == GateKind::Branch);
+        branches.map(|gate| operands[gate.argument as usize])
+    }
+}
+
+impl<'a> Decider<'a> {
+    /// Decides candidates by their circuits, and leaves the others in `deferred`, sorted by row.
+    #[inline(never)]
+    pub(super) fn decide_by_circuits(&mut self, deferred: &mut Vec<(u32, Range<u32>)>) {
+        let (circuits, view) = (self.segment.circuits(), self.view);
+        let (mut groups, mut remaining) = (Vec::new(), Vec::new());
+        for runs in deferred.chunk_by(|a, b| a.0 == b.0) {
+            let Some(circuit) = circuits.of(runs[0].0) else {
+                remaining.extend_from_slice(runs);
+                continue;
+            };
+            let count = runs.iter().map(|(_, rows)| rows.len() as u64).sum();
+            groups.push(CircuitGroup {
+                signature: view.signature(runs[0].0),
+                circuit,
+                runs,
+                count,
+                column_cost: None,
+                survivors: 0..0,
+            });
+        }
+        if groups.is_empty() {
+            return;
+        }
+        self.estimate_columns(&mut groups);
+        self.buffers.hit_lookup.clear(self.predicates.posting_count());
+        let mut survivors = Vec::new();
+        for group in &mut groups {
+            if group.column_cost.is_some_and(|cost| cost < MIN_ROW_COST * group.count) {
+                remaining.extend_from_slice(group.runs);
+            } else {
+                self.filter_by_hits(group, &mut survivors, &mut remaining);
+            }
+        }
+        if !survivors.is_empty() {
+            self.buffers.hit_lookup.resolve(&self.walker.hit_nodes);
+            self.buffers.circuit_runner.clear();
+        }
+        for group in &groups {
+            let rest = self.run_circuits(group, &survivors[group.survivors.clone()]);
+            remaining.extend(rest.iter().map(|row| (group.signature.number, *row..*row + 1)));
+        }
+        remaining.sort_by_key(|(_, rows)| rows.start);
+        deferred.clear();
+        deferred.append(&mut remaining);
+    }
+
+    /// Sets `column_cost` for each group that columnar evaluation can take.
+    fn estimate_columns(&mut self, groups: &mut [CircuitGroup<'_, 'a>]) {
+        let (view, hit_lookup) = (self.view, &mut self.buffers.hit_lookup);
+        let has_columns = |group: &&mut CircuitGroup<'_, 'a>| {
+            ColumnarEvaluator::table_for(view, &group.signature, group.count as usize).is_some()
+                && !view.is_row_wise(&group.signature)
+        };
+        let groups: Vec<&mut CircuitGroup<'_, 'a>> = groups.iter_mut().filter(has_columns).collect();
+        if groups.is_empty() {
+            return;
+        }
+        hit_lookup.clear(self.predicates.posting_count());
+        groups.iter().for_each(|group| hit_lookup.request_all(group.branches()));
+        hit_lookup.resolve(&self.walker.hit_nodes);
+        let hits = DocumentHits { document: self.document, hit_nodes: &self.walker.hit_nodes, hit_lookup };
+        for group in groups {
+            let branch_nodes = group.branches().map(|branch| hits.count(branch)).fold(1, usize::max) as u64;
+            let gate_cost = if group.circuit.searches { SEARCH_GATE_COST } else { COMPARE_GATE_COST };
+            let node_cost = gate_cost * group.circuit.gates.len() as u64 + group.count / ROWS_PER_UNIT;
+            group.column_cost = Some(branch_nodes * node_cost);
+        }
+    }
+
+    /// Appends the rows that pass [`may_hold`] to `survivors`, and requests the hit nodes of their operands. Rows that
+    /// depend on an unknown computed value go to `remaining` instead.
+    fn filter_by_hits(
+        &mut self,
+        group: &mut CircuitGroup<'_, 'a>,
+        survivors: &mut Vec<u32>,
+        remaining: &mut Vec<(u32, Range<u32>)>,
+    ) {
+        let (walker, gates, start) = (self.walker, group.circuit.gates, survivors.len());
+        for row in group.runs.iter().flat_map(|(_, rows)| rows.clone()) {
+            let operands = group.operands(row);
+            if !may_hold(gates, 0, operands, &walker.hit) {
+                self.decisions.rows.decided += 1;
+            } else if walker.computed_state.is_any_unknown(operands.iter()) {
+                remaining.push((group.signature.number, row..row + 1));
+            } else {
+                self.buffers.hit_lookup.request_all(operands.iter().copied());
+                survivors.push(row);
+            }
+        }
+        // Testing a bit costs much less than a step.
+        self.budget.charge(group.count * gates.len() as u64 / (8 * STEPS_PER_UNIT));
+        group.survivors = start..survivors.len();
+    }
+
+    /// Runs the circuit for each row, until columnar evaluation proves cheaper. Returns the rows that are left at that
+    /// point.
+    fn run_circuits<'r>(&mut self, group: &CircuitGroup<'_, 'a>, rows: &'r [u32]) -> &'r [u32] {
+        let (view, signature, before) = (self.view, &group.signature, self.budget.left());
+        let (query, evaluates) = (view.query(signature), group.circuit.evaluates());
+        let column_cost_per_row = group.column_cost.map(|cost| cost / rows.len().max(1) as u64 + 1);
+        let trial = TRIAL_ROWS + rows.len() as u64 / TRIAL_DIVISOR;
+        for (done, &row) in rows.iter().enumerate() {
+            let spent = before - self.budget.left();
+            if column_cost_per_row.is_some_and(|allowed| spent > allowed.saturating_mul(done as u64 + trial)) {
+                return &rows[done..];
+            }
+            if !self.needs_decision(row..row + 1) {
+                continue;
+            }
+            let (allowance, budget_before_row) = (self.row_allowance(), self.budget.left());
+            if allowance == 0 {
+                self.decisions.undecided.push(row);
+                continue;
+            }
+            if evaluates {
+                view.constants(signature, row, &mut self.constants);
+            }
+            let (gates, operands) = (group.circuit.gates, group.operands(row));
+            let circuit_row =
+                CircuitRow { gates, operands, query, is_plain: signature.plain, constants: &self.constants };
+            let DeciderBuffers { hit_lookup, circuit_runner, .. } = &mut *self.buffers;
+            let hits = DocumentHits { document: self.document, hit_nodes: &self.walker.hit_nodes, hit_lookup };
+            match circuit_runner.decide(
+                &circuit_row,
+                (hits, &self.walker.hit),
+                &mut self.verifier,
+                (&mut *self.budget, allowance),
+            ) {
+                Ok((is_satisfied, has_evaluated)) => {
+                    self.decisions.rows.verified += u64::from(has_evaluated);
+                    self.decisions.rows.decided += u64::from(!has_evaluated);
+                    if is_satisfied {
+                        append(&mut self.decisions.satisfied, view.subscriptions_of(row));
+                    }
+                }
+                Err(_) if group.column_cost.is_some() => return &rows[done..],
+                // The row has used up its first allowance, so it is postponed.
+                Err(_) if budget_before_row - self.budget.left() >= allowance => {
+                    self.decisions.rows.verified += 1;
+                    self.decisions.undecided.push(row);
+                }
+                Err(_) => self.pending.push((signature.number, row)),
+            }
+        }
+        &[]
+    }
+
+    fn row_allowance(&self) -> u64 {
+        let (allowance, limit) = (self.budget.allowance(), self.budget.limit());
+        let raised = allowance.saturating_mul(ALLOWANCES_PER_ROW).min(limit / ROW_BUDGET_DIVISOR);
+        if self.budget.left() > limit / 2 { allowance.max(raised) } else { allowance }
+    }
+}

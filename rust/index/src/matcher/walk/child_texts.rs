@@ -1,0 +1,313 @@
+//! A fast path for computed values that convert the text of a child, such as `lower-case(title)` or
+//! `normalize-space(b/@c)`.
+//!
+//! Most computed values have this form, and one element may have many of them. They bypass the evaluator: a single pass
+//! over the element's children finds the nodes for all of them, and a missing child usually costs nothing.
+
+use super::probes::StateSearchers;
+use crate::matcher::bit_set::set_bits;
+use crate::paths::{Class, StateId};
+use sardonyx_document::{Document, NodeId, NodeKind};
+use sardonyx_query::eval::tree_axes::passes;
+use sardonyx_query::ir::cells::{Axis, Expr, Function, NONE, NodeTest, PathStart, Query};
+use sardonyx_query::ir::symbols::DocumentSymbols;
+use sardonyx_query::library::text;
+use smallvec::SmallVec;
+
+/// Each path of a [`ChildTexts`] has one bit of a `u64`. The spare bit makes [`UNKNOWN`] differ from every set of
+/// paths.
+pub(super) const MAX_PATHS: usize = 63;
+const UNKNOWN: u64 = u64::MAX;
+/// Below this length, it pays to test whether a text is already in lower case.
+const SHORT_TEXT: usize = 32;
+
+/// Child and attribute steps from the context node.
+#[derive(Clone, Debug, PartialEq)]
+pub(super) struct ChildPath {
+    steps: SmallVec<[(Axis, NodeTest); 2]>,
+    /// Whether several nodes are an error, as in XPath 3.1. In XPath 1.0 the first node counts.
+    requires_single_node: bool,
+}
+
+/// A chain of string functions, innermost first.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Conversions(SmallVec<[Function; 8]>);
+
+/// Splits a computed value into a path and its conversions. Returns `None` if the value has another form.
+pub(super) fn child_text(query: Query<'_>) -> Option<(ChildPath, Conversions)> {
+    let (mut expr, mut functions) = (query.root, SmallVec::<[Function; 8]>::new());
+    let mut path = ChildPath { steps: SmallVec::new(), requires_single_node: false };
+    loop {
+        match query.expr(expr) {
+            Expr::Call(function, arguments) | Expr::Apply(function, arguments) => {
+                use Function::{Fold, LowerCase, NormalizeSpace, String, UpperCase, Words};
+                let mut arguments = query.list(arguments);
+                let (argument, None) = (arguments.next(), arguments.next()) else { return None };
+                match function {
+                    String => {}
+                    NormalizeSpace | LowerCase | UpperCase | Fold | Words => functions.insert(0, function),
+                    _ => return None,
+                }
+                path.requires_single_node = matches!(query.expr(expr), Expr::Apply(..));
+                match argument {
+                    Some(argument) => expr = argument,
+                    None => break,
+                }
+            }
+            // A bare path does not qualify, because it yields the values of all its nodes.
+            Expr::Path(PathStart::Context, first) if expr != query.root => {
+                for step in query.steps(first) {
+                    match (step.axis, step.test) {
+                        _ if step.predicates != NONE => return None,
+                        (Axis::SelfAxis, NodeTest::Node) => {}
+                        (Axis::Child | Axis::Attribute, NodeTest::Name(_) | NodeTest::Any)
+                        | (Axis::Child, NodeTest::Text) => path.steps.push((step.axis, step.test)),
+                        _ => return None,
+                    }
+                }
+                break;
+            }
+            _ => return None,
+        }
+    }
+    Some((path, Conversions(functions)))
+}
+
+impl Conversions {
+    #[inline]
+    pub(super) fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    /// Whether the converted text is certain to be longer than `length` bytes. Reads only the start of the text.
+    #[inline]
+    pub(super) fn exceeds(&self, text: &str, length: usize) -> bool {
+        text.len() > 2 * length
+            && self.0[..] == [Function::NormalizeSpace]
+            && text.bytes().take(4 * length + 64).filter(|byte| *byte > b' ').count() > length
+    }
+
+    /// Converts a text. The result borrows from `text` or from `buffer`.
+    #[inline(always)]
+    pub(super) fn apply<'t>(&self, text: &'t str, buffer: &'t mut String) -> &'t str {
+        match self.0[..] {
+            [] => text,
+            [function] => convert(function, text, buffer),
+            _ => self.apply_all(text, buffer),
+        }
+    }
+
+    #[inline(never)]
+    fn apply_all<'t>(&self, text: &str, buffer: &'t mut String) -> &'t str {
+        *buffer = self.0.iter().fold(text.to_owned(), |text, function| convert(*function, &text, buffer).to_owned());
+        buffer
+    }
+}
+
+#[inline(always)]
+fn convert<'t>(function: Function, text: &'t str, buffer: &'t mut String) -> &'t str {
+    let is_caseless = |byte: u8| byte.is_ascii() & !byte.is_ascii_uppercase();
+    buffer.clear();
+    match function {
+        Function::NormalizeSpace => {
+            if let Some(range) = text::normalize_space_into(text, buffer) {
+                return &text[range];
+            }
+        }
+        Function::LowerCase if text.len() < SHORT_TEXT && text.bytes().all(is_caseless) => return text,
+        Function::LowerCase => text::push_lower_case(buffer, text),
+        Function::UpperCase => *buffer = text::upper_case(text),
+        Function::Fold => *buffer = text::fold(text),
+        _ => *buffer = text::words(text),
+    }
+    buffer
+}
+
+/// One computed value of a [`ChildPath`]: how to convert the text, and in which automaton state to look it up.
+#[derive(Debug)]
+pub(super) struct TextLookup {
+    /// The number of the computed value.
+    pub(super) number: u32,
+    pub(super) state: StateId,
+    pub(super) conversions: Conversions,
+    /// Whether the value can hit a posting even if the path selects no node.
+    pub(super) reads_missing: bool,
+    /// `flags` and `searches` are copied from the state, since most values need nothing else of it.
+    pub(super) flags: u8,
+    pub(super) searches: StateSearchers,
+}
+
+/// Up to [`MAX_PATHS`] paths to follow from each node of one automaton state, with their look-ups.
+///
+/// For each node, the walker calls [`Self::reach`] and then [`Self::read`]. Every `u64` here is a bit set over `paths`.
+#[derive(Debug, Default)]
+pub(super) struct ChildTexts {
+    paths: Vec<(ChildPath, Vec<TextLookup>)>,
+    /// For each name class, the paths whose first step accepts it, or [`UNKNOWN`] until first needed.
+    by_class: Vec<u64>,
+    /// The paths without steps. The next two sets hold the others, by the axis of their first step.
+    self_paths: u64,
+    attribute_paths: u64,
+    child_paths: u64,
+    /// The paths that are finished at the first node that passes their only step.
+    single_step_paths: u64,
+    /// The bit set of the node kinds that any first step accepts.
+    kinds: u8,
+    paths_read_if_missing: u64,
+}
+
+/// A document with the automaton's input class for each of its names.
+#[derive(Clone, Copy)]
+pub(super) struct ClassifiedDocument<'a> {
+    pub(super) document: &'a Document,
+    pub(super) symbols: &'a DocumentSymbols,
+    pub(super) element_classes: &'a [Class],
+    /// The entry for the empty name is the class of text nodes.
+    pub(super) attribute_classes: &'a [Class],
+}
+
+/// The result of [`ChildTexts::reach`] for one context node. `nodes[n]` is valid if bit `n` of `found` is set.
+#[derive(Debug)]
+pub(super) struct ReachedNodes {
+    nodes: [NodeId; MAX_PATHS],
+    found: u64,
+    /// The paths that require a single node but select several.
+    failed: u64,
+    /// The paths for which the search continues.
+    pending: u64,
+    /// The number of visited nodes, to be charged to the budget.
+    pub(super) visited: u64,
+    /// The growth of `by_class`, to be charged to the path cache.
+    pub(super) added_bytes: usize,
+}
+
+impl Default for ReachedNodes {
+    fn default() -> ReachedNodes {
+        ReachedNodes { nodes: [0; MAX_PATHS], found: 0, failed: 0, pending: 0, visited: 0, added_bytes: 0 }
+    }
+}
+
+impl ReachedNodes {
+    #[inline]
+    fn add(&mut self, number: u32, path: &ChildPath, node: NodeId) {
+        let bit = 1 << number;
+        let duplicate = self.found & bit;
+        self.nodes[number as usize] = node;
+        self.failed |= duplicate;
+        self.found |= bit;
+        self.pending &= !if path.requires_single_node { duplicate } else { bit };
+    }
+
+    /// Follows the steps of a path from index `step` on, depth-first and in document order.
+    fn descend(&mut self, tree: &ClassifiedDocument<'_>, number: u32, path: &ChildPath, step: usize, from: NodeId) {
+        let Some((axis, test)) = path.steps.get(step) else { return self.add(number, path, from) };
+        let (mut at, last) = (from + 1, tree.document.node(from).last);
+        while at <= last && self.pending >> number & 1 != 0 {
+            let node = tree.document.node(at);
+            if *axis == Axis::Attribute && node.kind != NodeKind::Attribute {
+                break;
+            }
+            self.visited += 1;
+            if passes(tree.symbols, node, *axis, *test) {
+                self.descend(tree, number, path, step + 1, at);
+            }
+            at = node.last + 1;
+        }
+    }
+}
+
+impl ChildTexts {
+    pub(super) fn has_room(&self, path: &ChildPath) -> bool {
+        self.paths.len() < MAX_PATHS || self.paths.iter().any(|(known, _)| known == path)
+    }
+
+    /// Adds a look-up. All look-ups must be added before the first call of [`Self::reach`], which caches sets of paths.
+    pub(super) fn add(&mut self, path: ChildPath, lookup: TextLookup) {
+        let number = self.paths.iter().position(|(known, _)| *known == path).unwrap_or(self.paths.len());
+        match path.steps.first() {
+            None => self.self_paths |= 1 << number,
+            Some((Axis::Attribute, _)) => self.attribute_paths |= 1 << number,
+            Some(_) => self.child_paths |= 1 << number,
+        }
+        self.kinds |= match path.steps.first() {
+            None => 0,
+            Some((Axis::Attribute, _)) => 1 << NodeKind::Attribute as u8,
+            Some((_, NodeTest::Text)) => 1 << NodeKind::Text as u8,
+            Some(_) => 1 << NodeKind::Element as u8,
+        };
+        self.single_step_paths |= u64::from(path.steps.len() == 1 && !path.requires_single_node) << number;
+        self.paths_read_if_missing |= u64::from(lookup.reads_missing) << number;
+        if number == self.paths.len() {
+            self.paths.push((path, Vec::new()));
+        }
+        self.paths[number].1.push(lookup);
+    }
+
+    pub(super) fn lookups(&self) -> impl Iterator<Item = &TextLookup> {
+        self.paths.iter().flat_map(|(_, lookups)| lookups)
+    }
+
+    /// Finds the node of each path, in one pass over the attributes and children of `from`.
+    #[inline]
+    pub(super) fn reach(&mut self, tree: &ClassifiedDocument<'_>, from: NodeId, reached: &mut ReachedNodes) {
+        (reached.found, reached.failed, reached.visited, reached.added_bytes) = (self.self_paths, 0, 0, 0);
+        reached.pending = self.attribute_paths | self.child_paths;
+        set_bits(self.self_paths).for_each(|number| reached.nodes[number as usize] = from);
+        let (mut at, last) = (from + 1, tree.document.node(from).last);
+        while at <= last && reached.pending != 0 {
+            let node = tree.document.node(at);
+            if node.kind != NodeKind::Attribute {
+                reached.pending &= self.child_paths;
+            }
+            if self.kinds >> node.kind as u8 & 1 != 0 {
+                let classes =
+                    if node.kind == NodeKind::Element { tree.element_classes } else { tree.attribute_classes };
+                let class = classes[node.name as usize] as usize;
+                let started = match self.by_class.get(class) {
+                    Some(paths) if *paths != UNKNOWN => *paths,
+                    _ => self.classify(tree, class, at, &mut reached.added_bytes),
+                } & reached.pending;
+                set_bits(started & self.single_step_paths).for_each(|number| reached.nodes[number as usize] = at);
+                reached.found |= started & self.single_step_paths;
+                reached.pending &= !(started & self.single_step_paths);
+                for number in set_bits(started & !self.single_step_paths) {
+                    reached.descend(tree, number, &self.paths[number as usize].0, 1, at);
+                }
+            }
+            reached.visited += 1;
+            at = node.last + 1;
+        }
+    }
+
+    /// Computes and caches the paths whose first step accepts `node`, and hence every node of its class.
+    #[cold]
+    fn classify(&mut self, tree: &ClassifiedDocument<'_>, class: usize, node: NodeId, added_bytes: &mut usize) -> u64 {
+        let begins = |path: &ChildPath| {
+            path.steps.first().is_some_and(|(axis, test)| passes(tree.symbols, tree.document.node(node), *axis, *test))
+        };
+        let paths = self.paths.iter().enumerate().map(|(number, (path, _))| u64::from(begins(path)) << number).sum();
+        if self.by_class.len() <= class {
+            *added_bytes += (class + 1 - self.by_class.len()) * size_of::<u64>();
+            self.by_class.resize(class + 1, UNKNOWN);
+        }
+        self.by_class[class] = paths;
+        paths
+    }
+
+    /// Calls `read` with each look-up that can hit a posting, and with its unconverted text.
+    #[inline]
+    pub(super) fn read<'d>(
+        &self,
+        document: &'d Document,
+        reached: &ReachedNodes,
+        mut read: impl FnMut(&TextLookup, &'d str),
+    ) {
+        for number in set_bits((reached.found | self.paths_read_if_missing) & !reached.failed) {
+            let is_found = reached.found >> number & 1 != 0;
+            let text = if is_found { document.string_value(reached.nodes[number as usize]) } else { "" };
+            for lookup in self.paths[number as usize].1.iter().filter(|lookup| is_found || lookup.reads_missing) {
+                read(lookup, text);
+            }
+        }
+    }
+}

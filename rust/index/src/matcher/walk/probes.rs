@@ -1,0 +1,274 @@
+//! Looks up the values of a document, and hits the postings of the constants that they match.
+//!
+//! A look-up, or *probe*, has two steps. First it finds the constants that the value equals, contains or starts with.
+//! Then it maps each pair of an automaton state and a constant to postings, through a cache. For order comparisons, it
+//! only updates the state's least and greatest number.
+//!
+//! Each read depends on the one before and may miss the CPU cache. So values are processed in batches, one step at a
+//! time, which overlaps the misses.
+
+use super::posting_cache::CachedPostings;
+use super::{SegmentReader, Walker};
+use crate::matcher::structural::hit_nodes::{NodeListId, PostingGroup};
+use crate::paths::{StateId, TrieNode};
+use crate::segment::predicates::{Posting, ProbeKind, SubstringIndex, SubstringSearcher, constant_key, flags};
+use foldhash::fast::FixedState;
+use hashbrown::HashMap;
+use sardonyx_document::{Document, NodeId};
+use sardonyx_query::library::xpath1_number::to_number;
+use smallvec::SmallVec;
+use std::ops::Range;
+use std::sync::Arc;
+
+pub(crate) const PROBE_BATCH: usize = 64;
+
+/// Bounds the queue of matched constants, since a batch of values may contain hundreds of thousands.
+const MAX_PENDING_MATCHES: usize = 4096;
+
+/// The searchers for the `contains` and `starts-with` constants of one automaton state.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct StateSearchers(SmallVec<[(ProbeKind, Arc<SubstringSearcher>); 1]>);
+
+impl StateSearchers {
+    /// `nodes` are the state's trie nodes that have substring tests.
+    pub(crate) fn new(index: &SegmentReader<'_>, nodes: &[TrieNode]) -> StateSearchers {
+        if nodes.is_empty() {
+            return StateSearchers::default();
+        }
+        let sets = index.substrings.get_or_init(|| SubstringIndex::new(&index.predicates));
+        let substrings = sets.substrings(nodes, index.strings).into_iter().map(|set| (ProbeKind::Contains, set));
+        let prefixes = sets.prefixes(nodes, index.strings).into_iter().map(|set| (ProbeKind::StartsWith, set));
+        StateSearchers(substrings.chain(prefixes).collect())
+    }
+}
+
+/// A node's value, or a computed value, to look up in a state.
+pub(crate) struct Probe<'v> {
+    pub(crate) state: StateId,
+    pub(crate) node: NodeId,
+    /// The last node of the subtree of `node`, or `None` for a computed value.
+    pub(crate) last: Option<NodeId>,
+    pub(crate) value: &'v str,
+    /// A computed number, which is used instead of parsing `value`.
+    pub(crate) number: Option<f64>,
+}
+
+/// The postings of one constant in one state.
+#[derive(Debug)]
+struct ValueHit {
+    last_document: u64,
+    cached: CachedPostings,
+    /// The postings whose nodes are recorded, if any. `hit_nodes` is their list in the document `last_document`.
+    recorded_postings: PostingGroup,
+    hit_nodes: NodeListId,
+}
+
+/// The approximate size of a [`ValueHit`], including its hash table entry.
+const VALUE_HIT_BYTES: usize = size_of::<ValueHit>() + 40;
+
+/// Caches the postings for each pair of a state and a constant, as if the constant were one more input symbol of the
+/// lazy DFA. Also holds the queues of the current batch.
+#[derive(Debug, Default)]
+pub(crate) struct ValueCache {
+    /// Maps a state and a [`constant_key`] to an index into `hits`.
+    hit_numbers: HashMap<(StateId, u64), u32, FixedState>,
+    hits: Vec<ValueHit>,
+    /// Scratch space for building a [`ValueHit`].
+    postings: Vec<Posting>,
+    /// The queue of matched constants. `found` receives the index into `hits` for each.
+    matched: Vec<(StateId, NodeId, u64)>,
+    found: Vec<u32>,
+    /// The queue of nodes whose values may equal a string constant.
+    strings: Vec<(StateId, NodeId)>,
+    /// The queue of computed values that may equal a string constant, as ranges of `computed_bytes`.
+    computed: Vec<(StateId, NodeId, Range<usize>)>,
+    computed_bytes: Vec<u8>,
+}
+
+impl ValueCache {
+    pub(crate) fn clear(&mut self) {
+        self.hit_numbers.clear();
+        self.hits.clear();
+    }
+
+    /// Queues a computed value for the equality look-up, unless it is longer than every constant.
+    #[inline]
+    pub(crate) fn add_computed(&mut self, index: &SegmentReader<'_>, state: StateId, node: NodeId, value: &str) {
+        if index.view.may_be_string(value) {
+            let start = self.computed_bytes.len();
+            self.computed_bytes.extend_from_slice(value.as_bytes());
+            self.computed.push((state, node, start..start + value.len()));
+        }
+    }
+
+    /// Looks up the queued computed values, and adds the equal constants to `matched`.
+    fn find_computed(&mut self, index: &SegmentReader<'_>) {
+        index.strings.find_all(
+            &self.computed,
+            |(_, _, bytes)| &self.computed_bytes[bytes.clone()],
+            |(state, node, _), string| self.matched.push((*state, *node, constant_key(ProbeKind::StringEqual, string))),
+        );
+        self.computed.clear();
+        self.computed_bytes.clear();
+    }
+
+    /// Looks up the values of the queued nodes, and adds the equal constants to `matched`.
+    fn find_strings(&mut self, index: &SegmentReader<'_>, document: &Document) {
+        index.strings.find_all(
+            &self.strings,
+            |(_, node)| document.string_value(*node).as_bytes(),
+            |(state, node), string| self.matched.push((*state, *node, constant_key(ProbeKind::StringEqual, string))),
+        );
+        self.strings.clear();
+    }
+
+    /// Adds the constants that `value` starts with to `matched`. With `substrings`, also adds those that it contains.
+    #[inline]
+    pub(crate) fn search(
+        &mut self,
+        index: &SegmentReader<'_>,
+        searches: &StateSearchers,
+        (state, node): (StateId, NodeId),
+        value: &str,
+        substrings: bool,
+    ) {
+        for (kind, searcher) in &searches.0 {
+            let mut on_match = |constant| self.matched.push((state, node, constant_key(*kind, constant)));
+            if *kind == ProbeKind::StartsWith {
+                searcher.prefixes(value.as_bytes(), index.strings, on_match);
+            } else if substrings {
+                searcher.scan(value.as_bytes(), index.strings, |constant, _| on_match(constant));
+            }
+        }
+    }
+}
+
+impl Walker {
+    /// Looks up all queued nodes and computed values, and hits their postings.
+    pub(crate) fn probe(&mut self, index: &SegmentReader<'_>, document: &Document) {
+        let probes = std::mem::take(&mut self.probes);
+        for (state, node) in &probes {
+            let state_flags = self.paths.attached(*state).flags;
+            let value = document.string_value(*node);
+            if state_flags & flags::STRING_EQUAL != 0 && index.view.may_be_string(value) {
+                self.values.strings.push((*state, *node));
+            }
+            if state_flags & flags::PROBES & !flags::STRING_EQUAL != 0 {
+                let last = Some(document.node(*node).last);
+                self.match_numbers_and_substrings(
+                    index,
+                    &Probe { state: *state, node: *node, last, value, number: None },
+                );
+                self.flush_if_full(index);
+            }
+        }
+        self.probes = probes;
+        self.probes.clear();
+        self.values.find_computed(index);
+        self.values.find_strings(index, document);
+        self.hit_matched(index);
+    }
+
+    #[inline]
+    pub(crate) fn flush_if_full(&mut self, index: &SegmentReader<'_>) {
+        if self.values.computed.len() >= PROBE_BATCH {
+            self.values.find_computed(index);
+        }
+        if self.values.matched.len() >= MAX_PENDING_MATCHES {
+            self.hit_matched(index);
+        }
+    }
+
+    /// Hits the postings of all matched constants, and empties that queue.
+    fn hit_matched(&mut self, index: &SegmentReader<'_>) {
+        let matched = std::mem::take(&mut self.values.matched);
+        for (state, _, constant) in &matched {
+            let hit = match self.values.hit_numbers.get(&(*state, *constant)) {
+                Some(number) => *number,
+                None => self.cache_value_hit(index, *state, *constant),
+            };
+            self.values.found.push(hit);
+        }
+        let found = std::mem::take(&mut self.values.found);
+        for ((_, node, _), number) in matched.iter().zip(&found) {
+            self.record_hit(*number, *node);
+        }
+        (self.values.matched, self.values.found) = (matched, found);
+        self.values.matched.clear();
+        self.values.found.clear();
+    }
+
+    /// Queues all look-ups for a computed value.
+    pub(crate) fn look_up(&mut self, index: &SegmentReader<'_>, probe: &Probe<'_>) {
+        if self.paths.attached(probe.state).flags & flags::STRING_EQUAL != 0 {
+            self.values.add_computed(index, probe.state, probe.node, probe.value);
+        }
+        self.match_numbers_and_substrings(index, probe);
+        self.flush_if_full(index);
+    }
+
+    /// Performs every test except string equality, which is batched separately.
+    fn match_numbers_and_substrings(&mut self, index: &SegmentReader<'_>, probe: &Probe<'_>) {
+        let Probe { state, node, last, value, number } = *probe;
+        let state_flags = self.paths.attached(state).flags;
+        let needs_number = state_flags & (flags::NUMBER_EQUAL | flags::RANGE) != 0;
+        let number = number.unwrap_or_else(|| if needs_number { to_number(value) } else { f64::NAN });
+        if state_flags & flags::NUMBER_EQUAL != 0
+            && let Some(constant) = index.predicates.number(number)
+        {
+            self.values.matched.push((state, node, constant_key(ProbeKind::NumberEqual, constant)));
+        }
+        if state_flags & flags::SUBSTRING != 0 {
+            let actions = self.paths.attached(state);
+            // If an ancestor in the same state was searched, this value's substrings are already found. Its prefixes
+            // are not.
+            let is_scanned = last.is_some() && node <= actions.scanned && state_flags & flags::RECORD_VALUE_NODES == 0;
+            actions.scanned = last.unwrap_or(0).max(actions.scanned);
+            self.values.search(index, &actions.searches, (state, node), value, !is_scanned);
+        }
+        if state_flags & flags::RANGE != 0 && !number.is_nan() {
+            let seen = &mut self.paths.attached(state).extremes;
+            if seen.is_none() {
+                self.states_with_numbers.push(state);
+            }
+            let (least, greatest) = seen.unwrap_or((number, number));
+            *seen = Some((least.min(number), greatest.max(number)));
+        }
+    }
+
+    /// Finds the postings of a constant in a state, and caches them. Returns the index of the new [`ValueHit`].
+    #[cold]
+    fn cache_value_hit(&mut self, index: &SegmentReader<'_>, state: StateId, constant: u64) -> u32 {
+        let actions = self.paths.attached(state);
+        let needs_hit_nodes = actions.flags & flags::RECORD_VALUE_NODES != 0;
+        let ValueCache { postings, hits, hit_numbers, .. } = &mut self.values;
+        postings.clear();
+        postings.extend(index.predicates.probe(&actions.probed, constant));
+        let before = self.posting_cache.memory_bytes() + self.hit_nodes.group_bytes();
+        let cached = self.posting_cache.add(postings.iter().copied(), index);
+        let recorded_postings =
+            if needs_hit_nodes { self.hit_nodes.add_group(postings) } else { PostingGroup::default() };
+        let bytes = self.posting_cache.memory_bytes() + self.hit_nodes.group_bytes() - before;
+        self.paths.charge(bytes + VALUE_HIT_BYTES);
+        let number = hits.len() as u32;
+        hits.push(ValueHit { last_document: 0, cached, recorded_postings, hit_nodes: 0 });
+        hit_numbers.insert((state, constant), number);
+        number
+    }
+
+    /// Hits the postings of a [`ValueHit`], once for each document, and records the node if necessary.
+    #[inline]
+    fn record_hit(&mut self, number: u32, node: NodeId) {
+        let hit = &mut self.values.hits[number as usize];
+        if hit.last_document != self.document_number {
+            hit.last_document = self.document_number;
+            self.posting_cache.hit(&hit.cached, &mut self.hit, &mut self.found);
+            if !hit.recorded_postings.is_empty() {
+                hit.hit_nodes = self.hit_nodes.start_list(&hit.recorded_postings);
+            }
+        }
+        if !hit.recorded_postings.is_empty() {
+            self.hit_nodes.add(hit.hit_nodes, node);
+        }
+    }
+}

@@ -1,0 +1,27 @@
+//! Read-only memory mapping of index files, in a separate module because it needs unsafe code.
+#![allow(unsafe_code)]
+
+use memmap2::Mmap;
+use std::path::Path;
+
+#[derive(Debug)]
+pub(crate) struct MappedFile(Mmap);
+
+impl MappedFile {
+    /// Maps the whole file.
+    ///
+    /// # Errors
+    /// If the system cannot open or map the file.
+    pub(crate) fn open(path: &Path) -> std::io::Result<MappedFile> {
+        let file = std::fs::File::open(path)?;
+        // SAFETY: the bytes are only read, and index files are never changed in place: `Image::save` writes a new file
+        // and renames it. Truncating a file that is in use causes SIGBUS, as with any mapped file.
+        unsafe { Mmap::map(&file) }.map(MappedFile)
+    }
+
+    /// The content of the file, which starts on a page boundary.
+    #[inline]
+    pub(crate) fn bytes(&self) -> &[u8] {
+        &self.0
+    }
+}

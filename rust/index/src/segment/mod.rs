@@ -1,0 +1,552 @@
+//! The stored form of the index: an immutable [`Segment`], and typed views of its arrays.
+//!
+//! A segment's data lies in one buffer ([`image`]), which is on the heap or in a mapped [`file`](mod@file). This file
+//! reads signatures, rows and subscriptions from the buffer, and [`predicates`] reads the postings that lead to the
+//! rows. `table` derives the data for columnar evaluation, and `unselective` the data for warnings about slow filters.
+
+pub(crate) mod computed;
+pub(crate) mod constants;
+pub(crate) mod error;
+pub mod file;
+pub mod image;
+pub(crate) mod labels;
+mod mmap;
+pub mod predicates;
+pub(crate) mod table;
+pub(crate) mod unselective;
+pub(crate) mod zones;
+
+use crate::bytes::{Malformed, Read};
+use crate::paths::{Edge, Trie};
+use crate::pattern::access::access_predicates;
+use crate::pattern::{Atom, Pattern};
+use bytemuck::{Pod, Zeroable};
+use computed::ComputedValues;
+use constants::{ConstantSlice, EncodedConstant, StoredConstant};
+use foldhash::fast::RandomState;
+use hashbrown::HashMap;
+use image::{Image, Section};
+use labels::bindings;
+use predicates::circuits::Circuits;
+use predicates::{PredicateIndex, Strings};
+use sardonyx_query::ir::cells::{Cell, ConstantRef, ExprId, Query};
+use sardonyx_query::ir::symbols::{NameTest, SymbolTable, Symbols};
+use std::ops::Range;
+use std::sync::OnceLock;
+use std::sync::atomic::{AtomicU64, Ordering};
+use table::{SignatureConstants, TableCache};
+use unselective::FormIndex;
+
+static NEXT_NUMBER: AtomicU64 = AtomicU64::new(0);
+
+/// The stream number of a subscription that reads every stream.
+pub const ANY_STREAM: u32 = 0;
+
+/// The stored form of a [`Signature`]. `row`, `column` and `zone` are start offsets, and the next record gives the end
+/// of the rows.
+#[derive(Clone, Copy, Debug, Pod, Zeroable)]
+#[repr(C)]
+pub(crate) struct SignatureRecord {
+    pub(crate) row: u32,
+    pub(crate) column: u32,
+    /// The root of the normal form; `source` is the root of the filter as written.
+    pub(crate) root: ExprId,
+    pub(crate) source: ExprId,
+    pub(crate) slots: u32,
+    /// [`NO_ZONES`] if the signature has no zones.
+    pub(crate) zone: u32,
+    /// A position in [`access_predicates`], or [`NO_ACCESS`].
+    pub(crate) access_number: u16,
+    /// A combination of [`PLAIN`], [`NARROW`] and [`LOOKED_UP`].
+    pub(crate) flags: u16,
+}
+
+/// See [`is_plain`](sardonyx_query::ir::semantics::is_plain).
+pub(crate) const PLAIN: u16 = 1;
+
+/// The constants take four bytes each.
+pub(crate) const NARROW: u16 = 2;
+
+/// See [`Signature::is_looked_up`].
+pub(crate) const LOOKED_UP: u16 = 4;
+
+/// The signature has no access predicate, so its rows are candidates for every document.
+pub(crate) const NO_ACCESS: u16 = 0xFFFF;
+
+pub(crate) const NO_ZONES: u32 = u32::MAX;
+
+/// The expression shared by filters that differ only in their constants.
+///
+/// Each distinct list of constants is a row, and subscriptions with equal filters share a row. This struct is a decoded
+/// handle, valid only for the segment that it came from; [`SegmentView`] reads its expression and constants.
+#[derive(Clone, Debug)]
+pub struct Signature {
+    pub number: u32,
+    pub rows: Range<u32>,
+    /// The number of constants in each row.
+    pub slots: u32,
+    /// The position of the access predicate among those that the pattern offers. With `None`, the rows are candidates
+    /// for every document.
+    pub access: Option<u32>,
+    /// Whether the normal form suits the depth-first search in `matcher/verify.rs`.
+    pub plain: bool,
+    /// Whether look-ups of constants tell the rows apart. Otherwise, a document that makes one row a candidate makes
+    /// all of them candidates.
+    pub is_looked_up: bool,
+    root: ExprId,
+    source: ExprId,
+    column: u32,
+    is_narrow: bool,
+    zone: u32,
+}
+
+/// How a circuit decides a candidate at the nodes of its hits, as reported by `explain`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum CircuitMode {
+    /// The positions of the hits suffice.
+    Decides,
+    /// Some conditions must also be evaluated at those nodes.
+    Evaluates,
+}
+
+/// An immutable, self-contained index of some filters: their signatures, constants, paths, postings and ids.
+///
+/// A segment comes from a [`SegmentBuilder`](crate::SegmentBuilder) or from a mapped file, and threads share it. Only
+/// its lazily derived caches ever change; the [population](crate::population) records removals beside it, as
+/// tombstones.
+///
+/// Signatures, rows and subscriptions are numbered from 0, in the same order. A signature therefore has a range of
+/// rows, and a range of rows has a range of subscriptions.
+#[derive(Debug)]
+pub struct Segment {
+    pub(crate) number: u64,
+    image: Image,
+    symbols: Symbols,
+    streams: Vec<Box<str>>,
+    stream_numbers: OnceLock<HashMap<Box<str>, u32, RandomState>>,
+    prefixes: Vec<Box<str>>,
+    pub(crate) tables: TableCache,
+    /// Used only for warnings about slow filters.
+    forms: OnceLock<FormIndex>,
+    has_long_number: OnceLock<bool>,
+}
+
+impl Segment {
+    /// Wraps an image that this process has just built.
+    pub(crate) fn new(image: Image) -> Segment {
+        Segment::read(image).expect("what was just written can be read")
+    }
+
+    /// Decodes the symbols and labels of an image. All other sections are used in place.
+    pub(crate) fn read(image: Image) -> Read<Segment> {
+        let symbols = read_symbols(image.section(Section::Symbols))?;
+        let texts = |section| Ok(read_texts(image.section(section))?.into_iter().map(Box::from).collect());
+        let (streams, prefixes) = (texts(Section::Streams)?, texts(Section::Prefixes)?);
+        Ok(Segment {
+            number: NEXT_NUMBER.fetch_add(1, Ordering::Relaxed),
+            image,
+            symbols,
+            streams,
+            stream_numbers: OnceLock::new(),
+            prefixes,
+            tables: TableCache::default(),
+            forms: OnceLock::new(),
+            has_long_number: OnceLock::new(),
+        })
+    }
+
+    /// Whether any constant is a number of more than 15 digits, or a string that spells one. The answer is cached.
+    pub fn has_long_number(&self) -> bool {
+        let is_long = |text: &[u8]| text.len() > 15 && text[1..].iter().all(u8::is_ascii_digit);
+        *self.has_long_number.get_or_init(|| {
+            let view = self.view();
+            let has_long_constant = |signature: Signature| {
+                let (values, count) = (view.all_constants(&signature), signature.slots as usize * signature.rows.len());
+                (0..count).any(|at| values.get(at).as_number().abs() >= 1e15)
+            };
+            (0..view.strings.len() as u32).any(|number| is_long(view.strings.bytes_of(number)))
+                || (0..view.signature_count()).any(|number| has_long_constant(view.signature(number)))
+        })
+    }
+
+    pub fn image(&self) -> &Image {
+        &self.image
+    }
+
+    /// The name tests that the segment's expressions and paths refer to.
+    pub fn symbols(&self) -> &Symbols {
+        &self.symbols
+    }
+
+    /// The stream names. Stream number `n` is at index `n - 1`.
+    pub fn streams(&self) -> &[Box<str>] {
+        &self.streams
+    }
+
+    /// The number of a stream; `None` if no subscription names it.
+    pub fn stream_number(&self, name: &str) -> Option<u32> {
+        self.stream_numbers.get_or_init(|| self.streams.iter().cloned().zip(1..).collect()).get(name).copied()
+    }
+
+    /// Calls `visit` for each subscription in the range that reads `stream` or every stream.
+    #[inline]
+    pub(crate) fn visit_readers(&self, subscriptions: Range<u32>, stream: u32, mut visit: impl FnMut(u32)) {
+        /// Vector instructions rule out this many subscriptions at once.
+        const LANES: usize = 32;
+        let (all_streams, reads) = (self.image.section(Section::SubscriptionStreams), |subscribed_stream: u32| {
+            (subscribed_stream == ANY_STREAM) | (subscribed_stream == stream)
+        });
+        let Some(streams): Option<&[u32]> = all_streams.get(subscriptions.start as usize..subscriptions.end as usize)
+        else {
+            return subscriptions.filter(|number| reads(self.stream_of(*number))).for_each(visit);
+        };
+        for (chunk, first) in streams.chunks(LANES).zip(subscriptions.step_by(LANES)) {
+            if chunk.iter().fold(false, |any, subscribed_stream| any | reads(*subscribed_stream)) {
+                chunk
+                    .iter()
+                    .zip(first..)
+                    .filter(|(subscribed_stream, _)| reads(**subscribed_stream))
+                    .for_each(|(_, subscription)| visit(subscription));
+            }
+        }
+    }
+
+    /// The stream number of a subscription, or [`ANY_STREAM`].
+    #[inline]
+    pub fn stream_of(&self, subscription: u32) -> u32 {
+        self.image
+            .section::<u32>(Section::SubscriptionStreams)
+            .get(subscription as usize)
+            .copied()
+            .unwrap_or(ANY_STREAM)
+    }
+
+    /// The encoded sets of namespace bindings. Set number `n` is at index `n - 1`.
+    pub(crate) fn prefixes(&self) -> &[Box<str>] {
+        &self.prefixes
+    }
+
+    /// The number of a subscription's set of namespace bindings, or 0 if it has none.
+    pub fn prefix_number(&self, subscription: u32) -> u32 {
+        let numbers = self.image.section::<u32>(Section::SubscriptionPrefixes);
+        numbers.get(subscription as usize).copied().unwrap_or(0)
+    }
+
+    /// The namespace bindings of a subscription, as pairs of prefix and URI.
+    pub fn prefixes_of(&self, subscription: u32) -> Vec<(&str, &str)> {
+        let number = self.prefix_number(subscription).checked_sub(1);
+        number.map_or(Vec::new(), |number| bindings(&self.prefixes[number as usize]))
+    }
+
+    /// The distinct string constants of all rows.
+    #[inline(always)]
+    pub fn strings(&self) -> Strings<'_> {
+        Strings {
+            bytes: self.image.section(Section::StringBytes),
+            offsets: self.image.section(Section::StringOffsets),
+            slots: self.image.section(Section::StringSlots),
+        }
+    }
+
+    /// Subscription ids, by subscription number.
+    #[inline(always)]
+    pub fn ids(&self) -> Strings<'_> {
+        Strings {
+            bytes: self.image.section(Section::IdBytes),
+            offsets: self.image.section(Section::IdOffsets),
+            slots: self.image.section(Section::IdSlots),
+        }
+    }
+
+    #[inline]
+    pub fn trie(&self) -> Trie<'_> {
+        Trie { starts: self.image.section(Section::TrieStarts), edges: self.image.section::<Edge>(Section::TrieEdges) }
+    }
+
+    #[inline(always)]
+    pub fn predicates(&self) -> PredicateIndex<'_> {
+        PredicateIndex {
+            node_postings: self.image.section(Section::NodePostings),
+            node_flags: self.image.section(Section::NodeFlags),
+            numbers: self.image.section(Section::Numbers),
+            probes: self.image.section(Section::Probes),
+            posting_runs: self.image.section(Section::PostingRuns),
+            runs: self.image.section(Section::Runs),
+            guards: self.image.section(Section::Guards),
+            guard_lists: self.image.section(Section::Anchors),
+            ranges: self.image.section(Section::Ranges),
+            range_values: self.image.section(Section::RangeValues),
+            range_runs: self.image.section(Section::RangeRuns),
+            always_runs: self.image.section(Section::AlwaysRuns),
+        }
+    }
+
+    #[inline]
+    pub(crate) fn circuits(&self) -> Circuits<'_> {
+        Circuits {
+            records: self.image.section(Section::Circuits),
+            gates: self.image.section(Section::Gates),
+            operands: self.image.section(Section::Operands),
+        }
+    }
+
+    /// How the signature's circuit decides candidates, or `None` if there is no circuit.
+    pub fn circuit_mode(&self, signature: &Signature) -> Option<CircuitMode> {
+        let circuit = self.circuits().of(signature.number)?;
+        Some(if circuit.evaluates() { CircuitMode::Evaluates } else { CircuitMode::Decides })
+    }
+
+    pub(crate) fn computed(&self) -> ComputedValues<'_> {
+        ComputedValues::read(&self.image)
+    }
+
+    /// The number of rows without an access predicate, which are candidates for every document.
+    pub fn always_row_count(&self) -> u32 {
+        self.predicates().always_runs.iter().map(|run| run.rows().len() as u32).sum()
+    }
+
+    #[inline(always)]
+    pub fn view(&self) -> SegmentView<'_> {
+        let row_subscriptions: &[u32] = self.image.section(Section::RowSubscriptions);
+        SegmentView {
+            strings: self.strings(),
+            records: self.image.section(Section::Signatures),
+            cells: self.image.section(Section::Cells),
+            columns: self.image.section(Section::Columns),
+            zones: self.image.section(Section::Zones),
+            tables: &self.tables,
+            row_subscriptions,
+            // Every row has a subscription, so equal counts mean exactly one for each row.
+            one_subscription_per_row: row_subscriptions.len() == self.ids().len() + 1,
+            longest_string: self.image.section::<u64>(Section::Facts)[0] as usize,
+        }
+    }
+}
+
+/// The filter of one subscription, copied out of its segment.
+#[derive(Clone, Debug)]
+pub struct Filter<'a> {
+    pub row: u32,
+    pub signature: Signature,
+    cells: Vec<Cell>,
+    root: ExprId,
+    /// The row's constants, by slot.
+    pub constants: Vec<ConstantRef<'a>>,
+}
+
+impl Filter<'_> {
+    /// The expression as written.
+    pub fn query(&self) -> Query<'_> {
+        Query { cells: &self.cells, root: self.root }
+    }
+}
+
+/// Reads the signatures, rows and constants of a segment. The view resolves the image's sections once, so keep it for
+/// the duration of a loop.
+#[derive(Clone, Copy, Debug)]
+pub struct SegmentView<'a> {
+    strings: Strings<'a>,
+    records: &'a [SignatureRecord],
+    cells: &'a [Cell],
+    columns: &'a [u64],
+    zones: &'a [f32],
+    pub(crate) tables: &'a TableCache,
+    row_subscriptions: &'a [u32],
+    /// If true, row numbers and subscription numbers coincide.
+    one_subscription_per_row: bool,
+    longest_string: usize,
+}
+
+impl<'a> SegmentView<'a> {
+    #[inline]
+    pub fn string(&self, number: u32) -> &'a str {
+        self.strings.get(number)
+    }
+
+    /// The number of the string constant that equals `value`. A value longer than every constant is not even hashed.
+    #[inline]
+    pub fn find_string(&self, value: &str) -> Option<u32> {
+        if self.may_be_string(value) { self.strings.find(value) } else { None }
+    }
+
+    /// The length in bytes of the longest string constant.
+    #[inline]
+    pub(crate) fn longest_string(&self) -> usize {
+        self.longest_string
+    }
+
+    /// Whether `value` is short enough to equal a string constant.
+    #[inline]
+    pub(crate) fn may_be_string(&self, value: &str) -> bool {
+        value.len() <= self.longest_string
+    }
+
+    pub fn row_count(&self) -> u32 {
+        (self.row_subscriptions.len() - 1) as u32
+    }
+
+    #[inline]
+    pub fn subscriptions_of(&self, row: u32) -> Range<u32> {
+        self.subscriptions_of_rows(row..row + 1)
+    }
+
+    #[inline]
+    pub(crate) fn subscriptions_of_rows(&self, rows: Range<u32>) -> Range<u32> {
+        if self.one_subscription_per_row {
+            return rows;
+        }
+        self.row_subscriptions[rows.start as usize]..self.row_subscriptions[rows.end as usize]
+    }
+
+    #[inline]
+    pub fn row_of(&self, subscription: u32) -> u32 {
+        (self.row_subscriptions.partition_point(|start| *start <= subscription) - 1) as u32
+    }
+
+    pub fn signature_count(&self) -> u32 {
+        (self.records.len() - 1) as u32
+    }
+
+    #[inline]
+    pub fn signature(&self, number: u32) -> Signature {
+        let (record, next) = (&self.records[number as usize], &self.records[number as usize + 1]);
+        Signature {
+            number,
+            rows: record.row..next.row,
+            slots: record.slots,
+            access: (record.access_number != NO_ACCESS).then_some(u32::from(record.access_number)),
+            plain: record.flags & PLAIN != 0,
+            is_looked_up: record.flags & LOOKED_UP != 0,
+            root: record.root,
+            source: record.source,
+            column: record.column,
+            is_narrow: record.flags & NARROW != 0,
+            zone: record.zone,
+        }
+    }
+
+    pub fn signature_of(&self, row: u32) -> Signature {
+        self.signature((self.records.partition_point(|record| record.row <= row) - 1) as u32)
+    }
+
+    /// The expression as written. Its `cells` are those of the whole segment.
+    #[inline]
+    pub fn source(&self, signature: &Signature) -> Query<'a> {
+        Query { cells: self.cells, root: signature.source }
+    }
+
+    /// The expression in normal form. Its `cells` are those of the whole segment.
+    #[inline]
+    pub fn query(&self, signature: &Signature) -> Query<'a> {
+        Query { cells: self.cells, root: signature.root }
+    }
+
+    /// Derives the signature's pattern again, since patterns are not stored. `constants` may come from any of its rows.
+    pub fn pattern(&self, signature: &Signature, constants: &[ConstantRef<'_>]) -> Pattern {
+        Pattern::new(&self.query(signature), constants)
+    }
+
+    /// The atoms of the signature's access predicate, given its pattern. Empty if it has no access predicate.
+    pub fn access<'p>(&self, signature: &Signature, pattern: &'p Pattern) -> impl Iterator<Item = &'p Atom> + use<'p> {
+        let access = signature.access.and_then(|number| access_predicates(pattern).into_iter().nth(number as usize));
+        access.into_iter().flat_map(|access| access.atoms)
+    }
+
+    /// All constants of a signature, column by column.
+    #[inline]
+    fn all_constants(&self, signature: &Signature) -> ConstantSlice<'a> {
+        let count = signature.slots as usize * signature.rows.len();
+        ConstantSlice::read(&self.columns[signature.column as usize..], signature.is_narrow, count)
+    }
+
+    /// The stored data that the signature's [table](Self::table) refers to.
+    #[inline]
+    pub(crate) fn table_constants(&self, signature: &Signature) -> SignatureConstants<'a> {
+        SignatureConstants {
+            query: self.query(signature),
+            strings: self.strings,
+            rows: signature.rows.len(),
+            slots: signature.slots,
+            values: self.all_constants(signature),
+            zones: self.zones.get(signature.zone as usize..),
+        }
+    }
+
+    /// A constant in its stored encoding, in which a string is a number.
+    #[inline]
+    pub fn value(&self, signature: &Signature, row: u32, slot: u32) -> StoredConstant {
+        let at = slot as usize * signature.rows.len() + (row - signature.rows.start) as usize;
+        self.all_constants(signature).get(at)
+    }
+
+    /// A decoded constant.
+    #[inline]
+    pub fn constant(&self, signature: &Signature, row: u32, slot: u32) -> ConstantRef<'a> {
+        let value = self.value(signature, row, slot);
+        match value.as_string() {
+            Some(string) => ConstantRef::String(self.strings.get(string)),
+            None => ConstantRef::Number(value.as_number()),
+        }
+    }
+
+    /// Replaces the content of `into` with the constants of a row, in slot order.
+    pub fn constants(&self, signature: &Signature, row: u32, into: &mut Vec<ConstantRef<'a>>) {
+        into.clear();
+        into.extend((0..signature.slots).map(|slot| self.constant(signature, row, slot)));
+    }
+
+    pub fn filter(&self, subscription: u32) -> Filter<'a> {
+        let row = self.row_of(subscription);
+        let signature = self.signature_of(row);
+        let mut constants = Vec::new();
+        self.constants(&signature, row, &mut constants);
+        let mut cells = Vec::new();
+        let root = self.source(&signature).extract(&mut cells);
+        Filter { row, signature, cells, root, constants }
+    }
+}
+
+/// Concatenates strings, each preceded by its length as a `u32`.
+pub(crate) fn write_texts<'a>(texts: impl IntoIterator<Item = &'a str>) -> Vec<u8> {
+    let mut bytes = Vec::new();
+    for text in texts {
+        bytes.extend_from_slice(&(text.len() as u32).to_le_bytes());
+        bytes.extend_from_slice(text.as_bytes());
+    }
+    bytes
+}
+
+fn read_texts(mut bytes: &[u8]) -> Read<Vec<&str>> {
+    let mut texts = Vec::new();
+    while let Some((length, rest)) = bytes.split_first_chunk::<4>() {
+        let (text, rest) =
+            rest.split_at_checked(u32::from_le_bytes(*length) as usize).ok_or(Malformed("a name is cut off"))?;
+        texts.push(std::str::from_utf8(text).map_err(|_| Malformed("a name is not UTF-8"))?);
+        bytes = rest;
+    }
+    Ok(texts)
+}
+
+/// Encodes each name test as three strings: kind, URI and local name.
+pub(crate) fn write_symbols(symbols: &Symbols) -> Vec<u8> {
+    let texts: Vec<String> = (0..symbols.len() as u32)
+        .flat_map(|symbol| {
+            let test = symbols.resolve(symbol);
+            let (uri, local) = sardonyx_query::ir::symbols::parts(test);
+            [test.kind().to_string(), uri.to_owned(), local.to_owned()]
+        })
+        .collect();
+    write_texts(texts.iter().map(String::as_str))
+}
+
+fn read_symbols(bytes: &[u8]) -> Read<Symbols> {
+    let mut symbols = Symbols::default();
+    for fields in read_texts(bytes)?.chunks_exact(3) {
+        symbols.intern(match fields[0] {
+            "0" => NameTest::Expanded(fields[1], fields[2]),
+            "1" => NameTest::Local(fields[2]),
+            _ => NameTest::Namespace(fields[1]),
+        });
+    }
+    Ok(symbols)
+}
