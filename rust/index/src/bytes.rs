@@ -1,4 +1,5 @@
-//! The binary encoding of catalogs, schemas and saved join state.
+//! A binary encoding for saved data: a [schema](crate::schema), the catalog of subscription texts in an index file, and
+//! the state of joins. It is in this crate because the crates that save such data all depend on this one.
 //!
 //! Integers are little-endian. Strings, byte blocks and lists are preceded by their length as a `u64`. The encoding has
 //! no type tags, so a [`Reader`] must repeat the calls of the [`Writer`] in order.
@@ -52,6 +53,7 @@ impl Writer {
 #[error("{0}")]
 pub struct Malformed(pub &'static str);
 
+/// The result of decoding. It is unrelated to `std::io::Read`.
 pub type Read<T> = Result<T, Malformed>;
 
 const TRUNCATED: Malformed = Malformed("the bytes are cut off");
@@ -126,6 +128,7 @@ impl<'b> Reader<'b> {
         std::str::from_utf8(self.block()?).map_err(|_| Malformed("a text is not UTF-8"))
     }
 
+    /// Reads a value written by [`Writer::option`].
     pub fn option<T>(&mut self, read: impl FnOnce(&mut Reader<'b>) -> Read<T>) -> Read<Option<T>> {
         match self.take(1)?[0] {
             0 => Ok(None),

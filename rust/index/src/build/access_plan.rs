@@ -1,8 +1,9 @@
 //! The planner of the index: chooses the access predicate, guards, structural join and circuit of each signature.
 //!
-//! Access predicates are ranked first by their kind of test, with equalities in front as in Tian et al. (section 3.2),
-//! and then by the number of distinct constants in a sample of the rows. The remaining atoms become guards. A plan
-//! affects only speed: whatever it leaves undecided is evaluated later.
+//! Access predicates are ranked first by their kind of test, as in Tian et al. (section 3.2), but with substring tests
+//! in front beside the equalities. Ties are broken by exactness, and then by the number of distinct constants in a
+//! sample of the rows. The remaining atoms become guards. A plan affects only speed: whatever it leaves undecided is
+//! evaluated later.
 
 use super::builder::SegmentBuilder;
 use super::live_rows::SignatureRows;

@@ -19,7 +19,7 @@ use std::sync::mpsc::sync_channel;
 /// One subscription of a batch, before parsing.
 #[derive(Clone, Copy, Debug)]
 pub struct Registration<'a> {
-    /// The position in the caller's batch, by which errors are reported.
+    /// The position in the caller's batch, by which errors are reported. It is not a row of a signature.
     pub row: u64,
     pub id: &'a str,
     /// `None` subscribes to every stream.
@@ -31,21 +31,21 @@ pub struct Registration<'a> {
 }
 
 /// The number of filters in a chunk. A smaller batch needs no helper thread.
-const CHUNK_ROWS: usize = 1024;
+const CHUNK_FILTERS: usize = 1024;
 const MAX_QUEUED_CHUNKS: usize = 8;
 
 /// The unit of work that the parser sends to the collector. The cells and constants of all its filters are
-/// concatenated, and each [`ParsedRow`] records where its share ends.
+/// concatenated, and each [`ParsedFilter`] records where its share ends.
 #[derive(Default)]
 struct ParsedChunk<'a> {
     cells: Vec<Cell>,
     constants: Vec<Constant>,
     /// The constants of the filters that matched a template.
     literals: Vec<ConstantRef<'a>>,
-    rows: Vec<ParsedRow<'a>>,
+    filters: Vec<ParsedFilter<'a>>,
 }
 
-struct ParsedRow<'a> {
+struct ParsedFilter<'a> {
     id: &'a str,
     stream: Option<&'a str>,
     namespaces: &'a [(&'a str, &'a str)],
@@ -54,11 +54,11 @@ struct ParsedRow<'a> {
 
 /// Where the collector finds the expression and the constants of a filter.
 enum ExpressionSource {
-    /// The filter was parsed. Holds its roots (as written, and in normal form), the ends of its cells and constants in
-    /// the chunk, and the new template that it defines, if any.
-    Parsed((ExprId, ExprId), usize, usize, Option<TemplateId>),
-    /// The filter matched an earlier template. Also holds the end of its literals in the chunk.
-    Template(TemplateId, usize),
+    /// The filter was parsed. `source` is its root as written, and `root` that of its normal form. `template` is the
+    /// new template that the filter defines, if any.
+    Parsed { source: ExprId, root: ExprId, cells_end: usize, constants_end: usize, template: Option<TemplateId> },
+    /// The filter matched an earlier template.
+    Template { template: TemplateId, literals_end: usize },
 }
 
 /// The filled builder, and the batch position and error of each refused filter.
@@ -81,7 +81,7 @@ pub fn build<'a>(registrations: impl Iterator<Item = Registration<'a>> + Send) -
     collector.builder.reserve(count);
     let first = parser.parse_chunk();
     collector.collect(&first)?;
-    if first.rows.len() + parser.refused.len() == CHUNK_ROWS {
+    if first.filters.len() + parser.refused.len() == CHUNK_FILTERS {
         let parsed = std::thread::scope(|scope| {
             let (sender, receiver) = sync_channel(MAX_QUEUED_CHUNKS);
             let parsing = scope.spawn(move || {
@@ -89,7 +89,7 @@ pub fn build<'a>(registrations: impl Iterator<Item = Registration<'a>> + Send) -
                 loop {
                     let before = parser.refused.len();
                     let chunk = parser.parse_chunk();
-                    let done = chunk.rows.len() + parser.refused.len() - before < CHUNK_ROWS;
+                    let done = chunk.filters.len() + parser.refused.len() - before < CHUNK_FILTERS;
                     // The receiver is gone if collecting failed.
                     if sender.send(chunk).is_err() || done {
                         return parser;
@@ -116,33 +116,34 @@ pub fn build<'a>(registrations: impl Iterator<Item = Registration<'a>> + Send) -
 #[derive(Default)]
 struct ChunkCollector {
     builder: SegmentBuilder,
-    /// Indexed by [`TemplateId`].
-    forms: Vec<InternedForm>,
+    /// The expression of each template, indexed by [`TemplateId`]. One expression may have several signatures, among
+    /// which the constants of a filter choose.
+    template_forms: Vec<InternedForm>,
 }
 
 impl ChunkCollector {
     fn collect(&mut self, chunk: &ParsedChunk<'_>) -> Result<(), CapacityError> {
         let (mut cells, mut constants, mut literals) = (0, 0, 0);
-        let (mut namespaces, mut prefixes) = (None, 0);
-        for row in &chunk.rows {
+        let (mut namespaces, mut prefix_number) = (None, 0);
+        for filter in &chunk.filters {
             // Consecutive filters usually borrow the same namespace bindings.
-            if namespaces.replace(row.namespaces).is_none_or(|last| !std::ptr::eq(last, row.namespaces)) {
-                prefixes = self.builder.prefixes.number(bindings_text(row.namespaces).as_deref());
+            if namespaces.replace(filter.namespaces).is_none_or(|last| !std::ptr::eq(last, filter.namespaces)) {
+                prefix_number = self.builder.prefixes.number(bindings_text(filter.namespaces).as_deref());
             }
-            match row.expression {
-                ExpressionSource::Parsed((source, root), cells_end, constants_end, template) => {
+            match filter.expression {
+                ExpressionSource::Parsed { source, root, cells_end, constants_end, template } => {
                     let form = self.builder.intern_form(&chunk.cells[cells..cells_end], source, root);
-                    let row_constants = chunk.constants[constants..constants_end].iter().map(Constant::as_ref);
-                    self.builder.insert_form(row.id, row.stream, prefixes, form, row_constants)?;
+                    let filter_constants = chunk.constants[constants..constants_end].iter().map(Constant::as_ref);
+                    self.builder.insert_form(filter.id, filter.stream, prefix_number, form, filter_constants)?;
                     // Templates are numbered in the order in which they are met.
-                    self.forms.extend(template.map(|_| form));
+                    self.template_forms.extend(template.map(|_| form));
                     (cells, constants) = (cells_end, constants_end);
                 }
-                ExpressionSource::Template(template, end) => {
-                    let row_constants = chunk.literals[literals..end].iter().copied();
-                    let form = self.forms[template as usize];
-                    self.builder.insert_form(row.id, row.stream, prefixes, form, row_constants)?;
-                    literals = end;
+                ExpressionSource::Template { template, literals_end } => {
+                    let filter_constants = chunk.literals[literals..literals_end].iter().copied();
+                    let form = self.template_forms[template as usize];
+                    self.builder.insert_form(filter.id, filter.stream, prefix_number, form, filter_constants)?;
+                    literals = literals_end;
                 }
             }
         }
@@ -160,27 +161,36 @@ struct ChunkParser<'a, I> {
 }
 
 impl<'a, I: Iterator<Item = Registration<'a>>> ChunkParser<'a, I> {
-    /// Parses the next [`CHUNK_ROWS`] filters. Accepted and refused filters add up to fewer only at the end of the
+    /// Parses the next [`CHUNK_FILTERS`] filters. Accepted and refused filters add up to fewer only at the end of the
     /// input.
     fn parse_chunk(&mut self) -> ParsedChunk<'a> {
         let mut chunk = ParsedChunk::default();
-        for registration in self.registrations.by_ref().take(CHUNK_ROWS) {
+        for registration in self.registrations.by_ref().take(CHUNK_FILTERS) {
             let Registration { id, stream, query, dialect, context, .. } = registration;
             // The template scanner knows only the literals of XPath 1.0.
             let has_templates = dialect == Dialect::XPath;
             let expression =
                 if let Some(template) = has_templates.then(|| self.templates.find(query, &context)).flatten() {
                     chunk.literals.extend_from_slice(&self.templates.literals);
-                    ExpressionSource::Template(template, chunk.literals.len())
+                    ExpressionSource::Template { template, literals_end: chunk.literals.len() }
                 } else {
                     match self.compiler.compile(query, dialect, &context, &mut self.symbols) {
                         Ok(compiled) => {
                             chunk.cells.extend_from_slice(&compiled.builder.cells);
                             chunk.constants.extend_from_slice(compiled.constants());
+                            // If normalisation read the constants, other literals could give another normal form or an
+                            // error.
                             let is_template = has_templates && !compiled.normal.reads_constants;
-                            let template = is_template.then(|| self.templates.learn(compiled.constants())).flatten();
-                            let roots = (compiled.source, compiled.normal.root);
-                            ExpressionSource::Parsed(roots, chunk.cells.len(), chunk.constants.len(), template)
+                            let template =
+                                is_template.then(|| self.templates.learn_last_miss(compiled.constants())).flatten();
+                            let (source, root) = (compiled.source, compiled.normal.root);
+                            ExpressionSource::Parsed {
+                                source,
+                                root,
+                                cells_end: chunk.cells.len(),
+                                constants_end: chunk.constants.len(),
+                                template,
+                            }
                         }
                         Err(error) => {
                             self.refused.push((registration.row, error));
@@ -188,7 +198,7 @@ impl<'a, I: Iterator<Item = Registration<'a>>> ChunkParser<'a, I> {
                         }
                     }
                 };
-            chunk.rows.push(ParsedRow { id, stream, namespaces: context.namespaces, expression });
+            chunk.filters.push(ParsedFilter { id, stream, namespaces: context.namespaces, expression });
         }
         chunk
     }

@@ -445,7 +445,7 @@ impl SegmentBuilder {
                 probe(ProbeKind::NumberEqual, at as u32)
             }
             AtomTest::Range(op, slot) => PostingKey::range(*node, RangeList::number(op), value(slot).as_number()),
-            AtomTest::OneOf(..) => unreachable!("rows hang on each member of a list"),
+            AtomTest::OneOf(..) => unreachable!("the plan has expanded each list into equalities"),
         }
     }
 

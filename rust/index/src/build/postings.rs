@@ -3,6 +3,9 @@
 //! `freeze` adds each row under a [`PostingKey`], and names its guards by keys too. Once all keys are known, each
 //! distinct key gets a posting number, and the arrays of a `PredicateIndex` are written with those numbers. A key that
 //! only guards other rows gets a posting without runs.
+//!
+//! A *probe key* stands for an equality or substring test with one constant at one path, and an *existence key* for the
+//! path alone. Order comparisons have no postings: they are entries of a *range list*, which is sorted by constant.
 
 use crate::paths::{PathSuffix, TrieNode};
 use crate::pattern::AtomTest;
@@ -84,7 +87,9 @@ impl PostingKey {
 #[derive(Default, PartialEq, Eq, Hash)]
 pub(super) struct KeyedJoin {
     pub(super) branch_points: ProbeKeys,
+    /// Paths whose nodes the joins read, besides those of the access predicate and the guards.
     pub(super) extra_operands: ProbeKeys,
+    /// The inputs of the join at each branch, encoded as in `segment/predicates/joins.rs`.
     pub(super) program: Vec<u32>,
     pub(super) checks: Vec<Check>,
     /// The last guards of a row are exclusions. For each, the key of its context path, or `None` for the document node.
@@ -105,7 +110,8 @@ struct PostingEntry {
 /// Collects the runs of a segment under their keys, and then writes the sections of the predicate index.
 #[derive(Default)]
 pub(super) struct PostingsWriter {
-    probes: Vec<PostingEntry>,
+    /// The runs under probe keys and existence keys.
+    posted: Vec<PostingEntry>,
     ranges: Vec<PostingEntry>,
     always: Vec<PostingEntry>,
     keyed_joins: Vec<KeyedJoin>,
@@ -131,7 +137,7 @@ impl PostingsWriter {
     pub(super) fn add(&mut self, posting_key: PostingKey, run: RowRun, guards: &ProbeKeys, join: u32) {
         let list = match posting_key {
             PostingKey::ALWAYS => &mut self.always,
-            PostingKey { value: NOT_A_RANGE, .. } => &mut self.probes,
+            PostingKey { value: NOT_A_RANGE, .. } => &mut self.posted,
             _ => &mut self.ranges,
         };
         if let Some(last) = list.last_mut()
@@ -146,16 +152,16 @@ impl PostingsWriter {
     /// Numbers the postings and writes the predicate index. `suffixes` is indexed by trie node.
     pub(super) fn write(mut self, suffixes: &[PathSuffix], writer: &mut ImageWriter) {
         // The sorts must be stable, to keep the rows of each posting in ascending order.
-        self.probes.sort_by_key(|entry| entry.posting_key.key);
+        self.posted.sort_by_key(|entry| entry.posting_key.key);
         self.ranges.sort_by_key(|entry| entry.posting_key);
         let numbering = PostingNumbers::new(&self, suffixes);
         let keyed_joins = std::mem::take(&mut self.keyed_joins);
         let mut guards =
             GuardWriter { keyed_joins: &keyed_joins, latest: vec![None; keyed_joins.len()], ..GuardWriter::default() };
         let mut starts: Vec<u32> = Vec::with_capacity(numbering.count() + 1);
-        let mut runs: Vec<RowRun> = Vec::with_capacity(self.probes.len());
+        let mut runs: Vec<RowRun> = Vec::with_capacity(self.posted.len());
         let mut groups: Vec<&[PostingEntry]> = vec![&[]; numbering.count()];
-        for group in self.probes.chunk_by(|a, b| a.posting_key == b.posting_key) {
+        for group in self.posted.chunk_by(|a, b| a.posting_key == b.posting_key) {
             groups[numbering.posting(group[0].posting_key.key) as usize] = group;
         }
         for group in groups {
@@ -174,8 +180,8 @@ impl PostingsWriter {
         for key in &numbering.probes {
             let (node, constant) = split_probe_key(*key);
             node_flags[node as usize] |= match constant >> u32::BITS {
-                0 => flags::STRING_EQUAL,
-                1 => flags::NUMBER_EQUAL,
+                kind if kind == ProbeKind::StringEqual as u64 => flags::STRING_EQUAL,
+                kind if kind == ProbeKind::NumberEqual as u64 => flags::NUMBER_EQUAL,
                 _ => flags::SUBSTRING,
             };
         }
@@ -202,6 +208,7 @@ impl PostingsWriter {
         writer.add(Section::RangeRuns, range_runs);
         writer.add(Section::AlwaysRuns, always_runs);
         writer.add(Section::Guards, guards.guards);
+        // The section of the guard lists has an older name, which users see in the statistics.
         writer.add(Section::Anchors, guards.lists);
         writer.add(Section::NodePostings, numbering.nodes);
         writer.add(Section::NodeFlags, node_flags);
@@ -214,14 +221,17 @@ impl PostingsWriter {
 
 impl PostingsWriter {
     /// Flags the trie nodes at which the walk must record document nodes, for structural joins, checks and circuits.
+    /// `RECORD_NODES` records every node of a path, and `RECORD_VALUE_NODES` only those whose values hit a posting.
+    /// Range entries need no flags, since the planner gives them neither checks nor a join program.
     fn flag_recorded_nodes(&self, keyed_joins: &[KeyedJoin], node_flags: &mut [u8]) {
         for (node, test) in &self.recorded_operands {
             node_flags[*node as usize] |=
                 if *test == AtomTest::Exists { flags::RECORD_NODES } else { flags::RECORD_VALUE_NODES };
         }
-        for entry in &self.probes {
+        for entry in &self.posted {
             let Some(join) = keyed_joins.get(entry.join as usize) else { continue };
             for check in &join.checks {
+                // Operand 0 is the access predicate, so the guards are numbered from 1.
                 node_flags[node_of(entry.guards[check.operand() - 1]) as usize] |= flags::RECORD_NODES;
             }
             if join.program.is_empty() {
@@ -242,8 +252,10 @@ impl PostingsWriter {
 /// the last steps of their paths: one automaton state hits paths with the same last steps, and their bits then share
 /// words. Postings with a constant come last, in key order.
 struct PostingNumbers {
+    /// The existence posting of each trie node, or [`NO_POSTING`].
     nodes: Vec<Posting>,
     existence_count: usize,
+    /// The distinct probe keys, ascending.
     probes: Vec<u64>,
     /// The distinct keys of all branches and exclusion contexts.
     branch_points: Vec<u64>,
@@ -251,7 +263,7 @@ struct PostingNumbers {
 
 impl PostingNumbers {
     fn new(postings: &PostingsWriter, suffixes: &[PathSuffix]) -> PostingNumbers {
-        let entries = || [&postings.probes, &postings.ranges, &postings.always].into_iter().flatten();
+        let entries = || [&postings.posted, &postings.ranges, &postings.always].into_iter().flatten();
         let keyed_joins = || postings.keyed_joins.iter();
         let mut branch_points: Vec<u64> = keyed_joins().flat_map(|join| join.branch_points.iter().copied()).collect();
         branch_points.extend(keyed_joins().flat_map(|join| join.exclusion_contexts.iter().flatten()));
@@ -265,7 +277,7 @@ impl PostingNumbers {
         guard_nodes.sort_unstable();
         guard_nodes.dedup();
         guard_nodes.sort_unstable_by_key(|node| (suffixes[*node as usize], *node));
-        let posted = || postings.probes.iter().map(|entry| (entry.run.row, entry.posting_key.key));
+        let posted = || postings.posted.iter().map(|entry| (entry.run.row, entry.posting_key.key));
         // `freeze` has already sorted the rows for locality.
         let mut existence: Vec<(u32, u64)> = posted().filter(|(_, key)| is_existence(*key)).collect();
         existence.sort_unstable();
@@ -302,8 +314,8 @@ impl PostingNumbers {
 struct GuardWriter<'a> {
     keyed_joins: &'a [KeyedJoin],
     guards: Vec<Guard>,
-    lists: Vec<Posting>,
-    list_offsets: HashMap<Vec<Posting>, u32, FixedState>,
+    lists: Vec<u32>,
+    list_offsets: HashMap<Vec<u32>, u32, FixedState>,
     /// For each structural join, the keys and the number of the last guard written. A guard without constants serves
     /// many runs.
     latest: Vec<Option<(&'a ProbeKeys, u32)>>,

@@ -33,7 +33,7 @@ struct Template {
 }
 
 /// The templates of one batch. Call [`Self::find`] for each filter; after a miss, parse the filter and call
-/// [`Self::learn`].
+/// [`Self::learn_last_miss`].
 #[derive(Default)]
 pub(super) struct TemplateCache<'a> {
     contexts: Vec<StaticContext<'a>>,
@@ -79,7 +79,7 @@ impl<'a> TemplateCache<'a> {
     }
 
     /// Makes the text of the last miss a template, provided that the parsed `constants` are its literals.
-    pub(super) fn learn(&mut self, constants: &[Constant]) -> Option<TemplateId> {
+    pub(super) fn learn_last_miss(&mut self, constants: &[Constant]) -> Option<TemplateId> {
         if self.key.is_empty() || constants.len() != self.literals.len() {
             return None;
         }

@@ -7,6 +7,7 @@
 /// word, because there are many such words and most have few bits.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct SparseWord {
+    /// Bit `b` of `bits` stands for the member `32 * number + b`.
     number: u32,
     bits: u32,
 }
@@ -100,7 +101,7 @@ impl BitSet {
     }
 
     pub(crate) fn memory_bytes(&self) -> usize {
-        (self.words.capacity() + self.dirty_lines.capacity()) * 8
+        (self.words.capacity() + self.dirty_lines.capacity()) * size_of::<u64>()
     }
 }
 

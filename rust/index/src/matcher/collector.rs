@@ -5,7 +5,7 @@
 
 use super::postponed;
 use super::results::{Matches, append};
-use super::verify::Verifier;
+use super::verify::{DOCUMENT_NODE, Verifier};
 use crate::Snapshot;
 use crate::budget::Budget;
 use sardonyx_document::Document;
@@ -55,7 +55,13 @@ impl<'a> MatchCollector<'a> {
                 FoundRow::Candidate(row) => {
                     let signature = view.signature_of(row);
                     view.constants(&signature, row, &mut constants);
-                    match verifier.verify(view.query(&signature), signature.plain, &constants, 0, &mut self.budget) {
+                    match verifier.verify(
+                        view.query(&signature),
+                        signature.plain,
+                        &constants,
+                        DOCUMENT_NODE,
+                        &mut self.budget,
+                    ) {
                         Ok(true) => row,
                         Ok(false) => continue,
                         Err(_) => {

@@ -78,7 +78,7 @@ impl SegmentCaches {
         self.walker.walk(&index, document, &self.symbols, budget);
         let satisfied = std::mem::take(&mut self.walker.found.satisfied);
         if self.walker.is_overrun {
-            return Decisions { undecided: (0..index.view.row_count()).collect(), ..Decisions::default() };
+            return Decisions { postponed: (0..index.view.row_count()).collect(), ..Decisions::default() };
         }
         let decisions =
             Decider::new(&index, &self.walker, document, &self.symbols, &mut self.buffers, budget, satisfied).run_all();
@@ -111,7 +111,7 @@ impl SegmentCaches {
             Decider::new(&index, &self.walker, document, &self.symbols, &mut self.buffers, budget, Vec::new());
         let decisions = decider.for_targets(tally).run_all();
         self.rows += decisions.rows;
-        decisions.undecided
+        decisions.postponed
     }
 }
 
@@ -292,10 +292,10 @@ impl Inverted {
         let mut postponed_rows = Vec::new();
         for (number, (entry, (_, caches))) in snapshot.segments.iter().zip(&mut worker.segment_caches).enumerate() {
             let segment = &*entry.segment;
-            let Decisions { satisfied, undecided, rows } = caches.decide(segment, document, &mut budget);
+            let Decisions { satisfied, postponed, rows } = caches.decide(segment, document, &mut budget);
             caches.rows += rows;
             matches.add(snapshot, number, stream, satisfied);
-            postponed_rows.extend(undecided.into_iter().map(|row| (number, row)));
+            postponed_rows.extend(postponed.into_iter().map(|row| (number, row)));
         }
         *budget_left = postponed::decide(postponed_rows, budget, snapshot, document, stream, &mut matches);
         if let (Some(recent), Some((_, first))) = (self.pool.recent.get(), worker.segment_caches.first()) {

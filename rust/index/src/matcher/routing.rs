@@ -134,8 +134,8 @@ impl Routing {
             snapshot.segments.iter().zip(&mut caches.segment_caches).enumerate()
         {
             let tally = progress.tally(snapshot, number, stream);
-            let undecided = segment_cache.route(&entry.segment, &targets[number].0, document, &mut budget, tally);
-            postponed_rows.extend(undecided.into_iter().map(|row| (number, row)));
+            let postponed = segment_cache.route(&entry.segment, &targets[number].0, document, &mut budget, tally);
+            postponed_rows.extend(postponed.into_iter().map(|row| (number, row)));
             if progress.open_count == 0 {
                 break;
             }

@@ -1,8 +1,9 @@
 //! Verification: evaluates one row's filter on a document, when the index cannot decide the row.
 //!
-//! A *plain* filter, which uses no positions, is first tried by a depth-first search that stops at the first matching
-//! node. That usually visits few nodes. But the search remembers nothing and may revisit nodes many times, so its
-//! visits are limited. If it reaches the limit or an unsupported expression, the general evaluator decides.
+//! A *plain* filter, which compares paths with constants and uses no positions, is first tried by a depth-first search
+//! that stops at the first matching node. That usually visits few nodes. But the search remembers nothing and may
+//! revisit nodes many times, so its visits are limited. If it reaches the limit or an unsupported expression, the
+//! general evaluator decides.
 
 use crate::budget::Budget;
 use sardonyx_document::{Document, NodeId};
@@ -15,6 +16,8 @@ use sardonyx_query::ir::symbols::DocumentSymbols;
 use sardonyx_query::library::xpath1_number::to_number;
 use std::cell::Cell;
 
+/// The context node of a whole filter.
+pub(super) const DOCUMENT_NODE: NodeId = 0;
 /// The most nodes that the depth-first search may visit for one row.
 const MAX_VISITS: u64 = 4096;
 /// A longer search starts an [`EvaluatorTrial`].
@@ -108,7 +111,7 @@ impl<'d> Verifier<'d> {
         }
         self.evaluator.allow(budget.allowance());
         let outcome = match node {
-            0 => self.evaluator.boolean(query, constants),
+            DOCUMENT_NODE => self.evaluator.boolean(query, constants),
             _ => self
                 .evaluator
                 .truth_at(query, query.root, constants, &Focus::node(node))
@@ -184,7 +187,7 @@ impl<'a> DepthFirstSearch<'a, '_> {
 
     fn path(&self, start: PathStart, first: StepId, node: NodeId, goal: PathGoal<'_, 'a>) -> Result<bool, GiveUp> {
         let node = match start {
-            PathStart::Root => 0,
+            PathStart::Root => DOCUMENT_NODE,
             PathStart::Context => node,
             PathStart::Expr(_) => return Err(GiveUp),
         };

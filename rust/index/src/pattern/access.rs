@@ -22,7 +22,8 @@ pub(crate) struct AccessPredicate<'p> {
 
 impl AccessPredicate<'_> {
     /// Estimates selectivity without looking at constants; smaller is better. The least selective atom counts
-    /// ([`Atom::rank`]), and an exact predicate ranks before an inexact one of the same kind.
+    /// ([`Atom::rank`]), and an exact predicate ranks before an inexact one of the same kind. Returns the kind of test,
+    /// 1 if inexact, and a tie-breaker that favours few atoms and many name tests.
     pub(crate) fn rank(&self) -> (u32, u32, u32) {
         let (kind, names) = self.atoms.iter().map(|atom| atom.rank()).max().unwrap_or((u32::MAX, 0));
         (kind, u32::from(!self.exact), names + 1000 * self.atoms.len() as u32)

@@ -1,8 +1,9 @@
 //! Translates a filter into a circuit: a tree of `and`, `or` and `not` over atoms.
 //!
-//! A [`Pattern`](super::Pattern) multiplies alternatives out, and drops the conditions that it cannot express. A
-//! circuit keeps the structure of the filter, so it is no larger than the filter, and it is always exact. A condition
-//! that no posting answers stays an expression, which is evaluated only at the nodes that pass the other conditions.
+//! A [`Pattern`](super::Pattern) multiplies alternatives out, so three groups of four words would make 64 conjunctions.
+//! It also drops the conditions that it cannot express. A circuit keeps the structure of the filter, so it is no larger
+//! than the filter, and it is always exact. A condition that no posting answers stays an expression, which is evaluated
+//! only at the nodes that pass the other conditions.
 
 use super::derive::{ContextPath, disjuncts_at};
 use super::dnf::Disjunct;

@@ -3,7 +3,7 @@
 //! In `//a[normalize-space(b) = ?]`, the left side is the same for all subscriptions. The walk computes it once for
 //! each `a`, and looks the result up among the constants. Constants inside the expression, such as 1 and 4 in
 //! `substring(b, 1, 4) = ?`, are part of the computed value. Their slots are the *computed slots*, and rows that differ
-//! in them get different signatures.
+//! in them get different signatures, unless that makes too many (`build/families.rs`).
 
 use sardonyx_query::ir::cells::{
     Axis, Cell, CompareOp, Expr, ExprId, Function, NONE, NodeTest, PathStart, Query, QueryBuilder, Step, StepId,

@@ -1,7 +1,7 @@
 //! Derives the [`Pattern`] of a filter, by recursion over its normal form.
 //!
 //! Each rule returns a [`Dnf`] that holds whenever its expression is true. A rule may always require less, provided
-//! that it marks the result as inexact; `Dnf::empty(false)` requires nothing, and is the fallback for unknown
+//! that it marks the result as inexact; `Dnf::unknown()` requires nothing, and is the fallback for unknown
 //! expressions. A rule must never require more, or the index would miss matches.
 
 use super::computed::{ComputedValue, computed_slots, is_constant};
@@ -119,7 +119,7 @@ impl<'q, 'c> PatternDeriver<'q, 'c> {
                 let a = self.not_empty(a, at);
                 a.and(self.not_empty(b, at))
             }
-            _ => Dnf::empty(false),
+            _ => Dnf::unknown(),
         }
     }
 
@@ -149,7 +149,7 @@ impl<'q, 'c> PatternDeriver<'q, 'c> {
         inner.simplify();
         inner.leaves.retain(|leaf| !leaf.is_implied);
         let atom = inner.leaves.pop().filter(|leaf| inner.leaves.is_empty() && leaf.atom.test.is_posting())?.atom;
-        let mut dnf = Dnf::empty(true);
+        let mut dnf = Dnf::unconstrained(true);
         // A path is safe, because predicates do not propagate errors. Any other condition must be false and not an
         // error, so its computed value has to exist.
         if self.query.facts(condition).can_fail() && !matches!(self.query.expr(condition), Expr::Path(..)) {
@@ -202,7 +202,7 @@ impl<'q, 'c> PatternDeriver<'q, 'c> {
                 (dnf.inexact(), is_tested)
             }
             // `id(…)` selects by value, so the path of its nodes is unknown.
-            _ => (Dnf::empty(false), false),
+            _ => (Dnf::unknown(), false),
         }
     }
 
@@ -211,10 +211,10 @@ impl<'q, 'c> PatternDeriver<'q, 'c> {
         let mut context = match (start, at) {
             (PathStart::Root, _) => ContextPath::default(),
             (PathStart::Context, Some(context)) => context.clone(),
-            (PathStart::Context, None) => return (Dnf::empty(false), false),
+            (PathStart::Context, None) => return (Dnf::unknown(), false),
             (PathStart::Expr(primary), _) => return (self.nodes(primary, at, AtomTest::Exists).0.inexact(), false),
         };
-        let mut dnf = Dnf::empty(true);
+        let mut dnf = Dnf::unconstrained(true);
         // The first step that the automaton cannot follow, and the context before it.
         let mut truncation: Option<(ContextPath, StepId)> = None;
         let mut at = first;
@@ -287,7 +287,7 @@ impl<'q, 'c> PatternDeriver<'q, 'c> {
     /// Derives the comparison of a node-set with a value of another type.
     fn compare_nodes(&mut self, op: CompareOp, nodes: ExprId, value: ExprId, at: Option<&ContextPath>) -> Dnf {
         if static_type(*self.query, value) == Type::Boolean {
-            return Dnf::empty(false); // an empty node-set counts as false and may well be equal
+            return Dnf::unknown(); // an empty node-set counts as false and may well be equal
         }
         let Some(test) = value_test(op, self.query.expr(value)) else {
             return self.nodes(nodes, at, AtomTest::Exists).0.inexact();
@@ -319,7 +319,7 @@ impl<'q, 'c> PatternDeriver<'q, 'c> {
         } else if is_constant(self.query, a) {
             (b, a, op.mirrored())
         } else {
-            return Dnf::empty(false);
+            return Dnf::unknown();
         };
         let value = self.query.expr(constant);
         let dnf = self.argument_requirements(op, computed, value, at);
@@ -338,7 +338,7 @@ impl<'q, 'c> PatternDeriver<'q, 'c> {
     fn argument_requirements(&mut self, op: CompareOp, call: ExprId, value: Expr, at: Option<&ContextPath>) -> Dnf {
         let (Expr::Call(function, arguments) | Expr::Apply(function, arguments)) = self.query.expr(call) else {
             // The order key of an empty sequence is NaN, which passes only `!=`.
-            return if op == CompareOp::NotEqual { Dnf::empty(false) } else { self.not_empty(call, at) };
+            return if op == CompareOp::NotEqual { Dnf::unknown() } else { self.not_empty(call, at) };
         };
         let test = match (function, value) {
             (Function::String | Function::NormalizeSpace, Expr::StringConstant(slot))
@@ -352,11 +352,11 @@ impl<'q, 'c> PatternDeriver<'q, 'c> {
             {
                 AtomTest::Exists
             }
-            _ => return Dnf::empty(false),
+            _ => return Dnf::unknown(),
         };
         match self.query.list(arguments).next().filter(|argument| self.is_node_set(*argument)) {
             Some(argument) => self.nodes(argument, at, test).0.inexact(),
-            None => Dnf::empty(false),
+            None => Dnf::unknown(),
         }
     }
 
@@ -364,12 +364,12 @@ impl<'q, 'c> PatternDeriver<'q, 'c> {
         let mut list = self.query.list(arguments);
         match (function, list.next(), list.next()) {
             (Function::Boolean, Some(argument), None) => self.holds(argument, at),
-            (Function::Not, Some(argument), None) => self.negated(argument, at).unwrap_or_else(|| Dnf::empty(false)),
+            (Function::Not, Some(argument), None) => self.negated(argument, at).unwrap_or_else(Dnf::unknown),
             (Function::Contains | Function::StartsWith, Some(subject), Some(needle)) => {
-                let Expr::StringConstant(slot) = self.query.expr(needle) else { return Dnf::empty(false) };
+                let Expr::StringConstant(slot) = self.query.expr(needle) else { return Dnf::unknown() };
                 let is_text = matches!(static_type(*self.query, subject), Type::String | Type::NodeSet);
                 if constant_class(self.constants[slot as usize]) == 1 || !is_text {
-                    return Dnf::empty(false); // everything contains the empty string
+                    return Dnf::unknown(); // everything contains the empty string
                 }
                 let test =
                     if function == Function::Contains { AtomTest::Contains(slot) } else { AtomTest::StartsWith(slot) };
@@ -379,7 +379,7 @@ impl<'q, 'c> PatternDeriver<'q, 'c> {
                         let nodes = self.query.list(nodes).next().unwrap_or(subject);
                         (self.nodes(nodes, at, test).0, false)
                     }
-                    _ => (Dnf::empty(false), false),
+                    _ => (Dnf::unknown(), false),
                 };
                 // The function reads only the first node, while a leaf accepts any node. The two agree for the context
                 // node itself.
@@ -392,7 +392,7 @@ impl<'q, 'c> PatternDeriver<'q, 'c> {
                     true => dnf.inexact(),
                 }
             }
-            _ => Dnf::empty(false),
+            _ => Dnf::unknown(),
         }
     }
 
@@ -447,7 +447,7 @@ mod tests {
     }
 
     #[test]
-    fn leaves_meet_in_branches() {
+    fn leaves_are_grouped_by_branch() {
         let cases: [(&str, &[&str], &[&str]); 18] = [
             ("/a/b", &["/a/b exists"], &[]),
             ("/a/b[c]", &["/a/b/c exists"], &[]),
@@ -502,7 +502,7 @@ mod tests {
     }
 
     #[test]
-    fn what_leaves_cannot_say_makes_them_inexact() {
+    fn dropped_conditions_make_a_pattern_inexact() {
         for text in
             ["/a[1]", "/a[not(b)]", "/a/..", "/a[b = c]", "(/a)[2]", "/a[contains(.//b, 'x')]", "/a//node()[b]/c"]
         {

@@ -22,10 +22,16 @@ pub(super) struct Dnf(pub(super) Vec<Disjunct>);
 
 impl Dnf {
     /// A form without requirements. It means "always true" if `is_exact`, and "unknown" otherwise.
-    pub(super) fn empty(is_exact: bool) -> Dnf {
+    pub(super) fn unconstrained(is_exact: bool) -> Dnf {
         Dnf(vec![Disjunct { leaves: Vec::new(), exclusions: Vec::new(), is_exact }])
     }
 
+    /// The form of an expression about which nothing is known: every document may satisfy it.
+    pub(super) fn unknown() -> Dnf {
+        Dnf::unconstrained(false)
+    }
+
+    /// Counts leaves and exclusions, which share [`MAX_LEAVES`].
     pub(super) fn leaf_count(&self) -> usize {
         self.0.iter().map(|disjunct| disjunct.leaves.len() + disjunct.exclusions.len()).sum()
     }
@@ -44,7 +50,8 @@ impl Dnf {
         }
     }
 
-    /// The rank of the least selective disjunct, each judged by its best leaf. Smaller is more selective.
+    /// The rank of the least selective disjunct, each judged by the kind of test in its best leaf. Smaller is more
+    /// selective.
     pub(super) fn rank(&self) -> u32 {
         let best_rank =
             |disjunct: &Disjunct| disjunct.leaves.iter().map(|leaf| leaf.atom.rank().0).min().unwrap_or(u32::MAX);
@@ -52,13 +59,14 @@ impl Dnf {
     }
 
     /// The disjunction. An oversized result is shrunk in stages: equalities merge into lists, then each disjunct keeps
-    /// only its best leaf, and finally all requirements are dropped.
+    /// only its best leaf, and finally all requirements are dropped. Once a list exists, further equalities join it
+    /// whatever the size.
     pub(super) fn or(mut self, other: Dnf) -> Dnf {
         self.0.extend(other.0);
         if self.0.iter().any(|disjunct| disjunct.leaves.is_empty()) {
             let is_always =
                 |disjunct: &Disjunct| disjunct.leaves.is_empty() && disjunct.exclusions.is_empty() && disjunct.is_exact;
-            return Dnf::empty(self.0.iter().any(is_always));
+            return Dnf::unconstrained(self.0.iter().any(is_always));
         }
         let is_list =
             |disjunct: &Disjunct| disjunct.leaves.iter().any(|leaf| matches!(leaf.atom.test, AtomTest::OneOf(..)));
@@ -73,7 +81,7 @@ impl Dnf {
                 disjunct.exclusions.clear();
             }
         }
-        if self.0.len() > MAX_LEAVES { Dnf::empty(false) } else { self }
+        if self.0.len() > MAX_LEAVES { Dnf::unknown() } else { self }
     }
 
     /// The conjunction, which pairs each disjunct with each disjunct of `other`.
@@ -125,6 +133,8 @@ impl Disjunct {
         if self.leaves.len() != other.leaves.len() || self.exclusions != other.exclusions || !pairs().all(is_alike) {
             return false;
         }
+        // Two lists would also admit mixed pairs: `a = 1 and b = 1 or a = 2 and b = 2` would accept `a = 1 and b = 2`.
+        // Leaves that the other leaves imply add no condition, so they do not count.
         self.is_exact &= other.is_exact && differing <= 1;
         for (leaf, other) in self.leaves.iter_mut().zip(&other.leaves) {
             leaf.atom.test = merge_equalities(leaf.atom.test, other.atom.test).unwrap_or(leaf.atom.test);

@@ -82,7 +82,8 @@ pub struct Leaf {
     pub atom: Atom,
     /// An index into [`Conjunction::branches`]. The branch's path is a prefix of the atom's path.
     pub branch: usize,
-    /// Whether the other leaves imply this one. It is kept for consumers that cannot use those leaves.
+    /// Whether the other leaves imply this one. It is kept as a fallback, for a plan or a matcher that does not use the
+    /// computed values of those leaves.
     pub is_implied: bool,
 }
 
@@ -287,8 +288,9 @@ impl Conjunction {
 }
 
 impl Atom {
-    /// Estimates selectivity without looking at constants; smaller is more selective. The order is equality, substring,
-    /// range and existence. Among equal kinds, the path with more name tests wins.
+    /// Estimates selectivity without looking at constants; smaller is more selective. The first number is the kind of
+    /// test: equality (0), substring (1), range (2), and existence or `!=` (3). The second breaks ties in favour of the
+    /// path with more name tests.
     pub fn rank(&self) -> (u32, u32) {
         let kind = match self.test {
             AtomTest::StringEqual(_) | AtomTest::NumberEqual(_) | AtomTest::OneOf(..) => 0,

@@ -87,7 +87,7 @@ sections! {
     PostingRuns,
     Runs,
     Guards,
-    /// The encoded guard lists (u32).
+    /// The encoded guard lists (u32). "Anchor" is an older word for a branch, which the statistics keep.
     Anchors,
     Ranges,
     RangeValues,

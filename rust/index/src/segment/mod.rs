@@ -61,7 +61,7 @@ pub(crate) struct SignatureRecord {
     pub(crate) flags: u16,
 }
 
-/// See [`is_plain`](sardonyx_query::ir::semantics::is_plain).
+/// See [`Signature::plain`].
 pub(crate) const PLAIN: u16 = 1;
 
 /// The constants take four bytes each.
@@ -88,7 +88,8 @@ pub struct Signature {
     /// The position of the access predicate among those that the pattern offers. With `None`, the rows are candidates
     /// for every document.
     pub access: Option<u32>,
-    /// Whether the normal form suits the depth-first search in `matcher/verify.rs`.
+    /// Whether the normal form only compares paths with constants and uses no positions, so that verification can try a
+    /// depth-first search before the evaluator.
     pub plain: bool,
     /// Whether look-ups of constants tell the rows apart. Otherwise, a document that makes one row a candidate makes
     /// all of them candidates.
@@ -119,14 +120,16 @@ pub enum CircuitMode {
 /// rows, and a range of rows has a range of subscriptions.
 #[derive(Debug)]
 pub struct Segment {
+    /// Unique within this process. Matchers key their caches by it, and merges use it to find their inputs again.
     pub(crate) number: u64,
     image: Image,
     symbols: Symbols,
     streams: Vec<Box<str>>,
     stream_numbers: OnceLock<HashMap<Box<str>, u32, RandomState>>,
+    /// The distinct sets of namespace bindings, each encoded as one string (`labels.rs`).
     prefixes: Vec<Box<str>>,
     pub(crate) tables: TableCache,
-    /// Used only for warnings about slow filters.
+    /// Finds signatures by a hash of their expression. Used only for warnings about slow filters.
     forms: OnceLock<FormIndex>,
     has_long_number: OnceLock<bool>,
 }
@@ -137,7 +140,7 @@ impl Segment {
         Segment::read(image).expect("what was just written can be read")
     }
 
-    /// Decodes the symbols and labels of an image. All other sections are used in place.
+    /// Decodes the name tests, stream names and namespace bindings of an image. All other sections are used in place.
     pub(crate) fn read(image: Image) -> Read<Segment> {
         let symbols = read_symbols(image.section(Section::Symbols))?;
         let texts = |section| Ok(read_texts(image.section(section))?.into_iter().map(Box::from).collect());
@@ -155,8 +158,10 @@ impl Segment {
         })
     }
 
-    /// Whether any constant is a number of more than 15 digits, or a string that spells one. The answer is cached.
+    /// Whether any constant is a number of more than 15 digits, or a string that spells one. If none is, the warning
+    /// about numbers too long for a double need not read any row. The answer is cached.
     pub fn has_long_number(&self) -> bool {
+        // The first byte is not tested, since it may be a sign.
         let is_long = |text: &[u8]| text.len() > 15 && text[1..].iter().all(u8::is_ascii_digit);
         *self.has_long_number.get_or_init(|| {
             let view = self.view();
@@ -318,6 +323,7 @@ impl Segment {
             row_subscriptions,
             // Every row has a subscription, so equal counts mean exactly one for each row.
             one_subscription_per_row: row_subscriptions.len() == self.ids().len() + 1,
+            // The first entry of `Facts`; the second is the Unicode version.
             longest_string: self.image.section::<u64>(Section::Facts)[0] as usize,
         }
     }
@@ -335,7 +341,7 @@ pub struct Filter<'a> {
 }
 
 impl Filter<'_> {
-    /// The expression as written.
+    /// The expression as written, like [`SegmentView::source`]. It is not the normal form.
     pub fn query(&self) -> Query<'_> {
         Query { cells: &self.cells, root: self.root }
     }

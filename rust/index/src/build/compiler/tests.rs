@@ -77,7 +77,7 @@ fn a_variable_keeps_its_context() {
 }
 
 #[test]
-fn what_is_looked_up() {
+fn normal_forms_give_indexable_leaves() {
     let day = 2 * 86_400_000_u64;
     let cases: [(&str, &[&[&str]]); 9] = [
         ("/a[ends-with(@k, 'x')]", &[&["contains(/a/@k, 'x')", "contains(/a/(string(@k)), 'x')"]]),
@@ -114,7 +114,7 @@ fn only_forms_that_ignore_their_constants_are_templates() {
 }
 
 #[test]
-fn what_would_explode_stays_as_it_is() {
+fn rewrites_that_would_grow_too_large_are_skipped() {
     let doubling = |operator: &str, first: &str| {
         let lets = (1..60).map(|number| format!(", $v{number} := ($v{0} {operator} $v{0})", number - 1));
         format!("let $v0 := {first}{} return $v59", lets.collect::<String>())

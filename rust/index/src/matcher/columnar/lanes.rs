@@ -1,8 +1,8 @@
 //! Vectorised arithmetic and comparisons on one block of 32 *lanes*. A lane holds a double for one row, or an interval
 //! for one zone.
 //!
-//! The code is safe Rust. Its loops are at most a block long and do not branch on the data, so the compiler vectorises
-//! them.
+//! The code is safe Rust. Its loops are at most a block long. Apart from `mod` and the rounding functions, they neither
+//! branch on the data nor make calls, so the compiler vectorises them.
 //!
 //! Intervals need no outward rounding. Rounding to the nearest double is monotonic, so the rounded results at the
 //! bounds enclose the rounded results of all values between them.

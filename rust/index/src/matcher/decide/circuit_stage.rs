@@ -3,8 +3,11 @@
 //! A circuit's cost grows with the rows and with the hits of each row. The columnar cost grows with the nodes of the
 //! filter's branches, but hardly with the rows, so it is lower if many rows hit the same few elements. This stage
 //! estimates the columnar cost, runs circuits while they stay below it, and passes the other rows on.
+//!
+//! Costs are in *units* of the document's [budget](crate::budget), and an *allowance* is the most units that one row
+//! may spend. A circuit counts its work in smaller *steps*, of which [`STEPS_PER_UNIT`] make a unit.
 
-use super::circuits::{CircuitRow, STEPS_PER_UNIT, may_hold};
+use super::circuits::{CircuitRow, ROOT_GATE, STEPS_PER_UNIT, may_hold};
 use super::{Decider, DeciderBuffers};
 use crate::matcher::columnar::ColumnarEvaluator;
 use crate::matcher::results::append;
@@ -15,15 +18,18 @@ use crate::segment::predicates::circuits::{GateKind, StoredCircuit};
 use std::ops::Range;
 
 /// The estimated columnar cost for each gate and branch node, in units of the budget, if the circuit has a `contains`
-/// test. The next constant applies otherwise.
+/// test.
 const SEARCH_GATE_COST: u64 = 64;
+/// The same estimate for a circuit without a `contains` test.
 const COMPARE_GATE_COST: u64 = 4;
 /// This many rows add one unit to the columnar cost at each branch node.
 const ROWS_PER_UNIT: u64 = 8;
 /// A lower bound on the cost of running a circuit for one row.
 const MIN_ROW_COST: u64 = 4;
-/// Rows differ in cost, so circuits may exceed the columnar estimate by the share of this many rows, plus one in
-/// `TRIAL_DIVISOR` of all rows.
+/// Testing a hit bit costs much less than a step.
+const BIT_TESTS_PER_STEP: u64 = 8;
+/// Circuits stop when they have spent more than the columnar estimate for the rows done so far. Rows differ in cost, so
+/// circuits get a head start: the estimate for `TRIAL_ROWS + rows / TRIAL_DIVISOR` further rows.
 const TRIAL_ROWS: u64 = 4;
 const TRIAL_DIVISOR: u64 = 64;
 /// If a circuit gives up, the row is evaluated on the whole document, which is rarely cheaper. So until half of the
@@ -60,7 +66,9 @@ impl<'a> CircuitGroup<'_, 'a> {
 }
 
 impl<'a> Decider<'a> {
-    /// Decides candidates by their circuits, and leaves the others in `deferred`, sorted by row.
+    /// Decides candidates by their circuits, and leaves in `deferred`, sorted by row, those that columnar evaluation
+    /// should try. If a circuit gives up and columnar evaluation cannot take the row, the row is postponed or added to
+    /// `to_verify`.
     #[inline(never)]
     pub(super) fn decide_by_circuits(&mut self, deferred: &mut Vec<(u32, Range<u32>)>) {
         let (circuits, view) = (self.segment.circuits(), self.view);
@@ -83,7 +91,7 @@ impl<'a> Decider<'a> {
         if groups.is_empty() {
             return;
         }
-        self.estimate_columns(&mut groups);
+        self.estimate_columnar_costs(&mut groups);
         self.buffers.hit_lookup.clear(self.predicates.posting_count());
         let mut survivors = Vec::new();
         for group in &mut groups {
@@ -106,8 +114,9 @@ impl<'a> Decider<'a> {
         deferred.append(&mut remaining);
     }
 
-    /// Sets `column_cost` for each group that columnar evaluation can take.
-    fn estimate_columns(&mut self, groups: &mut [CircuitGroup<'_, 'a>]) {
+    /// Sets `column_cost` for each group that columnar evaluation can take: it has enough candidates, and no operation
+    /// that would force verification row by row.
+    fn estimate_columnar_costs(&mut self, groups: &mut [CircuitGroup<'_, 'a>]) {
         let (view, hit_lookup) = (self.view, &mut self.buffers.hit_lookup);
         let has_columns = |group: &&mut CircuitGroup<'_, 'a>| {
             ColumnarEvaluator::table_for(view, &group.signature, group.count as usize).is_some()
@@ -140,7 +149,7 @@ impl<'a> Decider<'a> {
         let (walker, gates, start) = (self.walker, group.circuit.gates, survivors.len());
         for row in group.runs.iter().flat_map(|(_, rows)| rows.clone()) {
             let operands = group.operands(row);
-            if !may_hold(gates, 0, operands, &walker.hit) {
+            if !may_hold(gates, ROOT_GATE, operands, &walker.hit) {
                 self.decisions.rows.decided += 1;
             } else if walker.computed_state.is_any_unknown(operands.iter()) {
                 remaining.push((group.signature.number, row..row + 1));
@@ -149,8 +158,7 @@ impl<'a> Decider<'a> {
                 survivors.push(row);
             }
         }
-        // Testing a bit costs much less than a step.
-        self.budget.charge(group.count * gates.len() as u64 / (8 * STEPS_PER_UNIT));
+        self.budget.charge(group.count * gates.len() as u64 / (BIT_TESTS_PER_STEP * STEPS_PER_UNIT));
         group.survivors = start..survivors.len();
     }
 
@@ -171,7 +179,7 @@ impl<'a> Decider<'a> {
             }
             let (allowance, budget_before_row) = (self.row_allowance(), self.budget.left());
             if allowance == 0 {
-                self.decisions.undecided.push(row);
+                self.decisions.postponed.push(row);
                 continue;
             }
             if evaluates {
@@ -195,13 +203,15 @@ impl<'a> Decider<'a> {
                         append(&mut self.decisions.satisfied, view.subscriptions_of(row));
                     }
                 }
+                // The circuit gave up, so columnar evaluation takes this row and all later ones.
                 Err(_) if group.column_cost.is_some() => return &rows[done..],
-                // The row has used up its first allowance, so it is postponed.
+                // The row has spent its allowance, so it waits for a later round of the budget, which allows more.
                 Err(_) if budget_before_row - self.budget.left() >= allowance => {
                     self.decisions.rows.verified += 1;
-                    self.decisions.undecided.push(row);
+                    self.decisions.postponed.push(row);
                 }
-                Err(_) => self.pending.push((signature.number, row)),
+                // Some allowance is left, so another limit ended the search, usually the step limit.
+                Err(_) => self.to_verify.push((signature.number, row)),
             }
         }
         &[]

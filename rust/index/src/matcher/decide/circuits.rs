@@ -8,7 +8,7 @@
 use crate::budget::Budget;
 use crate::matcher::bit_set::BitSet;
 use crate::matcher::structural::hit_nodes::DocumentHits;
-use crate::matcher::verify::Verifier;
+use crate::matcher::verify::{DOCUMENT_NODE, Verifier};
 use crate::paths::Reach;
 use crate::segment::predicates::Posting;
 use crate::segment::predicates::circuits::{Gate, GateKind};
@@ -23,6 +23,8 @@ pub(super) const STEPS_PER_UNIT: u64 = 2;
 /// The step limit of a row, for each gate and document node. Nested branches can exceed it if elements nest within
 /// others of the same name, and the evaluator is then cheaper.
 const STEPS_PER_NODE: u64 = 4;
+/// The gate of the whole filter. Gates are in pre-order, so it comes first.
+pub(super) const ROOT_GATE: usize = 0;
 /// The seed count of a gate that can hold at a context without any hit.
 const EVERYWHERE: u32 = u32::MAX;
 
@@ -64,7 +66,7 @@ struct BoundGate {
     seed_count: u32,
 }
 
-/// The row exceeded its step limit or its allowance.
+/// The row exceeded its step limit or its allowance, or the evaluator reached another of its limits.
 #[derive(Debug)]
 pub(super) struct TooCostly;
 
@@ -117,7 +119,7 @@ impl CircuitRunner {
     ) -> Result<(bool, bool), TooCostly> {
         let (document, listed) = (hits.document, self.nodes.len());
         self.bound.clear();
-        let is_possible = self.bind(row, 0, hits, hit);
+        let is_possible = self.bind(row, ROOT_GATE, hits, hit);
         budget.charge((row.gates.len() + self.nodes.len() - listed) as u64 / STEPS_PER_UNIT);
         if !is_possible {
             return Ok((false, false));
@@ -141,7 +143,7 @@ impl CircuitRunner {
             evaluations,
             has_evaluated: false,
         };
-        let outcome = search.holds(0, 0);
+        let outcome = search.holds(ROOT_GATE, DOCUMENT_NODE);
         budget.charge((steps - search.steps) / STEPS_PER_UNIT + allowance - search.evaluations.left());
         Ok((outcome?, search.has_evaluated))
     }
@@ -292,7 +294,7 @@ impl<'s> CircuitSearch<'s, '_> {
             }
             GateKind::Branch => {
                 *self.searches += 1;
-                let context = if gate.reach == Reach::DOCUMENT { 0 } else { context };
+                let context = if gate.reach == Reach::DOCUMENT { DOCUMENT_NODE } else { context };
                 self.follow_branch(BranchSearch { branch: at, context, number: *self.searches }, at, Reach::CONTEXT)
             }
             GateKind::Evaluated => {

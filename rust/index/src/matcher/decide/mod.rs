@@ -10,6 +10,13 @@
 //! 5. Columnar evaluation takes the signatures that still have many candidates.
 //! 6. Verification evaluates the remaining rows one by one.
 //!
+//! A run that passes stage 1 without a decision is *queued* for stages 2 and 3. The rows that these leave are
+//! *deferred* to stages 4 to 6. A row that exceeds its allowance there is *postponed*, and `matcher/postponed.rs`
+//! retries it after all segments.
+//!
+//! When *routing* (`matcher/routing.rs`), subscriptions are grouped by their destination, the *target*. One match for
+//! each target is enough, so the stages skip rows whose targets all have one.
+//!
 //! Counting each row's satisfied conditions, as percolators do, was rejected: it miscounts a condition that a document
 //! satisfies several times.
 
@@ -23,7 +30,7 @@ use super::routing::TargetTally;
 use super::structural::checks::BoundCheck;
 use super::structural::hit_nodes::{DocumentHits, HitLookup};
 use super::structural::joins::{JoinRunner, PairJoin, RunOperands, run_pair_join};
-use super::verify::Verifier;
+use super::verify::{DOCUMENT_NODE, Verifier};
 use super::walk::posting_cache::{CandidateRun, QuickTest};
 use super::walk::{SegmentReader, Walker};
 use crate::budget::Budget;
@@ -44,7 +51,8 @@ use std::ops::Range;
 pub struct RowCounts {
     /// Rows that the index selected and that no guard rejected.
     pub candidates: u64,
-    /// Runs that a guard or a structural join rejected. Their rows do not count as candidates.
+    /// Runs that a guard or a structural join rejected. A run with checks is tested row by row, and counts once for
+    /// each rejected row. Rejected rows do not count as candidates.
     pub guarded: u64,
     /// Candidates decided without evaluation, by postings, structural joins or circuits.
     pub decided: u64,
@@ -114,7 +122,7 @@ enum GuardVerdict {
     /// No row of the run is satisfied.
     Rejected,
     /// The rows need a circuit or evaluation.
-    Undecided,
+    Deferred,
     /// Structural joins and checks can decide the rows. The first `unique` branches have only one node each.
     NeedsJoin { unique: usize },
     /// Every row of the run is satisfied.
@@ -125,25 +133,25 @@ impl GuardVerdict {
     /// Tests the guard list of a run that has passed its [`QuickTest`].
     #[inline]
     fn of_guard_list(run: &RowRun, guard: &Guard, list: &GuardList<'_>, walker: &Walker) -> GuardVerdict {
-        let without_join = if run.is_decided() { GuardVerdict::Satisfied } else { GuardVerdict::Undecided };
+        let without_join = if run.is_decided() { GuardVerdict::Satisfied } else { GuardVerdict::Deferred };
         if !list.guards.iter().all(|posting| walker.hit.contains(*posting)) {
             return GuardVerdict::Rejected;
         }
         if walker.computed_state.is_any_unknown(guard.first.iter().chain(list.guards).chain(list.exclusions)) {
-            return GuardVerdict::Undecided;
+            return GuardVerdict::Deferred;
         }
         let mut excluded = list.exclusions.chunks_exact(2).filter(|pair| walker.hit.contains(pair[0])).peekable();
         if excluded.peek().is_some() {
             // If the context has several nodes, one of them may be free of the excluded atom.
             let is_rejected = excluded.any(|pair| pair[1] == NO_POSTING || !walker.repeated.contains(pair[1]));
-            return if is_rejected { GuardVerdict::Rejected } else { GuardVerdict::Undecided };
+            return if is_rejected { GuardVerdict::Rejected } else { GuardVerdict::Deferred };
         }
         let unique =
             list.branch_points.iter().take_while(|branch_point| !walker.repeated.contains(**branch_point)).count();
         if !list.checks.is_empty() {
             let can_join = unique == list.branch_points.len() || !list.joins.is_empty();
             let is_checked = can_join && run.rows().len() <= MAX_CHECKED_ROWS;
-            return if is_checked { GuardVerdict::NeedsJoin { unique } } else { GuardVerdict::Undecided };
+            return if is_checked { GuardVerdict::NeedsJoin { unique } } else { GuardVerdict::Deferred };
         }
         if run.is_conjunctive() && unique == list.branch_points.len() {
             return GuardVerdict::Satisfied;
@@ -175,7 +183,8 @@ impl DeciderBuffers {
     }
 }
 
-/// A candidate with a single subscription, which a [`PairJoin`] decides.
+/// A candidate with a single subscription, whose only structural join connects its access posting with one guard
+/// ([`PairJoin`]).
 #[derive(Clone, Copy)]
 struct PairCandidate {
     candidate: CandidateRun,
@@ -189,7 +198,7 @@ struct PairCandidate {
 ///
 /// Most documents have few such runs, which are held inline: an allocation would pull more memory into the CPU cache.
 #[derive(Default)]
-struct PendingRuns<'a> {
+struct QueuedRuns<'a> {
     pairs: SmallVec<[PairCandidate; 16]>,
     others: SmallVec<[(Posting, &'a RowRun); 32]>,
 }
@@ -200,7 +209,7 @@ pub(super) struct Decisions {
     /// Ranges of subscriptions, not yet filtered by tombstones and streams.
     pub(super) satisfied: Vec<Range<u32>>,
     /// Rows to retry with a larger allowance.
-    pub(super) undecided: Vec<u32>,
+    pub(super) postponed: Vec<u32>,
     pub(super) rows: RowCounts,
 }
 
@@ -219,7 +228,7 @@ pub(super) struct Decider<'a> {
     verifier: Verifier<'a>,
     budget: &'a mut Budget,
     /// The signature and row of each candidate that awaits verification.
-    pending: Vec<(u32, u32)>,
+    to_verify: Vec<(u32, u32)>,
     batch: Vec<(Signature, u32)>,
     constants: Vec<ConstantRef<'a>>,
     /// Present when routing, where one match for each target is enough.
@@ -251,7 +260,7 @@ impl<'a> Decider<'a> {
             buffers,
             verifier: Verifier::new(document, symbols),
             budget,
-            pending: Vec::new(),
+            to_verify: Vec::new(),
             batch: Vec::new(),
             constants: Vec::new(),
             tally: None,
@@ -283,9 +292,10 @@ impl<'a> Decider<'a> {
     pub(super) fn run_all(&mut self) -> Decisions {
         let (walker, predicates, view) = (self.walker, self.predicates, self.view);
         self.buffers.rows_seen.reserve(view.row_count() as usize);
+        // The walk has already accepted the rows that need nothing but the hit of their posting.
         self.decisions.rows.candidates += walker.found.rows;
         self.decisions.rows.decided += walker.found.rows;
-        let mut waiting = PendingRuns::default();
+        let mut queued = QueuedRuns::default();
         // Adjacent entries of a range list are usually adjacent rows, so collect them and look up their subscriptions
         // once.
         let mut accepted = 0..0;
@@ -303,17 +313,17 @@ impl<'a> Decider<'a> {
             } else if test.decides(&walker.repeated) && self.all_values_known {
                 self.accept_subscription(test.subscription);
             } else {
-                waiting.others.push((NO_POSTING, run));
+                queued.others.push((NO_POSTING, run));
             }
         }
         self.accept_rows(accepted);
         for (tests, candidates) in walker.candidates() {
             for (tests, candidates) in tests.chunks(DECIDE_BATCH).zip(candidates.chunks(DECIDE_BATCH)) {
-                self.decide_runs(tests, candidates, &mut waiting);
+                self.apply_quick_tests(tests, candidates, &mut queued);
             }
         }
-        if waiting.others.len() + waiting.pairs.len() > 0 {
-            self.decide_pending_runs(&waiting);
+        if queued.others.len() + queued.pairs.len() > 0 {
+            self.decide_queued_runs(&queued);
         }
         if !self.buffers.deferred.is_empty() {
             self.evaluate_deferred();
@@ -322,9 +332,9 @@ impl<'a> Decider<'a> {
         self.buffers.rows_seen.clear();
         self.update_tally();
         if self.tally.is_some() {
-            let undecided = std::mem::take(&mut self.decisions.undecided);
-            self.decisions.undecided =
-                undecided.into_iter().filter(|row| self.needs_decision(*row..*row + 1)).collect();
+            let postponed = std::mem::take(&mut self.decisions.postponed);
+            self.decisions.postponed =
+                postponed.into_iter().filter(|row| self.needs_decision(*row..*row + 1)).collect();
         }
         std::mem::take(&mut self.decisions)
     }
@@ -335,25 +345,25 @@ impl<'a> Decider<'a> {
         if unknown.is_empty() {
             return;
         }
-        let mut waiting: Vec<(u32, u32)> = Vec::new();
+        let mut dependent_rows: Vec<(u32, u32)> = Vec::new();
         for run in self.predicates.runs_at(unknown) {
-            waiting.extend(run.rows().map(|row| (run.signature, row)));
+            dependent_rows.extend(run.rows().map(|row| (run.signature, row)));
         }
-        waiting.sort_unstable();
-        waiting.dedup();
+        dependent_rows.sort_unstable();
+        dependent_rows.dedup();
         let satisfied: HashSet<u32, FixedState> = self.decisions.satisfied.iter().cloned().flatten().collect();
-        let undecided: HashSet<u32, FixedState> = self.decisions.undecided.iter().copied().collect();
-        waiting.retain(|(_, row)| {
-            !undecided.contains(row) && !satisfied.contains(&self.view.subscriptions_of(*row).start)
+        let postponed: HashSet<u32, FixedState> = self.decisions.postponed.iter().copied().collect();
+        dependent_rows.retain(|(_, row)| {
+            !postponed.contains(row) && !satisfied.contains(&self.view.subscriptions_of(*row).start)
         });
-        self.decisions.rows.candidates += waiting.len() as u64;
-        self.pending = waiting;
-        self.verify_pending();
+        self.decisions.rows.candidates += dependent_rows.len() as u64;
+        self.to_verify = dependent_rows;
+        self.verify_rows();
     }
 
     /// Applies the quick tests of at most [`DECIDE_BATCH`] runs. The outcomes are unpredictable, so the runs are
     /// partitioned without branches.
-    fn decide_runs(&mut self, tests: &[QuickTest], candidates: &[CandidateRun], waiting: &mut PendingRuns<'a>) {
+    fn apply_quick_tests(&mut self, tests: &[QuickTest], candidates: &[CandidateRun], queued: &mut QueuedRuns<'a>) {
         let (mut decided, mut others) = ([0u8; DECIDE_BATCH], [0u8; DECIDE_BATCH]);
         let (mut decided_count, mut other_count) = (0, 0);
         for (at, test) in tests.iter().enumerate() {
@@ -381,9 +391,9 @@ impl<'a> Decider<'a> {
                 Some(pair) => {
                     let guard = test.first_guard();
                     self.buffers.hit_lookup.request_all([candidate.access, guard]);
-                    waiting.pairs.push(PairCandidate { candidate, guard, pair, subscription: test.subscription });
+                    queued.pairs.push(PairCandidate { candidate, guard, pair, subscription: test.subscription });
                 }
-                None => waiting.others.push((candidate.access, &runs[candidate.run as usize])),
+                None => queued.others.push((candidate.access, &runs[candidate.run as usize])),
             }
         }
     }
@@ -408,7 +418,7 @@ impl<'a> Decider<'a> {
 
     /// Tests the guard lists of the queued runs. Then resolves the hit nodes for all of them in one pass, and runs
     /// their joins.
-    fn decide_pending_runs(&mut self, PendingRuns { pairs, others }: &PendingRuns<'a>) {
+    fn decide_queued_runs(&mut self, QueuedRuns { pairs, others }: &QueuedRuns<'a>) {
         let predicates = self.predicates;
         let mut joined = SmallVec::<[(&RowRun, RunOperands<'_>); 24]>::new();
         let mut guards = SmallVec::<[&Guard; DECIDE_BATCH]>::new();
@@ -424,7 +434,7 @@ impl<'a> Decider<'a> {
                         self.buffers.hit_lookup.request_all(operands.needed_postings());
                         joined.push((run, operands));
                     }
-                    verdict => self.decide_run(run, verdict),
+                    verdict => self.apply_verdict(run, verdict),
                 }
             }
             guards.clear();
@@ -459,7 +469,7 @@ impl<'a> Decider<'a> {
             }
             if operands.list.checks.is_empty() {
                 let verdict = self.join(operands, &[]);
-                self.decide_run(run, verdict);
+                self.apply_verdict(run, verdict);
             } else {
                 self.check(run, operands);
             }
@@ -479,16 +489,16 @@ impl<'a> Decider<'a> {
             }
             match self.join(operands, &comparisons) {
                 GuardVerdict::Rejected => self.decisions.rows.guarded += 1,
-                verdict => self.decide(run, verdict, row..row + 1),
+                verdict => self.accept_or_defer(run, verdict, row..row + 1),
             }
         }
     }
 
-    /// Runs structural joins and checks, and charges the budget. The verdict is `Undecided` if they would cost too
+    /// Runs structural joins and checks, and charges the budget. The verdict is `Deferred` if they would cost too
     /// much.
     fn join(&mut self, operands: &RunOperands<'_>, comparisons: &[BoundCheck<'_>]) -> GuardVerdict {
         if self.budget.allowance() == 0 {
-            return GuardVerdict::Undecided;
+            return GuardVerdict::Deferred;
         }
         let DeciderBuffers { hit_lookup, joiner, .. } = &mut *self.buffers;
         let hits = DocumentHits { document: self.document, hit_nodes: &self.walker.hit_nodes, hit_lookup };
@@ -497,11 +507,12 @@ impl<'a> Decider<'a> {
         match decided {
             Some(true) => GuardVerdict::Satisfied,
             Some(false) => GuardVerdict::Rejected,
-            None => GuardVerdict::Undecided,
+            None => GuardVerdict::Deferred,
         }
     }
 
-    fn decide_run(&mut self, run: &RowRun, verdict: GuardVerdict) {
+    /// Rejects, accepts or defers all rows of a run.
+    fn apply_verdict(&mut self, run: &RowRun, verdict: GuardVerdict) {
         if matches!(verdict, GuardVerdict::Rejected) {
             self.decisions.rows.guarded += 1;
         } else if !self.needs_decision(run.rows()) {
@@ -510,16 +521,16 @@ impl<'a> Decider<'a> {
             // A row that is in several postings must be decided only once.
             for row in run.rows() {
                 if self.buffers.rows_seen.insert(row) {
-                    self.decide(run, verdict, row..row + 1);
+                    self.accept_or_defer(run, verdict, row..row + 1);
                 }
             }
         } else {
-            self.decide(run, verdict, run.rows());
+            self.accept_or_defer(run, verdict, run.rows());
         }
     }
 
     /// Reports the rows if the verdict is `Satisfied`, and otherwise defers them.
-    fn decide(&mut self, run: &RowRun, verdict: GuardVerdict, rows: Range<u32>) {
+    fn accept_or_defer(&mut self, run: &RowRun, verdict: GuardVerdict, rows: Range<u32>) {
         self.decisions.rows.candidates += rows.len() as u64;
         if matches!(verdict, GuardVerdict::Satisfied) {
             self.decisions.rows.decided += rows.len() as u64;
@@ -546,15 +557,16 @@ impl<'a> Decider<'a> {
             if self.tally.is_some() && !rows.clone().any(|rows| self.needs_decision(rows)) {
                 continue;
             }
-            let (pending, satisfied) = (&mut self.pending, &mut self.decisions.satisfied);
+            let (to_verify, satisfied) = (&mut self.to_verify, &mut self.decisions.satisfied);
             let (columnar, evaluator) = (&mut self.decisions.rows.columnar, &mut self.verifier.evaluator);
             *columnar += count as u64;
-            let mut report = |rows: Range<u32>, is_satisfied: bool| {
-                if is_satisfied {
+            // Rejected rows are never reported, so `false` means that the rows need verification.
+            let mut report = |rows: Range<u32>, is_proven: bool| {
+                if is_proven {
                     return append(satisfied, view.subscriptions_of_rows(rows));
                 }
                 *columnar -= rows.len() as u64;
-                pending.extend(rows.map(|row| (number, row)));
+                to_verify.extend(rows.map(|row| (number, row)));
             };
             if count < MIN_TABLE_ROWS
                 || !self.buffers.columnar_evaluator.evaluate(
@@ -567,27 +579,27 @@ impl<'a> Decider<'a> {
             {
                 rows.for_each(|rows| report(rows, false));
             }
-            if self.pending.len() >= VERIFY_BATCH {
-                self.verify_pending();
+            if self.to_verify.len() >= VERIFY_BATCH {
+                self.verify_rows();
             }
         }
-        self.verify_pending();
+        self.verify_rows();
         self.buffers.deferred = deferred;
     }
 
-    /// Verifies the pending rows. Their data is scattered over the segment, so each batch first reads all signatures
-    /// and then all constants, which overlaps the cache misses.
-    fn verify_pending(&mut self) {
+    /// Verifies the rows of `to_verify`, and empties that list. Their data is scattered over the segment, so each batch
+    /// first reads all signatures and then all constants, which overlaps the cache misses.
+    fn verify_rows(&mut self) {
         let view = self.view;
         if self.tally.is_some() {
-            let mut pending = std::mem::take(&mut self.pending);
-            pending.retain(|(_, row)| self.needs_decision(*row..*row + 1));
-            self.pending = pending;
+            let mut to_verify = std::mem::take(&mut self.to_verify);
+            to_verify.retain(|(_, row)| self.needs_decision(*row..*row + 1));
+            self.to_verify = to_verify;
         }
-        for pending in self.pending.chunks(VERIFY_BATCH) {
-            self.decisions.rows.verified += pending.len() as u64;
+        for to_verify in self.to_verify.chunks(VERIFY_BATCH) {
+            self.decisions.rows.verified += to_verify.len() as u64;
             self.batch.clear();
-            self.batch.extend(pending.iter().map(|(signature, row)| (view.signature(*signature), *row)));
+            self.batch.extend(to_verify.iter().map(|(signature, row)| (view.signature(*signature), *row)));
             self.constants.clear();
             for (signature, row) in &self.batch {
                 self.constants.extend((0..signature.slots).map(|slot| view.constant(signature, *row, slot)));
@@ -596,13 +608,19 @@ impl<'a> Decider<'a> {
             for (signature, row) in &self.batch {
                 let (row_constants, others) = constants.split_at(signature.slots as usize);
                 constants = others;
-                match self.verifier.verify(view.query(signature), signature.plain, row_constants, 0, self.budget) {
+                match self.verifier.verify(
+                    view.query(signature),
+                    signature.plain,
+                    row_constants,
+                    DOCUMENT_NODE,
+                    self.budget,
+                ) {
                     Ok(true) => append(&mut self.decisions.satisfied, view.subscriptions_of(*row)),
                     Ok(false) => {}
-                    Err(_) => self.decisions.undecided.push(*row),
+                    Err(_) => self.decisions.postponed.push(*row),
                 }
             }
         }
-        self.pending.clear();
+        self.to_verify.clear();
     }
 }

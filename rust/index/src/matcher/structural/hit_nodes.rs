@@ -1,9 +1,9 @@
 //! Records the document nodes at which postings were hit, for structural joins, checks and circuits.
 //!
-//! Recording must be cheap, because most of the records are never read. An automaton state, or a value in a state, hits
-//! a whole group of postings at once, so the walk appends each node to one list for the group ([`HitNodes`]). After the
-//! guards have rejected most runs, the decider requests the few postings that it needs, and [`HitLookup`] finds their
-//! lists.
+//! Recording must be cheap, because most of the records are never read. A document node hits a whole group of postings
+//! at once: the existence postings of all paths that match it, or the postings of one constant at those paths. So the
+//! walk appends each node to one list for the group ([`HitNodes`]). After the guards have rejected most runs, the
+//! decider requests the few postings that it needs, and [`HitLookup`] finds their lists.
 
 use crate::matcher::bit_set::{BitSet, SparseWord};
 use crate::segment::predicates::Posting;
@@ -20,9 +20,11 @@ const END_OF_CHAIN: u32 = u32::MAX;
 /// document. Each list is a chain through `nodes`, newest first.
 #[derive(Debug, Default)]
 pub(crate) struct HitNodes {
-    /// The postings of all groups. A group's postings usually have neighbouring numbers, so they share words.
+    /// The postings of all groups, as pieces of a bit set. A group's postings usually have neighbouring numbers, so
+    /// they share words.
     words: Vec<SparseWord>,
     lists: Vec<NodeList>,
+    /// A node, and the position of the next entry of its list or [`END_OF_CHAIN`].
     nodes: Vec<(NodeId, u32)>,
 }
 
@@ -82,7 +84,7 @@ impl HitNodes {
 
     /// The memory of the lists.
     pub(crate) fn memory_bytes(&self) -> usize {
-        self.lists.capacity() * size_of::<NodeList>() + self.nodes.capacity() * 8
+        self.lists.capacity() * size_of::<NodeList>() + self.nodes.capacity() * size_of::<(NodeId, u32)>()
     }
 }
 
@@ -182,7 +184,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_list_of_what_is_wanted_is_found_and_none_else() {
+    fn a_requested_posting_has_exactly_the_nodes_of_its_groups() {
         let (postings, lists) = (5_000, 40u32);
         let holds = |list: u32, posting: Posting| posting.wrapping_mul(2_654_435_761).rotate_left(list) % 97 < 5;
         let mut hit_nodes = HitNodes::default();

@@ -78,7 +78,7 @@ impl JoinRunner {
     }
 
     pub(crate) fn memory_bytes(&self) -> usize {
-        self.marks.capacity() * 4
+        self.marks.capacity() * size_of::<u32>()
     }
 
     /// Whether all checks pass and every remaining join has a result. Returns `None` beyond [`MAX_VISITED_NODES`]. The
@@ -260,7 +260,7 @@ impl InputPass<'_> {
 
 /// A pair join falls back to the general join beyond this many ancestors of the guard's nodes.
 const MAX_PAIR_NODES: usize = 256;
-/// The same limit for the ancestors of the access posting's nodes.
+/// A pair join also falls back beyond this many ancestors of the access posting's nodes.
 const MAX_PAIR_BRANCHES: usize = 8;
 
 /// The levels and the gap flag of a [`JoinInput`] in two bytes. An input that does not fit uses the general join.

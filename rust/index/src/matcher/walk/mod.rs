@@ -39,8 +39,9 @@ use std::sync::OnceLock;
 #[derive(Debug, Default)]
 #[repr(C, align(64))]
 pub(crate) struct StateActions {
-    /// The last document that entered this state. The next field has the last one that entered it twice.
+    /// The last document that entered this state.
     pub(crate) last_document: u64,
+    /// The last document that entered this state twice.
     last_repeat_document: u64,
     /// The existence postings whose nodes are recorded, in the list `hit_nodes`.
     recorded_postings: PostingGroup,
@@ -121,7 +122,8 @@ pub(crate) struct Walker {
     pub(crate) repeated: BitSet,
     pub(crate) hit_nodes: HitNodes,
     pub(crate) document_number: u64,
-    /// Refers to candidates in `posting_cache`. When that cache is cleared, they are copied to `carried`.
+    /// The matches that need no test, and references to the candidates in `posting_cache`. When that cache is cleared,
+    /// the candidates are copied to `carried`.
     pub(crate) found: WalkOutput,
     carried: (Vec<QuickTest>, Vec<CandidateRun>),
     /// Whether the caches filled up during this document. A second time sets `is_overrun`, and the result is then
@@ -175,8 +177,8 @@ impl Walker {
         )
     }
 
-    /// Walks a document, and leaves the result in the walker's fields. The caller must test [`Self::is_overrun`] first.
-    /// Only computed values are charged to `budget`.
+    /// Walks a document, and leaves the result in the walker's fields. The caller must test [`Self::is_overrun`] before
+    /// reading that result. Only computed values are charged to `budget`.
     pub(crate) fn walk(
         &mut self,
         index: &SegmentReader<'_>,
@@ -395,7 +397,7 @@ impl RangeExtremes {
     }
 
     fn memory_bytes(&self) -> usize {
-        self.touched_lists.capacity() * 4 + self.best.capacity() * 8
+        self.touched_lists.capacity() * size_of::<u32>() + self.best.capacity() * size_of::<f64>()
     }
 }
 

@@ -1,9 +1,9 @@
 //! Caches the contents of postings contiguously, in the order in which documents need them.
 //!
 //! In a segment, a posting points to runs, a run to its guard, and rows to subscriptions. Each of these reads depends
-//! on the one before and may miss the CPU cache. So when an automaton state, or a value in a state, is first seen, the
-//! data of its postings is copied here, and later documents read it sequentially. The candidate runs of a posting are
-//! copied only once, although many states may hit it.
+//! on the one before and may miss the CPU cache. So when a document first enters an automaton state, or first matches a
+//! constant in that state, the data of the postings that it hits is copied here, and later documents read it
+//! sequentially. The candidate runs of a posting are copied only once, although many states may hit it.
 //!
 //! Routing needs only one match for each target. There, a state or value keeps one *representative* subscription for
 //! each [`RouteId`], however many subscriptions it satisfies.

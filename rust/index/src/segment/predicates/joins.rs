@@ -12,7 +12,7 @@ use sardonyx_query::ir::cells::CompareOp;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum JoinOperand {
     /// The nodes at which a posting was hit. 0 is the access posting, followed by the guards and then the extra
-    /// operands.
+    /// operands. The guards take at least [`FIRST_GUARDS`](super::FIRST_GUARDS) numbers, even if there are fewer.
     Posting(usize),
     /// The result of an earlier join.
     Join(usize),

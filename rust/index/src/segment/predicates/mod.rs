@@ -193,7 +193,9 @@ impl RowRun {
         self.length & RowRun::FLAGS == RowRun::DECIDED && self.guard == NO_GUARD
     }
 
-    /// Whether the access predicate and the guard decide the filter when each branch has only one node.
+    /// Whether the access predicate and the guard, with its checks and exclusions, express the whole filter. Unlike a
+    /// [decided](Self::is_decided) run, the run needs more than the hit of its own posting, and also a structural join
+    /// if a branch has several nodes.
     #[inline]
     pub(crate) fn is_conjunctive(&self) -> bool {
         self.length & RowRun::CONJUNCTIVE != 0
@@ -269,7 +271,7 @@ pub struct PredicateIndex<'a> {
     pub(crate) runs: &'a [RowRun],
     pub(crate) guards: &'a [Guard],
     /// The encoded [`GuardList`]s.
-    pub(crate) guard_lists: &'a [Posting],
+    pub(crate) guard_lists: &'a [u32],
     /// The range lists, sorted by trie node.
     pub(crate) ranges: &'a [RangeList],
     pub(crate) range_values: &'a [f64],

@@ -113,7 +113,7 @@ pub struct Strings<'a> {
     pub bytes: &'a [u8],
     /// String `n` is `bytes[offsets[n]..offsets[n + 1]]`.
     pub offsets: &'a [u32],
-    /// The hash table built by `hash_slots`.
+    /// The buckets of the hash table built by `hash_slots`. They are unrelated to the slots of a signature.
     pub slots: &'a [u32],
 }
 

@@ -61,9 +61,9 @@ impl SeenConstants {
 /// A dummy pattern to put before `count` real ones, which keeps the construction of the automaton linear. It is invalid
 /// UTF-8, so it never matches.
 ///
-/// The library swaps each match state with an earlier state that is not one. If nearly all states are match states, as
-/// for `id1`, `id2` and so on, one state is swapped with all others, and resolving that chain takes quadratic time. The
-/// dummy adds enough other states that each is swapped only a few times.
+/// The crate `aho-corasick` swaps each match state with an earlier state that is not one. If nearly all states are
+/// match states, as for `id1`, `id2` and so on, one state is swapped with all others, and resolving that chain takes
+/// quadratic time. The dummy adds enough other states that each is swapped only a few times.
 fn spacer(count: usize) -> Option<Vec<u8>> {
     const FEW: usize = 4096;
     const SHARE: usize = 64;
@@ -79,7 +79,7 @@ impl SubstringSearcher {
 
     pub fn memory_bytes(&self) -> usize {
         let automaton = self.automaton.get().and_then(Option::as_ref).map_or(0, NFA::memory_usage);
-        automaton + self.grams.memory_bytes() + self.constants.capacity() * 4
+        automaton + self.grams.memory_bytes() + self.constants.capacity() * size_of::<u32>()
     }
 
     /// Calls `on_match` for each constant that `value` starts with.

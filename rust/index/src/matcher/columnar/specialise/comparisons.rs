@@ -20,8 +20,9 @@ use smallvec::SmallVec;
 
 /// A string that occurs in more rows is found through the zones of its code, instead of a list of its rows.
 const MAX_LISTED_ROWS: usize = 4 * ZONE_ROWS;
-/// The fewest candidates that justify a dictionary for a substring test. The next constant is the same for an equality.
+/// The fewest candidates that justify a dictionary for a substring test.
 const MIN_SEARCHED_CANDIDATES: usize = 256;
+/// The fewest candidates that justify a dictionary for an equality.
 const MIN_LOOKED_UP_CANDIDATES: usize = 1024;
 
 fn is_equality(op: CompareOp) -> bool {
