@@ -5,10 +5,10 @@
 
 use sardonyx_document::{Document, Limits, Parser as Reader};
 use sardonyx_index::population::PopulationSegment as _;
-use sardonyx_transform::bulk::{Unparsed, parse_all};
-use sardonyx_transform::execute::Worker;
-use sardonyx_transform::results::{Form, profile};
-use sardonyx_transform::segment::{Compiling, Segment, Strategy};
+use sardonyx_transform::Worker;
+use sardonyx_transform::segment::parsing::{UnparsedRegistration, parse_all};
+use sardonyx_transform::segment::{CompileOptions, Segment, Strategy};
+use sardonyx_transform::transformer::{OutputFormat, profile};
 use std::time::{Duration, Instant};
 
 type Failure = Box<dyn std::error::Error>;
@@ -26,8 +26,15 @@ fn main() -> Result<(), Failure> {
 
     let ids: Vec<String> = (1..=queries.lines().count()).map(|line| line.to_string()).collect();
     let numbered = ids.iter().map(String::as_str).zip(queries.lines()).zip(0..);
-    let made = |((id, query), row)| Unparsed { row, id, query, namespaces: &[], stream: None, notify_empty: false };
-    let rows: Vec<Unparsed<'_>> = numbered.map(made).collect();
+    let made = |((id, query), row)| UnparsedRegistration {
+        row,
+        id,
+        query,
+        namespaces: &[],
+        stream: None,
+        notify_empty: false,
+    };
+    let rows: Vec<UnparsedRegistration<'_>> = numbered.map(made).collect();
     let before = resident_bytes()?;
     let (population, times) = register(&rows, strategy)?;
     let count = f64::from(population.subscription_count());
@@ -60,7 +67,7 @@ fn main() -> Result<(), Failure> {
     let documents: Vec<Document> = texts.iter().map(|text| reader.parse(text)).collect::<Result<_, _>>()?;
     let documents: Vec<&Document> = documents.iter().collect();
     let mut worker = Worker::default();
-    for form in [Form::Groups, Form::Text] {
+    for form in [OutputFormat::Groups, OutputFormat::Text] {
         profile(&population, &mut worker, &documents, form, COST_LIMIT);
         let mut best = f64::INFINITY;
         let each_ms = |time: Duration| time.as_secs_f64() * 1e3 / documents.len() as f64;
@@ -96,10 +103,10 @@ struct Times {
 }
 
 /// Parses and registers.
-fn register(rows: &[Unparsed<'_>], strategy: Strategy) -> Result<(Segment, Times), Failure> {
+fn register(rows: &[UnparsedRegistration<'_>], strategy: Strategy) -> Result<(Segment, Times), Failure> {
     let (began, started) = (Instant::now(), processor_time()?);
     let mut refused = Vec::new();
-    let compiling = Compiling { strategy, ..Compiling::default() };
+    let compiling = CompileOptions { strategy, ..CompileOptions::default() };
     let population = parse_all(rows, compiling.limits, |parsed| {
         Segment::new(compiling.clone(), parsed.filter_map(|parsed| parsed.map_err(|error| refused.push(error)).ok()))
     });

@@ -36,8 +36,8 @@ use sardonyx_index::matcher::SizeLimit;
 use sardonyx_query::ir::alternatives;
 use sardonyx_query::lint::misleading::Usage;
 use sardonyx_query::syntax::xpath::parser::QueryLimits;
-use sardonyx_transform::results::{self, Transformer as _};
-use sardonyx_transform::segment::{Compiling, Strategy};
+use sardonyx_transform::segment::{CompileOptions, Strategy};
+use sardonyx_transform::transformer::{self, Transformer as _};
 use std::cell::LazyCell;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -96,8 +96,8 @@ fn strategy_named(name: &str) -> PyResult<Strategy> {
 }
 
 /// How transformations are compiled; `dtd` is what the DTD says that documents follow.
-fn compiling(strategy: &str, dtd: Option<GivenSchema>, limits: QueryLimits) -> PyResult<Compiling> {
-    Ok(Compiling { strategy: strategy_named(strategy)?, schema: dtd.map(schema), limits })
+fn compiling(strategy: &str, dtd: Option<GivenSchema>, limits: QueryLimits) -> PyResult<CompileOptions> {
+    Ok(CompileOptions { strategy: strategy_named(strategy)?, schema: dtd.map(schema), limits })
 }
 
 impl Index {
@@ -653,8 +653,8 @@ impl Index {
         self.limits.output_bytes as u64
     }
 
-    fn transform_limits(&self) -> results::Limits {
-        results::Limits { cost: self.cost_limit(), output_bytes: self.output_bytes() }
+    fn transform_limits(&self) -> transformer::Limits {
+        transformer::Limits { cost: self.cost_limit(), output_bytes: self.output_bytes() }
     }
 
     /// Bounds of documents.

@@ -21,7 +21,7 @@ use sardonyx_query::syntax::{xpath, xquery};
 use sardonyx_transform::Snapshot;
 use sardonyx_transform::error::TransformError;
 use sardonyx_transform::evaluate::text_of;
-use sardonyx_transform::results::Transformed;
+use sardonyx_transform::transformer::Transformed;
 use std::sync::Arc;
 
 /// Collects results for Arrow: each different text and id once.
@@ -51,7 +51,7 @@ impl ResultTable {
                 });
                 let next = self.known.len() as u32;
                 let id = *self.known.entry((segment, subscriber)).or_insert_with(|| {
-                    self.ids.append_value(&part.segment.subscriber(subscriber).id);
+                    self.ids.append_value(&part.segment.subscription(subscriber).id);
                     next
                 });
                 self.documents.push(number);

@@ -1,38 +1,33 @@
-//! Why a transformation of one document gave up.
+//! The errors of running a transformation on a document.
 
 use sardonyx_query::library::{DynamicError, Failure};
 use std::fmt;
 use std::rc::Rc;
 
-/// An error while a query is evaluated on a document.
+/// The reason why one query failed on one document.
+///
+/// A dynamic error is final. A plan that exceeded a limit may be retried with a larger allowance.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum TransformError {
-    /// The recommendation says that this is an error.
+    /// A dynamic error, as the XQuery recommendation defines it.
     Dynamic {
-        /// Its code in the recommendation, such as `FORG0001`.
+        /// The standard error code, such as `FORG0001`.
         code: &'static str,
-        /// What went wrong.
         message: String,
     },
-    /// It would have cost more than this many units (a node visited, a value compared, 16 bytes of text read or 2 written).
-    CostLimit {
-        /// The limit.
-        limit: u64,
-    },
-    /// Its result would have more than this many bytes.
-    OutputLimit {
-        /// The limit.
-        limit: u64,
-    },
+    /// The evaluation needs more than `limit` units. A unit is a visited node, a compared value, 16 bytes of text read
+    /// or 2 bytes written.
+    CostLimit { limit: u64 },
+    /// The result is longer than `limit` bytes.
+    OutputLimit { limit: u64 },
 }
 
 impl TransformError {
-    /// A dynamic error.
     pub fn dynamic(code: &'static str, message: impl Into<String>) -> TransformError {
         TransformError::Dynamic { code, message: message.into() }
     }
 
-    /// The failure of an evaluation that had this cost limit.
+    /// Converts a failure of the crate `query`, which does not record the cost limit that applied.
     pub fn of(failure: Failure, limit: u64) -> TransformError {
         match failure {
             Failure::Dynamic(error) => Rc::unwrap_or_clone(error).into(),

@@ -1,40 +1,33 @@
-//! Transformations: XQuery subscriptions, which say what of a document they want, and in which shape.
+//! Transformations: XQuery subscriptions that return selected parts of a document in a new shape.
 //!
-//! Each query is compiled to a [`plan`], and equal plans are run once. A [`segment`] holds the plans of many
-//! subscriptions, with an index of filters that a document must pass to give them a result. For the plans that are left,
-//! one [`walk`] finds the nodes of all paths, [`execute`] combines them, and [`construct`] writes the [`results`].
-//! [`evaluate`] runs a query by itself: it does what plans cannot, and defines the right answer.
+//! Start with `ARCHITECTURE.md` beside this crate's manifest, which has a worked example and the glossary.
 //!
-//! [`projection`] and [`restructuring`] shrink a document to what some transformations need, before it travels to
-//! another site.
-//!
-//! Start at [`Transformer`], which runs the transformations of a snapshot on a document.
+//! A [`segment`] compiles many queries into plans that share their operators, and a [`Transformer`] runs those plans on
+//! documents. [`evaluate`] runs a single query without sharing, and defines the correct result. [`projection`] and
+//! [`restructuring`] shrink a document before it is sent to another site.
 #![deny(unsafe_code)]
+// A field or accessor whose name says everything has no comment, and the lint cannot exempt only those.
+#![allow(missing_docs)]
 
-mod bits;
-pub mod bulk;
-mod candidates;
+mod analysis;
 pub mod construct;
 pub mod error;
 pub mod evaluate;
-pub mod execute;
-pub mod explain;
-mod forms;
-mod necessary;
-pub mod plan;
-pub mod program;
+mod execute;
+mod filters;
+mod plan;
 pub mod projection;
-pub(crate) mod recording;
 pub mod restructuring;
-pub mod results;
 pub mod segment;
-pub mod walk;
+pub mod transformer;
+mod worker;
 
-pub use necessary::{NecessaryFilter, item_filter};
-pub use results::Transformer;
-pub use segment::filters_of;
+pub use execute::groups::{Group, GroupResult};
+pub use filters::{DerivedFilter, filters_of};
+pub use transformer::Transformer;
+pub use worker::Worker;
 
-/// Transformations that change while documents are transformed.
+/// A population of transformations, which may change while documents are being transformed.
 pub type Transformations = sardonyx_index::population::PopulationOf<segment::Segment>;
-/// Transformations at one moment.
+/// The state of a population of transformations at one moment.
 pub type Snapshot = sardonyx_index::population::SnapshotOf<segment::Segment>;

@@ -19,7 +19,7 @@ use expressions::Workers;
 use paths::{Anchor, Path};
 use sardonyx_document::Document;
 use sardonyx_index::Snapshot;
-use sardonyx_transform::results::Limits;
+use sardonyx_transform::transformer::Limits;
 use std::ops::Range;
 use std::sync::Arc;
 

@@ -7,7 +7,7 @@ use sardonyx_document::{Document, NodeId};
 use sardonyx_query::eval::EvaluateError;
 use sardonyx_query::ir::symbols::{DocumentSymbols, SymbolCache};
 use sardonyx_query::library::DynamicError;
-use sardonyx_transform::results::Limits;
+use sardonyx_transform::transformer::Limits;
 use std::ops::Range;
 
 /// An error quotes at most so many characters of a value.

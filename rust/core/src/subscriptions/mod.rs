@@ -30,7 +30,7 @@ use sardonyx_query::ir::cells::Query;
 use sardonyx_query::ir::display::query_text;
 use sardonyx_query::ir::symbols::{NameTest, SymbolTable};
 use sardonyx_transform::Transformations;
-use sardonyx_transform::segment::Compiling;
+use sardonyx_transform::segment::CompileOptions;
 use std::borrow::Cow;
 use std::sync::{Arc, Mutex, PoisonError, RwLock};
 
@@ -43,7 +43,7 @@ pub struct Subscriptions {
     filters: sardonyx_index::Population,
     transformations: Transformations,
     joins: Joins,
-    compiling: Compiling,
+    compiling: CompileOptions,
     /// Held for moments only: to write by those who replace the three states, to read by those who take them.
     together: RwLock<()>,
     /// The forms that [`Self::newly_unindexed`] has warned of.
@@ -80,7 +80,7 @@ pub struct Registered<'v> {
 
 impl Subscriptions {
     /// No subscriptions yet. `cost_limit` is the most that one condition of a join may cost on one document.
-    pub fn new(compiling: Compiling, cost_limit: u64) -> Subscriptions {
+    pub fn new(compiling: CompileOptions, cost_limit: u64) -> Subscriptions {
         Subscriptions {
             filters: sardonyx_index::Population::default(),
             transformations: Transformations::default(),
@@ -196,7 +196,7 @@ impl View {
     /// A subscription.
     pub fn get(&self, id: &str) -> Option<Registered<'_>> {
         if let Some((number, subscription)) = self.transformations.find(id) {
-            let subscriber = self.transformations.segments[number].segment.subscriber(subscription);
+            let subscriber = self.transformations.segments[number].segment.subscription(subscription);
             return Some(Registered {
                 language: Language::XQuery,
                 query: Cow::Borrowed(&*subscriber.query),

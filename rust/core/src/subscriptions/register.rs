@@ -14,8 +14,8 @@ use sardonyx_query::syntax::xpath::error::XPathError;
 use sardonyx_query::syntax::xpath::parser::{QueryLimits, StaticContext};
 use sardonyx_query::syntax::xquery;
 use sardonyx_query::syntax::xquery::error::XQueryError;
-use sardonyx_transform::bulk::{Unparsed, parse_all};
 use sardonyx_transform::segment::Segment as Plans;
+use sardonyx_transform::segment::parsing::{UnparsedRegistration, parse_all};
 use std::borrow::Cow;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
@@ -203,10 +203,10 @@ impl Subscriptions {
 
     fn plans_of(&self, rows: &[&SubscriptionSpec<'_>], limits: QueryLimits) -> (Plans, Refused) {
         let bindings: Vec<_> = rows.iter().map(|row| row.bindings()).collect();
-        let unparsed: Vec<Unparsed<'_>> = rows
+        let unparsed: Vec<UnparsedRegistration<'_>> = rows
             .iter()
             .zip(&bindings)
-            .map(|(row, namespaces)| Unparsed {
+            .map(|(row, namespaces)| UnparsedRegistration {
                 row: row.row,
                 id: row.id,
                 query: row.query,

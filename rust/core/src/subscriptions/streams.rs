@@ -16,7 +16,7 @@ impl View {
             }
         }
         for part in self.transformations.segments.iter() {
-            for name in part.live().filter_map(|number| part.segment.subscriber(number).stream.as_deref()) {
+            for name in part.live().filter_map(|number| part.segment.subscription(number).stream.as_deref()) {
                 *counts.entry(name).or_default() += 1;
             }
         }

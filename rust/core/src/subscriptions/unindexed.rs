@@ -223,7 +223,7 @@ impl View {
         for (place, id) in ids.iter().enumerate() {
             let Some((number, own)) = plans.find(id) else { continue };
             let segment = &plans.segments[number].segment;
-            let own_form = form_of_text(&segment.subscriber(own).query);
+            let own_form = form_of_text(&segment.subscription(own).query);
             for (group, _) in segment.unselective_groups_of(own) {
                 let form = if group == RARE_FORMS { RARE_FORMS } else { own_form };
                 if !census.is_reported(own_form) && !census.is_reported(form) && census.is_new(group) {

@@ -4,8 +4,8 @@ use proptest::prelude::*;
 use sardonyx_document::{Document, Limits, parse as read};
 use sardonyx_index::schema::{ElementGraph, Schema};
 use sardonyx_query::syntax::xquery::parser::{StaticContext, parse};
-use sardonyx_transform::results::{self, Form, Transformer as _};
-use sardonyx_transform::segment::{Compiling, Registration, Segment, Strategy};
+use sardonyx_transform::segment::{CompileOptions, Registration, Segment, Strategy};
+use sardonyx_transform::transformer::{self, OutputFormat, Transformer as _};
 use sardonyx_transform::{Snapshot, Transformations};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -146,7 +146,7 @@ fn schema() -> Arc<Schema> {
 }
 
 fn population(queries: &[String], strategy: Strategy, schema: Option<Arc<Schema>>) -> Arc<Snapshot> {
-    let compiling = Compiling { strategy, schema, ..Compiling::default() };
+    let compiling = CompileOptions { strategy, schema, ..CompileOptions::default() };
     let transformations = Transformations::default();
     for (part, queries) in queries.chunks(7).enumerate() {
         let registrations = queries.iter().enumerate().map(|(at, query)| Registration {
@@ -169,10 +169,11 @@ fn answers(snapshot: &Snapshot, document: &Document) -> BTreeMap<usize, Option<S
     for (part, transformed) in snapshot.segments.iter().zip(snapshot.transform(
         &mut workers,
         document,
-        results::Limits { cost: COST_LIMIT, output_bytes: u64::MAX },
+        transformer::Limits { cost: COST_LIMIT, output_bytes: u64::MAX },
     )) {
         let given = transformed.recipients(part, None);
-        let texts = given.map(|(id, at)| (&part.segment.subscriber(id).id, Some(transformed.results[at].text.clone())));
+        let texts =
+            given.map(|(id, at)| (&part.segment.subscription(id).id, Some(transformed.results[at].text.clone())));
         let failed = transformed.failed(part, None).map(|(subscriber, _)| (&subscriber.id, None));
         answers.extend(texts.chain(failed).map(|(id, text)| (id.parse().unwrap(), text)));
     }
@@ -209,7 +210,7 @@ proptest! {
             let refs: Vec<&Document> = documents.iter().collect();
             let sure: Vec<String> = drawn.iter().filter(|(_, fails)| !fails).map(|(query, _)| query.clone()).collect();
             let sure = population(&sure, strategy, schema.clone());
-            let measured = sure.profile(&refs, Form::Groups, 1, COST_LIMIT);
+            let measured = sure.profile(&refs, OutputFormat::Groups, 1, COST_LIMIT);
             prop_assert_eq!(measured.failures, 0);
             if strategy > Strategy::Naive {
                 prop_assert_eq!(*counted.get_or_insert(measured.results), measured.results, "{:?}", strategy);

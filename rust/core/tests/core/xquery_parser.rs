@@ -14,7 +14,7 @@ use sardonyx_query::syntax::xquery::ast::{Clause, Expr, Literal, Module, NodeNam
 use sardonyx_query::syntax::xquery::error::{XQueryError, XQueryErrorKind as Kind};
 use sardonyx_query::syntax::xquery::filter;
 use sardonyx_query::syntax::xquery::parser::{StaticContext, parse};
-use sardonyx_transform::segment::{Compiling, Registration, Segment};
+use sardonyx_transform::segment::{CompileOptions, Registration, Segment};
 use std::collections::BTreeMap;
 use std::thread;
 
@@ -443,7 +443,7 @@ fn misleading_queries_get_a_warning() {
         module: parsed(query),
     };
     let given = [("a", "exists(/b)"), ("b", "exists(/b)"), ("a", "/b")].map(|(id, query)| registration(id, query));
-    let segment = Segment::new(Compiling::default(), given);
+    let segment = Segment::new(CompileOptions::default(), given);
     assert_eq!((segment.warning_of(0), segment.warning_of(1).is_some()), (None, true));
 }
 

@@ -6,10 +6,10 @@ use crate::state::found::{Found, FoundDocument, Given, Uncertainty};
 use sardonyx_document::{Document, Limits, NodeId, Serializer, parse_str};
 use sardonyx_query::ir::symbols::DocumentSymbols;
 use sardonyx_query::library::{Atomic, Item};
-use sardonyx_transform::construct::{Builder, write};
+use sardonyx_transform::construct::{ContentBuilder, write};
 use sardonyx_transform::error::TransformError;
 use sardonyx_transform::evaluate::Evaluator;
-use sardonyx_transform::program::Standalone;
+use sardonyx_transform::evaluate::StandaloneProgram;
 use smallvec::SmallVec;
 use std::sync::Arc;
 
@@ -207,7 +207,7 @@ pub(crate) fn own_limits() -> Limits {
 }
 
 fn constructed(
-    constructor: &Standalone,
+    constructor: &StandaloneProgram,
     document: &Document,
     variables: impl Iterator<Item = Item<'static>>,
     budget: &mut Budget,
@@ -218,7 +218,7 @@ fn constructed(
     for (slot, item) in (0..).zip(variables) {
         evaluator.bind_item(slot, item);
     }
-    let mut builder = Builder::new(document);
+    let mut builder = ContentBuilder::new(document);
     let emitted = evaluator.emit(&constructor.program, &mut builder);
     let events = builder.into_events();
     let mut serializer = Serializer::default();

@@ -29,7 +29,7 @@ use sardonyx_query::ir::symbols::SymbolTable;
 use sardonyx_query::syntax::xpath::error::XPathError;
 use sardonyx_query::syntax::xpath::parser::QueryLimits;
 use sardonyx_query::syntax::xscl::ast::{JoinQuery, Normal, OperatorKind, Select};
-use sardonyx_transform::program::Standalone;
+use sardonyx_transform::evaluate::StandaloneProgram;
 use smallvec::SmallVec;
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -505,7 +505,7 @@ impl Population {
         let shape = match parsed.select {
             Select::Roots => Shape::Roots,
             Select::Construct { module, variables } => Shape::Constructed {
-                constructor: Arc::new(Standalone::new(&module)),
+                constructor: Arc::new(StandaloneProgram::new(&module)),
                 blocks: variables.iter().map(|at| at.block).collect(),
             },
         };

@@ -11,7 +11,7 @@ use sardonyx_query::syntax::xpath::parser::QueryLimits;
 use sardonyx_query::syntax::xquery::parser::StaticContext;
 use sardonyx_query::syntax::xscl::ast::{Aggregate, Normal, OperatorKind, Selected};
 use sardonyx_query::syntax::xscl::parser::parse;
-use sardonyx_transform::program::Standalone;
+use sardonyx_transform::evaluate::StandaloneProgram;
 use smallvec::SmallVec;
 use std::sync::Arc;
 
@@ -269,7 +269,7 @@ pub enum Shape {
     /// A constructed element.
     Constructed {
         /// The constructor; its first variables are the nodes given out.
-        constructor: Arc<Standalone>,
+        constructor: Arc<StandaloneProgram>,
         /// For each node given out the number of its block.
         blocks: Box<[u16]>,
     },

@@ -15,8 +15,8 @@ use sardonyx_query::eval::Evaluator;
 use sardonyx_query::ir::alternatives::shown;
 use sardonyx_query::ir::display::query_text;
 use sardonyx_query::ir::symbols::DocumentSymbols;
-use sardonyx_transform::explain;
-use sardonyx_transform::results::{self, Transformer as _};
+use sardonyx_transform::transformer::explain;
+use sardonyx_transform::transformer::{self, Transformer as _};
 use std::borrow::Cow;
 
 /// Nodes shown per clause.
@@ -57,9 +57,9 @@ pub(super) fn transformation<'py>(
         let document = payload.map(|payload| index.parsers.parse(&payload, arrival_us)).transpose()?;
         let planned = document.as_ref().map_or(Cow::Borrowed(&*snapshot), |document| snapshot.plans_for(document));
         let part = &planned.segments[number];
-        let subscriber = part.segment.subscriber(id);
+        let subscriber = part.segment.subscription(id);
         let outcome = document.map(|document| {
-            match results::transform_for(part, id, &document, stream, index.transform_limits()) {
+            match transformer::transform_for(part, id, &document, stream, index.transform_limits()) {
                 Ok(result) => (result, None),
                 Err(error) => (None, Some(error.to_string())),
             }

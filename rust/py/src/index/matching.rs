@@ -25,7 +25,7 @@ use sardonyx_query::eval::{Evaluator, NodeRef, Value};
 use sardonyx_query::ir::symbols::DocumentSymbols;
 use sardonyx_transform::Transformer as _;
 use sardonyx_transform::error::TransformError;
-use sardonyx_transform::results::Transformed;
+use sardonyx_transform::transformer::Transformed;
 use std::sync::atomic::Ordering;
 
 /// What one document satisfies. Many subscriptions may share a result.
@@ -156,7 +156,7 @@ impl Index {
                 return Err(Failed::Core(fields));
             }
             let first = answers.texts.len();
-            let named = |(id, at): (u32, usize)| (part.segment.subscriber(id).id.to_string(), Some(first + at));
+            let named = |(id, at): (u32, usize)| (part.segment.subscription(id).id.to_string(), Some(first + at));
             answers.ids.extend(transformed.recipients(part, stream).map(named));
             answers.texts.extend(transformed.results.into_iter().map(|result| result.text));
         }

@@ -10,7 +10,7 @@ use sardonyx_index::Segment;
 use sardonyx_index::population::SnapshotSegment;
 use sardonyx_index::statistics::groups::largest_groups;
 use sardonyx_index::statistics::memory::Memory;
-use sardonyx_transform::results::{Form, Transformer as _};
+use sardonyx_transform::transformer::{OutputFormat, Transformer as _};
 use std::sync::atomic::Ordering;
 
 /// Sizes and counters, by name.
@@ -112,8 +112,8 @@ pub(super) fn profile<'py>(
     passes: usize,
 ) -> PyResult<Bound<'py, PyDict>> {
     let form = match form {
-        "groups" => Form::Groups,
-        "text" => Form::Text,
+        "groups" => OutputFormat::Groups,
+        "text" => OutputFormat::Text,
         other => {
             return Err(PyValueError::new_err(format!("form is {other:?}; it must be \"groups\" or \"text\"")));
         }

@@ -1,99 +1,110 @@
-//! The tuple streams of FLWOR expressions (XQuery 3.1 §3.12).
+//! Evaluates FLWOR expressions as streams of tuples (XQuery 3.1, section 3.12).
+//!
+//! `for`, `let` and `where` run as nested loops, and the current tuple is the state of the evaluator's variables. Only
+//! `order by` and `group by` materialise tuples. Errors are deferred: a failed `let` matters only if its variable is
+//! read, and a failed condition only if no other condition rejects the tuple.
 
-use super::grouping::group;
-use super::operations::Run;
-use super::several;
-use crate::program::{Clause, Flwor, Keys, Operation, Stage};
+use super::cardinality_error;
+use super::grouping::group_tuples;
+use super::interpreter::Interpreter;
+use super::program::{BlockingStage, Clause, Flwor, Operation, StageKeys};
 use sardonyx_query::eval::{Focus, Items, Places, Subject};
 use sardonyx_query::ir::cells::ExprId;
 use sardonyx_query::library::{Atomic, Failure, Item, KEEPING, Meter, Outcome, Sequence, compare, single};
 use sardonyx_query::syntax::xquery::ast::{OrderKey, Slot};
 use std::cmp::Ordering;
 
-/// What is done for each tuple of variables.
-type Each<'e, 'a> = dyn FnMut(&mut Run<'_, 'a>) -> Outcome<()> + 'e;
+/// A callback that runs while the variables of a tuple are bound.
+type TupleConsumer<'e, 'a> = dyn FnMut(&mut Interpreter<'_, 'a>) -> Outcome<()> + 'e;
 
-/// The values of one tuple's keys, and what they sort.
+/// A tuple with the keys by which it is sorted or grouped.
 #[derive(Clone, Debug)]
-pub struct Tuple<'a, T> {
-    /// A value per key, none for an empty sequence.
-    pub keys: Vec<Option<Atomic<'a>>>,
-    /// What is sorted.
-    pub payload: T,
+pub(crate) struct KeyedTuple<'a, T> {
+    /// `None` stands for the empty sequence.
+    pub(crate) keys: Vec<Option<Atomic<'a>>>,
+    pub(crate) payload: T,
 }
 
-/// Values of the variables of a tuple.
-pub(super) type Values<'a> = Vec<(Slot, Outcome<Sequence<'a>>)>;
+/// The saved variables of a tuple. A value may be a deferred error.
+pub(super) type VariableValues<'a> = Vec<(Slot, Outcome<Sequence<'a>>)>;
 
-/// What errors call a key of `order by`.
+/// The name of a sort key in error messages.
 pub(super) const ORDER_KEY: &str = "a key of order by";
 
-impl<'a> Run<'_, 'a> {
-    /// Runs `each` for every tuple of a FLWOR expression.
-    pub(super) fn flwor(&mut self, flwor: &'a Flwor, focus: &Focus<'a>, each: &mut Each<'_, 'a>) -> Outcome<()> {
+impl<'a> Interpreter<'_, 'a> {
+    pub(super) fn for_each_tuple(
+        &mut self,
+        flwor: &'a Flwor,
+        focus: &Focus<'a>,
+        consume: &mut TupleConsumer<'_, 'a>,
+    ) -> Outcome<()> {
         if flwor.stages.is_empty() {
-            return self.tuples(&flwor.clauses, 0, focus, None, each);
+            return self.run_clauses(&flwor.clauses, 0, focus, None, consume);
         }
-        let mut tuples = vec![Values::new()];
+        let mut tuples = vec![VariableValues::new()];
         for stage in &flwor.stages {
-            tuples = self.stage(stage, tuples, focus)?;
+            tuples = self.run_stage(stage, tuples, focus)?;
         }
-        self.resume(tuples, &flwor.clauses, focus, each)
+        self.resume(tuples, &flwor.clauses, focus, consume)
     }
 
-    /// Goes on from each of some tuples with further clauses.
+    /// Restores the variables of each materialised tuple, and runs `clauses` on it.
     fn resume(
         &mut self,
-        tuples: Vec<Values<'a>>,
+        tuples: Vec<VariableValues<'a>>,
         clauses: &'a [Clause],
         focus: &Focus<'a>,
-        each: &mut Each<'_, 'a>,
+        consume: &mut TupleConsumer<'_, 'a>,
     ) -> Outcome<()> {
         for values in tuples {
             for (slot, value) in values {
                 self.evaluator.bind(slot, value);
             }
-            self.tuples(clauses, 0, focus, None, each)?;
+            self.run_clauses(clauses, 0, focus, None, consume)?;
         }
         Ok(())
     }
 
-    /// Runs `each` for every tuple that the clauses from `from` on let through.
+    /// Runs the clauses from `clause_index` on, and calls `consume` for each tuple that they produce.
     ///
-    /// `doubt`: why an earlier condition could not be decided. It matters if the others let the tuple pass.
-    fn tuples(
+    /// `deferred_error` comes from an earlier condition, and is raised only if the tuple passes all other conditions.
+    fn run_clauses(
         &mut self,
         clauses: &'a [Clause],
-        from: usize,
+        clause_index: usize,
         focus: &Focus<'a>,
-        doubt: Option<&Failure>,
-        each: &mut Each<'_, 'a>,
+        deferred_error: Option<&Failure>,
+        consume: &mut TupleConsumer<'_, 'a>,
     ) -> Outcome<()> {
-        let Some(clause) = clauses.get(from) else { return doubt.map_or_else(|| each(self), |why| Err(why.clone())) };
+        let Some(clause) = clauses.get(clause_index) else {
+            return deferred_error.map_or_else(|| consume(self), |deferred| Err(deferred.clone()));
+        };
         match clause {
             Clause::Let(slot, value) => {
-                let value = self.evaluator.items(self.cells(*value), focus);
+                let value = self.evaluator.items(self.xpath_program(*value), focus);
                 if let Err(error @ Failure::CostLimit) = value {
                     return Err(error);
                 }
                 self.evaluator.bind_items(*slot, value);
-                self.tuples(clauses, from + 1, focus, doubt, each)
+                self.run_clauses(clauses, clause_index + 1, focus, deferred_error, consume)
             }
             Clause::Where(condition) => match self.truth(*condition, focus) {
                 Ok(false) => Ok(()),
-                Ok(true) => self.tuples(clauses, from + 1, focus, doubt, each),
+                Ok(true) => self.run_clauses(clauses, clause_index + 1, focus, deferred_error, consume),
                 Err(error @ Failure::CostLimit) => Err(error),
-                Err(error) => self.tuples(clauses, from + 1, focus, doubt.or(Some(&error)), each),
+                Err(error) => {
+                    self.run_clauses(clauses, clause_index + 1, focus, deferred_error.or(Some(&error)), consume)
+                }
             },
             Clause::For { slot, position, sequence, conditions, .. } => {
                 let items = match sequence {
-                    Operation::Cells(root, _) => self.evaluator.items(self.cells(*root), focus)?,
+                    Operation::Cells(root, _) => self.evaluator.items(self.xpath_program(*root), focus)?,
                     _ => Items::Own(self.value(sequence, focus)?),
                 };
-                for at in self.candidates(&items, (*slot, conditions), &clauses[from + 1..], focus)? {
-                    let item = items[at].clone();
+                for index in self.candidates(&items, (*slot, conditions), &clauses[clause_index + 1..], focus)? {
+                    let item = items[index].clone();
                     self.charge(1)?;
-                    let own = match self.passes(conditions, &item) {
+                    let predicate_error = match self.satisfies_all(conditions, &item) {
                         Ok(false) => continue,
                         Ok(true) => None,
                         Err(error @ Failure::CostLimit) => return Err(error),
@@ -101,78 +112,93 @@ impl<'a> Run<'_, 'a> {
                     };
                     self.evaluator.bind(*slot, Ok(Sequence::from_buf([item])));
                     if let Some(position) = position {
-                        self.evaluator.bind(*position, Ok(single(Atomic::Integer(at as i64 + 1))));
+                        self.evaluator.bind(*position, Ok(single(Atomic::Integer(index as i64 + 1))));
                     }
-                    self.tuples(clauses, from + 1, focus, doubt.or(own.as_ref()), each)?;
+                    self.run_clauses(
+                        clauses,
+                        clause_index + 1,
+                        focus,
+                        deferred_error.or(predicate_error.as_ref()),
+                        consume,
+                    )?;
                 }
                 Ok(())
             }
         }
     }
 
-    /// The places of the items of a `for` clause that its conditions and those of the `later` clauses may let through.
+    /// Returns the positions of the items of a `for` clause that may satisfy its predicates and the later `where`
+    /// clauses, so that the evaluator can use an index instead of a scan. Clauses after a fallible `for` are ignored,
+    /// since skipping an item would hide the error.
     fn candidates(
         &mut self,
         items: &Items<'a>,
-        (slot, own): (Slot, &[ExprId]),
+        (slot, predicates): (Slot, &[ExprId]),
         later: &[Clause],
         focus: &Focus<'a>,
     ) -> Outcome<Places> {
         let (mut conditions, mut lets, mut has_loops) = (Vec::new(), Vec::new(), false);
         if items.is_indexable() {
             self.charge(later.len() as u64)?;
-            conditions.extend(own.iter().map(|condition| (*condition, Subject::Context)));
+            conditions.extend(predicates.iter().map(|condition| (*condition, Subject::Context)));
             for clause in later.iter().take_while(|clause| !matches!(clause, Clause::For { may_fail: true, .. })) {
                 match clause {
                     Clause::For { .. } => has_loops = true,
-                    Clause::Let(own, value) => lets.push((*own, *value)),
+                    Clause::Let(let_slot, value) => lets.push((*let_slot, *value)),
                     Clause::Where(condition) => conditions.push((*condition, Subject::Variable(slot))),
                 }
             }
         }
-        self.evaluator.candidates(self.cells(0), items, &conditions, &lets, has_loops, focus)
+        self.evaluator.candidates(self.xpath_program(0), items, &conditions, &lets, has_loops, focus)
     }
 
-    /// Whether all conditions hold at an item; one that does not decides, whether others fail or not.
-    fn passes(&mut self, conditions: &[ExprId], item: &Item<'a>) -> Outcome<bool> {
+    /// Tests the conditions on an item. A false condition takes precedence over the dynamic errors of the others.
+    fn satisfies_all(&mut self, conditions: &[ExprId], item: &Item<'a>) -> Outcome<bool> {
         let focus = Focus { item: item.clone(), position: 1, size: 1 };
-        let mut passes = Ok(true);
+        let mut verdict = Ok(true);
         for condition in conditions {
             match self.truth(*condition, &focus) {
                 Ok(true) => {}
                 decided @ (Ok(false) | Err(Failure::CostLimit)) => return decided,
-                failed => passes = passes.and(failed),
+                failed => verdict = verdict.and(failed),
             }
         }
-        passes
+        verdict
     }
 
-    /// The tuples that a stage makes of those before it, sorted or grouped.
-    fn stage(&mut self, stage: &'a Stage, before: Vec<Values<'a>>, focus: &Focus<'a>) -> Outcome<Vec<Values<'a>>> {
-        let mut tuples: Vec<Tuple<'a, Values<'a>>> = Vec::new();
-        self.resume(before, &stage.clauses, focus, &mut |run| {
-            run.charge(KEEPING)?;
-            let mut values = Vec::with_capacity(stage.kept.len());
-            for (before, behind) in &stage.kept {
-                let value = run.evaluator.variable(*before);
-                run.charge(KEEPING * value.as_ref().map_or(1, |value| value.len().max(1) as u64))?;
-                values.push((*behind, value));
+    /// Runs a stage on the tuples of the previous stage, and returns the new tuples, sorted or grouped.
+    fn run_stage(
+        &mut self,
+        stage: &'a BlockingStage,
+        before: Vec<VariableValues<'a>>,
+        focus: &Focus<'a>,
+    ) -> Outcome<Vec<VariableValues<'a>>> {
+        let mut tuples: Vec<KeyedTuple<'a, VariableValues<'a>>> = Vec::new();
+        self.resume(before, &stage.clauses, focus, &mut |interpreter| {
+            interpreter.charge(KEEPING)?;
+            let mut values = Vec::with_capacity(stage.live_variables.len());
+            for (before, after) in &stage.live_variables {
+                let value = interpreter.evaluator.variable(*before);
+                interpreter.charge(KEEPING * value.as_ref().map_or(1, |value| value.len().max(1) as u64))?;
+                values.push((*after, value));
             }
             let keys: Outcome<_> = match &stage.keys {
-                Keys::Order(keys) => keys.iter().map(|key| run.key_of(key.key, focus, ORDER_KEY)).collect(),
-                Keys::Group(keys) => {
-                    run.charge(KEEPING * keys.len() as u64)?;
-                    keys.iter().map(|(_, key)| run.key_of(*key, focus, "a key of group by")).collect()
+                StageKeys::Order(keys) => {
+                    keys.iter().map(|key| interpreter.evaluate_key(key.key, focus, ORDER_KEY)).collect()
+                }
+                StageKeys::Group(keys) => {
+                    interpreter.charge(KEEPING * keys.len() as u64)?;
+                    keys.iter().map(|(_, key)| interpreter.evaluate_key(*key, focus, "a key of group by")).collect()
                 }
             };
-            tuples.push(Tuple { keys: keys?, payload: values });
+            tuples.push(KeyedTuple { keys: keys?, payload: values });
             Ok(())
         })?;
         match &stage.keys {
-            Keys::Order(keys) => sort(keys, &mut tuples, self.evaluator.meter())?,
-            Keys::Group(keys) => {
-                tuples = group(tuples, self.evaluator.meter())?;
-                for Tuple { keys: values, payload } in &mut tuples {
+            StageKeys::Order(keys) => sort_tuples(keys, &mut tuples, self.evaluator.meter())?,
+            StageKeys::Group(keys) => {
+                tuples = group_tuples(tuples, self.evaluator.meter())?;
+                for KeyedTuple { keys: values, payload } in &mut tuples {
                     let values = values.drain(..).map(|value| Ok(value.map_or_else(Sequence::new, single)));
                     payload.extend(keys.iter().map(|(slot, _)| *slot).zip(values));
                 }
@@ -181,31 +207,34 @@ impl<'a> Run<'_, 'a> {
         Ok(tuples.into_iter().map(|tuple| tuple.payload).collect())
     }
 
-    /// The atomic value of one item, or none; `what` names it in the error.
-    pub(super) fn key(&mut self, items: &[Item<'a>], what: &str) -> Outcome<Option<Atomic<'a>>> {
+    /// Atomises a sequence of at most one item. `role` names the sequence in the error message.
+    pub(super) fn optional_atom(&mut self, items: &[Item<'a>], role: &str) -> Outcome<Option<Atomic<'a>>> {
         match items {
             [] => Ok(None),
-            [item] => self.atom(item).map(Some),
-            more => Err(several(what, more.len())),
+            [item] => self.atomize(item).map(Some),
+            several_items => Err(cardinality_error(role, several_items.len())),
         }
     }
 
-    /// The same of an expression.
-    pub(super) fn key_of(&mut self, root: ExprId, focus: &Focus<'a>, what: &str) -> Outcome<Option<Atomic<'a>>> {
+    pub(super) fn evaluate_key(&mut self, root: ExprId, focus: &Focus<'a>, role: &str) -> Outcome<Option<Atomic<'a>>> {
         let value = self.sequence(root, focus)?;
-        self.key(&value, what)
+        self.optional_atom(&value, role)
     }
 }
 
-/// Sorts tuples by their keys; ties stay as they are.
-pub(super) fn sort<K, T>(keys: &[OrderKey<K>], tuples: &mut [Tuple<'_, T>], meter: &mut Meter) -> Outcome<()> {
+/// Sorts tuples stably by their keys.
+pub(super) fn sort_tuples<K, T>(
+    keys: &[OrderKey<K>],
+    tuples: &mut [KeyedTuple<'_, T>],
+    meter: &mut Meter,
+) -> Outcome<()> {
     let values = tuples.iter().flat_map(|tuple| &tuple.keys).flatten();
-    let text: usize = values.filter_map(Atomic::as_text).map(|text| text.len() / 16).sum();
+    let text_units: usize = values.filter_map(Atomic::as_text).map(|text_units| text_units.len() / 16).sum();
     let rounds = 1 + u64::from(tuples.len().max(1).ilog2());
-    meter.charge((tuples.len() + text) as u64 * rounds)?;
-    // Values that compare with one compare with each other, so sorting can not fail half-way.
-    for at in 0..keys.len() {
-        let mut values = tuples.iter().filter_map(|tuple| tuple.keys[at].as_ref());
+    meter.charge((tuples.len() + text_units) as u64 * rounds)?;
+    // Values that are comparable with the first are comparable with each other, so the sort itself cannot fail.
+    for index in 0..keys.len() {
+        let mut values = tuples.iter().filter_map(|tuple| tuple.keys[index].as_ref());
         if let Some(first) = values.next() {
             for value in values {
                 compare::order(first, value)?;
@@ -216,7 +245,8 @@ pub(super) fn sort<K, T>(keys: &[OrderKey<K>], tuples: &mut [Tuple<'_, T>], mete
     Ok(())
 }
 
-/// The order of two tuples: empty before NaN before everything else, or, with `empty greatest`, the other way round.
+/// Compares the keys of two tuples. The empty sequence sorts before NaN, and NaN before all other values.
+/// `empty greatest` reverses these three ranks.
 fn key_order<K>(keys: &[OrderKey<K>], a: &[Option<Atomic<'_>>], b: &[Option<Atomic<'_>>]) -> Ordering {
     for ((key, a), b) in keys.iter().zip(a).zip(b) {
         let rank = |value: &Option<Atomic<'_>>| match value {

@@ -1,43 +1,46 @@
-//! Programs on one document: constructors and FLWOR expressions around the evaluator of cells.
+//! The evaluator, which runs one program on one document without sharing work between queries.
 //!
-//! Evaluating a whole query so is the oracle of the shared plans, which also leave to it whatever they have no operator
-//! for. Everything is counted, so that a query costs bounded time and memory.
+//! It adds constructors and FLWOR expressions to the XPath evaluator of the crate `query`. Plans use it for residuals,
+//! and it is their oracle. All work is charged to a meter, which bounds the time and memory of a query.
 //!
-//! Where the recommendation leaves open whether there is an error (XQuery 1.0 §2.3.4), there is none if the answer is
-//! the same without what fails. Plans look at the parts of a query in any order, or not at all, and so agree with it.
+//! XQuery 1.0 (section 2.3.4) lets an implementation skip a failing operand that does not affect the answer. This
+//! evaluator always suppresses such errors. Plans can therefore compute operands in any order, or skip them, and still
+//! agree with it.
 
-mod flwor;
+pub(crate) mod flwor;
 mod grouping;
-mod operations;
-mod selection;
+mod interpreter;
+mod program;
 
-pub use flwor::Tuple;
-pub use selection::{asks, conditions_of, is_condition, is_selecting};
+pub use program::{Program, StandaloneProgram};
 
-use super::construct::{Builder, write};
-use super::error::TransformError;
-use super::program::{Operation, Program, Standalone};
-use operations::Run;
+use crate::construct::{ContentBuilder, write};
+use crate::error::TransformError;
+use flwor::{KeyedTuple, ORDER_KEY, sort_tuples};
+use interpreter::{Interpreter, atomize};
+use program::Operation;
 use sardonyx_document::{Document, NodeId, Serializer};
 use sardonyx_query::eval::{self as cells, Focus};
 use sardonyx_query::ir::symbols::DocumentSymbols;
 use sardonyx_query::library::{self, Atomic, Event, Failure, Item, Meter, Sequence, effective_boolean};
 use sardonyx_query::syntax::xquery::ast::{Module, OrderKey};
 
-/// Result of an evaluation.
 pub type Outcome<T> = Result<T, TransformError>;
 
-/// The XML text of a query's result.
+/// Compiles and evaluates a single query, and returns its result as XML.
 ///
 /// # Errors
-/// A dynamic error, or more cost than the limit.
+/// A dynamic error, or a cost above `cost_limit`.
 pub fn text_of(module: &Module, document: &Document, cost_limit: u64) -> Outcome<String> {
-    let Standalone { program, symbols } = Standalone::new(module);
+    let StandaloneProgram { program, symbols } = StandaloneProgram::new(module);
     let symbols = DocumentSymbols::new(document, &symbols);
     Evaluator::new(document, &symbols, cost_limit).result(&program, false).map(|(text, _)| text)
 }
 
-/// Evaluates programs on one document; unless it is said otherwise, at the document node.
+/// Evaluates programs on one document, and holds their variables and their cost meter.
+///
+/// The context item is the document node, unless a method takes a node. Every method that returns an [`Outcome`] fails
+/// once the cost limit is exceeded, and those that run a program also return its dynamic errors.
 #[derive(Debug)]
 pub struct Evaluator<'a> {
     cells: cells::Evaluator<'a>,
@@ -45,39 +48,37 @@ pub struct Evaluator<'a> {
 }
 
 impl<'a> Evaluator<'a> {
-    /// An evaluator of programs whose name tests are those of `symbols`.
+    /// `symbols` must come from the symbol table with which the programs were compiled.
     pub fn new(document: &'a Document, symbols: &'a DocumentSymbols, cost_limit: u64) -> Evaluator<'a> {
         Evaluator { cells: cells::Evaluator::new(document, symbols, cost_limit), output_limit: u64::MAX }
     }
 
-    /// Says what the next evaluations may cost and how many bytes their results may have.
+    /// Sets the limits on cost and on output bytes for the following evaluations.
     pub fn allow(&mut self, cost_limit: u64, output_limit: u64) {
         self.cells.allow(cost_limit);
         self.output_limit = output_limit;
     }
 
-    /// Replaces what has been counted, and the limit of it; gives the former ones.
-    pub fn count_anew(&mut self, meter: Meter) -> Meter {
+    /// Installs another meter and returns the previous one, so that some work can be charged separately.
+    pub(crate) fn replace_meter(&mut self, meter: Meter) -> Meter {
         std::mem::replace(self.cells.meter(), meter)
     }
 
-    /// How many bytes a result may have.
-    pub fn output_limit(&self) -> u64 {
+    pub(crate) fn output_limit(&self) -> u64 {
         self.output_limit
     }
 
-    /// What has been counted since [`Self::restart`].
+    /// The cost since the last [`Self::take_cost`].
     pub fn cost(&self) -> u64 {
         self.cells.cost()
     }
 
-    /// The tests that the document's names pass.
-    pub fn symbols(&self) -> &'a DocumentSymbols {
+    pub(crate) fn symbols(&self) -> &'a DocumentSymbols {
         self.cells.symbols()
     }
 
-    /// Starts counting anew; gives what had been counted.
-    pub fn restart(&mut self) -> u64 {
+    /// Returns the accumulated cost, and resets it to zero.
+    pub(crate) fn take_cost(&mut self) -> u64 {
         std::mem::take(&mut self.cells.meter().cost)
     }
 
@@ -86,150 +87,110 @@ impl<'a> Evaluator<'a> {
         self.bind_item(slot, Item::Node(node));
     }
 
-    /// Binds a variable to one item.
     pub fn bind_item(&mut self, slot: u32, item: Item<'a>) {
         self.cells.bind(slot, Ok(Sequence::from_buf([item])));
     }
 
-    /// An outcome of the library as one of a transformation.
     #[inline]
-    pub fn checked<T>(&self, outcome: library::Outcome<T>) -> Outcome<T> {
+    pub(crate) fn convert_error<T>(&self, outcome: library::Outcome<T>) -> Outcome<T> {
         outcome.map_err(|failure| TransformError::of(failure, self.cells.cost_limit()))
     }
 
     #[inline]
-    fn run<T>(
+    fn interpret<T>(
         &mut self,
         program: &'a Program,
-        evaluate: impl FnOnce(&mut Run<'_, 'a>) -> library::Outcome<T>,
+        evaluate: impl FnOnce(&mut Interpreter<'_, 'a>) -> library::Outcome<T>,
     ) -> Outcome<T> {
-        let outcome = evaluate(&mut Run { program, evaluator: &mut self.cells });
-        self.checked(outcome)
+        let outcome = evaluate(&mut Interpreter { program, evaluator: &mut self.cells });
+        self.convert_error(outcome)
     }
 
-    /// The XML text of a query's result, and whether the document has something for the query, which [`is_selecting`] or
-    /// not.
-    ///
-    /// # Errors
-    /// A dynamic error, or more cost than the limit.
-    pub fn result(&mut self, program: &'a Program, is_selecting: bool) -> Outcome<(String, bool)> {
-        let mut builder = Builder::new(self.cells.document());
+    /// Evaluates a whole query. Returns its XML text, and whether that counts as a result. A selecting query needs an
+    /// item from a selecting expression; for other queries any item counts.
+    pub(crate) fn result(&mut self, program: &'a Program, is_selecting: bool) -> Outcome<(String, bool)> {
+        let mut builder = ContentBuilder::new(self.cells.document());
         let selected = self.emit(program, &mut builder)?;
-        let is_something = if is_selecting { selected } else { builder.item_count() > 0 };
+        let has_result = if is_selecting { selected } else { builder.item_count() > 0 };
         let events = builder.into_events();
         let mut serializer = Serializer::default();
         self.write(&events, &mut serializer)?;
-        Ok((serializer.into_text(), is_something))
+        Ok((serializer.into_text(), has_result))
     }
 
-    /// Writes content, within what may be written and what that may cost.
-    ///
-    /// # Errors
-    /// Those of [`write`], or more cost than the limit.
-    pub fn write<'e>(&mut self, events: &'e [Event<'e>], serializer: &mut Serializer<'e>) -> Outcome<()>
+    /// Serialises content with [`write()`], within the output limit, and charges for the bytes.
+    pub(crate) fn write<'e>(&mut self, events: &'e [Event<'e>], serializer: &mut Serializer<'e>) -> Outcome<()>
     where
         'a: 'e,
     {
         let before = serializer.byte_count();
         let written = write(self.cells.document(), events, self.output_limit, serializer);
-        // What is too long has been written too.
-        let paid = self.charge_text(serializer.byte_count() - before);
-        written.and(paid)
+        // Output that exceeded the limit has taken time too.
+        let charged = self.charge_text(serializer.byte_count() - before);
+        written.and(charged)
     }
 
-    /// The value of a program at a node.
-    ///
-    /// # Errors
-    /// A dynamic error, or more cost than the limit.
-    pub fn value(&mut self, program: &'a Program, node: NodeId) -> Outcome<Sequence<'a>> {
-        self.run(program, |run| run.value(&program.body, &Focus::node(node)))
+    /// Evaluates a program with `node` as the context item.
+    pub(crate) fn value(&mut self, program: &'a Program, node: NodeId) -> Outcome<Sequence<'a>> {
+        self.interpret(program, |interpreter| interpreter.value(&program.body, &Focus::node(node)))
     }
 
-    /// The effective boolean value of a program.
-    ///
-    /// # Errors
-    /// A dynamic error, or more cost than the limit.
-    pub fn truth(&mut self, program: &'a Program) -> Outcome<bool> {
-        self.run(program, |run| match &program.body {
-            Operation::Cells(root, _) => run.truth(*root, &Focus::node(0)),
-            body => effective_boolean(&run.value(body, &Focus::node(0))?),
+    /// Returns the effective boolean value of a program.
+    pub(crate) fn truth(&mut self, program: &'a Program) -> Outcome<bool> {
+        self.interpret(program, |interpreter| match &program.body {
+            Operation::Cells(root, _) => interpreter.truth(*root, &Focus::node(0)),
+            body => effective_boolean(&interpreter.value(body, &Focus::node(0))?),
         })
     }
 
-    /// Adds the items of a program's value to content. Gives whether any came from what it [asks] the document for.
-    ///
-    /// # Errors
-    /// A dynamic error, or more cost than the limit.
-    pub fn emit(&mut self, program: &'a Program, builder: &mut Builder<'a>) -> Outcome<bool> {
-        self.run(program, |run| run.emit(&program.body, &Focus::node(0), builder))
+    /// Adds the value of a program to `builder`. Returns whether a selecting expression contributed an item.
+    pub fn emit(&mut self, program: &'a Program, builder: &mut ContentBuilder<'a>) -> Outcome<bool> {
+        self.interpret(program, |interpreter| interpreter.emit(&program.body, &Focus::node(0), builder))
     }
 
-    /// Appends the atomised value of a program, its items joined by single spaces.
-    ///
-    /// # Errors
-    /// A dynamic error, or more cost than the limit.
-    pub fn join_into(&mut self, program: &'a Program, text: &mut String) -> Outcome<()> {
+    /// Appends the atomised value of a program, with single spaces between the items.
+    pub(crate) fn append_atomized(&mut self, program: &'a Program, text: &mut String) -> Outcome<()> {
         let value = self.value(program, 0)?;
-        self.run(program, |run| run.join_into(&value, text))
+        self.interpret(program, |interpreter| interpreter.append_atomized(&value, text))
     }
 
-    /// The value of a key of `order by`.
-    ///
-    /// # Errors
-    /// A dynamic error, or more cost than the limit.
-    pub fn key(&mut self, program: &'a Program) -> Outcome<Option<Atomic<'a>>> {
+    /// Evaluates a key of `order by`. `None` stands for the empty sequence.
+    pub(crate) fn key(&mut self, program: &'a Program) -> Outcome<Option<Atomic<'a>>> {
         let value = self.value(program, 0)?;
-        self.run(program, |run| run.key(&value, flwor::ORDER_KEY))
+        self.interpret(program, |interpreter| interpreter.optional_atom(&value, ORDER_KEY))
     }
 
-    /// Sorts tuples by their keys; ties stay as they are.
-    ///
-    /// # Errors
-    /// `XPTY0004` for keys of types that do not compare, or more cost than the limit.
-    pub fn sort<K, T>(&mut self, keys: &[OrderKey<K>], tuples: &mut [Tuple<'a, T>]) -> Outcome<()> {
-        let sorted = flwor::sort(keys, tuples, self.cells.meter());
-        self.checked(sorted)
+    /// Sorts tuples stably. Fails with `XPTY0004` if their keys are not comparable.
+    pub(crate) fn sort<K, T>(&mut self, keys: &[OrderKey<K>], tuples: &mut [KeyedTuple<'a, T>]) -> Outcome<()> {
+        let sorted = sort_tuples(keys, tuples, self.cells.meter());
+        self.convert_error(sorted)
     }
 
-    /// The typed value of a node.
-    ///
-    /// # Errors
-    /// More cost than the limit.
-    pub fn atom(&mut self, node: NodeId) -> Outcome<Atomic<'a>> {
-        let value = operations::atom(&mut self.cells, &Item::Node(node));
-        self.checked(value)
+    pub(crate) fn atomize(&mut self, node: NodeId) -> Outcome<Atomic<'a>> {
+        let value = atomize(&mut self.cells, &Item::Node(node));
+        self.convert_error(value)
     }
 
-    /// Appends to a text that is made, for which memory is needed.
-    ///
-    /// # Errors
-    /// More cost than the limit.
-    pub fn push_text(&mut self, text: &mut String, more: &str) -> Outcome<()> {
-        let paid = self.cells.meter().charge_made(more.len());
-        self.checked(paid).map(|()| text.push_str(more))
+    /// Appends to a constructed string, and charges for the memory.
+    pub(crate) fn push_text(&mut self, text: &mut String, suffix: &str) -> Outcome<()> {
+        let charged = self.cells.meter().charge_made(suffix.len());
+        self.convert_error(charged).map(|()| text.push_str(suffix))
     }
 
-    /// Counts units of cost.
-    ///
-    /// # Errors
-    /// If there are more than the limit.
     #[inline]
-    pub fn charge(&mut self, units: u64) -> Outcome<()> {
-        let paid = self.cells.meter().charge(units);
-        self.checked(paid)
+    pub(crate) fn charge(&mut self, units: u64) -> Outcome<()> {
+        let charged = self.cells.meter().charge(units);
+        self.convert_error(charged)
     }
 
-    /// Counts reading or copying so many bytes of text.
-    ///
-    /// # Errors
-    /// More cost than the limit.
-    pub fn charge_text(&mut self, bytes: usize) -> Outcome<()> {
-        let paid = self.cells.meter().charge_text(bytes);
-        self.checked(paid)
+    /// Charges for reading or copying text.
+    pub(crate) fn charge_text(&mut self, bytes: usize) -> Outcome<()> {
+        let charged = self.cells.meter().charge_text(bytes);
+        self.convert_error(charged)
     }
 }
 
-/// The error of more than one item where there may be one.
-pub fn several(what: &str, count: usize) -> Failure {
+/// The error for a sequence of `count` items where at most one is allowed. `what` names the sequence.
+pub(crate) fn cardinality_error(what: &str, count: usize) -> Failure {
     Failure::dynamic("XPTY0004", format!("{what} is one item, not {count}"))
 }

@@ -1,11 +1,15 @@
-//! Conditions, decided for all bindings of a stream at once where that can be done without errors.
+//! Decides conditions for sets of bindings: the semijoins of Diao and Franklin (section 3.2).
+//!
+//! A simple condition is computed for all bindings of its stream at once, and cached as a [`Verdict`]. `and`, `or` and
+//! `not` combine the resulting bit sets. A residual is evaluated only for the bindings that remain, and is not cached.
 
-use super::{Execution, Verdict};
-use crate::bits::Bits;
+use super::Execution;
 use crate::error::TransformError;
-use crate::evaluate::Outcome;
-use crate::plan::{ConditionId, ConditionKind, Constant, StreamId};
-use crate::program::Program;
+use crate::evaluate::{Outcome, Program};
+use crate::plan::conditions::{ConditionId, ConditionKind, Constant};
+use crate::plan::streams::StreamId;
+use crate::worker::Verdict;
+use crate::worker::binding_set::BindingSet;
 use foldhash::fast::FixedState;
 use hashbrown::HashSet;
 use memchr::memmem::Finder;
@@ -16,112 +20,112 @@ use sardonyx_query::library::{KEEPING, Text};
 use sardonyx_query::syntax::xquery::ast::CompareOp;
 use std::ops::Range;
 
-/// Sets of so many bindings are made for what a unit of the evaluator costs.
-const BINDINGS_OF_A_UNIT: u64 = 512;
-/// Two lists are compared pair by pair unless both are longer.
-const PAIRED: usize = 16;
+/// The number of bindings that set operations process for one unit of cost.
+const BINDINGS_PER_COST_UNIT: u64 = 512;
+/// Two lists are compared pair by pair unless both are longer than this.
+const MAX_PAIRWISE_LENGTH: usize = 16;
 
-/// Bindings on their way through conditions.
+/// The bindings that remain while conditions are applied, in a logic of true, false and error.
 ///
-/// An operand of `and` that is false decides, whatever the others are, as one of `or` that is true does. So a condition
-/// that fails at a binding matters only if no other one decides.
-pub(super) struct Passing {
-    /// Those that no condition has stopped.
-    pub(super) open: Bits,
-    /// Of these, those at which some condition failed.
-    pub(super) failing: Bits,
+/// A false operand decides an `and`, and a true operand decides an `or`, even if another operand fails. A binding with
+/// an error therefore stays in `remaining`, and its error disappears if a later condition rejects it.
+pub(super) struct Survivors {
+    /// The bindings for which no condition was false.
+    pub(super) remaining: BindingSet,
+    /// The subset of `remaining` for which some condition raised an error.
+    pub(super) failing: BindingSet,
 }
 
-impl Passing {
-    pub(super) fn new(open: Bits) -> Passing {
-        Passing { failing: open.emptied(), open }
+impl Survivors {
+    pub(super) fn new(remaining: BindingSet) -> Survivors {
+        Survivors { failing: remaining.empty_like(), remaining }
     }
 
-    /// Stops bindings.
-    fn stop(&mut self, bindings: &Bits) {
-        self.open.subtract(bindings);
+    fn reject(&mut self, bindings: &BindingSet) {
+        self.remaining.subtract(bindings);
         self.failing.subtract(bindings);
     }
 
-    /// Notes bindings at which a condition fails.
-    fn fail(&mut self, bindings: &Bits) {
-        self.failing.add(bindings);
-        self.failing.keep(&self.open);
+    fn mark_failing(&mut self, bindings: &BindingSet) {
+        self.failing.union_with(bindings);
+        self.failing.intersect_with(&self.remaining);
     }
 }
 
 impl<'a> Execution<'a> {
-    /// Stops the bindings for which a condition does not hold.
-    pub(super) fn restrict(&mut self, id: ConditionId, passing: &mut Passing) -> Outcome<()> {
-        if passing.open.is_empty() {
+    /// Rejects the bindings for which a condition is false, and marks those for which it raises a dynamic error.
+    pub(super) fn apply_condition(&mut self, id: ConditionId, survivors: &mut Survivors) -> Outcome<()> {
+        if survivors.remaining.is_empty() {
             return Ok(());
         }
         let condition = self.operators.condition(id);
-        // Sets are of all bindings, however few are asked for.
-        self.evaluator.charge(self.count(condition.base) as u64 / BINDINGS_OF_A_UNIT)?;
+        // Set operations cover the whole stream, however few bindings remain.
+        self.evaluator.charge(self.binding_count(condition.base) as u64 / BINDINGS_PER_COST_UNIT)?;
         match &condition.kind {
-            ConditionKind::And(members) => members.iter().try_for_each(|member| self.restrict(*member, passing)),
+            ConditionKind::And(members) => {
+                members.iter().try_for_each(|member| self.apply_condition(*member, survivors))
+            }
             ConditionKind::Or(members) => {
-                let mut undecided = Passing::new(passing.open.clone());
+                let mut undecided = Survivors::new(survivors.remaining.clone());
                 for member in members {
-                    let mut own = Passing::new(undecided.open.clone());
-                    self.restrict(*member, &mut own)?;
-                    undecided.fail(&own.failing);
-                    own.open.subtract(&own.failing);
-                    undecided.stop(&own.open);
+                    let mut operand = Survivors::new(undecided.remaining.clone());
+                    self.apply_condition(*member, &mut operand)?;
+                    undecided.mark_failing(&operand.failing);
+                    operand.remaining.subtract(&operand.failing);
+                    undecided.reject(&operand.remaining);
                 }
-                undecided.open.subtract(&undecided.failing);
-                passing.stop(&undecided.open);
-                passing.fail(&undecided.failing);
+                undecided.remaining.subtract(&undecided.failing);
+                survivors.reject(&undecided.remaining);
+                survivors.mark_failing(&undecided.failing);
                 Ok(())
             }
             ConditionKind::Not(inner) => {
-                let mut own = Passing::new(passing.open.clone());
-                self.restrict(*inner, &mut own)?;
-                own.open.subtract(&own.failing);
-                passing.stop(&own.open);
-                passing.fail(&own.failing);
+                let mut operand = Survivors::new(survivors.remaining.clone());
+                self.apply_condition(*inner, &mut operand)?;
+                operand.remaining.subtract(&operand.failing);
+                survivors.reject(&operand.remaining);
+                survivors.mark_failing(&operand.failing);
                 Ok(())
             }
             ConditionKind::Lifted(inner) => {
-                let above = self.operators.condition(*inner).base;
-                let mut outer = Bits::none(self.count(above));
-                for binding in passing.open.iter() {
+                let parent_stream = self.operators.condition(*inner).base;
+                let mut outer = BindingSet::empty(self.binding_count(parent_stream));
+                for binding in survivors.remaining.iter() {
                     outer.insert(self.parent_of(condition.base, binding as u32) as usize);
                 }
-                let mut outer = Passing::new(outer);
-                self.restrict(*inner, &mut outer)?;
-                for binding in passing.open.clone().iter() {
+                let mut outer = Survivors::new(outer);
+                self.apply_condition(*inner, &mut outer)?;
+                for binding in survivors.remaining.clone().iter() {
                     let parent = self.parent_of(condition.base, binding as u32) as usize;
-                    if !outer.open.contains(parent) {
-                        passing.open.remove(binding);
-                        passing.failing.remove(binding);
+                    if !outer.remaining.contains(parent) {
+                        survivors.remaining.remove(binding);
+                        survivors.failing.remove(binding);
                     } else if outer.failing.contains(parent) {
-                        passing.failing.insert(binding);
+                        survivors.failing.insert(binding);
                     }
                 }
                 Ok(())
             }
-            ConditionKind::Residue(residue) => self.judge(residue, condition.base, passing),
+            ConditionKind::Residual(residual) => self.apply_residual(residual, condition.base, survivors),
             kind => {
-                if self.verdict(id).stamp != self.worker.work {
-                    self.decide(id, condition.base, kind)?;
+                if self.verdict(id).epoch != self.cache.epoch {
+                    self.cache_verdict(id, condition.base, kind)?;
                 }
-                let verdict = &self.worker.verdicts[id as usize];
-                self.is_rough |= verdict.is_rough;
-                match &verdict.unsure {
+                let verdict = &self.cache.verdicts[id as usize];
+                self.has_imprecise_error |= verdict.has_imprecise_error;
+                match &verdict.errors {
                     None => {
-                        passing.open.keep(&verdict.holds);
-                        passing.failing.keep(&verdict.holds);
+                        survivors.remaining.intersect_with(&verdict.holds);
+                        survivors.failing.intersect_with(&verdict.holds);
                     }
-                    Some(unsure) => {
-                        let mut stopped = passing.open.clone();
-                        stopped.subtract(&verdict.holds);
-                        stopped.subtract(unsure);
-                        passing.stop(&stopped);
-                        let mut failing = unsure.clone();
+                    Some(errors) => {
+                        let mut rejected = survivors.remaining.clone();
+                        rejected.subtract(&verdict.holds);
+                        rejected.subtract(errors);
+                        survivors.reject(&rejected);
+                        let mut failing = errors.clone();
                         failing.subtract(&verdict.holds);
-                        passing.fail(&failing);
+                        survivors.mark_failing(&failing);
                     }
                 }
                 Ok(())
@@ -129,24 +133,23 @@ impl<'a> Execution<'a> {
         }
     }
 
-    /// Stops the bindings for which the evaluator does not find an expression true.
-    fn judge(&mut self, residue: &'a Program, base: StreamId, passing: &mut Passing) -> Outcome<()> {
-        for binding in passing.open.clone().iter() {
+    fn apply_residual(&mut self, residual: &'a Program, base: StreamId, survivors: &mut Survivors) -> Outcome<()> {
+        for binding in survivors.remaining.clone().iter() {
             self.bind_levels(base, binding as u32);
-            match self.evaluator.truth(residue) {
+            match self.evaluator.truth(residual) {
                 Ok(true) => {}
                 Ok(false) => {
-                    passing.open.remove(binding);
-                    passing.failing.remove(binding);
+                    survivors.remaining.remove(binding);
+                    survivors.failing.remove(binding);
                 }
-                Err(TransformError::Dynamic { .. }) => passing.failing.insert(binding),
+                Err(TransformError::Dynamic { .. }) => survivors.failing.insert(binding),
                 Err(error) => return Err(error),
             }
         }
         Ok(())
     }
 
-    /// Binds the variables of the levels down to a stream to a binding of it and those above.
+    /// Sets the evaluator's variables to a binding of `base` and to that binding's ancestors.
     pub(super) fn bind_levels(&mut self, base: StreamId, binding: u32) {
         let mut level = self.operators.stream(base).level;
         let (mut stream, mut binding) = (base, binding);
@@ -164,44 +167,43 @@ impl<'a> Execution<'a> {
         }
     }
 
-    /// Decides a condition for all bindings of its stream.
-    pub(super) fn decide(&mut self, id: ConditionId, base: StreamId, kind: &'a ConditionKind) -> Outcome<()> {
-        let count = self.count(base);
-        let verdict = match self.decide_all(id, count, kind) {
-            // At which bindings it fails does not show where all are looked at together.
+    /// Computes and caches the verdict of a simple condition.
+    pub(super) fn cache_verdict(&mut self, id: ConditionId, base: StreamId, kind: &'a ConditionKind) -> Outcome<()> {
+        let count = self.binding_count(base);
+        let verdict = match self.compute_verdict(id, count, kind) {
+            // A stream failed as a whole, so it is unknown which bindings caused the error.
             Err(TransformError::Dynamic { .. }) => Verdict {
-                stamp: self.worker.work,
-                holds: Bits::none(count),
-                unsure: Some(Bits::range(count, 0, count)),
-                is_rough: true,
+                epoch: self.cache.epoch,
+                holds: BindingSet::empty(count),
+                errors: Some(BindingSet::range(count, 0, count)),
+                has_imprecise_error: true,
             },
             decided => decided?,
         };
-        self.worker.verdicts[id as usize] = verdict;
+        self.cache.verdicts[id as usize] = verdict;
         Ok(())
     }
 
-    fn decide_all(&mut self, id: ConditionId, count: usize, kind: &'a ConditionKind) -> Outcome<Verdict> {
-        let work = self.worker.work;
-        let mut holds = Bits::none(count);
-        let mut unsure: Option<Bits> = None;
+    /// Tests a simple condition on all `count` bindings. An equality gets its answer from the shared selection.
+    fn compute_verdict(&mut self, id: ConditionId, count: usize, kind: &'a ConditionKind) -> Outcome<Verdict> {
+        let epoch = self.cache.epoch;
+        let mut holds = BindingSet::empty(count);
+        let mut errors: Option<BindingSet> = None;
         match kind {
-            ConditionKind::Compare(stream, CompareOp::Equal, constant)
-                if self.population.selection(*stream).is_some() =>
-            {
-                if self.worker.probed[*stream as usize] != work {
-                    self.probe(*stream)?;
+            ConditionKind::Compare(stream, CompareOp::Equal, constant) if self.segment.selection(*stream).is_some() => {
+                if self.cache.probe_epochs[*stream as usize] != epoch {
+                    self.probe_selection(*stream)?;
                 }
                 if let Constant::Number(_) = constant {
-                    unsure = self.worker.not_numeric[*stream as usize].clone();
+                    errors = self.cache.not_numeric[*stream as usize].clone();
                 }
-                let found = &mut self.worker.verdicts[id as usize];
-                if found.stamp == work {
-                    holds = std::mem::take(&mut found.holds);
+                let probed_verdict = &mut self.cache.verdicts[id as usize];
+                if probed_verdict.epoch == epoch {
+                    holds = std::mem::take(&mut probed_verdict.holds);
                 }
             }
             ConditionKind::Exists(stream) => {
-                self.each(*stream, count, |_, binding, nodes| {
+                self.for_each_parent_binding(*stream, count, |_, binding, nodes| {
                     if !nodes.is_empty() {
                         holds.insert(binding);
                     }
@@ -209,7 +211,7 @@ impl<'a> Execution<'a> {
                 })?;
             }
             ConditionKind::Count(stream, op, number) => {
-                self.each(*stream, count, |_, binding, nodes| {
+                self.for_each_parent_binding(*stream, count, |_, binding, nodes| {
                     if satisfies(*op, Some((nodes.len() as i64).cmp(number))) {
                         holds.insert(binding);
                     }
@@ -217,44 +219,44 @@ impl<'a> Execution<'a> {
                 })?;
             }
             ConditionKind::Compare(stream, op, Constant::String(text)) => {
-                self.each(*stream, count, |execution, binding, nodes| {
+                self.for_each_parent_binding(*stream, count, |execution, binding, nodes| {
                     let text = &**text;
-                    if nodes.into_iter().any(|at| satisfies(*op, Some(execution.text_at(at).cmp(text)))) {
+                    if nodes.into_iter().any(|offset| satisfies(*op, Some(execution.text_at(offset).cmp(text)))) {
                         holds.insert(binding);
                     }
                     Ok(())
                 })?;
             }
             ConditionKind::Compare(stream, op, Constant::Number(number)) => {
-                self.each(*stream, count, |execution, binding, nodes| {
-                    for at in nodes {
-                        let node = execution.node_at(at);
-                        match execution.number(node) {
+                self.for_each_parent_binding(*stream, count, |execution, binding, nodes| {
+                    for offset in nodes {
+                        let node = execution.node_at(offset);
+                        match execution.numeric_value(node) {
                             Some(value) if satisfies(*op, value.partial_cmp(&number.0)) => {
                                 holds.insert(binding);
                                 break;
                             }
                             Some(_) => {}
-                            None => unsure.get_or_insert_with(|| Bits::none(count)).insert(binding),
+                            None => errors.get_or_insert_with(|| BindingSet::empty(count)).insert(binding),
                         }
                     }
                     Ok(())
                 })?;
             }
             ConditionKind::CompareStreams(a, op, b) => {
-                self.compute(*b)?;
-                self.each(*a, count, |execution, binding, nodes| {
+                self.compute_stream(*b)?;
+                self.for_each_parent_binding(*a, count, |execution, binding, nodes| {
                     let others = execution.nodes_of(*b, binding as u32);
-                    if nodes.len().min(others.len()) > PAIRED {
-                        if execution.long_lists_compare(nodes, *op, others)? {
+                    if nodes.len().min(others.len()) > MAX_PAIRWISE_LENGTH {
+                        if execution.compare_long_lists(nodes, *op, others)? {
                             holds.insert(binding);
                         }
                         return Ok(());
                     }
                     for a in nodes {
                         let text = execution.text_at(a);
-                        let least = others.clone().map(|b| text.len().min(execution.text_at(b).len()) / 16);
-                        execution.evaluator.charge(least.map(|units| 1 + units as u64).sum())?;
+                        let pair_costs = others.clone().map(|b| text.len().min(execution.text_at(b).len()) / 16);
+                        execution.evaluator.charge(pair_costs.map(|units| 1 + units as u64).sum())?;
                         if others.clone().any(|b| satisfies(*op, Some(text.cmp(execution.text_at(b))))) {
                             holds.insert(binding);
                             break;
@@ -263,26 +265,26 @@ impl<'a> Execution<'a> {
                     Ok(())
                 })?;
             }
-            ConditionKind::Contains(stream, part)
-            | ConditionKind::LowerCaseContains(stream, part)
-            | ConditionKind::StartsWith(stream, part) => {
-                let finder = Finder::new(part.as_bytes());
-                self.each(*stream, count, |execution, binding, nodes| {
+            ConditionKind::Contains(stream, needle)
+            | ConditionKind::LowerCaseContains(stream, needle)
+            | ConditionKind::StartsWith(stream, needle) => {
+                let finder = Finder::new(needle.as_bytes());
+                self.for_each_parent_binding(*stream, count, |execution, binding, nodes| {
                     if nodes.len() > 1 {
-                        unsure.get_or_insert_with(|| Bits::none(count)).insert(binding);
+                        errors.get_or_insert_with(|| BindingSet::empty(count)).insert(binding);
                         return Ok(());
                     }
                     let text = match (nodes.into_iter().next(), kind) {
                         (None, _) => Text::Borrowed(""),
-                        (Some(at), ConditionKind::LowerCaseContains(..)) => execution.lower_case_at(at)?,
-                        (Some(at), _) => Text::Borrowed(execution.text_at(at)),
+                        (Some(offset), ConditionKind::LowerCaseContains(..)) => execution.lower_case_at(offset)?,
+                        (Some(offset), _) => Text::Borrowed(execution.text_at(offset)),
                     };
                     execution.evaluator.charge(text.len() as u64 / 16)?;
-                    let is_found = match kind {
-                        ConditionKind::StartsWith(..) => text.starts_with(&**part),
+                    let has_match = match kind {
+                        ConditionKind::StartsWith(..) => text.starts_with(&**needle),
                         _ => finder.find(text.as_bytes()).is_some(),
                     };
-                    if is_found {
+                    if has_match {
                         holds.insert(binding);
                     }
                     Ok(())
@@ -292,34 +294,35 @@ impl<'a> Execution<'a> {
             | ConditionKind::Or(_)
             | ConditionKind::Not(_)
             | ConditionKind::Lifted(_)
-            | ConditionKind::Residue(_)
+            | ConditionKind::Residual(_)
             | ConditionKind::Fails(_) => {}
         }
-        Ok(Verdict { stamp: work, holds, unsure, is_rough: false })
+        Ok(Verdict { epoch, holds, errors, has_imprecise_error: false })
     }
 
-    /// Runs something for the nodes of a stream that belong to each binding of the stream above.
-    fn each(
+    /// Computes a stream, and calls `visit` with each of the `count` parent bindings and the arena range of its nodes.
+    fn for_each_parent_binding(
         &mut self,
         stream: StreamId,
         count: usize,
-        mut each: impl FnMut(&mut Self, usize, Range<u32>) -> Outcome<()>,
+        mut visit: impl FnMut(&mut Self, usize, Range<u32>) -> Outcome<()>,
     ) -> Outcome<()> {
-        self.compute(stream)?;
-        // Many in a row are compared for what a unit costs.
-        self.evaluator.charge(1 + (count + self.count(stream)) as u64 / 8)?;
+        self.compute_stream(stream)?;
+        // A sequential scan is cheap, so one unit pays for several nodes.
+        self.evaluator.charge(1 + (count + self.binding_count(stream)) as u64 / 8)?;
         for binding in 0..count {
             let nodes = self.nodes_of(stream, binding as u32);
-            each(self, binding, nodes)?;
+            visit(self, binding, nodes)?;
         }
         Ok(())
     }
 
-    /// Whether any text of one list compares so with any of another, without looking at each pair.
-    fn long_lists_compare(&mut self, nodes: Range<u32>, op: CompareOp, others: Range<u32>) -> Outcome<bool> {
-        let units = nodes.clone().chain(others.clone()).map(|at| 2 + self.text_at(at).len() as u64 / 16).sum();
+    /// Whether any pair of texts from two lists satisfies `op`, in linear time. Equality uses a hash set, and the other
+    /// operators need only the minimum and maximum of `others`.
+    fn compare_long_lists(&mut self, nodes: Range<u32>, op: CompareOp, others: Range<u32>) -> Outcome<bool> {
+        let units = nodes.clone().chain(others.clone()).map(|offset| 2 + self.text_at(offset).len() as u64 / 16).sum();
         self.evaluator.charge(units)?;
-        let (mut texts, others) = (nodes.map(|at| self.text_at(at)), others.map(|at| self.text_at(at)));
+        let (mut texts, others) = (nodes.map(|offset| self.text_at(offset)), others.map(|offset| self.text_at(offset)));
         if op == CompareOp::Equal {
             let others: HashSet<&str, FixedState> = others.collect();
             return Ok(texts.any(|text| others.contains(text)));
@@ -328,18 +331,18 @@ impl<'a> Execution<'a> {
         Ok(texts.any(|text| extremes.iter().flatten().any(|other| satisfies(op, Some(text.cmp(other))))))
     }
 
-    fn lower_case_at(&mut self, at: u32) -> Outcome<Text<'a>> {
-        let node = self.node_at(at);
-        if let Some(known) = self.lower_cases.get(&node) {
-            return Ok(known.clone());
+    fn lower_case_at(&mut self, offset: u32) -> Outcome<Text<'a>> {
+        let node = self.node_at(offset);
+        if let Some(cached) = self.lower_cases.get(&node) {
+            return Ok(cached.clone());
         }
-        let text = self.text_at(at);
+        let text = self.text_at(offset);
         self.evaluator.charge(KEEPING + text.len() as u64 / 2)?;
         Ok(self.lower_cases.entry(node).or_insert(lower_case(text).into()).clone())
     }
 
-    fn text_at(&self, at: u32) -> &'a str {
-        let node: NodeId = self.node_at(at);
+    fn text_at(&self, offset: u32) -> &'a str {
+        let node: NodeId = self.node_at(offset);
         self.document.string_value(node)
     }
 }

@@ -1,237 +1,241 @@
-//! Results as a sequence of groups, each a list of the nodes of every path that is returned (VLDB 2003 §2.3): the form
-//! before any XML is written.
+//! Produces results in the groupSequence-listSequence format of Diao and Franklin (section 2.2).
+//!
+//! A result has a group for each selected binding, and a group has a list of nodes for each path of the `return`
+//! clause. The tags of the template are left out.
 
 use super::Execution;
-use crate::construct::Builder;
+use crate::construct::ContentBuilder;
 use crate::error::TransformError;
 use crate::evaluate::Outcome;
-use crate::plan::{ContentPart, Loop, Piece};
+use crate::plan::template::{ContentPart, Loop, Template};
 use crate::segment::{Plan, PlanId};
 use sardonyx_document::{NodeKind, Serializer};
 
-/// The lists of one binding: the XML text of each node of each path.
+/// The lists of one binding: for each returned path, the XML text of each node.
 pub type Group = Vec<Vec<String>>;
 
-/// The groups of one query on one document, in order.
+/// The groups of one plan on one document, in output order.
 pub type GroupResult = Vec<Group>;
 
 impl<'a> Execution<'a> {
-    /// The groups of a plan in place: the bindings that count are appended, and the streams that list their nodes are
-    /// computed. Gives whether there is anything to tell of.
+    /// Computes the groups of a plan without serialising them: appends the selected bindings, and leaves the return
+    /// streams in the cache. Returns whether the plan has a result.
     ///
     /// # Errors
-    /// A dynamic error, or more cost than the limit.
-    pub fn group_in_place(&mut self, id: PlanId, bindings: &mut Vec<u32>) -> Outcome<bool> {
+    /// A dynamic error, or an exceeded allowance.
+    pub(crate) fn group_in_place(&mut self, id: PlanId, bindings: &mut Vec<u32>) -> Outcome<bool> {
         if !self.is_walked {
             return Err(TransformError::CostLimit { limit: self.cost_limit });
         }
-        self.begin();
-        let plan = self.population.plan(id);
-        if plan.is_selecting { self.group_piece(&plan.piece, plan, bindings) } else { self.gives(&plan.piece) }
+        self.begin_plan();
+        let plan = self.segment.plan(id);
+        if plan.is_selecting {
+            self.select_groups(&plan.template, plan, bindings)
+        } else {
+            self.yields_item(&plan.template)
+        }
     }
 
-    fn group_piece(&mut self, piece: &'a Piece, plan: &'a Plan, bindings: &mut Vec<u32>) -> Outcome<bool> {
-        let mut any = false;
-        match piece {
-            Piece::Element(element) => {
+    fn select_groups(&mut self, template: &'a Template, plan: &'a Plan, bindings: &mut Vec<u32>) -> Outcome<bool> {
+        let mut has_result = false;
+        match template {
+            Template::Element(element) => {
                 for part in &element.content {
-                    if let ContentPart::Piece(piece) = part {
-                        any |= self.group_piece(piece, plan, bindings)?;
+                    if let ContentPart::Template(template) = part {
+                        has_result |= self.select_groups(template, plan, bindings)?;
                     }
                 }
             }
-            Piece::Sequence(pieces) => {
-                for piece in pieces {
-                    any |= self.group_piece(piece, plan, bindings)?;
+            Template::Sequence(templates) => {
+                for template in templates {
+                    has_result |= self.select_groups(template, plan, bindings)?;
                 }
             }
-            Piece::Loop(own) => {
+            Template::Loop(for_loop) => {
                 let first = bindings.len();
-                self.select(own, bindings)?;
+                self.select_bindings(for_loop, bindings)?;
                 if bindings.len() > first {
-                    for stream in &plan.lists {
-                        self.compute(*stream)?;
+                    for stream in &plan.return_streams {
+                        self.compute_stream(*stream)?;
                     }
-                    any = matches!(*own.body, Piece::Element(_)) || {
+                    has_result = matches!(*for_loop.body, Template::Element(_)) || {
                         let selected = bindings[first..].to_vec();
-                        self.any_gives(own, &selected)?
+                        self.body_yields_item(for_loop, &selected)?
                     };
                 }
             }
-            Piece::Nodes(_) => any = self.gives(piece)?,
-            Piece::Residue(residue) => {
+            Template::Nodes(_) => has_result = self.yields_item(template)?,
+            Template::Residual(residual) => {
                 self.bind_current();
-                any = self.evaluator.emit(residue, &mut Builder::new(self.document))?;
+                has_result = self.evaluator.emit(residual, &mut ContentBuilder::new(self.document))?;
             }
         }
-        Ok(any)
+        Ok(has_result)
     }
 
-    fn any_gives(&mut self, own: &'a Loop, selected: &[u32]) -> Outcome<bool> {
-        if matches!(*own.body, Piece::Element(_)) {
+    fn body_yields_item(&mut self, for_loop: &'a Loop, selected: &[u32]) -> Outcome<bool> {
+        if matches!(*for_loop.body, Template::Element(_)) {
             return Ok(!selected.is_empty());
         }
-        let depth = self.chain.len();
+        let depth = self.loop_streams.len();
         for binding in selected {
-            self.enter(own.stream, *binding, depth);
-            if self.gives(&own.body)? {
-                self.leave(depth);
+            self.enter_binding(for_loop.stream, *binding, depth);
+            if self.yields_item(&for_loop.body)? {
+                self.leave_loops(depth);
                 return Ok(true);
             }
         }
-        self.leave(depth);
+        self.leave_loops(depth);
         Ok(false)
     }
 
-    /// Whether a piece gives anything.
-    fn gives(&mut self, piece: &'a Piece) -> Outcome<bool> {
-        match piece {
-            Piece::Element(_) => Ok(true),
-            Piece::Sequence(pieces) => {
-                for piece in pieces {
-                    if self.gives(piece)? {
+    fn yields_item(&mut self, template: &'a Template) -> Outcome<bool> {
+        match template {
+            Template::Element(_) => Ok(true),
+            Template::Sequence(templates) => {
+                for template in templates {
+                    if self.yields_item(template)? {
                         return Ok(true);
                     }
                 }
                 Ok(false)
             }
-            Piece::Nodes(stream) => Ok(!self.current(*stream)?.is_empty()),
-            Piece::Loop(own) => {
-                let selected = self.selected(own)?;
-                self.any_gives(own, &selected)
+            Template::Nodes(stream) => Ok(!self.current_nodes(*stream)?.is_empty()),
+            Template::Loop(for_loop) => {
+                let selected = self.selected_bindings(for_loop)?;
+                self.body_yields_item(for_loop, &selected)
             }
-            Piece::Residue(residue) => {
+            Template::Residual(residual) => {
                 self.bind_current();
-                let mut builder = Builder::new(self.document);
-                self.evaluator.emit(residue, &mut builder)?;
+                let mut builder = ContentBuilder::new(self.document);
+                self.evaluator.emit(residual, &mut builder)?;
                 Ok(builder.item_count() > 0)
             }
         }
     }
 
-    /// The groups of a plan, written out, and how many bytes they take: none if there is nothing to tell of.
+    /// Returns the serialised groups of a plan and their size in bytes, or `None` if the plan has no result.
     ///
     /// # Errors
-    /// A dynamic error, or more cost than the limit.
-    pub fn groups(&mut self, id: PlanId) -> Outcome<Option<(GroupResult, usize)>> {
+    /// A dynamic error, or an exceeded allowance.
+    pub(crate) fn groups(&mut self, id: PlanId) -> Outcome<Option<(GroupResult, usize)>> {
         let mut bindings = Vec::new();
         if !self.group_in_place(id, &mut bindings)? {
             return Ok(None);
         }
-        self.begin();
-        let plan = self.population.plan(id);
+        self.begin_plan();
+        let plan = self.segment.plan(id);
         let mut groups = GroupResult::new();
-        let mut room = self.evaluator.output_limit();
-        for piece in top(&plan.piece) {
-            match piece {
-                Piece::Loop(own) => {
-                    for binding in self.selected(own)? {
-                        self.enter(own.stream, binding, 0);
+        let mut bytes_left = self.evaluator.output_limit();
+        for template in outermost_parts(&plan.template) {
+            match template {
+                Template::Loop(for_loop) => {
+                    for binding in self.selected_bindings(for_loop)? {
+                        self.enter_binding(for_loop.stream, binding, 0);
                         let mut group = Group::new();
-                        self.lists(&own.body, &mut group, &mut room)?;
+                        self.append_lists(&for_loop.body, &mut group, &mut bytes_left)?;
                         groups.push(group);
                     }
-                    self.leave(0);
+                    self.leave_loops(0);
                 }
-                piece => {
+                template => {
                     let mut group = Group::new();
-                    self.lists(piece, &mut group, &mut room)?;
+                    self.append_lists(template, &mut group, &mut bytes_left)?;
                     groups.push(group);
                 }
             }
         }
-        Ok(Some((groups, (self.evaluator.output_limit() - room) as usize)))
+        Ok(Some((groups, (self.evaluator.output_limit() - bytes_left) as usize)))
     }
 
-    /// Adds a list for each path, in the order of the template; an inner loop adds to the lists of its paths.
-    ///
-    /// `room`: the bytes of text that the result may still have.
-    fn lists(&mut self, piece: &'a Piece, group: &mut Group, room: &mut u64) -> Outcome<()> {
-        match piece {
-            Piece::Element(element) => {
+    /// Appends a list for each path or residual, in the order of the template. The iterations of an inner loop extend
+    /// the same lists.
+    fn append_lists(&mut self, template: &'a Template, group: &mut Group, bytes_left: &mut u64) -> Outcome<()> {
+        match template {
+            Template::Element(element) => {
                 for part in &element.content {
-                    if let ContentPart::Piece(piece) = part {
-                        self.lists(piece, group, room)?;
+                    if let ContentPart::Template(template) = part {
+                        self.append_lists(template, group, bytes_left)?;
                     }
                 }
             }
-            Piece::Sequence(pieces) => {
-                for piece in pieces {
-                    self.lists(piece, group, room)?;
+            Template::Sequence(templates) => {
+                for template in templates {
+                    self.append_lists(template, group, bytes_left)?;
                 }
             }
-            Piece::Nodes(stream) => {
-                let nodes = self.current(*stream)?;
-                group.push(nodes.map(|at| self.node_text(at, room)).collect::<Outcome<_>>()?);
+            Template::Nodes(stream) => {
+                let nodes = self.current_nodes(*stream)?;
+                group.push(nodes.map(|offset| self.node_text(offset, bytes_left)).collect::<Outcome<_>>()?);
             }
-            Piece::Loop(own) => {
+            Template::Loop(for_loop) => {
                 let first = group.len();
-                let depth = self.chain.len();
-                for binding in self.selected(own)? {
-                    self.enter(own.stream, binding, depth);
+                let depth = self.loop_streams.len();
+                for binding in self.selected_bindings(for_loop)? {
+                    self.enter_binding(for_loop.stream, binding, depth);
                     let mut inner = Group::new();
-                    self.lists(&own.body, &mut inner, room)?;
-                    for (at, list) in inner.into_iter().enumerate() {
-                        match group.get_mut(first + at) {
-                            Some(known) => known.extend(list),
+                    self.append_lists(&for_loop.body, &mut inner, bytes_left)?;
+                    for (offset, list) in inner.into_iter().enumerate() {
+                        match group.get_mut(first + offset) {
+                            Some(existing) => existing.extend(list),
                             None => group.push(list),
                         }
                     }
                 }
-                self.leave(depth);
+                self.leave_loops(depth);
             }
-            Piece::Residue(residue) => {
+            Template::Residual(residual) => {
                 self.bind_current();
-                let mut builder = Builder::new(self.document);
-                self.evaluator.emit(residue, &mut builder)?;
+                let mut builder = ContentBuilder::new(self.document);
+                self.evaluator.emit(residual, &mut builder)?;
                 let events = builder.into_events();
                 let mut serializer = Serializer::default();
                 self.evaluator.write(&events, &mut serializer)?;
                 let text = serializer.into_text();
-                self.take(text.len(), room)?;
+                self.reserve_output(text.len(), bytes_left)?;
                 group.push(vec![text]);
             }
         }
         Ok(())
     }
 
-    fn node_text(&mut self, at: u32, room: &mut u64) -> Outcome<String> {
-        let node = self.node_at(at);
+    fn node_text(&mut self, offset: u32, bytes_left: &mut u64) -> Outcome<String> {
+        let node = self.node_at(offset);
         let text = match self.document.node(node).kind {
             NodeKind::Attribute => self.document.string_value(node).to_owned(),
             _ => {
                 let mut serializer = Serializer::default();
-                serializer.limit(*room);
+                serializer.limit(*bytes_left);
                 serializer.copy(self.document, node);
                 serializer.into_text()
             }
         };
         self.evaluator.charge_text(text.len())?;
-        self.take(text.len(), room)?;
+        self.reserve_output(text.len(), bytes_left)?;
         Ok(text)
     }
 
-    /// Takes the room that a text of the result needs, with its place in a list.
-    fn take(&self, length: usize, room: &mut u64) -> Outcome<()> {
+    /// Deducts a text and the overhead of its `String` from the remaining output allowance.
+    fn reserve_output(&self, length: usize, bytes_left: &mut u64) -> Outcome<()> {
         let needed = (length + size_of::<String>()) as u64;
         let limit = self.evaluator.output_limit();
-        *room = room.checked_sub(needed).ok_or(TransformError::OutputLimit { limit })?;
+        *bytes_left = bytes_left.checked_sub(needed).ok_or(TransformError::OutputLimit { limit })?;
         Ok(())
     }
 }
 
-/// The pieces of a template that groups come from: those outside any loop, in order.
-fn top(piece: &Piece) -> Vec<&Piece> {
-    match piece {
-        Piece::Element(element) => element
+/// Returns the loops, paths and residuals that are outside any loop, in order. Each is a source of groups.
+fn outermost_parts(template: &Template) -> Vec<&Template> {
+    match template {
+        Template::Element(element) => element
             .content
             .iter()
             .flat_map(|part| match part {
                 ContentPart::Text(_) => Vec::new(),
-                ContentPart::Piece(piece) => top(piece),
+                ContentPart::Template(template) => outermost_parts(template),
             })
             .collect(),
-        Piece::Sequence(pieces) => pieces.iter().flat_map(top).collect(),
-        piece => vec![piece],
+        Template::Sequence(templates) => templates.iter().flat_map(outermost_parts).collect(),
+        template => vec![template],
     }
 }

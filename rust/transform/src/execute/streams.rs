@@ -1,304 +1,301 @@
-//! The nodes of streams: from the shared path matcher by joins, or by the evaluator.
+//! Computes the nodes of streams (Diao and Franklin, sections 3.2, 3.3 and 5.2).
+//!
+//! For `$item/price`, the path matcher has found all nodes of `//item/price`. The join climbs from each match to the
+//! ancestors at which the relative path can start, and looks them up in a table of the bindings of `$item`. Each pair
+//! of binding and node arises once, so the paper's duplicate elimination is not needed. Paths that the path matcher
+//! cannot express are followed by the evaluator from each binding.
 
-use super::{Execution, Nodes, entry};
+use super::Execution;
 use crate::error::TransformError;
 use crate::evaluate::Outcome;
-use crate::plan::{PathId, Route, Stream, StreamId};
+use crate::plan::streams::{AccessMethod, PathId, Stream, StreamId};
 use crate::segment::Strategy;
+use crate::worker::{JoinBuffers, StreamNodes, node_entry};
 use sardonyx_document::{NodeId, NodeKind};
 use sardonyx_index::paths::{Edge, EdgeKind};
 use sardonyx_query::library::{Item, Meter};
 use sardonyx_query::syntax::xquery::ast::Expr;
 use std::ops::Range;
 
-/// So many units are done before they are charged.
-const MOST_OWED: u64 = 10_000;
-/// So many levels are climbed for what a unit of the evaluator costs.
-const LEVELS_OF_A_UNIT: u64 = 8;
-
-/// What a join works with, kept for its memory.
-#[derive(Debug, Default)]
-pub(super) struct Joined {
-    /// The nodes of the path.
-    pub(super) lasts: Vec<NodeId>,
-    /// The place of a binding, and a node that belongs to it.
-    pub(super) pairs: Vec<(u32, NodeId)>,
-    /// Whether the pairs are in the order of the bindings.
-    in_order: bool,
-    starts: Vec<u32>,
-    fill: Vec<u32>,
-}
-
-impl Joined {
-    fn clear(&mut self) {
-        self.lasts.clear();
-        self.pairs.clear();
-        self.in_order = true;
-        self.starts.clear();
-        self.fill.clear();
-    }
-}
+/// A join charges its cost in batches of about this size.
+const MAX_UNCHARGED_COST: u64 = 10_000;
+/// The number of levels that a join climbs for one unit of cost.
+const LEVELS_PER_COST_UNIT: u64 = 8;
 
 impl<'a> Execution<'a> {
-    /// Computes the nodes of a stream and of those above it, unless that was done.
-    pub(super) fn compute(&mut self, id: StreamId) -> Outcome<()> {
+    /// Computes a stream and its ancestors, unless they are cached.
+    pub(super) fn compute_stream(&mut self, id: StreamId) -> Outcome<()> {
         let stream = self.operators.stream(id);
-        // What the path matcher delivered for `for` clauses is there for all plans under every strategy.
-        let work = if stream.parent.is_none() { self.worker.shared_work } else { self.worker.work };
-        if self.worker.streams[id as usize].stamp == work {
+        // Streams that start at the document are shared under every strategy.
+        let epoch = if stream.parent.is_none() { self.cache.document_epoch } else { self.cache.epoch };
+        if self.cache.streams[id as usize].epoch == epoch {
             return Ok(());
         }
-        let made = match stream.parent {
-            None => self.document_nodes(stream)?,
+        let computed = match stream.parent {
+            None => self.compute_root_stream(stream)?,
             Some(parent) => {
-                self.compute(parent)?;
-                if matches!(stream.route, Route::Navigated(_)) {
-                    self.nodes_below(stream, parent)?
+                self.compute_stream(parent)?;
+                if matches!(stream.access, AccessMethod::Navigation(_)) {
+                    self.compute_child_stream(stream, parent)?
                 } else {
-                    // The plan that happens to be the first one must not pay for all.
-                    let own = self.evaluator.count_anew(Meter::new(self.shared_limit));
-                    let made = self.nodes_below(stream, parent);
-                    self.spent += self.evaluator.count_anew(own).cost;
-                    made?
+                    // A separate meter keeps the first plan that needs the stream from paying for all plans.
+                    let plan_meter = self.evaluator.replace_meter(Meter::new(self.shared_limit));
+                    let computed = self.compute_child_stream(stream, parent);
+                    self.settled_cost += self.evaluator.replace_meter(plan_meter).cost;
+                    computed?
                 }
             }
         };
-        self.worker.streams[id as usize] = Nodes { stamp: work, ..made };
+        self.cache.streams[id as usize] = StreamNodes { epoch, ..computed };
         Ok(())
     }
 
-    fn end(&self) -> Outcome<u32> {
-        u32::try_from(self.worker.arena.len()).map_err(|_| Self::too_large())
+    fn arena_end(&self) -> Outcome<u32> {
+        u32::try_from(self.cache.arena.len()).map_err(|_| Self::arena_overflow())
     }
 
-    fn document_nodes(&mut self, stream: &'a Stream) -> Outcome<Nodes> {
-        let start = self.end()?;
-        match stream.route {
-            Route::Matched(path) => {
-                let worker = &mut *self.worker;
-                worker.walk.nodes(path, &mut worker.arena);
-                // As below: others ask for them too.
-                let cost = (worker.arena.len() - start as usize) as u64 / 2;
+    fn compute_root_stream(&mut self, stream: &'a Stream) -> Outcome<StreamNodes> {
+        let start = self.arena_end()?;
+        match stream.access {
+            AccessMethod::Absolute(path) => {
+                let cache = &mut *self.cache;
+                cache.path_matcher.nodes(path, &mut cache.arena);
+                // This work is shared too, so it is not charged to the current plan.
+                let cost = (cache.arena.len() - start as usize) as u64 / 2;
                 if cost > self.shared_limit {
-                    worker.arena.truncate(start as usize);
+                    cache.arena.truncate(start as usize);
                     return Err(TransformError::CostLimit { limit: self.shared_limit });
                 }
-                self.spent += cost;
+                self.settled_cost += cost;
             }
             _ => self.navigate(stream, 0)?,
         }
-        Ok(Nodes { nodes: start..self.end()?, ..Nodes::default() })
+        Ok(StreamNodes { nodes: start..self.arena_end()?, ..StreamNodes::default() })
     }
 
-    /// Appends the nodes to which the evaluator finds a path to lead from a node.
+    /// Evaluates the path of a stream from one node, and appends the selected nodes to the arena.
     fn navigate(&mut self, stream: &'a Stream, from: NodeId) -> Outcome<()> {
         if *stream.expr == Expr::Context {
-            self.worker.arena.push(from);
+            self.cache.arena.push(from);
             return Ok(());
         }
         let value = self.evaluator.value(&stream.program, from);
-        self.is_rough |= value.is_err();
+        self.has_imprecise_error |= value.is_err();
         for item in value? {
             if let Item::Node(node) = item {
-                self.worker.arena.push(node);
+                self.cache.arena.push(node);
             }
         }
         Ok(())
     }
 
-    fn nodes_below(&mut self, stream: &'a Stream, parent: StreamId) -> Outcome<Nodes> {
-        let above = self.worker.streams[parent as usize].nodes.clone();
-        let nothing = stream.necessary_path().is_some_and(|path| !self.worker.walk.is_found(path));
-        if nothing || above.is_empty() {
-            let starts = self.end()?;
-            self.worker.arena.resize(starts as usize + above.len() + 1, 0);
-            let end = self.end()?;
-            return Ok(Nodes { starts: starts..end, nodes: end..end, parents: end..end, ..Nodes::default() });
+    fn compute_child_stream(&mut self, stream: &'a Stream, parent: StreamId) -> Outcome<StreamNodes> {
+        let parent_nodes = self.cache.streams[parent as usize].nodes.clone();
+        let has_no_match = stream.necessary_path().is_some_and(|path| !self.cache.path_matcher.has_match(path));
+        if has_no_match || parent_nodes.is_empty() {
+            let starts = self.arena_end()?;
+            self.cache.arena.resize(starts as usize + parent_nodes.len() + 1, 0);
+            let end = self.arena_end()?;
+            return Ok(StreamNodes {
+                starts: starts..end,
+                nodes: end..end,
+                parents: end..end,
+                ..StreamNodes::default()
+            });
         }
-        match &stream.route {
-            Route::Climbed(path, steps) if self.strategy >= Strategy::ForWhere => {
+        match &stream.access {
+            AccessMethod::FixedDepthJoin(path, steps) if self.strategy >= Strategy::ForWhere => {
                 let steps = *steps;
-                self.join(parent, above, *path, |execution, node, joined| execution.climb(steps, node, joined))
+                self.join(parent, parent_nodes, *path, |execution, node, buffers| {
+                    execution.join_fixed_depth(steps, node, buffers)
+                })
             }
-            Route::Traced(path, edges) if self.strategy >= Strategy::ForWhere => {
-                self.join(parent, above, *path, |execution, node, joined| execution.trace(node, edges, joined))
+            AccessMethod::VariableDepthJoin(path, edges) if self.strategy >= Strategy::ForWhere => {
+                self.join(parent, parent_nodes, *path, |execution, node, buffers| {
+                    execution.join_variable_depth(node, edges, buffers)
+                })
             }
             _ => {
-                // Node by node.
-                let mut starts = Vec::with_capacity(above.len() + 1);
-                let start = self.end()?;
-                for at in above.clone() {
-                    starts.push(self.end()? - start);
-                    let from = self.node_at(at);
+                // Navigate from each parent binding.
+                let mut starts = Vec::with_capacity(parent_nodes.len() + 1);
+                let start = self.arena_end()?;
+                for offset in parent_nodes.clone() {
+                    starts.push(self.arena_end()? - start);
+                    let from = self.node_at(offset);
                     self.navigate(stream, from)?;
                 }
-                starts.push(self.end()? - start);
-                self.finish(start, &starts)
+                starts.push(self.arena_end()? - start);
+                self.append_grouping(start, &starts)
             }
         }
     }
 
-    /// Puts the index of nodes by binding behind the nodes.
-    fn finish(&mut self, start: u32, starts: &[u32]) -> Outcome<Nodes> {
-        let nodes = start..self.end()?;
+    /// Completes a stream whose nodes fill the arena from `start` on, by appending its `starts` and `parents`.
+    fn append_grouping(&mut self, start: u32, starts: &[u32]) -> Outcome<StreamNodes> {
+        let nodes = start..self.arena_end()?;
         let starts_at = nodes.end;
-        self.worker.arena.extend_from_slice(starts);
-        let parents_at = self.end()?;
+        self.cache.arena.extend_from_slice(starts);
+        let parents_at = self.arena_end()?;
         for (binding, pair) in starts.windows(2).enumerate() {
-            self.worker.arena.extend(std::iter::repeat_n(binding as u32, (pair[1] - pair[0]) as usize));
+            self.cache.arena.extend(std::iter::repeat_n(binding as u32, (pair[1] - pair[0]) as usize));
         }
-        Ok(Nodes { stamp: 0, nodes, starts: starts_at..parents_at, parents: parents_at..self.end()? })
+        Ok(StreamNodes { epoch: 0, nodes, starts: starts_at..parents_at, parents: parents_at..self.arena_end()? })
     }
 
-    /// Joins the nodes of a path with the bindings that they belong to (VLDB 2003 §4: outer-join-select and group-by).
+    /// Joins the matches of a path with the parent's bindings, and groups them by binding (the paper's shared GroupBy).
     ///
-    /// `join_one` adds the pairs of one node. Where bindings do not contain each other, the pairs come in the order of
-    /// the bindings, and joining them is merging; otherwise they are put in order by counting.
+    /// `join_one` adds the pairs of one match. If the bound nodes do not nest, the pairs arrive in the order of the
+    /// bindings, as in a merge join. Otherwise a counting sort orders them.
     fn join(
         &mut self,
         parent: StreamId,
-        above: Range<u32>,
+        parent_nodes: Range<u32>,
         path: PathId,
-        join_one: impl Fn(&Self, NodeId, &mut Joined),
-    ) -> Outcome<Nodes> {
-        let distinct = self.place(parent, above.clone());
-        let mut joined = std::mem::take(&mut self.worker.joined);
-        joined.clear();
-        self.worker.walk.nodes(path, &mut joined.lasts);
-        self.evaluator.charge(joined.lasts.len() as u64 + 1)?;
-        let mut owed = 0;
-        for at in 0..joined.lasts.len() {
-            let (last, before) = (joined.lasts[at], joined.pairs.len());
-            join_one(self, last, &mut joined);
-            let pairs = (joined.pairs.len() - before) as u64;
-            owed += 2 * pairs + u64::from(self.document.node(last).depth) / LEVELS_OF_A_UNIT;
-            // Nested bindings may make more pairs than there is memory for.
-            if owed > MOST_OWED {
-                self.evaluator.charge(std::mem::take(&mut owed))?;
+        join_one: impl Fn(&Self, NodeId, &mut JoinBuffers),
+    ) -> Outcome<StreamNodes> {
+        let distinct = self.build_binding_table(parent, parent_nodes.clone());
+        let mut buffers = std::mem::take(&mut self.cache.join_buffers);
+        buffers.clear();
+        self.cache.path_matcher.nodes(path, &mut buffers.matches);
+        self.evaluator.charge(buffers.matches.len() as u64 + 1)?;
+        let mut uncharged = 0;
+        for offset in 0..buffers.matches.len() {
+            let (matched_node, before) = (buffers.matches[offset], buffers.pairs.len());
+            join_one(self, matched_node, &mut buffers);
+            let pairs = (buffers.pairs.len() - before) as u64;
+            uncharged += 2 * pairs + u64::from(self.document.node(matched_node).depth) / LEVELS_PER_COST_UNIT;
+            // Charge during the loop, since nested bindings can produce more pairs than fit into memory.
+            if uncharged > MAX_UNCHARGED_COST {
+                self.evaluator.charge(std::mem::take(&mut uncharged))?;
             }
         }
-        self.evaluator.charge(owed)?;
-        let count = above.len();
-        let start = self.end()?;
-        joined.starts.resize(count + 1, 0);
-        for (place, _) in &joined.pairs {
-            joined.starts[*place as usize + 1] += 1;
+        self.evaluator.charge(uncharged)?;
+        let count = parent_nodes.len();
+        let start = self.arena_end()?;
+        buffers.starts.resize(count + 1, 0);
+        for (binding, _) in &buffers.pairs {
+            buffers.starts[*binding as usize + 1] += 1;
         }
-        for at in 0..count {
-            joined.starts[at + 1] += joined.starts[at];
+        for offset in 0..count {
+            buffers.starts[offset + 1] += buffers.starts[offset];
         }
-        if joined.in_order {
-            self.worker.arena.extend(joined.pairs.iter().map(|(_, node)| *node));
+        if buffers.in_order {
+            self.cache.arena.extend(buffers.pairs.iter().map(|(_, node)| *node));
         } else {
-            // Nodes stay in document order within each binding.
-            self.worker.arena.resize(start as usize + joined.pairs.len(), 0);
-            joined.fill.extend_from_slice(&joined.starts);
-            for (place, node) in &joined.pairs {
-                let at = &mut joined.fill[*place as usize];
-                self.worker.arena[(start + *at) as usize] = *node;
-                *at += 1;
+            // The sort is stable, so the nodes of each binding stay in document order.
+            self.cache.arena.resize(start as usize + buffers.pairs.len(), 0);
+            buffers.cursors.extend_from_slice(&buffers.starts);
+            for (binding, node) in &buffers.pairs {
+                let offset = &mut buffers.cursors[*binding as usize];
+                self.cache.arena[(start + *offset) as usize] = *node;
+                *offset += 1;
             }
         }
-        let made = if distinct {
-            self.finish(start, &joined.starts)
+        let computed = if distinct {
+            self.append_grouping(start, &buffers.starts)
         } else {
-            // A stream that is itself below another may bind a node more than once; its first binding has the nodes.
-            joined.fill.clear();
-            let first = self.end()?;
-            for at in above {
-                joined.fill.push(self.end()? - first);
-                let place = self.worker.places[self.node_at(at) as usize].1 as usize;
-                let nodes = start + joined.starts[place]..start + joined.starts[place + 1];
+            // A parent that is itself a child stream may bind a node several times. Only the first of those bindings
+            // was joined, so copy its nodes for each of them.
+            buffers.cursors.clear();
+            let first = self.arena_end()?;
+            for offset in parent_nodes {
+                buffers.cursors.push(self.arena_end()? - first);
+                let binding = self.cache.binding_of_node[self.node_at(offset) as usize].1 as usize;
+                let nodes = start + buffers.starts[binding]..start + buffers.starts[binding + 1];
                 self.evaluator.charge(nodes.len() as u64)?;
-                self.worker.arena.extend_from_within(nodes.start as usize..nodes.end as usize);
+                self.cache.arena.extend_from_within(nodes.start as usize..nodes.end as usize);
             }
-            joined.fill.push(self.end()? - first);
-            self.finish(first, &joined.fill)
+            buffers.cursors.push(self.arena_end()? - first);
+            self.append_grouping(first, &buffers.cursors)
         };
-        self.worker.joined = joined;
-        made
+        self.cache.join_buffers = buffers;
+        computed
     }
 
-    /// The path whose nodes a stream's are, if they are joined with their bindings.
+    /// Returns the absolute path of a stream, if the current strategy computes the stream by a join.
     pub(super) fn joined_path(&self, id: StreamId) -> Option<PathId> {
-        match self.operators.stream(id).route {
-            Route::Climbed(path, _) | Route::Traced(path, _) if self.strategy >= Strategy::ForWhere => Some(path),
+        match self.operators.stream(id).access {
+            AccessMethod::FixedDepthJoin(path, _) | AccessMethod::VariableDepthJoin(path, _)
+                if self.strategy >= Strategy::ForWhere =>
+            {
+                Some(path)
+            }
             _ => None,
         }
     }
 
-    /// Gets ready for [`Self::pairs_of`]: the places of the bindings above. False if a node is bound more than once.
-    pub(super) fn place_all(&mut self, parent: StreamId) -> Outcome<bool> {
-        self.compute(parent)?;
-        let above = self.worker.streams[parent as usize].nodes.clone();
-        Ok(self.place(parent, above))
+    /// Computes `parent` and its binding table for [`Self::join_node`]. Returns whether the bound nodes are distinct.
+    pub(super) fn prepare_join(&mut self, parent: StreamId) -> Outcome<bool> {
+        self.compute_stream(parent)?;
+        let parent_nodes = self.cache.streams[parent as usize].nodes.clone();
+        Ok(self.build_binding_table(parent, parent_nodes))
     }
 
-    /// Adds the pairs of one node of a stream's path with the bindings above.
-    pub(super) fn pairs_of(&mut self, id: StreamId, node: NodeId, joined: &mut Joined) {
-        match &self.operators.stream(id).route {
-            Route::Climbed(_, levels) => self.climb(*levels, node, joined),
-            Route::Traced(_, edges) => self.trace(node, edges, joined),
-            Route::Matched(_) | Route::Navigated(_) => {}
+    /// Adds the pairs of one match with the parent bindings to which it belongs.
+    pub(super) fn join_node(&mut self, id: StreamId, node: NodeId, buffers: &mut JoinBuffers) {
+        match &self.operators.stream(id).access {
+            AccessMethod::FixedDepthJoin(_, levels) => self.join_fixed_depth(*levels, node, buffers),
+            AccessMethod::VariableDepthJoin(_, edges) => self.join_variable_depth(node, edges, buffers),
+            AccessMethod::Absolute(_) | AccessMethod::Navigation(_) => {}
         }
     }
 
-    /// Adds the pair of a node with the binding a number of levels above.
-    fn climb(&self, levels: u16, node: NodeId, joined: &mut Joined) {
-        let mut at = node;
+    fn join_fixed_depth(&self, levels: u16, node: NodeId, buffers: &mut JoinBuffers) {
+        let mut ancestor = node;
         for _ in 0..levels {
-            at = self.document.node(at).parent;
+            ancestor = self.document.node(ancestor).parent;
         }
-        self.pair(at, node, joined);
+        self.push_pair_if_bound(ancestor, node, buffers);
     }
 
-    /// Notes for each node that a stream binds which binding that is; whether no node is bound twice.
-    fn place(&mut self, stream: StreamId, bindings: Range<u32>) -> bool {
-        let (placed, work, distinct) = self.worker.placed;
-        if (placed, work) == (stream, self.worker.work) {
+    /// Maps each node of a stream to its first binding, unless the table is current. Returns whether the nodes are
+    /// distinct.
+    fn build_binding_table(&mut self, stream: StreamId, bindings: Range<u32>) -> bool {
+        let (table_stream, epoch, distinct) = self.cache.binding_table_key;
+        if (table_stream, epoch) == (stream, self.cache.epoch) {
             return distinct;
         }
-        self.worker.place_stamp += 1;
-        let stamp = self.worker.place_stamp;
+        self.cache.binding_table_epoch += 1;
+        let table_epoch = self.cache.binding_table_epoch;
         let mut distinct = true;
-        for (place, at) in bindings.enumerate() {
-            let node = self.worker.arena[at as usize];
-            let known = entry(&mut self.worker.places, node, self.document);
-            if known.0 == stamp {
+        for (binding, offset) in bindings.enumerate() {
+            let node = self.cache.arena[offset as usize];
+            let table_entry = node_entry(&mut self.cache.binding_of_node, node, self.document);
+            if table_entry.0 == table_epoch {
                 distinct = false;
             } else {
-                *known = (stamp, place as u32);
+                *table_entry = (table_epoch, binding as u32);
             }
         }
-        self.worker.placed = (stream, self.worker.work, distinct);
+        self.cache.binding_table_key = (stream, self.cache.epoch, distinct);
         distinct
     }
 
-    /// Adds a pair if its first node is bound.
     #[inline]
-    fn pair(&self, binding: NodeId, node: NodeId, joined: &mut Joined) {
-        let known = self.worker.places.get(binding as usize);
-        if let Some((_, place)) = known.copied().filter(|(stamp, _)| *stamp == self.worker.place_stamp) {
-            joined.in_order &= joined.pairs.last().is_none_or(|(last, _)| *last <= place);
-            joined.pairs.push((place, node));
+    fn push_pair_if_bound(&self, ancestor: NodeId, node: NodeId, buffers: &mut JoinBuffers) {
+        let table_entry = self.cache.binding_of_node.get(ancestor as usize);
+        if let Some((_, binding)) = table_entry.copied().filter(|(epoch, _)| *epoch == self.cache.binding_table_epoch) {
+            buffers.in_order &= buffers.pairs.last().is_none_or(|(last, _)| *last <= binding);
+            buffers.pairs.push((binding, node));
         }
     }
 
-    /// Adds the pairs of a node with the bindings from which edges lead to it.
+    /// Pairs a node with every bound ancestor from which `edges` lead to the node.
     ///
-    /// Goes up from the node with the set of edges that may still have to be passed; where none has, is a binding.
-    fn trace(&self, node: NodeId, edges: &[Edge], joined: &mut Joined) {
-        // Bit i: the first i edges are still ahead. Gaps may be passed without a node.
-        let close = |mut set: u64| {
-            for at in (1..=edges.len()).rev() {
-                if set & 1 << at != 0 && edges[at - 1].kind() == EdgeKind::Gap {
-                    set |= 1 << (at - 1);
+    /// The path runs backwards as an NFA while the loop climbs towards the root. Each ancestor at which all edges have
+    /// been consumed is a possible start of the path.
+    fn join_variable_depth(&self, node: NodeId, edges: &[Edge], buffers: &mut JoinBuffers) {
+        // Bit i means that the first i edges remain to be matched. A gap may match no node at all.
+        let skip_gaps = |mut states: u64| {
+            for cursor in (1..=edges.len()).rev() {
+                if states & 1 << cursor != 0 && edges[cursor - 1].kind() == EdgeKind::Gap {
+                    states |= 1 << (cursor - 1);
                 }
             }
-            set
+            states
         };
-        let passes = |at: NodeId, edge: Edge| {
-            let entry = self.document.node(at);
+        let passes = |cursor: NodeId, edge: Edge| {
+            let entry = self.document.node(cursor);
             let kind = match edge.kind() {
                 EdgeKind::Element => NodeKind::Element,
                 EdgeKind::Attribute => NodeKind::Attribute,
@@ -307,26 +304,26 @@ impl<'a> Execution<'a> {
             };
             entry.kind == kind && edge.symbol().is_none_or(|symbol| self.evaluator.symbols().passes(entry.name, symbol))
         };
-        let mut set: u64 = 1 << edges.len();
-        let mut at = node;
+        let mut states: u64 = 1 << edges.len();
+        let mut cursor = node;
         loop {
             let mut next = 0u64;
-            let mut rest = set & !1;
-            while rest != 0 {
-                let ahead = rest.trailing_zeros() as usize;
-                rest &= rest - 1;
-                let edge = edges[ahead - 1];
-                if passes(at, edge) {
-                    next |= 1 << if edge.kind() == EdgeKind::Gap { ahead } else { ahead - 1 };
+            let mut pending = states & !1;
+            while pending != 0 {
+                let edges_left = pending.trailing_zeros() as usize;
+                pending &= pending - 1;
+                let edge = edges[edges_left - 1];
+                if passes(cursor, edge) {
+                    next |= 1 << if edge.kind() == EdgeKind::Gap { edges_left } else { edges_left - 1 };
                 }
             }
-            if at == 0 || next == 0 {
+            if cursor == 0 || next == 0 {
                 return;
             }
-            set = close(next);
-            at = self.document.node(at).parent;
-            if set & 1 != 0 {
-                self.pair(at, node, joined);
+            states = skip_gaps(next);
+            cursor = self.document.node(cursor).parent;
+            if states & 1 != 0 {
+                self.push_pair_if_bound(cursor, node, buffers);
             }
         }
     }

@@ -1,27 +1,30 @@
-//! Conditions: the parts of `where` clauses, each decided for all bindings of a stream.
+//! Conditions: the shared operators into which `where` clauses are compiled.
+//!
+//! They correspond to the semijoins and selections of Diao and Franklin (sections 3.2 and 5.2). This file defines and
+//! interns conditions, and `execute/conditions.rs` decides them.
 
-use super::{Operators, StreamId};
-use crate::program::Program;
+use super::Operators;
+use super::streams::StreamId;
+use crate::evaluate::Program;
 use sardonyx_query::library::number::decimal_to_double;
 use sardonyx_query::syntax::xquery::ast::{CompareOp, Double, Literal};
 use std::hash::BuildHasher;
 use std::sync::Arc;
 
-/// Number of a condition.
-pub type ConditionId = u32;
+pub(crate) type ConditionId = u32;
 
-/// A constant that nodes are compared with.
+/// A literal with which the values of nodes are compared.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub enum Constant {
-    /// A string: texts are compared by code points.
+pub(crate) enum Constant {
+    /// Compared by code points.
     String(Box<str>),
-    /// A number: texts have to be numbers. Zero has no sign.
+    /// The node's text must be numeric, or the comparison fails. Zero is stored without a sign.
     Number(Double),
 }
 
 impl Constant {
-    /// The constant of a literal; literals of one value are one constant.
-    pub fn new(literal: &Literal) -> Constant {
+    /// Normalises a literal, so that `1`, `1.0` and `1e0` become the same constant.
+    pub(crate) fn new(literal: &Literal) -> Constant {
         let number = match literal {
             Literal::String(text) => return Constant::String(text.clone()),
             Literal::Integer(value) => *value as f64,
@@ -33,78 +36,58 @@ impl Constant {
     }
 }
 
-/// A condition on the bindings of a stream.
+/// A test that is true, false or an error for each binding of the stream `base`.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Condition {
-    /// The stream whose bindings it judges.
-    pub base: StreamId,
-    /// What it asks.
-    pub kind: ConditionKind,
+    pub(crate) base: StreamId,
+    pub(crate) kind: ConditionKind,
 }
 
-/// What a condition asks of a binding.
+/// The test of a [`Condition`]. Each stream here is a child of the base stream, and "the nodes" are the child's nodes
+/// that belong to the tested binding.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub enum ConditionKind {
-    /// Whether the stream below has a node for it.
+pub(crate) enum ConditionKind {
     Exists(StreamId),
-    /// Whether some node of the stream below compares so with a constant.
+    /// Some node satisfies the comparison with the constant.
     Compare(StreamId, CompareOp, Constant),
-    /// Whether some node of one stream below compares so with some node of another, both as text.
+    /// Some pair of nodes from the two streams satisfies the comparison, as strings.
     CompareStreams(StreamId, CompareOp, StreamId),
-    /// Whether the only node of the stream below, or the empty text, contains a text.
+    /// The single node contains the text. A missing node counts as the empty string, and several nodes are an error.
     Contains(StreamId, Box<str>),
-    /// The same of that text in lower case, which is made once for all conditions.
+    /// Like `Contains` after `lower-case`, which is computed once for all conditions.
     LowerCaseContains(StreamId, Box<str>),
-    /// Whether the only node of the stream below, or the empty text, starts with a text.
+    /// Like `Contains`, for a prefix.
     StartsWith(StreamId, Box<str>),
-    /// Whether the number of nodes of the stream below compares so with a number.
+    /// The number of nodes satisfies the comparison.
     Count(StreamId, CompareOp, i64),
-    /// Whether a condition does not hold.
     Not(ConditionId),
-    /// Whether all hold, judged from left to right.
+    /// The operands of `And` and `Or` are applied from left to right.
     And(Box<[ConditionId]>),
-    /// Whether one holds, judged from left to right.
     Or(Box<[ConditionId]>),
-    /// Whether a condition on the binding of the stream above holds.
+    /// A condition on the parent stream holds for the parent of the binding.
     Lifted(ConditionId),
-    /// Whatever the evaluator says.
-    Residue(Arc<Program>),
-    /// Whether an expression fails on the document.
+    /// An expression that the evaluator computes for each binding.
+    Residual(Arc<Program>),
+    /// The skeleton of a query raises an error on the document.
     Fails(Arc<Program>),
 }
 
-impl Condition {
-    /// The streams that it looks at.
-    pub fn streams(&self) -> Vec<StreamId> {
-        match self.kind {
-            ConditionKind::Exists(stream)
-            | ConditionKind::Compare(stream, ..)
-            | ConditionKind::Contains(stream, _)
-            | ConditionKind::LowerCaseContains(stream, _)
-            | ConditionKind::StartsWith(stream, _)
-            | ConditionKind::Count(stream, ..) => vec![stream],
-            ConditionKind::CompareStreams(a, _, b) => vec![a, b],
-            _ => Vec::new(),
-        }
-    }
-}
-
 impl Operators {
-    /// The number of a condition, equal ones being one.
-    pub fn intern_condition(&mut self, condition: Condition) -> ConditionId {
+    /// Returns the id of an equal condition, or adds the condition.
+    pub(crate) fn intern_condition(&mut self, condition: Condition) -> ConditionId {
         let hash = self.hasher.hash_one(&condition);
         let conditions = &self.conditions;
-        if let Some(id) = self.condition_numbers.find(hash, |id| conditions[*id as usize] == condition) {
+        if let Some(id) = self.condition_ids.find(hash, |id| conditions[*id as usize] == condition) {
             return *id;
         }
         let id = self.conditions.len() as ConditionId;
         self.conditions.push(condition);
         let (conditions, hasher) = (&self.conditions, &self.hasher);
-        self.condition_numbers.insert_unique(hash, id, |id| hasher.hash_one(&conditions[*id as usize]));
+        self.condition_ids.insert_unique(hash, id, |id| hasher.hash_one(&conditions[*id as usize]));
         id
     }
 
-    /// The conjuncts of a condition.
+    /// Returns the operands of an `And`, or else the condition itself.
     pub(super) fn conjuncts<'c>(&'c self, condition: &'c ConditionId) -> &'c [ConditionId] {
         match &self.condition(*condition).kind {
             ConditionKind::And(members) => members,

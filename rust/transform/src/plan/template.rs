@@ -1,22 +1,97 @@
-//! What can be said of a template without a document.
+//! Templates, which describe the output of a plan, and their static properties.
+//!
+//! A template corresponds to the tags that the message factory of Diao and Franklin (section 2.1) puts around the
+//! selected nodes.
 
-use super::{ContentPart, Operators, Piece, StreamId, TextPart};
-use sardonyx_query::syntax::xquery::ast::{Axis, Expr, NodeTest, Step};
+use super::Operators;
+use super::conditions::ConditionId;
+use super::interned::Interned;
+use super::streams::StreamId;
+use crate::evaluate::Program;
+use sardonyx_query::syntax::xquery::ast::{Axis, ExactName, Expr, NodeTest, OrderKey, Step};
+use std::sync::Arc;
 
-/// Whether a template can be written at once.
-pub fn is_plain(piece: &Piece, operators: &Operators) -> bool {
-    match piece {
-        Piece::Element(element) => {
+/// The output of a query, as a tree whose leaves are filled in from a document.
+///
+/// A template contains no variable names, and refers to operators by id. Queries with equal templates therefore have
+/// equal results, and share one plan.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub(crate) enum Template {
+    /// An element constructor with a constant name.
+    Element(Box<ElementTemplate>),
+    Sequence(Vec<Template>),
+    /// Copies of the stream's nodes that belong to the current binding.
+    Nodes(StreamId),
+    Loop(Box<Loop>),
+    /// An expression that is left to the evaluator. The slot of each enclosing loop's variable is the loop's level,
+    /// starting at 0 for the outermost loop.
+    Residual(Arc<Program>),
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub(crate) struct ElementTemplate {
+    pub(crate) tag: Interned<StartTag>,
+    pub(crate) content: Box<[ContentPart]>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub(crate) struct StartTag {
+    pub(crate) name: ExactName,
+    /// The declared namespaces, as pairs of prefix and URI.
+    pub(crate) namespaces: Vec<(Box<str>, Box<str>)>,
+    pub(crate) attributes: Vec<(ExactName, Vec<AttributePart>)>,
+}
+
+/// A part of a constructed attribute's value.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub(crate) enum AttributePart {
+    Text(Box<str>),
+    /// The string-values of a stream's nodes, separated by spaces.
+    Nodes(StreamId),
+    /// An expression that the evaluator computes and atomises.
+    Residual(Arc<Program>),
+}
+
+/// A part of a constructed element's content.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub(crate) enum ContentPart {
+    Text(Box<str>),
+    /// An enclosed expression or a nested constructor.
+    Template(Template),
+}
+
+/// A FLWOR expression that fills in `body` once for each binding that satisfies all `conditions`.
+///
+/// Several `for` clauses form one loop if each starts at the variable of the previous clause: a binding of the
+/// innermost variable then determines the outer bindings.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub(crate) struct Loop {
+    /// The stream of the innermost variable.
+    pub(crate) stream: StreamId,
+    /// Conditions on `stream`, which are applied from left to right.
+    pub(crate) conditions: Box<[ConditionId]>,
+    pub(crate) order: Box<[OrderKey<Program>]>,
+    /// Interned, because queries often differ only in their conditions.
+    pub(crate) body: Interned<Template>,
+}
+
+/// Whether a template can be serialised without collecting its content first.
+///
+/// That excludes residuals, copied nodes that might be attributes, and a constructed `xml:id`, which must be
+/// normalised.
+pub(crate) fn is_directly_writable(template: &Template, operators: &Operators) -> bool {
+    match template {
+        Template::Element(element) => {
             let parts = element.tag.attributes.iter().flat_map(|(_, parts)| parts);
-            parts.into_iter().all(|part| !matches!(part, TextPart::Residue(_)))
+            parts.into_iter().all(|part| !matches!(part, AttributePart::Residual(_)))
                 && element.tag.attributes.iter().all(|(name, _)| &*name.0.local != "id" || name.0.prefix.is_empty())
                 && element.content.iter().all(|part| match part {
                     ContentPart::Text(_) => true,
-                    ContentPart::Piece(piece) => is_plain(piece, operators),
+                    ContentPart::Template(template) => is_directly_writable(template, operators),
                 })
         }
-        Piece::Sequence(pieces) => pieces.iter().all(|piece| is_plain(piece, operators)),
-        Piece::Nodes(stream) => match &*operators.stream(*stream).expr {
+        Template::Sequence(templates) => templates.iter().all(|template| is_directly_writable(template, operators)),
+        Template::Nodes(stream) => match &*operators.stream(*stream).expr {
             Expr::Path(path) => match path.steps.last() {
                 Some(Step::Axis { axis, test, .. }) => match axis {
                     Axis::Child | Axis::Descendant => true,
@@ -29,31 +104,31 @@ pub fn is_plain(piece: &Piece, operators: &Operators) -> bool {
             },
             _ => false,
         },
-        Piece::Loop(own) => is_plain(&own.body, operators),
-        Piece::Residue(_) => false,
+        Template::Loop(for_loop) => is_directly_writable(&for_loop.body, operators),
+        Template::Residual(_) => false,
     }
 }
 
-/// The streams whose nodes the loops of a template list.
-pub fn listed(piece: &Piece) -> Vec<StreamId> {
-    fn walk(piece: &Piece, inside: bool, found: &mut Vec<StreamId>) {
-        match piece {
-            Piece::Element(element) => {
+/// Returns the streams whose nodes are copied inside the loops of a template, sorted and without duplicates.
+pub(crate) fn return_streams(template: &Template) -> Vec<StreamId> {
+    fn collect(template: &Template, in_loop: bool, streams: &mut Vec<StreamId>) {
+        match template {
+            Template::Element(element) => {
                 for part in &element.content {
-                    if let ContentPart::Piece(piece) = part {
-                        walk(piece, inside, found);
+                    if let ContentPart::Template(template) = part {
+                        collect(template, in_loop, streams);
                     }
                 }
             }
-            Piece::Sequence(pieces) => pieces.iter().for_each(|piece| walk(piece, inside, found)),
-            Piece::Nodes(stream) if inside => found.push(*stream),
-            Piece::Loop(own) => walk(&own.body, true, found),
-            Piece::Nodes(_) | Piece::Residue(_) => {}
+            Template::Sequence(templates) => templates.iter().for_each(|template| collect(template, in_loop, streams)),
+            Template::Nodes(stream) if in_loop => streams.push(*stream),
+            Template::Loop(for_loop) => collect(&for_loop.body, true, streams),
+            Template::Nodes(_) | Template::Residual(_) => {}
         }
     }
-    let mut found = Vec::new();
-    walk(piece, false, &mut found);
-    found.sort_unstable();
-    found.dedup();
-    found
+    let mut streams = Vec::new();
+    collect(template, false, &mut streams);
+    streams.sort_unstable();
+    streams.dedup();
+    streams
 }

@@ -1,27 +1,27 @@
-//! Parts of documents: what transformations look at, and documents without the rest.
+//! Early projection: removes the nodes that no downstream transformation reads (ONYX, Diao et al., VLDB 2004, section
+//! 4.2.2).
 //!
-//! A link between sites carries only what somebody behind it needs (ONYX, Diao et al., VLDB 2004, section 4.2.2: early
-//! projection). [`needs`] finds the paths of a transformation, as Marian and Siméon do in
-//! "Projecting XML documents" (VLDB 2003). A [`Projection`] holds those of many, and writes documents without the other
-//! nodes. Transformations give the same on the part as on the whole document.
+//! [`needs()`] finds the paths that a query reads, as in Marian and Siméon, "Projecting XML documents" (VLDB 2003). A
+//! [`Projection`] combines the paths of many queries, and writes documents without the other nodes. Each of those
+//! queries has the same result on the projected document as on the original.
 //!
-//! What a transformation needs is a set of lines:
+//! Sites exchange the paths as lines of text:
 //!
-//! | line | says |
+//! | line | meaning |
 //! |---|---|
-//! | `/feed/title#` | these nodes, with all that is in them |
-//! | `/feed/entry/@id` | these nodes alone, and what is around them |
-//! | `/feed/entry?/title#` | the same for items, `/feed/entry`, that are looked at one by one |
-//! | `/feed/entry?` and a condition | items at which it is false are of no use |
+//! | `/feed/title#` | keep these nodes with their subtrees |
+//! | `/feed/entry/@id` | keep only these nodes and their ancestors |
+//! | `/feed/entry?/title#` | `?` marks each `entry` as an *item*, which the query tests separately |
+//! | `/feed/entry?`, a tab and a condition | the query ignores the items at which the condition is false |
 //!
-//! An item stays away if no condition holds there and nobody needs anything in it for another reason. Else it has all
-//! that anybody needs: a condition that was false on the whole item could hold on a part of it.
+//! An item is dropped if all its conditions are false, and no other path needs a node inside it. Otherwise it keeps the
+//! nodes that any query needs, even a query whose condition is false: on a partial item, that condition could become
+//! true.
 
 mod needs;
+mod paths;
 mod project;
-mod routes;
-mod write;
+pub(crate) mod write;
 
 pub use needs::needs;
 pub use project::Projection;
-pub(crate) use write::{Added, Selection};

@@ -1,12 +1,13 @@
-//! What a transformation needs of documents.
+//! Finds the projection paths of a query by abstract interpretation.
 //!
-//! Each expression has routes to the nodes that its value may hold. Nodes that a query finds are noted; where it reads or
-//! gives out their text, all that is in them is noted, too. Routes may lead to more nodes than the query's paths, never
-//! to fewer: conditions are left out, and of parents and siblings only names are known.
+//! The abstract value of an expression is a set of paths that covers all nodes that the expression may return. Nodes
+//! that the query selects must be kept. If the query reads their text or copies them, their subtrees must be kept too.
+//! The paths may cover too many nodes but never too few: they have no predicates, and know parents and siblings only by
+//! name.
 
-use super::routes::{Route, Test, Way, condition_line};
-use crate::evaluate::{conditions_of, is_condition};
-use crate::item_filter;
+use super::paths::{ProjectionAxis, ProjectionPath, ProjectionTest, condition_line};
+use crate::analysis::selecting::{binding_predicates, is_non_positional};
+use crate::filters::item_filter;
 use sardonyx_query::ir::cells::Axis;
 use sardonyx_query::ir::display::texts;
 use sardonyx_query::ir::symbols::Symbols;
@@ -15,173 +16,175 @@ use sardonyx_query::syntax::xquery::ast::{Clause, Expr, Flwor, Function, Module,
 use sardonyx_query::syntax::xquery::calls::{passes_on, reads_focus};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Who needs more than so many lines, or has longer routes or more of them in one value, gets whole documents.
-const MOST_LINES: usize = 200;
-const MOST_STEPS: usize = 40;
-const MOST_ROUTES: usize = 40;
-/// Longer conditions of items are left out.
-const MOST_CONDITION_BYTES: usize = 1000;
+/// A query that exceeds one of these three limits receives whole documents.
+const MAX_LINES: usize = 200;
+const MAX_STEPS: usize = 40;
+const MAX_PATHS_PER_VALUE: usize = 40;
+/// A longer item condition is omitted, so that all its items are kept.
+const MAX_CONDITION_BYTES: usize = 1000;
 
-/// What a transformation needs, as lines; `None` if that is everything.
+/// Returns the projection lines of a query, or `None` if the query needs the whole document.
 pub fn needs(module: &Module) -> Option<Vec<String>> {
-    let mut finder = Finder {
-        slots: vec![Nodes::new(); module.slots as usize],
-        noted: BTreeMap::new(),
+    let mut collector = PathCollector {
+        variables: vec![PathSet::new(); module.slots as usize],
+        required: BTreeMap::new(),
         conditions: BTreeSet::new(),
         is_focused: false,
     };
-    let result = finder.value(&module.body, &Nodes::from([Route::default()])).ok()?;
-    finder.note_whole(&result).ok()?;
-    let lines = finder.noted.iter().map(|(route, is_whole)| route.written() + if *is_whole { "#" } else { "" });
-    Some(lines.chain(finder.conditions).collect())
+    let result = collector.analyze(&module.body, &PathSet::from([ProjectionPath::default()])).ok()?;
+    collector.require_subtrees(&result).ok()?;
+    let lines = collector
+        .required
+        .iter()
+        .map(|(projection_path, keeps_subtree)| projection_path.to_line() + if *keeps_subtree { "#" } else { "" });
+    Some(lines.chain(collector.conditions).collect())
 }
 
-/// Routes to the nodes that a value may hold. Values that are no nodes have none.
-type Nodes = BTreeSet<Route>;
+/// Paths that cover the nodes of a value. The set is empty for atomic values and constructed nodes.
+type PathSet = BTreeSet<ProjectionPath>;
 
-/// The query needs whole documents.
-struct Everything;
+struct NeedsWholeDocument;
 
-type Found<T> = Result<T, Everything>;
+type Analysis<T> = Result<T, NeedsWholeDocument>;
 
-struct Finder {
-    slots: Vec<Nodes>,
-    /// Nodes that are needed, and whether all is that is in them.
-    noted: BTreeMap<Route, bool>,
+/// Accumulates the paths and item conditions of one query. `variables` has the abstract value of each slot.
+struct PathCollector {
+    variables: Vec<PathSet>,
+    /// The paths to keep, each with whether its subtrees are needed.
+    required: BTreeMap<ProjectionPath, bool>,
     conditions: BTreeSet<String>,
-    /// Whether the context item is one that the query chose, and so perhaps not the document.
+    /// Whether a predicate or step has changed the context item, which otherwise is the document.
     is_focused: bool,
 }
 
-impl Finder {
-    fn note_as(&mut self, nodes: &Nodes, is_whole: bool) -> Found<()> {
-        for route in nodes.iter().filter(|route| !route.steps.is_empty()) {
-            *self.noted.entry(route.clone()).or_default() |= is_whole && route.may_hold();
+impl PathCollector {
+    fn require(&mut self, nodes: &PathSet, keeps_subtree: bool) -> Analysis<()> {
+        for projection_path in nodes.iter().filter(|projection_path| !projection_path.steps.is_empty()) {
+            *self.required.entry(projection_path.clone()).or_default() |=
+                keeps_subtree && projection_path.may_have_children();
         }
-        if self.noted.len() > MOST_LINES { Err(Everything) } else { Ok(()) }
+        if self.required.len() > MAX_LINES { Err(NeedsWholeDocument) } else { Ok(()) }
     }
 
-    /// Notes that nodes have to be there.
-    fn note(&mut self, nodes: &Nodes) -> Found<()> {
-        self.note_as(nodes, false)
+    fn require_nodes(&mut self, nodes: &PathSet) -> Analysis<()> {
+        self.require(nodes, false)
     }
 
-    /// Notes nodes whose text is read, or that are given out.
-    fn note_whole(&mut self, nodes: &Nodes) -> Found<()> {
-        let is_document = |route: &Route| match &route.steps[..] {
+    /// Keeps nodes with all their content. For the document or its root element, that leaves nothing to remove.
+    fn require_subtrees(&mut self, nodes: &PathSet) -> Analysis<()> {
+        let is_document = |projection_path: &ProjectionPath| match &projection_path.steps[..] {
             [] => true,
-            [only] => only.way == Way::Child && route.may_hold(),
+            [only] => only.axis == ProjectionAxis::Child && projection_path.may_have_children(),
             _ => false,
         };
-        if nodes.iter().any(is_document) { Err(Everything) } else { self.note_as(nodes, true) }
+        if nodes.iter().any(is_document) { Err(NeedsWholeDocument) } else { self.require(nodes, true) }
     }
 
-    /// The nodes of an expression's value, which are noted.
-    fn value(&mut self, expr: &Expr, focus: &Nodes) -> Found<Nodes> {
+    /// Records the nodes that an expression needs, and returns the paths of its value. `focus` covers the context item.
+    fn analyze(&mut self, expr: &Expr, focus: &PathSet) -> Analysis<PathSet> {
         match expr {
             Expr::Literal(_) | Expr::Comment(_) | Expr::ProcessingInstruction(..) => {}
-            Expr::Root => return Ok(Nodes::from([Route::default()])),
+            Expr::Root => return Ok(PathSet::from([ProjectionPath::default()])),
             Expr::Context => return Ok(focus.clone()),
-            Expr::Variable(slot) => return Ok(self.slots[*slot as usize].clone()),
+            Expr::Variable(slot) => return Ok(self.variables[*slot as usize].clone()),
             Expr::Sequence(members) => {
-                let mut all = Nodes::new();
+                let mut paths = PathSet::new();
                 for member in members {
-                    all.extend(self.value(member, focus)?);
+                    paths.extend(self.analyze(member, focus)?);
                 }
-                return Ok(all);
+                return Ok(paths);
             }
             Expr::Combine(_, a, b) => {
-                let mut both = self.value(a, focus)?;
-                both.extend(self.value(b, focus)?);
-                return Ok(both);
+                let mut union = self.analyze(a, focus)?;
+                union.extend(self.analyze(b, focus)?);
+                return Ok(union);
             }
-            Expr::If(condition, yes, no) => {
-                self.value(condition, focus)?;
-                let mut both = self.value(yes, focus)?;
-                both.extend(self.value(no, focus)?);
-                return Ok(both);
+            Expr::If(condition, then_branch, else_branch) => {
+                self.analyze(condition, focus)?;
+                let mut union = self.analyze(then_branch, focus)?;
+                union.extend(self.analyze(else_branch, focus)?);
+                return Ok(union);
             }
             Expr::Switch(switch) => {
-                self.text(&switch.operand, focus)?;
-                let mut all = self.value(&switch.default, focus)?;
+                self.analyze_content(&switch.operand, focus)?;
+                let mut paths = self.analyze(&switch.default, focus)?;
                 for (values, result) in &switch.cases {
-                    values.iter().try_for_each(|value| self.text(value, focus))?;
-                    all.extend(self.value(result, focus)?);
+                    values.iter().try_for_each(|value| self.analyze_content(value, focus))?;
+                    paths.extend(self.analyze(result, focus)?);
                 }
-                return Ok(all);
+                return Ok(paths);
             }
-            Expr::Flwor(flwor) => return self.flwor(flwor, focus),
+            Expr::Flwor(flwor) => return self.analyze_flwor(flwor, focus),
             Expr::Path(path) => {
-                let nodes = self.path(path, 0, focus)?;
-                self.note(&nodes)?;
+                let nodes = self.analyze_path(path, 0, focus)?;
+                self.require_nodes(&nodes)?;
                 return Ok(nodes);
             }
             Expr::Filter(primary, predicates) => {
-                let nodes = self.value(primary, focus)?;
+                let nodes = self.analyze(primary, focus)?;
                 for predicate in predicates {
-                    self.focused(predicate, &nodes)?;
+                    self.analyze_in_focus(predicate, &nodes)?;
                 }
                 return Ok(nodes);
             }
-            Expr::Map(items, each) => {
-                let nodes = self.value(items, focus)?;
-                return self.focused(each, &nodes);
+            Expr::Map(items, mapping) => {
+                let nodes = self.analyze(items, focus)?;
+                return self.analyze_in_focus(mapping, &nodes);
             }
-            Expr::Typed(TypeOp::Treat, operand, _) => return self.value(operand, focus),
+            Expr::Typed(TypeOp::Treat, operand, _) => return self.analyze(operand, focus),
             Expr::Typed(TypeOp::InstanceOf, operand, _) => {
-                self.value(operand, focus)?;
+                self.analyze(operand, focus)?;
             }
-            Expr::Typed(TypeOp::Cast | TypeOp::Castable, operand, _) => self.text(operand, focus)?,
+            Expr::Typed(TypeOp::Cast | TypeOp::Castable, operand, _) => self.analyze_content(operand, focus)?,
             Expr::Quantified { bindings, satisfies, .. } => {
                 for (slot, sequence) in bindings {
-                    self.slots[*slot as usize] = self.value(sequence, focus)?;
+                    self.variables[*slot as usize] = self.analyze(sequence, focus)?;
                 }
-                self.value(satisfies, focus)?;
+                self.analyze(satisfies, focus)?;
             }
             Expr::Or(a, b) | Expr::And(a, b) => {
-                self.value(a, focus)?;
-                self.value(b, focus)?;
+                self.analyze(a, focus)?;
+                self.analyze(b, focus)?;
             }
             Expr::Compare(comparison, a, b) => {
                 use sardonyx_query::syntax::xquery::ast::Comparison::{After, Before, Same};
                 for operand in [a, b] {
-                    let nodes = self.value(operand, focus)?;
+                    let nodes = self.analyze(operand, focus)?;
                     if !matches!(comparison, Same | Before | After) {
-                        self.note_whole(&nodes)?;
+                        self.require_subtrees(&nodes)?;
                     }
                 }
             }
             Expr::Arithmetic(_, a, b) | Expr::Range(a, b) => {
-                self.text(a, focus)?;
-                self.text(b, focus)?;
+                self.analyze_content(a, focus)?;
+                self.analyze_content(b, focus)?;
             }
             Expr::Negate(_) | Expr::Element(_) | Expr::ComputedAttribute(..) | Expr::ComputedText(_) => {
-                expr.operands_ref().into_iter().try_for_each(|(operand, _)| self.text(operand, focus))?;
+                expr.operands_ref().into_iter().try_for_each(|(operand, _)| self.analyze_content(operand, focus))?;
             }
-            Expr::Call(function, arguments) => return self.call(*function, arguments, focus),
+            Expr::Call(function, arguments) => return self.analyze_call(*function, arguments, focus),
         }
-        Ok(Nodes::new())
+        Ok(PathSet::new())
     }
 
-    /// The same with a context item of its own.
-    fn focused(&mut self, expr: &Expr, focus: &Nodes) -> Found<Nodes> {
-        let around = std::mem::replace(&mut self.is_focused, true);
-        let nodes = self.value(expr, focus);
-        self.is_focused = around;
+    fn analyze_in_focus(&mut self, expr: &Expr, focus: &PathSet) -> Analysis<PathSet> {
+        let was_focused = std::mem::replace(&mut self.is_focused, true);
+        let nodes = self.analyze(expr, focus);
+        self.is_focused = was_focused;
         nodes
     }
 
-    /// Notes an expression whose nodes are read or copied.
-    fn text(&mut self, expr: &Expr, focus: &Nodes) -> Found<()> {
-        let nodes = self.value(expr, focus)?;
-        self.note_whole(&nodes)
+    /// Analyses an expression whose nodes are atomised or copied.
+    fn analyze_content(&mut self, expr: &Expr, focus: &PathSet) -> Analysis<()> {
+        let nodes = self.analyze(expr, focus)?;
+        self.require_subtrees(&nodes)
     }
 
-    fn call(&mut self, function: Function, arguments: &[Expr], focus: &Nodes) -> Found<Nodes> {
+    fn analyze_call(&mut self, function: Function, arguments: &[Expr], focus: &PathSet) -> Analysis<PathSet> {
         match function {
             _ if function.arity() == (0, 0) => {}
-            // They read attributes that no path leads to.
-            Function::Id | Function::Lang => return Err(Everything),
+            // These functions read attributes that no path of the query names.
+            Function::Id | Function::Lang => return Err(NeedsWholeDocument),
             Function::Boolean
             | Function::Not
             | Function::Count
@@ -191,209 +194,218 @@ impl Finder {
             | Function::LocalName
             | Function::NamespaceUri => {
                 for argument in arguments {
-                    self.value(argument, focus)?;
+                    self.analyze(argument, focus)?;
                 }
             }
             Function::Root => {
-                // Without a node there is none above it.
+                // The argument must be kept, since the root of an empty sequence is empty.
                 for argument in arguments {
-                    self.value(argument, focus)?;
+                    self.analyze(argument, focus)?;
                 }
-                return Ok(Nodes::from([Route::default()]));
+                return Ok(PathSet::from([ProjectionPath::default()]));
             }
-            _ if reads_focus(function, arguments.len()) => self.note_whole(focus)?,
-            // All others read the texts of what they do not return.
+            _ if reads_focus(function, arguments.len()) => self.require_subtrees(focus)?,
+            // Other functions read the text of every argument that they do not pass through.
             _ => {
-                let mut returned = Nodes::new();
-                for (at, argument) in arguments.iter().enumerate() {
-                    if passes_on(function, at) {
-                        returned.extend(self.value(argument, focus)?);
+                let mut returned = PathSet::new();
+                for (index, argument) in arguments.iter().enumerate() {
+                    if passes_on(function, index) {
+                        returned.extend(self.analyze(argument, focus)?);
                     } else {
-                        self.text(argument, focus)?;
+                        self.analyze_content(argument, focus)?;
                     }
                 }
                 return Ok(returned);
             }
         }
-        Ok(Nodes::new())
+        Ok(PathSet::new())
     }
 
-    /// The nodes of a path, of whose last step the last `left` predicates are not looked at. They are not noted yet.
-    fn path(&mut self, path: &Path, left: usize, focus: &Nodes) -> Found<Nodes> {
-        let mut nodes = self.value(&path.start, focus)?;
+    /// Analyses a path without the last `omitted_predicates` predicates of its last step. The caller must require the
+    /// returned paths.
+    fn analyze_path(&mut self, path: &Path, omitted_predicates: usize, focus: &PathSet) -> Analysis<PathSet> {
+        let mut nodes = self.analyze(&path.start, focus)?;
         let mut steps = path.steps.iter().peekable();
-        let mut is_below = false;
+        let mut after_double_slash = false;
         while let Some(step) = steps.next() {
             match step {
                 Step::Axis { axis: Axis::DescendantOrSelf, test: NodeTest::Node, predicates }
                     if predicates.is_empty() && matches!(steps.peek(), Some(Step::Axis { axis: Axis::Child, .. })) =>
                 {
-                    is_below = true;
+                    after_double_slash = true;
                 }
                 Step::Axis { axis, test, predicates } => {
-                    let axis = if std::mem::take(&mut is_below) { Axis::Descendant } else { *axis };
-                    nodes = self.step(&nodes, axis, test)?;
-                    let count = predicates.len() - if steps.peek().is_none() { left } else { 0 };
-                    self.predicates(&mut nodes, &predicates[..count])?;
+                    let axis = if std::mem::take(&mut after_double_slash) { Axis::Descendant } else { *axis };
+                    nodes = self.analyze_step(&nodes, axis, test)?;
+                    let count = predicates.len() - if steps.peek().is_none() { omitted_predicates } else { 0 };
+                    self.analyze_predicates(&mut nodes, &predicates[..count])?;
                 }
                 Step::Expr(expr) => {
-                    self.note(&nodes)?;
-                    nodes = self.focused(expr, &nodes)?;
+                    self.require_nodes(&nodes)?;
+                    nodes = self.analyze_in_focus(expr, &nodes)?;
                 }
             }
         }
         Ok(nodes)
     }
 
-    fn predicates(&mut self, nodes: &mut Nodes, predicates: &[Expr]) -> Found<()> {
+    fn analyze_predicates(&mut self, nodes: &mut PathSet, predicates: &[Expr]) -> Analysis<()> {
         let Some(first) = predicates.first() else { return Ok(()) };
-        if predicates.iter().all(is_condition) {
-            // Another one may fail before a later one is false.
-            self.mark(nodes, std::slice::from_ref(first), None);
+        if predicates.iter().all(is_non_positional) {
+            // Only the first predicate is used, since it may fail before a later predicate rejects the node.
+            self.mark_items(nodes, std::slice::from_ref(first), None);
         }
-        self.note(nodes)?;
+        self.require_nodes(nodes)?;
         for predicate in predicates {
-            self.focused(predicate, nodes)?;
+            self.analyze_in_focus(predicate, nodes)?;
         }
         Ok(())
     }
 
-    fn step(&mut self, nodes: &Nodes, axis: Axis, test: &NodeTest) -> Found<Nodes> {
+    fn analyze_step(&mut self, nodes: &PathSet, axis: Axis, test: &NodeTest) -> Analysis<PathSet> {
         let is_down =
             matches!(axis, Axis::Attribute | Axis::Child | Axis::Descendant | Axis::DescendantOrSelf | Axis::SelfAxis);
         if !is_down {
-            // Nodes that only lead down are there if those are that they lead to; these have to be there themselves.
-            self.note(nodes)?;
+            // A downward step keeps its origin as an ancestor of its target. Other steps must keep the origin
+            // explicitly.
+            self.require_nodes(nodes)?;
         }
-        let wanted = test_of(axis, test);
-        let mut found = Nodes::new();
-        for route in nodes {
-            let mut add = |route: &Route, way| {
-                if let Some(test) = wanted.clone().filter(|_| route.may_hold()) {
-                    found.insert(route.with(way, test));
+        let step_test = projection_test(axis, test);
+        let mut reached = PathSet::new();
+        for projection_path in nodes {
+            let mut add = |projection_path: &ProjectionPath, step_axis| {
+                if let Some(test) = step_test.clone().filter(|_| projection_path.may_have_children()) {
+                    reached.insert(projection_path.with_step(step_axis, test));
                 }
             };
             match axis {
-                Axis::Attribute => add(route, Way::Attribute),
-                Axis::Child => add(route, Way::Child),
-                Axis::Descendant => add(route, Way::Descendant),
+                Axis::Attribute => add(projection_path, ProjectionAxis::Attribute),
+                Axis::Child => add(projection_path, ProjectionAxis::Child),
+                Axis::Descendant => add(projection_path, ProjectionAxis::Descendant),
                 Axis::DescendantOrSelf => {
-                    add(route, Way::Descendant);
-                    found.insert(route.clone());
+                    add(projection_path, ProjectionAxis::Descendant);
+                    reached.insert(projection_path.clone());
                 }
                 Axis::SelfAxis => {
-                    found.insert(route.clone());
+                    reached.insert(projection_path.clone());
                 }
-                Axis::Parent => found.extend(route.parents()),
+                Axis::Parent => reached.extend(projection_path.parents()),
                 Axis::Ancestor | Axis::AncestorOrSelf => {
                     if axis == Axis::AncestorOrSelf {
-                        found.insert(route.clone());
+                        reached.insert(projection_path.clone());
                     }
-                    let mut open = route.parents();
-                    while let Some(above) = open.pop() {
-                        if found.insert(above.clone()) {
-                            open.extend(above.parents());
+                    let mut pending = projection_path.parents();
+                    while let Some(parent) = pending.pop() {
+                        if reached.insert(parent.clone()) {
+                            pending.extend(parent.parents());
                         }
                     }
                 }
                 Axis::FollowingSibling | Axis::PrecedingSibling => {
-                    route.parents().iter().for_each(|above| add(above, Way::Child));
+                    projection_path.parents().iter().for_each(|parent| add(parent, ProjectionAxis::Child));
                 }
-                Axis::Following | Axis::Preceding => add(&Route::default(), Way::Descendant),
-                Axis::Namespace => return Err(Everything),
+                Axis::Following | Axis::Preceding => add(&ProjectionPath::default(), ProjectionAxis::Descendant),
+                Axis::Namespace => return Err(NeedsWholeDocument),
             }
         }
-        let is_long = |route: &Route| route.steps.len() > MOST_STEPS;
-        if found.len() > MOST_ROUTES || found.iter().any(is_long) { Err(Everything) } else { Ok(found) }
+        let is_long = |projection_path: &ProjectionPath| projection_path.steps.len() > MAX_STEPS;
+        if reached.len() > MAX_PATHS_PER_VALUE || reached.iter().any(is_long) {
+            Err(NeedsWholeDocument)
+        } else {
+            Ok(reached)
+        }
     }
 
-    fn flwor(&mut self, flwor: &Flwor, focus: &Nodes) -> Found<Nodes> {
+    fn analyze_flwor(&mut self, flwor: &Flwor, focus: &PathSet) -> Analysis<PathSet> {
         for (number, clause) in flwor.clauses.iter().enumerate() {
             match clause {
                 Clause::For { slot, position: None, sequence: sequence @ Expr::Path(path) } => {
-                    let conditions = conditions_of(sequence);
-                    let mut nodes = self.path(path, conditions.len(), focus)?;
-                    let rest = (!self.is_focused).then_some((*slot, &flwor.clauses[number + 1..]));
-                    self.mark(&mut nodes, conditions, rest);
-                    self.note(&nodes)?;
+                    let conditions = binding_predicates(sequence);
+                    let mut nodes = self.analyze_path(path, conditions.len(), focus)?;
+                    let loop_tail = (!self.is_focused).then_some((*slot, &flwor.clauses[number + 1..]));
+                    self.mark_items(&mut nodes, conditions, loop_tail);
+                    self.require_nodes(&nodes)?;
                     for condition in conditions {
-                        self.focused(condition, &nodes)?;
+                        self.analyze_in_focus(condition, &nodes)?;
                     }
-                    self.slots[*slot as usize] = nodes;
+                    self.variables[*slot as usize] = nodes;
                 }
                 Clause::For { slot, sequence: value, .. } | Clause::Let { slot, value } => {
-                    self.slots[*slot as usize] = self.value(value, focus)?;
+                    self.variables[*slot as usize] = self.analyze(value, focus)?;
                 }
                 Clause::Where(condition) => {
-                    self.value(condition, focus)?;
+                    self.analyze(condition, focus)?;
                 }
                 Clause::OrderBy(keys) => {
                     for key in keys {
-                        self.text(&key.key, focus)?;
+                        self.analyze_content(&key.key, focus)?;
                     }
                 }
                 Clause::GroupBy(grouping) => {
-                    grouping.keys.iter().try_for_each(|(_, key)| self.text(key, focus))?;
+                    grouping.keys.iter().try_for_each(|(_, key)| self.analyze_content(key, focus))?;
                     for (slot, before) in &grouping.others {
-                        self.slots[*slot as usize] = self.value(before, focus)?;
+                        self.variables[*slot as usize] = self.analyze(before, focus)?;
                     }
                 }
             }
         }
-        self.value(&flwor.result, focus)
+        self.analyze(&flwor.result, focus)
     }
 
-    /// Makes items of nodes that are of use only where conditions hold, if that can be said in a filter.
-    fn mark(&mut self, nodes: &mut Nodes, conditions: &[Expr], rest: Option<(Slot, &[Clause])>) {
-        if nodes.iter().all(|route| route.item > 0) {
+    /// Marks the nodes as items and records their condition, if it can be written in XPath 1.0. A path has at most one
+    /// item mark, the outermost. The arguments are those of [`item_filter`].
+    fn mark_items(&mut self, nodes: &mut PathSet, conditions: &[Expr], loop_tail: Option<(Slot, &[Clause])>) {
+        if nodes.iter().all(|projection_path| projection_path.item_depth > 0) {
             return;
         }
         let mut symbols = Symbols::default();
-        let Some(filter) = item_filter(conditions, rest, &mut symbols) else { return };
+        let Some(filter) = item_filter(conditions, loop_tail, &mut symbols) else { return };
         let Some((texts, uris)) = texts(&[(filter.query(), &filter.constants)], &symbols) else { return };
         let prefixes: Vec<String> = (1..=uris.len()).map(|number| format!("n{number}")).collect();
         let namespaces: Vec<(&str, &str)> =
             prefixes.iter().map(String::as_str).zip(uris.iter().map(String::as_str)).collect();
         let context = StaticContext { namespaces: &namespaces, ..StaticContext::default() };
-        let can_be_read = Parser::default().parse(&texts[0], &context, &mut Symbols::default()).is_ok();
-        if !can_be_read || texts[0].len() > MOST_CONDITION_BYTES {
+        let is_parsable = Parser::default().parse(&texts[0], &context, &mut Symbols::default()).is_ok();
+        if !is_parsable || texts[0].len() > MAX_CONDITION_BYTES {
             return;
         }
         *nodes = std::mem::take(nodes)
             .into_iter()
-            .map(|mut route| {
-                if route.item == 0 && !route.steps.is_empty() {
-                    route.item = route.steps.len();
-                    self.conditions.insert(condition_line(&route, &texts[0], &uris));
+            .map(|mut projection_path| {
+                if projection_path.item_depth == 0 && !projection_path.steps.is_empty() {
+                    projection_path.item_depth = projection_path.steps.len();
+                    self.conditions.insert(condition_line(&projection_path, &texts[0], &uris));
                 }
-                route
+                projection_path
             })
             .collect();
     }
 }
 
-/// What a step down asks of nodes; `None` if there are none.
-fn test_of(axis: Axis, test: &NodeTest) -> Option<Test> {
-    let name =
-        |uri: Option<&str>, local: Option<&str>| Test::Name { uri: uri.map(Into::into), local: local.map(Into::into) };
+/// Converts a node test. Returns `None` if no child, descendant or attribute on the axis can pass it.
+fn projection_test(axis: Axis, test: &NodeTest) -> Option<ProjectionTest> {
+    let name = |uri: Option<&str>, local: Option<&str>| ProjectionTest::Name {
+        uri: uri.map(Into::into),
+        local: local.map(Into::into),
+    };
     let is_attribute = axis == Axis::Attribute;
     Some(match test {
-        NodeTest::Node if is_attribute => Test::ANY,
-        NodeTest::Any => Test::ANY,
-        NodeTest::Name(wanted) => name(Some(&wanted.uri), Some(&wanted.local)),
+        NodeTest::Node if is_attribute => ProjectionTest::ANY,
+        NodeTest::Any => ProjectionTest::ANY,
+        NodeTest::Name(tested_name) => name(Some(&tested_name.uri), Some(&tested_name.local)),
         NodeTest::Namespace(uri) => name(Some(uri), None),
         NodeTest::Local(local) => name(None, Some(local)),
-        NodeTest::Attribute(wanted) if is_attribute => {
-            wanted.as_ref().map_or(Test::ANY, |wanted| name(Some(&wanted.uri), Some(&wanted.local)))
-        }
+        NodeTest::Attribute(tested_name) if is_attribute => tested_name
+            .as_ref()
+            .map_or(ProjectionTest::ANY, |tested_name| name(Some(&tested_name.uri), Some(&tested_name.local))),
         _ if is_attribute => return None,
-        NodeTest::Element(wanted) => {
-            wanted.as_ref().map_or(Test::ANY, |wanted| name(Some(&wanted.uri), Some(&wanted.local)))
-        }
-        NodeTest::Node => Test::Node,
-        NodeTest::Text => Test::Text,
-        NodeTest::Comment => Test::Comment,
-        NodeTest::ProcessingInstruction(_) => Test::Instruction,
+        NodeTest::Element(tested_name) => tested_name
+            .as_ref()
+            .map_or(ProjectionTest::ANY, |tested_name| name(Some(&tested_name.uri), Some(&tested_name.local))),
+        NodeTest::Node => ProjectionTest::Node,
+        NodeTest::Text => ProjectionTest::Text,
+        NodeTest::Comment => ProjectionTest::Comment,
+        NodeTest::ProcessingInstruction(_) => ProjectionTest::Instruction,
         NodeTest::Attribute(_) | NodeTest::Document => return None,
     })
 }

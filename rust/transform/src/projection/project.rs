@@ -1,10 +1,14 @@
-//! Which nodes of a document are needed.
+//! Decides which nodes of a document a projection keeps.
 //!
-//! One walk follows all routes at once: a *set* is where they stand at an element, and is found once for each name below
-//! each other set. What begins nowhere inside an element is passed over with it.
+//! One walk follows all paths at once, with a DFA that is built lazily for the document. A DFA state is a set of
+//! positions in the paths, and each transition is computed once for each node name. A subtree in which no path can
+//! continue is skipped.
+//!
+//! An item whose conditions are all false is marked like any other subtree. Its marks are erased at its end, unless
+//! another path has needed a node inside it.
 
-use super::routes::{Line, Route, Test, Way};
-use super::write::Selection;
+use super::paths::{ProjectionAxis, ProjectionLine, ProjectionPath, ProjectionStep, ProjectionTest};
+use super::write::KeptNodes;
 use foldhash::fast::FixedState;
 use hashbrown::HashMap;
 use sardonyx_document::{Document, NodeId, NodeKind};
@@ -14,307 +18,320 @@ use sardonyx_query::ir::symbols::{DocumentSymbols, Symbols};
 use sardonyx_query::syntax::xpath::parser::{Parser, StaticContext};
 use std::collections::BTreeMap;
 
-/// What a node is kept with.
-pub(super) const NOTHING: u8 = 0;
-/// The node and what it is inside of.
-pub(super) const ALONE: u8 = 1;
-/// The node with all that is in it.
-pub(super) const WHOLE: u8 = 2;
+/// The marks of nodes, ordered so that the maximum of two marks satisfies both.
+pub(super) const DROP: u8 = 0;
+/// Keep the node and its ancestors.
+pub(super) const KEEP_NODE: u8 = 1;
+pub(super) const KEEP_SUBTREE: u8 = 2;
 
-/// Places that may be looked at before a document is left whole: some hundredths of a second.
-const MOST_WORK: usize = 5_000_000;
-/// What the conditions of items may cost for a document; all later items are kept.
-const MOST_COST: u64 = 2_000_000;
+/// The number of NFA states to examine before the document is left whole. That takes some hundredths of a second.
+const MAX_TRANSITION_WORK: usize = 5_000_000;
+/// The budget for the item conditions of one document. Once it is spent, all further items are kept.
+const CONDITION_COST_LIMIT: u64 = 2_000_000;
 
-/// A condition of an item.
 #[derive(Debug)]
-struct Condition {
+struct ItemCondition {
     cells: Vec<Cell>,
     root: ExprId,
     constants: Vec<Constant>,
 }
 
-/// Writes documents without the nodes that nobody needs.
+/// The combined projection paths and item conditions of many queries.
+///
+/// A projection is immutable, and threads may share it. Paths with the same steps up to their item mark share an item
+/// id.
 #[derive(Debug, Default)]
 pub struct Projection {
-    /// The routes, and whether everything inside their nodes is needed.
-    routes: Vec<(Route, bool)>,
-    /// For each route the number of its item.
+    /// Each path, with whether its subtrees are kept.
+    paths: Vec<(ProjectionPath, bool)>,
+    /// The item id of each path that has an item mark.
     items: Vec<Option<u32>>,
-    /// For each item its conditions.
-    conditions: Vec<Vec<Condition>>,
+    /// The alternative conditions of each item id. An item without conditions is always kept.
+    conditions: Vec<Vec<ItemCondition>>,
     symbols: Symbols,
 }
 
 impl Projection {
-    /// The projection to what these lines of [`needs`](super::needs) say; `None` if one of them cannot be read.
+    /// Combines lines that [`needs`](super::needs()) has produced. Returns `None` if a line is malformed, or if the
+    /// paths are too many or too long.
     pub fn new<'l>(lines: impl IntoIterator<Item = &'l str>) -> Option<Projection> {
         let mut projection = Projection::default();
-        let mut numbers: BTreeMap<Vec<super::routes::Step>, u32> = BTreeMap::new();
+        let mut item_ids: BTreeMap<Vec<ProjectionStep>, u32> = BTreeMap::new();
         for text in lines {
-            let line = Line::read(text)?;
-            let item = (line.route.item > 0).then(|| {
-                let next = numbers.len() as u32;
-                *numbers.entry(line.route.steps[..line.route.item].to_vec()).or_insert(next)
+            let line = ProjectionLine::parse(text)?;
+            let item = (line.path.item_depth > 0).then(|| {
+                let next = item_ids.len() as u32;
+                *item_ids.entry(line.path.steps[..line.path.item_depth].to_vec()).or_insert(next)
             });
-            projection.conditions.resize_with(numbers.len(), Vec::new);
+            projection.conditions.resize_with(item_ids.len(), Vec::new);
             match (line.condition, item) {
                 (Some((condition, uris)), Some(item)) => {
-                    let read = projection.read(&condition, &uris)?;
-                    projection.conditions[item as usize].push(read);
+                    let parsed = projection.parse_condition(&condition, &uris)?;
+                    projection.conditions[item as usize].push(parsed);
                 }
                 _ => {
-                    projection.routes.push((line.route, line.is_whole));
+                    projection.paths.push((line.path, line.keeps_subtree));
                     projection.items.push(item);
                 }
             }
         }
-        let fits = |(route, _): &(Route, bool)| route.steps.len() < 1 << STEP_BITS;
-        (projection.routes.len() < 1 << ROUTE_BITS && projection.routes.iter().all(fits)).then_some(projection)
+        let fits = |(path, _): &(ProjectionPath, bool)| path.steps.len() < 1 << STEP_BITS;
+        (projection.paths.len() < 1 << PATH_BITS && projection.paths.iter().all(fits)).then_some(projection)
     }
 
-    fn read(&mut self, condition: &str, uris: &[String]) -> Option<Condition> {
+    fn parse_condition(&mut self, condition: &str, uris: &[String]) -> Option<ItemCondition> {
         let prefixes: Vec<String> = (1..=uris.len()).map(|number| format!("n{number}")).collect();
         let namespaces: Vec<(&str, &str)> =
             prefixes.iter().map(String::as_str).zip(uris.iter().map(String::as_str)).collect();
         let context = StaticContext { namespaces: &namespaces, ..StaticContext::default() };
         let mut parser = Parser::default();
         let parsed = parser.parse(condition, &context, &mut self.symbols).ok()?;
-        Some(Condition { cells: parsed.cells().to_vec(), root: parsed.root, constants: parsed.constants().to_vec() })
+        Some(ItemCondition {
+            cells: parsed.cells().to_vec(),
+            root: parsed.root,
+            constants: parsed.constants().to_vec(),
+        })
     }
 
-    /// The document without what is not needed; `None` if finding that out takes too long, or if it is JSON.
+    /// Returns the projected document as XML, or `None` if the document is JSON or takes too much work.
     pub fn project(&self, document: &Document) -> Option<String> {
-        Some(self.select(document)?.written(&[]))
+        Some(self.select(document)?.to_xml(&[]))
     }
 
-    /// The nodes that are needed; `None` if finding that out takes too long.
+    /// Marks the nodes to keep, or returns `None` if that takes too much work.
     ///
-    /// JSON stays whole: its projection would be XML, which a site that refuses JSON would accept.
-    pub(crate) fn select<'d>(&self, document: &'d Document) -> Option<Selection<'d>> {
+    /// JSON is never projected: the result would be XML, which a site that refuses JSON would accept.
+    pub(crate) fn select<'d>(&self, document: &'d Document) -> Option<KeptNodes<'d>> {
         if document.is_json() {
             return None;
         }
-        Some(Selection::new(document, Walk::new(self, document).kept()?))
+        Some(KeptNodes::new(document, ProjectionWalk::new(self, document).mark_nodes()?))
     }
 
-    /// The same, but all items stay.
+    /// Removes the item conditions, so that every item is kept.
     pub(crate) fn without_conditions(mut self) -> Projection {
         self.conditions.iter_mut().for_each(Vec::clear);
         self
     }
 }
 
-/// A place on a route: which one, how many steps have been taken, and whether through the item that may stay away.
-type Place = u32;
+/// A position in a path. From the high bits down, it packs the path's index, the number of matched steps, and
+/// [`VIA_ITEM`].
+type NfaState = u32;
 
 const STEP_BITS: u32 = 7;
-const ROUTE_BITS: u32 = 24;
-const THROUGH: Place = 1;
+const PATH_BITS: u32 = 24;
+/// Set in the states whose paths entered the currently droppable item at their item mark. They cannot rescue the item.
+const VIA_ITEM: NfaState = 1;
 
-fn place(route: usize, taken: usize) -> Place {
-    (route as u32) << (STEP_BITS + 1) | (taken as u32) << 1
+fn nfa_state(path: usize, taken: usize) -> NfaState {
+    (path as u32) << (STEP_BITS + 1) | (taken as u32) << 1
 }
 
-fn route_of(place: Place) -> usize {
-    (place >> (STEP_BITS + 1)) as usize
+fn path_of(state: NfaState) -> usize {
+    (state >> (STEP_BITS + 1)) as usize
 }
 
-fn taken_of(place: Place) -> usize {
-    (place >> 1) as usize & ((1 << STEP_BITS) - 1)
+fn steps_taken(state: NfaState) -> usize {
+    (state >> 1) as usize & ((1 << STEP_BITS) - 1)
 }
 
-/// Number of a set of places.
-type SetId = u32;
+type StateSetId = u32;
 
-/// What a node means for the routes.
+/// The effect of one node on the paths.
 #[derive(Clone, Debug, Default)]
-struct Arrival {
-    /// The places inside it.
-    set: SetId,
-    /// What it is kept with.
-    kept: u8,
-    /// Whether a route ends here that does not lead through the item that may stay away.
-    is_needed: bool,
-    /// The items that begin here.
+struct Transition {
+    /// The state set for the node's children and attributes.
+    set: StateSetId,
+    /// The mark of the node.
+    mark: u8,
+    /// Whether a path ends at the node that does not depend on the conditions of the droppable item.
+    is_needed_regardless: bool,
+    /// The ids of the items that the node starts.
     items: Vec<u32>,
 }
 
-/// Names of nodes under a set: the set, the kind and the name.
-type Key = (SetId, NodeKind, u32);
+/// The state set of the parent, and the kind and name of the node.
+type TransitionKey = (StateSetId, NodeKind, u32);
 
-struct Walk<'p> {
+/// The lazy DFA and the spent budgets for one document.
+struct ProjectionWalk<'p> {
     projection: &'p Projection,
     document: &'p Document,
-    sets: Vec<Box<[Place]>>,
-    set_ids: HashMap<Box<[Place]>, SetId, FixedState>,
-    arrivals: HashMap<Key, Arrival, FixedState>,
+    sets: Vec<Box<[NfaState]>>,
+    set_ids: HashMap<Box<[NfaState]>, StateSetId, FixedState>,
+    transitions: HashMap<TransitionKey, Transition, FixedState>,
     symbols: Option<DocumentSymbols>,
     work: usize,
     cost: u64,
 }
 
-impl<'p> Walk<'p> {
-    fn new(projection: &'p Projection, document: &'p Document) -> Walk<'p> {
-        Walk {
+impl<'p> ProjectionWalk<'p> {
+    fn new(projection: &'p Projection, document: &'p Document) -> ProjectionWalk<'p> {
+        ProjectionWalk {
             projection,
             document,
             sets: Vec::new(),
             set_ids: HashMap::default(),
-            arrivals: HashMap::default(),
+            transitions: HashMap::default(),
             symbols: None,
             work: 0,
             cost: 0,
         }
     }
 
-    fn set(&mut self, mut places: Vec<Place>) -> SetId {
-        places.sort_unstable();
-        places.dedup();
-        if let Some(known) = self.set_ids.get(&places[..]) {
+    fn intern_set(&mut self, mut states: Vec<NfaState>) -> StateSetId {
+        states.sort_unstable();
+        states.dedup();
+        if let Some(known) = self.set_ids.get(&states[..]) {
             return *known;
         }
-        let places: Box<[Place]> = places.into();
-        self.sets.push(places.clone());
-        let number = self.sets.len() as SetId - 1;
-        self.set_ids.insert(places, number);
+        let states: Box<[NfaState]> = states.into();
+        self.sets.push(states.clone());
+        let number = self.sets.len() as StateSetId - 1;
+        self.set_ids.insert(states, number);
         number
     }
 
-    /// For each node what it is kept with.
-    fn kept(mut self) -> Option<Vec<u8>> {
+    /// Returns the mark of each node, or `None` if the work limit is exceeded. Ancestors of kept nodes are marked too.
+    fn mark_nodes(mut self) -> Option<Vec<u8>> {
         let nodes = self.document.nodes();
         let root = self.document.root_element();
-        let mut kept = vec![NOTHING; nodes.len()];
-        let start = self.set((0..self.projection.routes.len()).map(|route| place(route, 0)).collect());
-        // Open elements: their last nodes, and the places inside.
-        let mut open: Vec<(NodeId, SetId)> = vec![(nodes[0].last, start)];
-        // An item that stays away unless something in it is needed for another reason.
-        let mut away: Option<(NodeId, NodeId)> = None;
+        let mut marks = vec![DROP; nodes.len()];
+        let start = self.intern_set((0..self.projection.paths.len()).map(|path| nfa_state(path, 0)).collect());
+        // The last descendant and the state set of each open element.
+        let mut open_elements: Vec<(NodeId, StateSetId)> = vec![(nodes[0].last, start)];
+        // The first and last node of an item that will be dropped, unless another path needs a node inside it.
+        let mut droppable_item: Option<(NodeId, NodeId)> = None;
         let mut id = 1;
         while (id as usize) < nodes.len() {
             let node = &nodes[id as usize];
-            while open.last().is_some_and(|(last, _)| *last < id) {
-                open.pop();
+            while open_elements.last().is_some_and(|(last, _)| *last < id) {
+                open_elements.pop();
             }
-            if let Some((first, last)) = away.filter(|(_, last)| *last < id) {
-                kept[first as usize..=last as usize].fill(NOTHING);
-                away = None;
+            if let Some((first, last)) = droppable_item.filter(|(_, last)| *last < id) {
+                marks[first as usize..=last as usize].fill(DROP);
+                droppable_item = None;
             }
-            let above = open.last().map_or(start, |(_, set)| *set);
-            let mut arrival = self.arrive((above, node.kind, node.name))?;
-            kept[id as usize] = arrival.kept;
-            if away.is_some() {
-                // An item inside an item is rare: then both are kept.
-                if arrival.is_needed || !arrival.items.is_empty() {
-                    away = None;
-                    // From here on, what the item needs has to stay even in other items inside it.
-                    arrival.set = self.through(arrival.set, &[]);
-                    for (_, set) in &mut open {
-                        *set = self.through(*set, &[]);
+            let parent = open_elements.last().map_or(start, |(_, set)| *set);
+            let mut transition = self.transition((parent, node.kind, node.name))?;
+            marks[id as usize] = transition.mark;
+            if droppable_item.is_some() {
+                // Nested items are rare, so both are simply kept.
+                if transition.is_needed_regardless || !transition.items.is_empty() {
+                    droppable_item = None;
+                    // The item stays, so the nodes that it needs must now survive even inside nested items.
+                    transition.set = self.flag_item_states(transition.set, &[]);
+                    for (_, set) in &mut open_elements {
+                        *set = self.flag_item_states(*set, &[]);
                     }
                 }
-            } else if !arrival.items.is_empty()
-                && !arrival.is_needed
+            } else if !transition.items.is_empty()
+                && !transition.is_needed_regardless
                 && id != root
-                && !self.reads_texts(above)
-                && !self.is_inside(above, &arrival.items)
-                && !self.is_wanted(id, &arrival.items)
+                && !self.reads_texts(parent)
+                && !self.is_inside_item(parent, &transition.items)
+                && !self.satisfies_condition(id, &transition.items)
             {
-                away = Some((id, node.last));
-                arrival.set = self.through(arrival.set, &arrival.items);
+                droppable_item = Some((id, node.last));
+                transition.set = self.flag_item_states(transition.set, &transition.items);
             }
-            let is_done = self.sets[arrival.set as usize].is_empty() || arrival.kept == WHOLE && away.is_none();
+            let is_done = self.sets[transition.set as usize].is_empty()
+                || transition.mark == KEEP_SUBTREE && droppable_item.is_none();
             if is_done {
                 id = node.last + 1;
             } else {
-                open.push((node.last, arrival.set));
+                open_elements.push((node.last, transition.set));
                 id += 1;
             }
         }
-        if let Some((first, last)) = away {
-            kept[first as usize..=last as usize].fill(NOTHING);
+        if let Some((first, last)) = droppable_item {
+            marks[first as usize..=last as usize].fill(DROP);
         }
         for id in (1..nodes.len()).rev() {
-            if kept[id] != NOTHING {
-                let above = &mut kept[nodes[id].parent as usize];
-                *above = (*above).max(ALONE);
+            if marks[id] != DROP {
+                let parent = &mut marks[nodes[id].parent as usize];
+                *parent = (*parent).max(KEEP_NODE);
             }
         }
-        Some(kept)
+        Some(marks)
     }
 
-    /// What a node of this kind and name means below a set of places.
-    fn arrive(&mut self, key: Key) -> Option<Arrival> {
-        if let Some(known) = self.arrivals.get(&key) {
+    /// Returns the cached transition, or computes it. Returns `None` if the work limit is exceeded.
+    fn transition(&mut self, key: TransitionKey) -> Option<Transition> {
+        if let Some(known) = self.transitions.get(&key) {
             return Some(known.clone());
         }
-        let (above, kind, name) = key;
+        let (parent, kind, name) = key;
         let name = &self.document.names()[name as usize];
-        let places = self.sets[above as usize].clone();
-        self.work += 1 + places.len();
-        if self.work > MOST_WORK {
+        let states = self.sets[parent as usize].clone();
+        self.work += 1 + states.len();
+        if self.work > MAX_TRANSITION_WORK {
             return None;
         }
-        let mut arrival = Arrival::default();
-        let mut inside = Vec::new();
-        for at in places {
-            let (number, taken) = (route_of(at), taken_of(at));
-            let (route, is_whole) = &self.projection.routes[number];
-            let step = &route.steps[taken];
-            if step.way == Way::Descendant && kind == NodeKind::Element {
-                inside.push(at);
+        let mut transition = Transition::default();
+        let mut next_states = Vec::new();
+        for state in states {
+            let (path_index, taken) = (path_of(state), steps_taken(state));
+            let (path, keeps_subtree) = &self.projection.paths[path_index];
+            let step = &path.steps[taken];
+            if step.axis == ProjectionAxis::Descendant && kind == NodeKind::Element {
+                next_states.push(state);
             }
-            if (step.way == Way::Attribute) != (kind == NodeKind::Attribute) || !step.test.passes(kind, name) {
+            if (step.axis == ProjectionAxis::Attribute) != (kind == NodeKind::Attribute)
+                || !step.test.passes(kind, name)
+            {
                 continue;
             }
-            let begins = taken + 1 == route.item && kind == NodeKind::Element;
-            arrival.items.extend(self.projection.items[number].filter(|_| begins));
-            if taken + 1 < route.steps.len() {
-                inside.push(place(number, taken + 1) | at & THROUGH);
+            let starts_item = taken + 1 == path.item_depth && kind == NodeKind::Element;
+            transition.items.extend(self.projection.items[path_index].filter(|_| starts_item));
+            if taken + 1 < path.steps.len() {
+                next_states.push(nfa_state(path_index, taken + 1) | state & VIA_ITEM);
             } else {
-                arrival.kept = arrival.kept.max(if *is_whole { WHOLE } else { ALONE });
-                arrival.is_needed |= !begins && at & THROUGH == 0;
+                transition.mark = transition.mark.max(if *keeps_subtree { KEEP_SUBTREE } else { KEEP_NODE });
+                transition.is_needed_regardless |= !starts_item && state & VIA_ITEM == 0;
             }
         }
-        arrival.items.sort_unstable();
-        arrival.items.dedup();
-        arrival.set = self.set(inside);
-        self.arrivals.insert(key, arrival.clone());
-        Some(arrival)
+        transition.items.sort_unstable();
+        transition.items.dedup();
+        transition.set = self.intern_set(next_states);
+        self.transitions.insert(key, transition.clone());
+        Some(transition)
     }
 
-    /// Whether texts right inside an element are needed by themselves: what stands between them has to stay there.
-    fn reads_texts(&self, set: SetId) -> bool {
-        self.sets[set as usize].iter().any(|at| {
-            let step = &self.projection.routes[route_of(*at)].0.steps[taken_of(*at)];
-            step.way != Way::Attribute && matches!(step.test, Test::Text | Test::Node)
+    /// Whether a path selects the text children of an element. An item between two such text nodes must stay, to
+    /// separate them.
+    fn reads_texts(&self, set: StateSetId) -> bool {
+        self.sets[set as usize].iter().any(|state| {
+            let step = &self.projection.paths[path_of(*state)].0.steps[steps_taken(*state)];
+            step.axis != ProjectionAxis::Attribute && matches!(step.test, ProjectionTest::Text | ProjectionTest::Node)
         })
     }
 
-    /// Whether places are inside one of these items already.
-    fn is_inside(&self, set: SetId, items: &[u32]) -> bool {
-        self.sets[set as usize].iter().any(|at| {
-            let number = route_of(*at);
-            taken_of(*at) >= self.projection.routes[number].0.item
-                && self.projection.items[number].is_some_and(|item| items.contains(&item))
+    /// Whether a state of the set has already passed the mark of one of these items.
+    fn is_inside_item(&self, set: StateSetId, items: &[u32]) -> bool {
+        self.sets[set as usize].iter().any(|state| {
+            let path_index = path_of(*state);
+            steps_taken(*state) >= self.projection.paths[path_index].0.item_depth
+                && self.projection.items[path_index].is_some_and(|item| items.contains(&item))
         })
     }
 
-    /// The same places, of which those are marked that lead through the items that begin here.
-    fn through(&mut self, set: SetId, items: &[u32]) -> SetId {
-        let mark = |at: &Place| {
-            let number = route_of(*at);
-            let begins = taken_of(*at) == self.projection.routes[number].0.item
-                && self.projection.items[number].is_some_and(|item| items.contains(&item));
-            *at & !THROUGH | if begins { THROUGH } else { 0 }
+    /// Returns the set with [`VIA_ITEM`] on exactly the states that have just entered one of `items`.
+    fn flag_item_states(&mut self, set: StateSetId, items: &[u32]) -> StateSetId {
+        let set_flag = |state: &NfaState| {
+            let path_index = path_of(*state);
+            let starts_item = steps_taken(*state) == self.projection.paths[path_index].0.item_depth
+                && self.projection.items[path_index].is_some_and(|item| items.contains(&item));
+            *state & !VIA_ITEM | if starts_item { VIA_ITEM } else { 0 }
         };
-        let marked = self.sets[set as usize].iter().map(mark).collect();
-        self.set(marked)
+        let marked = self.sets[set as usize].iter().map(set_flag).collect();
+        self.intern_set(marked)
     }
 
-    /// Whether some condition holds at an element where these items begin, or one of them has none.
-    fn is_wanted(&mut self, id: NodeId, items: &[u32]) -> bool {
+    /// Whether an element must be kept for one of `items`: a condition is true or cannot be evaluated, or an item has
+    /// no conditions.
+    fn satisfies_condition(&mut self, id: NodeId, items: &[u32]) -> bool {
         let conditions = items.iter().map(|item| &self.projection.conditions[*item as usize]);
         if conditions.clone().any(Vec::is_empty) {
             return true;
@@ -325,7 +342,7 @@ impl<'p> Walk<'p> {
         for condition in conditions.flatten() {
             let constants: Vec<ConstantRef<'_>> = condition.constants.iter().map(Constant::as_ref).collect();
             let query = Query { cells: &condition.cells, root: condition.root };
-            evaluator.allow(MOST_COST.saturating_sub(self.cost));
+            evaluator.allow(CONDITION_COST_LIMIT.saturating_sub(self.cost));
             let value = evaluator.value(query, &constants, NodeRef::tree(id));
             self.cost += 1 + evaluator.cost();
             if value.map_or(true, |value| value.to_boolean()) {

@@ -1,32 +1,35 @@
-//! Constructors as steps: which are worth running on the way, and how their values are written and read.
+//! Steps that construct nodes: which constructors are worth running upstream, and how their values are encoded.
+//!
+//! The value travels in an attribute, as a recording (`construct/recording.rs`). The heuristics here affect only the
+//! size of messages.
 
-use crate::construct::Builder;
-use crate::recording::{placeholder, record};
+use crate::construct::ContentBuilder;
+use crate::construct::recording::{placeholder, record};
 use sardonyx_document::{Document, NodeKind};
 use sardonyx_query::library::{Event, Item};
 use sardonyx_query::syntax::xquery::ast::{Expr, Function, Step};
 
-/// Whether an expression has a constructor in it.
-pub(super) fn constructs(expr: &Expr) -> bool {
+pub(super) fn contains_constructor(expr: &Expr) -> bool {
     matches!(expr, Expr::Element(_) | Expr::ComputedAttribute(..) | Expr::ComputedText(_))
         || matches!(expr, Expr::Comment(_) | Expr::ProcessingInstruction(..))
-        || expr.operands_ref().into_iter().any(|(operand, _)| constructs(operand))
+        || expr.operands_ref().into_iter().any(|(operand, _)| contains_constructor(operand))
 }
 
-/// Whether an expression constructs nodes that may be smaller than a projection of what it reads.
+/// Whether an expression constructs nodes that may be smaller than a projection of its input.
 ///
-/// An element that only wraps other values saves nothing, and is often all that transformations differ in.
+/// An element that only wraps other values does not qualify. It saves nothing, and is often the only difference between
+/// queries that could otherwise share a step.
 pub(super) fn reshapes(expr: &Expr) -> bool {
     match expr {
-        Expr::Flwor(_) | Expr::Map(..) | Expr::Path(_) => constructs(expr),
+        Expr::Flwor(_) | Expr::Map(..) | Expr::Path(_) => contains_constructor(expr),
         Expr::Element(_) => {
-            expr.operands_ref().into_iter().any(|(operand, _)| !constructs(operand) && condenses(operand))
+            expr.operands_ref().into_iter().any(|(operand, _)| !contains_constructor(operand) && condenses(operand))
         }
         _ => false,
     }
 }
 
-/// Whether an expression [`reshapes`], or one inside it does.
+/// Whether an expression or any subexpression [`reshapes`].
 pub(super) fn has_reshaping(expr: &Expr) -> bool {
     reshapes(expr) || expr.operands_ref().into_iter().any(|(operand, _)| has_reshaping(operand))
 }
@@ -45,27 +48,29 @@ fn condenses(expr: &Expr) -> bool {
     }
 }
 
-/// A value as text of at most so many bytes; `None` unless it stands among other content as one element would.
-pub(super) fn written<'a>(document: &'a Document, value: &[Item<'a>], most_bytes: usize) -> Option<String> {
-    // A space would separate an atomic value from another one next to the step.
-    let is_open = [value.first(), value.last()].iter().any(|item| matches!(item, Some(Item::Atomic(_))));
+/// Encodes a value as a recording of at most `max_bytes`. Returns `None` unless the value behaves like an element among
+/// other content, since a placeholder element will stand for it.
+pub(super) fn encode_content<'a>(document: &'a Document, value: &[Item<'a>], max_bytes: usize) -> Option<String> {
+    // An atomic value at either end would need a space if another atomic value stood next to the step.
+    let has_atomic_edge = [value.first(), value.last()].iter().any(|item| matches!(item, Some(Item::Atomic(_))));
     let is_content = |item: &Item<'_>| match item {
         Item::Atomic(_) => true,
         Item::Node(node) => document.node(*node).kind != NodeKind::Attribute,
         Item::Constructed(fragment) => !matches!(fragment.events(), [] | [Event::Attribute(..)]),
     };
-    if is_open || !value.iter().all(is_content) {
+    if has_atomic_edge || !value.iter().all(is_content) {
         return None;
     }
-    let mut builder = Builder::new(document);
+    let mut builder = ContentBuilder::new(document);
     for item in value {
-        builder.item(item).ok().filter(|()| builder.event_count() <= most_bytes)?;
+        builder.item(item).ok().filter(|()| builder.event_count() <= max_bytes)?;
     }
-    record(document, &builder.into_events(), most_bytes)
+    record(document, &builder.into_events(), max_bytes)
 }
 
-/// The expression that stands for the value in an attribute, where that value is only written.
-pub(super) fn read(attribute: &Expr) -> Expr {
-    let is_something = Expr::Call(Function::String, vec![attribute.clone()]);
-    Expr::If(Box::new(is_something), Box::new(placeholder(attribute.clone())), Box::new(Expr::Sequence(Vec::new())))
+/// Returns the expression that replaces the step in the remainder query: a placeholder, or the empty sequence if the
+/// recording is empty. Its value may only be serialised.
+pub(super) fn content_decoder(attribute: &Expr) -> Expr {
+    let is_nonempty = Expr::Call(Function::String, vec![attribute.clone()]);
+    Expr::If(Box::new(is_nonempty), Box::new(placeholder(attribute.clone())), Box::new(Expr::Sequence(Vec::new())))
 }

@@ -1,69 +1,74 @@
-//! Whether a transformation has something for a document, if only a projection for other transformations is there.
+//! Finds the projection paths that decide whether a query has a result, regardless of the result's content.
+//!
+//! A site may hold only a projection that was made for other queries. If that projection includes the deciding paths, a
+//! result on the projection implies a result on the original. The query is reduced to tests of existence, and then
+//! analysed like any other query.
 
-use super::split::{gives_something, without_unused};
-use crate::evaluate::is_selecting;
+use super::split::{clear_unused_lets, is_never_empty};
+use crate::analysis::selecting::is_selecting;
 use crate::projection::needs;
 use sardonyx_query::syntax::xquery::ast::{Axis, Clause, Expr, Function, Module, Step};
 use sardonyx_query::syntax::xquery::parser::{StaticContext, parse};
 use std::collections::BTreeMap;
 
-/// The lines that decide: a transformation that answers on a projection with them also answers on the whole document.
+/// Returns projection lines such that a result on a projection with these lines implies a result on the whole document.
 ///
-/// `None` if only the whole document decides, or if the query is refused.
+/// Returns `None` if only the whole document decides, or if the query is invalid.
 pub fn deciding_needs(query: &str, context: &StaticContext<'_>, notify_empty: bool) -> Option<Vec<String>> {
     let mut module = parse(query, context).ok()?;
     if notify_empty {
         return Some(Vec::new());
     }
     if is_selecting(&module.body) {
-        reduce_selections(&mut module.body);
+        reduce_selecting_parts(&mut module.body);
     } else {
-        reduce(&mut module.body);
+        reduce_to_existence(&mut module.body);
     }
-    needs(&Module { body: without_unused(module.body), ..module })
+    needs(&Module { body: clear_unused_lets(module.body), ..module })
 }
 
-fn reduce_selections(expr: &mut Expr) {
+fn reduce_selecting_parts(expr: &mut Expr) {
     if matches!(expr, Expr::Element(_) | Expr::Sequence(_)) {
-        // A computed name, which comes first, fails on a projection that lacks it.
-        let names = usize::from(matches!(expr, Expr::Element(element) if element.name.expr().is_some()));
-        expr.operands().into_iter().skip(names).for_each(|(operand, _)| reduce_selections(operand));
+        // Keep a computed name, which is the first operand, since it fails on a projection that lacks its nodes.
+        let name_operands = usize::from(matches!(expr, Expr::Element(element) if element.name.expr().is_some()));
+        expr.operands().into_iter().skip(name_operands).for_each(|(operand, _)| reduce_selecting_parts(operand));
     } else if is_selecting(expr) {
-        reduce(expr);
+        reduce_to_existence(expr);
     }
 }
 
-/// Leaves only what may make the value of an expression empty on a document, though not on a projection of it.
-fn reduce(expr: &mut Expr) {
-    let nothing = Expr::Sequence(Vec::new());
-    let always_gives = |expr: &Expr| gives_something(expr, &BTreeMap::new());
-    if always_gives(expr) {
-        *expr = nothing;
+/// Keeps only the parts of an expression that could make it empty on a document although it is not empty on a
+/// projection.
+fn reduce_to_existence(expr: &mut Expr) {
+    let empty_sequence = Expr::Sequence(Vec::new());
+    let never_empty = |expr: &Expr| is_never_empty(expr, &BTreeMap::new());
+    if never_empty(expr) {
+        *expr = empty_sequence;
         return;
     }
     match expr {
         Expr::Flwor(flwor) => {
-            if always_gives(&flwor.result) {
+            if never_empty(&flwor.result) {
                 flwor.clauses.pop_if(|clause| matches!(clause, Clause::OrderBy(_)));
             }
-            reduce(&mut flwor.result);
+            reduce_to_existence(&mut flwor.result);
         }
-        Expr::Sequence(members) => members.iter_mut().for_each(reduce),
-        Expr::If(_, yes, no) => {
-            reduce(yes);
-            reduce(no);
+        Expr::Sequence(members) => members.iter_mut().for_each(reduce_to_existence),
+        Expr::If(_, then_branch, else_branch) => {
+            reduce_to_existence(then_branch);
+            reduce_to_existence(else_branch);
         }
-        // The document has every child that its projection has.
+        // Trailing downward steps can go, since the document has every node that its projection has.
         Expr::Path(path) => {
-            let is_plain = |step: &mut Step| match step {
+            let is_unfiltered_descent = |step: &mut Step| match step {
                 Step::Axis { axis: Axis::Child | Axis::Descendant | Axis::DescendantOrSelf, predicates, .. } => {
                     predicates.is_empty()
                 }
                 _ => false,
             };
-            while path.steps.pop_if(is_plain).is_some() {}
+            while path.steps.pop_if(is_unfiltered_descent).is_some() {}
         }
         _ => {}
     }
-    *expr = Expr::Call(Function::Exists, vec![std::mem::replace(expr, nothing)]);
+    *expr = Expr::Call(Function::Exists, vec![std::mem::replace(expr, empty_sequence)]);
 }

@@ -1,21 +1,22 @@
-//! Early restructuring (ONYX, Diao et al., VLDB 2004, section 4.2.2): a site on the way runs steps of transformations.
+//! Early restructuring: an upstream site computes parts of transformations (ONYX, Diao et al., VLDB 2004, section
+//! 4.2.2).
 //!
-//! A *step* is a call that makes little of much, such as `sum($order/line/price)`, and reads only inside the element of one
-//! `for` variable. [`split`] finds the steps of a transformation. A [`Restructuring`] writes a
-//! [projection](crate::projection) without what the steps read, and with their values as attributes of those elements.
-//! The *remainder query* is the transformation with each step replaced by "its attribute if that is there, else the step
-//! itself", so one remainder query serves whichever steps have been run.
+//! A *step* is an expression with a large input and a small value, such as `sum($order/line/price)`, that reads only
+//! the subtree of one `for` variable. [`split()`] finds the steps of a query. A [`Restructuring`] writes a
+//! [projection](crate::projection) that omits the steps' inputs, and carries their values as attributes of the
+//! variable's elements. The *remainder query* replaces each step with "the attribute if it exists, or else the step",
+//! and so works whichever steps have run.
 //!
-//! A step may also construct nodes, such as a list for each table. Its value is then a recording of them, which can only
-//! be written: so such a step stands where its value goes straight into the result. It may have other steps inside, and
-//! so a transformation has several [`Variant`]s, each with steps and a remainder query of its own.
+//! A step may also construct nodes, such as a list for each table. Its value is then a recording, which can only be
+//! serialised, so the step must feed directly into the output. Such a step may contain other steps. A query therefore
+//! has several [`Variant`]s, each with separate steps and a remainder query.
 //!
-//! Results are those of the whole document, because:
+//! The results equal those on the original document, for three reasons:
 //!
-//! - Elements keep their places, names and namespaces, and no line of the projection can see the attributes.
-//! - No `for` or `where` clause reads a step, and steps are only in FLWOR expressions that give something for each tuple.
-//!   So wherever the remainder query gives something or fails, the transformation itself does on the same message: its
-//!   routing query still holds there, and an index of transformations still finds it.
+//! - Elements keep their positions, names and namespaces, and no projection path can select the added attributes.
+//! - No `for` or `where` clause reads a step, and steps occur only in FLWOR expressions that return an item for each
+//!   tuple. So if the remainder query has a result or fails on a message, the original query does too. Its routing
+//!   query and its derived filters therefore still match.
 //! - A document on which a step fails is not restructured.
 
 mod constructors;
@@ -26,4 +27,4 @@ mod values;
 
 pub use interest::deciding_needs;
 pub use run::Restructuring;
-pub use split::{Split, Step, Variant, split};
+pub use split::{RestructuringStep, Split, Variant, split};

@@ -1,4 +1,7 @@
-//! The value of a step as an attribute: how it is named, written and read.
+//! Names the attribute of a step, and encodes atomic values in it.
+//!
+//! Each item is a letter for its type, followed by its text: the integer 42 is `i42`. Decoding is an ordinary XQuery
+//! expression in the remainder query, so the evaluator needs no support for it.
 
 use blake2::digest::consts::U12;
 use blake2::{Blake2b, Digest};
@@ -8,11 +11,10 @@ use sardonyx_query::syntax::xquery::display::Written;
 use sardonyx_query::syntax::xquery::parser::{StaticContext, parse};
 use std::sync::LazyLock;
 
-/// Begins the names of these attributes.
-pub(super) const PREFIX: &str = "sdx.";
-/// Stands between the items of a value.
+pub(super) const ATTRIBUTE_PREFIX: &str = "sdx.";
+/// Separates the items of a sequence.
 const SEPARATOR: char = '\u{241F}';
-/// The types that travel, each with the letter that begins an item of it.
+/// The types that can be encoded, with their letters.
 const TYPES: [(char, AtomicType); 6] = [
     ('s', AtomicType::String),
     ('i', AtomicType::Integer),
@@ -22,42 +24,46 @@ const TYPES: [(char, AtomicType); 6] = [
     ('u', AtomicType::Untyped),
 ];
 
-/// The name of a step's attribute: a hash, so that no site can announce another step under the same name.
-pub(super) fn name_of(step: &Written) -> String {
+/// Derives the name from a cryptographic hash of the step, so that no site can announce another step under the same
+/// name.
+pub(super) fn attribute_name(step: &Written) -> String {
     let mut hash = Blake2b::<U12>::new();
     for part in std::iter::once(&step.query).chain(&step.uris) {
         hash.update((part.len() as u64).to_le_bytes());
         hash.update(part);
     }
     const LETTERS: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_";
-    PREFIX.chars().chain(hash.finalize().iter().map(|byte| char::from(LETTERS[usize::from(byte & 63)]))).collect()
+    ATTRIBUTE_PREFIX
+        .chars()
+        .chain(hash.finalize().iter().map(|byte| char::from(LETTERS[usize::from(byte & 63)])))
+        .collect()
 }
 
-/// A value as text; `None` if it would not be read back as it is.
-pub(super) fn written(value: &[Item<'_>]) -> Option<String> {
+/// Returns `None` if the value would not survive decoding: it has a node, an unsupported type or the separator.
+pub(super) fn encode_atomics(value: &[Item<'_>]) -> Option<String> {
     let mut text = String::new();
     for item in value {
         let Item::Atomic(atomic) = item else { return None };
-        let (letter, _) = TYPES.iter().find(|(_, known)| *known == atomic.atomic_type())?;
-        let own = atomic.to_text();
-        if own.contains(SEPARATOR) {
+        let (letter, _) = TYPES.iter().find(|(_, atomic_type)| *atomic_type == atomic.atomic_type())?;
+        let item_text = atomic.to_text();
+        if item_text.contains(SEPARATOR) {
             return None;
         }
         if !text.is_empty() {
             text.push(SEPARATOR);
         }
         text.push(*letter);
-        text.push_str(&own);
+        text.push_str(&item_text);
     }
     Some(text)
 }
 
-/// The expression that reads the value in an attribute.
-pub(super) fn read(attribute: &Expr) -> Expr {
+/// Returns an expression that decodes the value of `attribute`.
+pub(super) fn atomic_decoder(attribute: &Expr) -> Expr {
     const ATTRIBUTE: Slot = 0;
-    static READER: LazyLock<Expr> = LazyLock::new(|| {
-        let cases = TYPES.iter().map(|(letter, to)| {
-            format!("if (starts-with(., '{letter}')) then {}(substring(., 2)) else ", to.qualified_name())
+    static DECODER: LazyLock<Expr> = LazyLock::new(|| {
+        let cases = TYPES.iter().map(|(letter, atomic_type)| {
+            format!("if (starts-with(., '{letter}')) then {}(substring(., 2)) else ", atomic_type.qualified_name())
         });
         let cases: String = cases.collect();
         let query = format!("let $attribute := () return tokenize($attribute, '{SEPARATOR}') ! ({cases}())");
@@ -66,11 +72,11 @@ pub(super) fn read(attribute: &Expr) -> Expr {
             _ => unreachable!("it is a FLWOR expression"),
         }
     });
-    let mut reader = READER.clone();
-    reader.visit(&mut |expr| {
+    let mut decoder = DECODER.clone();
+    decoder.visit(&mut |expr| {
         if *expr == Expr::Variable(ATTRIBUTE) {
             *expr = attribute.clone();
         }
     });
-    reader
+    decoder
 }

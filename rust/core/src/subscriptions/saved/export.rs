@@ -22,7 +22,7 @@ pub(super) fn catalog(view: &View, filters: &Segment, schema: Option<&Schema>) -
     let mut frame = FrameWriter::new()?;
     frame.text(schema.map(Schema::encode).unwrap_or_default())?;
     for part in &view.transformations.segments {
-        for given in part.live().map(|number| part.segment.subscriber(number)) {
+        for given in part.live().map(|number| part.segment.subscription(number)) {
             let (namespaces, notify_empty) = (given.namespaces.clone(), given.notify_empty);
             let context = Context { language: Language::XQuery, namespaces, ignore_namespaces: false, notify_empty };
             frame.group(&context, given.stream.as_deref(), &[&given.query], once(&*given.id))?;

@@ -21,7 +21,7 @@ use sardonyx_query::library::UNICODE_VERSION;
 use sardonyx_query::syntax::xpath::parser::{QueryLimits, StaticContext};
 use sardonyx_query::syntax::{xquery, xscl};
 use sardonyx_transform::Transformations;
-use sardonyx_transform::segment::{Compiling, Registration, Segment as Plans};
+use sardonyx_transform::segment::{CompileOptions, Registration, Segment as Plans};
 use std::fmt::Display;
 use std::path::Path;
 use std::sync::Arc;
@@ -66,7 +66,7 @@ impl Subscriptions {
     pub fn open(
         path: &Path,
         loading: Loading,
-        mut compiling: Compiling,
+        mut compiling: CompileOptions,
         cost_limit: u64,
     ) -> Result<(Subscriptions, Origin), IndexFormatError> {
         let damaged = |reason| IndexFormatError::damaged(path, reason);
