@@ -15,8 +15,8 @@ pub enum TransformError {
         code: &'static str,
         message: String,
     },
-    /// The evaluation needs more than `limit` units. A unit is a visited node, a compared value, 16 bytes of text read
-    /// or 2 bytes written.
+    /// The evaluation needs more than `limit` units. A unit is a visited node, a compared value, 16 bytes of text that
+    /// is read or serialised, or 2 bytes of a computed string.
     CostLimit { limit: u64 },
     /// The result is longer than `limit` bytes.
     OutputLimit { limit: u64 },

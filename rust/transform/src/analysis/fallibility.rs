@@ -66,7 +66,8 @@ fn infallible_type(expr: &Expr) -> Option<StaticType> {
 
 /// Returns the skeleton of a query, which is the query without its selecting expressions, if the skeleton can fail.
 ///
-/// Literal text and infallible elements become dots, so that many queries share one skeleton.
+/// Literal text and infallible elements become the text `"."`, so that many queries share one skeleton. They cannot be
+/// removed, because an attribute after other content is an error.
 pub(crate) fn fallible_skeleton(query: &Expr) -> Option<Expr> {
     let mut may_fail = false;
     let skeleton = strip_to_skeleton(query, &mut may_fail);
@@ -81,6 +82,7 @@ fn strip_to_skeleton(expr: &Expr, may_fail: &mut bool) -> Option<Expr> {
             Some(Expr::Sequence(members.iter().filter_map(|member| strip_to_skeleton(member, may_fail)).collect()))
         }
         Expr::Element(element) => {
+            // A computed name may be invalid.
             let mut fails = element.name.expr().is_some();
             let attributes = element.attributes.iter().map(|(name, parts)| {
                 let is_fallible = |part: &&Part| matches!(part, Part::Expr(expr) if !is_infallible(expr));
@@ -94,6 +96,7 @@ fn strip_to_skeleton(expr: &Expr, may_fail: &mut bool) -> Option<Expr> {
                 Part::Expr(expr) => strip_to_skeleton(expr, &mut fails).map(Part::Expr),
             });
             let (name, content) = (element.name.clone(), content.collect());
+            // The parser has resolved all names, and the skeleton's output is discarded, so it needs no declarations.
             let reduced = ElementConstructor { name, namespaces: Vec::new(), attributes, content };
             *may_fail |= fails;
             Some(if fails { Expr::Element(Box::new(reduced)) } else { Expr::Literal(Literal::String(".".into())) })

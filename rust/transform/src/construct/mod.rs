@@ -14,6 +14,7 @@ use sardonyx_query::library::{Atomic, AttributeName, DynamicError, ElementName, 
 use std::hash::BuildHasher;
 use std::rc::Rc;
 
+/// With fewer attributes, duplicates are found by a scan.
 const MIN_HASHED_ATTRIBUTES: usize = 16;
 /// Limited because finding the prefix of an attribute takes time for each namespace of its element.
 const MAX_COMPUTED_NAMESPACES: usize = 256;

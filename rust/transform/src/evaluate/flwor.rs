@@ -216,6 +216,7 @@ impl<'a> Interpreter<'_, 'a> {
         }
     }
 
+    /// Evaluates an expression to at most one atomic value, as keys, `switch` and computed names require.
     pub(super) fn evaluate_key(&mut self, root: ExprId, focus: &Focus<'a>, role: &str) -> Outcome<Option<Atomic<'a>>> {
         let value = self.sequence(root, focus)?;
         self.optional_atom(&value, role)
@@ -229,7 +230,7 @@ pub(super) fn sort_tuples<K, T>(
     meter: &mut Meter,
 ) -> Outcome<()> {
     let values = tuples.iter().flat_map(|tuple| &tuple.keys).flatten();
-    let text_units: usize = values.filter_map(Atomic::as_text).map(|text_units| text_units.len() / 16).sum();
+    let text_units: usize = values.filter_map(Atomic::as_text).map(|text| text.len() / 16).sum();
     let rounds = 1 + u64::from(tuples.len().max(1).ilog2());
     meter.charge((tuples.len() + text_units) as u64 * rounds)?;
     // Values that are comparable with the first are comparable with each other, so the sort itself cannot fail.

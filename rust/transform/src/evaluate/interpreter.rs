@@ -1,7 +1,8 @@
 //! Interprets the operations of a program, in particular its constructors (XQuery 1.0, section 3.7).
 //!
 //! An operation can run in two modes. [`Interpreter::value`] returns a sequence for further computation.
-//! [`Interpreter::emit`] appends to the output, which avoids building constructed nodes only to copy them.
+//! [`Interpreter::emit`] appends to the output, which avoids building constructed nodes only to copy them. `program.rs`
+//! defines the operations, and `mod.rs` explains the costs.
 
 use super::grouping::keys_equal;
 use super::program::{Element, Operation, Part, Program, Switch};
@@ -20,6 +21,8 @@ pub(super) struct Interpreter<'r, 'a> {
     pub(super) evaluator: &'r mut Evaluator<'a>,
 }
 
+/// The XPath evaluator calls back here for the *hosted* operations, which it lacks, such as the constructor in
+/// `count(<a/>)`.
 impl Host for Program {
     fn evaluate<'d>(&'d self, number: u32, evaluator: &mut Evaluator<'d>, focus: &Focus<'d>) -> Outcome<Sequence<'d>> {
         Interpreter { program: self, evaluator }.value(&self.hosted[number as usize], focus)
@@ -31,6 +34,7 @@ impl<'a> Interpreter<'_, 'a> {
         self.evaluator.meter().charge(units)
     }
 
+    /// Presents the cells below `root` in the form that the XPath evaluator runs.
     pub(super) fn xpath_program(&self, root: ExprId) -> cells::Program<'a> {
         let program = self.program;
         let (constants, is_repeated) = (&program.constants.0[..], program.is_repeated);
@@ -70,6 +74,7 @@ impl<'a> Interpreter<'_, 'a> {
                     interpreter.append(&flwor.result, focus, &mut items)
                 })?;
             }
+            // A long path runs in parts, each of which reads the previous part's value from `slot`.
             Operation::Path(slot, parts) => {
                 for part in parts {
                     self.evaluator.bind(*slot, Ok(items));
@@ -157,6 +162,8 @@ impl<'a> Interpreter<'_, 'a> {
                 value.iter().try_for_each(|item| builder.item(item))?;
             }
         }
+        // The flag of `Cells` says whether they are selecting. `if` and `switch` never are, whatever their branches
+        // contain.
         let is_selecting = matches!(operation, Operation::Cells(_, true) | Operation::Path(..) | Operation::Flwor(_));
         Ok(is_selecting && builder.item_count() > items_before)
     }
@@ -192,6 +199,7 @@ impl<'a> Interpreter<'_, 'a> {
         };
         self.evaluator.meter().charge_made(text.len())?;
         let computed = ExactName::computed(&text, is_element, &name.namespaces)?;
+        // The name holds a copy of its URI, which costs as much as any allocated text.
         self.charge(KEEPING + computed.0.uri.len() as u64 / 2)?;
         Ok(Rc::new(computed))
     }

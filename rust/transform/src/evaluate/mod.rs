@@ -1,7 +1,9 @@
 //! The evaluator, which runs one program on one document without sharing work between queries.
 //!
 //! It adds constructors and FLWOR expressions to the XPath evaluator of the crate `query`. Plans use it for residuals,
-//! and it is their oracle. All work is charged to a meter, which bounds the time and memory of a query.
+//! and it is their oracle. All work is charged to a meter, which bounds the time and memory of a query. Memory costs
+//! more than reading: a stored item or event costs `KEEPING` units, and one unit pays for reading 16 bytes
+//! (`charge_text`) but for allocating only 2 (`charge_made`).
 //!
 //! XQuery 1.0 (section 2.3.4) lets an implementation skip a failing operand that does not affect the answer. This
 //! evaluator always suppresses such errors. Plans can therefore compute operands in any order, or skip them, and still

@@ -23,7 +23,8 @@ pub struct Program {
     pub(super) body: Operation,
     /// The operations that the cells `Host(0)`, `Host(1)` and so on call.
     pub(super) hosted: Box<[Operation]>,
-    /// Whether the program, or a part of it, may be evaluated many times on one document.
+    /// Whether the program, or a part of it, may be evaluated many times on one document. The XPath evaluator then
+    /// memoises the parts that do not depend on the context.
     pub(super) is_repeated: bool,
 }
 
@@ -53,7 +54,8 @@ pub(super) enum Operation {
     If(ExprId, Box<[Operation; 2]>),
     Switch(Box<Switch>),
     Flwor(Box<Flwor>),
-    /// A long path, split into parts. Each part after the first reads the previous part's value from the slot.
+    /// A path with too many non-axis steps to be lowered at once ([`is_long`]), split into parts. Each part after the
+    /// first reads the previous part's value from the slot.
     Path(Slot, Box<[ExprId]>),
     Element(Box<Element>),
     Attribute(Box<NodeName<ExprId>>, ExprId),

@@ -1,7 +1,8 @@
 //! Produces results in the groupSequence-listSequence format of Diao and Franklin (section 2.2).
 //!
 //! A result has a group for each selected binding, and a group has a list of nodes for each path of the `return`
-//! clause. The tags of the template are left out.
+//! clause. The tags of the template are left out. An inner loop without bindings adds no lists, so the groups of one
+//! result may differ in length.
 
 use super::Execution;
 use crate::construct::ContentBuilder;
@@ -18,12 +19,13 @@ pub type Group = Vec<Vec<String>>;
 pub type GroupResult = Vec<Group>;
 
 impl<'a> Execution<'a> {
-    /// Computes the groups of a plan without serialising them: appends the selected bindings, and leaves the return
-    /// streams in the cache. Returns whether the plan has a result.
+    /// Does the part of the work that the paper measures, without building any [`Group`]: appends the selected
+    /// bindings, and leaves the return streams in the cache. Returns whether the plan has a result.
     ///
     /// # Errors
     /// A dynamic error, or an exceeded allowance.
     pub(crate) fn group_in_place(&mut self, id: PlanId, bindings: &mut Vec<u32>) -> Outcome<bool> {
+        // The path matcher gave up. The evaluator cannot take over, since it produces no groups.
         if !self.is_walked {
             return Err(TransformError::CostLimit { limit: self.cost_limit });
         }
@@ -36,6 +38,7 @@ impl<'a> Execution<'a> {
         }
     }
 
+    /// Appends the selected bindings of the outermost loops. Returns whether a selecting expression has an item.
     fn select_groups(&mut self, template: &'a Template, plan: &'a Plan, bindings: &mut Vec<u32>) -> Outcome<bool> {
         let mut has_result = false;
         match template {
@@ -73,6 +76,7 @@ impl<'a> Execution<'a> {
         Ok(has_result)
     }
 
+    /// Whether the body of a loop returns an item for any of the `selected` bindings.
     fn body_yields_item(&mut self, for_loop: &'a Loop, selected: &[u32]) -> Outcome<bool> {
         if matches!(*for_loop.body, Template::Element(_)) {
             return Ok(!selected.is_empty());
@@ -89,6 +93,7 @@ impl<'a> Execution<'a> {
         Ok(false)
     }
 
+    /// Whether a template returns any item at the current bindings. A constructed element counts, even if it is empty.
     fn yields_item(&mut self, template: &'a Template) -> Outcome<bool> {
         match template {
             Template::Element(_) => Ok(true),
@@ -120,6 +125,7 @@ impl<'a> Execution<'a> {
     /// A dynamic error, or an exceeded allowance.
     pub(crate) fn groups(&mut self, id: PlanId) -> Outcome<Option<(GroupResult, usize)>> {
         let mut bindings = Vec::new();
+        // The first pass only decides whether there is a result. The second serialises it, with a fresh allowance.
         if !self.group_in_place(id, &mut bindings)? {
             return Ok(None);
         }
@@ -149,7 +155,7 @@ impl<'a> Execution<'a> {
     }
 
     /// Appends a list for each path or residual, in the order of the template. The iterations of an inner loop extend
-    /// the same lists.
+    /// the same lists. `bytes_left` is the remaining output allowance.
     fn append_lists(&mut self, template: &'a Template, group: &mut Group, bytes_left: &mut u64) -> Outcome<()> {
         match template {
             Template::Element(element) => {

@@ -3,6 +3,8 @@
 //! Execution is driven by demand. Filling in a template requests streams and conditions, which are computed on first
 //! use and cached in the worker for later plans. That cache is the paper's shared post-processing: the weaker
 //! strategies invalidate it before each plan. Each file of this folder adds one group of methods to [`Execution`].
+//! [`ExecutionCache`] describes the cached values, and [`StreamNodes`] the layout of a stream in the *arena*, one array
+//! for all streams.
 
 mod candidates;
 mod conditions;
@@ -44,7 +46,8 @@ pub(crate) struct Execution<'a> {
     strategy: Strategy,
     cost_limit: u64,
     shared_limit: u64,
-    /// Whether the path matcher finished. If it gave up, the evaluator runs each query separately.
+    /// Whether the path matcher finished. It gives up on a document that needs too many DFA states. [`Self::text`] then
+    /// runs each query in the evaluator, and [`Self::groups`] fails.
     is_walked: bool,
     /// The cost of earlier plans and of shared work. The evaluator's meter has the cost of the current plan.
     settled_cost: u64,
@@ -60,7 +63,7 @@ pub(crate) struct Execution<'a> {
 
 impl<'a> Execution<'a> {
     /// Invalidates the worker's cached operators, and runs the path matcher unless the worker resumes the same
-    /// document.
+    /// document, to retry plans with a larger allowance.
     pub(crate) fn new(
         segment: &'a Segment,
         worker: &'a mut Worker,
@@ -69,6 +72,8 @@ impl<'a> Execution<'a> {
     ) -> Execution<'a> {
         let operators = segment.operators();
         let Worker { resumes_document, symbols, symbol_cache, cache } = worker;
+        // The document number dates the cached values of nodes, and the epoch those of operators. Weaker strategies
+        // advance the epoch for each plan, but keep the streams without a parent, which `document_epoch` dates.
         cache.document_number += 1;
         cache.epoch += 1;
         cache.document_epoch = cache.epoch;
@@ -120,6 +125,7 @@ impl<'a> Execution<'a> {
     /// A dynamic error, or an exceeded allowance.
     pub(crate) fn text(&mut self, plan: &'a Plan, notify_empty: bool) -> Outcome<Option<(String, bool)>> {
         let evaluated = match &plan.program {
+            // Only the naive strategy has a program. It uses no operators or loops, so only the meter needs a reset.
             Some(program) => {
                 self.settled_cost += self.evaluator.take_cost();
                 self.evaluator.result(program, plan.is_selecting)
@@ -178,6 +184,7 @@ impl<'a> Execution<'a> {
         outcome
     }
 
+    /// Resets the meter and the loops, so that the following work has a full allowance.
     fn begin_plan(&mut self) {
         self.settled_cost += self.evaluator.take_cost();
         self.has_imprecise_error = false;
@@ -199,12 +206,12 @@ impl<'a> Execution<'a> {
         self.cache.arena[offset as usize]
     }
 
-    /// The stream must already be computed, as for the next three methods.
+    /// Returns the number of bindings of a stream that has been computed.
     fn binding_count(&self, stream: StreamId) -> usize {
         self.cache.streams[stream as usize].nodes.len()
     }
 
-    /// Returns the arena range of the stream's nodes that belong to a binding of its parent.
+    /// Returns the arena range of a computed stream's nodes that belong to a binding of its parent.
     #[inline]
     fn nodes_of(&self, stream: StreamId, binding: u32) -> Range<u32> {
         let nodes = &self.cache.streams[stream as usize];
@@ -213,7 +220,7 @@ impl<'a> Execution<'a> {
         nodes.nodes.start + start..nodes.nodes.start + end
     }
 
-    /// Maps a binding of the stream to the binding of the parent stream from which it was reached.
+    /// Maps a binding of a computed stream to the binding of the parent stream from which it was reached.
     #[inline]
     fn parent_of(&self, stream: StreamId, binding: u32) -> u32 {
         self.cache.arena[(self.cache.streams[stream as usize].parents.start + binding) as usize]

@@ -118,8 +118,8 @@ impl<'a> Execution<'a> {
         })
     }
 
-    /// Computes a stream of a `return` clause. If the strategy does not share such paths, it is lowered for the call,
-    /// which forces navigation.
+    /// Computes a stream of a `return` clause. If the strategy does not share such paths, [`Strategy::For`] replaces it
+    /// during the call, so that the evaluator follows the path.
     fn compute_for_output(&mut self, stream: StreamId) -> Outcome<()> {
         if self.strategy < Strategy::ForWhereReturn {
             let strategy = std::mem::replace(&mut self.strategy, Strategy::For);

@@ -6,7 +6,8 @@
 //! A query is translated in *stages*, from the outside in: the clauses of a FLWOR expression, the condition of an `if`,
 //! the returned path. A stage can fail regardless of later stages, so its error filters are emitted before the next
 //! stage narrows the pattern. If the branches of an `if` or the members of a sequence have different conditions, the
-//! translation *forks*, and continues with a copy of the pattern for each.
+//! translation *forks*, and continues with a copy of the pattern for each. If that gives too many filters, the caller
+//! tries again without `may_fork`. Recursion goes through `descend`, which limits its depth.
 
 use super::conditions::Approximation;
 use super::paths::{FilterPath, PathOrigin, is_position};
@@ -20,7 +21,8 @@ use sardonyx_query::syntax::xquery::ast::{Clause, Expr, Flwor, Function, Slot, S
 struct Requirements {
     /// The conditions that a result requires.
     conditions: Vec<ExprId>,
-    /// The subset of `conditions` without error filters. Only these may narrow an error filter.
+    /// The subset of `conditions` without error filters. These also match wherever the query's condition fails, if it
+    /// can, so only they may narrow an error filter.
     infallible: Vec<ExprId>,
     /// The errors of the current stage, which have not been emitted yet.
     error_filters: Vec<ExprId>,
@@ -130,10 +132,10 @@ impl<'e> Translator<'e, '_> {
                     return self.derive_for_items(a).and_then(|()| self.derive_for_items(b));
                 }
                 nodes if pattern.is_unconstrained() || has_predicates(nodes) => {
-                    let is_bound = self.require_path(None, nodes, &mut pattern).is_some();
+                    let is_required = self.require_path(None, nodes, &mut pattern).is_some();
                     match nodes {
-                        Expr::Filter(primary, _) if !is_bound => NextStage::Result(primary),
-                        Expr::Path(path) if !is_bound => NextStage::Result(&path.start),
+                        Expr::Filter(primary, _) if !is_required => NextStage::Result(primary),
+                        Expr::Path(path) if !is_required => NextStage::Result(&path.start),
                         _ => NextStage::End,
                     }
                 }
@@ -174,6 +176,7 @@ impl<'e> Translator<'e, '_> {
         }
     }
 
+    /// Whether a returned expression may narrow the pattern further, and so is worth another stage.
     fn has_conditions(&mut self, result: &'e Expr) -> bool {
         match self.underlying_sequence(result) {
             Expr::Sequence(members) => {
@@ -236,7 +239,8 @@ impl<'e> Translator<'e, '_> {
         NextStage::Result(&flwor.result)
     }
 
-    /// Guesses whether the sequence of a `for` clause gives more selective filters than the later clauses would.
+    /// Guesses whether the sequence of a `for` clause gives more selective filters than the later clauses would. A
+    /// literal in the sequence suggests a predicate with the subscriber's constant.
     fn is_selective_source(&mut self, sequence: &'e Expr) -> bool {
         let source = self.underlying_sequence(sequence);
         let has_filters = !matches!(source, Expr::Call(..) | Expr::Range(..))
@@ -244,8 +248,9 @@ impl<'e> Translator<'e, '_> {
         has_filters && has_literals(source)
     }
 
-    /// Adds a path to the pattern, or returns `None` if the expression is not a path. Returns whether `slot` is bound
-    /// to the path's nodes, which is false for a truncated path.
+    /// Adds a path to the pattern, and returns whether `slot` is bound to its nodes. That is false if the path was
+    /// truncated at an untranslatable step. Returns `None` if the expression is not a path, starts at a variable
+    /// outside the pattern or requires nothing, or if a limit is reached.
     fn require_path(&mut self, slot: Option<Slot>, nodes: &'e Expr, pattern: &mut TreePattern<'e>) -> Option<bool> {
         let filter_path = self.translate_path(nodes)?;
         let parent = match filter_path.start {
@@ -314,6 +319,7 @@ impl<'e> Translator<'e, '_> {
         }
         let uncovered =
             conditions.into_iter().filter(|condition| !self.require_condition(condition, is_negated, pattern));
+        // `all` would stop early, but every conjunct must be added to the pattern.
         uncovered.count() == 0
     }
 
@@ -329,6 +335,8 @@ impl<'e> Translator<'e, '_> {
                 if is_negated { this.translate_negation(condition) } else { this.translate_condition(condition) }
             }),
         };
+        // A coarse error filter assumes that an untranslatable predicate fails at every node that it tests. Lowering
+        // the whole condition gives a more selective filter.
         let has_coarse_error = self.coarse_error_count > coarse_errors_before;
         if (has_coarse_error || !approximation.covers_errors)
             && !is_negated

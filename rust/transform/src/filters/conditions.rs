@@ -14,7 +14,8 @@ use sardonyx_query::syntax::xquery::ast::{Comparison, Expr, Function, Literal, S
 /// A necessary condition for a boolean expression, with its precision.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Approximation {
-    /// Matches wherever the expression is true. `None` means that nothing is known.
+    /// Wherever the expression is true or fails, this filter or a recorded error filter matches. `None` means that
+    /// nothing is known.
     pub(super) filter: Option<ExprId>,
     /// Whether `filter` is also sufficient, wherever no error filter matches.
     pub(super) is_exact: bool,

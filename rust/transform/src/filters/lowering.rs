@@ -5,7 +5,7 @@
 //! filter therefore uses a fixed sample of the type, and is the same for all subscriptions that test the value.
 //!
 //! Any other test is a last resort. Its error filter says that the test itself fails, which the index must evaluate
-//! with the constants of each subscription.
+//! with the constants of each subscription. Filters for other sites and databases therefore omit such tests.
 
 use super::conditions::Approximation;
 use super::{FilterTarget, MAX_CELLS, Scope, Translator};
@@ -25,6 +25,7 @@ use std::sync::LazyLock;
 
 /// With more `let` variables than this, none is inlined.
 const MAX_LETS: usize = 16;
+/// Bounds the cost of evaluating a constant expression at registration, to learn its type.
 const CONSTANT_COST_LIMIT: u64 = 100_000;
 
 /// Documents whose current times are the start of the year 1 and the end of the year 9999.
@@ -59,15 +60,17 @@ impl<'e> Translator<'e, '_> {
         let test = self.with_rollback(|this| {
             this.lower(condition).filter(|test| this.record_test_errors(*test, allow_any_test).is_some())
         })?;
+        // The filter is the test itself, and so is exact.
         Some(Approximation::with_known_errors(test, true))
     }
 
-    /// Records the errors of a key that is a cast to an ordered type, or a call that returns a string or a double.
-    /// Returns `None` for other keys.
+    /// Records the errors of a key of `order by` or `group by`, whose value no filter needs. The key must be a cast to
+    /// an ordered type, or a call that returns a string or a double. Returns `None` for other keys.
     pub(super) fn lower_key(&mut self, key: &'e Expr) -> Option<()> {
         use AtomicType::{Date, DateTime, DayTimeDuration, Decimal, Double, Integer, String, Time};
         let is_ordered = match self.resolve_lets(key) {
             Expr::Typed(TypeOp::Cast, _, to) => {
+                // The types with bounds are the subtypes of `xs:integer`.
                 matches!(to.item, ItemType::Atomic(kind) if kind.bounds().is_some())
                     || matches!(
                         to.item,
@@ -107,6 +110,7 @@ impl<'e> Translator<'e, '_> {
             }
             Some(this.wrap_in_binders(&binders, Binder::Some, test))
         })?;
+        // Inexact, since the tuple that passes this test need not pass the other conditions.
         Some(Approximation::with_known_errors(filter, false))
     }
 
@@ -182,8 +186,9 @@ impl<'e> Translator<'e, '_> {
         })
     }
 
-    /// Lowers a canonical expression that needs no hosted operation, and whose only free variable is 0, the context
-    /// node.
+    /// Lowers a canonical expression whose only free variable is 0, which becomes the context node. Returns `None` if
+    /// the expression needs this crate's evaluator, as constructors, `order by` and very long paths do: the index
+    /// evaluates only XPath 3.1.
     fn lower_canonical(&mut self, mut expr: Expr) -> Option<ExprId> {
         let mut is_xpath = true;
         expr.visit(&mut |expr| {
@@ -202,8 +207,8 @@ impl<'e> Translator<'e, '_> {
         let mut lowering = Lowering::of_filter(&mut self.builder, self.symbols, false);
         lowering.context_variable = Some(0);
         let root = lowering.expr(&expr);
-        let has_cells = lowering.hosted.is_empty();
-        (has_cells && !self.query().facts(root).has_variables()).then_some(root)
+        let needs_no_host = lowering.hosted.is_empty();
+        (needs_no_host && !self.query().facts(root).has_variables()).then_some(root)
     }
 
     /// Lowers an expression relative to the current scope, after inlining its `let` variables.
@@ -226,6 +231,8 @@ impl<'e> Translator<'e, '_> {
             let mut lets: Vec<_> = self.lets.iter().collect();
             lets.sort_unstable_by_key(|(slot, _)| **slot);
             for (slot, value) in lets {
+                // One slot is reserved, for the context node. A value that needs more binds variables, whose slots
+                // could collide after inlining.
                 let substitute = Canonicalizer::new(&substitutions, 1, Expr::Root).rewrite(value);
                 substitutions
                     .extend(substitute.filter(|(_, slots)| *slots == 1).map(|(substitute, _)| (*slot, substitute)));
@@ -235,6 +242,7 @@ impl<'e> Translator<'e, '_> {
         self.lower_canonical(canonical)
     }
 
+    /// A view for reading any cell of the builder. Its root is arbitrary.
     fn query(&self) -> Query<'_> {
         self.builder.query(0)
     }
@@ -271,7 +279,8 @@ impl<'e> Translator<'e, '_> {
                 | Function::StartsWith),
                 arguments,
             ) => {
-                // Both functions fail only through their first argument, so they can share an error filter.
+                // `Search` and `ContainsWords` fail only through their first argument, so they can share an error
+                // filter.
                 let function = if function == Function::Search { Function::ContainsWords } else { function };
                 let arguments: Vec<ExprId> = self.query().list(arguments).collect();
                 let (text, sought) = arguments.split_first()?;
@@ -313,8 +322,8 @@ impl<'e> Translator<'e, '_> {
         // Equality and order fail differently, since some durations can be equal but have no order.
         let op = if matches!(op, CompareOp::Equal | CompareOp::NotEqual) { CompareOp::Equal } else { CompareOp::Less };
         if is_general && self.target == FilterTarget::Index {
-            // Like the next branch, but as a loop, which columnar evaluation supports for computed numbers. No other
-            // cells bind the variable 0.
+            // Like the next branch, but as a loop, which the index can evaluate for many subscriptions at once even
+            // over computed numbers. Slot 0 is free, since lowering has replaced that variable with the context node.
             let item = self.builder.expr(Filter::Variable(0));
             let comparison = self.builder.expr(Filter::General(op, item, sample));
             self.record_failure_of(Filter::Bind(Binder::For, 0, value, comparison));
@@ -336,8 +345,8 @@ impl<'e> Translator<'e, '_> {
     }
 
     /// Records the errors of string functions over paths, which fail only if an argument has several nodes. Every
-    /// engine and site can decide that, unlike `Fails`. `allows_many` permits several nodes in `value` itself. For
-    /// other expressions, records nothing and returns `false`.
+    /// matcher, database and site can decide that, unlike `Fails`. `allows_many` permits several nodes in `value`
+    /// itself. For other expressions, records nothing and returns `false`.
     fn record_text_errors(&mut self, value: ExprId, allows_many: bool) -> bool {
         let query = self.query();
         let (mut pending, mut singles) = (vec![(value, allows_many)], Vec::new());
@@ -362,6 +371,7 @@ impl<'e> Translator<'e, '_> {
         true
     }
 
+    /// Builds a fixed value of a type, which stands for the constants of all subscriptions.
     fn sample_value(&mut self, kind: AtomicType) -> Option<ExprId> {
         let text = match kind {
             AtomicType::String => return Some(self.builder.string("")),

@@ -210,10 +210,12 @@ struct Translator<'e, 's> {
     error_filters: Vec<ExprId>,
     filter_roots: Vec<ExprId>,
     lowerings_left: usize,
-    /// Whether the branches of an `if` and the members of a sequence may get separate filters.
+    /// Whether the branches of an `if` and the members of a sequence may get separate filters. Only the first attempt
+    /// allows that.
     may_fork: bool,
     target: FilterTarget,
-    /// The number of untranslatable predicates so far that are assumed to fail at every node that they test.
+    /// The number of *coarse* error filters so far. Each assumes that an untranslatable predicate fails at every node
+    /// that it tests.
     coarse_error_count: usize,
     visits: usize,
     depth: usize,

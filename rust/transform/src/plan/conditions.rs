@@ -29,9 +29,11 @@ impl Constant {
             Literal::String(text) => return Constant::String(text.clone()),
             Literal::Integer(value) => *value as f64,
             Literal::Decimal(value) => decimal_to_double(*value),
+            // A number with too many digits for the other variants. The parser has checked its syntax.
             Literal::Big(text) => text.parse().unwrap_or(f64::NAN),
             Literal::Double(value) => value.0,
         };
+        // Adding zero turns -0 into +0.
         Constant::Number(Double(number + 0.0))
     }
 }
@@ -61,14 +63,16 @@ pub(crate) enum ConditionKind {
     /// The number of nodes satisfies the comparison.
     Count(StreamId, CompareOp, i64),
     Not(ConditionId),
-    /// The operands of `And` and `Or` are applied from left to right.
+    /// The operands of `And` and `Or` are applied from left to right, but an operand that decides the result also
+    /// suppresses the errors of earlier operands.
     And(Box<[ConditionId]>),
     Or(Box<[ConditionId]>),
     /// A condition on the parent stream holds for the parent of the binding.
     Lifted(ConditionId),
     /// An expression that the evaluator computes for each binding.
     Residual(Arc<Program>),
-    /// The skeleton of a query raises an error on the document.
+    /// The skeleton of a query raises an error on the document. This belongs to no `where` clause, and its base stream
+    /// has only the document node.
     Fails(Arc<Program>),
 }
 

@@ -7,7 +7,8 @@ use std::hash::{BuildHasher, Hash, Hasher};
 use std::ops::Deref;
 use std::sync::Arc;
 
-/// An interned template node. Equal nodes share one allocation, so equality and hashing use the pointer.
+/// An interned template node. Within a segment, equal nodes share one allocation, so equality and hashing use the
+/// pointer.
 #[derive(Debug)]
 pub(crate) struct Interned<T>(Arc<T>);
 

@@ -11,9 +11,11 @@
 //! |---|---|
 //! | `/feed/title#` | keep these nodes with their subtrees |
 //! | `/feed/entry/@id` | keep only these nodes and their ancestors |
-//! | `/feed/entry?/title#` | `?` marks each `entry` as an *item*, which the query tests separately |
+//! | `/feed/entry?/title#` | `?` marks each `entry` as an *item*, which conditions may drop |
 //! | `/feed/entry?`, a tab and a condition | the query ignores the items at which the condition is false |
 //!
+//! An item here is an element that can be dropped as a whole, not an item of an XQuery sequence. Its conditions are
+//! XPath 1.0 relative to the element, such as `@lang = "en"`, and also hold wherever the query's predicate would fail.
 //! An item is dropped if all its conditions are false, and no other path needs a node inside it. Otherwise it keeps the
 //! nodes that any query needs, even a query whose condition is false: on a partial item, that condition could become
 //! true.

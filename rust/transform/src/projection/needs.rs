@@ -16,7 +16,7 @@ use sardonyx_query::syntax::xquery::ast::{Clause, Expr, Flwor, Function, Module,
 use sardonyx_query::syntax::xquery::calls::{passes_on, reads_focus};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// A query that exceeds one of these three limits receives whole documents.
+/// A query that exceeds this limit, [`MAX_STEPS`] or [`MAX_PATHS_PER_VALUE`] receives whole documents.
 const MAX_LINES: usize = 200;
 const MAX_STEPS: usize = 40;
 const MAX_PATHS_PER_VALUE: usize = 40;

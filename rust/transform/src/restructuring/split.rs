@@ -71,8 +71,8 @@ pub fn split(module: &Module, limits: QueryLimits) -> Option<Split> {
     (atomic.is_some() || !constructing.is_empty()).then_some(Split { atomic, constructing })
 }
 
-/// Whether a FLWOR expression contains a reshaping constructor. This cheap test spares most queries the constructing
-/// variants.
+/// Whether a FLWOR expression contains a reshaping constructor. Steps occur only inside FLWOR expressions, so this
+/// cheap test spares most queries the constructing variants.
 fn has_inner_reshaping(expr: &Expr) -> bool {
     let test = if matches!(expr, Expr::Flwor(_)) { has_reshaping } else { has_inner_reshaping };
     expr.operands_ref().into_iter().any(|(operand, _)| test(operand))

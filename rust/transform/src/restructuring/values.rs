@@ -11,6 +11,7 @@ use sardonyx_query::syntax::xquery::display::Written;
 use sardonyx_query::syntax::xquery::parser::{StaticContext, parse};
 use std::sync::LazyLock;
 
+/// Starts the name of each step's attribute. A document whose original attributes use it is not restructured.
 pub(super) const ATTRIBUTE_PREFIX: &str = "sdx.";
 /// Separates the items of a sequence.
 const SEPARATOR: char = '\u{241F}';
@@ -24,8 +25,9 @@ const TYPES: [(char, AtomicType); 6] = [
     ('u', AtomicType::Untyped),
 ];
 
-/// Derives the name from a cryptographic hash of the step, so that no site can announce another step under the same
-/// name.
+/// Derives the name from a cryptographic hash of the step's text and namespace URIs, so that no site can announce
+/// another step under the same name. The name has 12 characters of 6 bits each after the prefix, and all sites must
+/// derive it alike.
 pub(super) fn attribute_name(step: &Written) -> String {
     let mut hash = Blake2b::<U12>::new();
     for part in std::iter::once(&step.query).chain(&step.uris) {
@@ -60,6 +62,7 @@ pub(super) fn encode_atomics(value: &[Item<'_>]) -> Option<String> {
 
 /// Returns an expression that decodes the value of `attribute`.
 pub(super) fn atomic_decoder(attribute: &Expr) -> Expr {
+    // The slot of `$attribute`, the first variable of the query below. Its `let` only declares it for the parser.
     const ATTRIBUTE: Slot = 0;
     static DECODER: LazyLock<Expr> = LazyLock::new(|| {
         let cases = TYPES.iter().map(|(letter, atomic_type)| {

@@ -78,7 +78,7 @@ static NEXT_SEGMENT_NUMBER: AtomicU64 = AtomicU64::new(0);
 
 /// Transformations that were compiled together: their subscriptions, their distinct plans, and the shared operators.
 ///
-/// After construction, only the worker pool and the two lazily computed fields change, so threads can share a segment.
+/// After construction, only the pools of workers and the `OnceLock` fields change, so threads can share a segment.
 /// Removed subscriptions stay in the segment, and the snapshot's tombstones hide them until a merge.
 #[derive(Debug)]
 pub struct Segment {

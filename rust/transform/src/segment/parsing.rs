@@ -27,6 +27,7 @@ pub struct UnparsedRegistration<'b> {
 pub type ParseResult<'b> = Result<Registration, (u64, &'b str, XQueryError)>;
 
 const CHUNK_SIZE: usize = 50;
+/// Fewer queries do not repay the start of a thread.
 const MIN_QUERIES_PER_THREAD: usize = 250;
 /// Bounds the queue of each thread, because a syntax tree takes more memory than the plan that is kept.
 const MAX_QUEUED_CHUNKS: usize = 4;

@@ -262,8 +262,8 @@ impl Transformer for Snapshot {
     }
 }
 
-/// Runs all candidates, and then retries those that exceeded their allowance for as long as a [`Budget`] grants another
-/// round. The snapshot's plans must be valid for the document.
+/// Runs all candidates, and then retries those that exceeded their allowance for as long as one of the [`Budgets`]
+/// grants another round. The snapshot's plans must be valid for the document.
 fn transform_in_rounds(
     snapshot: &Snapshot,
     workers: &mut Workers,

@@ -68,6 +68,7 @@ pub(crate) struct ExecutionCache {
     /// The stream and epoch for which the binding table was built, and whether all bound nodes are distinct.
     pub(crate) binding_table_key: (StreamId, u64, bool),
     pub(crate) join_buffers: JoinBuffers,
+    /// Advances for each execution. It dates the cached values of nodes, which all plans share under every strategy.
     pub(crate) document_number: u32,
     /// Advances for each document and, unless the strategy shares everything, for each plan.
     pub(crate) epoch: u64,
