@@ -1,4 +1,4 @@
-"""The Rust crates, and the folders of two of them, use each other in one direction, as their documentation says."""
+"""The Rust crates, and the folders of four of them, use each other in one direction, as their documentation says."""
 
 import re
 import tomllib
@@ -7,12 +7,30 @@ from pathlib import Path
 import pytest
 
 ROOT = Path(__file__).parents[2]
-JOIN, QUERY = ROOT / "rust" / "join" / "src", ROOT / "rust" / "query" / "src"
+INDEX, JOIN, QUERY, TRANSFORM = (ROOT / "rust" / crate / "src" for crate in ("index", "join", "query", "transform"))
+FOLDER_ROW = re.compile(r"^\| `(\w+)/` \|", re.MULTILINE)
 # The folders of each crate, from the top down.
 LAYERS = {
-    JOIN: re.findall(r"^\| `(\w+)/` \|", (JOIN / "ARCHITECTURE.md").read_text(), re.MULTILINE),
+    INDEX: FOLDER_ROW.findall((INDEX.parent / "ARCHITECTURE.md").read_text()),
+    TRANSFORM: FOLDER_ROW.findall((TRANSFORM.parent / "ARCHITECTURE.md").read_text()),
+    JOIN: FOLDER_ROW.findall((JOIN / "ARCHITECTURE.md").read_text()),
     QUERY: re.findall(r"^//! \| \[`(\w+)`\] \|", (QUERY / "lib.rs").read_text(), re.MULTILINE)[::-1],
 }
+# The files beside `lib.rs` that every folder may use.
+UTILITIES = {INDEX: {"budget", "bytes", "parallel", "priority", "schema"}, TRANSFORM: {"error"}}
+
+
+def used_modules(source, file):
+    """Return the names that a file takes from the root of its crate."""
+    code = re.sub("//.*", "", file.read_text())
+    depth = len(file.relative_to(source).parts) - (file.name == "mod.rs")
+    outside_tests = code.partition("mod tests {")[0]
+    if source == INDEX:  # Its unit tests build their inputs with higher layers.
+        code = outside_tests
+    # A grouped import gives "{", which no layer may use, since the group would hide its members from this test.
+    used = {*re.findall(r"crate::(\w+|\{)", code), *re.findall(rf"(?:super::){{{depth}}}(\w+)", outside_tests)}
+    # `lib.rs` defines `Snapshot` as a snapshot of the crate's segments.
+    return {"segment" if name == "Snapshot" else name for name in used}
 
 
 def test_a_crate_uses_only_those_before_it():
@@ -34,8 +52,10 @@ def test_a_layer_uses_none_above_it(source):
     layers = LAYERS[source]
     for at, layer in enumerate(layers):
         for file in (source / layer).rglob("*.rs"):
-            code = re.sub("//.*", "", file.read_text())
-            depth = len(file.relative_to(source).parts) - (file.name == "mod.rs")
-            outside_tests = code.partition("mod tests {")[0]
-            used = {*re.findall(r"crate::(\w+)", code), *re.findall(rf"(?:super::){{{depth}}}(\w+)", outside_tests)}
-            assert used <= set(layers[at:]), file
+            assert used_modules(source, file) <= {*layers[at:], *UTILITIES.get(source, ())}, file
+
+
+@pytest.mark.parametrize("source", UTILITIES, ids=lambda source: source.parent.name)
+def test_a_utility_uses_no_layer(source):
+    for utility in UTILITIES[source]:
+        assert used_modules(source, source / f"{utility}.rs") <= UTILITIES[source], utility
