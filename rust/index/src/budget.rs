@@ -2,7 +2,7 @@
 //!
 //! The cost of an evaluation is not known beforehand, so evaluations run in rounds. Each first gets a small
 //! *allowance*. Evaluations that exceed it wait until all others have finished, and then restart in a fixed order with
-//! a larger allowance. If the budget runs out, only the most expensive subscriptions stay undecided.
+//! a larger allowance. So the subscriptions that stay undecided are mostly the expensive ones.
 
 /// A lower bound for the first allowance, which is enough for most evaluations.
 const MIN_ALLOWANCE: u64 = 1_000;
