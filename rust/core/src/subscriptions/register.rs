@@ -3,7 +3,7 @@
 use super::Subscriptions;
 use foldhash::fast::FixedState;
 use hashbrown::{HashMap, HashSet};
-use sardonyx_index::bulk;
+use sardonyx_index::build::bulk;
 use sardonyx_index::population::{self, CapacityError};
 use sardonyx_index::{Compiled, Compiler, Dialect, Segment, SegmentBuilder};
 use sardonyx_query::ir::alternatives::IGNORING;
@@ -14,8 +14,8 @@ use sardonyx_query::syntax::xpath::error::XPathError;
 use sardonyx_query::syntax::xpath::parser::{QueryLimits, StaticContext};
 use sardonyx_query::syntax::xquery;
 use sardonyx_query::syntax::xquery::error::XQueryError;
-use sardonyx_transform::bulk::{Unparsed, parse_all};
 use sardonyx_transform::segment::Segment as Plans;
+use sardonyx_transform::segment::parsing::{UnparsedRegistration, parse_all};
 use std::borrow::Cow;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
@@ -203,10 +203,10 @@ impl Subscriptions {
 
     fn plans_of(&self, rows: &[&SubscriptionSpec<'_>], limits: QueryLimits) -> (Plans, Refused) {
         let bindings: Vec<_> = rows.iter().map(|row| row.bindings()).collect();
-        let unparsed: Vec<Unparsed<'_>> = rows
+        let unparsed: Vec<UnparsedRegistration<'_>> = rows
             .iter()
             .zip(&bindings)
-            .map(|(row, namespaces)| Unparsed {
+            .map(|(row, namespaces)| UnparsedRegistration {
                 row: row.row,
                 id: row.id,
                 query: row.query,
@@ -290,8 +290,8 @@ pub fn panic_message(panic: &(dyn std::any::Any + Send)) -> String {
 }
 
 /// A change of a population by which a segment is added, if there is anything in it.
-fn added<S: population::Segment>(
-    population: &population::Population<S>,
+fn added<S: population::PopulationSegment>(
+    population: &population::PopulationOf<S>,
     segment: S,
     began: Instant,
 ) -> Result<population::Change<'_, S>, CapacityError> {

@@ -9,14 +9,14 @@ use pyo3::types::{PyDict, PyList};
 use sardonyx_document::{Document, Locator, Source};
 use sardonyx_index::matcher::Inverted;
 use sardonyx_index::pattern::Atom;
-use sardonyx_index::{Filter, Locating, Snapshot};
+use sardonyx_index::{CircuitMode, Filter, Snapshot};
 use sardonyx_query::describe::clauses::{Clause, explain_clauses};
 use sardonyx_query::eval::Evaluator;
 use sardonyx_query::ir::alternatives::shown;
 use sardonyx_query::ir::display::query_text;
 use sardonyx_query::ir::symbols::DocumentSymbols;
-use sardonyx_transform::explain;
-use sardonyx_transform::results::{self, Transformer as _};
+use sardonyx_transform::transformer::explain;
+use sardonyx_transform::transformer::{self, Transformer as _};
 use std::borrow::Cow;
 
 /// Nodes shown per clause.
@@ -57,9 +57,9 @@ pub(super) fn transformation<'py>(
         let document = payload.map(|payload| index.parsers.parse(&payload, arrival_us)).transpose()?;
         let planned = document.as_ref().map_or(Cow::Borrowed(&*snapshot), |document| snapshot.plans_for(document));
         let part = &planned.segments[number];
-        let subscriber = part.segment.subscriber(id);
+        let subscriber = part.segment.subscription(id);
         let outcome = document.map(|document| {
-            match results::transform_for(part, id, &document, stream, index.transform_limits()) {
+            match transformer::transform_for(part, id, &document, stream, index.transform_limits()) {
                 Ok(result) => (result, None),
                 Err(error) => (None, Some(error.to_string())),
             }
@@ -140,9 +140,9 @@ fn explain_filter(
                 atoms.iter().map(|atom| atom.text(segment.view().query(signature), segment.symbols(), constants));
             texts.map(|text| with_prefixes(text, &prefixes)).collect()
         },
-        evaluation: segment.locating(signature).map(|locating| match locating {
-            Locating::Decides => "decided by where the index finds its conditions",
-            Locating::Evaluates => "evaluated only where the index finds its conditions",
+        evaluation: segment.circuit_mode(signature).map(|locating| match locating {
+            CircuitMode::Decides => "decided by where the index finds its conditions",
+            CircuitMode::Evaluates => "evaluated only where the index finds its conditions",
         }),
         candidate: inverted.is_candidate(segment, document, *row),
         stream_matched,

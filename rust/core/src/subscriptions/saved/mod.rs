@@ -11,16 +11,17 @@ mod legacy_xpath;
 use self::catalog::{Context, Entries, Entry};
 use self::legacy::Legacy;
 use super::{Language, Subscriptions};
+use sardonyx_index::IndexFormatError;
+use sardonyx_index::build::bulk;
 use sardonyx_index::bytes::Read;
-use sardonyx_index::file::IndexFile;
-use sardonyx_index::image::{self, LAYOUT};
 use sardonyx_index::schema::Schema;
-use sardonyx_index::{IndexFormatError, bulk};
+use sardonyx_index::segment::file::IndexFile;
+use sardonyx_index::segment::image::{self, LAYOUT};
 use sardonyx_query::library::UNICODE_VERSION;
 use sardonyx_query::syntax::xpath::parser::{QueryLimits, StaticContext};
 use sardonyx_query::syntax::{xquery, xscl};
 use sardonyx_transform::Transformations;
-use sardonyx_transform::segment::{Compiling, Registration, Segment as Plans};
+use sardonyx_transform::segment::{CompileOptions, Registration, Segment as Plans};
 use std::fmt::Display;
 use std::path::Path;
 use std::sync::Arc;
@@ -65,7 +66,7 @@ impl Subscriptions {
     pub fn open(
         path: &Path,
         loading: Loading,
-        mut compiling: Compiling,
+        mut compiling: CompileOptions,
         cost_limit: u64,
     ) -> Result<(Subscriptions, Origin), IndexFormatError> {
         let damaged = |reason| IndexFormatError::damaged(path, reason);
