@@ -46,6 +46,9 @@ jobs:
           - simulation-prefilter
           - simulation-grown
           - simulation-site
+          - simulation-kafka
+          - simulation-matching-jobs
+          - simulation-publishing-jobs
           - volume
           - parser
           - rust
