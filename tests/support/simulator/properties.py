@@ -6,7 +6,7 @@ from dataclasses import replace
 from typing import NamedTuple
 
 from tests.support.simulator import delivery
-from tests.support.simulator.disturbances import HOLD_TIMEOUT, Outage
+from tests.support.simulator.disturbances import HOLD_TIMEOUT, Outage, Restart
 from tests.support.simulator.model import CLOCK_SKEW
 from tests.support.simulator.oracle import Oracle
 
@@ -33,6 +33,7 @@ class _Run:
         self.scenario, self.runner, world = scenario, runner, scenario.world
         self.outcome, self.oracle = runner.run(scenario), Oracle(world)
         self.queries = [query for query in world.queries if runner.has_clock or not _is_hurried(query, world)]
+        self.queries = [query for query in self.queries if not _gets_extra_time(query, scenario)]
         names = {query.id for query in self.queries}
         self.found = [(each, answer) for each, answer in self.outcome.answers(world) if each.query in names]
         self.expected = Counter(self.shown(each) for each in self.oracle.answers().elements() if each.query in names)
@@ -51,6 +52,12 @@ def _is_hurried(query, world):
     """Without a clock, a document of a stream that is ahead fires the deadlines of the other streams."""
     skew = CLOCK_SKEW["archive" if "archive/" in query.text else "shop"]
     return query.waits and any(CLOCK_SKEW[stream] > skew for each in world.inputs for stream in each.streams)
+
+
+def _gets_extra_time(query, scenario):
+    """A restart lengthens the window of an absence whose replies may be undated. The oracle does not model that."""
+    awaits_undated = "business_dates" in scenario.switches and query.id in ("invoice-unpaid", "unshipped-anywhere")
+    return awaits_undated and bool(scenario.all(Restart))
 
 
 def _outlasts_holds(query):
