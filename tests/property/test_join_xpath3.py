@@ -138,8 +138,16 @@ def test_buckets_agree_with_filters(tmp_path, count):
         cluster.change(subscriptions)
         rows = cluster.publish(documents[:7]) + cluster.publish(documents[7:])
         rows += cluster.advance(to_microseconds(join_runs.timestamp(10**9)))
-        found = Counter((row[1], *(row[4:5] if "absence" in row else row[4:6])) for row in rows.elements())
+        letters = {row for row in rows if row[2] == "dynamic_error"}
+        notified = (row for row in rows.elements() if row not in letters)
+        found = Counter((row[1], *(row[4:5] if "absence" in row else row[4:6])) for row in notified)
         assert found == wanted, seed
+
+        broker = Broker(BrokerSettings(joins=SETTINGS))
+        broker.register_many(subscriptions)
+        reports = [broker.publish_many(documents), broker.advance(join_runs.timestamp(10**9))]
+        doubted = {(letter.document_id, letter.subscription_id) for report in reports for letter in report.dead_letters}
+        assert {row[:2] for row in letters} == doubted, seed
 
 
 @pytest.mark.parametrize(

@@ -42,8 +42,14 @@ PARTS = {
     "simulation-grown": [f"{_ON_SPARK}test_for_the_service"],
     "simulation-site": [f"{_ON_SPARK}test_on_a_site"],
     "simulation-kafka": [f"{_ON_SPARK}test_the_service_reads_kafka"],
-    "simulation-matching-jobs": [f"{_ON_SPARK}test_a_job_matches"],
-    "simulation-publishing-jobs": [f"{_ON_SPARK}test_a_job_publishes"],
+    "simulation-matching-jobs": [
+        f"{_ON_SPARK}test_a_job_matches_kafka_records",
+        f"{_ON_SPARK}test_a_job_matches_named_columns",
+    ],
+    "simulation-publishing-jobs": [
+        f"{_ON_SPARK}test_a_job_publishes_kafka_records",
+        f"{_ON_SPARK}test_a_job_publishes_named_columns",
+    ],
 }
 """Prefixes of test ids. The longest matching prefix decides, so `core` has the tests that no other part names."""
 
