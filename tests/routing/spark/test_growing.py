@@ -309,7 +309,7 @@ reader = spark.readStream.format("kafka").option("kafka.bootstrap.servers", serv
 each = publish_each_batch("service.yaml", "job", payload="value", document_id="key", timestamp="timestamp")
 if mode == "dies":
     publish = each._publish
-    each._publish = lambda batch: (publish(batch), os.killpg(0, 9))
+    each._publish = lambda *arguments: (publish(*arguments), os.killpg(0, 9))
 writer = reader.options(**options).load().writeStream.foreachBatch(each).trigger(processingTime="2 seconds")
 each.follow(writer.option("checkpointLocation", checkpoint).start())
 """
