@@ -2,6 +2,7 @@
 
 import re
 import tomllib
+from graphlib import TopologicalSorter
 from pathlib import Path
 
 import pytest
@@ -13,11 +14,11 @@ FOLDER_ROW = re.compile(r"^\| `(\w+)/` \|", re.MULTILINE)
 LAYERS = {
     INDEX: FOLDER_ROW.findall((INDEX.parent / "ARCHITECTURE.md").read_text()),
     TRANSFORM: FOLDER_ROW.findall((TRANSFORM.parent / "ARCHITECTURE.md").read_text()),
-    JOIN: FOLDER_ROW.findall((JOIN / "ARCHITECTURE.md").read_text()),
+    JOIN: FOLDER_ROW.findall((JOIN.parent / "ARCHITECTURE.md").read_text()),
     QUERY: re.findall(r"^//! \| \[`(\w+)`\] \|", (QUERY / "lib.rs").read_text(), re.MULTILINE)[::-1],
 }
 # The files beside `lib.rs` that every folder may use.
-UTILITIES = {INDEX: {"budget", "bytes", "parallel", "priority", "schema"}, TRANSFORM: {"error"}}
+UTILITIES = {INDEX: {"budget", "bytes", "parallel", "priority", "schema"}, TRANSFORM: {"error"}, JOIN: {"ids"}}
 
 
 def used_modules(source, file):
@@ -59,3 +60,15 @@ def test_a_layer_uses_none_above_it(source):
 def test_a_utility_uses_no_layer(source):
     for utility in UTILITIES[source]:
         assert used_modules(source, source / f"{utility}.rs") <= UTILITIES[source], utility
+
+
+@pytest.mark.parametrize("layer", ["operators", "plan", "state"])
+def test_the_subfolders_of_a_join_layer_have_no_cycle(layer):
+    uses = {folder.name: set() for folder in (JOIN / layer).iterdir() if folder.is_dir()}
+    for name, used in uses.items():
+        for file in (JOIN / layer / name).rglob("*.rs"):
+            depth = len(file.relative_to(JOIN / layer).parts) - (file.name == "mod.rs")
+            code = re.sub("//.*", "", file.read_text())
+            used.update(re.findall(rf"(?:crate::{layer}::|(?:super::){{{depth}}})(\w+)", code))
+        used &= uses.keys() - {name}
+    TopologicalSorter(uses).prepare()  # Raises CycleError, which names the folders.

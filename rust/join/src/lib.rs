@@ -1,24 +1,29 @@
 //! Joins over many documents: XSCL subscriptions, after Hong et al., "Massively Multi-Query Join Processing in
 //! Publish/Subscribe Systems" (SIGMOD 2007).
 //!
-//! A join relates documents over event time: a pair with equal keys, a reply that fails to come, or a total over a
-//! window. [`Joins`] holds the registered queries, and a [`Session`](engine::session::Session) what earlier documents have
-//! left behind for them. Each document is reduced to the few values that joins read ([`extract`]), on any thread. One
-//! thread then takes these through the [`operators`].
+//! Start with `ARCHITECTURE.md` beside this crate's manifest, which has a worked example and the glossary.
 //!
-//! `ARCHITECTURE.md` in this folder follows one order to its absence.
+//! A join relates documents over event time: a pair with equal keys, a reply that fails to come, or a total over a
+//! window. [`Joins`] holds the registered subscriptions, and a [`Session`](engine::session::Session) holds the state
+//! that earlier documents have left. Any thread can reduce a document to the few values that joins read ([`extract`]).
+//! One thread then takes those values through the operators.
 #![deny(unsafe_code)]
+// A field or accessor whose name says everything has no comment, and the lint cannot exempt only those.
+#![allow(missing_docs)]
 
 pub mod buckets;
+mod collections;
 pub mod engine;
 pub mod explain;
 pub mod extract;
-pub mod operators;
+mod ids;
+mod operators;
 pub mod plan;
 pub mod state;
 pub mod time;
 
-pub use plan::doubts::relaxed;
-pub use plan::joins::{Change, Joins};
-pub use plan::population::{Population, RegisterError, Registration};
-pub use plan::reduce::{filter_of, path_of};
+pub use plan::absences::doubts::relaxed;
+pub use plan::patterns::graph_minor::{filter_of, path_of};
+pub use plan::population::Population;
+pub use plan::registration::registry::{Joins, Transaction};
+pub use plan::subscription::{RegisterError, Registration};

@@ -362,7 +362,10 @@ impl Index {
     fn join_outline<'py>(&self, py: Python<'py>, subscription_id: &str) -> PyResult<Option<Bound<'py, PyDict>>> {
         let found = work(py, || {
             let view = self.subscriptions.view();
-            Ok(view.joins.find(subscription_id).map(|join| sardonyx_join::plan::outline::outline(&view.joins, join)))
+            Ok(view
+                .joins
+                .find(subscription_id)
+                .map(|join| sardonyx_join::plan::diagnostics::outline::outline(&view.joins, join)))
         })?;
         found.map(|outline| crate::joins_explained::outline_dict(py, &outline)).transpose()
     }
@@ -371,7 +374,7 @@ impl Index {
         work(py, || {
             let view = self.subscriptions.view();
             let join = view.joins.find(subscription_id);
-            Ok(join.map(|join| sardonyx_join::plan::meaning::meaning(&view.joins, join).to_vec()))
+            Ok(join.map(|join| sardonyx_join::plan::identity::meaning::meaning(&view.joins, join).to_vec()))
         })
     }
 

@@ -15,7 +15,8 @@ use pyo3::prelude::*;
 use pyo3::pybacked::PyBackedBytes;
 use pyo3::types::{PyBytes, PyDict};
 use sardonyx_join::buckets::{
-    Batch, Bucket, Bytes, Fired, FiredUntil, Plan, Retention, Routed, Segment, Traced, carry, route,
+    BatchInput, Bucket, FiredUntil, FiringProgress, MarkedOutcome, PartitionPlan, Retention, Routed, Segment,
+    SharedBytes, copy_to_serial, route,
 };
 use sardonyx_join::time::watermarks::Watermarks;
 use std::num::NonZeroU32;
@@ -25,7 +26,7 @@ use std::sync::Arc;
 type Parcels<'py> = (usize, Vec<Vec<u8>>, Clocks, Bound<'py, PyAny>);
 
 /// The bytes of a `uint8` array, without a copy.
-fn shared(Chunks(chunks): Chunks) -> PyResult<Bytes> {
+fn shared(Chunks(chunks): Chunks) -> PyResult<SharedBytes> {
     let array = chunks.first().filter(|_| chunks.len() == 1).and_then(|array| array.as_primitive_opt::<UInt8Type>());
     Ok(Arc::new(array.ok_or_else(|| PyTypeError::new_err("expected one uint8 array"))?.values().clone()))
 }
@@ -65,12 +66,12 @@ struct FiredItems {
     epoch: u64,
 }
 
-impl TryFrom<FiredItems> for Fired {
+impl TryFrom<FiredItems> for FiringProgress {
     type Error = PyErr;
 
     fn try_from(
         FiredItems { sets, done_us, certain_us, others_us, rung_us, mark, epoch }: FiredItems,
-    ) -> PyResult<Fired> {
+    ) -> PyResult<FiringProgress> {
         let read = |numbers: Vec<i128>| {
             let time = |place: usize| i64::try_from(*numbers.get(place)?).ok();
             let until = FiredUntil { done: time(1)?, certain: time(2)?, rung: time(3).unwrap_or(i64::MIN) };
@@ -79,12 +80,14 @@ impl TryFrom<FiredItems> for Fired {
         let sets = sets.into_iter().map(read).collect::<Option<_>>();
         let sets = sets.ok_or_else(|| PyValueError::new_err("a stream set needs an id and two times"))?;
         let single = done_us.zip(certain_us).map(|(done, certain)| FiredUntil { done, certain, rung: i64::MIN });
-        Ok(Fired { sets, single, others: others_us, rung: rung_us, mark, epoch })
+        Ok(FiringProgress { sets, legacy: single, shared_limit: others_us, rung: rung_us, mark, epoch })
     }
 }
 
-impl From<Fired> for FiredItems {
-    fn from(Fired { sets, single, others, rung, mark, epoch }: Fired) -> FiredItems {
+impl From<FiringProgress> for FiredItems {
+    fn from(
+        FiringProgress { sets, legacy: single, shared_limit: others, rung, mark, epoch }: FiringProgress,
+    ) -> FiredItems {
         let numbers = |(id, until): (u64, FiredUntil)| -> Vec<i128> {
             vec![id.into(), until.done.into(), until.certain.into(), until.rung.into()]
         };
@@ -99,7 +102,7 @@ impl From<Fired> for FiredItems {
 #[derive(Debug)]
 pub(crate) struct JoinTime {
     watermarks: Watermarks,
-    fired: Option<Fired>,
+    fired: Option<FiringProgress>,
     retention: Retention,
 }
 
@@ -155,7 +158,7 @@ type Clocks = Vec<(Vec<u8>, i64, Vec<u8>)>;
 #[pyclass(frozen, module = "sardonyx._core")]
 #[derive(Debug)]
 pub(crate) struct JoinPlan {
-    plan: Arc<Plan>,
+    plan: Arc<PartitionPlan>,
     output_bytes: u64,
 }
 
@@ -171,7 +174,8 @@ impl JoinPlan {
         lost: u64,
     ) -> PyResult<JoinPlan> {
         work(py, || {
-            let plan = Plan::new(index.subscriptions().joins().snapshot(), former.as_deref(), may_change, lost);
+            let plan =
+                PartitionPlan::new(index.subscriptions().joins().snapshot(), former.as_deref(), may_change, lost);
             Ok(JoinPlan { plan: Arc::new(plan.map_err(malformed)?), output_bytes: index.output_bytes() })
         })
     }
@@ -200,7 +204,7 @@ impl JoinPlan {
         watermarks: Option<&[u8]>,
         fired: Option<FiredItems>,
     ) -> PyResult<JoinTime> {
-        let fired = fired.map(Fired::try_from).transpose()?;
+        let fired = fired.map(FiringProgress::try_from).transpose()?;
         work(py, || {
             let watermarks = self.plan.watermarks(lateness_us, clock_us, watermarks).map_err(malformed)?;
             Ok(JoinTime { retention: Retention::new(&watermarks, fired.as_ref()), watermarks, fired })
@@ -258,7 +262,7 @@ impl JoinPlan {
     ) -> PyResult<JoinBucket> {
         let (parcels, segments) = (shared(parcels)?, segments.as_deref().map(segments_of));
         let (buckets, output_bytes) = (buckets.get(), self.output_bytes);
-        let batch = Batch {
+        let batch = BatchInput {
             number,
             buckets,
             arrival: arrival_us,
@@ -301,7 +305,7 @@ impl JoinPlan {
         void: &[u8],
     ) -> PyResult<Option<Bound<'py, PyAny>>> {
         let settings = settings.session.settings();
-        let carried = || carry(&self.plan, settings, &moved, &time.retention, &marks_of(void), &segment.0);
+        let carried = || copy_to_serial(&self.plan, settings, &moved, &time.retention, &marks_of(void), &segment.0);
         buffer(py, work(py, || carried().map_err(malformed))?)
     }
 
@@ -326,7 +330,7 @@ impl JoinBucket {
             let Some(chunk) = self.0.as_mut().ok_or_else(finished)?.next_chunk(most_bytes).map_err(malformed)? else {
                 return Ok(None);
             };
-            let tables = |Traced { outcome, marks }| -> Result<_, Failed> {
+            let tables = |MarkedOutcome { outcome, marks }| -> Result<_, Failed> {
                 let lists = marks.into_iter().map(|own| Some(own.into_iter().map(Some)));
                 let marks = ListArray::from_iter_primitive::<UInt64Type, _, _>(lists);
                 Ok((outcome_tables(outcome, ErrorTable::default())?, marks))

@@ -29,17 +29,17 @@ use pyo3::types::{PyBytes, PyDict, PyMapping};
 use sardonyx_core::subscriptions;
 use sardonyx_index::bytes::{Malformed, Read};
 use sardonyx_join::Population;
+use sardonyx_join::engine::firing::FiringScope;
 use sardonyx_join::engine::outcome::{Outcome, Refusal};
-use sardonyx_join::engine::passing::Reach;
-use sardonyx_join::engine::publish::{Message, Wanted};
-use sardonyx_join::engine::saved::{encode_witnesses, message};
-use sardonyx_join::engine::session::{Given, How, Session, Unreadable};
-use sardonyx_join::engine::upgrade::Upgrade;
-use sardonyx_join::plan::budget::Excess;
-use sardonyx_join::plan::paths::Parameters;
-use sardonyx_join::state::Settings;
-use sardonyx_join::state::found::Reason;
-use sardonyx_join::time::Clocks;
+use sardonyx_join::engine::publish::{ExtractedDocument, OutputOptions};
+use sardonyx_join::engine::saved::upgrade::Upgrade;
+use sardonyx_join::engine::saved::witnesses::{decode_document, encode_witnesses};
+use sardonyx_join::engine::session::{BatchOptions, ExtractionError, InputDocument, Session};
+use sardonyx_join::plan::budget::ExceededLimit;
+use sardonyx_join::plan::patterns::paths::SharedThresholds;
+use sardonyx_join::state::results::failure::FailureReason;
+use sardonyx_join::state::settings::Settings;
+use sardonyx_join::time::TimestampPaths;
 use sardonyx_query::ir::alternatives::IGNORING;
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -50,24 +50,24 @@ impl From<&Refusal> for Fields {
         let kind = match refusal {
             Refusal::Late { .. } => "late_document",
             Refusal::Ahead { .. } => "future_timestamp",
-            Refusal::NoMoment(_) => "timestamp",
+            Refusal::OutOfRange(_) => "timestamp",
             Refusal::Full(_) => "state_limit",
         };
         Fields::new(kind, refusal.to_string())
     }
 }
 
-impl From<&Reason> for Fields {
-    fn from(reason: &Reason) -> Fields {
+impl From<&FailureReason> for Fields {
+    fn from(reason: &FailureReason) -> Fields {
         match reason {
-            Reason::Result(error) | Reason::Summand(error) => error.clone().into(),
-            Reason::UnreadableInBlock(_) | Reason::UnreadableInWhere { .. } => {
+            FailureReason::Constructor(error) | FailureReason::Summand(error) => error.clone().into(),
+            FailureReason::UnreadableInBlock(_) | FailureReason::UnreadableInWhere { .. } => {
                 Fields::new("dynamic_error", reason.to_string())
             }
-            Reason::Excess(Excess::State(_))
-            | Reason::Undecided(Excess::State(_))
-            | Reason::Incomplete(Excess::State(_)) => Fields::new("state_limit", reason.to_string()),
-            Reason::Excess(_) | Reason::Undecided(_) | Reason::Incomplete(_) => {
+            FailureReason::Excess(ExceededLimit::State(_))
+            | FailureReason::Undecided(ExceededLimit::State(_))
+            | FailureReason::Incomplete(ExceededLimit::State(_)) => Fields::new("state_limit", reason.to_string()),
+            FailureReason::Excess(_) | FailureReason::Undecided(_) | FailureReason::Incomplete(_) => {
                 Fields::new("cost_limit", reason.to_string())
             }
         }
@@ -149,21 +149,25 @@ impl Columns {
     }
 
     /// The documents as the core takes them; those that have no text are errors.
-    fn given(&self, errors: &mut ErrorTable) -> PyResult<Vec<Given<'_>>> {
+    fn given(&self, errors: &mut ErrorTable) -> PyResult<Vec<InputDocument<'_>>> {
         let rows = self.rows()?;
         (0..).zip(&rows).for_each(|(number, row)| row.refuse(number, errors));
         Ok(self.given_of(&rows, Some(""))?.into_iter().flatten().collect())
     }
 
     /// For each row its document, if it has a text, and an id or a `default_id`.
-    fn given_of<'c>(&'c self, rows: &[Row<'c>], default_id: Option<&'c str>) -> PyResult<Vec<Option<Given<'c>>>> {
+    fn given_of<'c>(
+        &'c self,
+        rows: &[Row<'c>],
+        default_id: Option<&'c str>,
+    ) -> PyResult<Vec<Option<InputDocument<'c>>>> {
         let times = self.times.iter().flat_map(|chunk| chunk.iter());
         let ids = self.ids.iter().flat_map(|chunk| chunk.iter());
         let arrivals = self.arrivals.as_ref().map(|own| own.each(rows.len())).transpose()?.unwrap_or_default();
         let given = (0..).zip(rows).zip(ids.zip(times)).map(|((number, row), (id, time))| {
             let Row::Present(input) = *row else { return None };
             let arrival = arrivals.get(number as usize).copied().flatten().unwrap_or(i64::MAX);
-            Some(Given { number, input, id: id.or(default_id)?, time, arrival })
+            Some(InputDocument { number, input, id: id.or(default_id)?, time, arrival })
         });
         Ok(given.collect())
     }
@@ -210,13 +214,13 @@ impl JoinState {
             ahead_us,
             ahead_us_by_stream,
             state_bytes,
-            memory_bytes,
+            cache_bytes: memory_bytes,
             results,
             cost_limit,
         };
         let pairs = crate::document::namespaces(namespaces)?;
         let bindings = if ignore_namespaces { vec![IGNORING] } else { borrow(&pairs) };
-        let mut clocks = Clocks::default();
+        let mut clocks = TimestampPaths::default();
         for (stream, text) in timestamps.unwrap_or_default() {
             clocks.declare(&stream, &text, &bindings).map_err(|error| {
                 let mut fields = Fields::from(error);
@@ -251,7 +255,8 @@ impl JoinState {
     ) -> PyResult<Bound<'py, PyDict>> {
         let columns = Columns::new(payloads, ids, timestamps_us, streams, texts)?;
         let columns = Columns { arrivals: arrivals_us, now: now_us, trees, ..columns };
-        let how = How { together, wanted: Wanted { counts_only: false, output_bytes: index.output_bytes() } };
+        let how =
+            BatchOptions { together, output: OutputOptions { counts_only: false, output_bytes: index.output_bytes() } };
         let (view, tables, matched) = work(py, || {
             let ((view, outcome, errors), matched) = match &matching {
                 None => (self.published(index, &columns, threads, how)?, Vec::new()),
@@ -285,7 +290,10 @@ impl JoinState {
     ) -> PyResult<Bound<'py, PyDict>> {
         let columns = Columns::new(payloads, ids, timestamps_us, streams, texts)?;
         let (errors, outcome) = work(py, || {
-            let how = How { together, wanted: Wanted { counts_only: true, output_bytes: index.output_bytes() } };
+            let how = BatchOptions {
+                together,
+                output: OutputOptions { counts_only: true, output_bytes: index.output_bytes() },
+            };
             let (_, outcome, mut errors) = self.published(index, &columns, threads, how)?;
             add_errors(&outcome, &mut errors);
             Ok((errors.finish().map_err(arrow_error)?, outcome))
@@ -356,12 +364,12 @@ impl JoinState {
             let joins = index.subscriptions().joins();
             let population = joins.snapshot();
             let upgrade = match numbering {
-                Some(1) => Upgrade::new(&population, Parameters::None),
-                Some(2) => Upgrade::new(&population, Parameters::ExceptTotals),
+                Some(1) => Upgrade::new(&population, SharedThresholds::None),
+                Some(2) => Upgrade::new(&population, SharedThresholds::ExceptTotals),
                 None | Some(3) => None,
                 Some(_) => return Err(malformed(Malformed("the witnesses are of a newer release of Sardonyx"))),
             };
-            let numbering = upgrade.as_ref().map_or(&*population, Upgrade::written);
+            let numbering = upgrade.as_ref().map_or(&*population, Upgrade::legacy);
             let messages = rows.iter().flat_map(|rows| rows.messages(numbering, arrival_us.unwrap_or(i64::MAX)));
             let mut messages = messages.collect::<Read<Vec<_>>>().map_err(malformed)?;
             if let Some(upgrade) = &upgrade {
@@ -370,7 +378,10 @@ impl JoinState {
                     message.version = population.version();
                 }
             }
-            let how = How { together, wanted: Wanted { counts_only: false, output_bytes: index.output_bytes() } };
+            let how = BatchOptions {
+                together,
+                output: OutputOptions { counts_only: false, output_bytes: index.output_bytes() },
+            };
             outcome_tables(self.session.join(joins, messages, how), ErrorTable::default())
         })?;
         outcome_dict(py, tables)
@@ -390,7 +401,7 @@ impl JoinState {
         stream_sets: Option<Vec<u64>>,
     ) -> PyResult<Bound<'py, PyDict>> {
         let (held, only) = (held.unwrap_or_default(), stream_sets.map(time::sorted));
-        let reach = Reach::Advance { time: time_us, held: &held, only: only.as_deref() };
+        let reach = FiringScope::Advance { time: time_us, held: &held, only: only.as_deref() };
         self.advanced(py, index, reach, now_us, limit.unwrap_or(usize::MAX))
     }
 
@@ -455,8 +466,8 @@ impl JoinState {
         documents_follow: bool,
     ) -> PyResult<bool> {
         let outages =
-            sardonyx_join::operators::deadlines::Outages { now: now_us, down, lasting, dated, read, documents_follow };
-        work(py, || Ok(self.session.pause(index.subscriptions().joins(), &outages)))
+            sardonyx_join::time::pauses::Outages { now: now_us, down, lasting, dated, read, documents_follow };
+        work(py, || Ok(self.session.apply_outages(index.subscriptions().joins(), &outages)))
     }
 
     /// The pauses by which the documents of a stream may come later and still end an absence.
@@ -479,7 +490,7 @@ impl JoinState {
     fn due_before(&self, py: Python<'_>, time_us: i64, most: usize, stream_sets: Option<Vec<u64>>) -> PyResult<usize> {
         let only = stream_sets.map(time::sorted);
         work(py, || {
-            Ok(self.session.due_within(Reach::Advance { time: time_us, held: &[], only: only.as_deref() }, most))
+            Ok(self.session.due_within(FiringScope::Advance { time: time_us, held: &[], only: only.as_deref() }, most))
         })
     }
 
@@ -503,7 +514,7 @@ impl JoinState {
     /// Counters and sizes.
     fn stats<'py>(&self, py: Python<'py>) -> PyResult<Bound<'py, PyDict>> {
         let dict = PyDict::new(py);
-        for (name, count) in self.session.figures().counts {
+        for (name, count) in self.session.statistics().counts {
             dict.set_item(name, count)?;
         }
         Ok(dict)
@@ -512,19 +523,19 @@ impl JoinState {
     /// The watermark in microseconds; None before the first document.
     #[getter]
     fn watermark_us(&self) -> Option<i64> {
-        self.session.figures().watermark
+        self.session.statistics().watermark
     }
 
     /// The largest timestamp in microseconds; None before the first document.
     #[getter]
     fn clock_us(&self) -> Option<i64> {
-        self.session.figures().clock
+        self.session.statistics().clock
     }
 
     /// The earliest due time in microseconds; None if nothing is pending.
     #[getter]
     fn next_deadline_us(&self) -> Option<i64> {
-        self.session.figures().next_deadline
+        self.session.statistics().next_deadline
     }
 }
 
@@ -537,26 +548,32 @@ impl JoinState {
         columns: &'c Columns,
         threads: usize,
         without_bounds: bool,
-        then: impl FnOnce(Vec<Message<'c>>, ErrorTable) -> Result<T, Failed> + Send,
+        then: impl FnOnce(Vec<ExtractedDocument<'c>>, ErrorTable) -> Result<T, Failed> + Send,
     ) -> PyResult<T> {
         work(py, || {
             let mut errors = ErrorTable::default();
             let given = columns.given(&mut errors)?;
             let population = index.subscriptions().joins().snapshot();
             let population = if without_bounds { population.without_bounds() } else { Cow::Borrowed(&*population) };
-            let taken = self.session.take_apart(&population, index.document_limits(), &given, threads);
+            let taken = self.session.extract_batch(&population, index.document_limits(), &given, threads);
             add_unreadable(taken.unreadable, &mut errors);
-            then(taken.messages, errors)
+            then(taken.documents, errors)
         })
     }
 
     /// Publishes documents to the joins alone.
-    fn published(&self, index: &Index, columns: &Columns, threads: usize, how: How) -> Result<Published, Failed> {
+    fn published(
+        &self,
+        index: &Index,
+        columns: &Columns,
+        threads: usize,
+        how: BatchOptions,
+    ) -> Result<Published, Failed> {
         let mut errors = ErrorTable::default();
         let given = columns.given(&mut errors)?;
         let take_apart = |view: &subscriptions::View| {
-            let taken = self.session.take_apart(&view.joins, index.document_limits(), &given, threads);
-            (taken.messages, taken.unreadable)
+            let taken = self.session.extract_batch(&view.joins, index.document_limits(), &given, threads);
+            (taken.documents, taken.unreadable)
         };
         let (view, unreadable, outcome) = self.session.publish(|| index.subscriptions().view(), take_apart, how);
         add_unreadable(unreadable, &mut errors);
@@ -567,15 +584,15 @@ impl JoinState {
 /// The subscriptions of the moment in which documents were joined, what that led to, and the unreadable documents.
 type Published = (subscriptions::View, Outcome, ErrorTable);
 
-fn add_unreadable(unreadable: Vec<(u32, Unreadable)>, errors: &mut ErrorTable) {
+fn add_unreadable(unreadable: Vec<(u32, ExtractionError)>, errors: &mut ErrorTable) {
     unreadable.into_iter().for_each(|(number, reason)| errors.add(number, None, &reason.into()));
 }
 
-impl From<Unreadable> for Fields {
-    fn from(reason: Unreadable) -> Fields {
+impl From<ExtractionError> for Fields {
+    fn from(reason: ExtractionError) -> Fields {
         match reason {
-            Unreadable::Document(error) => error.into(),
-            Unreadable::Timestamp(reason) => Fields::new("timestamp", reason),
+            ExtractionError::Document(error) => error.into(),
+            ExtractionError::Timestamp(reason) => Fields::new("timestamp", reason),
         }
     }
 }
@@ -636,16 +653,16 @@ impl WitnessRows {
         &'r self,
         population: &Population,
         arrival: i64,
-    ) -> impl Iterator<Item = Read<Message<'r>>> {
+    ) -> impl Iterator<Item = Read<ExtractedDocument<'r>>> {
         (0..self.documents.len()).map(move |row| {
             let stream = self.streams.is_valid(row).then(|| self.streams.value(row));
             let (number, id, time) = (self.documents.value(row), self.ids.value(row), self.times.value(row));
-            message(population, number, stream, id, time, arrival, self.witnesses.value(row))
+            decode_document(population, number, stream, id, time, arrival, self.witnesses.value(row))
         })
     }
 }
 
-fn witness_table(messages: &[Message<'_>]) -> Result<RecordBatch, ArrowError> {
+fn witness_table(messages: &[ExtractedDocument<'_>]) -> Result<RecordBatch, ArrowError> {
     let mut witnesses = LargeBinaryBuilder::new();
     for message in messages {
         witnesses.append_value(encode_witnesses(message));

@@ -10,12 +10,12 @@ use pyo3::prelude::*;
 use pyo3::types::{PyDict, PyList};
 use sardonyx_document::{Document, Limits};
 use sardonyx_join::Population;
-use sardonyx_join::buckets::Serial;
-use sardonyx_join::explain::{Explanation, GivenDocument, Needed, explain, needed};
-use sardonyx_join::extract::witnesses::UnitWitness;
-use sardonyx_join::plan::outline::Outline;
-use sardonyx_join::plan::parts::{DefinitionId, SourceKind};
-use sardonyx_join::plan::query::LATER;
+use sardonyx_join::buckets::SerialReason;
+use sardonyx_join::explain::{Explanation, GivenDocument, RequiredDocuments, explain, required_documents};
+use sardonyx_join::extract::witnesses::Witness;
+use sardonyx_join::plan::diagnostics::outline::Outline;
+use sardonyx_join::plan::parts::{PatternNodeId, SourceKind};
+use sardonyx_join::plan::query::STRICTLY_LATER;
 use sardonyx_query::describe::outline::{Node, Piece};
 use sardonyx_query::syntax::xscl::ast::{Formula, OperatorKind};
 use std::collections::BTreeSet;
@@ -34,7 +34,7 @@ pub(crate) fn explained(
     let Some(subscription) = population.find(id) else {
         return Err(Failed::Core(Fields::new("unknown_subscription", "no such join is registered")));
     };
-    let Needed { blocks, takes_more } = needed(population, subscription);
+    let RequiredDocuments { blocks, takes_more } = required_documents(population, subscription);
     if !given.is_empty() && (given.len() < blocks || (given.len() > blocks && !takes_more)) {
         let which = if takes_more { " that have to match" } else { "" };
         let message =
@@ -61,7 +61,7 @@ pub(crate) fn explanation_dict<'py>(
     dict.set_item("query", query)?;
     dict.set_item("joined", explanation.joined)?;
     dict.set_item("serial", explanation.serial.map(|reason| reason.to_string()))?;
-    dict.set_item("serial_in_tables", explanation.serial.is_some_and(|reason| reason != Serial::MayBeRead))?;
+    dict.set_item("serial_in_tables", explanation.serial.is_some_and(|reason| reason != SerialReason::MayBeRead))?;
     let lines = explanation
         .lines
         .iter()
@@ -138,12 +138,14 @@ pub(crate) fn queries<'py>(py: Python<'py>, population: &Population) -> PyResult
         if !is_pattern(key.right) || !key.left.is_some_and(is_pattern) {
             continue;
         }
-        let nodes = |side: &[DefinitionId]| -> Vec<(u32, i64)> {
+        let nodes = |side: &[PatternNodeId]| -> Vec<(u32, i64)> {
             let place = |id: &u32| side.iter().position(|other| other == id).map_or(-1, |at| at as i64);
-            side.iter().map(|id| (*id, parts.definitions[*id].key.parent.map_or(-1, |parent| place(&parent)))).collect()
+            side.iter()
+                .map(|id| (*id, parts.pattern_nodes[*id].key.parent.map_or(-1, |parent| place(&parent))))
+                .collect()
         };
-        let place = |side: &[DefinitionId], operand: u32| {
-            let definition = parts.operands[operand].definition;
+        let place = |side: &[PatternNodeId], operand: u32| {
+            let definition = parts.operands[operand].pattern_node;
             side.iter().position(|other| *other == definition).unwrap_or_default()
         };
         let equalities: Vec<(usize, u32, usize, u32)> = key
@@ -160,7 +162,7 @@ pub(crate) fn queries<'py>(py: Python<'py>, population: &Population) -> PyResult
         dict.set_item("operator", key.kind.name())?;
         dict.set_item("has_condition", key.condition.is_some())?;
         dict.set_item("is_quiet", key.quiet.is_some())?;
-        dict.set_item("has_lower_bound", key.lower != LATER)?;
+        dict.set_item("has_lower_bound", key.min_gap != STRICTLY_LATER)?;
         dict.set_item("window_us", (key.window < i64::MAX).then_some(key.window))?;
         dict.set_item("left", nodes(&query.left.nodes))?;
         dict.set_item("right", nodes(&query.right.nodes))?;
@@ -175,7 +177,7 @@ pub(crate) fn queries<'py>(py: Python<'py>, population: &Population) -> PyResult
 /// Witnesses as the paper's tables RbinW and RdocW: `document`, `definition`, `parent` (a node; -1 for roots), `node`;
 /// and `document`, `node`, `operand`, `value`.
 pub(crate) fn tables<'m>(
-    documents: impl Iterator<Item = (u32, &'m [UnitWitness<'m>])>,
+    documents: impl Iterator<Item = (u32, &'m [Witness<'m>])>,
 ) -> Result<[RecordBatch; 2], ArrowError> {
     let mut bindings: BTreeSet<(u32, u32, i64, u32)> = BTreeSet::new();
     let mut values: BTreeSet<(u32, u32, u32, &str)> = BTreeSet::new();
@@ -183,7 +185,7 @@ pub(crate) fn tables<'m>(
         for unit in units {
             for (place, binding) in (0_u32..).zip(&unit.bindings) {
                 let parent = if place == 0 { -1 } else { i64::from(unit.bindings[binding.parent as usize].node) };
-                bindings.insert((number, binding.definition, parent, binding.node));
+                bindings.insert((number, binding.pattern_node, parent, binding.node));
             }
             for value in &unit.values {
                 values.insert((number, unit.bindings[value.binding as usize].node, value.operand, &value.value));

@@ -144,7 +144,7 @@ impl Subscriptions {
         &self,
         filters: &mut sardonyx_index::population::Change<'_, sardonyx_index::Segment>,
         transformations: &mut sardonyx_index::population::Change<'_, sardonyx_transform::segment::Segment>,
-        joins: &mut sardonyx_join::Change<'_>,
+        joins: &mut sardonyx_join::Transaction<'_>,
     ) {
         let _together = self.together.write().unwrap_or_else(PoisonError::into_inner);
         filters.publish();

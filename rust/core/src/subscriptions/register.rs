@@ -178,7 +178,7 @@ impl Subscriptions {
         if !joins.next().is_empty() {
             joins.remove(elsewhere(Language::Xscl, given, &refused));
         }
-        joins.settle();
+        joins.finish_edits();
         self.show(&mut kept_filters, &mut kept_plans, &mut joins);
         kept_filters.commit();
         kept_plans.commit();

@@ -2,11 +2,11 @@
 
 use proptest::prelude::*;
 use sardonyx_document::timestamps::{MOMENTS, parse_timestamp};
-use sardonyx_join::time::written;
+use sardonyx_join::time::format_timestamp;
 
 proptest! {
     #[test]
     fn what_is_written_is_read_again(time in MOMENTS) {
-        prop_assert_eq!(parse_timestamp(&written(time)), Ok(time));
+        prop_assert_eq!(parse_timestamp(&format_timestamp(time)), Ok(time));
     }
 }

@@ -1,52 +1,54 @@
-//! The partition keys of a tuple: hashes of the values that one side of some equalities compares.
+//! Computes the partition keys of a tuple, which decide its buckets and its index keys in segments.
 //!
-//! A key is the sum of the hashes of its values, so it depends neither on the order of the equalities nor on the query.
+//! A key is the sum of the hashes of the compared values, so it depends neither on the order of the equalities nor on
+//! the query. A tuple whose variables bind several nodes has one key for each choice of nodes. These hashes are part of
+//! the stored format.
 
 use crate::extract::doubts::Doubt;
-use crate::extract::witnesses::{Binding, UnitWitness};
-use crate::plan::bounds::Bound;
-use crate::plan::parts::{DefinitionId, OperandId, Parts};
-use crate::plan::whole::{whole_texts, whole_value};
-use crate::state::measures::measure_of;
-use crate::state::tuple::Tuple;
-use crate::state::values::{ValueId, Values, key_of};
+use crate::extract::witnesses::{Binding, Witness};
+use crate::ids::ValueId;
+use crate::plan::parts::{OperandId, Parts, PatternNodeId};
+use crate::plan::patterns::bounds::Bound;
+use crate::plan::patterns::verbatim::{encode_verbatim, verbatim_texts};
+use crate::state::tuples::measures::measure_of;
+use crate::state::tuples::tuple::Tuple;
+use crate::state::tuples::values::{Values, value_key};
 use smallvec::SmallVec;
 use xxhash_rust::xxh3::xxh3_64;
 
-/// A tuple may have this many combinations of values, and [`PER_VALUE`] more for each value.
-const COMBINATIONS: usize = 4096;
-const PER_VALUE: usize = 16;
+/// A tuple may have this many keys, and [`COMBINATIONS_PER_VALUE`] more for each of its values.
+const MAX_COMBINATIONS: usize = 4096;
+const COMBINATIONS_PER_VALUE: usize = 16;
 
 /// Sorted, distinct keys. `None` for a *wide* tuple, which has too many and is treated as having all.
-pub(super) type Keys = Option<SmallVec<[u64; 2]>>;
+pub(super) type TupleKeys = Option<SmallVec<[u64; 2]>>;
 
-/// Hashes by the place of their binding.
-type Rows = SmallVec<[(u32, u64); 2]>;
+/// Pairs of a binding's position and a hash.
+pub(super) type BindingHashes = SmallVec<[(u32, u64); 2]>;
 
-/// The key that has these values.
 pub(super) fn key_hash(key: impl Iterator<Item = ValueId>, values: &Values) -> u64 {
     key.map(|value| xxh3_64(values.key(value))).fold(0, u64::wrapping_add)
 }
 
-/// The key that a doubt has; `None` if it may have any.
+/// Returns `None` for a doubt that may have any key.
 pub(super) fn doubt_key(doubt: &Doubt) -> Option<u64> {
-    doubt.key.iter().map(|(_, value)| xxh3_64(&key_of(value))).reduce(u64::wrapping_add)
+    doubt.key.iter().map(|(_, value)| xxh3_64(&value_key(value))).reduce(u64::wrapping_add)
 }
 
-/// The key of a total, whose values are given as one whole value.
+/// Hashes the verbatim key of a series, with the same result as for the key operands of its tuples.
 pub(super) fn total_key(key: &str) -> u64 {
-    whole_texts(key).map(|text| xxh3_64(&key_of(&whole_value([text])))).fold(0, u64::wrapping_add)
+    verbatim_texts(key).map(|text| xxh3_64(&value_key(&encode_verbatim([text])))).fold(0, u64::wrapping_add)
 }
 
-/// A tuple, before or after it enters a state.
+/// A witness during routing, or a tuple in a bucket. Both must give the same keys.
 pub(super) trait Keyed {
     fn bindings(&self) -> &[Binding];
     /// The operands that have values, each once.
     fn operands(&self) -> impl Iterator<Item = OperandId>;
-    fn hashes(&self, operand: OperandId) -> Rows;
+    fn hashes(&self, operand: OperandId) -> BindingHashes;
 }
 
-impl Keyed for UnitWitness<'_> {
+impl Keyed for Witness<'_> {
     fn bindings(&self) -> &[Binding] {
         &self.bindings
     }
@@ -55,10 +57,10 @@ impl Keyed for UnitWitness<'_> {
         self.values.chunk_by(|a, b| a.operand == b.operand).map(|run| run[0].operand)
     }
 
-    fn hashes(&self, operand: OperandId) -> Rows {
+    fn hashes(&self, operand: OperandId) -> BindingHashes {
         let from = self.values.partition_point(|value| value.operand < operand);
-        let own = self.values[from..].iter().take_while(|value| value.operand == operand);
-        own.map(|value| (value.binding, xxh3_64(&key_of(&value.value)))).collect()
+        let values = self.values[from..].iter().take_while(|value| value.operand == operand);
+        values.map(|value| (value.binding, xxh3_64(&value_key(&value.value)))).collect()
     }
 }
 
@@ -71,34 +73,34 @@ impl Keyed for (&Tuple, &Values) {
         self.0.cells.chunk_by(|a, b| a.operand == b.operand).map(|run| run[0].operand)
     }
 
-    fn hashes(&self, operand: OperandId) -> Rows {
+    fn hashes(&self, operand: OperandId) -> BindingHashes {
         self.0.cells_of(operand).map(|cell| (cell.binding, xxh3_64(self.1.key(cell.value)))).collect()
     }
 }
 
-/// A tuple as a query with bounds sees it: without the nodes that miss them, and what hangs from those.
-pub(super) struct Passing<'t> {
+/// A tuple without the bindings that fail a query's thresholds, and without their descendants.
+pub(super) struct FilteredTuple<'t> {
     keyed: (&'t Tuple, &'t Values),
-    /// By the place of the binding.
+    /// One flag for each binding.
     passes: Vec<bool>,
 }
 
-impl<'t> Passing<'t> {
-    pub(super) fn new(tuple: &'t Tuple, values: &'t Values, bounds: &[Bound]) -> Passing<'t> {
+impl<'t> FilteredTuple<'t> {
+    pub(super) fn new(tuple: &'t Tuple, values: &'t Values, bounds: &[Bound]) -> FilteredTuple<'t> {
         let mut passes = vec![true; tuple.bindings.len()];
         for bound in bounds {
             for cell in tuple.cells_of(bound.dimension.operand) {
-                passes[cell.binding as usize] &= measure_of(cell, values) >= bound.least;
+                passes[cell.binding as usize] &= measure_of(cell, values) >= bound.min;
             }
         }
-        for (place, binding) in tuple.bindings.iter().enumerate() {
-            passes[place] &= passes[binding.parent as usize];
+        for (position, binding) in tuple.bindings.iter().enumerate() {
+            passes[position] &= passes[binding.parent as usize];
         }
-        Passing { keyed: (tuple, values), passes }
+        FilteredTuple { keyed: (tuple, values), passes }
     }
 }
 
-impl Keyed for Passing<'_> {
+impl Keyed for FilteredTuple<'_> {
     fn bindings(&self) -> &[Binding] {
         self.keyed.bindings()
     }
@@ -107,63 +109,65 @@ impl Keyed for Passing<'_> {
         self.keyed.operands()
     }
 
-    fn hashes(&self, operand: OperandId) -> Rows {
+    fn hashes(&self, operand: OperandId) -> BindingHashes {
         self.keyed.hashes(operand).into_iter().filter(|(binding, _)| self.passes[*binding as usize]).collect()
     }
 }
 
-/// The operands on one side of a key.
+/// The operands on one side of a key, and the purposes for which queries use them.
 #[derive(Debug)]
-pub(super) struct Side {
+pub(super) struct KeySide {
     pub(super) operands: Vec<OperandId>,
-    /// Whether tuples are sent to the buckets of its keys.
+    /// Whether tuples are sent to the buckets of these keys.
     pub(super) is_routed: bool,
-    /// Whether some query has it left of its operator, whether some has it right, and whether it is the whole key of a
-    /// query with deadlines, which needs the tuples of both sides.
+    /// The roles in which tuples are stored: 0 as the left side of a pair, 1 as the right side, and 2 for a query with
+    /// deadlines, which loads both sides together.
     pub(super) roles: [bool; 3],
-    /// Whether a query that has it left needs the [twins](crate::state::twins) of its partners.
+    /// Whether a left tuple also loads other left tuples, which may be twins of its partners (`state/tuples/twins.rs`).
     pub(super) needs_twins: bool,
     /// Whether the next step of a chain in the serial bucket finds the pairs of a tuple by these values.
     pub(super) is_next_key: bool,
-    root: Node,
+    root: KeyNode,
 }
 
-/// A pattern node on the way to operands.
+/// A node of the part of the tree pattern that leads to the key's operands.
 #[derive(Debug, Default)]
-struct Node {
-    /// Indexes into [`Side::operands`].
+struct KeyNode {
+    /// Positions in [`KeySide::operands`].
     operands: Vec<usize>,
-    children: Vec<(DefinitionId, Node)>,
+    children: Vec<(PatternNodeId, KeyNode)>,
 }
 
-impl Side {
-    pub(super) fn new(parts: &Parts, operands: Vec<OperandId>) -> Side {
-        let mut root = Node::default();
+impl KeySide {
+    pub(super) fn new(parts: &Parts, operands: Vec<OperandId>) -> KeySide {
+        let mut root = KeyNode::default();
         for (index, operand) in operands.iter().enumerate() {
-            let own = parts.operands[*operand].definition;
-            let path: Vec<_> = std::iter::successors(Some(own), |at| parts.definitions[*at].key.parent).collect();
+            let leaf = parts.operands[*operand].pattern_node;
+            let path: Vec<_> = std::iter::successors(Some(leaf), |at| parts.pattern_nodes[*at].key.parent).collect();
             let mut node = &mut root;
-            for definition in path.into_iter().rev().skip(1) {
-                let known = node.children.iter().position(|(child, _)| *child == definition);
+            for pattern_node in path.into_iter().rev().skip(1) {
+                let known = node.children.iter().position(|(child, _)| *child == pattern_node);
                 let at = known.unwrap_or_else(|| {
-                    node.children.push((definition, Node::default()));
+                    node.children.push((pattern_node, KeyNode::default()));
                     node.children.len() - 1
                 });
                 node = &mut node.children[at].1;
             }
             node.operands.push(index);
         }
-        Side { operands, is_routed: false, roles: [false; 3], needs_twins: false, is_next_key: false, root }
+        KeySide { operands, is_routed: false, roles: [false; 3], needs_twins: false, is_next_key: false, root }
     }
 
     /// One key for each choice of nodes that the pattern allows: `line[sku][count]` has one for each line.
-    pub(super) fn keys(&self, tuple: &impl Keyed) -> Keys {
+    pub(super) fn keys(&self, tuple: &impl Keyed) -> TupleKeys {
         let rows = if let [operand] = self.operands[..] {
             tuple.hashes(operand)
         } else {
-            let mut columns: SmallVec<[Rows; 4]> = self.operands.iter().map(|operand| tuple.hashes(*operand)).collect();
-            let limit = COMBINATIONS + PER_VALUE * columns.iter().map(Rows::len).sum::<usize>();
-            self.root.rows(&mut columns, tuple.bindings(), limit)?
+            let mut columns: SmallVec<[BindingHashes; 4]> =
+                self.operands.iter().map(|operand| tuple.hashes(*operand)).collect();
+            let limit =
+                MAX_COMBINATIONS + COMBINATIONS_PER_VALUE * columns.iter().map(BindingHashes::len).sum::<usize>();
+            self.root.partial_keys(&mut columns, tuple.bindings(), limit)?
         };
         let mut keys: SmallVec<[u64; 2]> = rows.into_iter().map(|(_, hash)| hash).collect();
         keys.sort_unstable();
@@ -172,20 +176,21 @@ impl Side {
     }
 }
 
-impl Node {
-    /// The sums for each binding of this node; `None` above the limit, whatever the order of operands.
-    fn rows(&self, columns: &mut [Rows], bindings: &[Binding], limit: usize) -> Option<Rows> {
-        let mut factors: SmallVec<[Rows; 4]> =
+impl KeyNode {
+    /// For each binding of this node, returns the sums of all combinations of hashes at or below it. `choice` numbers
+    /// the combinations in a mixed radix. Returns `None` above `limit`, whatever the order of the operands.
+    fn partial_keys(&self, columns: &mut [BindingHashes], bindings: &[Binding], limit: usize) -> Option<BindingHashes> {
+        let mut factors: SmallVec<[BindingHashes; 4]> =
             self.operands.iter().map(|at| std::mem::take(&mut columns[*at])).collect();
         for (_, child) in &self.children {
-            let below = child.rows(columns, bindings, limit)?.into_iter();
+            let below = child.partial_keys(columns, bindings, limit)?.into_iter();
             factors.push(below.map(|(binding, hash)| (bindings[binding as usize].parent, hash)).collect());
         }
         for factor in &mut factors {
             factor.sort_unstable();
             factor.dedup();
         }
-        let mut rows = Rows::new();
+        let mut rows = BindingHashes::new();
         for run in factors[0].chunk_by(|a, b| a.0 == b.0) {
             let binding = run[0].0;
             let runs: SmallVec<[&[(u32, u64)]; 4]> = factors.iter().map(|factor| run_of(factor, binding)).collect();
@@ -209,7 +214,7 @@ fn run_of(rows: &[(u32, u64)], binding: u32) -> &[(u32, u64)] {
 }
 
 /// The smallest key that two tuples share. Its bucket has both, and so owns their results.
-pub(super) fn smallest_common(left: &Keys, right: &Keys) -> Option<u64> {
+pub(super) fn smallest_common(left: &TupleKeys, right: &TupleKeys) -> Option<u64> {
     match (left, right) {
         (None, None) => Some(0),
         (Some(keys), None) | (None, Some(keys)) => keys.first().copied(),

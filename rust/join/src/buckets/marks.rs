@@ -1,42 +1,44 @@
-//! Which documents of the current batch each result and each new tuple depends on.
+//! Tracks which documents of the current batch each result and each new tuple depends on, so that duplicates can be
+//! withdrawn.
 //!
-//! Only a document's home bucket is sure to recognise a duplicate, and the other buckets run at the same time. They may
-//! join a duplicate that has other key values than its original, or that a new join sends to them. So each copy of a
-//! document has a *mark*, which its results and tuples carry. A bucket that recognises such a duplicate declares the
-//! mark *void*. Results with a void mark are dropped before anybody reads them, and tuples before the next batch.
+//! Only a document's *home* bucket, which its id chooses, is sure to recognise a duplicate. The other buckets run at
+//! the same time, and may join a duplicate that has other key values than its original, or that a new join sends to
+//! them. So each copy of a document has a *mark*, a hash that its results and tuples carry. A bucket that recognises
+//! such a duplicate declares the mark *void*. The runner drops results with a void mark before anybody reads them, and
+//! tuples before the next batch.
 
 use super::Map;
-use crate::engine::results::{Notification, hexadecimal};
 use crate::plan::population::Population;
+use crate::state::results::notification::{Notification, hexadecimal};
 use smallvec::SmallVec;
 use std::sync::Arc;
 
-/// The marks of the documents that something depends on, sorted.
+/// Sorted and distinct.
 pub type Marks = SmallVec<[u64; 2]>;
 
 #[derive(Debug)]
-struct Admitted {
+struct AdmittedDocument {
     /// Keeps the address of the id from being reused.
     id: Arc<str>,
     mark: u64,
     route: u64,
 }
 
-/// The documents that a bucket has admitted in the current batch.
+/// The marks of the documents that a bucket has admitted or derived in the current batch.
 #[derive(Debug, Default)]
-pub(super) struct Origins {
+pub(super) struct DocumentMarks {
     /// By the address of the id, which the state and the notifications share. The text alone is ambiguous, because
     /// documents with other streams or timestamps can have the same id.
-    admitted: Map<usize, Admitted>,
+    admitted: Map<usize, AdmittedDocument>,
     /// By the id of a derived document, which is unique.
     derived: Map<String, Marks>,
     /// The size of `admitted` after it was last pruned.
-    pruned: usize,
+    pruned_len: usize,
 }
 
-impl Origins {
+impl DocumentMarks {
     pub(super) fn admit(&mut self, id: Arc<str>, mark: u64, route: u64) {
-        self.admitted.insert(id.as_ptr().addr(), Admitted { id, mark, route });
+        self.admitted.insert(id.as_ptr().addr(), AdmittedDocument { id, mark, route });
     }
 
     /// The hash of the buckets that an admitted document was sent to.
@@ -44,7 +46,7 @@ impl Origins {
         self.admitted.get(&id.as_ptr().addr()).map(|admitted| admitted.route)
     }
 
-    /// The marks of those among some documents that belong to the current batch, or were derived in it.
+    /// Returns the marks of the documents `ids`. Documents of earlier batches have none.
     pub(super) fn marks<'a>(&self, ids: impl Iterator<Item = &'a str>) -> Marks {
         let mut marks = Marks::new();
         for id in ids {
@@ -58,8 +60,9 @@ impl Origins {
         marks
     }
 
-    /// The marks of a notification. With `readers`, joins may read the document that the notification publishes.
-    pub(super) fn trace(&mut self, notification: &Notification, readers: Option<&Population>) -> Marks {
+    /// Returns the marks of a notification. If `readers` is given and the notification is published, its derived
+    /// document inherits those marks.
+    pub(super) fn notification_marks(&mut self, notification: &Notification, readers: Option<&Population>) -> Marks {
         let marks = self.marks(notification.documents.iter().map(|id| &**id));
         let subscription = readers.and_then(|population| population.find(&notification.subscription_id));
         if subscription.is_some_and(|subscription| subscription.publish.is_some()) {
@@ -70,9 +73,9 @@ impl Origins {
 
     /// Forgets the documents that have left the state, in amortised constant time for each.
     pub(super) fn prune(&mut self) {
-        if self.admitted.len() > 2 * self.pruned {
+        if self.admitted.len() > 2 * self.pruned_len {
             self.admitted.retain(|_, admitted| Arc::strong_count(&admitted.id) > 1);
-            self.pruned = self.admitted.len();
+            self.pruned_len = self.admitted.len();
         }
     }
 }

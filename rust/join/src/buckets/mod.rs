@@ -1,43 +1,48 @@
-//! Joins partitioned into hash buckets, which run independently. See decision 0033 in `docs/internals/decisions.md`.
+//! Joins that are partitioned into hash buckets, which run independently on Spark's executors. See decision 0033 in
+//! `docs/internals/decisions.md`.
 //!
-//! A [`Plan`] gives each query a partition key. [`route`] sends each tuple to the buckets of its key values, and a
-//! [`Bucket`] joins one batch of them with the ordinary [`Engine`](super::engine::Engine). Earlier batches are in immutable
-//! [`Segment`]s, from which only the partners of new tuples are loaded, and the keys whose deadlines are due.
+//! A [`PartitionPlan`] gives each query a partition key. [`route()`] sends each witness to the buckets of its key
+//! values, and a [`Bucket`] joins one batch with the ordinary engine. Joins without a usable key run in one extra
+//! *serial* bucket. A *table* is a single batch. A *stream* keeps its earlier batches in immutable [`Segment`]s, from
+//! which a bucket loads only the partners of new tuples, and the keys whose deadlines are due.
 //!
-//! Streams keep plans and segments in their checkpoints. So their encodings, the key hashes, [`bucket_of`] and the
-//! choice of keys for chains are a stored format.
+//! Streams keep plans and segments in their checkpoints. So their encodings, the key hashes, `bucket_of` and the choice
+//! of keys for chains are a stored format.
 
-mod absences;
 mod alarms;
+mod batch;
 mod bucket;
-mod chains;
+mod deferred;
 mod floors;
-mod group;
-mod hot;
+mod hot_keys;
+mod key_plan;
 mod keys;
 mod marks;
 mod partition;
 mod plan;
 mod quiet;
 mod record;
+mod reported_absences;
 mod retention;
 mod route;
 mod segment;
 mod shard;
 
-pub use alarms::{Fired, FiredUntil};
-pub use bucket::{Batch, Bucket, Chunk, Summary, Traced};
+pub use alarms::{FiredUntil, FiringProgress};
+pub use batch::{BatchInput, BatchSummary, Chunk, MarkedOutcome};
+pub use bucket::Bucket;
 pub use marks::Marks;
-pub use plan::{Plan, Serial, serial_reason};
+pub(crate) use plan::serial_reason;
+pub use plan::{PartitionPlan, SerialReason};
 pub use retention::Retention;
-pub use route::{Clock, Routed, route};
-pub use segment::{Bytes, Segment};
-pub use shard::carry;
+pub use route::{Routed, StreamClock, route};
+pub use segment::{Segment, SharedBytes};
+pub use shard::copy_to_serial;
 
 type Map<K, V> = hashbrown::HashMap<K, V, foldhash::fast::FixedState>;
 type Set<K> = hashbrown::HashSet<K, foldhash::fast::FixedState>;
 
-/// The bucket of a hash, below `buckets`. The bucket with the number `buckets` runs the [`Serial`] joins.
+/// Returns a hash bucket, below `buckets`. The number `buckets` itself denotes the serial bucket.
 fn bucket_of(hash: u64, buckets: u32) -> u32 {
     (hash % u64::from(buckets)) as u32
 }

@@ -1,19 +1,21 @@
-//! [Quiet periods](crate::engine::quiet) in a bucket.
+//! Stores quiet periods (`operators/quiet/`) in the segments of a bucket.
 //!
-//! All results of one key must meet in one bucket, so the keys of a quiet period must determine the partition key. A
-//! segment has a note of each result, with the marks of its documents, because any of them may turn out void. A second
-//! note has its notification, and is dropped once that is due. Alarms load the notes of a key, as they load its tuples.
-//! After their batch, results cannot turn out void any more, so merging segments leaves one note of each burst.
+//! All results of one quiet key must meet in one bucket, so the quiet keys must determine the partition key. A segment
+//! has a *note* (a record that is not a tuple) for each result. It carries the marks of the result's documents, because
+//! any of them may turn out to be a duplicate (`marks.rs`). A second note has the notification, and is dropped once
+//! that is due. Alarms load the notes of a key, as they load its tuples.
+//!
+//! After its batch, a result can no longer be withdrawn, so merging segments leaves one note for each burst of results.
 
 use super::Set;
-use super::alarms::{Key, alarm};
+use super::alarms::{PartitionKey, alarm_record};
 use super::marks::Marks;
-use super::plan::Plan;
-use super::record::{self, Kind};
+use super::plan::PartitionPlan;
+use super::record::{self, NoteKind};
 use super::retention::Retention;
-use super::segment::Builder;
+use super::segment::SegmentWriter;
 use super::shard::{Shard, index_key};
-use crate::engine::quiet::{Burst, Unstored};
+use crate::operators::quiet::burst::{Burst, NewQuietResult};
 use crate::plan::parts::{EdgeId, Reading};
 use crate::plan::population::Population;
 use crate::plan::query::QueryKey;
@@ -21,72 +23,82 @@ use sardonyx_index::bytes::Reader;
 use sardonyx_query::syntax::xscl::ast::Normal;
 
 /// The role under which a segment lists the results of a key.
-const RESULTS: usize = 5;
+const RESULT_ROLE: usize = 5;
 
-/// For each of some equalities of a query, the place of the quiet key that has its value; None if one has no such key.
-pub(super) fn key_places(population: &Population, query: &QueryKey, edges: &[EdgeId]) -> Option<Vec<usize>> {
+/// For each of `edges` that is not constant, returns the position of the quiet key with the same value. Returns `None`
+/// if an edge has no such key.
+pub(super) fn quiet_key_positions(population: &Population, query: &QueryKey, edges: &[EdgeId]) -> Option<Vec<usize>> {
     let (parts, keys) = (population.parts(), query.quiet.as_deref()?);
-    let place = |edge: &EdgeId| {
+    let position = |edge: &EdgeId| {
         let sides = [(true, parts.edges[*edge].left), (false, parts.edges[*edge].right)];
         keys.iter().position(|key| {
-            let output = query.outputs[key.place];
+            let output = query.outputs[key.position];
             sides.iter().any(|(is_left, operand)| {
                 let operand = &parts.operands[*operand];
-                (*is_left, operand.definition) == (output.is_left, output.definition)
+                (*is_left, operand.pattern_node) == (output.is_left, output.pattern_node)
                     && operand.reading == Reading::Text(key.normal)
             })
         })
     };
     let varies = |edge: &&EdgeId| parts.operands[parts.edges[**edge].left].reading != Reading::Text(Normal::Constant);
-    edges.iter().filter(varies).map(place).collect()
+    edges.iter().filter(varies).map(position).collect()
 }
 
-/// Whether the results of a query with equal quiet keys have equal partition keys. `group_keys` counts those of a total.
+/// Whether results with equal quiet keys always have equal partition keys. `group_keys` is the number of keys of a
+/// total.
 pub(super) fn stays_in_bucket(population: &Population, query: &QueryKey, group_keys: Option<usize>) -> bool {
     match (&query.quiet, group_keys) {
         (None, _) => true,
         (Some(keys), Some(count)) => keys.len() == count,
-        (Some(_), None) => query.left.is_some() && key_places(population, query, &query.edges).is_some(),
+        (Some(_), None) => query.left.is_some() && quiet_key_positions(population, query, &query.edges).is_some(),
     }
 }
 
-fn read(note: &[u8]) -> Burst {
+fn read_burst(note: &[u8]) -> Burst {
     Burst::read(&mut Reader::new(record::content(note))).expect("a record of a verified segment")
 }
 
-/// The watermark from which the note of a result is needed; none is, if its subscription is gone.
-pub(super) fn needed_from(plan: &Plan, retention: &Retention, note: &[u8]) -> i64 {
-    let owner = read(note).owner;
+/// Returns the watermark to compare a note's expiry with, or `i64::MAX` if its subscription is gone.
+pub(super) fn result_needed_from(plan: &PartitionPlan, retention: &Retention, note: &[u8]) -> i64 {
+    let owner = read_burst(note).owner;
     let is_member =
-        [false, true].iter().any(|is_serial| plan.group(*is_serial).members.get(&owner.id) == Some(&owner.since));
-    if is_member { retention.of_set(owner.set) } else { i64::MAX }
+        [false, true].iter().any(|is_serial| plan.key_plan(*is_serial).members.get(&owner.id) == Some(&owner.since));
+    if is_member { retention.set_cutoff(owner.set) } else { i64::MAX }
 }
 
 /// Copies the note of a result for the serial bucket, if its subscription has `moved` there.
-pub(super) fn carry(note: &[u8], keys: &[u64], moved: &Set<&str>, watermark: i64, builder: &mut Builder) {
-    let result = read(note);
+pub(super) fn copy_result_to_serial(
+    note: &[u8],
+    keys: &[u64],
+    moved: &Set<&str>,
+    watermark: i64,
+    builder: &mut SegmentWriter,
+) {
+    let result = read_burst(note);
     if moved.contains(&*result.owner.id) {
         builder.add(keys.iter().copied(), note);
         if result.held.is_some() {
-            let (keys, record) = alarm(result.start.max(watermark), Some(result.key as u64), None);
+            let (keys, record) = alarm_record(result.start.max(watermark), Some(result.key as u64), None);
             builder.add(keys, &record);
         }
     }
 }
 
-/// The last watermark that needs the note of a burst. One that ends at the largest time would outlast its subscription.
+/// Returns the expiry of a burst's note. It stays below `i64::MAX`, or an endless period would outlast its
+/// subscription.
 fn last_watermark(burst: &Burst) -> i64 {
     burst.until().min(i64::MAX - 1)
 }
 
-/// The results in some segments that cannot turn out void any more.
+/// Collects, during a merge, the results that can no longer be withdrawn.
 #[derive(Debug, Default)]
 pub(super) struct SettledResults(Vec<Burst>);
 
 impl SettledResults {
-    /// Takes a record if it is the note of such a result, without a notification. Gives whether it has.
+    /// Takes a record if it is a result from before the latest batch, without a notification. Returns whether it did.
     pub(super) fn take(&mut self, retention: &Retention, note: &[u8]) -> bool {
-        let Some(latest) = retention.latest_batch().filter(|_| record::kind(note) == Some(Kind::Result)) else {
+        let Some(latest) = retention.latest_batch().filter(|_| record::kind(note) == Some(NoteKind::QuietResult))
+        else {
             return false;
         };
         let mut reader = Reader::new(record::content(note));
@@ -96,9 +108,9 @@ impl SettledResults {
         is_settled
     }
 
-    /// Adds one note for each burst.
-    pub(super) fn flush(mut self, builder: &mut Builder) {
-        self.0.sort_unstable_by_key(|own| (own.key, own.start, own.id));
+    /// Merges the results into bursts, and writes one note for each.
+    pub(super) fn flush(mut self, builder: &mut SegmentWriter) {
+        self.0.sort_unstable_by_key(|burst| (burst.key, burst.start, burst.id));
         self.0.dedup_by(|next, kept| {
             let continues = next.key == kept.key && next.start <= kept.until();
             if continues {
@@ -107,59 +119,61 @@ impl SettledResults {
             continues
         });
         for burst in self.0 {
-            let note = record::note(Kind::Result, last_watermark(&burst), |writer| burst.write(writer, false));
-            builder.add([index_key(Some(burst.key as u64), RESULTS)], &note);
+            let note = record::note(NoteKind::QuietResult, last_watermark(&burst), |writer| burst.write(writer, false));
+            builder.add([index_key(Some(burst.key as u64), RESULT_ROLE)], &note);
         }
     }
 }
 
-/// What one batch knows of the results in its bucket.
+/// The quiet keys that one batch has loaded, and the notes that it is going to write.
 #[derive(Debug, Default)]
-pub(super) struct Results {
+pub(super) struct StoredResults {
     loaded: Set<u64>,
     /// The new notes, each with its key and its marks.
-    new: Vec<(u64, Marks, Vec<u8>)>,
+    new_notes: Vec<(u64, Marks, Vec<u8>)>,
 }
 
 impl Shard {
     /// The results that earlier batches have stored for a key, unless they are loaded.
     pub(super) fn load_results(&mut self, key: u64) -> Vec<Vec<u8>> {
-        self.alarms.load([Some(key)]);
+        self.alarms.mark_loaded([Some(key)]);
         if !self.results.loaded.insert(key) {
             return Vec::new();
         }
-        self.notes(Kind::Result, index_key(Some(key), RESULTS)).map(|note| record::content(note).to_vec()).collect()
-    }
-
-    /// Those among some keys that may be keys of quiet periods.
-    pub(super) fn quiet_keys(&self, keys: &[Key]) -> Vec<u64> {
-        let has_results = |key: &u64| self.notes(Kind::Result, index_key(Some(*key), RESULTS)).next().is_some();
-        keys.iter()
-            .copied()
-            .flatten()
-            .filter(|key| self.plan.group(self.is_serial()).has_quiet && has_results(key))
+        self.notes(NoteKind::QuietResult, index_key(Some(key), RESULT_ROLE))
+            .map(|note| record::content(note).to_vec())
             .collect()
     }
 
-    /// Makes notes of new results. Each ends with the tentative mark of its `batch`.
-    pub(super) fn store_results(&mut self, results: impl Iterator<Item = Unstored>, batch: u64) {
+    /// Returns those of `keys` that have stored results.
+    pub(super) fn quiet_keys(&self, keys: &[PartitionKey]) -> Vec<u64> {
+        let has_results =
+            |key: &u64| self.notes(NoteKind::QuietResult, index_key(Some(*key), RESULT_ROLE)).next().is_some();
+        keys.iter()
+            .copied()
+            .flatten()
+            .filter(|key| self.plan.key_plan(self.is_serial()).has_quiet && has_results(key))
+            .collect()
+    }
+
+    /// Queues both notes of each new result. They end with `batch`, the tentative mark that identifies this batch.
+    pub(super) fn store_results(&mut self, results: impl Iterator<Item = NewQuietResult>, batch: u64) {
         for (result, documents) in results {
-            let mut marks = self.origins.marks(documents.iter().map(|id| &**id));
+            let mut marks = self.document_marks.marks(documents.iter().map(|id| &**id));
             marks.extend(self.alarms.tentative.map(|(mark, _)| mark));
             for (is_held, until) in [(false, last_watermark(&result)), (true, result.start)] {
-                let note = record::note(Kind::Result, until, |writer| {
+                let note = record::note(NoteKind::QuietResult, until, |writer| {
                     result.write(writer, is_held);
                     writer.write_u64(batch);
                 });
-                self.results.new.push((result.key as u64, marks.clone(), note));
+                self.results.new_notes.push((result.key as u64, marks.clone(), note));
             }
         }
     }
 
-    /// Adds the notes of the new results.
-    pub(super) fn flush_results(&self, builder: &mut Builder) {
-        for (key, marks, note) in &self.results.new {
-            builder.add([index_key(Some(*key), RESULTS)].into_iter().chain(marks.iter().copied()), note);
+    pub(super) fn flush_results(&self, builder: &mut SegmentWriter) {
+        for (key, marks, note) in &self.results.new_notes {
+            builder.add([index_key(Some(*key), RESULT_ROLE)].into_iter().chain(marks.iter().copied()), note);
         }
     }
 }

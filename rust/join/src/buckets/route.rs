@@ -1,58 +1,63 @@
-//! From documents to *parcels*: what each bucket gets of them. Parcels for one bucket can be concatenated.
+//! Distributes extracted documents to buckets, before Spark's shuffle.
+//!
+//! A *parcel* is a sequence of entries for one bucket, so parcels can be concatenated. Each witness goes to the buckets
+//! of its keys, and to the serial bucket if a join there reads it. Every document also goes to its *home* bucket, which
+//! its id chooses. The constants below are the flags of an entry.
 
 use super::bucket_of;
 use super::keys::doubt_key;
-use super::plan::Plan;
-use super::record::{Identity, read_identity, write_identity};
+use super::plan::PartitionPlan;
+use super::record::{IdentityRef, read_identity, write_identity};
 use crate::engine::outcome::Refusal;
-use crate::engine::publish::{Message, unbelievable};
-use crate::engine::saved::write_witnesses;
-use crate::extract::witnesses::{UnitWitness, Witnesses};
+use crate::engine::publish::{ExtractedDocument, check_timestamp};
+use crate::engine::saved::witnesses::write_witnesses;
+use crate::extract::witnesses::{Witness, Witnesses};
 use crate::plan::parts::SourceId;
+use crate::state::StateFull;
 use crate::state::admission::sources_of;
-use crate::state::{Settings, StateFull};
+use crate::state::settings::Settings;
 use sardonyx_index::bytes::{Read, Reader, Writer};
 use std::collections::BTreeMap;
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
 /// The document's row had no timestamp, so it has the time of its arrival.
 pub(super) const UNDATED: u8 = 1;
-/// This bucket is chosen by the document's id, and so gets all its duplicates. It counts the document, reports it if it
-/// is late, and runs its queries of one block.
+/// This is the home bucket, which gets all duplicates of the document. It counts the document, reports it if it is
+/// late, and runs the queries of one block.
 pub(super) const HOME: u8 = 2;
 /// Several buckets join the document.
 pub(super) const COPIED: u8 = 4;
-/// They may find equal results from other tuples.
+/// Several buckets may find the same result from different tuples.
 pub(super) const REPEATS: u8 = 8;
 /// Not a document, only a timestamp for the watermarks: every bucket gets the largest of each stream.
 pub(super) const CLOCK: u8 = 16;
 /// The document was refused for its size, and has only the roots of its tuples. Any bucket may lack it as a partner.
 pub(super) const REFUSED: u8 = 32;
 
-const ROUTED_BYTES: usize = 16 << 20;
+const MAX_ROUTED_BYTES: usize = 16 << 20;
 
-/// An entry of a parcel. Entries are joined in this order, whatever order the shuffle delivers them in.
+/// One bucket's share of a document. Entries are joined in their derived order, whatever order the shuffle delivers
+/// them in.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Entry<'p> {
-    pub(super) document: Identity<'p>,
-    /// A hash of what all buckets get of the document.
+pub(super) struct ParcelEntry<'p> {
+    pub(super) document: IdentityRef<'p>,
+    /// A hash of the witnesses that all buckets get.
     pub(super) content: u64,
-    /// A hash of which buckets those are.
+    /// A hash of the numbers of those buckets.
     pub(super) route: u64,
     pub(super) witnesses: &'p [u8],
     /// A hash of the document itself.
     pub(super) digest: u64,
-    /// The sources of all its witnesses, also of those that other buckets get, as little-endian numbers.
+    /// The sources of all the document's witnesses as little-endian numbers, so that all buckets agree on its lateness.
     sources: &'p [u8],
     pub(super) flags: u8,
 }
 
-impl<'p> Entry<'p> {
-    fn without_content(document: Identity<'p>, flags: u8) -> Entry<'p> {
-        Entry { document, content: 0, route: 0, witnesses: &[], digest: 0, sources: &[], flags }
+impl<'p> ParcelEntry<'p> {
+    fn without_content(document: IdentityRef<'p>, flags: u8) -> ParcelEntry<'p> {
+        ParcelEntry { document, content: 0, route: 0, witnesses: &[], digest: 0, sources: &[], flags }
     }
 
-    /// The sources of all witnesses of the document.
     pub(super) fn sources(&self) -> impl Iterator<Item = SourceId> {
         self.sources.as_chunks().0.iter().copied().map(u32::from_le_bytes)
     }
@@ -67,61 +72,59 @@ impl<'p> Entry<'p> {
         writer.bytes.push(self.flags);
     }
 
-    pub(super) fn read(reader: &mut Reader<'p>) -> Read<Entry<'p>> {
+    pub(super) fn read(reader: &mut Reader<'p>) -> Read<ParcelEntry<'p>> {
         let (document, content, route) = (read_identity(reader)?, reader.read_u64()?, reader.read_u64()?);
         let (witnesses, digest, sources) = (reader.block()?, reader.read_u64()?, reader.block()?);
-        Ok(Entry { document, content, route, witnesses, digest, sources, flags: reader.take(1)?[0] })
+        Ok(ParcelEntry { document, content, route, witnesses, digest, sources, flags: reader.take(1)?[0] })
     }
 }
 
-/// The largest timestamp of some documents of one stream.
+/// The largest timestamp of one stream among the routed documents.
 #[derive(Debug)]
-pub struct Clock {
+pub struct StreamClock {
     /// Of the clocks with the same key, buckets need only the one with the largest time.
     pub key: Vec<u8>,
-    /// The timestamp.
     pub time: i64,
-    /// What to add to the parcels of all buckets.
+    /// The entry to append to the parcels of all buckets.
     pub entry: Vec<u8>,
 }
 
-/// What [`route`] makes of some documents.
 #[derive(Debug)]
 pub struct Routed {
     /// A parcel for each hash bucket, and one for the serial bucket.
     pub parcels: Vec<Vec<u8>>,
     /// The clocks that all buckets must get.
-    pub clocks: Vec<Clock>,
+    pub clocks: Vec<StreamClock>,
     /// The documents that are refused, by number.
     pub refused: Vec<(u32, Refusal)>,
 }
 
-/// Routes messages until one parcel has `parcel_bytes`, or all have [`ROUTED_BYTES`]. The messages are
-/// `undated` if they have the time of their arrival for want of another.
+/// Routes documents until one parcel has `parcel_bytes`, or all together have `MAX_ROUTED_BYTES`. `undated` says that
+/// the documents have their arrival as their timestamp.
 ///
 /// # Errors
-/// The first among the messages.
+/// The first error among `documents`.
 pub fn route<'m>(
-    plan: &Plan,
+    plan: &PartitionPlan,
     settings: &Settings,
     buckets: u32,
     parcel_bytes: usize,
     undated: bool,
-    messages: impl IntoIterator<Item = Read<Message<'m>>>,
+    documents: impl IntoIterator<Item = Read<ExtractedDocument<'m>>>,
 ) -> Read<Routed> {
     let mut parcels: Vec<Writer> = (0..=buckets).map(|_| Writer::default()).collect();
     let (mut refused, mut targets, mut scratch) = (Vec::new(), Vec::new(), Writer::default());
     let (mut spans, undated) = (Vec::new(), UNDATED * u8::from(undated));
-    // A timestamp that equals the arrival may still be moved, see `State::stamped`.
+    // A timestamp that equals the arrival gets a separate clock, because `effective_times` may still move it.
     let (mut latest, mut sources) = (BTreeMap::<(Option<&str>, bool), i64>::new(), Writer::default());
     let (mut total, mut largest) = (0, 0);
-    for message in messages {
-        let message = message?;
-        if let Some(refusal) = unbelievable(settings, &message) {
-            refused.push((message.number, refusal));
+    for extracted in documents {
+        let extracted = extracted?;
+        if let Some(refusal) = check_timestamp(settings, &extracted) {
+            refused.push((extracted.number, refusal));
             continue;
         }
-        let Message { number, stream, id, time, arrival, digest, witnesses, .. } = message;
+        let ExtractedDocument { number, stream, id, time, arrival, digest, witnesses, .. } = extracted;
         latest.entry((stream, time == arrival)).and_modify(|clock| *clock = time.max(*clock)).or_insert(time);
         sources.bytes.clear();
         sources_of(plan.population(), &witnesses).for_each(|source| sources.bytes.extend(source.to_le_bytes()));
@@ -136,17 +139,18 @@ pub fn route<'m>(
             if needed > limit {
                 refused.push((number, Refusal::Full(StateFull { needed, limit })));
                 if plan.population().has_deadlines() {
-                    let witnesses = &roots(&witnesses);
-                    let entry = Entry { witnesses, sources, ..Entry::without_content(document, REFUSED | undated) };
+                    let witnesses = &encode_roots(&witnesses);
+                    let entry =
+                        ParcelEntry { witnesses, sources, ..ParcelEntry::without_content(document, REFUSED | undated) };
                     parcels.iter_mut().for_each(|parcel| entry.write(parcel));
                 }
                 continue;
             }
         }
         let repeats = targets.iter().any(|(bucket, _)| ![first, buckets].contains(bucket))
-            && witnesses.tuples.iter().any(|tuple| plan.group(false).repeating.contains(&tuple.source));
-        if let Err(place) = targets.binary_search_by_key(&home, |(bucket, _)| *bucket) {
-            targets.insert(place, (home, usize::MAX));
+            && witnesses.tuples.iter().any(|tuple| plan.key_plan(false).repeating_sources.contains(&tuple.source));
+        if let Err(position) = targets.binary_search_by_key(&home, |(bucket, _)| *bucket) {
+            targets.insert(position, (home, usize::MAX));
         }
         scratch.bytes.clear();
         let mut route = 0;
@@ -161,35 +165,31 @@ pub fn route<'m>(
         for (bucket, span) in spans.drain(..) {
             let flags = [(HOME, bucket == home), (COPIED, is_copied), (REPEATS, repeats)];
             let flags = undated + flags.into_iter().map(|(flag, is_set)| flag * u8::from(is_set)).sum::<u8>();
-            let entry = Entry { document, content, route, witnesses: &scratch.bytes[span], digest, sources, flags };
+            let entry =
+                ParcelEntry { document, content, route, witnesses: &scratch.bytes[span], digest, sources, flags };
             entry.write(&mut parcels[bucket as usize]);
             total += entry.witnesses.len() + id.len();
             largest = largest.max(parcels[bucket as usize].bytes.len());
         }
-        if largest >= parcel_bytes || total >= ROUTED_BYTES {
+        if largest >= parcel_bytes || total >= MAX_ROUTED_BYTES {
             break;
         }
     }
     let clocks = latest.into_iter().map(|((stream, is_arrival), time)| {
         let (mut entry, mut key) = (Writer::default(), Writer::default());
-        Entry::without_content((time, stream, ""), CLOCK | undated).write(&mut entry);
-        Entry::without_content((is_arrival.into(), stream, ""), undated).write(&mut key);
-        Clock { key: key.bytes, time, entry: entry.bytes }
+        ParcelEntry::without_content((time, stream, ""), CLOCK | undated).write(&mut entry);
+        ParcelEntry::without_content((is_arrival.into(), stream, ""), undated).write(&mut key);
+        StreamClock { key: key.bytes, time, entry: entry.bytes }
     });
     Ok(Routed { parcels: parcels.into_iter().map(|parcel| parcel.bytes).collect(), clocks: clocks.collect(), refused })
 }
 
-/// One tuple for each source of a document, with nothing but its root.
-fn roots(witnesses: &Witnesses<'_>) -> Vec<u8> {
-    let mut tuples: Vec<UnitWitness<'_>> = Vec::new();
-    for UnitWitness { source, bindings, .. } in &witnesses.tuples {
+/// Encodes one bare root for each source of a refused document, from which buckets record a possible loss.
+fn encode_roots(witnesses: &Witnesses<'_>) -> Vec<u8> {
+    let mut tuples: Vec<Witness<'_>> = Vec::new();
+    for Witness { source, bindings, .. } in &witnesses.tuples {
         if tuples.iter().all(|known| known.source != *source) {
-            tuples.push(UnitWitness {
-                source: *source,
-                bindings: bindings[..1].into(),
-                values: Vec::new(),
-                text: None,
-            });
+            tuples.push(Witness { source: *source, bindings: bindings[..1].into(), values: Vec::new(), text: None });
         }
     }
     let mut writer = Writer::default();
@@ -197,28 +197,35 @@ fn roots(witnesses: &Witnesses<'_>) -> Vec<u8> {
     writer.bytes
 }
 
-/// About what one copy of a tuple takes.
-fn copy_bytes(tuple: &UnitWitness<'_>) -> usize {
+/// Estimates the size of one copy of a witness.
+fn copy_bytes(tuple: &Witness<'_>) -> usize {
     let values: usize = tuple.values.iter().map(|value| value.value.len() + 16).sum();
     values + size_of_val(&tuple.bindings[..]) + tuple.text.as_ref().map_or(0, |text| text.xml.len())
 }
 
-/// Sorted pairs of bucket and tuple index, at least one; `usize::MAX` sends the document without a tuple.
-fn find_targets(plan: &Plan, buckets: u32, home: u32, witnesses: &Witnesses<'_>, targets: &mut Vec<(u32, usize)>) {
-    let (spread, serial) = (plan.group(false), plan.group(true));
+/// Fills `targets` with at least one pair of bucket and witness index, sorted. The index `usize::MAX` sends the
+/// document without a witness.
+fn find_targets(
+    plan: &PartitionPlan,
+    buckets: u32,
+    home: u32,
+    witnesses: &Witnesses<'_>,
+    targets: &mut Vec<(u32, usize)>,
+) {
+    let (hashed, serial) = (plan.key_plan(false), plan.key_plan(true));
     targets.clear();
     for (index, tuple) in witnesses.tuples.iter().enumerate() {
-        for side in spread.sides_of(tuple).filter(|side| side.is_routed) {
+        for side in hashed.sides_of(tuple).filter(|side| side.is_routed) {
             match side.keys(tuple) {
                 Some(keys) => targets.extend(keys.into_iter().map(|key| (bucket_of(key, buckets), index))),
                 None => targets.extend((0..buckets).map(|bucket| (bucket, index))),
             }
         }
-        targets.extend(spread.singles.contains(&tuple.source).then_some((home, index)));
+        targets.extend(hashed.single_block_sources.contains(&tuple.source).then_some((home, index)));
         targets.extend(serial.sources.contains_key(&tuple.source).then_some((buckets, index)));
     }
     for doubt in &witnesses.doubts {
-        match doubt_key(doubt).filter(|_| !spread.has_partial_keys) {
+        match doubt_key(doubt).filter(|_| !hashed.has_partial_keys) {
             // The home bucket reports the doubt too, so it must count as a copy.
             Some(key) => targets.extend([(bucket_of(key, buckets), usize::MAX), (home, usize::MAX)]),
             None => targets.extend((0..buckets).map(|bucket| (bucket, usize::MAX))),
@@ -228,7 +235,7 @@ fn find_targets(plan: &Plan, buckets: u32, home: u32, witnesses: &Witnesses<'_>,
     if !witnesses.unsearched.is_empty() {
         // Both kinds of bucket report their undecided subscriptions.
         targets.extend([(home, usize::MAX), (buckets, usize::MAX)]);
-        if !spread.timed_windows.is_empty() {
+        if !hashed.deadline_windows.is_empty() {
             // The document may be a partner for any key.
             targets.extend((0..buckets).map(|bucket| (bucket, usize::MAX)));
         }

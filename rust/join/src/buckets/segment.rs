@@ -1,13 +1,19 @@
-//! Immutable files of records, with a hash index and a Bloom filter; a miss reads one word.
+//! Segments: immutable files with the records (`record.rs`) that batches add to a bucket's state.
 //!
-//! In 64-bit words: the magic, the records (each after its length in bytes, padded at the end), the sorted pairs of key
-//! and record offset, for each *slot* (a range of keys) its first pair, the number of pairs, a filter word for each
-//! slot, and the [`FOOTER`].
+//! A record is listed under one or more 64-bit *index keys*. The key space is divided into equal ranges, the *slots*.
+//! Each slot has a Bloom filter of one word, so most misses read only that word. The layout is:
+//!
+//! 1. The magic string.
+//! 2. The records, each after its length, with padding to a whole word at the end.
+//! 3. The sorted *pairs* of index key and record offset, of 16 bytes each.
+//! 4. The position of each slot's first pair, and then the number of pairs.
+//! 5. The filter word of each slot.
+//! 6. The footer.
 
 use super::alarms::read_alarm;
-use super::record::{self, Kind, word};
+use super::record::{self, NoteKind, word};
 use super::{Map, Set};
-use crate::plan::stream_sets::StreamSetId;
+use crate::plan::streams::stream_sets::StreamSetId;
 use sardonyx_index::bytes::{Malformed, Read, Writer};
 use smallvec::SmallVec;
 use std::ops::Range;
@@ -15,28 +21,29 @@ use std::sync::{Arc, OnceLock};
 use xxhash_rust::xxh3::xxh3_128;
 
 const MAGIC: &[u8; 8] = b"SDXSEGM2";
-/// The same layout, but all records have the names of the population as written. Merging takes them over as they are.
-const AS_WRITTEN: &[u8; 8] = b"SDXSEGM1";
-/// Bytes of: pairs, tuples, the last watermark that needs a record, the latest seen document.
-const FOOTER: usize = 32;
+/// The same layout, but the stable names in all records include thresholds. Merging copies such records unchanged.
+const MAGIC_AS_WRITTEN: &[u8; 8] = b"SDXSEGM1";
+/// Four words: the numbers of pairs and of tuples, the latest expiry, and the timestamp of the latest seen document.
+const FOOTER_BYTES: usize = 32;
 const KEYS_PER_SLOT: usize = 4;
-const SAMPLE: usize = 64;
+const SAMPLE_SIZE: usize = 64;
 
 /// Shared bytes, typically of a memory-mapped file.
-pub type Bytes = Arc<dyn AsRef<[u8]> + Send + Sync>;
+pub type SharedBytes = Arc<dyn AsRef<[u8]> + Send + Sync>;
 
 fn slot_of(key: u64, slots: usize) -> usize {
     ((u128::from(key) * slots as u128) >> 64) as usize
 }
 
+/// Chooses five bits of a filter word, from five 6-bit fields of the key.
 fn filter_bits(key: u64) -> u64 {
     (0..5).fold(0, |bits, field| bits | 1 << (key >> (6 * field) & 63))
 }
 
-/// A segment of one bucket's state.
+/// A read-only view of one segment, which is cheap to clone. The `_at` fields are byte offsets of its sections.
 #[derive(Clone)]
 pub struct Segment {
-    bytes: Bytes,
+    bytes: SharedBytes,
     slots: usize,
     pairs_at: usize,
     starts_at: usize,
@@ -60,15 +67,16 @@ impl std::fmt::Debug for Segment {
 }
 
 impl Segment {
-    /// Opens a segment without reading it; compare [`Segment::checksum`] after a transfer.
+    /// Reads only the magic string and the footer. Other methods trust the content, so compare [`Segment::checksum`]
+    /// after a transfer.
     ///
     /// # Errors
-    /// If it has another format.
-    pub fn new(bytes: Bytes) -> Read<Segment> {
+    /// If the bytes have another format.
+    pub fn new(bytes: SharedBytes) -> Read<Segment> {
         const FOREIGN: Malformed = Malformed("a segment of join state is damaged, or from a newer release of Sardonyx");
         let all = (*bytes).as_ref();
-        let is_known = all.starts_with(MAGIC) || all.starts_with(AS_WRITTEN);
-        let end = all.len().checked_sub(FOOTER).filter(|_| is_known).ok_or(FOREIGN)?;
+        let is_known = all.starts_with(MAGIC) || all.starts_with(MAGIC_AS_WRITTEN);
+        let end = all.len().checked_sub(FOOTER_BYTES).filter(|_| is_known).ok_or(FOREIGN)?;
         let [pairs, tuples, until, latest_seen] = [0, 1, 2, 3].map(|index| word(&all[end..], index));
         let pairs = usize::try_from(pairs).ok().filter(|pairs| (1..end).contains(pairs)).ok_or(FOREIGN)?;
         let slots = pairs.div_ceil(KEYS_PER_SLOT);
@@ -88,7 +96,6 @@ impl Segment {
         })
     }
 
-    /// XXH3-128 of all bytes.
     pub fn checksum(&self) -> u128 {
         xxh3_128(self.bytes())
     }
@@ -113,28 +120,30 @@ impl Segment {
         pairs.iter().take_while(move |pair| word(*pair, 0) == key).map(|pair| word(pair, 1) as usize)
     }
 
-    /// The alarms of some times, in the order of their index keys.
+    /// Returns the alarms within `times`, by a range scan. Their index keys are ordered by time, to about a
+    /// millisecond.
     pub(super) fn alarms(&self, times: Range<i64>) -> impl Iterator<Item = &[u8]> {
         let (pairs, last) = (self.pairs(), record::alarm_key(times.end));
         let pairs = &pairs[pairs.partition_point(|pair| word(pair, 0) < record::alarm_key(times.start))..];
         let records =
             pairs.iter().take_while(move |pair| word(*pair, 0) <= last).map(|pair| self.record(word(pair, 1) as usize));
-        records
-            .filter(move |record| record::kind(record) == Some(Kind::Timer) && times.contains(&record::until(record)))
+        records.filter(move |record| {
+            record::kind(record) == Some(NoteKind::Alarm) && times.contains(&record::expiry(record))
+        })
     }
 
-    /// The earliest time of an alarm, from some time on.
+    /// Returns the time of the earliest alarm from `from` on. The second scan orders the alarms within one index key.
     pub(super) fn first_alarm(&self, from: i64) -> Option<i64> {
-        let some = record::until(self.alarms(from..i64::MAX).next()?);
-        self.alarms(from..some).map(record::until).chain([some]).min()
+        let some = record::expiry(self.alarms(from..i64::MAX).next()?);
+        self.alarms(from..some).map(record::expiry).chain([some]).min()
     }
 
-    /// The same among the alarms that name a stream set, or that name none.
+    /// Like [`Self::first_alarm`], among the alarms that name exactly `set`.
     pub(super) fn first_alarm_of(&self, set: Option<StreamSetId>, from: i64) -> Option<i64> {
         let by_set = self.alarm_times.get_or_init(|| {
             let mut by_set = AlarmTimes::default();
             for alarm in self.alarms(i64::MIN..i64::MAX) {
-                by_set.entry(read_alarm(alarm).1).or_default().push(record::until(alarm));
+                by_set.entry(read_alarm(alarm).1).or_default().push(record::expiry(alarm));
             }
             by_set.values_mut().for_each(|times| times.sort_unstable());
             by_set
@@ -153,12 +162,12 @@ impl Segment {
         &rest[..word(length, 0) as usize]
     }
 
-    /// Whether a record has one of these marks.
+    /// Whether any record is listed under one of these marks or other index keys.
     pub fn has_any(&self, marks: &[u64]) -> bool {
         marks.iter().any(|mark| self.find(*mark).next().is_some())
     }
 
-    /// Each record with its keys, except those with a `void` mark.
+    /// Returns each record with its index keys, except the records that are listed under a `void` mark (`marks.rs`).
     pub(super) fn records(&self, void: &[u64]) -> impl Iterator<Item = (&[u8], SmallVec<[u64; 4]>)> {
         let dropped: Set<usize> = void.iter().flat_map(|mark| self.find(*mark)).collect();
         let pairs = self.pairs().iter().map(|pair| (word(pair, 1) as usize, word(pair, 0)));
@@ -167,18 +176,18 @@ impl Segment {
         let mut pairs = pairs.into_iter().peekable();
         std::iter::from_fn(move || {
             let offset = pairs.peek()?.0;
-            let own = std::iter::from_fn(|| pairs.next_if(|pair| pair.0 == offset));
-            Some((self.record(offset), own.map(|(_, key)| key).collect()))
+            let record_pairs = std::iter::from_fn(|| pairs.next_if(|pair| pair.0 == offset));
+            Some((self.record(offset), record_pairs.map(|(_, key)| key).collect()))
         })
     }
 
     pub(super) fn sample(&self) -> impl Iterator<Item = &[u8]> {
         let pairs = self.pairs();
-        pairs.iter().step_by(pairs.len().div_ceil(SAMPLE)).map(|pair| self.record(word(pair, 1) as usize))
+        pairs.iter().step_by(pairs.len().div_ceil(SAMPLE_SIZE)).map(|pair| self.record(word(pair, 1) as usize))
     }
 }
 
-pub(super) struct Builder {
+pub(super) struct SegmentWriter {
     writer: Writer,
     pairs: Vec<(u64, usize)>,
     tuples: u64,
@@ -186,28 +195,28 @@ pub(super) struct Builder {
     latest_seen: i64,
 }
 
-impl Default for Builder {
-    fn default() -> Builder {
+impl Default for SegmentWriter {
+    fn default() -> SegmentWriter {
         let writer = Writer { bytes: MAGIC.to_vec() };
-        Builder { writer, pairs: Vec::new(), tuples: 0, until: i64::MIN, latest_seen: i64::MIN }
+        SegmentWriter { writer, pairs: Vec::new(), tuples: 0, until: i64::MIN, latest_seen: i64::MIN }
     }
 }
 
-impl Builder {
+impl SegmentWriter {
     pub(super) fn add(&mut self, keys: impl IntoIterator<Item = u64>, record: &[u8]) {
         self.pairs.extend(keys.into_iter().map(|key| (key, self.writer.bytes.len())));
         self.writer.block(record);
-        self.until = self.until.max(record::until(record));
+        self.until = self.until.max(record::expiry(record));
         match record::kind(record) {
             None => self.tuples += 1,
-            Some(Kind::Seen) => self.latest_seen = self.latest_seen.max(record::until(record)),
+            Some(NoteKind::Seen) => self.latest_seen = self.latest_seen.max(record::expiry(record)),
             Some(_) => {}
         }
     }
 
-    /// The segment; `None` without records.
+    /// Appends the index, and returns the bytes of the segment, or `None` if it has no records.
     pub(super) fn finish(self) -> Option<Vec<u8>> {
-        let Builder { mut writer, mut pairs, tuples, until, latest_seen } = self;
+        let SegmentWriter { mut writer, mut pairs, tuples, until, latest_seen } = self;
         if pairs.is_empty() {
             return None;
         }

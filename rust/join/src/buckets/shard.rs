@@ -1,57 +1,66 @@
-//! What makes a [`State`] one bucket among several: it loads partners from segments, and stores what is new.
+//! Connects the in-memory state of a bucket to its segments: loads the partners of new tuples, and writes what is new.
+//!
+//! A segment lists a tuple under an *index key* for each of its partition keys and *roles*. Role 0 is the left side of
+//! a pair, and role 1 the right side, so a new tuple loads only the opposite side. Queries with deadlines use one role
+//! for both sides. A *wide* tuple has too many keys to list. It is stored without a key, is loaded for every key, and
+//! itself loads everything.
 
-use super::absences::Absences;
-use super::alarms::{Alarms, Key, alarm};
-use super::chains::{ALL_DEFERRED, Chains, held_until};
+use super::alarms::{Alarms, PartitionKey, alarm_record};
+use super::deferred::{ALL_DEFERRED_KEY, StoredDeferred, held_until};
 use super::floors::Floors;
-use super::hot::HotKeys;
-use super::keys::{Keys, Side};
-use super::marks::Origins;
-use super::plan::Plan;
-use super::quiet::{self, Results};
-use super::record::{self, Kind};
+use super::hot_keys::HotKeyCounter;
+use super::keys::{KeySide, TupleKeys};
+use super::marks::DocumentMarks;
+use super::plan::PartitionPlan;
+use super::quiet::{StoredResults, copy_result_to_serial};
+use super::record::{self, NoteKind};
+use super::reported_absences::StoredAbsences;
 use super::retention::Retention;
-use super::segment::{Builder, Segment};
+use super::segment::{Segment, SegmentWriter};
 use super::{Map, Set, bucket_of};
-use crate::engine::upgrade::{Merger, upgraded};
-use crate::plan::flows::last_stream;
+use crate::engine::saved::upgrade::{TupleMerger, upgrade_tuple};
+use crate::ids::TupleId;
 use crate::plan::parts::SourceId;
 use crate::plan::population::Population;
-use crate::state::partition::{FIRST_NEW, Partition};
-use crate::state::tuple::Tuple;
-use crate::state::values::{TupleId, Values};
-use crate::state::{Settings, State, StateFull};
+use crate::plan::streams::flows::last_stream;
+use crate::state::partition::{FIRST_NEW_SERIAL, Partition};
+use crate::state::settings::Settings;
+use crate::state::tuples::tuple::Tuple;
+use crate::state::tuples::values::Values;
+use crate::state::{State, StateFull};
 use sardonyx_index::bytes::{Read, Writer};
 use smallvec::SmallVec;
 use std::sync::Arc;
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
-/// The keys of tuples with more values are cached.
+/// The keys of a tuple with more cells than this are cached.
 pub(super) const FEW_CELLS: usize = 32;
-/// About what a loaded tuple takes beyond its record.
+/// The estimated memory of a loaded tuple beyond the size of its record.
 const LOADED_BYTES: usize = 256;
 
 /// The role of the tuples on either side of a query with deadlines.
-pub(super) const TIMED: usize = 2;
+pub(super) const DEADLINE_ROLE: usize = 2;
 
-/// Under what a segment lists the tuples with a key (`None`: wide ones) in a role: left or right of an operator, or
-/// [`TIMED`].
+/// Combines a partition key (`None` for wide tuples) with a role.
 pub(super) fn index_key(key: Option<u64>, role: usize) -> u64 {
     xxh3_64_with_seed(&key.unwrap_or_default().to_le_bytes(), role as u64)
 }
 
-/// The roles of the stored tuples that a tuple needs in a role: those of its partners, and of their twins.
-pub(super) fn partner_roles(role: usize, side: &Side) -> impl Iterator<Item = usize> + use<> {
-    [if role == TIMED { TIMED } else { 1 - role }].into_iter().chain((role == 0 && side.needs_twins).then_some(role))
+/// Returns the roles to load for a tuple in `role`: that of its partners and, if twins matter, its own.
+pub(super) fn partner_roles(role: usize, side: &KeySide) -> impl Iterator<Item = usize> + use<> {
+    [if role == DEADLINE_ROLE { DEADLINE_ROLE } else { 1 - role }]
+        .into_iter()
+        .chain((role == 0 && side.needs_twins).then_some(role))
 }
 
-/// A segment for the serial bucket, with the tuples of a hash bucket's segment that the `moved` subscriptions need;
-/// `None` if there are none. The serial bucket may have some of them already, and loads only one copy of each.
+/// Copies the records that the `moved` subscriptions need from a hash bucket's segment into a new segment for the
+/// serial bucket. Returns `None` if there are none. The serial bucket may have some of the tuples already, and loads
+/// only one copy of each.
 ///
 /// # Errors
 /// If the segment is damaged.
-pub fn carry(
-    plan: &Arc<Plan>,
+pub fn copy_to_serial(
+    plan: &Arc<PartitionPlan>,
     settings: Settings,
     moved: &[String],
     retention: &Retention,
@@ -63,18 +72,18 @@ pub fn carry(
     let queries = steps.map(|step| &population.queries()[*step].key);
     let sources: Set<SourceId> = queries.flat_map(|query| query.left.into_iter().chain([query.right])).collect();
     let serial = Shard::new(plan.clone(), &settings, 1, 1, Some(Vec::new()));
-    let has_deadlines =
-        plan.group(true).has_quiet || sources.iter().any(|source| plan.group(true).timed_windows.contains_key(source));
+    let has_deadlines = plan.key_plan(true).has_quiet
+        || sources.iter().any(|source| plan.key_plan(true).deadline_windows.contains_key(source));
     let moved: Set<&str> = moved.iter().map(String::as_str).collect();
-    let (mut builder, mut state) = (Builder::default(), State::new(settings));
+    let (mut builder, mut state) = (SegmentWriter::default(), State::new(settings));
     for (record, keys) in segment.records(void) {
-        let watermark = retention.of(plan, record, &keys);
+        let watermark = retention.cutoff(plan, record, &keys);
         if let Some(kind) = record::kind(record) {
-            if kind == Kind::Result && record::until(record) >= watermark {
-                quiet::carry(record, &keys, &moved, watermark, &mut builder);
+            if kind == NoteKind::QuietResult && record::expiry(record) >= watermark {
+                copy_result_to_serial(record, &keys, &moved, watermark, &mut builder);
             } else if has_deadlines
-                && matches!(kind, Kind::Emitted | Kind::PossibleLoss | Kind::Absence)
-                && record::until(record) >= watermark
+                && matches!(kind, NoteKind::Emitted | NoteKind::PossibleLoss | NoteKind::Absence)
+                && record::expiry(record) >= watermark
             {
                 builder.add(keys, record);
             }
@@ -82,27 +91,28 @@ pub fn carry(
         }
         let is_wanted = record::source(plan, record).is_some_and(|source| sources.contains(&source));
         if is_wanted && record::is_live(plan, true, watermark, record) {
-            let tuple = match record::source(plan, record).zip(record::written(plan, record)?) {
+            let tuple = match record::source(plan, record).zip(record::legacy_names(plan, record)?) {
                 None => record::read_tuple(record, &plan.names, population, &mut state)?,
-                Some((source, written)) => {
-                    let read = record::read_tuple(record, &written.names, &written.upgrade.written, &mut state)?;
-                    let tuple = upgraded(&written.upgrade, population, &mut state, &read, source);
+                Some((source, legacy)) => {
+                    let read = record::read_tuple(record, &legacy.names, &legacy.upgrade.legacy, &mut state)?;
+                    let tuple = upgrade_tuple(&legacy.upgrade, population, &mut state, &read, source);
                     state.discard(read);
                     tuple
                 }
             };
-            let (is_deferred, mut keys) = (keys.contains(&ALL_DEFERRED), serial.index_keys(&(&tuple, &state.values)));
+            let (is_deferred, mut keys) =
+                (keys.contains(&ALL_DEFERRED_KEY), serial.index_keys(&(&tuple, &state.values)));
             if !keys.is_empty() {
                 keys.extend(is_deferred.then(|| serial.deferred_keys(&(&tuple, &state.values))).into_iter().flatten());
                 builder.add(keys, record);
                 // The keys of a chain differ here, so all of them get an alarm that cannot be too late.
-                for key in serial.timed_keys(&(&tuple, &state.values)) {
-                    let (index_keys, record) = alarm(tuple.time.max(watermark), key, None);
+                for key in serial.deadline_keys(&(&tuple, &state.values)) {
+                    let (index_keys, record) = alarm_record(tuple.time.max(watermark), key, None);
                     builder.add(index_keys, &record);
                 }
                 // A bucket with a tuple of a document must never admit a duplicate of that document.
-                for document in tuple.parts.iter().map(|part| &state.documents[part.document]) {
-                    if document.time >= retention.of_seen(document.stream.as_deref()) {
+                for document in tuple.roots.iter().map(|root| &state.documents[root.document]) {
+                    if document.time >= retention.seen_cutoff(document.stream.as_deref()) {
                         let seen = record::seen((document.time, document.stream.as_deref(), &document.id));
                         builder.add([xxh3_64(&seen)], &seen);
                     }
@@ -114,55 +124,57 @@ pub fn carry(
     Ok(builder.finish())
 }
 
+/// The storage of one bucket during one batch, which the operators see as a `Partition`. It loads each record at most
+/// once, and loaded tuples stay until the batch ends. The other files of this folder add methods for their kinds of
+/// record.
 #[derive(Debug)]
 pub(super) struct Shard {
-    pub(super) plan: Arc<Plan>,
-    pub(super) number: u32,
-    pub(super) buckets: u32,
-    /// [`Settings::grace_us`].
+    pub(super) plan: Arc<PartitionPlan>,
+    number: u32,
+    buckets: u32,
     pub(super) grace: i64,
     pub(super) is_table: bool,
     pub(super) segments: Vec<Segment>,
     pub(super) alarms: Alarms,
     pub(super) floors: Floors,
-    pub(super) results: Results,
-    pub(super) chains: Chains,
-    pub(super) absences: Absences,
+    pub(super) results: StoredResults,
+    pub(super) deferred: StoredDeferred,
+    pub(super) absences: StoredAbsences,
     /// Index keys whose records are loaded.
     fetched: Set<u64>,
     /// The loaded records, by segment and offset.
     pub(super) loaded: Set<(usize, usize)>,
-    /// Their [`record::tuple_hash`]es, where a tuple can have copies: from [`carry`], or as a partner in
-    /// [chains](super::chains). The records of earlier releases have no tuple of their own.
+    /// The loaded tuples by [`record::tuple_hash`], where records can have copies: in the serial bucket, or as partners
+    /// of deferred tuples. Legacy records are merged, and have no tuple id.
     pub(super) loaded_hashes: Map<u128, Option<TupleId>>,
-    /// What was loaded of the records of earlier releases.
-    pub(super) merger: Merger,
+    /// Merges the tuples of earlier releases.
+    pub(super) merger: TupleMerger,
     /// Whether there are wide tuples to load, by role.
     pub(super) has_wide: [bool; 3],
-    /// What loading everything takes, once a wide tuple has asked for it.
+    /// The memory needed to load all records, once a wide tuple has asked for them. Zero after they are loaded.
     all_bytes: Option<usize>,
-    /// The same for index keys that did not fit.
-    refused: Map<u64, usize>,
+    /// The memory needed for each index key that did not fit, so that the next request fails quickly.
+    refused_bytes: Map<u64, usize>,
     /// By serial and side.
-    pub(super) cached_keys: Map<(u64, usize), Keys>,
-    pub(super) hot: HotKeys,
-    pub(super) origins: Origins,
+    pub(super) cached_keys: Map<(u64, usize), TupleKeys>,
+    pub(super) hot_keys: HotKeyCounter,
+    pub(super) document_marks: DocumentMarks,
     /// Whether the current document's queries of one block run here. In the serial bucket they always do.
     pub(super) is_home: bool,
 }
 
 impl Shard {
-    /// A table has no segments.
+    /// `segments` is `None` for a table.
     pub(super) fn new(
-        plan: Arc<Plan>,
+        plan: Arc<PartitionPlan>,
         settings: &Settings,
         number: u32,
         buckets: u32,
         segments: Option<Vec<Segment>>,
     ) -> Shard {
         let (is_table, segments) = (segments.is_none(), segments.unwrap_or_default());
-        let has_wide =
-            [0, 1, TIMED].map(|role| segments.iter().any(|one| one.find(index_key(None, role)).next().is_some()));
+        let has_wide = [0, 1, DEADLINE_ROLE]
+            .map(|role| segments.iter().any(|segment| segment.find(index_key(None, role)).next().is_some()));
         let (fetched, loaded, cached_keys, hot, all_bytes, refused, is_home) = Default::default();
         Shard {
             plan,
@@ -170,22 +182,22 @@ impl Shard {
             buckets,
             grace: settings.grace_us,
             is_table,
-            chains: Chains::new(&segments),
-            absences: Absences::new(&segments),
+            deferred: StoredDeferred::new(&segments),
+            absences: StoredAbsences::new(&segments),
             segments,
             alarms: Alarms::default(),
             floors: Floors::default(),
-            results: Results::default(),
+            results: StoredResults::default(),
             fetched,
             loaded,
             loaded_hashes: Map::default(),
-            merger: Merger::default(),
+            merger: TupleMerger::default(),
             has_wide,
             all_bytes,
-            refused,
+            refused_bytes: refused,
             cached_keys,
-            hot,
-            origins: Origins::default(),
+            hot_keys: hot,
+            document_marks: DocumentMarks::default(),
             is_home,
         }
     }
@@ -198,68 +210,71 @@ impl Shard {
         self.is_serial() || bucket_of(key, self.buckets) == self.number
     }
 
-    /// The keys of a tuple in this bucket, sorted and once for each role; `None` where it is wide.
-    pub(super) fn own_keys<'a>(
+    /// Returns the key, role and side for each key of a tuple that belongs to this bucket, sorted by key.
+    pub(super) fn owned_keys<'a>(
         &self,
-        plan: &'a Plan,
+        plan: &'a PartitionPlan,
         tuple: &'a (&Tuple, &Values),
-    ) -> SmallVec<[(Key, usize, &'a Side); 4]> {
-        let (group, mut own) = (plan.group(self.is_serial()), SmallVec::<[_; 4]>::new());
-        for side in group.sides_of(tuple) {
+    ) -> SmallVec<[(PartitionKey, usize, &'a KeySide); 4]> {
+        let (key_plan, mut owned) = (plan.key_plan(self.is_serial()), SmallVec::<[_; 4]>::new());
+        for side in key_plan.sides_of(tuple) {
             let keys = side.keys(tuple);
-            for role in (0..=TIMED).filter(|role| side.roles[*role]) {
-                let is_own = |key: &&u64| self.has_key(**key) || (role == TIMED && group.has_partial_keys);
+            for role in (0..=DEADLINE_ROLE).filter(|role| side.roles[*role]) {
+                let is_owned = |key: &&u64| self.has_key(**key) || (role == DEADLINE_ROLE && key_plan.has_partial_keys);
                 match &keys {
-                    Some(keys) => own.extend(keys.iter().filter(is_own).map(|key| (Some(*key), role, side))),
-                    None => own.push((None, role, side)),
+                    Some(keys) => owned.extend(keys.iter().filter(is_owned).map(|key| (Some(*key), role, side))),
+                    None => owned.push((None, role, side)),
                 }
             }
         }
-        own.sort_by_key(|(key, ..)| *key);
-        own
+        owned.sort_by_key(|(key, ..)| *key);
+        owned
     }
 
-    /// Those of them under which it may have deadlines.
-    pub(super) fn timed_keys(&self, tuple: &(&Tuple, &Values)) -> impl Iterator<Item = Key> + use<> {
-        let own = self.own_keys(&self.plan, tuple).into_iter();
-        own.filter(|(_, role, _)| *role == TIMED).map(|(key, ..)| key).collect::<SmallVec<[Key; 2]>>().into_iter()
+    pub(super) fn deadline_keys(&self, tuple: &(&Tuple, &Values)) -> impl Iterator<Item = PartitionKey> + use<> {
+        let owned = self.owned_keys(&self.plan, tuple).into_iter();
+        owned
+            .filter(|(_, role, _)| *role == DEADLINE_ROLE)
+            .map(|(key, ..)| key)
+            .collect::<SmallVec<[PartitionKey; 2]>>()
+            .into_iter()
     }
 
-    /// Under what a segment of this bucket lists a tuple.
     fn index_keys(&self, tuple: &(&Tuple, &Values)) -> SmallVec<[u64; 4]> {
-        self.own_keys(&self.plan, tuple).into_iter().map(|(key, role, _)| index_key(key, role)).collect()
+        self.owned_keys(&self.plan, tuple).into_iter().map(|(key, role, _)| index_key(key, role)).collect()
     }
 
-    /// Loads the tuples under some index keys, or all if `is_wide`; none if the state would then take more than `room`.
+    /// Loads the tuples under `index_keys`, or all tuples if `is_wide`. Loads none if the state would then exceed
+    /// `room` bytes.
     pub(super) fn load(
         &mut self,
         population: &Population,
         state: &mut State,
-        mut wanted: SmallVec<[u64; 4]>,
+        mut index_keys: SmallVec<[u64; 4]>,
         is_wide: bool,
         room: usize,
     ) -> Result<Vec<TupleId>, StateFull> {
         let (plan, mut loaded) = (self.plan.clone(), Vec::new());
-        let check = |bytes: usize| {
+        let check_room = |bytes: usize| {
             let (excess, limit) = ((state.memory_bytes() + bytes).saturating_sub(room), state.settings.state_bytes);
             if bytes > 0 && excess > 0 { Err(StateFull { needed: limit + excess, limit }) } else { Ok(()) }
         };
         if let Some(bytes) = self.all_bytes.filter(|bytes| is_wide || *bytes == 0) {
-            check(bytes)?;
+            check_room(bytes)?;
             if bytes == 0 {
                 return Ok(loaded);
             }
         }
-        wanted.sort_unstable();
-        wanted.dedup();
-        wanted.retain(|key| !self.fetched.contains(&*key));
-        check(wanted.iter().filter_map(|key| self.refused.get(key)).sum())?;
+        index_keys.sort_unstable();
+        index_keys.dedup();
+        index_keys.retain(|key| !self.fetched.contains(&*key));
+        check_room(index_keys.iter().filter_map(|key| self.refused_bytes.get(key)).sum())?;
         let mut found = SmallVec::<[(usize, usize); 4]>::new();
         for (number, segment) in self.segments.iter().enumerate() {
             if is_wide {
                 found.extend(segment.offsets().map(|offset| (number, offset)));
             }
-            for key in &wanted {
+            for key in &index_keys {
                 let floors = self.floors.of(*key);
                 let is_below = |offset| !floors.is_empty() && self.is_record_below(segment.record(offset), floors);
                 found.extend(segment.find(*key).filter(|offset| !is_below(*offset)).map(|offset| (number, offset)));
@@ -274,64 +289,65 @@ impl Shard {
         let watermark =
             |record| record::source(&plan, record).map_or(i64::MAX, |id| state.retained_from(population, id));
         let record = |(number, offset): (usize, usize)| self.segments[number].record(offset);
-        found.retain(|place| {
-            record::is_tuple(record(*place))
-                && record::is_live(&plan, is_serial, watermark(record(*place)), record(*place))
-                && !self.loaded.contains(&*place)
+        found.retain(|location| {
+            record::is_tuple(record(*location))
+                && record::is_live(&plan, is_serial, watermark(record(*location)), record(*location))
+                && !self.loaded.contains(&*location)
         });
-        // One for each place that is left, if tuples can have copies.
+        // The hash of each remaining record, if records can have copies.
         let mut hashes = Vec::new();
-        if is_serial || self.chains.has_copies {
+        if is_serial || self.deferred.has_copies {
             let mut known = Set::default();
-            found.retain(|place| {
-                let hash = record::tuple_hash(record(*place)).expect("a record of a verified segment");
+            found.retain(|location| {
+                let hash = record::tuple_hash(record(*location)).expect("a record of a verified segment");
                 let is_new = !self.loaded_hashes.contains_key(&hash) && known.insert(hash);
                 hashes.extend(is_new.then_some(hash));
                 is_new
             });
         }
-        let bytes = found.iter().map(|place| record(*place).len() + LOADED_BYTES).sum();
+        let bytes = found.iter().map(|location| record(*location).len() + LOADED_BYTES).sum();
         if is_wide {
-            self.all_bytes = Some(check(bytes).map_or(bytes, |()| 0));
+            self.all_bytes = Some(check_room(bytes).map_or(bytes, |()| 0));
         }
-        check(bytes).inspect_err(|_| {
-            for key in &wanted {
+        check_room(bytes).inspect_err(|_| {
+            for key in &index_keys {
                 let segments = self.segments.iter().enumerate();
-                let places = segments.flat_map(|(number, one)| one.find(*key).map(move |offset| (number, offset)));
-                let needed = places.filter(|place| found.binary_search(place).is_ok());
-                self.refused.insert(*key, needed.map(|place| record(place).len() + LOADED_BYTES).sum());
+                let locations =
+                    segments.flat_map(|(number, segment)| segment.find(*key).map(move |offset| (number, offset)));
+                let needed = locations.filter(|location| found.binary_search(location).is_ok());
+                self.refused_bytes.insert(*key, needed.map(|location| record(location).len() + LOADED_BYTES).sum());
             }
         })?;
-        for (number, place) in found.into_iter().enumerate() {
-            let written = record::written(&plan, record(place)).expect("a record of a verified segment");
-            let read = match written {
-                None => record::read_tuple(record(place), &plan.names, population, state),
-                Some(written) => record::read_tuple(record(place), &written.names, &written.upgrade.written, state),
+        for (number, location) in found.into_iter().enumerate() {
+            let legacy = record::legacy_names(&plan, record(location)).expect("a record of a verified segment");
+            let read = match legacy {
+                None => record::read_tuple(record(location), &plan.names, population, state),
+                Some(legacy) => record::read_tuple(record(location), &legacy.names, &legacy.upgrade.legacy, state),
             };
-            self.loaded.insert(place);
+            self.loaded.insert(location);
             let mut tuple = read.expect("a record of a verified segment");
             if state.uncertain.remove(&std::mem::replace(&mut tuple.serial, self.loaded.len() as u64)) {
                 state.uncertain.insert(tuple.serial);
             }
-            match written {
-                None => loaded.push(state.keep_until(population, tuple, i64::MAX)),
-                Some(written) if record::is_of_total(record(place)).expect("a record of a verified segment") => {
-                    let source = record::source(&plan, record(place)).expect("a live record");
-                    loaded.push(self.merger.keep_alone(&written.upgrade, population, state, tuple, source));
+            match legacy {
+                None => loaded.push(state.store_until(population, tuple, i64::MAX)),
+                Some(legacy) if record::is_of_total(record(location)).expect("a record of a verified segment") => {
+                    let source = record::source(&plan, record(location)).expect("a live record");
+                    loaded.push(self.merger.store_unmerged(&legacy.upgrade, population, state, tuple, source));
                 }
-                Some(written) => self.merger.keep(&written.upgrade, population, state, tuple, i64::MAX),
+                Some(legacy) => self.merger.store_merged(&legacy.upgrade, population, state, tuple, i64::MAX),
             }
-            let id = loaded.last().copied().filter(|_| written.is_none());
+            let id = loaded.last().copied().filter(|_| legacy.is_none());
             self.loaded_hashes.extend(hashes.get(number).map(|hash| (*hash, id)));
         }
-        self.fetched.extend(wanted);
+        self.fetched.extend(index_keys);
         Ok(loaded)
     }
 
-    /// The digest of the document of a [`record::seen`], if an earlier batch had it; with a `route`, only if it went to
-    /// those buckets.
+    /// Returns the digest of a document that an earlier batch has seen. `seen` comes from [`record::seen`]. With a
+    /// `route`, the document must also have gone to the same buckets.
     pub(super) fn seen_digest(&self, seen: &[u8], route: Option<u64>) -> Option<u64> {
-        let time = record::until(seen);
+        let time = record::expiry(seen);
         let mut segments = self.segments.iter().filter(|segment| segment.latest_seen >= time).peekable();
         segments.peek()?;
         let key = route.map_or_else(|| xxh3_64(seen), |route| xxh3_64_with_seed(seen, route));
@@ -339,35 +355,40 @@ impl Shard {
         records.filter_map(|record| record::seen_digest(record, seen)).max()
     }
 
-    /// Adds what is new in the state and still needed.
-    pub(super) fn flush(&self, state: &State, retention: &Retention, builder: &mut Builder) {
+    /// Writes the new tuples and seen documents that later batches need. A tuple is also listed under its marks
+    /// (`marks.rs`).
+    pub(super) fn flush(&self, state: &State, retention: &Retention, builder: &mut SegmentWriter) {
         let (mut scratch, held_keys) = (Writer::default(), self.held_keys(state));
         self.hold_partners(state, &held_keys, builder);
         let unstored = state.deferred.unstored.as_ref();
-        let is_stored = |serial| serial > FIRST_NEW && unstored.is_none_or(|pairs| !pairs.contains(serial));
+        let is_stored = |serial| serial > FIRST_NEW_SERIAL && unstored.is_none_or(|pairs| !pairs.contains(serial));
         for (_, tuple) in state.tuples.iter().filter(|(_, tuple)| is_stored(tuple.serial)) {
-            let mut until = self.plan.population().needed_until(tuple, &state.values).max(self.timed_until(tuple));
+            let mut until =
+                self.plan.population().needed_until(tuple, &state.values).max(self.needed_for_deadlines_until(tuple));
             let mut keys = self.index_keys(&(tuple, &state.values));
-            let is_deferred = !keys.is_empty() && unstored.is_some_and(|pairs| pairs.are_of(tuple.serial));
+            let is_deferred = !keys.is_empty() && unstored.is_some_and(|pairs| pairs.was_deferred(tuple.serial));
             if is_deferred || keys.iter().any(|key| held_keys.binary_search(key).is_ok()) {
                 until = until.max(held_until(self.plan.population(), tuple.source, tuple.time));
             }
             keys.extend(is_deferred.then(|| self.deferred_keys(&(tuple, &state.values))).into_iter().flatten());
             let until = until.unwrap_or(i64::MIN);
-            if until >= retention.of_tuples(last_stream(self.plan.population(), tuple.source)) && !keys.is_empty() {
+            if until >= retention.tuple_cutoff(last_stream(self.plan.population(), tuple.source)) && !keys.is_empty() {
                 scratch.bytes.clear();
                 record::write_tuple(&mut scratch, &self.plan.names, state, tuple, until);
-                let marks = self.origins.marks(tuple.parts.iter().map(|part| &*state.documents[part.document].id));
+                let marks =
+                    self.document_marks.marks(tuple.roots.iter().map(|root| &*state.documents[root.document].id));
                 let tentative =
                     self.alarms.tentative.filter(|(_, serial)| tuple.serial > *serial).map(|(mark, _)| mark);
                 builder.add(keys.into_iter().chain(marks).chain(tentative), &scratch.bytes);
             }
         }
         for ((time, stream, id), digest) in state.seen() {
-            if *time >= retention.of_seen(stream.as_deref()) {
+            if *time >= retention.seen_cutoff(stream.as_deref()) {
                 let mut record = record::seen((*time, stream.as_deref(), id));
-                let keys =
-                    [self.origins.route(id).map(|route| xxh3_64_with_seed(&record, route)), Some(xxh3_64(&record))];
+                let keys = [
+                    self.document_marks.route(id).map(|route| xxh3_64_with_seed(&record, route)),
+                    Some(xxh3_64(&record)),
+                ];
                 record.extend(digest.to_le_bytes());
                 builder.add(keys.into_iter().flatten(), &record);
             }

@@ -1,63 +1,63 @@
-//! Takes a document, or what a timer has found, through all operators.
+//! Takes the tuples of one document through the operators, and stores those that later documents may need.
+//!
+//! Pairs are found at once, and each partial match is queued as a further tuple. Totals only collect their rows, and
+//! watches see the tuples in `commit`, because the attempt (`attempts.rs`) may still be undone. In a bucket, the
+//! possible partners of a tuple are first fetched from the segments.
 
 use super::Engine;
-use crate::operators::pairs::{BLOCK, Joined, Joining, Link, TUPLE};
-use crate::operators::totals::Rows;
-use crate::plan::budget::{Budget, Limits, Payer};
+use crate::ids::{TupleId, ValueId};
+use crate::operators::pairs::{BLOCK_COST, JoinOutput, JoinRun, TUPLE_COST};
+use crate::operators::partial_match::PartialMatch;
+use crate::operators::totals::rows::DocumentRows;
+use crate::plan::budget::{Budget, BudgetLimits, Payer};
 use crate::plan::population::Population;
-use crate::state::deferred::continues;
-use crate::state::partition::Fetch;
-use crate::state::tuple::Tuple;
-use crate::state::values::{TupleId, ValueId};
-use crate::state::{Arrived, StateFull};
+use crate::state::StateFull;
+use crate::state::admission::ArrivedDocument;
+use crate::state::partition::FetchKind;
+use crate::state::tuples::deferred::continues_chain;
+use crate::state::tuples::tuple::Tuple;
 use std::collections::BTreeSet;
 
-/// Why a document was not joined. Nothing of it was kept.
+/// Why a document was not joined. None of its tuples was stored.
 #[derive(Debug)]
-pub enum NotJoined {
-    /// It has no room in the state.
+pub(super) enum NotJoined {
     Full(StateFull),
-    /// It may continue the pairs of the deferred tuples with these values, which must be formed first.
+    /// The document may continue the pairs of the deferred tuples with these values, which must be formed first.
     Unpaired(Vec<ValueId>),
 }
 
 impl Engine {
-    /// Joins a document with the state, and keeps what may join with later ones. Also gives what the document adds to
-    /// totals, which counts only once it cannot be undone any more.
-    ///
-    /// The document must have been admitted. What is beyond the budget is left out, and [`Budget::settle`] tells of it.
-    ///
-    /// # Errors
-    /// See [`NotJoined`].
-    pub fn join(
+    /// Joins an admitted document, and stores its tuples. Returns the results, and the rows to add to totals on commit.
+    /// Work beyond the budget is skipped, which [`Budget::finish_attempt`] reports.
+    pub(super) fn join(
         &mut self,
         population: &Population,
-        arrived: &Arrived<'_>,
+        arrived: &ArrivedDocument<'_>,
         budget: &mut Budget,
         counts_only: bool,
         may_defer: bool,
-    ) -> Result<(Joined, Rows), NotJoined> {
-        let mut rows = Rows::default();
-        if arrived.tuples.is_empty() {
-            self.state.note(arrived);
-            return Ok((Joined { counts_only, ..Joined::default() }, rows));
+    ) -> Result<(JoinOutput, DocumentRows), NotJoined> {
+        let mut rows = DocumentRows::default();
+        if arrived.witnesses.is_empty() {
+            self.state.record_seen(arrived);
+            return Ok((JoinOutput { counts_only, ..JoinOutput::default() }, rows));
         }
         let limit = self.state.settings.state_bytes;
-        let needed = self.memory_bytes() + self.estimate(population, &arrived.id, &arrived.tuples);
+        let needed = self.memory_bytes() + self.estimate_bytes(population, &arrived.id, &arrived.witnesses);
         if needed > limit {
             return Err(NotJoined::Full(StateFull { needed, limit }));
         }
-        let document = self.state.enter(arrived);
-        let mut run = self.begin_joining(population, budget, counts_only);
-        for witness in &arrived.tuples {
-            let payer = Payer::reader(population, witness.source);
-            if run.budget.cost.charge(payer, TUPLE + witness.bindings.len() as u64) {
-                let tuple = self.state.tuple(population, arrived, witness, document, &mut run.budget.cost);
-                rows.read(population, &self.state, &tuple, run.budget);
+        let document = self.state.add_document(arrived);
+        let mut run = self.begin_run(population, budget, counts_only);
+        for witness in &arrived.witnesses {
+            let payer = Payer::for_source(population, witness.source);
+            if run.budget.cost.charge(payer, TUPLE_COST + witness.bindings.len() as u64) {
+                let tuple = self.state.tuple_from_witness(population, arrived, witness, document, &mut run.budget.cost);
+                rows.add_tuple(population, &self.state, &tuple, run.budget);
                 run.waiting.push_back(tuple);
             }
         }
-        let needed = needed + rows.most_bytes();
+        let needed = needed + rows.max_bytes();
         let ready = if needed > limit {
             Err(NotJoined::Full(StateFull { needed, limit }))
         } else {
@@ -65,61 +65,65 @@ impl Engine {
         };
         if let Err(reason) = ready {
             run.waiting.into_iter().for_each(|tuple| self.state.discard(tuple));
-            self.state.leave(document);
+            self.state.drop_document_if_unused(document);
             return Err(reason);
         }
-        let joined = self.join_waiting(run).map_err(NotJoined::Full);
-        self.state.leave(document);
-        joined.inspect(|_| self.state.note(arrived)).map(|joined| (joined, rows))
+        let output = self.join_waiting(run).map_err(NotJoined::Full);
+        self.state.drop_document_if_unused(document);
+        output.inspect(|_| self.state.record_seen(arrived)).map(|output| (output, rows))
     }
 
-    /// Chooses which tuples of a document are deferred, if any `may_defer`. Fails if the document must wait for the pairs
-    /// of earlier deferred tuples.
+    /// Chooses which of the document's tuples are deferred. Fails if earlier deferred tuples must be paired first.
     #[inline]
-    fn choose_deferred(&mut self, run: &mut Joining<'_>, may_defer: bool) -> Result<(), NotJoined> {
+    fn choose_deferred(&mut self, run: &mut JoinRun<'_>, may_defer: bool) -> Result<(), NotJoined> {
         let may_defer = may_defer && !self.is_half_full();
         let continued = if self.state.deferred.unstored.is_some() {
             let continued = self.choose_deferred_in_stream(run, may_defer).map_err(NotJoined::Full)?;
             self.fetch_earlier_steps(run.population, &continued).map_err(NotJoined::Full)?;
             continued
         } else {
-            self.pairing().choose_deferred(run, may_defer)
+            self.pair_operator().choose_deferred(run, may_defer)
         };
         if continued.is_empty() { Ok(()) } else { Err(NotJoined::Unpaired(continued)) }
     }
 
-    /// The choice in a bucket of a stream, which first loads the tuples that the choice depends on.
-    fn choose_deferred_in_stream(&mut self, run: &mut Joining<'_>, may_defer: bool) -> Result<Vec<ValueId>, StateFull> {
+    /// In a streaming bucket, loads the tuples that the choice depends on. The choice is repeated if that finds tuples
+    /// of a later step.
+    fn choose_deferred_in_stream(&mut self, run: &mut JoinRun<'_>, may_defer: bool) -> Result<Vec<ValueId>, StateFull> {
         let population = run.population;
         for tuple in &run.waiting {
-            if continues(population, tuple).is_some() {
-                self.fetch(population, tuple, Fetch::Deferred)?;
+            if continues_chain(population, tuple).is_some() {
+                self.fetch(population, tuple, FetchKind::Deferred)?;
             }
-            if may_defer && population.parts().sources.get(tuple.source).is_some_and(|own| own.feeds.may_wait()) {
-                self.fetch(population, tuple, Fetch::Partners)?;
+            if may_defer
+                && population.parts().sources.get(tuple.source).is_some_and(|source| source.chain_uses.may_defer())
+            {
+                self.fetch(population, tuple, FetchKind::Partners)?;
             }
         }
-        let continued = self.pairing().choose_deferred(run, may_defer);
+        let continued = self.pair_operator().choose_deferred(run, may_defer);
         let before = self.state.tuples.count();
         // A tuple that is paired at once needs no room for its continuations.
         let mut deferred = run.waiting.iter().filter(|tuple| run.defers(tuple));
-        let has_room = deferred.all(|tuple| self.fetch(population, tuple, Fetch::Continuations).is_ok());
+        let has_room = deferred.all(|tuple| self.fetch(population, tuple, FetchKind::Continuations).is_ok());
         drop(deferred);
         if has_room && self.state.tuples.count() == before {
             return Ok(continued);
         }
-        Ok(self.pairing().choose_deferred(run, has_room))
+        Ok(self.pair_operator().choose_deferred(run, has_room))
     }
 
-    /// Loads the deferred tuples whose pairs the deferred tuples with some values continue, back to the first step. Where
-    /// the key changes along a chain, the document's own key has not found them.
+    /// Loads the deferred tuples of earlier steps, starting from those with `values`. Where the key changes along a
+    /// chain, the document's own key has not found them.
     fn fetch_earlier_steps(&mut self, population: &Population, values: &[ValueId]) -> Result<(), StateFull> {
         let mut seen = BTreeSet::new();
         while !values.is_empty() {
             let (serials, before) = (self.state.deferred_with(population, values.to_vec()), self.state.deferred.len());
-            for id in serials.difference(&seen).filter_map(|own| self.state.deferred.get(*own)).collect::<Vec<_>>() {
-                if continues(population, &self.state.tuples[id]).is_some() {
-                    self.fetch(population, &self.state.tuples[id].clone(), Fetch::Deferred)?;
+            for id in
+                serials.difference(&seen).filter_map(|serial| self.state.deferred.get(*serial)).collect::<Vec<_>>()
+            {
+                if continues_chain(population, &self.state.tuples[id]).is_some() {
+                    self.fetch(population, &self.state.tuples[id].clone(), FetchKind::Deferred)?;
                 }
             }
             if self.state.deferred.len() == before {
@@ -131,149 +135,147 @@ impl Engine {
     }
 
     #[inline]
-    fn begin_joining<'p>(
-        &mut self,
-        population: &'p Population,
-        budget: &'p mut Budget,
-        counts_only: bool,
-    ) -> Joining<'p> {
-        self.pairs.decisions.renew(population, budget.queries_left_out(), self.state.settings.memory_bytes);
-        Joining::new(population, budget, Joined { counts_only, ..Joined::default() })
+    fn begin_run<'p>(&mut self, population: &'p Population, budget: &'p mut Budget, counts_only: bool) -> JoinRun<'p> {
+        self.pairs.decisions.sync_with(population, budget.excluded_queries(), self.state.settings.cache_bytes);
+        JoinRun::new(population, budget, JoinOutput { counts_only, ..JoinOutput::default() })
     }
 
-    /// Lets chains go on with what timers found, as [`Engine::join`] does with what a document found.
-    pub(crate) fn join_links(
+    /// Continues chains with the `NEXT` pairs that timers have produced.
+    pub(super) fn join_partial_matches(
         &mut self,
         population: &Population,
-        links: &[Link],
+        partial_matches: &[PartialMatch],
         budget: &mut Budget,
         counts_only: bool,
-    ) -> Result<Joined, StateFull> {
-        let mut run = self.begin_joining(population, budget, counts_only);
-        for link in links {
-            let payer = Payer::Chain(link.source);
-            if !run.budget.is_left_out(&payer) && run.budget.cost.charge(payer, TUPLE + BLOCK * link.parts.len() as u64)
+    ) -> Result<JoinOutput, StateFull> {
+        let mut run = self.begin_run(population, budget, counts_only);
+        for partial_match in partial_matches {
+            let payer = Payer::Chain(partial_match.source);
+            if !run.budget.is_excluded(&payer)
+                && run.budget.cost.charge(payer, TUPLE_COST + BLOCK_COST * partial_match.roots.len() as u64)
             {
-                self.pairing().add_link(&mut run, link.clone());
+                self.pair_operator().add_partial_match(&mut run, partial_match.clone());
             }
         }
         self.join_waiting(run)
     }
 
-    /// Forms the pairs of the deferred tuples of one document, and lets chains go on with them.
-    pub(crate) fn join_deferred(
+    /// Forms the pairs of one document's deferred tuples, and continues their chains.
+    pub(super) fn join_deferred(
         &mut self,
         population: &Population,
         tuples: &[TupleId],
         budget: &mut Budget,
         counts_only: bool,
-    ) -> Result<Joined, StateFull> {
-        let forms_anew = self.state.deferred.unstored.is_some();
-        for id in tuples.iter().filter(|_| forms_anew) {
-            self.fetch(population, &self.state.tuples[*id].clone(), Fetch::Partners)?;
+    ) -> Result<JoinOutput, StateFull> {
+        let is_rebuilding = self.state.deferred.unstored.is_some();
+        for id in tuples.iter().filter(|_| is_rebuilding) {
+            self.fetch(population, &self.state.tuples[*id].clone(), FetchKind::Partners)?;
         }
-        let first = self.state.serial + 1;
-        let mut run = self.begin_joining(population, budget, counts_only);
-        run.forms_anew = forms_anew;
-        tuples.iter().for_each(|id| self.pairing().catch_up(&mut run, *id));
-        let joined = self.join_waiting(run);
-        self.state.deferred.unstored.iter_mut().for_each(|unstored| unstored.extend(first..=self.state.serial));
-        joined
+        let first = self.state.last_serial + 1;
+        let mut run = self.begin_run(population, budget, counts_only);
+        run.is_rebuilding = is_rebuilding;
+        tuples.iter().for_each(|id| self.pair_operator().catch_up(&mut run, *id));
+        let output = self.join_waiting(run);
+        self.state.deferred.unstored.iter_mut().for_each(|unstored| unstored.extend(first..=self.state.last_serial));
+        output
     }
 
-    /// In a bucket, loads stored tuples for a tuple, or none if there is no room for all.
-    fn fetch(&mut self, population: &Population, tuple: &Tuple, fetch: Fetch) -> Result<(), StateFull> {
+    /// In a bucket, loads the stored tuples that `tuple` needs, or none if they do not all fit. Does nothing elsewhere.
+    fn fetch(&mut self, population: &Population, tuple: &Tuple, fetch: FetchKind) -> Result<(), StateFull> {
         let Some(mut partition) = self.state.partition.take() else { return Ok(()) };
         let room = self.state.settings.state_bytes.saturating_sub(self.operator_bytes());
         let loaded = partition.fetch(population, &mut self.state, tuple, fetch, room);
         for absence in partition.take_absences() {
-            self.deadlines.reported.insert(population, &self.state, absence);
+            self.absences.reported.insert(population, &self.state, absence);
         }
         self.state.partition = Some(partition);
-        loaded.map(|loaded| self.recall(population, loaded))
+        loaded.map(|loaded| self.replay_loaded(population, loaded))
     }
 
-    /// Joins the tuples that wait, and what chains find with them, and keeps them.
-    pub(crate) fn join_waiting(&mut self, mut run: Joining<'_>) -> Result<Joined, StateFull> {
+    /// Joins the queued tuples and the partial matches that they produce, and then stores them.
+    fn join_waiting(&mut self, mut run: JoinRun<'_>) -> Result<JoinOutput, StateFull> {
         let population = run.population;
         while let Some(tuple) = run.waiting.pop_front() {
-            let mut fetched = self.fetch(population, &tuple, Fetch::ForJoining);
-            if run.forms_anew {
-                fetched = fetched.and_then(|()| self.fetch(population, &tuple, Fetch::Deferred));
+            let mut fetched = self.fetch(population, &tuple, FetchKind::ForJoining);
+            if run.is_rebuilding {
+                fetched = fetched.and_then(|()| self.fetch(population, &tuple, FetchKind::Deferred));
             }
             if let Err(full) = fetched {
                 run.done.into_iter().chain([tuple]).chain(run.waiting).for_each(|tuple| self.state.discard(tuple));
                 return Err(full);
             }
-            self.pairing().join(&mut run, &tuple);
+            self.pair_operator().join(&mut run, &tuple);
             run.done.push(tuple);
         }
         let siblings = run.done.len();
-        run.done.into_iter().for_each(|tuple| self.keep(population, tuple, siblings));
-        Ok(run.joined)
+        run.done.into_iter().for_each(|tuple| self.store_if_needed(population, tuple, siblings));
+        Ok(run.output)
     }
 
-    /// Keeps a tuple as long as something may join with it. Its document has so many tuples.
-    pub(crate) fn keep(&mut self, population: &Population, tuple: Tuple, siblings: usize) {
-        let stored_until = self.state.partition.as_ref().and_then(|partition| partition.timed_until(&tuple));
+    /// Stores a tuple for as long as any query needs it, or discards it. `siblings` is the number of tuples in its run.
+    fn store_if_needed(&mut self, population: &Population, tuple: Tuple, siblings: usize) {
+        let stored_until =
+            self.state.partition.as_ref().and_then(|partition| partition.needed_for_deadlines_until(&tuple));
         let until = population.needed_until(&tuple, &self.state.values).max(stored_until);
         let held = (!self.state.deferred.is_empty()).then(|| {
             let watermark = self.state.retained_from(population, tuple.source).max(self.state.horizon);
             self.state.deferred.held_until(population, &tuple, watermark)
         });
         let until = until.max(held.flatten());
-        if let Some(readers) = population.has_deadlines().then(|| population.timed_readers(tuple.source)).flatten() {
+        if let Some(watch_plan) = population.has_deadlines().then(|| population.watch_plan(tuple.source)).flatten() {
             let grace = self.state.expiry.grace(&self.state.settings);
-            let look_back = readers.look_back(grace).filter(|_| readers.concerns_requests(siblings)).unwrap_or(0);
+            let look_back = watch_plan.look_back(grace).filter(|_| watch_plan.concerns_requests(siblings)).unwrap_or(0);
             let until = until.unwrap_or(i64::MIN).max(tuple.time.saturating_add(look_back));
-            let (serial, id) = (tuple.serial, self.state.keep_until(population, tuple, until));
-            return self.state.fresh.push((serial, id));
+            let (serial, id) = (tuple.serial, self.state.store_until(population, tuple, until));
+            return self.state.uncommitted.push((serial, id));
         }
         match until.filter(|until| self.state.retained_from(population, tuple.source) <= *until) {
             Some(until) if until < self.state.horizon => {
                 self.state.counters.expired += 1;
                 self.state.discard(tuple);
             }
-            Some(until) => _ = self.state.keep_until(population, tuple, until),
+            Some(until) => _ = self.state.store_until(population, tuple, until),
             None => self.state.discard(tuple),
         }
     }
 
-    /// Ends what [`State::begin`] began: it cannot be undone any more.
-    pub(crate) fn commit(&mut self, population: &Population) {
-        if !self.state.fresh.is_empty() {
-            let mut fresh = std::mem::take(&mut self.state.fresh);
-            if !self.deadlines.reported.is_empty() {
-                let replies = fresh.iter().map(|(_, id)| &self.state.tuples[*id]);
-                replies.for_each(|reply| self.deadlines.reported.check(population, &self.state, reply));
+    /// Makes the attempt final by showing its tuples to the watches.
+    pub(super) fn commit(&mut self, population: &Population) {
+        if !self.state.uncommitted.is_empty() {
+            let mut uncommitted = std::mem::take(&mut self.state.uncommitted);
+            if !self.absences.reported.is_empty() {
+                let replies = uncommitted.iter().map(|(_, id)| &self.state.tuples[*id]);
+                replies.for_each(|reply| self.absences.reported.check_reply(population, &self.state, reply));
             }
-            fresh.drain(..).for_each(|(_, id)| self.watching().watch(population, id));
-            self.state.fresh = fresh;
-            self.watching().release_unpinned();
+            uncommitted.drain(..).for_each(|(_, id)| self.absence_operator().process_tuple(population, id));
+            self.state.uncommitted = uncommitted;
+            self.absence_operator().release_unpinned();
         }
     }
 
-    /// Shows tuples that were loaded to the operators with deadlines.
-    pub(crate) fn recall(&mut self, population: &Population, mut loaded: Vec<TupleId>) {
+    /// Rebuilds the series and watches for tuples that a bucket has loaded. Their documents have paid before, so there
+    /// is no budget.
+    pub(crate) fn replay_loaded(&mut self, population: &Population, mut loaded: Vec<TupleId>) {
         if loaded.is_empty() || !population.has_deadlines() {
             return;
         }
-        let limits = Limits { cost: u64::MAX, output: u64::MAX, state: u64::MAX, room: u64::MAX };
+        let limits = BudgetLimits { cost: u64::MAX, output: u64::MAX, state: u64::MAX, room: u64::MAX };
         let mut budget = Budget::new(population, limits, Vec::new());
         loaded.sort_by_key(|id| self.state.tuples[*id].time);
         for id in loaded {
-            let mut rows = Rows::default();
-            rows.read(population, &self.state, &self.state.tuples[id], &mut budget);
+            let mut rows = DocumentRows::default();
+            rows.add_tuple(population, &self.state, &self.state.tuples[id], &mut budget);
             if !rows.is_empty() {
-                self.counting().count(population, rows, 0);
+                self.total_operator().add_rows(population, rows, 0);
             }
             if !self
                 .state
                 .partition
                 .as_ref()
-                .is_some_and(|partition| partition.is_settled(&self.state.tuples[id], &self.state.values))
+                .is_some_and(|partition| partition.is_below_floors(&self.state.tuples[id], &self.state.values))
             {
-                self.watching().watch(population, id);
+                self.absence_operator().process_tuple(population, id);
             }
         }
     }

@@ -1,95 +1,96 @@
-//! The engine takes documents and time through the operators, and makes notifications of what these find.
+//! The engine takes documents and time through the operators, and turns their results into notifications.
+//!
+//! Runners call a `Session` (`session.rs`). `publish.rs` orders a batch, `attempts.rs` runs each document as a
+//! transaction, and `joining.rs` calls the operators. Then `firing.rs` fires the due timers, and `expiry.rs` moves the
+//! watermarks.
 
 pub(crate) mod attempts;
 mod catch_up;
 mod expiry;
+pub mod firing;
 mod joining;
+mod notify;
 pub mod outcome;
-pub mod passing;
 mod prefetch;
 pub mod publish;
-pub(crate) mod quiet;
-pub mod results;
+mod quiet;
+mod render;
 pub mod saved;
 pub mod session;
-pub mod upgrade;
 
-use crate::extract::witnesses::{Binding, UnitWitness};
-use crate::operators::deadlines::{Deadlines, Watching};
-use crate::operators::pairs::{Pairing, Pairs};
-use crate::operators::totals::{Counting, Ledger};
+use crate::extract::witnesses::{Binding, Witness};
+use crate::operators::absences::{AbsenceOperator, AbsenceState};
+use crate::operators::pairs::{PairOperator, PairState};
+use crate::operators::quiet::QuietPeriods;
+use crate::operators::totals::TotalOperator;
+use crate::operators::totals::state::TotalState;
 use crate::plan::population::Population;
-use crate::state::tuple::{DocumentEntry, Head, Tuple};
-use crate::state::values::kept_length;
-use crate::state::{Settings, State, VALUE_BYTES};
-use quiet::QuietPeriods;
+use crate::state::settings::Settings;
+use crate::state::tuples::tuple::{DocumentEntry, Tuple, TupleHead};
+use crate::state::tuples::values::stored_length;
+use crate::state::{State, VALUE_BYTES};
 
-/// The state that the operators share, and the state that each of them owns.
+/// The whole join state: the part that operators share, and the part that each operator owns.
 ///
-/// One thread changes an engine, one document or timer at a time.
+/// One thread changes an engine, one document or timer at a time. The engine does not own the population, which is
+/// passed to each call and may have changed in between.
 #[derive(Debug)]
-pub struct Engine {
+pub(crate) struct Engine {
     pub(crate) state: State,
-    pub(crate) pairs: Pairs,
-    pub(crate) deadlines: Deadlines,
-    pub(crate) totals: Ledger,
+    pairs: PairState,
+    pub(crate) absences: AbsenceState,
+    pub(crate) totals: TotalState,
     pub(crate) quiet: QuietPeriods,
 }
 
 impl Engine {
-    /// An engine that has had no document.
-    pub fn new(settings: Settings) -> Engine {
-        let (pairs, deadlines, totals, quiet) = Default::default();
-        Engine { state: State::new(settings), pairs, deadlines, totals, quiet }
+    pub(crate) fn new(settings: Settings) -> Engine {
+        let (pairs, absences, totals, quiet) = Default::default();
+        Engine { state: State::new(settings), pairs, absences, totals, quiet }
     }
 
-    /// `JOIN` and `FOLLOWED BY` at work.
     #[inline]
-    pub(crate) fn pairing(&mut self) -> Pairing<'_> {
-        self.pairs.with(&mut self.state)
+    fn pair_operator(&mut self) -> PairOperator<'_> {
+        self.pairs.operator(&mut self.state)
     }
 
-    /// `NEXT` and `NOT FOLLOWED BY` at work.
     #[inline]
-    pub(crate) fn watching(&mut self) -> Watching<'_> {
-        self.deadlines.with(&mut self.state, self.totals.memory_bytes() + self.quiet.memory_bytes())
+    pub(crate) fn absence_operator(&mut self) -> AbsenceOperator<'_> {
+        self.absences.operator(&mut self.state, self.totals.memory_bytes() + self.quiet.memory_bytes())
     }
 
-    /// `GROUP` at work.
     #[inline]
-    pub(crate) fn counting(&mut self) -> Counting<'_> {
-        self.totals.with(&mut self.state)
+    pub(crate) fn total_operator(&mut self) -> TotalOperator<'_> {
+        self.totals.operator(&mut self.state)
     }
 
-    /// What the states of the operators take, in bytes.
-    pub(crate) fn operator_bytes(&self) -> usize {
-        self.deadlines.watches.memory_bytes() + self.totals.memory_bytes() + self.quiet.memory_bytes()
+    fn operator_bytes(&self) -> usize {
+        self.absences.watches.memory_bytes() + self.totals.memory_bytes() + self.quiet.memory_bytes()
     }
 
-    /// What the engine takes, in bytes.
-    pub fn memory_bytes(&self) -> usize {
+    /// The size that counts towards `state_bytes`. The decision cache has a separate limit.
+    fn memory_bytes(&self) -> usize {
         self.state.memory_bytes() + self.operator_bytes()
     }
 
-    /// What the results of chains may still take: half of the state belongs to documents, whatever there is to be found.
-    pub fn room(&self) -> usize {
-        let half = (self.state.settings.state_bytes / 2).saturating_sub(self.state.found_bytes);
+    /// Partial matches may take at most half of the state, so that they cannot crowd out documents.
+    fn room_for_partial_matches(&self) -> usize {
+        let half = (self.state.settings.state_bytes / 2).saturating_sub(self.state.partial_match_bytes);
         half.min(self.state.settings.state_bytes.saturating_sub(self.memory_bytes()))
     }
 
-    /// Whether the engine takes more than half of what it may.
-    pub(crate) fn is_half_full(&self) -> bool {
+    fn is_half_full(&self) -> bool {
         self.memory_bytes() > self.state.settings.state_bytes / 2
     }
 
-    /// What a document will take, as far as it can be known before it is looked at.
-    pub(crate) fn estimate(&self, population: &Population, id: &str, tuples: &[UnitWitness<'_>]) -> usize {
-        let tuple = |tuple: &UnitWitness<'_>| {
-            let values: usize = tuple.values.iter().map(|witness| kept_length(&witness.value) + VALUE_BYTES).sum();
+    /// Estimates the memory for a document's tuples and watches, without its partial matches and totals.
+    fn estimate_bytes(&self, population: &Population, id: &str, tuples: &[Witness<'_>]) -> usize {
+        let tuple = |tuple: &Witness<'_>| {
+            let values: usize = tuple.values.iter().map(|witness| stored_length(&witness.value) + VALUE_BYTES).sum();
             let text = tuple.text.as_ref().map_or(0, |text| text.xml.len());
             let watches = population.watch_bytes(tuple.source);
             size_of::<Tuple>()
-                + size_of::<Head>()
+                + size_of::<TupleHead>()
                 + watches
                 + values
                 + text
@@ -99,9 +100,8 @@ impl Engine {
         tuples + size_of::<DocumentEntry>() + id.len() + 16
     }
 
-    /// Whether a document fits, as far as that can be known before it is looked at.
-    pub(crate) fn has_room(&self, population: &Population, id: &str, tuples: &[UnitWitness<'_>]) -> bool {
+    fn has_room(&self, population: &Population, id: &str, tuples: &[Witness<'_>]) -> bool {
         tuples.is_empty()
-            || self.memory_bytes() + self.estimate(population, id, tuples) <= self.state.settings.state_bytes
+            || self.memory_bytes() + self.estimate_bytes(population, id, tuples) <= self.state.settings.state_bytes
     }
 }

@@ -1,35 +1,32 @@
-//! What a batch leads to: notifications, derived documents, refusals and warnings.
+//! The output of a batch or an advance: notifications, derived documents, dead letters and warnings.
 
-use super::results::Notification;
 use crate::state::StateFull;
 use crate::state::admission::Lateness;
-use crate::state::found::{Failure, Uncertainty};
-use crate::time::{duration, written};
+use crate::state::results::failure::Failure;
+use crate::state::results::notification::Notification;
+use crate::state::results::query_result::Uncertainty;
+use crate::time::{format_duration, format_timestamp};
 use std::sync::Arc;
 
-/// A result that is a document of a derived stream.
+/// A result that a subscription with `PUBLISH` has turned into a document.
 #[derive(Clone, Debug)]
-pub struct Derived {
-    /// The stream.
+pub struct DerivedDocument {
     pub stream: Arc<str>,
-    /// Its id: that of the notification.
+    /// The notification id, in hexadecimal.
     pub id: String,
-    /// Its timestamp.
     pub time: i64,
-    /// Its text.
     pub text: Arc<str>,
-    /// Whether it is the first that a document or a timer has led to. Those up to the next first share one budget.
+    /// Whether this is the first derived document of its document or timer. All up to the next first share one budget.
     pub is_first: bool,
-    /// Why its notification may be false.
-    pub uncertainty: Option<Uncertainty>,
+    pub(super) uncertainty: Option<Uncertainty>,
 }
 
 /// Which joins miss a late document.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LateScope {
-    /// All joins for which it has a witness.
+    /// All joins for which the document has a witness.
     AllJoins,
-    /// Those that also read a stream which is further ahead.
+    /// The joins that also read a stream which is further ahead.
     SomeJoins,
     /// The document is in time, but a result that it has led to is late for the readers of a derived stream.
     DerivedStream,
@@ -46,10 +43,9 @@ impl LateScope {
 }
 
 impl Refusal {
-    /// The refusal of a late document, which may be a derived document.
     pub(crate) fn late(time: i64, lateness: &Lateness, is_derived: bool) -> Refusal {
-        let own = if lateness.is_for_all { LateScope::AllJoins } else { LateScope::SomeJoins };
-        let scope = if is_derived { LateScope::DerivedStream } else { own };
+        let direct_scope = if lateness.is_for_all { LateScope::AllJoins } else { LateScope::SomeJoins };
+        let scope = if is_derived { LateScope::DerivedStream } else { direct_scope };
         Refusal::Late { time, watermark: lateness.watermark, scope }
     }
 }
@@ -73,68 +69,46 @@ pub enum Warning {
     NearlyFull(Arc<str>),
 }
 
-/// Why a document was not heard.
+/// Why joins refused a document. The message becomes a dead letter. A `Failure`, in contrast, affects one subscription.
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum Refusal {
-    /// It is late.
     #[error(
         "the timestamp {} is before the watermark {}: {}. If it repeats an earlier document, nothing is lost; \
          otherwise raise JoinSettings.lateness",
-        written(*time), written(*watermark), scope.consequence()
+        format_timestamp(*time), format_timestamp(*watermark), scope.consequence()
     )]
-    Late {
-        /// Its timestamp.
-        time: i64,
-        /// The watermark.
-        watermark: i64,
-        /// Which joins miss what.
-        scope: LateScope,
-    },
-    /// Its timestamp is too far ahead of its arrival.
+    Late { time: i64, watermark: i64, scope: LateScope },
     #[error(
         "the timestamp {} is more than {} ahead of the document's arrival at {}: it joins nothing. The limit \
          is JoinSettings.ahead, or ahead_by_stream for single streams",
-        written(*time), duration(*limit_us), written(*arrival)
+        format_timestamp(*time), format_duration(*limit_us), format_timestamp(*arrival)
     )]
-    Ahead {
-        /// Its timestamp.
-        time: i64,
-        /// Its arrival.
-        arrival: i64,
-        /// The limit of its stream.
-        limit_us: i64,
-    },
-    /// Its timestamp is none of [`MOMENTS`](crate::time::MOMENTS).
-    #[error("the timestamp {} is not of the years 1 to 9999: the document joins nothing", written(*.0))]
-    NoMoment(i64),
-    /// The state is full.
+    Ahead { time: i64, arrival: i64, limit_us: i64 },
+    #[error("the timestamp {} is not of the years 1 to 9999: the document joins nothing", format_timestamp(*.0))]
+    OutOfRange(i64),
     #[error(transparent)]
     Full(#[from] StateFull),
 }
 
-/// What a batch led to.
+/// Everything that the engine returns to the runner. The `u32` in each pair is the number, within the batch, of the
+/// document that caused the entry.
 #[derive(Debug, Default)]
 pub struct Outcome {
-    /// The notifications, each with the number of the document that completed it.
     pub notifications: Vec<(u32, Notification)>,
-    /// Documents of derived streams.
-    pub derived: Vec<(u32, Derived)>,
-    /// Documents that were not heard.
+    pub derived: Vec<(u32, DerivedDocument)>,
     pub refused: Vec<(u32, Refusal)>,
-    /// Subscriptions that failed.
     pub failures: Vec<Failure>,
-    /// What the user should know.
     pub warnings: Vec<Warning>,
-    /// Documents that have been seen before.
+    /// The number of duplicates that were skipped.
     pub repetitions: u64,
-    /// Pairs and results that were counted only.
+    /// With `counts_only`, the pairs whose results were counted in bulk.
     pub pairs: u64,
-    /// The latter.
+    /// With `counts_only`, the number of results.
     pub count: u64,
 }
 
 impl Outcome {
-    /// Adds what the next batch led to.
+    /// Appends a later outcome.
     #[inline]
     pub fn add(&mut self, mut next: Outcome) {
         fn append<T>(all: &mut Vec<T>, more: &mut Vec<T>) {

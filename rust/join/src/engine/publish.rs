@@ -1,140 +1,143 @@
-//! A batch of documents: each is joined in the order of timestamps, and time moves on.
+//! Joins a batch of extracted documents in the order of their timestamps, and then moves time.
+//!
+//! A document's *clock* is the time to which it moves its stream: its timestamp, but no later than its arrival. If the
+//! state is too full for a document, all holds end first, so that watermarks can move and free memory.
 
 use super::Engine;
-use super::attempts::{Occasion, hear_all};
+use super::attempts::{Trigger, process_document};
 use super::catch_up::catch_up_if_half_full;
+use super::firing::{FiringScope, TimerRun, fire_timers};
 use super::outcome::{Outcome, Refusal, Warning};
-use super::passing::{Passing, Reach, pass};
 use crate::extract::witnesses::Witnesses;
 use crate::plan::population::Population;
-use crate::state::admission::sources_of;
-use crate::state::{Arrived, Settings, stamped};
+use crate::state::admission::{ArrivedDocument, sources_of};
+use crate::state::settings::Settings;
 use crate::time::MOMENTS;
+use crate::time::timestamps::effective_times;
 
-/// A document of a batch.
+/// A document after extraction, which is all that the engine sees of it.
 #[derive(Debug)]
-pub struct Message<'a> {
-    /// Its number in the batch.
+pub struct ExtractedDocument<'a> {
+    /// The position in the batch.
     pub number: u32,
-    /// Its stream.
     pub stream: Option<&'a str>,
-    /// Its id.
     pub id: &'a str,
-    /// Its timestamp, in microseconds of UTC.
     pub time: i64,
-    /// The version of the population by which it was taken apart.
+    /// The population version with which the document was extracted.
     pub version: u64,
-    /// When it arrived; `i64::MAX` where nobody asks whether it is ahead of that.
-    pub arrival: i64,
-    /// What `current-dateTime()` is in the results that it completes.
-    pub now: i64,
-    /// A hash of its content, or [`UNKNOWN_CONTENT`](crate::state::admission::UNKNOWN_CONTENT).
-    pub digest: u64,
-    /// What it has to join with.
+    /// The wall-clock time of arrival. `i64::MAX` disables the check for future timestamps.
+    pub(crate) arrival: i64,
+    /// The value of `current-dateTime()` in the document's results.
+    pub(crate) now: i64,
+    /// A hash of the content, or `UNKNOWN_CONTENT`.
+    pub(crate) digest: u64,
     pub witnesses: Witnesses<'a>,
 }
 
-/// What is wanted of documents.
 #[derive(Clone, Copy, Debug)]
-pub struct Wanted {
-    /// Whether no notifications are made: what would be one for each different query is counted, except where results go
-    /// on.
+pub struct OutputOptions {
+    /// Whether to count results, once for each query, instead of building notifications. Chains and derived streams
+    /// still get their results.
     pub counts_only: bool,
-    /// The most bytes of notifications and results of one document.
+    /// The limit on the notifications and results of one document.
     pub output_bytes: u64,
 }
 
-/// Publishes the documents of one batch, and takes their witnesses: none makes another late.
-pub fn publish(
+/// Joins one batch, and consumes its witnesses. No document of a batch makes another late.
+pub(crate) fn publish(
     population: &Population,
     engine: &mut Engine,
-    batch: &mut [Message<'_>],
-    wanted: Wanted,
+    batch: &mut [ExtractedDocument<'_>],
+    output: OutputOptions,
     outcome: &mut Outcome,
 ) {
-    engine.follow(population);
-    if let Some(arrival) = batch.iter().map(|message| message.arrival).max() {
-        engine.state.watermarks.correct(arrival, engine.state.settings.ahead_us);
+    engine.sync_with(population);
+    if let Some(arrival) = batch.iter().map(|document| document.arrival).max() {
+        engine.state.watermarks.clamp_to_present(arrival, engine.state.settings.ahead_us);
     }
-    // Whatever order they come in, the answer is the same.
+    // Sorting makes the answer independent of the order within the batch.
     batch.sort_by(|a, b| (a.time, a.stream, a.id).cmp(&(b.time, b.stream, b.id)));
-    // The largest clock, with the number of its document and the time at which that is joined.
+    // The largest clock, with the `number` and `now` of its document.
     let mut latest: Option<(i64, u32, i64)> = None;
-    // Timestamps do not depend on how far the clock has moved within the batch.
+    // Undated documents are stamped with the clock from before the batch, so that they do not depend on each other.
     let (before, mut batch) = (engine.state.watermarks.clock(), batch.iter_mut().peekable());
-    while let Some(message) = batch.next() {
-        if let Some(refusal) = unbelievable(&engine.state.settings, message) {
-            outcome.refused.push((message.number, refusal));
+    while let Some(document) = batch.next() {
+        if let Some(refusal) = check_timestamp(&engine.state.settings, document) {
+            outcome.refused.push((document.number, refusal));
             continue;
         }
-        let Message { number, stream, id, time, arrival, now, version, digest, .. } = *message;
-        let ((time, clock), slot) = (stamped(before, time, arrival), engine.state.watermarks.enter(stream));
+        let ExtractedDocument { number, stream, id, time, arrival, now, version, digest, .. } = *document;
+        let ((time, clock), slot) =
+            (effective_times(before, time, arrival), engine.state.watermarks.register_stream(stream));
         latest = latest.max(Some((clock, number, now)));
-        catch_up_if_half_full(population, engine, Occasion { number, time, now, wanted, allowance: 0 }, outcome);
+        catch_up_if_half_full(population, engine, Trigger { number, time, now, output, allowance: 0 }, outcome);
         if engine.make_room(population) {
             outcome.warnings.push(Warning::NearlyFull(id.into()));
         }
-        let hold = engine.state.watermarks.least_hold();
-        if hold < i64::MAX && !engine.has_room(population, id, &message.witnesses.tuples) {
+        let hold = engine.state.watermarks.min_hold();
+        if hold < i64::MAX && !engine.has_room(population, id, &document.witnesses.tuples) {
             engine.state.watermarks.end_holds();
-            let moved = engine.state.watermarks.aim();
-            outcome.add(move_time(population, engine, moved, (i64::MIN, number, now), wanted));
+            let moved = engine.state.watermarks.choose_targets();
+            outcome.add(move_time(population, engine, moved, (i64::MIN, number, now), output));
         }
         // With frontiers, a late reply still ends its absence.
-        if !engine.deadlines.frontiers.is_used && engine.state.watermarks.has_ended_hold() {
-            engine.state.note_ended_hold(population, clock);
+        if !engine.absences.frontiers.is_used && engine.state.watermarks.has_ended_hold() {
+            engine.state.record_ended_hold(population, clock);
         }
-        let lateness = engine.state.lateness(population, slot, time, sources_of(population, &message.witnesses));
-        if lateness.is_none() && engine.state.lags(population, time, sources_of(population, &message.witnesses)) {
+        let lateness = engine.state.lateness(population, slot, time, sources_of(population, &document.witnesses));
+        if lateness.is_none() && engine.state.lags(population, time, sources_of(population, &document.witnesses)) {
             outcome.warnings.push(Warning::Lagging(id.into()));
         }
-        let Witnesses { tuples, unsearched, doubts } = std::mem::take(&mut message.witnesses);
+        let Witnesses { tuples, unsearched, doubts } = std::mem::take(&mut document.witnesses);
         let (stream, id) = (stream.map(|name| engine.state.watermarks.shared_name(slot, name)), id.into());
-        let arrived = Arrived { stream, id, time, version, digest, slot, lateness, tuples, doubts };
+        let arrived = ArrivedDocument { stream, id, time, version, digest, slot, lateness, witnesses: tuples, doubts };
         let next = batch.peek().map(|next| next.time);
-        // Timers publish documents that are older than the clock.
+        // With deadlines, no tuple can be dropped early, because timers publish documents that are older than the
+        // clock.
         if !population.has_deadlines() {
-            engine.state.horizon = engine.state.watermarks.behind(next.map_or(clock, |next| next.min(clock)).min(hold));
+            engine.state.horizon =
+                engine.state.watermarks.minus_lateness(next.map_or(clock, |next| next.min(clock)).min(hold));
         }
-        outcome.add(hear_all(population, engine, number, &arrived, now, unsearched, wanted));
+        outcome.add(process_document(population, engine, number, &arrived, now, unsearched, output));
         engine.state.horizon = i64::MIN;
         engine.state.watermarks.observe(slot, clock);
         // Time passes as far as that makes no other document of the batch late, so that watches end early.
         if population.has_deadlines() && next.is_some_and(|next| clock < next) {
-            let moved = engine.state.watermarks.aim_within_batch(slot, clock);
-            outcome.add(move_time(population, engine, moved, (clock, number, now), wanted));
+            let moved = engine.state.watermarks.choose_targets_within_batch(slot, clock);
+            outcome.add(move_time(population, engine, moved, (clock, number, now), output));
         }
     }
     if let Some(latest) = latest {
-        let moved = engine.state.watermarks.aim();
-        outcome.add(move_time(population, engine, moved, latest, wanted));
+        let moved = engine.state.watermarks.choose_targets();
+        outcome.add(move_time(population, engine, moved, latest, output));
     }
 }
 
-/// Fires what is due before the targets of the watermarks, and then moves the watermarks. `moved` is the largest
-/// target. The cause is a document, given by its clock, its number and the time at which it is joined.
+/// Fires the timers before the targets of the watermarks, and then moves the watermarks. `moved` is the largest target,
+/// and the triple describes the document that causes the move.
 fn move_time(
     population: &Population,
     engine: &mut Engine,
     moved: Option<i64>,
     (clock, number, now): (i64, u32, i64),
-    wanted: Wanted,
+    output: OutputOptions,
 ) -> Outcome {
-    let others = (!engine.state.settings.has_clock).then(|| engine.state.watermarks.passed_everywhere(clock, moved));
-    let passing = Passing { reach: Reach::Targets { others }, number, now, limit: usize::MAX, wanted };
-    let outcome = pass(population, engine, passing);
+    let shared_limit =
+        (!engine.state.settings.has_clock).then(|| engine.state.watermarks.shared_firing_limit(clock, moved));
+    let run = TimerRun { scope: FiringScope::Targets { shared_limit }, number, now, limit: usize::MAX, output };
+    let outcome = fire_timers(population, engine, run);
     engine.move_watermarks(population);
     outcome
 }
 
-/// Why a document's timestamp is not to be believed. Documents that joins make are not asked: theirs is that of one which
-/// was heard.
-pub(crate) fn unbelievable(settings: &Settings, message: &Message<'_>) -> Option<Refusal> {
-    let Message { time, arrival, .. } = *message;
+/// Refuses a timestamp that is out of range or too far in the future. Derived documents need no check, since their
+/// timestamps come from accepted documents.
+pub(crate) fn check_timestamp(settings: &Settings, document: &ExtractedDocument<'_>) -> Option<Refusal> {
+    let ExtractedDocument { time, arrival, .. } = *document;
     if !MOMENTS.contains(&time) {
-        return Some(Refusal::NoMoment(time));
+        return Some(Refusal::OutOfRange(time));
     }
-    let own = message.stream.and_then(|stream| settings.ahead_us_by_stream.get(stream));
-    let limit_us = own.copied().unwrap_or(settings.ahead_us);
+    let stream_limit = document.stream.and_then(|stream| settings.ahead_us_by_stream.get(stream));
+    let limit_us = stream_limit.copied().unwrap_or(settings.ahead_us);
     (time.saturating_sub(arrival) > limit_us).then_some(Refusal::Ahead { time, arrival, limit_us })
 }

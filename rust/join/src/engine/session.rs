@@ -1,103 +1,113 @@
-//! Documents on their way through the joins of a broker: many threads take them apart, one after the other joins them.
+//! The thread-safe entry point through which runners publish documents, advance time, and save the state.
+//!
+//! Extraction (stage 1 in Hong et al.) needs no lock, and runs on many threads. Joining (stage 2) holds the lock of the
+//! engine.
 
 use super::Engine;
+use super::firing::{FiringScope, TimerRun, fire_timers};
 use super::outcome::Outcome;
-use super::passing::{Passing, Reach, pass};
-use super::prefetch::{AHEAD, prefetch};
-use super::publish::{Message, Wanted, publish};
-use super::saved::{Dropped, RestoreError, restore, save};
-use crate::extract::alike::SharedWitnesses;
-use crate::extract::witnesses::{Published, Witnesses, witnesses};
-use crate::operators::deadlines::{Outages, Pauses};
-use crate::plan::joins::Joins;
+use super::prefetch::{PREFETCH_DOCUMENTS, prefetch};
+use super::publish::{ExtractedDocument, OutputOptions, publish};
+use super::saved::state::{DroppedSubscriptions, RestoreError, restore, save};
+use crate::extract::shared_witnesses::SharedWitnesses;
+use crate::extract::witnesses::{PublishedDocument, Witnesses, extract_witnesses};
 use crate::plan::population::{Population, Worker};
-use crate::plan::stream_sets::StreamSetId;
-use crate::state::found::Pending;
-use crate::state::{Settings, State};
-use crate::time::Clocks;
-use crate::time::watermarks::Progress;
+use crate::plan::registration::registry::Joins;
+use crate::plan::streams::stream_sets::StreamSetId;
+use crate::state::State;
+use crate::state::results::query_result::PendingResult;
+use crate::state::settings::Settings;
+use crate::time::TimestampPaths;
+use crate::time::holds::Progress;
+use crate::time::pauses::{Outages, Pauses};
 use sardonyx_document::{Content, Document, DocumentError, Limits};
 use sardonyx_index::matcher::{DocumentInput, process_document, process_documents};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use xxhash_rust::xxh3::xxh3_64;
 
-/// Something about each of some documents, with their numbers in the batch.
-type ByNumber<T> = Vec<(u32, T)>;
+/// Values that each belong to the document with a number in the batch.
+pub type ByNumber<T> = Vec<(u32, T)>;
 
-/// A document to be published.
+/// An unparsed document with its metadata.
 #[derive(Clone, Copy, Debug)]
-pub struct Given<'a> {
-    /// Its number in the batch.
+pub struct InputDocument<'a> {
+    /// The position in the batch.
     pub number: u32,
-    /// Its text, and its stream.
     pub input: DocumentInput<'a>,
-    /// Its id.
     pub id: &'a str,
-    /// Its timestamp, in microseconds of UTC; none: the clock of its stream says it.
+    /// The explicit timestamp. Without it, the stream's timestamp path must find one.
     pub time: Option<i64>,
-    /// When it arrived, see [`Message::arrival`].
+    /// See [`ExtractedDocument::arrival`].
     pub arrival: i64,
 }
 
-/// How documents are joined.
 #[derive(Clone, Copy, Debug)]
-pub struct How {
-    /// Whether all are one batch, in which none makes another late; else each is a batch of its own.
+pub struct BatchOptions {
+    /// Whether the documents are one batch, in which none makes another late. Otherwise time moves after each document.
     pub together: bool,
-    /// What is made of what they join with.
-    pub wanted: Wanted,
+    pub output: OutputOptions,
 }
 
-/// Why a document can not be taken apart.
 #[derive(Clone, Debug)]
-pub enum Unreadable {
-    /// It is no document.
+pub enum ExtractionError {
+    /// The document cannot be parsed.
     Document(DocumentError),
-    /// It has no timestamp.
+    /// The timestamp is missing or unreadable.
     Timestamp(String),
 }
 
-/// Documents taken apart.
 #[derive(Debug, Default)]
-pub struct TakenApart<'a> {
-    /// What they have to join with.
-    pub messages: Vec<Message<'a>>,
-    /// Those that could not be taken apart, by number.
-    pub unreadable: Vec<(u32, Unreadable)>,
+pub struct ExtractedBatch<'a> {
+    pub documents: Vec<ExtractedDocument<'a>>,
+    pub unreadable: Vec<(u32, ExtractionError)>,
 }
 
-/// What joins need of the tree of a document.
+/// Everything that joins read from a parsed document, so that its tree can be dropped.
 #[derive(Debug)]
-pub struct Extract {
-    /// The timestamp that its stream declares, if it declares one.
+pub struct Extraction {
+    /// The result of the stream's timestamp path, if it has one.
     time: Option<Result<i64, String>>,
     witnesses: Witnesses<'static>,
 }
 
-impl<'a> TakenApart<'a> {
-    /// Adds a document with what a population has extracted from it.
-    pub fn add(&mut self, population: &Population, given: &Given<'a>, extract: Result<Extract, DocumentError>) {
-        let Given { number, id, arrival, input: DocumentInput { stream, now, content, .. }, .. } = *given;
-        let Extract { time: declared, witnesses } = match extract {
+impl<'a> ExtractedBatch<'a> {
+    /// Adds a document to `documents` or, if it has an error, to `unreadable`.
+    pub fn add(
+        &mut self,
+        population: &Population,
+        given: &InputDocument<'a>,
+        extract: Result<Extraction, DocumentError>,
+    ) {
+        let InputDocument { number, id, arrival, input: DocumentInput { stream, now, content, .. }, .. } = *given;
+        let Extraction { time: declared, witnesses } = match extract {
             Ok(extract) => extract,
-            Err(error) => return self.unreadable.push((number, Unreadable::Document(error))),
+            Err(error) => return self.unreadable.push((number, ExtractionError::Document(error))),
         };
         match timestamp(given.time, declared) {
             Ok(time) => {
                 let (version, digest) = (population.version(), digest_of(content));
-                self.messages.push(Message { number, stream, id, time, arrival, now, version, digest, witnesses });
+                self.documents.push(ExtractedDocument {
+                    number,
+                    stream,
+                    id,
+                    time,
+                    arrival,
+                    now,
+                    version,
+                    digest,
+                    witnesses,
+                });
             }
-            Err(reason) => self.unreadable.push((number, Unreadable::Timestamp(reason))),
+            Err(reason) => self.unreadable.push((number, ExtractionError::Timestamp(reason))),
         }
     }
 }
 
-/// A document's own timestamp, or else the one that its stream declares.
-fn timestamp(own: Option<i64>, declared: Option<Result<i64, String>>) -> Result<i64, String> {
-    own.map(Ok).or(declared).unwrap_or_else(|| Err("the document has no timestamp".into()))
+fn timestamp(explicit: Option<i64>, declared: Option<Result<i64, String>>) -> Result<i64, String> {
+    explicit.map(Ok).or(declared).unwrap_or_else(|| Err("the document has no timestamp".into()))
 }
 
-/// A hash of a document's bytes, which is never [`UNKNOWN_CONTENT`](crate::state::admission::UNKNOWN_CONTENT).
+/// Hashes the content. The result is never zero, which stands for unknown content.
 fn digest_of(content: Content<'_>) -> u64 {
     let bytes = match content {
         Content::Bytes(bytes) => bytes,
@@ -106,35 +116,33 @@ fn digest_of(content: Content<'_>) -> u64 {
     xxh3_64(bytes).max(1)
 }
 
-/// The join state of one run: buffered tuples, timers and totals, in an engine behind a lock.
+/// The join state of one runner: an engine behind a lock. The subscriptions are kept separately, in [`Joins`].
 #[derive(Debug)]
 pub struct Session {
-    /// Held as long as documents are joined: who only takes documents apart or asks for figures does without it.
+    /// Locked while documents are joined. The other fields let extraction and statistics do without this lock.
     engine: Mutex<Engine>,
-    figures: Mutex<Figures>,
+    statistics: Mutex<Statistics>,
     results: bool,
     cost_limit: u64,
-    clocks: Clocks,
+    timestamp_paths: TimestampPaths,
 }
 
-/// Figures of a state, as they were after the last batch.
+/// A snapshot of the engine's statistics after the last batch or advance.
 #[derive(Clone, Debug, Default)]
-pub struct Figures {
-    /// The largest watermark; none: there was no document yet.
+pub struct Statistics {
+    /// The largest watermark, or `None` before the first document.
     pub watermark: Option<i64>,
     /// The largest timestamp of a document.
     pub clock: Option<i64>,
-    /// The earliest due time.
     pub next_deadline: Option<i64>,
-    /// Counters and sizes, by name.
     pub counts: Vec<(&'static str, u64)>,
 }
 
-impl Figures {
-    fn of(engine: &Engine) -> Figures {
+impl Statistics {
+    fn of(engine: &Engine) -> Statistics {
         let counters = engine.state.counters();
         let State { documents, tuples, values, classes, .. } = &engine.state;
-        let tuples = tuples.count() + engine.deadlines.watches.packed_count();
+        let tuples = tuples.count() + engine.absences.watches.packed_count();
         let decisions = &engine.pairs.decisions;
         let (sets, decided) = decisions.counts();
         let mut counts = vec![
@@ -144,7 +152,7 @@ impl Figures {
             ("join_expired_units", counters.expired),
             ("join_pairs", counters.pairs),
             ("join_proofs", counters.proofs),
-            ("join_deadlines", (engine.state.timers.count() + engine.deadlines.watches.held.count()) as u64),
+            ("join_deadlines", (engine.state.timers.count() + engine.absences.watches.held_timers.count()) as u64),
             ("join_state_documents", documents.count() as u64),
             ("join_state_units", tuples as u64),
             ("join_state_values", values.count() as u64),
@@ -161,87 +169,88 @@ impl Figures {
         ];
         counts.extend(engine.totals.counts());
         let (watermark, clock) = (engine.state.watermarks.highest(), engine.state.watermarks.clock());
-        Figures { watermark, clock, next_deadline: engine.deadlines.first_due(&engine.state.timers), counts }
+        Statistics { watermark, clock, next_deadline: engine.absences.first_due(&engine.state.timers), counts }
     }
 }
 
 /// The time of one stream set, for a runner that advances it.
 #[derive(Clone, Debug)]
-pub struct StreamSetFigures {
-    /// The stream set.
+pub struct StreamSetStatus {
     pub id: StreamSetId,
-    /// The streams that its documents may come from; None stands for every stream.
+    /// The streams that the set's documents may come from. `None` stands for every stream.
     pub streams: Vec<Option<String>>,
     /// The largest timestamp of these streams.
     pub clock: Option<i64>,
-    /// Its watermark.
     pub watermark: Option<i64>,
-    /// Its earliest due time.
     pub next_deadline: Option<i64>,
-    /// Whether any of its queries is an absence.
     pub has_absences: bool,
 }
 
 impl Session {
-    /// An empty state.
-    pub fn new(settings: Settings, clocks: Clocks) -> Session {
+    pub fn new(settings: Settings, timestamp_paths: TimestampPaths) -> Session {
         let Settings { results, cost_limit, .. } = settings;
         let engine = Engine::new(settings);
-        Session { figures: Mutex::new(Figures::of(&engine)), engine: Mutex::new(engine), results, cost_limit, clocks }
+        Session {
+            statistics: Mutex::new(Statistics::of(&engine)),
+            engine: Mutex::new(engine),
+            results,
+            cost_limit,
+            timestamp_paths,
+        }
     }
 
     fn lock(&self) -> MutexGuard<'_, Engine> {
         self.engine.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// The settings.
     pub fn settings(&self) -> Settings {
         self.lock().state.settings.clone()
     }
 
-    /// Figures of the state; does not wait for documents that are being joined.
-    pub fn figures(&self) -> Figures {
-        self.figures.lock().unwrap_or_else(PoisonError::into_inner).clone()
+    /// Does not wait for documents that are being joined.
+    pub fn statistics(&self) -> Statistics {
+        self.statistics.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    fn note(&self, engine: &Engine) {
-        *self.figures.lock().unwrap_or_else(PoisonError::into_inner) = Figures::of(engine);
+    fn update_statistics(&self, engine: &Engine) {
+        *self.statistics.lock().unwrap_or_else(PoisonError::into_inner) = Statistics::of(engine);
     }
 
-    /// Stage 1 for a document whose tree is at hand.
+    /// Extracts a document that the caller has parsed.
     pub fn extract(
         &self,
         population: &Population,
         worker: &mut Worker,
         document: &Document,
         stream: Option<&str>,
-    ) -> Extract {
-        let published = Published { document, stream, is_derived: false };
-        let witnesses = witnesses(population, worker, published, self.results || population.publishes()).into_owned();
-        Extract { time: self.clocks.read(document, stream, population.cost_limit()), witnesses }
+    ) -> Extraction {
+        let published = PublishedDocument { document, stream, is_derived: false };
+        let witnesses =
+            extract_witnesses(population, worker, published, self.results || population.publishes()).into_owned();
+        Extraction { time: self.timestamp_paths.read(document, stream, population.cost_limit()), witnesses }
     }
 
-    /// The same for a document that other sessions read too; `shared` serves this document alone.
+    /// Like [`Self::extract`], for a document that other sessions read too. `shared` must serve only this document.
     pub fn extract_shared(
         &self,
         population: &Population,
         document: &Document,
         stream: Option<&str>,
         shared: &mut SharedWitnesses,
-    ) -> Extract {
-        let published = Published { document, stream, is_derived: false };
-        let witnesses = shared.of(population, published, self.results || population.publishes());
-        Extract { time: self.clocks.read(document, stream, population.cost_limit()), witnesses }
+    ) -> Extraction {
+        let published = PublishedDocument { document, stream, is_derived: false };
+        let witnesses = shared.get_or_extract(population, published, self.results || population.publishes());
+        Extraction { time: self.timestamp_paths.read(document, stream, population.cost_limit()), witnesses }
     }
 
-    /// Stage 1: takes documents apart, on several threads.
-    pub fn take_apart<'a>(
+    /// Parses and extracts documents on several threads.
+    pub fn extract_batch<'a>(
         &self,
         population: &Population,
         limits: &Limits,
-        given: &[Given<'a>],
+        given: &[InputDocument<'a>],
         threads: usize,
-    ) -> TakenApart<'a> {
+    ) -> ExtractedBatch<'a> {
         let inputs: Vec<DocumentInput<'_>> = given.iter().map(|given| given.input).collect();
         let extracts = process_documents(
             &inputs,
@@ -249,75 +258,78 @@ impl Session {
             threads,
             || population.worker(),
             |worker, document, stream| self.extract(population, worker, document, stream),
-            |worker| population.give_back(worker),
+            |worker| population.return_worker(worker),
         );
-        let mut taken = TakenApart::default();
-        given.iter().zip(extracts).for_each(|(given, extract)| taken.add(population, given, extract));
-        taken
+        let mut batch = ExtractedBatch::default();
+        given.iter().zip(extracts).for_each(|(given, extract)| batch.add(population, given, extract));
+        batch
     }
 
-    /// Both stages, with the subscriptions of one moment, which `current` gives. `take_apart` does stage 1 with their
-    /// joins, and whatever else it has to do with the same trees; they are returned with what that gave.
+    /// Extracts and joins documents with one snapshot of the subscriptions, which `current` supplies. `extract` may do
+    /// other work on the same trees, such as matching filters, and may be called twice. Returns the snapshot, the
+    /// result of that other work, and the outcome.
     pub fn publish<'a, V: AsRef<Population>, T>(
         &self,
         current: impl Fn() -> V,
-        mut take_apart: impl FnMut(&V) -> (Vec<Message<'a>>, T),
-        how: How,
+        mut extract: impl FnMut(&V) -> (Vec<ExtractedDocument<'a>>, T),
+        options: BatchOptions,
     ) -> (V, T, Outcome) {
         let mut view = current();
-        let (mut messages, mut rest) = take_apart(&view);
+        let (mut documents, mut rest) = extract(&view);
         let mut engine = self.lock();
         let latest = current();
         if latest.as_ref().version() != view.as_ref().version() {
-            // Somebody registered or removed joins meanwhile. Now the state waits, so it is not done in vain again.
-            (messages, rest) = take_apart(&latest);
+            // The subscriptions have changed meanwhile. The second extraction runs under the lock, so it cannot be
+            // overtaken again.
+            (documents, rest) = extract(&latest);
             view = latest;
         }
-        let outcome = self.join_all(view.as_ref(), &mut engine, messages, how);
+        let outcome = self.join_all(view.as_ref(), &mut engine, documents, options);
         (view, rest, outcome)
     }
 
-    /// Stage 2 alone: joins documents that were taken apart before.
-    pub fn join(&self, joins: &Joins, messages: Vec<Message<'_>>, how: How) -> Outcome {
+    /// Joins documents that were extracted before.
+    pub fn join(&self, joins: &Joins, documents: Vec<ExtractedDocument<'_>>, options: BatchOptions) -> Outcome {
         let mut engine = self.lock();
-        // The population of this moment: the state may hold what one later than the documents' has found.
+        // The current population is used, because the state may have tuples of a later version than these documents.
         let population = joins.snapshot();
-        self.join_all(&population, &mut engine, messages, how)
+        self.join_all(&population, &mut engine, documents, options)
     }
 
     fn join_all(
         &self,
         population: &Population,
         engine: &mut Engine,
-        mut messages: Vec<Message<'_>>,
-        how: How,
+        mut documents: Vec<ExtractedDocument<'_>>,
+        options: BatchOptions,
     ) -> Outcome {
-        let mut total = Outcome::default();
-        let length = if how.together { messages.len().max(1) } else { 1 };
-        for group in messages.chunks_mut(length.max(AHEAD)) {
-            if !how.together && group.len() > 1 {
+        let mut outcome = Outcome::default();
+        let length = if options.together { documents.len().max(1) } else { 1 };
+        for group in documents.chunks_mut(length.max(PREFETCH_DOCUMENTS)) {
+            if !options.together && group.len() > 1 {
                 prefetch(population, &engine.state, group);
             }
-            group.chunks_mut(length).for_each(|batch| publish(population, engine, batch, how.wanted, &mut total));
+            group.chunks_mut(length).for_each(|batch| publish(population, engine, batch, options.output, &mut outcome));
         }
-        self.note(engine);
-        total
+        self.update_statistics(engine);
+        outcome
     }
 
-    /// Fires what is due, with the subscriptions of one moment, which are returned. The watermark does not move.
-    pub fn advance<V: AsRef<Population>>(&self, current: impl FnOnce() -> V, passing: Passing<'_>) -> (V, Outcome) {
+    /// Fires timers without moving a watermark. Returns the snapshot of the subscriptions that was used, and the
+    /// outcome.
+    pub fn advance<V: AsRef<Population>>(&self, current: impl FnOnce() -> V, run: TimerRun<'_>) -> (V, Outcome) {
         let mut engine = self.lock();
         let view = current();
-        let outcome = pass(view.as_ref(), &mut engine, passing);
-        self.note(&engine);
+        let outcome = fire_timers(view.as_ref(), &mut engine, run);
+        self.update_statistics(&engine);
         (view, outcome)
     }
 
     /// Replaces the progress of the inputs that are not caught up; returns whether that is a change.
     pub fn report_progress(&self, joins: &Joins, progress: Vec<Progress>) -> bool {
         let mut engine = self.lock();
-        engine.follow(&joins.snapshot());
-        engine.state.watermarks.report(progress)
+        engine.sync_with(&joins.snapshot());
+        engine.state.watermarks.report_progress(progress)
     }
 
     /// Says whether the runner advances each stream set by itself; see [`Settings::has_clock`].
@@ -326,29 +338,32 @@ impl Session {
     }
 
     /// The time of each stream set, by ascending id.
-    pub fn stream_sets(&self, joins: &Joins) -> Vec<StreamSetFigures> {
+    pub fn stream_sets(&self, joins: &Joins) -> Vec<StreamSetStatus> {
         let (mut engine, population) = (self.lock(), joins.snapshot());
-        engine.follow(&population);
+        engine.sync_with(&population);
         let watermarks = &engine.state.watermarks;
-        let all = watermarks.sets().iter().map(|set| StreamSetFigures {
+        let all = watermarks.sets().iter().map(|set| StreamSetStatus {
             id: set.id,
-            streams: watermarks.inputs(set).map(|stream| stream.map(str::to_owned)).collect(),
+            streams: watermarks.origin_streams(set).map(|stream| stream.map(str::to_owned)).collect(),
             clock: set.clock(),
-            watermark: Some(watermarks.of(set.id)).filter(|watermark| *watermark > i64::MIN),
-            next_deadline: engine.deadlines.first_due_of(&engine.state.timers, set.id),
+            watermark: Some(watermarks.watermark(set.id)).filter(|watermark| *watermark > i64::MIN),
+            next_deadline: engine.absences.first_due_of(&engine.state.timers, set.id),
             has_absences: population.stream_sets().has_absences(set.id),
         });
         all.collect()
     }
 
-    /// Reads the timestamps of documents as joins do, without touching the state. Gives the documents that have a
-    /// timestamp, and the others, by number.
-    pub fn timestamps(&self, limits: &Limits, given: &[Given<'_>]) -> (ByNumber<i64>, ByNumber<Unreadable>) {
+    /// Reads timestamps as joining would, without touching the state. Returns the timestamps and the errors.
+    pub fn timestamps(
+        &self,
+        limits: &Limits,
+        given: &[InputDocument<'_>],
+    ) -> (ByNumber<i64>, ByNumber<ExtractionError>) {
         let (mut dated, mut unreadable) = (Vec::new(), Vec::new());
-        for Given { number, input, time, .. } in given {
-            let declared = |document: &Document| self.clocks.read(document, input.stream, self.cost_limit);
-            let declared = process_document(input, limits, declared).map_err(Unreadable::Document);
-            match declared.and_then(|declared| timestamp(*time, declared).map_err(Unreadable::Timestamp)) {
+        for InputDocument { number, input, time, .. } in given {
+            let declared = |document: &Document| self.timestamp_paths.read(document, input.stream, self.cost_limit);
+            let declared = process_document(input, limits, declared).map_err(ExtractionError::Document);
+            match declared.and_then(|declared| timestamp(*time, declared).map_err(ExtractionError::Timestamp)) {
                 Ok(time) => dated.push((*number, time)),
                 Err(reason) => unreadable.push((*number, reason)),
             }
@@ -356,51 +371,49 @@ impl Session {
         (dated, unreadable)
     }
 
-    /// Begins and ends pauses, and moves frontiers; returns whether that is a change.
-    pub fn pause(&self, joins: &Joins, outages: &Outages) -> bool {
-        self.lock().pause(&joins.snapshot(), outages)
+    /// Starts and ends pauses, and moves frontiers. Returns whether an answer may depend on the change.
+    pub fn apply_outages(&self, joins: &Joins, outages: &Outages) -> bool {
+        self.lock().apply_outages(&joins.snapshot(), outages)
     }
 
-    /// Looks at the pauses.
-    pub fn with_pauses<T>(&self, look: impl FnOnce(&Pauses) -> T) -> T {
-        look(&self.lock().deadlines.pauses)
+    pub fn with_pauses<T>(&self, read: impl FnOnce(&Pauses) -> T) -> T {
+        read(&self.lock().absences.pauses)
     }
 
-    /// When the first timer is due, once the pauses so far have postponed it.
+    /// Returns the earliest due time, after postponing absences by the pauses so far.
     pub fn next_due(&self, joins: &Joins) -> Option<i64> {
-        self.lock().watching().next_due(&joins.snapshot())
+        self.lock().absence_operator().next_due(&joins.snapshot())
     }
 
-    /// How many timers an advance would fire, counted up to `most`.
-    pub fn due_within(&self, reach: Reach<'_>, most: usize) -> usize {
-        self.lock().due_within(reach, most)
+    /// Counts the timers that an advance would fire, up to `limit`.
+    pub fn due_within(&self, scope: FiringScope<'_>, limit: usize) -> usize {
+        self.lock().due_within(scope, limit)
     }
 
-    /// How many things a subscription waits for, and the first `limit` of them, earliest first.
-    pub fn pending(&self, joins: &Joins, subscription_id: &str, limit: usize) -> (usize, Vec<Pending>) {
+    /// Returns the number of a subscription's open deadlines, and the earliest `limit` of them.
+    pub fn pending(&self, joins: &Joins, subscription_id: &str, limit: usize) -> (usize, Vec<PendingResult>) {
         let mut engine = self.lock();
         engine.pending(&joins.snapshot(), subscription_id, limit)
     }
 
-    /// The state and what it means, as bytes.
     pub fn save(&self, joins: &Joins) -> Vec<u8> {
         let (mut engine, population) = (self.lock(), joins.snapshot());
-        engine.follow(&population);
+        engine.sync_with(&population);
         save(&engine, &population)
     }
 
-    /// Goes on where a saved state was.
+    /// Replaces the state with one from [`Self::save`], and gives the subscriptions their saved versions.
     ///
     /// # Errors
-    /// For bytes that [`Self::save`] did not write; nothing has changed then.
-    pub fn restore(&self, joins: &Joins, saved: &[u8]) -> Result<Dropped, RestoreError> {
+    /// If the bytes are malformed. Nothing has changed then.
+    pub fn restore(&self, joins: &Joins, saved: &[u8]) -> Result<DroppedSubscriptions, RestoreError> {
         let mut engine = self.lock();
         let mut fresh = Engine::new(engine.state.settings.clone());
         let mut change = joins.change();
         let dropped = restore(&mut fresh, change.next_mut(), saved)?;
         change.publish();
         *engine = fresh;
-        self.note(&engine);
+        self.update_statistics(&engine);
         Ok(dropped)
     }
 }

@@ -1,7 +1,10 @@
-//! Why a document has no witness of a block.
+//! Explains why a document does not match a block.
+//!
+//! After checking the stream and the budget, it evaluates the absolute path of each pattern node, parents first. The
+//! first path that selects nothing is explained like an XPath filter.
 
-use super::{WORK, Work};
-use crate::plan::paths::join;
+use super::{COST_LIMIT, Explainer};
+use crate::plan::patterns::paths::join_paths;
 use sardonyx_document::Document;
 use sardonyx_query::describe::clauses::explain_clauses;
 use sardonyx_query::eval::Evaluator;
@@ -11,29 +14,29 @@ use sardonyx_query::ir::symbols::{DocumentSymbols, Symbols};
 use sardonyx_query::syntax::xpath::parser::{Parser, QueryLimits, StaticContext};
 use sardonyx_query::syntax::xscl::ast::Reference;
 
-/// Most pattern nodes of a block that are looked for.
-const NODES: usize = 32;
+const MAX_CHECKED_NODES: usize = 32;
 
-impl Work<'_, '_> {
-    /// The other stream of a document, or the first pattern node of the block that the document lacks.
-    pub(super) fn miss(&self, block: usize, document: usize) -> String {
+impl Explainer<'_, '_> {
+    /// Returns a sentence for the user. A holder, the parser's placeholder for a path in `WHERE`, adds no step to its
+    /// parent's path.
+    pub(super) fn why_no_match(&self, block: usize, document: usize) -> String {
         let (block, given) = (&self.blocks[block], &self.documents[document]);
         let wanted = block.stream.as_deref().or(self.subscription.stream.as_deref());
         if let Some(wanted) = wanted.filter(|wanted| given.stream != Some(*wanted)) {
             return format!("the document is not in the stream {wanted}");
         }
-        if !self.taken[document].unsearched.is_empty() {
+        if !self.witnesses[document].unsearched.is_empty() {
             return "searching the document for it exceeds the budget of joins (cost_limit)".to_owned();
         }
-        let nodes = &block.nodes[..block.nodes.len().min(NODES)];
+        let nodes = &block.nodes[..block.nodes.len().min(MAX_CHECKED_NODES)];
         let mut paths: Vec<String> = Vec::new();
         for node in nodes {
             let path = match node.parent.map(|parent| &paths[usize::from(parent)]) {
                 None => node.path.to_string(),
                 Some(above) if node.path.starts_with(Reference::HOLDER) => above.clone(),
-                Some(above) => join(above, &node.path),
+                Some(above) => join_paths(above, &node.path),
             };
-            if let Some(reason) = self.why_empty(&path, given.document, WORK / nodes.len() as u64) {
+            if let Some(reason) = self.why_empty(&path, given.document, COST_LIMIT / nodes.len() as u64) {
                 let variable = node.parent.and(node.variable.as_ref());
                 return variable.map(|name| format!("the variable {name} is missing: ")).unwrap_or_default() + &reason;
             }
@@ -42,7 +45,7 @@ impl Work<'_, '_> {
         "no root in the document has all variables of the block".to_owned()
     }
 
-    /// Why a path selects nothing; None if it selects something, or costs more than the limit.
+    /// Explains why a path selects nothing. Returns `None` if it selects something, or exceeds `cost_limit`.
     fn why_empty(&self, path: &str, document: &Document, cost_limit: u64) -> Option<String> {
         let namespaces: Vec<(&str, &str)> =
             self.subscription.namespaces.iter().map(|(prefix, uri)| (&**prefix, &**uri)).collect();
@@ -54,8 +57,8 @@ impl Work<'_, '_> {
         let mut evaluator = Evaluator::new(document, &names, cost_limit);
         let (held, clauses) =
             explain_clauses(&mut evaluator, parsed.query(), &constants, &symbols, Some(&namespaces)).ok()?;
-        let whole = clauses.first().filter(|_| !held)?;
+        let outermost = clauses.first().filter(|_| !held)?;
         // With `ignore_namespaces`, names are printed with a prefix that no query can write.
-        Some(whole.reason.replace(&format!("{}:", IGNORING.0), ""))
+        Some(outermost.reason.replace(&format!("{}:", IGNORING.0), ""))
     }
 }

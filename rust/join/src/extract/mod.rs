@@ -1,6 +1,9 @@
-//! Extraction: the witnesses that a document has for the blocks of a plan. It needs no state, and runs in parallel.
+//! Extraction: reduces a document to its witnesses, the nodes and values that joins read (stage 1 in Hong et al.,
+//! section 3).
+//!
+//! It needs the plan but no state, so documents are extracted in parallel. Start at `witnesses.rs`.
 
-pub mod alike;
-pub mod doubts;
+pub(crate) mod doubts;
 mod search;
+pub mod shared_witnesses;
 pub mod witnesses;

@@ -1,16 +1,15 @@
-//! Stage 1: the witnesses of a document, for all blocks at once.
+//! Witnesses, and the entry points that extract them for all blocks at once (Hong et al., section 3.1).
 //!
-//! The definitions are filters of a shared index, so a document meets only those that it has nodes for; their nodes
-//! are then found from parent to child, each definition once however many blocks share it. What comes out are *tuples*:
-//! a root's node, the nodes bound below it with their parents (RbinW of SIGMOD 2007, section 3) and the values that
-//! are compared (RdocW).
+//! A witness has the node that matches a block's root, the nodes bound below it with their parents (the paper's
+//! relation RbinW), and their values (RdocW). As in the paper, the bindings are stored as a tree, and not as all
+//! combinations of nodes. `search.rs` finds them.
 
 use super::doubts::Doubt;
 use super::search::search;
 use crate::plan::budget::{self as joins, Payer};
-use crate::plan::parts::{DefinitionId, OperandId, SourceId};
+use crate::plan::parts::{OperandId, PatternNodeId, SourceId};
+use crate::plan::patterns::scratch::RootText;
 use crate::plan::population::{Population, Worker};
-use crate::plan::scratch::RootText;
 use foldhash::fast::FixedState;
 use hashbrown::HashMap;
 use sardonyx_document::{Document, NodeId, NodeKind, Serializer};
@@ -19,52 +18,47 @@ use sardonyx_query::syntax::xscl::ast::Normal;
 use smallvec::SmallVec;
 use std::borrow::Cow;
 
-/// A node bound to a definition.
+/// A document node that matches a pattern node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Binding {
-    /// The definition.
-    pub definition: DefinitionId,
-    /// The place among the tuple's bindings of the node that it was found from; of the root its own.
+    pub pattern_node: PatternNodeId,
+    /// The position of the parent among the bindings of the same witness or tuple. The root has its own position, 0.
     pub parent: u32,
-    /// The node.
     pub node: NodeId,
 }
 
-/// A value that is compared.
+/// The value of one operand at one binding.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Witness<'d> {
-    /// Of which operand.
+pub struct WitnessValue<'d> {
     pub operand: OperandId,
-    /// The place of the binding whose value it is.
+    /// A position in [`Witness::bindings`].
     pub binding: u32,
-    /// The value, after the operand's function.
     pub value: Cow<'d, str>,
 }
 
-/// What a document has for one source: a root's node and everything bound below it.
+/// One match of a source's root in a document, with everything that any query binds below it. The state stores it as a
+/// tuple.
 #[derive(Clone, Debug)]
-pub struct UnitWitness<'d> {
-    /// The source.
-    pub source: SourceId,
-    /// The bindings, the root first and parents before children.
+pub struct Witness<'d> {
+    pub(crate) source: SourceId,
+    /// The root comes first, and parents precede children. The bindings of one pattern node are adjacent.
     pub bindings: SmallVec<[Binding; 4]>,
-    /// The values, by operand.
-    pub values: Vec<Witness<'d>>,
-    /// The XML text of the root, if it was asked for.
-    pub text: Option<RootText>,
+    /// Sorted by operand.
+    pub values: Vec<WitnessValue<'d>>,
+    /// Set if results are built.
+    pub(crate) text: Option<RootText>,
 }
 
-/// The texts of the roots of one document. Each is written once, however many patterns and populations have the root.
+/// Caches the serialised roots of one document, since many sources and populations may have the same root.
 #[derive(Debug, Default)]
-pub(crate) struct RootTexts {
-    /// Most documents have a single root.
+pub(super) struct RootTexts {
+    /// Most documents have a single root, and need no hash table.
     first: Option<(NodeId, RootText)>,
     others: HashMap<NodeId, RootText, FixedState>,
 }
 
 impl RootTexts {
-    /// The text of a node, which is written in `buffer` unless it is known.
-    pub(crate) fn get(&mut self, document: &Document, node: NodeId, buffer: &mut String) -> RootText {
+    pub(super) fn get(&mut self, document: &Document, node: NodeId, buffer: &mut String) -> RootText {
         match self.first.get_or_insert_with(|| (node, RootText::new(document, node, buffer))) {
             (first, text) if *first == node => text.clone(),
             _ => self.others.entry(node).or_insert_with(|| RootText::new(document, node, buffer)).clone(),
@@ -96,8 +90,8 @@ impl RootText {
         RootText { xml: buffer.as_str().into(), is_wrapped: kind != NodeKind::Element }
     }
 
-    /// What a copy of the root is in the content of an element.
-    pub fn content(&self) -> &str {
+    /// The XML that represents the root inside a result, without any wrapper.
+    pub(crate) fn content(&self) -> &str {
         if !self.is_wrapped {
             return &self.xml;
         }
@@ -106,14 +100,14 @@ impl RootText {
     }
 }
 
-impl UnitWitness<'_> {
-    fn into_owned(self) -> UnitWitness<'static> {
-        let owned = |witness: Witness<'_>| Witness {
+impl Witness<'_> {
+    fn into_owned(self) -> Witness<'static> {
+        let owned = |witness: WitnessValue<'_>| WitnessValue {
             operand: witness.operand,
             binding: witness.binding,
             value: Cow::Owned(witness.value.into_owned()),
         };
-        UnitWitness {
+        Witness {
             source: self.source,
             bindings: self.bindings,
             values: self.values.into_iter().map(owned).collect(),
@@ -122,64 +116,60 @@ impl UnitWitness<'_> {
     }
 }
 
-/// What a document has for joins.
+/// Everything that joins need from one document.
 #[derive(Clone, Debug, Default)]
 pub struct Witnesses<'d> {
-    /// The tuples.
-    pub tuples: Vec<UnitWitness<'d>>,
-    /// Pattern nodes that it may have as well: to look for them costs too much.
-    pub unsearched: Vec<DefinitionId>,
-    /// The witnesses of awaited blocks that dynamic errors may have hidden, by block.
-    pub doubts: Vec<Doubt>,
+    /// One witness for each future tuple, grouped by source.
+    pub tuples: Vec<Witness<'d>>,
+    /// The pattern nodes whose search exceeded the budget. Their subscriptions are undecided.
+    pub(crate) unsearched: Vec<PatternNodeId>,
+    /// Possible replies that errors have hidden, grouped by block.
+    pub(crate) doubts: Vec<Doubt>,
 }
 
 impl Witnesses<'_> {
-    /// The same without borrowing from the document.
-    pub fn into_owned(self) -> Witnesses<'static> {
+    pub(crate) fn into_owned(self) -> Witnesses<'static> {
         Witnesses {
-            tuples: self.tuples.into_iter().map(UnitWitness::into_owned).collect(),
+            tuples: self.tuples.into_iter().map(Witness::into_owned).collect(),
             unsearched: self.unsearched,
             doubts: self.doubts,
         }
     }
 }
 
-/// A document as it was published.
 #[derive(Clone, Copy, Debug)]
-pub struct Published<'a> {
-    /// The document.
-    pub document: &'a Document,
-    /// Its stream.
-    pub stream: Option<&'a str>,
-    /// Whether it is a result on a derived stream.
-    pub is_derived: bool,
+pub(crate) struct PublishedDocument<'a> {
+    pub(crate) document: &'a Document,
+    pub(crate) stream: Option<&'a str>,
+    /// Whether a join has published the document. Only blocks that name its stream read such a document.
+    pub(crate) is_derived: bool,
 }
 
-/// Finds the witnesses of a document; `texts` asks for the XML text of roots. Pattern nodes that cost much wait until all
-/// others have been looked for, see [`Budget`].
-pub fn witnesses<'d>(
+/// Extracts the witnesses of a document, with serialised roots if `texts` is set. Expensive pattern nodes are retried
+/// after all others have been searched; see [`Budget`].
+pub(crate) fn extract_witnesses<'d>(
     population: &Population,
     worker: &mut Worker,
-    published: Published<'d>,
+    published: PublishedDocument<'d>,
     texts: bool,
 ) -> Witnesses<'d> {
-    witnesses_with(population, worker, published, texts.then_some(&mut RootTexts::default()))
+    extract_with_texts(population, worker, published, texts.then_some(&mut RootTexts::default()))
 }
 
-/// As [`witnesses`], with the `texts` that other populations have found in the document. A text that is known costs as
-/// much as a new one, so that no answer depends on these others.
-pub(crate) fn witnesses_with<'d>(
+/// Like [`extract_witnesses`], with a cache of roots that other populations share. A cached text is charged like a new
+/// text, so that no answer depends on those populations.
+pub(super) fn extract_with_texts<'d>(
     population: &Population,
     worker: &mut Worker,
-    published: Published<'d>,
+    published: PublishedDocument<'d>,
     texts: Option<&mut RootTexts>,
 ) -> Witnesses<'d> {
     search(population, worker, published, texts, &mut population.cost_limit(), |search| {
         let mut budget = Budget::new(population.cost_limit(), search.len());
         loop {
             for at in 0..search.len() {
-                if search.is_next(at) {
-                    budget.charge(search.look(at, budget.allowance()));
+                if search.is_ready(at) {
+                    budget.charge(search.search_target(at, budget.allowance()));
                 }
             }
             if search.is_done() || !budget.next_round() {
@@ -189,38 +179,37 @@ pub(crate) fn witnesses_with<'d>(
     })
 }
 
-/// Of what is left for the filters of results on derived streams, each may take one part of so many.
-const FILTERS_SHARE: u64 = 16;
+const FILTER_BUDGET_DIVISOR: u64 = 16;
 
-/// The same of a result on a derived stream, as a part of what joining its document may cost.
-pub fn derived_witnesses<'d>(
+/// Extracts a document of a derived stream, within the budget of the document or timer that caused it.
+pub(crate) fn extract_derived<'d>(
     population: &Population,
     worker: &mut Worker,
-    published: Published<'d>,
+    published: PublishedDocument<'d>,
     texts: bool,
     budget: &mut joins::Budget,
 ) -> Witnesses<'d> {
-    // There may be thousands of them, and none may take all.
-    let mut own = budget.filters / FILTERS_SHARE;
-    budget.filters -= own;
+    // One document can cause thousands of derived documents, so each gets only a fraction of the rest.
+    let mut filter_budget = budget.filter_cost / FILTER_BUDGET_DIVISOR;
+    budget.filter_cost -= filter_budget;
     let remaining = &mut budget.cost;
     let mut known = RootTexts::default();
-    let found = search(population, worker, published, texts.then_some(&mut known), &mut own, |search| {
+    let found = search(population, worker, published, texts.then_some(&mut known), &mut filter_budget, |search| {
         for at in 0..search.len() {
-            if search.is_next(at) {
-                let payer = Payer::Definition(search.definition(at));
-                let cost = search.look(at, remaining.left(&payer));
-                // Where that was not enough, it asks for more.
-                remaining.spend(payer, cost + u64::from(search.is_next(at)));
+            if search.is_ready(at) {
+                let payer = Payer::PatternNode(search.pattern_node(at));
+                let cost = search.search_target(at, remaining.available_to(&payer));
+                // If the search did not finish, one extra unit makes the charge fail.
+                remaining.spend(payer, cost + u64::from(search.is_ready(at)));
             }
         }
     });
-    budget.filters += own;
+    budget.filter_cost += filter_budget;
     found
 }
 
-/// A value under a function.
-pub fn normalized(text: &str, normal: Normal) -> Cow<'_, str> {
+/// Applies the normalisation of an operand, such as `normalize-space` or `lower-case`.
+pub(super) fn normalized(text: &str, normal: Normal) -> Cow<'_, str> {
     let spaces = |text: &str| -> String {
         let mut words = text.split([' ', '\t', '\r', '\n']).filter(|word| !word.is_empty());
         let mut out = String::with_capacity(text.len());

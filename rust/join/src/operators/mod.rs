@@ -1,7 +1,12 @@
-//! The operators. Each owns a state, and works on that together with the [shared state](crate::state).
+//! The operators, one in each folder: stage 2 in Hong et al., section 4.
+//!
+//! Each operator owns some state, such as `PairState`. To work, it borrows the shared `State` as well, through a
+//! short-lived type such as `PairOperator`. The files beside the folders serve several operators.
 
-pub mod deadlines;
-pub mod fired;
-mod node_choice;
-pub mod pairs;
-pub mod totals;
+pub(crate) mod absences;
+pub(crate) mod pairs;
+pub(crate) mod partial_match;
+mod proof;
+pub(crate) mod quiet;
+pub(crate) mod timer_output;
+pub(crate) mod totals;

@@ -1,42 +1,21 @@
-//! The plan: all subscriptions compiled into shared parts and queries, with the indexes that operators search.
+//! Compiles all subscriptions into shared queries, and indexes those queries for the operators.
+//!
+//! The files of this folder define the data model: a `Population` has subscriptions, a subscription has one query for
+//! each of its operators, and queries share their `Parts`. The subfolders build and index that model, one subject each.
+//! Nothing here depends on the documents that have been published.
 
-pub mod amount;
-pub mod bounds;
+pub(crate) mod absences;
 pub mod budget;
-pub mod chains;
-pub mod changes;
-pub mod compile;
-pub mod conditions;
-pub mod doubts;
-pub mod flows;
-pub mod forms;
-pub mod groupings;
-pub mod having;
-pub(crate) mod having_tree;
-pub mod joins;
-pub mod kd_tree;
-pub(crate) mod late_readers;
-pub mod layout;
-pub mod loosest;
-pub mod meaning;
-pub(crate) mod names;
-pub mod outline;
+mod compile;
+pub(crate) mod conditions;
+pub mod diagnostics;
+pub mod identity;
+pub(crate) mod pairs;
 pub mod parts;
-pub mod paths;
-pub mod population;
+pub mod patterns;
+pub(crate) mod population;
 pub mod query;
-pub mod readers;
-pub mod reduce;
-mod reflexive;
-pub mod scratch;
-pub mod shapes;
-pub mod shared;
-mod steps;
-pub mod stream_sets;
-pub mod threshold_tree;
-pub mod thresholds;
-pub mod tree;
-pub mod trie;
-pub mod unselective;
-pub mod walks;
-pub mod whole;
+pub(crate) mod registration;
+pub(crate) mod streams;
+pub(crate) mod subscription;
+pub(crate) mod totals;

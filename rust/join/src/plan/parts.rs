@@ -1,314 +1,300 @@
-//! What patterns and queries are made of, each different part once: sources, definitions, operands, edges.
+//! The *parts* that queries are made of: sources, pattern nodes, operands and edges.
 //!
-//! A *source* is the root of a pattern on a stream; a document has one *tuple* for each node that it selects. A
-//! *definition* is a pattern node below it, a path from its parent's node. An *operand* is a definition's value under a
-//! function or its measure for a threshold, and an *edge* is an equality of two operands, one left and one right of an
-//! operator. Queries share all of these, so a document is taken apart once for all of them.
+//! In `shop/order[id->a] JOIN{a = b, 1 h} depot/ship[order->b]`, `/order` on the stream `shop` is a source. `/order`
+//! and its child `id` are pattern nodes, the text of `id` is an operand, and `a = b` is an edge. Together they are the
+//! query's join graph (Hong et al., section 4.1). Equal parts exist once, so a document is searched once for all
+//! queries.
 
-use super::chains::{Continuations, Feeds};
-use super::groupings::Groupings;
-use super::paths::PathId;
-use super::query::Way;
-use super::readers::BoundedReaders;
-use super::shapes::TimedReaders;
-use super::shared::{Durations, Numbers, SharedMap, SharedSlab};
-use super::stream_sets::StreamSetId;
+use super::absences::shapes::WatchPlan;
+use super::pairs::chains::{ChainUses, Continuations};
+use super::patterns::paths::PathId;
+use super::query::AncestorBounds;
+use super::registration::readers::BoundedReaders;
+use super::streams::stream_sets::StreamSetId;
+use super::totals::groupings::Groupings;
+use crate::collections::persistent::{Durations, IdList, SharedMap, SharedSlab};
 use foldhash::fast::FixedState;
 use hashbrown::HashMap;
 use sardonyx_query::syntax::xscl::ast::Normal;
 use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
 
-/// Number of a source.
 pub type SourceId = u32;
-/// Number of a definition.
-pub type DefinitionId = u32;
-/// Number of an operand.
+pub type PatternNodeId = u32;
 pub type OperandId = u32;
-/// Number of an edge.
 pub type EdgeId = u32;
-/// Number of a query.
 pub type QueryId = u32;
 
-/// Where tuples come from.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum SourceKind {
-    /// Nodes that a path selects in the documents of a stream (none: all but derived ones).
-    Pattern {
-        /// The stream.
-        stream: Option<Arc<str>>,
-        /// The path.
-        path: PathId,
-    },
-    /// What a query finds, left of another operator.
-    Found(QueryId),
+    /// The nodes that a path selects in the documents of a stream (`None`: of every stream that is not derived).
+    Pattern { stream: Option<Arc<str>>, path: PathId },
+    /// The results of a query that is an earlier step of a chain.
+    PartialMatches(QueryId),
 }
 
-/// A source.
+/// An origin of tuples, with the queries that read those tuples.
+///
+/// `registration/readers.rs` maintains the lists of readers. They tell the engine which operators must see a new tuple,
+/// and how long to keep it. The `OnceLock` indexes are built when a document first needs them. All lists of queries are
+/// sorted.
 #[derive(Clone, Debug)]
 pub struct Source {
-    /// What it is.
     pub kind: SourceKind,
-    /// Its definitions, the root first.
-    pub definitions: Numbers,
-    slots: u32,
+    /// The root comes first.
+    pub(crate) pattern_nodes: IdList,
+    slot_count: u32,
     free_slots: Vec<u32>,
-    /// Queries of one block that read it, sorted.
-    pub singles: Numbers,
-    /// Totals over it, sorted.
-    pub totals: Numbers,
-    /// The same by what they add up, once a document has asked for them.
+    /// The queries without an operator, a total or thresholds.
+    pub(crate) single_block_queries: IdList,
+    pub(crate) totals: IdList,
+    /// The index of `totals`.
     pub(crate) groupings: OnceLock<Arc<Groupings>>,
-    /// Windows of the queries that have it left of an operator, and how often.
-    pub left: Durations,
-    /// How far the queries that have it right look back, and how often.
-    pub right: Durations,
-    /// The longest of the windows in `left` and `right`.
-    longest: Option<i64>,
-    /// How many other operators have it right.
-    pub followers: u32,
-    /// Queries other than totals that have bounds on its measures, sorted. They are in none of the fields above.
-    pub bounded: Numbers,
-    /// The same by their bounds, once a document has asked for them.
-    pub(crate) by_bounds: OnceLock<Arc<BoundedReaders>>,
-    /// The `NEXT` and absence queries that have it on either side, sorted. They may be in `bounded`, but in no other field.
-    pub timed: Numbers,
-    /// The same by their shapes, once a document has asked for them.
-    pub(crate) by_shapes: OnceLock<Arc<TimedReaders>>,
-    /// For a pattern: the stream sets of the queries that its tuples may reach, also along chains, and how many queries.
+    /// The windows of the pair queries that read this source on their left, without thresholds.
+    pub(super) left_windows: Durations,
+    /// For the pair queries that read it on their right, without thresholds: how much earlier than the left tuple the
+    /// right tuple may be.
+    pub(super) right_look_backs: Durations,
+    /// The maximum of `left_windows` and `right_look_backs`.
+    max_window: Option<i64>,
+    /// The number of such queries whose right tuple must be later, and which so have no look-back.
+    pub(super) follower_count: u32,
+    /// The queries with thresholds on this source, except totals. They are in none of the fields above.
+    pub(crate) bounded_queries: IdList,
+    /// The index of `bounded_queries`.
+    pub(super) by_bounds: OnceLock<Arc<BoundedReaders>>,
+    /// The `NEXT` and absence queries that read this source on either side. They may also be in `bounded_queries`.
+    pub(crate) watching_queries: IdList,
+    /// The index of `watching_queries`.
+    pub(crate) by_shapes: OnceLock<Arc<WatchPlan>>,
+    /// For the source of a block, the number of queries in each stream set that its tuples can reach, also along
+    /// chains.
     pub(crate) stream_sets: BTreeMap<StreamSetId, u32>,
-    /// The chains whose partial matches its tuples are part of.
-    pub(crate) feeds: Feeds,
-    users: u32,
+    pub(crate) chain_uses: ChainUses,
+    ref_count: u32,
 }
 
-/// How long a tuple right of a `FOLLOWED BY` is needed: as long as a document that is earlier, or ties with it, is not
-/// late.
-pub(crate) const AS_FOLLOWER: i64 = 0;
+/// A right tuple of `FOLLOWED BY` is needed only until the watermark passes its own timestamp. Until then, an earlier
+/// or tied left document can still arrive.
+pub(super) const FOLLOWER_RETENTION: i64 = 0;
 
 impl Source {
-    /// Whether a `JOIN` or a `FOLLOWED BY` may read it.
+    /// Whether a `JOIN` or `FOLLOWED BY` may read this source.
     pub(crate) fn may_pair(&self) -> bool {
-        !self.left.is_empty() || !self.right.is_empty() || self.followers > 0 || !self.bounded.is_empty()
+        !self.left_windows.is_empty()
+            || !self.right_look_backs.is_empty()
+            || self.follower_count > 0
+            || !self.bounded_queries.is_empty()
     }
 
-    /// Whether a result may hold its roots, which that of a total does not.
+    /// Whether a result may contain the XML of the source's roots. The result of a total never does.
     pub(crate) fn shows_roots(&self) -> bool {
-        self.totals.is_empty() || self.may_pair() || !self.singles.is_empty() || !self.timed.is_empty()
+        self.totals.is_empty()
+            || self.may_pair()
+            || !self.single_block_queries.is_empty()
+            || !self.watching_queries.is_empty()
     }
 
-    /// Whether a query that needs time to pass reads it.
-    pub(crate) fn needs_time(&self) -> bool {
-        !self.timed.is_empty() || !self.totals.is_empty()
+    pub(crate) fn has_deadlines(&self) -> bool {
+        !self.watching_queries.is_empty() || !self.totals.is_empty()
     }
 
-    /// Must follow each change of `left` and `right`.
-    pub(crate) fn note_windows(&mut self) {
-        self.longest = self.left.longest().max(self.right.longest());
+    /// Must follow every change of `left_windows` or `right_look_backs`.
+    pub(super) fn update_max_window(&mut self) {
+        self.max_window = self.left_windows.longest().max(self.right_look_backs.longest());
     }
 
-    /// How long after its timestamp the queries without bounds need a tuple; None if none does.
+    /// How long after its timestamp the queries without thresholds need a tuple, or `None` if they do not need it.
     pub(crate) fn longest_window(&self) -> Option<i64> {
-        self.longest.max((self.followers > 0 || !self.timed.is_empty()).then_some(AS_FOLLOWER))
+        self.max_window
+            .max((self.follower_count > 0 || !self.watching_queries.is_empty()).then_some(FOLLOWER_RETENTION))
     }
 }
 
-/// A pattern node.
+/// The identity of a pattern node.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub struct DefinitionKey {
-    /// The definition that its path starts from; None for the root of a source.
-    pub parent: Option<DefinitionId>,
-    /// The source.
-    pub source: SourceId,
-    /// Its path; of what a query found, the place among its nodes.
-    pub path: PathId,
-    /// Which of several variables with this path in one pattern.
-    pub copy: u16,
+pub struct PatternNodeKey {
+    /// `None` for the root of a source.
+    pub parent: Option<PatternNodeId>,
+    pub(crate) source: SourceId,
+    /// The path from the parent. In a partial match, this is instead the node's position among the previous step's
+    /// outputs.
+    pub(crate) path: PathId,
+    /// Distinguishes the variables of one block that have the same parent and path, since they may bind different
+    /// nodes.
+    pub(super) copy: u16,
 }
 
-/// A definition.
+/// A node of the tree pattern that merges all blocks of one source.
 #[derive(Clone, Debug)]
-pub struct Definition {
-    /// What it is.
-    pub key: DefinitionKey,
-    /// Its number among the definitions of its source. It is given to another when this one is gone, which harms
-    /// nothing: queries look only at tuples that came after them.
-    pub slot: u32,
-    /// Its operands.
-    pub operands: Numbers,
-    /// Its path from the root of a document; None for what a query found.
-    pub from_root: Option<PathId>,
-    /// Whether it is one of the filters by which a document finds the definitions that it has nodes for.
-    pub is_listed: bool,
-    /// Whether it is listed with a second filter, for [doubts](super::doubts).
-    pub(crate) finds_doubts: bool,
-    /// How often queries want documents to be searched for it. Without any it is not listed, even if it is the parent
-    /// of a listed definition: a document that has only the parent has no witness.
-    pub(crate) wanted_by: u32,
-    /// The smallest bound that any of its queries has, for each threshold from the root's path down to its own.
-    pub(crate) loosest: Way,
-    /// Its place among the definitions of its source.
-    place: u32,
-    users: u32,
+pub struct PatternNode {
+    pub key: PatternNodeKey,
+    /// A small number that is unique within the source, for tuple classes. Reusing it is harmless, because a query sees
+    /// only the tuples that arrived after its registration.
+    pub(crate) slot: u32,
+    pub(crate) operands: IdList,
+    /// `None` in a partial match.
+    pub(crate) absolute_path: Option<PathId>,
+    /// Whether the population's filter index has a current filter for this node.
+    pub(crate) has_filter: bool,
+    /// Whether the node needs a second filter; see `absences/doubts.rs`.
+    pub(crate) has_doubt_filter: bool,
+    /// How often queries ask extraction to search for this node. At zero the node has no filter, even if a child has
+    /// one, so a document that has only this node yields no witness.
+    pub(super) search_count: u32,
+    /// For each threshold from the root down to this node, the smallest bound of any query.
+    pub(crate) loosest_bounds: AncestorBounds,
+    /// The position in [`Source::pattern_nodes`].
+    position: u32,
+    ref_count: u32,
 }
 
-/// What an operand reads of a node.
+/// Which value an operand reads from a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub enum Reading {
-    /// Its string-value under a function.
+pub(crate) enum Reading {
+    /// The normalised string-value. It is only tested for equality, so a long text may be stored as a hash.
     Text(Normal),
-    /// Its measure for the threshold with this number in the definition's path.
+    /// The measure for the threshold with this number in the pattern node's path.
     Measure(u32),
-    /// The value of an expression at it, which conditions and totals read again, so that it is never kept as a hash:
-    /// the string-value of each node, or one string or number.
-    Whole(PathId),
+    /// The result of an XPath expression at the node. Conditions and totals read it again, so it is never hashed.
+    Verbatim(PathId),
 }
 
-/// An operand.
+/// A value that is extracted for a pattern node, with the edges that compare it.
 #[derive(Clone, Debug)]
 pub struct Operand {
-    /// Whose value.
-    pub definition: DefinitionId,
-    /// Which value.
-    pub reading: Reading,
-    /// Edges that it is left in, by the operand right in them.
-    pub as_left: HashMap<OperandId, EdgeId, FixedState>,
-    /// Edges that it is right in, by the operand left in them.
-    pub as_right: HashMap<OperandId, EdgeId, FixedState>,
-    /// The steps of chains that find partial matches by its values.
+    pub pattern_node: PatternNodeId,
+    pub(crate) reading: Reading,
+    /// The edges whose left end is this operand, by their right end.
+    pub(crate) as_left: HashMap<OperandId, EdgeId, FixedState>,
+    /// The edges whose right end is this operand, by their left end.
+    pub(crate) as_right: HashMap<OperandId, EdgeId, FixedState>,
     pub(crate) continuations: Continuations,
-    users: u32,
+    ref_count: u32,
 }
 
 impl Operand {
-    /// Whether values of it are looked up: else they only travel along.
-    pub fn is_joined(&self) -> bool {
+    /// Whether an edge compares this operand. Only such operands get postings.
+    pub(crate) fn is_joined(&self) -> bool {
         !self.as_left.is_empty() || !self.as_right.is_empty()
     }
 }
 
-/// An edge.
+/// An equality between an operand on the left side of an operator and an operand on its right side.
 #[derive(Clone, Debug)]
 pub struct Edge {
-    /// The operand left of the operator.
     pub left: OperandId,
-    /// The operand right of it.
     pub right: OperandId,
-    users: u32,
+    ref_count: u32,
 }
 
-/// All parts of a population, counted by those that use them.
+/// The interned parts of a population.
+///
+/// Parts are reference-counted: compilation acquires them, and removing a query releases them. The id of a released
+/// part is reused, and stored tuples may still contain that id.
 #[derive(Clone, Debug, Default)]
 pub struct Parts {
-    /// The sources.
     pub sources: SharedSlab<Source>,
-    /// The definitions.
-    pub definitions: SharedSlab<Definition>,
-    /// The operands.
+    pub pattern_nodes: SharedSlab<PatternNode>,
     pub operands: SharedSlab<Operand>,
-    /// The edges.
     pub edges: SharedSlab<Edge>,
     source_ids: SharedMap<SourceKind, SourceId>,
-    definition_ids: SharedMap<DefinitionKey, DefinitionId>,
-    operand_ids: SharedMap<(DefinitionId, Reading), OperandId>,
+    pattern_node_ids: SharedMap<PatternNodeKey, PatternNodeId>,
+    operand_ids: SharedMap<(PatternNodeId, Reading), OperandId>,
 }
 
 impl Parts {
-    /// The source of this kind, one more user counted; and whether it is new.
-    pub fn source(&mut self, kind: SourceKind) -> (SourceId, bool) {
+    /// Returns the id of the source, and whether the source is new.
+    pub(super) fn acquire_source(&mut self, kind: SourceKind) -> (SourceId, bool) {
         if let Some(id) = self.source_ids.get(&kind) {
-            self.sources[*id].users += 1;
+            self.sources[*id].ref_count += 1;
             return (*id, false);
         }
         let id = self.sources.insert(Source {
             kind: kind.clone(),
-            definitions: Numbers::new(),
-            slots: 0,
+            pattern_nodes: IdList::new(),
+            slot_count: 0,
             free_slots: Vec::new(),
-            singles: Numbers::new(),
-            totals: Numbers::new(),
+            single_block_queries: IdList::new(),
+            totals: IdList::new(),
             groupings: OnceLock::new(),
-            left: Durations::default(),
-            right: Durations::default(),
-            longest: None,
-            followers: 0,
-            bounded: Numbers::new(),
+            left_windows: Durations::default(),
+            right_look_backs: Durations::default(),
+            max_window: None,
+            follower_count: 0,
+            bounded_queries: IdList::new(),
             by_bounds: OnceLock::new(),
-            timed: Numbers::new(),
+            watching_queries: IdList::new(),
             by_shapes: OnceLock::new(),
             stream_sets: BTreeMap::new(),
-            feeds: Feeds::default(),
-            users: 1,
+            chain_uses: ChainUses::default(),
+            ref_count: 1,
         });
         self.source_ids.insert_mut(kind, id);
         (id, true)
     }
 
-    /// The definition of this key, one more user counted.
-    pub fn definition(&mut self, key: DefinitionKey, from_root: Option<PathId>) -> DefinitionId {
-        if let Some(id) = self.definition_ids.get(&key) {
-            self.definitions[*id].users += 1;
+    pub(super) fn acquire_pattern_node(&mut self, key: PatternNodeKey, absolute_path: Option<PathId>) -> PatternNodeId {
+        if let Some(id) = self.pattern_node_ids.get(&key) {
+            self.pattern_nodes[*id].ref_count += 1;
             return *id;
         }
         let source = &mut self.sources[key.source];
         let slot = source.free_slots.pop().unwrap_or_else(|| {
-            source.slots += 1;
-            source.slots - 1
+            source.slot_count += 1;
+            source.slot_count - 1
         });
-        let place = source.definitions.len() as u32;
-        let id = self.definitions.insert(Definition {
+        let position = source.pattern_nodes.len() as u32;
+        let id = self.pattern_nodes.insert(PatternNode {
             key: key.clone(),
             slot,
-            operands: Numbers::new(),
-            from_root,
-            is_listed: false,
-            finds_doubts: false,
-            wanted_by: 0,
-            loosest: Way::new(),
-            place,
-            users: 1,
+            operands: IdList::new(),
+            absolute_path,
+            has_filter: false,
+            has_doubt_filter: false,
+            search_count: 0,
+            loosest_bounds: AncestorBounds::new(),
+            position,
+            ref_count: 1,
         });
-        self.sources[key.source].definitions.push(id);
-        self.definition_ids.insert_mut(key, id);
+        self.sources[key.source].pattern_nodes.push(id);
+        self.pattern_node_ids.insert_mut(key, id);
         id
     }
 
-    /// The operand, one more user counted.
-    pub fn operand(&mut self, definition: DefinitionId, reading: Reading) -> OperandId {
-        if let Some(id) = self.operand_ids.get(&(definition, reading)) {
-            self.operands[*id].users += 1;
+    pub(super) fn acquire_operand(&mut self, pattern_node: PatternNodeId, reading: Reading) -> OperandId {
+        if let Some(id) = self.operand_ids.get(&(pattern_node, reading)) {
+            self.operands[*id].ref_count += 1;
             return *id;
         }
         let id = self.operands.insert(Operand {
-            definition,
+            pattern_node,
             reading,
             as_left: HashMap::default(),
             as_right: HashMap::default(),
             continuations: Continuations::default(),
-            users: 1,
+            ref_count: 1,
         });
-        self.definitions[definition].operands.push(id);
-        self.operand_ids.insert_mut((definition, reading), id);
+        self.pattern_nodes[pattern_node].operands.push(id);
+        self.operand_ids.insert_mut((pattern_node, reading), id);
         id
     }
 
-    /// The edge between two operands, one more user counted.
-    pub fn edge(&mut self, left: OperandId, right: OperandId) -> EdgeId {
+    pub(super) fn acquire_edge(&mut self, left: OperandId, right: OperandId) -> EdgeId {
         if let Some(id) = self.operands[left].as_left.get(&right) {
-            self.edges[*id].users += 1;
+            self.edges[*id].ref_count += 1;
             return *id;
         }
-        let id = self.edges.insert(Edge { left, right, users: 1 });
+        let id = self.edges.insert(Edge { left, right, ref_count: 1 });
         self.operands[left].as_left.insert(right, id);
         self.operands[right].as_right.insert(left, id);
         id
     }
 
-    /// One user less of an edge.
-    pub fn drop_edge(&mut self, id: EdgeId) {
+    pub(super) fn release_edge(&mut self, id: EdgeId) {
         let edge = &mut self.edges[id];
-        edge.users -= 1;
-        if edge.users == 0 {
+        edge.ref_count -= 1;
+        if edge.ref_count == 0 {
             let (left, right) = (edge.left, edge.right);
             self.edges.remove(id);
             self.operands[left].as_left.remove(&right);
@@ -316,45 +302,45 @@ impl Parts {
         }
     }
 
-    /// One user less of an operand.
-    pub fn drop_operand(&mut self, id: OperandId) {
+    pub(super) fn release_operand(&mut self, id: OperandId) {
         let operand = &mut self.operands[id];
-        operand.users -= 1;
-        if operand.users == 0 {
-            let (definition, reading) = (operand.definition, operand.reading);
+        operand.ref_count -= 1;
+        if operand.ref_count == 0 {
+            let (pattern_node, reading) = (operand.pattern_node, operand.reading);
             self.operands.remove(id);
-            self.operand_ids.remove_mut(&(definition, reading));
-            self.definitions[definition].operands.retain(|other| *other != id);
+            self.operand_ids.remove_mut(&(pattern_node, reading));
+            self.pattern_nodes[pattern_node].operands.retain(|other| *other != id);
         }
     }
 
-    /// One user less of a definition.
-    pub fn drop_definition(&mut self, id: DefinitionId) {
-        let definition = &mut self.definitions[id];
-        definition.users -= 1;
-        if definition.users > 0 {
+    pub(super) fn release_pattern_node(&mut self, id: PatternNodeId) {
+        let pattern_node = &mut self.pattern_nodes[id];
+        pattern_node.ref_count -= 1;
+        if pattern_node.ref_count > 0 {
             return;
         }
-        let key = definition.key.clone();
+        let key = pattern_node.key.clone();
         let source = &mut self.sources[key.source];
-        source.free_slots.push(definition.slot);
-        let place = definition.place;
-        source.definitions.swap_remove(place as usize);
-        if let Some(moved) = source.definitions.get(place as usize).copied() {
-            self.definitions[moved].place = place;
+        source.free_slots.push(pattern_node.slot);
+        let position = pattern_node.position;
+        source.pattern_nodes.swap_remove(position as usize);
+        if let Some(moved) = source.pattern_nodes.get(position as usize).copied() {
+            self.pattern_nodes[moved].position = position;
         }
-        self.definitions.remove(id);
-        self.definition_ids.remove_mut(&key);
+        self.pattern_nodes.remove(id);
+        self.pattern_node_ids.remove_mut(&key);
     }
 
-    /// One user less of a source.
-    pub fn drop_source(&mut self, id: SourceId) {
+    pub(super) fn release_source(&mut self, id: SourceId) {
         let source = &mut self.sources[id];
-        source.users -= 1;
-        if source.users == 0 {
+        source.ref_count -= 1;
+        if source.ref_count == 0 {
             let kind = source.kind.clone();
             self.sources.remove(id);
             self.source_ids.remove_mut(&kind);
         }
     }
 }
+
+/// The value of `PatternNodeKey::path` for the artificial root of a partial match.
+pub(crate) const NO_PATH: u32 = u32::MAX;

@@ -1,75 +1,65 @@
-//! Queries: what subscriptions ask of pairs of tuples, equal ones once.
+//! Queries: the operators of subscriptions, each stored once however many subscriptions have it.
+//!
+//! The *gap* of a pair is the timestamp of its right tuple minus that of its left tuple. All times are microseconds.
 
-use super::bounds::Bound;
 use super::conditions::{Condition, FormId};
-use super::having::Having;
-use super::parts::{DefinitionId, EdgeId, OperandId, Parts, Reading, SourceId};
-use super::population::Registration;
-use super::shared::Numbers;
-use super::stream_sets::StreamSetId;
-use sardonyx_query::syntax::xpath::parser::QueryLimits;
-use sardonyx_query::syntax::xquery::parser::StaticContext;
-use sardonyx_query::syntax::xscl::ast::{Aggregate, Normal, OperatorKind, Selected};
-use sardonyx_query::syntax::xscl::parser::parse;
-use sardonyx_transform::evaluate::StandaloneProgram;
+use super::parts::{EdgeId, OperandId, Parts, PatternNodeId, Reading, SourceId};
+use super::patterns::bounds::Bound;
+use super::streams::stream_sets::StreamSetId;
+use super::totals::having::Having;
+use crate::collections::persistent::IdList;
+use sardonyx_query::syntax::xscl::ast::{Aggregate, Normal, OperatorKind};
 use smallvec::SmallVec;
 use std::sync::Arc;
 
-/// Number of a subscription.
-pub type SubscriptionId = u32;
+pub(crate) type SubscriptionId = u32;
 
-/// The lower bound of a plain window: the partner is later.
-pub const LATER: i64 = 1;
+/// The minimum gap of a window without a lower bound: one microsecond.
+pub const STRICTLY_LATER: i64 = 1;
 
-/// What makes two queries the same.
+/// Everything that determines the results of a query. Steps with equal keys share one [`Query`].
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct QueryKey {
-    /// The operator; of a query of one block it does not matter.
+    /// Meaningless for a query of one block.
     pub kind: OperatorKind,
-    /// Its window in microseconds; `i64::MAX` has no end.
+    /// The maximum gap. `i64::MAX` means unlimited.
     pub window: i64,
-    /// The smallest gap from the left side to a partner; [`LATER`] in a plain window. `JOIN` has none.
-    pub lower: i64,
-    /// The lower bound in its stored [name](super::names). Release 0.4.0 kept the bound of a step that is reflexive only
-    /// by the equalities of earlier steps.
-    pub(crate) named_lower: i64,
-    /// Whether it is an absence or a look-back whose blocks select the same nodes and key, like two heartbeats.
-    pub is_reflexive: bool,
-    /// What must be equal, sorted.
+    /// The lower bound of the window, which may be negative. `JOIN` ignores it.
+    pub min_gap: i64,
+    /// The lower bound that goes into the stable name. It differs from `min_gap` because release 0.4.0 kept the bound
+    /// of a step that is reflexive only through the equalities of earlier steps.
+    pub(super) named_min_gap: i64,
+    /// Whether this is an absence or a look-back whose blocks select the same nodes and key, like two heartbeats.
+    pub(crate) is_reflexive: bool,
+    /// Sorted.
     pub edges: Box<[EdgeId]>,
-    /// The source left of the operator; None in a query of one block.
+    /// `None` for a query of one block.
     pub left: Option<SourceId>,
-    /// The source right of it.
     pub right: SourceId,
-    /// The nodes that are given out.
-    pub outputs: SmallVec<[Output; 2]>,
-    /// What the thresholds in its blocks ask, sorted.
-    pub bounds: Box<[Bound]>,
-    /// The `WHERE` of its operator.
+    pub(crate) outputs: SmallVec<[QueryOutput; 2]>,
+    /// The bounds of the thresholds in both blocks, sorted, which puts the right side first.
+    pub(crate) bounds: Box<[Bound]>,
     pub condition: Option<Condition>,
-    /// What it adds up over its window, if it is a total. A total has one block, and bounds only on its root.
-    pub total: Option<Arc<Total>>,
-    /// The keys of its subscriptions' quiet periods, if they have any.
+    /// A total has one block, and bounds only on its root.
+    pub(crate) total: Option<Arc<Total>>,
+    /// The keys of `QUIET`. The period itself belongs to each subscription.
     pub quiet: Option<Arc<[QuietOperand]>>,
 }
 
-/// The keys of a total, and what it asks.
 #[derive(Debug, PartialEq, Eq, Hash)]
-pub struct Total {
-    /// The keys, in the order of the text, or one constant if the text has none. They read whole values.
-    pub keys: Box<[OperandId]>,
-    /// What it asks.
-    pub test: Test,
+pub(crate) struct Total {
+    /// Verbatim operands in the order of the query text, or one constant if the text has no key.
+    pub(crate) keys: Box<[OperandId]>,
+    pub(crate) test: TotalTest,
 }
 
-/// What follows `HAVING`.
+/// The condition after `HAVING`.
 #[derive(Debug, PartialEq, Eq, Hash)]
-pub enum Test {
+pub(crate) enum TotalTest {
     /// One count or sum rises past a threshold. Such totals share their series across windows and thresholds in blocks.
-    Rises {
-        /// What is computed.
+    Rising {
         aggregate: Aggregate,
-        /// Of what; None for [`Aggregate::Count`]. That of a sum reads a whole value.
+        /// `None` for [`Aggregate::Count`]. The operand of a sum is verbatim.
         value: Option<OperandId>,
         /// Whether the comparison is `>` rather than `>=`.
         is_strict: bool,
@@ -77,269 +67,194 @@ pub enum Test {
         threshold: Box<str>,
     },
     /// Any other condition.
-    Holds(Arc<Having>),
+    General(Arc<Having>),
 }
 
 /// A key of a quiet period.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct QuietOperand {
-    /// The place of its node among the outputs of its query. In a total, its place among the keys.
-    pub place: usize,
-    /// Reads a whole value.
-    pub operand: OperandId,
-    /// What is done to the string-value.
-    pub normal: Normal,
-}
-
-/// What the result of a total calls its parts.
-#[derive(Clone, Debug)]
-pub struct TotalNames {
-    /// The names of the keys.
-    pub keys: Box<[Box<str>]>,
-    /// The aggregates as they are written; empty if there is only one.
-    pub aggregates: Box<[Box<str>]>,
-    /// What the variables of the constructor stand for, by slot.
-    pub selected: Box<[Selected]>,
+    /// The position of the key's node among the query's outputs or, in a total, among the total's keys.
+    pub(crate) position: usize,
+    /// A verbatim operand.
+    pub(crate) operand: OperandId,
+    pub(crate) normal: Normal,
 }
 
 impl QueryKey {
-    /// Whether its answers are known only once time has passed.
-    pub fn needs_time(&self) -> bool {
+    /// Whether the operator's results are known only after time has passed.
+    pub(crate) fn has_deadlines(&self) -> bool {
         self.total.is_some() || matches!(self.kind, OperatorKind::Next | OperatorKind::Absence)
     }
 
-    /// The condition of a total, unless that only asks whether a count or sum rises.
+    /// The condition of a total with a general `HAVING`.
     pub(crate) fn having(&self) -> Option<&Arc<Having>> {
-        if let Test::Holds(having) = &self.total.as_ref()?.test { Some(having) } else { None }
+        if let TotalTest::General(having) = &self.total.as_ref()?.test { Some(having) } else { None }
     }
 
-    /// Whether it has timers: for its operator, or for a quiet period.
-    pub fn has_timers(&self) -> bool {
-        self.needs_time() || self.quiet.is_some()
+    pub(crate) fn has_timers(&self) -> bool {
+        self.has_deadlines() || self.quiet.is_some()
     }
 
-    /// Whether a document that it has missed can make a later notification false, by a [`Having`] or a quiet period.
-    pub(crate) fn minds_late_documents(&self) -> bool {
+    /// Whether ignoring a late document can make a later notification false, through a general `HAVING` or a quiet
+    /// period.
+    pub(super) fn is_affected_by_late_documents(&self) -> bool {
         self.quiet.is_some() || self.having().is_some()
     }
 
-    /// How far back from a due time it reads documents. A [`Having`] asks whether a key was seen before the window.
+    /// How far back from a due time the query reads documents. A [`Having`] also asks whether a key was seen before the
+    /// window.
     pub(crate) fn history(&self) -> i64 {
         if self.having().is_some() { self.window.saturating_mul(2) } else { self.window }
     }
 
-    /// Its sources, each with whether it is left of the operator.
+    /// Returns `(is_left, source)` for each side.
     pub(crate) fn sides(&self) -> impl Iterator<Item = (bool, SourceId)> + use<> {
         self.left.map(|left| (true, left)).into_iter().chain([(false, self.right)])
     }
 
-    /// How much earlier than the left side a partner may be; None if every partner is later.
-    pub fn look_back(&self) -> Option<i64> {
+    /// How much earlier than the left side a partner may be; `None` if every partner is later.
+    pub(crate) fn look_back(&self) -> Option<i64> {
         match self.kind {
             OperatorKind::Join => self.left.map(|_| self.window),
-            _ => (self.lower <= 0).then_some(-self.lower),
+            _ => (self.min_gap <= 0).then_some(-self.min_gap),
         }
     }
 
-    /// Whether it is a *look-back*: its window begins before the left side, and ends with it.
-    pub fn is_look_back(&self) -> bool {
-        self.window == 0 && self.lower < 0
+    /// Whether this is a *look-back* (`PRECEDED BY`), whose window ends at the left tuple.
+    pub(crate) fn is_look_back(&self) -> bool {
+        self.window == 0 && self.min_gap < 0
     }
 
-    /// Whether a [twin](crate::state::twins) keeps a document with this gap from being a partner.
+    /// Whether a document at this gap is no partner if it also matches the left block (`state/tuples/twins.rs`).
     pub(crate) fn excludes_twins_at(&self, gap: i64) -> bool {
         gap == 0 || (gap < 0 && !self.is_look_back())
     }
 
     /// The largest distance in time between the left side and a partner.
-    pub fn reach(&self) -> i64 {
-        self.window.max(-self.lower)
+    pub(crate) fn max_distance(&self) -> i64 {
+        self.window.max(-self.min_gap)
     }
 
-    /// Whether it reports each pause of a key once, however many documents have begun that pause.
-    pub fn reports_pauses(&self) -> bool {
+    /// Whether the query reports each silence of a key once, however many documents with one timestamp began that
+    /// silence.
+    pub(crate) fn reports_silences(&self) -> bool {
         self.is_reflexive && self.condition.is_none()
     }
 
-    /// The bounds on the tuple left of the operator, or on the other.
-    pub fn bounds_of(&self, is_left: bool) -> &[Bound] {
+    pub(crate) fn bounds_of(&self, is_left: bool) -> &[Bound] {
         let (right, left) = self.bounds.split_at(self.bounds.partition_point(|bound| !bound.dimension.is_left));
         if is_left { left } else { right }
     }
 }
 
-/// A node that a query gives out.
+/// A pattern node whose document node is part of a query's result.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub struct Output {
-    /// Whether it is of the tuple left of the operator.
-    pub is_left: bool,
-    /// Which.
-    pub definition: DefinitionId,
+pub(crate) struct QueryOutput {
+    pub(crate) is_left: bool,
+    pub(crate) pattern_node: PatternNodeId,
 }
 
-/// One side of a query.
+/// The pattern nodes that a query needs from one of its sources.
 #[derive(Clone, Debug, Default)]
-pub struct Side {
-    /// The pattern nodes that it needs, the root first and parents before children.
-    pub nodes: Box<[DefinitionId]>,
-    /// Slots of those among them that must have exactly one node in a tuple for the edges alone to decide, sorted.
-    pub sensitive: Box<[u32]>,
+pub struct QuerySide {
+    /// The root comes first, and parents precede their children.
+    pub nodes: Box<[PatternNodeId]>,
+    /// The slots of the pattern nodes that make a proof necessary if they bind several nodes, sorted. Otherwise the
+    /// edges alone decide the query.
+    pub(crate) sensitive_slots: Box<[u32]>,
 }
 
-/// A query.
+/// One operator, total or single block, with the subscriptions that use it.
+///
+/// The key and the sides never change. Registration updates the other fields, and removes the query when no
+/// subscription has it as a step.
 #[derive(Clone, Debug)]
 pub struct Query {
-    /// What it asks.
     pub key: QueryKey,
-    /// What it needs left of the operator.
-    pub left: Side,
-    /// What it needs right of it.
-    pub right: Side,
-    /// The form of its condition.
-    pub form: Option<FormId>,
-    /// Whether several pairs of tuples may give the same nodes out.
-    pub repeats: bool,
-    /// Whether all nodes given out are roots, of which a tuple has exactly one.
-    pub gives_roots: bool,
-    /// The version since which it is there.
-    pub since: u64,
-    /// The streams of its blocks, and in a chain of all blocks before them.
-    pub stream_set: StreamSetId,
-    /// The subscriptions that it is the last step of, sorted.
-    pub subscriptions: Numbers,
-    /// The source that it is left of another operator.
-    pub found: Option<SourceId>,
-    /// If it needs time to pass: for each version of its subscriptions, and whether it is an earlier step of their chains,
-    /// how many these are. Sorted.
-    pub(crate) versions: SmallVec<[(u64, bool, u32); 1]>,
-    pub(crate) held: Held,
-    /// Definitions that documents have to be searched for.
-    pub(crate) wanted: Numbers,
-    pub(crate) users: u32,
+    pub left: QuerySide,
+    pub right: QuerySide,
+    pub(crate) form: Option<FormId>,
+    /// Whether different pairs of tuples can have the same outputs, so that results must be deduplicated.
+    pub(crate) may_repeat: bool,
+    pub(crate) outputs_only_roots: bool,
+    /// The population version that introduced the query.
+    pub(crate) since: u64,
+    /// The streams of the query's blocks, including those of earlier steps.
+    pub(crate) stream_set: StreamSetId,
+    /// The subscriptions whose last step this is, sorted.
+    pub subscriptions: IdList,
+    /// Set if a chain continues with the results.
+    pub(crate) partial_match_source: Option<SourceId>,
+    /// For a query with deadlines, its subscriptions as sorted `(since, is_intermediate, count)`. `is_intermediate`
+    /// means that the query is not their last step.
+    pub(super) versions: SmallVec<[(u64, bool, u32); 1]>,
+    pub(super) references: PartReferences,
+    /// The pattern nodes that extraction must search for.
+    pub(super) searched_nodes: IdList,
+    pub(super) ref_count: u32,
 }
 
-/// The bounds of the thresholds from the path of a pattern's root down to that of one of its nodes.
-pub(crate) type Way = SmallVec<[i64; 2]>;
+/// The bounds of all thresholds from the root of a block down to one pattern node.
+pub(crate) type AncestorBounds = SmallVec<[i64; 2]>;
 
 impl Query {
-    /// Counts one subscription more or less in [`Query::versions`]; gives whether an entry has appeared or disappeared.
-    pub(crate) fn count_version(&mut self, since: u64, is_link: bool, is_added: bool) -> bool {
-        let place = self.versions.binary_search_by_key(&(since, is_link), |(since, is_link, _)| (*since, *is_link));
-        match place {
+    /// Adds a subscription to [`Query::versions`] or removes it. Returns whether an entry has appeared or disappeared.
+    pub(super) fn count_version(&mut self, since: u64, is_intermediate: bool, is_added: bool) -> bool {
+        let position = self
+            .versions
+            .binary_search_by_key(&(since, is_intermediate), |(since, is_intermediate, _)| (*since, *is_intermediate));
+        match position {
             Ok(at) if is_added => self.versions[at].2 += 1,
             Ok(at) if self.versions[at].2 > 1 => self.versions[at].2 -= 1,
             Ok(at) => return self.versions.remove(at).2 > 0,
-            Err(at) => self.versions.insert(at, (since, is_link, 1)),
+            Err(at) => self.versions.insert(at, (since, is_intermediate, 1)),
         }
-        place.is_err()
+        position.is_err()
     }
 
-    /// The entries of [`Query::versions`]. In a bucket, the subscriptions that run elsewhere have the largest version, and
-    /// are left out.
-    pub(crate) fn live_versions(&self) -> impl Iterator<Item = (u64, bool)> {
-        self.versions.iter().map(|(since, is_link, _)| (*since, *is_link)).filter(|(since, _)| *since < u64::MAX)
+    /// Returns `(since, is_intermediate)` for the subscriptions that run here. A bucket gives the others the version
+    /// `u64::MAX`.
+    pub(super) fn live_versions(&self) -> impl Iterator<Item = (u64, bool)> {
+        self.versions
+            .iter()
+            .map(|(since, is_intermediate, _)| (*since, *is_intermediate))
+            .filter(|(since, _)| *since < u64::MAX)
     }
 
-    /// Its pattern nodes that have thresholds on their way from the root, with its bounds for these.
-    pub(crate) fn ways(&self, parts: &Parts) -> Vec<(DefinitionId, Way)> {
-        let mut ways: Vec<(DefinitionId, Way)> = Vec::new();
+    /// Returns this query's bounds for each pattern node that has thresholds on itself or an ancestor.
+    pub(super) fn ancestor_bounds(&self, parts: &Parts) -> Vec<(PatternNodeId, AncestorBounds)> {
+        let mut by_node: Vec<(PatternNodeId, AncestorBounds)> = Vec::new();
         for (is_left, side) in [(true, &self.left), (false, &self.right)] {
-            let (bounds, first) = (self.key.bounds_of(is_left), ways.len());
+            let (bounds, first) = (self.key.bounds_of(is_left), by_node.len());
             for id in side.nodes.iter().copied().filter(|_| !bounds.is_empty()) {
                 let numbered = |bound: &Bound| {
                     let operand = &parts.operands[bound.dimension.operand];
                     let Reading::Measure(number) = operand.reading else { return None };
-                    (operand.definition == id).then_some((number, bound.least))
+                    (operand.pattern_node == id).then_some((number, bound.min))
                 };
-                let mut own: SmallVec<[(u32, i64); 2]> = bounds.iter().filter_map(numbered).collect();
-                own.sort_unstable();
-                let parent = parts.definitions[id].key.parent;
-                let above = ways[first..].iter().filter(|(other, _)| Some(*other) == parent).flat_map(|(_, way)| way);
-                let way: Way = above.copied().chain(own.into_iter().map(|(_, least)| least)).collect();
-                if !way.is_empty() {
-                    ways.push((id, way));
+                let mut local_bounds: SmallVec<[(u32, i64); 2]> = bounds.iter().filter_map(numbered).collect();
+                local_bounds.sort_unstable();
+                let parent = parts.pattern_nodes[id].key.parent;
+                let above = by_node[first..]
+                    .iter()
+                    .filter(|(other, _)| Some(*other) == parent)
+                    .flat_map(|(_, node_bounds)| node_bounds);
+                let node_bounds: AncestorBounds =
+                    above.copied().chain(local_bounds.into_iter().map(|(_, least)| least)).collect();
+                if !node_bounds.is_empty() {
+                    by_node.push((id, node_bounds));
                 }
             }
         }
-        ways
+        by_node
     }
 }
 
-/// The parts that a query uses.
+/// The references that a query holds on shared parts, which are released with the query.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Held {
+pub(crate) struct PartReferences {
     pub(crate) edges: Vec<EdgeId>,
-    pub(crate) operands: Vec<OperandId>,
-    pub(crate) definitions: Vec<DefinitionId>,
-    pub(crate) sources: Vec<SourceId>,
-}
-
-/// What a notification holds.
-#[derive(Clone, Debug)]
-pub enum Shape {
-    /// The roots of the blocks.
-    Roots,
-    /// A constructed element.
-    Constructed {
-        /// The constructor; its first variables are the nodes given out.
-        constructor: Arc<StandaloneProgram>,
-        /// For each node given out the number of its block.
-        blocks: Box<[u16]>,
-    },
-}
-
-/// A join subscription.
-#[derive(Clone, Debug)]
-pub struct Subscription {
-    /// Its id.
-    pub id: Arc<str>,
-    /// The query as given.
-    pub query: Arc<str>,
-    /// The namespaces given with it.
-    pub namespaces: Arc<[(String, String)]>,
-    /// The stream of its blocks that name none.
-    pub stream: Option<Arc<str>>,
-    /// Its steps, left to right; what the last one finds are its results.
-    pub steps: Numbers,
-    /// If it is an absence: for each equality in the order of its text, the place among the edges of its last step.
-    pub key_places: Box<[u32]>,
-    /// What its notifications hold.
-    pub shape: Shape,
-    /// The names in the result of a total.
-    pub total: Option<TotalNames>,
-    /// Its quiet period in microseconds, if its last step has the keys of one; `i64::MAX` has no end.
-    pub quiet_period: i64,
-    /// The stream on which its results are published.
-    pub publish: Option<Arc<str>>,
-    /// The version since which it is there.
-    pub since: u64,
-    /// The streams that its blocks name.
-    pub reads: Box<[Arc<str>]>,
-    /// How it may mislead its author.
-    pub warning: Option<Arc<str>>,
-}
-
-impl Subscription {
-    /// What it asks, as it was given: equal for equal subscriptions.
-    pub fn identity(&self) -> Vec<u8> {
-        format!("{:?}", (&self.query, &self.namespaces, &self.stream)).into_bytes()
-    }
-
-    /// What it was registered by, parsed once more.
-    pub(crate) fn registration(&self) -> Registration {
-        let namespaces: Vec<(&str, &str)> = self.namespaces.iter().map(|(prefix, uri)| (&**prefix, &**uri)).collect();
-        let parsed = parse(&self.query, &StaticContext { namespaces: &namespaces, limits: QueryLimits::STORED });
-        Registration {
-            id: self.id.clone(),
-            query: self.query.clone(),
-            namespaces: self.namespaces.clone(),
-            stream: self.stream.clone(),
-            parsed: parsed.expect("a query that was parsed before"),
-        }
-    }
-
-    /// The number of the query whose results it gets.
-    pub fn last_step(&self) -> u32 {
-        self.steps[self.steps.len() - 1]
-    }
+    pub(super) operands: Vec<OperandId>,
+    pub(crate) pattern_nodes: Vec<PatternNodeId>,
+    pub(super) sources: Vec<SourceId>,
 }

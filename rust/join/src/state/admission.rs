@@ -1,31 +1,36 @@
-//! Whether a document is joined: for which stream sets it is late, and whether it repeats an earlier document.
+//! Decides whether a document is joined, or is late or a duplicate.
+//!
+//! Lateness is decided for each stream set, so a document can be late for some joins and in time for others. Its tuples
+//! are then stored, and the joins for which it was late skip them. A duplicate has the timestamp, stream and id of an
+//! earlier document.
 
-use super::tuple::Tuple;
-use super::{Arrived, State};
-use crate::extract::witnesses::Witnesses;
+use super::State;
+use super::tuples::tuple::Tuple;
+use crate::extract::doubts::Doubt;
+use crate::extract::witnesses::{Witness, Witnesses};
 use crate::plan::parts::SourceId;
 use crate::plan::population::Population;
-use crate::plan::stream_sets::StreamSetId;
+use crate::plan::streams::stream_sets::StreamSetId;
 use crate::time::watermarks::StreamSlot;
 use smallvec::SmallVec;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// What a repetition has in common with its original: timestamp, stream and id.
-pub(crate) type Identity = (i64, Option<Arc<str>>, Arc<str>);
+/// The timestamp, stream and id of a document.
+pub(crate) type DocumentIdentity = (i64, Option<Arc<str>>, Arc<str>);
 
 /// The digest of a document whose content is not known.
-pub const UNKNOWN_CONTENT: u64 = 0;
+pub(crate) const UNKNOWN_CONTENT: u64 = 0;
 
 /// Whether two digests are known to be of different contents.
-pub(crate) fn differ(first: u64, second: u64) -> bool {
+pub(crate) fn digests_differ(first: u64, second: u64) -> bool {
     first != second && first != UNKNOWN_CONTENT && second != UNKNOWN_CONTENT
 }
 
-/// A document has a witness for joins whose watermark has passed its timestamp.
+/// Describes a document that has witnesses for joins whose watermark has passed its timestamp.
 #[derive(Clone, Debug)]
-pub struct Lateness {
-    /// The stream sets of these joins.
+pub(crate) struct Lateness {
+    /// The stream sets of those joins, sorted.
     pub(crate) sets: SmallVec<[StreamSetId; 2]>,
     /// The largest of their watermarks.
     pub(crate) watermark: i64,
@@ -33,37 +38,35 @@ pub struct Lateness {
     pub(crate) is_for_all: bool,
 }
 
-/// Whether a document is joined.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Admission {
-    /// It is new, and in time for at least one of its joins.
+    /// The document is new, and not late for all of its joins.
     Fresh,
-    /// Stream, id and timestamp have been seen before.
-    Repetition {
+    Duplicate {
         /// Whether the earlier document had other content.
         is_conflict: bool,
     },
-    /// It is late for all of its joins.
+    /// The document is late for all of its joins.
     Late,
 }
 
-/// The documents that would not be late if they came again, each with the digest of its content.
+/// The joined documents with the digests of their content, for detecting duplicates. A document is forgotten once a
+/// duplicate of it would be late anyway.
 #[derive(Debug, Default)]
-pub(crate) struct Seen {
-    by_stream: Vec<BTreeMap<Identity, u64>>,
-    /// The documents since [`State::begin`].
-    recent: Vec<(StreamSlot, Identity)>,
+pub(crate) struct SeenDocuments {
+    by_stream: Vec<BTreeMap<DocumentIdentity, u64>>,
+    /// The documents of the current attempt, which `undo` removes.
+    recent: Vec<(StreamSlot, DocumentIdentity)>,
 }
 
-impl Seen {
-    pub(crate) fn insert(&mut self, slot: StreamSlot, identity: Identity, digest: u64) {
+impl SeenDocuments {
+    pub(crate) fn insert(&mut self, slot: StreamSlot, identity: DocumentIdentity, digest: u64) {
         if self.by_stream.len() <= slot {
             self.by_stream.resize_with(slot + 1, BTreeMap::new);
         }
         self.by_stream[slot].insert(identity, digest);
     }
 
-    /// Forgets the documents of a stream before a time.
     pub(crate) fn expire(&mut self, slot: StreamSlot, before: i64) {
         let Some(seen) = self.by_stream.get_mut(slot) else { return };
         while seen.first_key_value().is_some_and(|((time, ..), _)| *time < before) {
@@ -71,35 +74,34 @@ impl Seen {
         }
     }
 
-    /// Forgets the documents of each stream before a time.
     pub(crate) fn expire_all(&mut self, before: impl Fn(StreamSlot) -> i64) {
         (0..self.by_stream.len()).for_each(|slot| self.expire(slot, before(slot)));
     }
 
-    /// The documents from now on can be forgotten by [`Seen::undo`].
-    pub(crate) fn begin(&mut self) {
+    pub(super) fn begin(&mut self) {
         self.recent.clear();
     }
 
-    pub(crate) fn undo(&mut self) {
+    pub(super) fn undo(&mut self) {
         for (slot, identity) in self.recent.drain(..) {
             self.by_stream[slot].remove(&identity);
         }
     }
 }
 
-/// The sources for which a document has a witness, or may have had one within a larger budget. They may repeat.
+/// Returns the sources for which a document has a witness, or might have had one with a larger budget. Sources may
+/// repeat.
 pub(crate) fn sources_of<'w>(
     population: &'w Population,
     witnesses: &'w Witnesses<'_>,
 ) -> impl Iterator<Item = SourceId> {
-    let unsearched = witnesses.unsearched.iter().filter_map(|id| population.parts().definitions.get(*id));
+    let unsearched = witnesses.unsearched.iter().filter_map(|id| population.parts().pattern_nodes.get(*id));
     let tuples = witnesses.tuples.chunk_by(|a, b| a.source == b.source).map(|run| run[0].source);
-    tuples.chain(unsearched.map(|definition| definition.key.source))
+    tuples.chain(unsearched.map(|pattern_node| pattern_node.key.source))
 }
 
 impl State {
-    /// For which joins a document is late, given its stream, its timestamp and the sources of its witnesses.
+    /// Returns `None` if a document is in time for all joins that read its `sources`.
     #[inline]
     pub(crate) fn lateness(
         &self,
@@ -114,7 +116,7 @@ impl State {
         let mut late = Lateness { sets: SmallVec::new(), watermark: i64::MIN, is_for_all: true };
         let sources = sources.filter_map(|id| population.parts().sources.get(id));
         for set in sources.flat_map(|source| source.stream_sets.keys()) {
-            let watermark = self.watermarks.of(*set);
+            let watermark = self.watermarks.watermark(*set);
             if time < watermark {
                 late.sets.push(*set);
                 late.watermark = late.watermark.max(watermark);
@@ -127,14 +129,15 @@ impl State {
         (!late.sets.is_empty()).then_some(late)
     }
 
-    /// Whether the documents of other streams may fire the deadlines of a document before its partners have come.
+    /// Whether to warn that other streams are so far ahead that they may fire this document's deadlines before its
+    /// partners arrive.
     #[inline]
     pub(crate) fn lags(&self, population: &Population, time: i64, mut sources: impl Iterator<Item = SourceId>) -> bool {
         !self.settings.has_clock
             && population.has_deadlines()
             && self.watermarks.has_passed(time)
             && sources.any(|id| {
-                population.parts().sources.get(id).is_some_and(|source| source.needs_time())
+                population.parts().sources.get(id).is_some_and(|source| source.has_deadlines())
                     || population.late_readers.contains_key(&id)
             })
     }
@@ -144,18 +147,18 @@ impl State {
     pub(crate) fn is_late_for(&self, tuple: &Tuple, set: StreamSetId) -> bool {
         let is_late =
             |document| self.late_documents.get(&document).is_some_and(|sets| sets.binary_search(&set).is_ok());
-        !self.late_documents.is_empty() && tuple.parts.iter().any(|part| is_late(part.document))
+        !self.late_documents.is_empty() && tuple.roots.iter().any(|root| is_late(root.document))
     }
 
     /// Whether a document of a tuple was late for any stream set.
     #[inline]
     pub(crate) fn is_late(&self, tuple: &Tuple) -> bool {
         !self.late_documents.is_empty()
-            && tuple.parts.iter().any(|part| self.late_documents.contains_key(&part.document))
+            && tuple.roots.iter().any(|root| self.late_documents.contains_key(&root.document))
     }
 
     /// Decides whether a document is joined, and counts late documents and repetitions.
-    pub(crate) fn admit(&mut self, arrived: &Arrived<'_>) -> Admission {
+    pub(crate) fn admit(&mut self, arrived: &ArrivedDocument<'_>) -> Admission {
         if arrived.lateness.as_ref().is_some_and(|late| late.is_for_all) {
             self.counters.late += 1;
             return Admission::Late;
@@ -166,16 +169,15 @@ impl State {
             && let Some(digest) = seen.get(&arrived.identity())
         {
             self.counters.repetitions += 1;
-            return Admission::Repetition {
-                is_conflict: !arrived.tuples.is_empty() && differ(*digest, arrived.digest),
+            return Admission::Duplicate {
+                is_conflict: !arrived.witnesses.is_empty() && digests_differ(*digest, arrived.digest),
             };
         }
         self.counters.late += u64::from(arrived.lateness.is_some());
         Admission::Fresh
     }
 
-    /// Remembers that a document was joined.
-    pub(crate) fn note(&mut self, arrived: &Arrived<'_>) {
+    pub(crate) fn record_seen(&mut self, arrived: &ArrivedDocument<'_>) {
         self.counters.documents += 1;
         self.seen.expire(arrived.slot, self.watermarks.remembered_from(arrived.slot));
         self.seen.recent.push((arrived.slot, arrived.identity()));
@@ -183,13 +185,35 @@ impl State {
     }
 
     /// The documents that would not be late if they came again, with their digests; sorted.
-    pub(crate) fn seen(&self) -> Vec<(&Identity, u64)> {
-        let all = self.seen.by_stream.iter().enumerate().flat_map(|(slot, seen)| {
+    pub(crate) fn seen(&self) -> Vec<(&DocumentIdentity, u64)> {
+        let documents = self.seen.by_stream.iter().enumerate().flat_map(|(slot, seen)| {
             let from = self.watermarks.remembered_from(slot);
             seen.iter().filter(move |((time, ..), _)| *time >= from).map(|(identity, digest)| (identity, *digest))
         });
-        let mut all: Vec<_> = all.collect();
-        all.sort();
-        all
+        let mut documents: Vec<_> = documents.collect();
+        documents.sort();
+        documents
+    }
+}
+
+/// An extracted document whose timestamp and lateness have been determined, ready for the operators.
+#[derive(Debug)]
+pub(crate) struct ArrivedDocument<'a> {
+    pub(crate) stream: Option<Arc<str>>,
+    pub(crate) id: Arc<str>,
+    pub(crate) time: i64,
+    /// The population version with which the document was extracted.
+    pub(crate) version: u64,
+    /// A hash of the content.
+    pub(crate) digest: u64,
+    pub(crate) slot: StreamSlot,
+    pub(crate) lateness: Option<Lateness>,
+    pub(crate) witnesses: Vec<Witness<'a>>,
+    pub(crate) doubts: Vec<Doubt>,
+}
+
+impl ArrivedDocument<'_> {
+    fn identity(&self) -> DocumentIdentity {
+        (self.time, self.stream.clone(), self.id.clone())
     }
 }

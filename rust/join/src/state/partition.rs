@@ -1,27 +1,34 @@
-//! What operators ask of a state that is one hash bucket among several.
+//! The interface through which operators learn that they run in one bucket among several.
+//!
+//! On Spark, a tuple is sent to the bucket of each of its keys, and a bucket starts every batch with an empty state.
+//! Operators must therefore ask whether a result belongs to this bucket, load earlier tuples on demand, and skip the
+//! results that an earlier batch has emitted. `buckets/partition.rs` has the only implementation. The trait keeps the
+//! operators independent of that folder.
 
-use super::found::Found;
-use super::reported::ReportedAbsence;
-use super::tuple::Tuple;
-use super::values::{TupleId, ValueId, Values};
+use super::results::query_result::QueryResult;
+use super::results::reported_absence::ReportedAbsence;
+use super::tuples::tuple::Tuple;
+use super::tuples::values::Values;
 use super::{State, StateFull};
+use crate::ids::{TupleId, ValueId};
 use crate::plan::parts::{EdgeId, QueryId, SourceId};
 use crate::plan::population::Population;
-use crate::plan::stream_sets::StreamSetId;
+use crate::plan::streams::stream_sets::StreamSetId;
 
-/// In a bucket, new tuples have serials above this, and loaded tuples below: [`State::undo`] leaves those alone.
-pub(crate) const FIRST_NEW: u64 = 1 << 62;
+/// In a bucket, new tuples have serials above this, and loaded tuples below it, so [`State::undo`] keeps the loaded
+/// tuples.
+pub(crate) const FIRST_NEW_SERIAL: u64 = 1 << 62;
 
-/// Which stored tuples are loaded for a tuple.
+/// Which stored tuples to load for a new tuple.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Fetch {
-    /// Those that it may join, as it is being joined. It counts towards hot keys.
+pub(crate) enum FetchKind {
+    /// Its possible partners, as it is being joined. This also counts the tuple in the statistics of hot keys.
     ForJoining,
-    /// The same tuples, ahead of that or again.
+    /// The same partners, without counting.
     Partners,
-    /// Those that may continue its pairs in a chain.
+    /// The tuples that may continue its pairs in a chain.
     Continuations,
-    /// The [deferred](super::deferred) tuples with its keys.
+    /// The deferred tuples with its keys.
     Deferred,
 }
 
@@ -30,25 +37,25 @@ pub(crate) trait Partition: std::any::Any + std::fmt::Debug + Send + Sync {
     /// Whether the queries of one block run here for the current document.
     fn is_home(&self) -> bool;
 
-    /// Whether the key with some values belongs to this bucket.
-    fn has_values(&self, key: &[ValueId], values: &Values) -> bool;
+    fn owns_key(&self, key: &[ValueId], values: &Values) -> bool;
 
-    /// The equalities by which a query is partitioned; None in the serial bucket.
-    fn partition_of(&self, query: QueryId) -> Option<&[EdgeId]>;
+    /// The equalities by which a query is partitioned; `None` in the serial bucket.
+    fn partition_edges(&self, query: QueryId) -> Option<&[EdgeId]>;
 
     /// Whether buckets of this kind report the results of a query.
     fn reports(&self, query: QueryId) -> bool;
 
-    /// Whether this bucket reports what a query finds in two tuples.
-    fn owns(&mut self, query: QueryId, tuples: [&Tuple; 2], values: &Values) -> bool;
+    /// Whether this bucket reports the results of a query for a left and a right tuple, which other buckets may have
+    /// too.
+    fn owns_pair(&mut self, query: QueryId, tuples: [&Tuple; 2], values: &Values) -> bool;
 
-    /// Loads stored tuples, or none if the state has no room for all. The state may take `room` bytes.
+    /// Loads stored tuples into `state`. Loads none if the state would then exceed `room` bytes.
     fn fetch(
         &mut self,
         population: &Population,
         state: &mut State,
         tuple: &Tuple,
-        fetch: Fetch,
+        fetch: FetchKind,
         room: usize,
     ) -> Result<Vec<TupleId>, StateFull>;
 
@@ -56,51 +63,51 @@ pub(crate) trait Partition: std::any::Any + std::fmt::Debug + Send + Sync {
     fn may_defer(&self, tuple: &Tuple, values: &Values) -> bool;
 
     /// Stores an absence that has fired ahead of the watermark, unless an earlier batch has done so.
-    fn store_absence(&mut self, population: &Population, absence: &ReportedAbsence, found: &Found);
+    fn store_absence(&mut self, population: &Population, absence: &ReportedAbsence, found: &QueryResult);
 
     /// The stored absences of the keys that were fetched since the last call.
     fn take_absences(&mut self) -> Vec<ReportedAbsence>;
 
-    /// Whether this bucket may have to decide a left witness of `NEXT` or of an absence, given by its key and tuple.
+    /// Whether this bucket may have to decide a `NEXT` or an absence for a left tuple and one of its keys.
     fn may_decide(&self, key: &[ValueId], values: &Values, left: &Tuple) -> bool;
 
-    /// The shortest window that may still be open for a left witness with this timestamp.
-    fn shortest_open(&self, set: StreamSetId, time: i64) -> i64;
+    /// For a left tuple with this timestamp, the shortest window that earlier batches have not fired.
+    fn shortest_open_window(&self, set: StreamSetId, time: i64) -> i64;
 
-    /// Whether this bucket reports what is due at a time for a query and a key, or for the chains that go on with the
-    /// query. Without a key, the question is whether the query is undecided.
+    /// Whether this bucket reports the result that is due for a key. `member` is the query, and whether the result
+    /// continues a chain. Without a key, the result is that the query is undecided.
     fn decides(&self, member: (QueryId, bool), key: Option<&[ValueId]>, values: &Values, due: i64) -> bool;
 
-    /// Whether the key of a total, as one whole value, belongs to this bucket.
-    fn has_total(&self, key: &str) -> bool;
+    /// `key` has all key values of a total, as one verbatim value.
+    fn owns_total(&self, key: &str) -> bool;
 
-    /// Whether a tuple was stored by a release that kept one for each threshold.
+    /// Whether a tuple comes from a release that stored a separate tuple for each threshold.
     fn is_upgraded(&self, tuple: &Tuple) -> bool;
 
-    /// Whether a timestamp of such a key is judged in this batch.
-    fn judges_total(&self, set: StreamSetId, key: &str, time: i64) -> bool;
+    /// Whether this batch evaluates the total of `key` at `time`.
+    fn evaluates_total(&self, set: StreamSetId, key: &str, time: i64) -> bool;
 
-    /// The last watermark at which a stream needs a tuple to derive deadlines again.
-    fn timed_until(&self, tuple: &Tuple) -> Option<i64>;
+    /// The last watermark at which a later batch needs the tuple to derive its deadlines again.
+    fn needed_for_deadlines_until(&self, tuple: &Tuple) -> Option<i64>;
 
-    /// Whether time has fired something with this id in an earlier batch.
-    fn has_told(&self, id: &[u8; 16]) -> bool;
+    /// Whether a timer of an earlier batch has emitted the result with this id.
+    fn was_emitted(&self, id: &[u8; 16]) -> bool;
 
-    /// Remembers, up to a watermark of a stream set, that something with this id has fired.
-    fn tell(&mut self, id: [u8; 16], set: StreamSetId, until: i64);
+    /// Remembers an emitted id until the watermark of `set` passes `until`.
+    fn record_emitted(&mut self, id: [u8; 16], set: StreamSetId, until: i64);
 
-    /// Whether a pair that is due becomes a tuple of a source for the first time.
-    fn is_new_link(&mut self, source: SourceId, pair: &Found, set: StreamSetId, due: i64) -> bool;
+    /// Whether a due pair of `NEXT` continues its chain for the first time. If so, the pair is recorded as emitted.
+    fn is_new_partial_match(&mut self, source: SourceId, pair: &QueryResult, set: StreamSetId, due: i64) -> bool;
 
-    /// Whether this bucket keeps the quiet period of a query with these keys, given as one whole value.
-    fn has_quiet_key(&self, query: QueryId, values: &str) -> bool;
+    /// `values` has the keys of a quiet period, as one verbatim value.
+    fn owns_quiet_key(&self, query: QueryId, values: &str) -> bool;
 
-    /// The results that earlier batches have stored for the key of a quiet period; none if they were given before.
+    /// Returns the encoded results that earlier batches have stored for a quiet key, on the first call for that key.
     fn stored_results(&mut self, key: u64) -> Vec<Vec<u8>>;
 
-    /// Whether earlier batches have fired what is due at a time, or at least the notification with this id.
+    /// Whether earlier batches have fired everything that is due at `due`, or at least the notification with this id.
     fn has_fired(&self, id: &[u8; 16], set: StreamSetId, due: i64) -> bool;
 
-    /// Whether a tuple is below the floors of all its keys.
-    fn is_settled(&self, tuple: &Tuple, values: &Values) -> bool;
+    /// Whether a loaded tuple is known to wait for nothing under any of its keys (`buckets/floors.rs`).
+    fn is_below_floors(&self, tuple: &Tuple, values: &Values) -> bool;
 }

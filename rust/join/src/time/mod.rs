@@ -1,9 +1,61 @@
-//! Event time: reading timestamps, the watermark of each stream set, and the timers that wait for a watermark.
+//! Event time, and all bookkeeping of slow or failing inputs. `docs/guides/time.md` states the rules for users.
+//!
+//! A deadline must not fire while a document that could change its result is still unread. Three mechanisms see to
+//! that:
+//!
+//! - A *hold* keeps a watermark at the progress of an input that is behind (`watermarks.rs`). It serves all operators,
+//!   and ends on a timeout or when the state is full.
+//! - A *frontier* keeps an absence from firing until the inputs of its replies are read past its deadline
+//!   (`frontiers.rs`), even after a hold has ended.
+//! - A *pause* is an outage that does not count towards the window of an absence (`pauses.rs`).
+//!
+//! # Why time works as it does
+//!
+//! - An advance counts from the largest timestamp. If it went to the wall-clock time, a replay of old documents or an
+//!   outage would fire all deadlines.
+//! - A deadline that opens behind an earlier advance waits for the next advance or the watermark, so an order and its
+//!   shipment that were delayed together give no false absence.
+//! - A total notifies only after time has passed the crossing, so the order of documents with equal timestamps does not
+//!   matter.
+//! - Where a runner has a clock, other streams fire no deadline, since their timestamps say nothing of a join's own
+//!   streams.
+//! - A document counts as late if it has nodes for a block's shared pattern. An exact test would have to visit every
+//!   query of that pattern.
+//! - A derived document of a dated stream is late if an ended hold has delayed it. With a later timestamp, it would
+//!   give false pairs that look certain.
+//! - If the deadlines of one stream set feed another, the buckets on the executors share one time. Otherwise an open
+//!   deadline would have to hold the watermark of its readers, on which the buckets could not agree.
+//! - A plain window keeps the paper's rule that a partner is strictly later, so existing queries keep their answers.
+//! - A Spark stream does not apply `hold_timeout`, because a failing input stops the whole query. If the backlog of an
+//!   input is unknown, stream sets have no clocks of their own, since an idle one may have documents in that backlog.
+//! - A full bucket on Spark's executors ends no hold, since the buckets must agree on the watermarks.
+//! - The service reports progress in event time, because the wall-clock time of the last poll would not hold a stream
+//!   whose timestamps are old.
+//! - A site's report has a time for each publishing site, and the reader takes the minimum: a minimum at the sender
+//!   would never advance in a cycle of links. A silent neighbour leaves the watermark unchanged, because its last
+//!   report is wall-clock time, which would not hold a replay of old documents.
+//!
+//! # Rejected alternatives
+//!
+//! - Moving the watermark by the wall clock would make the whole backlog late after an outage.
+//! - With one watermark for all streams, a stream with old timestamps is late because of streams that its joins do not
+//!   read. Holding that watermark at the slowest input would let one broken feed stop all joins.
+//! - After downtime, an undated reply may arrive before its request. Counting that reply would lose a real absence
+//!   where keys are reused, so the absence is reported, and marked as uncertain.
+//! - Reporting early and retracting later does not work for a mail or a webhook that has been sent.
+//! - A state machine and a timer for each subscription would make the cost grow with the number of subscriptions,
+//!   instead of the number of distinct patterns.
+//! - A join with only a `WHERE` condition would have no key by which to index or partition its state.
 
+pub(crate) mod frontiers;
+pub mod holds;
+pub mod pauses;
 mod queues;
-pub mod timers;
-mod timestamps;
+pub(crate) mod timers;
+pub(crate) mod timestamps;
 pub mod watermarks;
 
-pub(crate) use queues::Queues;
-pub use timestamps::{Clocks, MOMENTS, duration, written};
+pub(crate) use queues::StreamSetQueues;
+pub(crate) use sardonyx_document::timestamps::MOMENTS;
+pub(crate) use timestamps::format_duration;
+pub use timestamps::{TimestampPaths, format_timestamp};

@@ -1,60 +1,62 @@
-//! Ordered queues, of which each stream set has its own.
+//! A priority queue for each stream set.
+//!
+//! Stream sets have separate watermarks, so anything that fires or expires with a watermark needs a separate order for
+//! each set.
 
-use crate::plan::stream_sets::StreamSetId;
+use crate::plan::streams::stream_sets::StreamSetId;
 use foldhash::fast::FixedState;
 use hashbrown::HashMap;
 use std::collections::BTreeSet;
 
-/// A sorted queue of distinct items for each stream set.
+/// A sorted set of items for each stream set. Items usually start with a time, so the first item is due next.
 #[derive(Debug)]
-pub struct Queues<T> {
+pub(crate) struct StreamSetQueues<T> {
     /// A queue stays when it becomes empty, since the next item usually follows at once.
     by_set: HashMap<StreamSetId, BTreeSet<T>, FixedState>,
     count: usize,
 }
 
-impl<T> Default for Queues<T> {
-    fn default() -> Queues<T> {
-        Queues { by_set: HashMap::default(), count: 0 }
+impl<T> Default for StreamSetQueues<T> {
+    fn default() -> StreamSetQueues<T> {
+        StreamSetQueues { by_set: HashMap::default(), count: 0 }
     }
 }
 
-impl<T: Ord + Copy> Queues<T> {
-    pub fn insert(&mut self, set: StreamSetId, item: T) {
+impl<T: Ord + Copy> StreamSetQueues<T> {
+    pub(crate) fn insert(&mut self, set: StreamSetId, item: T) {
         self.count += usize::from(self.by_set.entry(set).or_default().insert(item));
     }
 
-    /// Returns whether the item was there.
-    pub fn remove(&mut self, set: StreamSetId, item: T) -> bool {
+    /// Returns whether the item was present.
+    pub(crate) fn remove(&mut self, set: StreamSetId, item: T) -> bool {
         let is_removed = self.by_set.get_mut(&set).is_some_and(|queue| queue.remove(&item));
         self.count -= usize::from(is_removed);
         is_removed
     }
 
-    /// The smallest item of a stream set.
-    pub fn first(&self, set: StreamSetId) -> Option<T> {
-        self.of(set)?.first().copied()
+    pub(crate) fn first(&self, set: StreamSetId) -> Option<T> {
+        self.queue(set)?.first().copied()
     }
 
-    /// The queue of a stream set.
-    pub fn of(&self, set: StreamSetId) -> Option<&BTreeSet<T>> {
+    /// May return `None` instead of an empty queue.
+    pub(crate) fn queue(&self, set: StreamSetId) -> Option<&BTreeSet<T>> {
         if self.count == 0 { None } else { self.by_set.get(&set) }
     }
 
-    /// All queues, by ascending id.
-    pub fn iter(&self) -> impl Iterator<Item = (StreamSetId, &BTreeSet<T>)> {
-        let mut all: Vec<_> = self.by_set.iter().map(|(set, queue)| (*set, queue)).collect();
-        all.sort_unstable_by_key(|(set, _)| *set);
-        all.into_iter()
+    /// Returns the queues by ascending id, so that results do not depend on the hash order.
+    pub(crate) fn iter(&self) -> impl Iterator<Item = (StreamSetId, &BTreeSet<T>)> {
+        let mut queues: Vec<_> = self.by_set.iter().map(|(set, queue)| (*set, queue)).collect();
+        queues.sort_unstable_by_key(|(set, _)| *set);
+        queues.into_iter()
     }
 
-    /// How many items all queues have.
-    pub fn count(&self) -> usize {
+    /// The number of items in all queues.
+    pub(crate) fn count(&self) -> usize {
         self.count
     }
 
     /// Frees the empty queues.
-    pub fn shrink(&mut self) {
+    pub(crate) fn shrink(&mut self) {
         self.by_set.retain(|_, queue| !queue.is_empty());
     }
 }

@@ -1,81 +1,85 @@
-//! The timers of a state: everything that waits for time to pass, in the order in which it fires.
+//! Event-time timers: everything that waits for time to pass, in the order in which it fires.
+//!
+//! Operators set timers, and `engine/firing.rs` fires them. At one due time, the pairs of `NEXT` fire first, then
+//! absences and totals, and quiet periods last.
 
-use super::queues::Queues;
-use crate::plan::stream_sets::StreamSetId;
+use super::queues::StreamSetQueues;
+use crate::plan::streams::stream_sets::StreamSetId;
 use std::collections::BTreeSet;
 
-/// The highest bit of [`Timer::order`] and of [`Timer::task`].
-const FLAG: u32 = 1 << 31;
-/// The [`Timer::order`] of [`Task::Quiet`], and of no other task.
-const LAST: u32 = u32::MAX;
+const HIGH_BIT: u32 = 1 << 31;
+const QUIET_ORDER: u32 = u32::MAX;
 
-/// What a timer wakes.
+/// The work to do when a timer fires.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Task {
-    /// The watch with this number, for a `NEXT` pair.
+pub(crate) enum TimerTask {
+    /// Reports the `NEXT` pairs of the watch with this id.
     Next(u32),
-    /// The watch with this number, for an absence.
+    /// Reports the absences of the watch with this id.
     Absence(u32),
-    /// A total.
+    /// Evaluates the series with this id.
     Total(u32),
-    /// All notifications that quiet periods hold at the due time. It fires after the other timers of that time.
+    /// Releases all notifications that quiet periods hold at the due time.
     Quiet,
 }
 
-/// A task and its due time. There may be millions, so a timer is packed into 16 bytes.
+/// A task and its due time. There may be millions, so a timer is packed into 16 bytes. The derived order is the firing
+/// order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Timer {
-    /// The due time, in microseconds.
-    pub due: i64,
-    /// Orders the timers of one due time. [`FLAG`] is set unless the task is [`Task::Next`].
+pub(crate) struct Timer {
+    pub(crate) due: i64,
+    /// Orders the timers of one due time. The high bit is clear only for [`TimerTask::Next`].
     order: u32,
-    /// The number of the task. [`FLAG`] is set for [`Task::Total`].
+    /// The id of a watch or, with the high bit set, of a series.
     task: u32,
 }
 
 impl Timer {
-    /// A timer. `tie` orders those of one due time, and must be the same after a restart, unlike the task's number.
-    pub fn new(due: i64, task: Task, tie: u32) -> Timer {
+    /// `tie_breaker` orders the timers of one due time. Unlike the task's id, it must be the same after a restart.
+    pub(crate) fn new(due: i64, task: TimerTask, tie_breaker: u32) -> Timer {
         match task {
-            Task::Next(number) => Timer { due, order: tie & !FLAG, task: number },
-            Task::Absence(number) => Timer { due, order: (tie | FLAG).min(LAST - 1), task: number },
-            Task::Total(number) => Timer { due, order: (tie | FLAG).min(LAST - 1), task: number | FLAG },
-            Task::Quiet => Timer { due, order: LAST, task: FLAG },
+            TimerTask::Next(number) => Timer { due, order: tie_breaker & !HIGH_BIT, task: number },
+            TimerTask::Absence(number) => {
+                Timer { due, order: (tie_breaker | HIGH_BIT).min(QUIET_ORDER - 1), task: number }
+            }
+            TimerTask::Total(number) => {
+                Timer { due, order: (tie_breaker | HIGH_BIT).min(QUIET_ORDER - 1), task: number | HIGH_BIT }
+            }
+            TimerTask::Quiet => Timer { due, order: QUIET_ORDER, task: HIGH_BIT },
         }
     }
 
-    /// What the timer wakes.
-    pub fn task(self) -> Task {
-        match (self.order & FLAG, self.task & FLAG) {
-            (0, _) => Task::Next(self.task),
-            (_, 0) => Task::Absence(self.task),
-            _ if self.order == LAST => Task::Quiet,
-            _ => Task::Total(self.task & !FLAG),
+    pub(crate) fn task(self) -> TimerTask {
+        match (self.order & HIGH_BIT, self.task & HIGH_BIT) {
+            (0, _) => TimerTask::Next(self.task),
+            (_, 0) => TimerTask::Absence(self.task),
+            _ if self.order == QUIET_ORDER => TimerTask::Quiet,
+            _ => TimerTask::Total(self.task & !HIGH_BIT),
         }
     }
 }
 
-/// How far time passes.
+/// The time up to which timers fire.
 #[derive(Clone, Copy, Debug)]
-pub enum Until {
-    /// The watermark is about to move here: all that is due before it fires, and the `NEXT` pairs that are due at it.
+pub(crate) enum FiringLimit {
+    /// The watermark is about to move here. Earlier timers fire, and so do `NEXT` timers at exactly this time, since no
+    /// nearer partner can arrive.
     Watermark(i64),
-    /// All that is due before this time fires.
+    /// Only earlier timers fire.
     Advance(i64),
 }
 
-impl Until {
-    /// The time.
-    pub fn time(self) -> i64 {
-        let (Until::Watermark(time) | Until::Advance(time)) = self;
+impl FiringLimit {
+    pub(crate) fn time(self) -> i64 {
+        let (FiringLimit::Watermark(time) | FiringLimit::Advance(time)) = self;
         time
     }
 
     /// Whether a timer fires. If it does, so do all timers before it.
-    pub fn fires(self, timer: Timer) -> bool {
+    pub(crate) fn fires(self, timer: Timer) -> bool {
         match self {
-            Until::Watermark(time) => timer.due < time || (timer.due == time && timer.order & FLAG == 0),
-            Until::Advance(time) => timer.due < time,
+            FiringLimit::Watermark(time) => timer.due < time || (timer.due == time && timer.order & HIGH_BIT == 0),
+            FiringLimit::Advance(time) => timer.due < time,
         }
     }
 }
@@ -83,17 +87,16 @@ impl Until {
 /// What a timer takes in a B-tree whose nodes are half full.
 pub(crate) const TIMER_BYTES: usize = 2 * size_of::<Timer>();
 
-/// The timers of each stream set, earliest first.
+/// The timers of each stream set. Setting a timer twice has no effect.
 #[derive(Debug, Default)]
-pub struct Timers {
-    queues: Queues<Timer>,
-    /// The first timer of each queue.
+pub(crate) struct Timers {
+    queues: StreamSetQueues<Timer>,
+    /// The first timer of each queue, for finding the earliest timer of all.
     heads: BTreeSet<(Timer, StreamSetId)>,
 }
 
 impl Timers {
-    /// Sets a timer.
-    pub fn insert(&mut self, set: StreamSetId, timer: Timer) {
+    pub(crate) fn insert(&mut self, set: StreamSetId, timer: Timer) {
         let head = self.queues.first(set);
         self.queues.insert(set, timer);
         if head.is_none_or(|head| timer < head) {
@@ -102,52 +105,46 @@ impl Timers {
         }
     }
 
-    /// Cancels a timer.
-    pub fn remove(&mut self, set: StreamSetId, timer: Timer) {
+    pub(crate) fn remove(&mut self, set: StreamSetId, timer: Timer) {
         if self.queues.remove(set, timer) && self.heads.remove(&(timer, set)) {
             self.heads.extend(self.queues.first(set).map(|head| (head, set)));
         }
     }
 
-    /// How many timers are set.
-    pub fn count(&self) -> usize {
+    pub(crate) fn count(&self) -> usize {
         self.queues.count()
     }
 
     /// The first timer of each stream set, earliest first.
-    pub fn heads(&self) -> impl Iterator<Item = (Timer, StreamSetId)> {
+    pub(crate) fn heads(&self) -> impl Iterator<Item = (Timer, StreamSetId)> {
         self.heads.iter().copied()
     }
 
-    /// The earliest timer of all.
-    pub fn first(&self) -> Option<Timer> {
+    pub(crate) fn first(&self) -> Option<Timer> {
         self.heads.first().map(|(timer, _)| *timer)
     }
 
-    /// The earliest timer of a stream set.
-    pub fn first_of(&self, set: StreamSetId) -> Option<Timer> {
+    pub(crate) fn first_of(&self, set: StreamSetId) -> Option<Timer> {
         self.queues.first(set)
     }
 
-    /// The timers of a stream set, earliest first.
-    pub fn of(&self, set: StreamSetId) -> impl Iterator<Item = Timer> {
-        self.queues.of(set).into_iter().flatten().copied()
+    pub(crate) fn iter_set(&self, set: StreamSetId) -> impl Iterator<Item = Timer> {
+        self.queues.queue(set).into_iter().flatten().copied()
     }
 
-    /// All timers, by stream set.
-    pub fn iter(&self) -> impl Iterator<Item = (StreamSetId, Timer)> {
+    pub(crate) fn iter(&self) -> impl Iterator<Item = (StreamSetId, Timer)> {
         self.queues.iter().flat_map(|(set, queue)| queue.iter().map(move |timer| (set, *timer)))
     }
 
-    /// The timers that are due from one time on, and before another, by stream set.
+    /// Returns the timers that are due in `from..to`, by stream set.
     pub(crate) fn within(&self, from: i64, to: i64) -> impl Iterator<Item = (StreamSetId, Timer)> {
         let [from, to] = [from, to.max(from)].map(|due| Timer { due, order: 0, task: 0 });
         self.queues.iter().flat_map(move |(set, queue)| queue.range(from..to).map(move |timer| (set, *timer)))
     }
 
-    /// The first timer of a stream set that differs from a timer only in its task. That timer need not be set.
+    /// Returns the first timer with the same due time and order as `timer`, which need not be set itself.
     pub(crate) fn first_tie(&self, set: StreamSetId, timer: Timer) -> Option<Timer> {
-        self.queues.of(set)?.range(Timer { task: 0, ..timer }..=Timer { task: u32::MAX, ..timer }).next().copied()
+        self.queues.queue(set)?.range(Timer { task: 0, ..timer }..=Timer { task: u32::MAX, ..timer }).next().copied()
     }
 
     /// Frees the queues of the stream sets that have no timer.

@@ -1,6 +1,4 @@
-//! Timestamps of documents, in microseconds of UTC.
-
-pub use sardonyx_document::timestamps::MOMENTS;
+//! Reads timestamps from documents, and formats times for messages. A timestamp counts microseconds since 1970 in UTC.
 
 use chrono::{DateTime, SecondsFormat};
 use sardonyx_document::Document;
@@ -12,59 +10,64 @@ use sardonyx_query::syntax::xpath::error::XPathError;
 use sardonyx_query::syntax::xpath::parser::{Parser, QueryLimits, StaticContext};
 use std::collections::BTreeMap;
 
-/// How much of a text that is no timestamp an error repeats.
+/// The number of characters of an unreadable timestamp that an error message quotes.
 const SHOWN_CHARACTERS: usize = 100;
 
-/// Where the documents of streams say when they happened.
+/// The setting `timestamps`: for each stream, the XPath expression that finds the event time in a document.
 #[derive(Debug, Default)]
-pub struct Clocks {
+pub struct TimestampPaths {
     symbols: Symbols,
-    by_stream: BTreeMap<Box<str>, Clock>,
+    by_stream: BTreeMap<Box<str>, TimestampPath>,
 }
 
 #[derive(Debug)]
-struct Clock {
+struct TimestampPath {
     text: Box<str>,
     cells: Box<[Cell]>,
     root: ExprId,
     constants: Box<[Constant]>,
 }
 
-impl Clocks {
-    /// Declares a stream's expression; its string value is the timestamp.
+impl TimestampPaths {
+    /// Sets the expression of a stream. Its string value is the timestamp.
     ///
     /// # Errors
-    /// If it is no XPath 1.0 expression.
+    /// If the text is not an XPath 1.0 expression.
     pub fn declare(&mut self, stream: &str, text: &str, namespaces: &[(&str, &str)]) -> Result<(), XPathError> {
         let mut parser = Parser::default();
         let context = StaticContext { namespaces, ignore_namespaces: false, limits: QueryLimits::default() };
         let parsed = parser.parse(text, &context, &mut self.symbols)?;
-        let clock = Clock {
+        let path = TimestampPath {
             text: text.into(),
             cells: parsed.cells().into(),
             root: parsed.root,
             constants: parsed.constants().into(),
         };
-        self.by_stream.insert(stream.into(), clock);
+        self.by_stream.insert(stream.into(), path);
         Ok(())
     }
 
-    /// The timestamp of a document by its stream's declaration; None if there is none.
+    /// Returns the timestamp of a document, or `None` if its stream has no expression.
     ///
     /// # Errors
-    /// What is wrong with what the expression gives.
-    pub fn read(&self, document: &Document, stream: Option<&str>, cost_limit: u64) -> Option<Result<i64, String>> {
-        let clock = self.by_stream.get(stream?)?;
+    /// A message for the user, if the expression fails or its value is not a timestamp.
+    pub(crate) fn read(
+        &self,
+        document: &Document,
+        stream: Option<&str>,
+        cost_limit: u64,
+    ) -> Option<Result<i64, String>> {
+        let path = self.by_stream.get(stream?)?;
         let symbols = DocumentSymbols::new(document, &self.symbols);
         let mut evaluator = Evaluator::new(document, &symbols, cost_limit);
-        let constants: Vec<ConstantRef<'_>> = clock.constants.iter().map(Constant::as_ref).collect();
-        let query = Query { cells: &clock.cells, root: clock.root };
+        let constants: Vec<ConstantRef<'_>> = path.constants.iter().map(Constant::as_ref).collect();
+        let query = Query { cells: &path.cells, root: path.root };
         Some(match evaluator.value(query, &constants, NodeRef::ROOT) {
             Ok(value) => {
                 let text = evaluator.to_text(&value);
                 parse_timestamp(&text).map_err(|error| {
                     let shown: String = text.chars().take(SHOWN_CHARACTERS).collect();
-                    format!("{} gives {shown:?}, which {error}", clock.text)
+                    format!("{} gives {shown:?}, which {error}", path.text)
                 })
             }
             Err(error) => Err(error.to_string()),
@@ -72,16 +75,16 @@ impl Clocks {
     }
 }
 
-/// A timestamp as people read it.
-pub fn written(time: i64) -> String {
+/// Formats a timestamp as RFC 3339, or as an offset from 1970 if it is out of range.
+pub fn format_timestamp(time: i64) -> String {
     match DateTime::from_timestamp_micros(time) {
         Some(moment) => moment.to_rfc3339_opts(SecondsFormat::AutoSi, true),
-        None => format!("1970 + {}", duration(time)),
+        None => format!("1970 + {}", format_duration(time)),
     }
 }
 
-/// Microseconds as people read them: `1 h 30 min`.
-pub fn duration(time: i64) -> String {
+/// Formats microseconds, as in `1 h 30 min`.
+pub(crate) fn format_duration(time: i64) -> String {
     const UNITS: [(&str, u64); 6] =
         [("d", 86_400_000_000), ("h", 3_600_000_000), ("min", 60_000_000), ("s", 1_000_000), ("ms", 1_000), ("us", 1)];
     let mut rest = time.unsigned_abs();
@@ -98,6 +101,18 @@ pub fn duration(time: i64) -> String {
     format!("{}{}", if time < 0 { "-" } else { "" }, parts.join(" "))
 }
 
+/// Returns the timestamp with which a document is joined, and the time to which it raises its stream's clock. `clock`
+/// is the largest timestamp so far.
+pub(crate) fn effective_times(clock: Option<i64>, time: i64, arrival: i64) -> (i64, i64) {
+    if time == arrival {
+        // An undated document follows all documents so far, and so is not late just because another thread was quicker.
+        let time = time.max(clock.map_or(time, |clock| clock + 1));
+        return (time, time);
+    }
+    // A timestamp in the future must not make present documents late.
+    (time, time.min(arrival))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -111,7 +126,7 @@ mod tests {
             (-5_400_000_001, "-1 h 30 min 1 us"),
             (2_500_000, "2 s 500 ms"),
         ] {
-            assert_eq!(duration(time), text);
+            assert_eq!(format_duration(time), text);
         }
     }
 }

@@ -20,7 +20,7 @@ use sardonyx_document::{Document, Locator, Parsed, Source};
 use sardonyx_index::Snapshot;
 use sardonyx_index::budget::Budget;
 use sardonyx_index::matcher::{DocumentInput, Failure, Matches, SizeLimit, process_documents, process_first_documents};
-use sardonyx_join::engine::session::{Extract, Session};
+use sardonyx_join::engine::session::{Extraction, Session};
 use sardonyx_query::eval::{Evaluator, NodeRef, Value};
 use sardonyx_query::ir::symbols::DocumentSymbols;
 use sardonyx_transform::Transformer as _;
@@ -63,11 +63,11 @@ pub(crate) struct Also<'a> {
 
 /// What is found out about a document of a batch: matches, results of transformations, the targets that want it, its
 /// fields, what joins need of it, and its unreadable values.
-type Found = (Matches, Vec<Transformed>, Option<Matches>, Option<Record>, Option<Extract>, Option<Box<Findings>>);
+type Found = (Matches, Vec<Transformed>, Option<Matches>, Option<Record>, Option<Extraction>, Option<Box<Findings>>);
 
 /// The tables of a batch, how many rows they cover, what joins need of each readable document, with its row, and the
 /// documents with unreadable values.
-type Matched = (Vec<RecordBatch>, usize, Vec<(u32, Extract)>, Vec<Reported>);
+type Matched = (Vec<RecordBatch>, usize, Vec<(u32, Extraction)>, Vec<Reported>);
 
 /// Matches, errors, and trees with their rows.
 type Routed = (RecordBatch, RecordBatch, Vec<(u32, Parsed)>);
@@ -318,7 +318,7 @@ impl Index {
             },
             |(worker, transformers, router, reader, joiner, _)| {
                 if let Some(own) = joiner {
-                    view.joins.give_back(own);
+                    view.joins.return_worker(own);
                 }
                 if let Some((fields, own)) = fields.zip(reader) {
                     fields.give_back(own);

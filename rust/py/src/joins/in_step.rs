@@ -18,9 +18,9 @@ use sardonyx_document::Parsed;
 use sardonyx_index::matcher::{DocumentInput, process_document};
 use sardonyx_join::Population;
 use sardonyx_join::engine::outcome::Outcome;
-use sardonyx_join::engine::publish::Wanted;
-use sardonyx_join::engine::session::{Given, How, TakenApart, Unreadable};
-use sardonyx_join::extract::alike::SharedWitnesses;
+use sardonyx_join::engine::publish::OutputOptions;
+use sardonyx_join::engine::session::{BatchOptions, ExtractedBatch, ExtractionError, InputDocument};
+use sardonyx_join::extract::shared_witnesses::SharedWitnesses;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -33,18 +33,21 @@ fn size_of_notifications(outcome: &Outcome) -> usize {
 fn join_one(
     state: &JoinState,
     index: &Index,
-    given: &Given<'_>,
+    given: &InputDocument<'_>,
     shared: &mut SharedWitnesses,
-) -> (Vec<(u32, Unreadable)>, Outcome) {
+) -> (Vec<(u32, ExtractionError)>, Outcome) {
     let take_apart = |population: &Arc<Population>| {
         let extract = process_document(&given.input, index.document_limits(), |document| {
             state.session.extract_shared(population, document, given.input.stream, shared)
         });
-        let mut taken = TakenApart::default();
+        let mut taken = ExtractedBatch::default();
         taken.add(population, given, extract);
-        (taken.messages, taken.unreadable)
+        (taken.documents, taken.unreadable)
     };
-    let how = How { together: false, wanted: Wanted { counts_only: false, output_bytes: index.output_bytes() } };
+    let how = BatchOptions {
+        together: false,
+        output: OutputOptions { counts_only: false, output_bytes: index.output_bytes() },
+    };
     let (_, unreadable, outcome) = state.session.publish(|| index.subscriptions().joins().snapshot(), take_apart, how);
     (unreadable, outcome)
 }
@@ -88,7 +91,7 @@ pub(crate) fn join_in_step<'py>(
                 let (_, all, errors) = found
                     .entry(*reader)
                     .or_insert_with(|| (index.subscriptions().view(), Outcome::default(), ErrorTable::default()));
-                let (unreadable, outcome) = join_one(state, index, &Given { input, ..given }, &mut shared);
+                let (unreadable, outcome) = join_one(state, index, &InputDocument { input, ..given }, &mut shared);
                 add_unreadable(unreadable, errors);
                 size += size_of_notifications(&outcome);
                 needs_follow_up |=

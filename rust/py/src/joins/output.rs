@@ -12,8 +12,8 @@ use pyo3::prelude::*;
 use pyo3::sync::PyOnceLock;
 use pyo3::types::PyDict;
 use sardonyx_join::engine::outcome::{Outcome, Warning};
-use sardonyx_join::engine::results::{Kind, hexadecimal};
-use sardonyx_join::state::found::Uncertainty;
+use sardonyx_join::state::results::notification::{NotificationKind, hexadecimal};
+use sardonyx_join::state::results::query_result::Uncertainty;
 use std::collections::HashMap;
 use std::sync::Arc;
 
@@ -99,11 +99,12 @@ fn notification_table(outcome: &Outcome) -> Result<RecordBatch, ArrowError> {
     }
     let results = DictionaryArray::<UInt32Type>::try_new(keys.finish(), Arc::new(texts.finish()))?;
     let kinds = StringArray::from_iter_values(all().map(|one| one.kind.name()));
-    let due: Int64Array = all().map(|one| (one.kind != Kind::Match).then_some(one.time)).collect();
+    let due: Int64Array = all().map(|one| (one.kind != NotificationKind::Match).then_some(one.time)).collect();
     let mut values = ListBuilder::with_capacity(StringBuilder::with_capacity(0, 0), count);
     all().for_each(|one| {
         values.append_option(
-            (one.kind != Kind::Match || !one.key.is_empty()).then_some(one.key.iter().map(Option::as_deref)),
+            (one.kind != NotificationKind::Match || !one.key.is_empty())
+                .then_some(one.key.iter().map(Option::as_deref)),
         )
     });
     let uncertainties: StringArray = all().map(|one| one.uncertainty.map(Uncertainty::name)).collect();

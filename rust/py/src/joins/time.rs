@@ -6,9 +6,9 @@ use crate::index::{Index, View};
 use crate::matches::ErrorTable;
 use pyo3::prelude::*;
 use pyo3::types::PyDict;
-use sardonyx_join::engine::passing::{Passing, Reach};
-use sardonyx_join::engine::publish::Wanted;
-use sardonyx_join::time::watermarks::Progress;
+use sardonyx_join::engine::firing::{FiringScope, TimerRun};
+use sardonyx_join::engine::publish::OutputOptions;
+use sardonyx_join::time::holds::Progress;
 use std::sync::Arc;
 
 /// How many things a subscription waits for, and of the first ones the document ids and the due time.
@@ -40,12 +40,12 @@ impl JoinState {
         &self,
         py: Python<'py>,
         index: &Index,
-        reach: Reach<'_>,
+        reach: FiringScope<'_>,
         now: i64,
         limit: usize,
     ) -> PyResult<Bound<'py, PyDict>> {
-        let wanted = Wanted { counts_only: false, output_bytes: index.output_bytes() };
-        let passing = Passing { reach, number: 0, now, limit, wanted };
+        let wanted = OutputOptions { counts_only: false, output_bytes: index.output_bytes() };
+        let passing = TimerRun { scope: reach, number: 0, now, limit, output: wanted };
         let (view, tables) = work(py, || {
             let (view, outcome) = self.session.advance(|| index.subscriptions().view(), passing);
             Ok((view, outcome_tables(outcome, ErrorTable::default())?))

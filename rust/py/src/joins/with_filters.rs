@@ -8,7 +8,7 @@ use crate::matches::ErrorTable;
 use arrow_array::RecordBatch;
 use pyo3::prelude::*;
 use sardonyx_core::subscriptions::View;
-use sardonyx_join::engine::session::{How, TakenApart};
+use sardonyx_join::engine::session::{BatchOptions, ExtractedBatch};
 
 /// The arguments `matcher`, `sharing` and `routing` of `Index.match_batch`.
 #[derive(FromPyObject)]
@@ -22,7 +22,7 @@ impl JoinState {
         index: &Index,
         columns: &Columns,
         threads: usize,
-        how: How,
+        how: BatchOptions,
         Matching(matcher, sharing, routing): &Matching,
     ) -> Result<(Published, Vec<RecordBatch>), Failed> {
         let matcher = Matcher::named(matcher)?;
@@ -32,13 +32,14 @@ impl JoinState {
         let given = columns.given_of(&rows, None)?;
         let take_apart = |view: &View| match index.match_inputs(view, &rows, threads, matcher, *sharing, also, None) {
             Ok((tables, _, extracts, _)) => {
-                let mut taken = TakenApart { messages: Vec::with_capacity(extracts.len()), unreadable: Vec::new() };
+                let mut taken =
+                    ExtractedBatch { documents: Vec::with_capacity(extracts.len()), unreadable: Vec::new() };
                 for (number, extract) in extracts {
                     if let Some(given) = &given[number as usize] {
                         taken.add(&view.joins, given, Ok(extract));
                     }
                 }
-                (taken.messages, Ok((tables, taken.unreadable)))
+                (taken.documents, Ok((tables, taken.unreadable)))
             }
             Err(failed) => (Vec::new(), Err(failed)),
         };

@@ -121,7 +121,7 @@ impl Subscriptions {
         if !plans.is_empty() {
             self.transformations = Transformations::of(Plans::restored(self.compiling.clone(), plans));
         }
-        joins.settle();
+        joins.finish_edits();
         self.joins = sardonyx_join::Joins::new(joins.with_limits(self.compiling.limits));
         Ok(())
     }

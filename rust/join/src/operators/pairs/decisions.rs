@@ -1,173 +1,179 @@
-//! What is decided once for each set of edges that hold between two tuples, instead of for each pair of tuples.
+//! Caches the queries that each set of edges satisfies, so that a pair of tuples costs one lookup.
 //!
-//! Which queries two tuples satisfy depends on the edges that hold between them, and on which pattern nodes have several
-//! nodes in them: their *classes*. Both repeat from pair to pair, so that hundreds of thousands of queries are decided
-//! by a look-up. (The paper evaluates a relational query for each template; this goes further, and any template will do.)
+//! Apart from windows and constants, the queries of a pair depend only on the edges that hold between its tuples, and
+//! on the *classes* of the tuples, which say where variables bind several nodes. Both recur from pair to pair, even
+//! with hundreds of thousands of queries. Hong et al. (section 4.4) evaluate one relational query for each template
+//! instead, whose cost grows with the number of templates.
 
-use super::conditions::ConditionIndex;
-use crate::plan::bounds::BoundIndex;
-use crate::plan::changes::{Changed, Stamp};
+use super::condition_index::ConditionIndex;
 use crate::plan::parts::{EdgeId, QueryId};
+use crate::plan::patterns::bounds::BoundIndex;
 use crate::plan::population::Population;
-use crate::plan::query::{LATER, Query, QueryKey};
-use crate::state::classes::{ClassId, Classes, REGULAR, SetId};
-use crate::state::key_index::Summary;
+use crate::plan::query::{Query, QueryKey, STRICTLY_LATER};
+use crate::plan::registration::change_log::{LogPosition, QueryChange};
+use crate::state::hot_keys::key_index::TupleSummary;
+use crate::state::tuples::classes::{ClassId, Classes, EdgeSetId, REGULAR_BIT};
 use foldhash::fast::FixedState;
 use hashbrown::HashMap;
 use smallvec::SmallVec;
 use std::sync::Arc;
 
-/// The set without edges.
-pub const EMPTY: SetId = 0;
+pub(super) const NO_EDGES: EdgeSetId = 0;
 
-/// So many steps of finding the queries of a set are charged as one unit of work.
-const STEPS_OF_A_UNIT: u64 = 16;
-/// What it takes to remember how many queries a set leads to.
-const WANTED_BYTES: usize = 16;
+/// This many steps of a trie search cost one budget unit.
+const STEPS_PER_UNIT: u64 = 16;
+const QUERY_COUNT_BYTES: usize = 16;
 
-/// Which queries a tuple is joined for, and what becomes of its pairs.
+/// Where the pairs of the current tuple go.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
-pub(crate) enum Scope {
-    /// Pairs go to subscriptions and to chains.
+pub(super) enum PairScope {
+    /// To subscriptions and to chains.
     #[default]
     All,
-    /// They go only to subscriptions, because the tuple is [deferred](crate::state::deferred).
+    /// Only to subscriptions, because the tuple is being deferred.
     Subscriptions,
-    /// They go only to chains, because the tuple was deferred.
+    /// Only to chains, because a deferred tuple is catching up.
     Chains,
 }
 
-impl Scope {
+impl PairScope {
     fn includes(self, query: &Query) -> bool {
         match self {
-            Scope::All => true,
-            Scope::Subscriptions => !query.subscriptions.is_empty(),
-            Scope::Chains => query.found.is_some(),
+            PairScope::All => true,
+            PairScope::Subscriptions => !query.subscriptions.is_empty(),
+            PairScope::Chains => query.partial_match_source.is_some(),
         }
     }
 }
 
-/// A query that two tuples may satisfy.
+/// A query whose edges all hold between two tuples.
 #[derive(Clone, Copy, Debug)]
-pub struct PossibleQuery {
-    /// The largest distance in time between its two sides.
-    pub window: i64,
-    /// The query.
-    pub query: QueryId,
-    /// The version since which it is there.
-    pub since: u64,
-    /// Whether the edges alone do not decide it: which nodes hold them has to be looked at.
-    pub needs_nodes: bool,
+pub(super) struct CandidateQuery {
+    /// The maximum distance in time between the tuples, in either direction.
+    pub(super) window: i64,
+    pub(super) query: QueryId,
+    pub(super) since: u64,
+    pub(super) needs_proof: bool,
 }
 
-/// The queries that a set of edges leads to, by operator and, within, from the longest window to the shortest.
+/// The candidate queries for one set of edges, two classes and a scope.
+///
+/// Each query is in exactly one list or index. The two lists are sorted from the longest window down, so the queries
+/// that admit a gap are a prefix. After a registration, the decision is updated from the change log on its next use.
 #[derive(Clone, Debug, Default)]
-pub struct Decided {
-    /// Those whose partners are later.
-    pub followed: SmallVec<[PossibleQuery; 1]>,
-    /// `JOIN`, and `FOLLOWED BY` that looks back.
-    pub joined: Vec<PossibleQuery>,
-    /// The same two for queries with bounds, which are in neither list.
-    pub bounded: [BoundIndex<PossibleQuery>; 2],
-    /// The same two for queries with conditions, which are nowhere else.
-    pub conditioned: [ConditionIndex; 2],
-    /// No `since` is larger.
-    pub newest: u64,
-    /// Only if each of them is satisfied by any pair within its window and tells subscriptions only, each once.
-    pub is_plain: bool,
+pub(super) struct Decision {
+    /// The queries whose right tuple must be later.
+    pub(super) forward: SmallVec<[CandidateQuery; 1]>,
+    /// The queries whose right tuple may also be earlier or simultaneous, such as `JOIN`.
+    pub(super) two_way: Vec<CandidateQuery>,
+    /// The queries with thresholds and no `WHERE`: forward at 0, and two-way at 1.
+    pub(super) bounded: [BoundIndex<CandidateQuery>; 2],
+    /// The queries with a `WHERE`, divided in the same way.
+    pub(super) conditioned: [ConditionIndex; 2],
+    pub(super) max_since: u64,
+    /// If set, each query has exactly one result for any pair in its window, and no chain or stream needs that result.
+    /// Results can then be counted without being built.
+    pub(super) is_countable: bool,
     count: usize,
-    /// The version of the population that the queries are of.
-    stamp: Stamp,
+    log_position: LogPosition,
 }
 
-fn longest_first(candidate: &PossibleQuery) -> (std::cmp::Reverse<i64>, QueryId) {
+fn longest_first(candidate: &CandidateQuery) -> (std::cmp::Reverse<i64>, QueryId) {
     (std::cmp::Reverse(candidate.window), candidate.query)
 }
 
-impl Decided {
-    /// What some queries mean for tuples with these irregular slots, left and right.
-    fn new(population: &Population, queries: &[QueryId], slots: [&[u32]; 2]) -> Decided {
-        let mut decided = Decided { is_plain: true, stamp: population.stamp(), ..Decided::default() };
+impl Decision {
+    /// `slots` lists the pattern nodes that bind several nodes in the left and the right tuple.
+    fn new(population: &Population, queries: &[QueryId], slots: [&[u32]; 2]) -> Decision {
+        let mut decision =
+            Decision { is_countable: true, log_position: population.log_position(), ..Decision::default() };
         let (mut bounded, mut conditioned) = ([Vec::new(), Vec::new()], [Vec::new(), Vec::new()]);
         for id in queries {
-            let (candidate, key) = (decided.count_in(population, *id, slots), &population.queries()[*id].key);
-            // The trie has no query that waits for time to pass.
+            let (candidate, key) = (decision.new_candidate(population, *id, slots), &population.queries()[*id].key);
+            // The trie contains only `JOIN` and `FOLLOWED BY`.
             let looks_back = key.look_back().is_some();
             if key.condition.is_some() {
                 conditioned[usize::from(looks_back)].push(candidate);
             } else if !key.bounds.is_empty() {
                 bounded[usize::from(looks_back)].push((candidate, candidate.window, key.bounds.iter().copied()));
             } else if looks_back {
-                decided.joined.push(candidate);
+                decision.two_way.push(candidate);
             } else {
-                decided.followed.push(candidate);
+                decision.forward.push(candidate);
             }
         }
-        decided.followed.sort_unstable_by_key(longest_first);
-        decided.joined.sort_unstable_by_key(longest_first);
-        decided.bounded = bounded.map(BoundIndex::new);
-        decided.conditioned = conditioned.map(|queries| ConditionIndex::new(queries, population));
-        decided
+        decision.forward.sort_unstable_by_key(longest_first);
+        decision.two_way.sort_unstable_by_key(longest_first);
+        decision.bounded = bounded.map(BoundIndex::new);
+        decision.conditioned = conditioned.map(|queries| ConditionIndex::new(queries, population));
+        decision
     }
 
-    /// Counts a query that is about to be listed.
-    fn count_in(&mut self, population: &Population, id: QueryId, [left, right]: [&[u32]; 2]) -> PossibleQuery {
+    /// Creates the entry for a query, and updates `count`, `max_since` and `is_countable`.
+    fn new_candidate(&mut self, population: &Population, id: QueryId, [left, right]: [&[u32]; 2]) -> CandidateQuery {
         let query = &population.queries()[id];
-        let needs_nodes = share(&query.left.sensitive, left) || share(&query.right.sensitive, right);
+        let needs_proof =
+            intersects(&query.left.sensitive_slots, left) || intersects(&query.right.sensitive_slots, right);
         let publishes =
             || query.subscriptions.iter().any(|number| population.subscriptions()[*number].publish.is_some());
-        self.is_plain &= !needs_nodes && query.gives_roots && !query.repeats && query.found.is_none();
-        self.is_plain &= query.key.lower == LATER && query.key.condition.is_none() && query.key.bounds.is_empty();
-        self.is_plain &= !(population.publishes() && publishes());
-        (self.newest, self.count) = (self.newest.max(query.since), self.count + 1);
-        PossibleQuery { window: query.key.reach(), query: id, since: query.since, needs_nodes }
+        self.is_countable &=
+            !needs_proof && query.outputs_only_roots && !query.may_repeat && query.partial_match_source.is_none();
+        self.is_countable &=
+            query.key.min_gap == STRICTLY_LATER && query.key.condition.is_none() && query.key.bounds.is_empty();
+        self.is_countable &= !(population.publishes() && publishes());
+        (self.max_since, self.count) = (self.max_since.max(query.since), self.count + 1);
+        CandidateQuery { window: query.key.max_distance(), query: id, since: query.since, needs_proof }
     }
 
     fn insert(&mut self, population: &Population, id: QueryId, slots: [&[u32]; 2]) {
-        let (candidate, key) = (self.count_in(population, id, slots), &population.queries()[id].key);
+        let (candidate, key) = (self.new_candidate(population, id, slots), &population.queries()[id].key);
         let looks_back = key.look_back().is_some();
-        let place = |list: &[PossibleQuery]| list.partition_point(|own| longest_first(own) < longest_first(&candidate));
+        let position =
+            |list: &[CandidateQuery]| list.partition_point(|other| longest_first(other) < longest_first(&candidate));
         if key.condition.is_some() {
             self.conditioned[usize::from(looks_back)].insert(candidate, population);
         } else if !key.bounds.is_empty() {
             self.bounded[usize::from(looks_back)].insert(candidate, candidate.window, key.bounds.iter().copied());
         } else if looks_back {
-            self.joined.insert(place(&self.joined), candidate);
+            self.two_way.insert(position(&self.two_way), candidate);
         } else {
-            self.followed.insert(place(&self.followed), candidate);
+            self.forward.insert(position(&self.forward), candidate);
         }
     }
 
-    /// Removes a query as it was at a change, if it is there.
-    fn remove(&mut self, changed: &Changed) {
-        let (Changed { query, key, .. }, looks_back) = (changed, changed.key.look_back().is_some());
-        let place = |list: &[PossibleQuery]| {
-            list.binary_search_by_key(&(std::cmp::Reverse(key.reach()), *query), longest_first).ok()
+    /// Removes a query, if present, by the key that it had at the time of the change.
+    fn remove(&mut self, changed: &QueryChange) {
+        let (QueryChange { query, key, .. }, looks_back) = (changed, changed.key.look_back().is_some());
+        let position = |list: &[CandidateQuery]| {
+            list.binary_search_by_key(&(std::cmp::Reverse(key.max_distance()), *query), longest_first).ok()
         };
         let was_there = if key.condition.is_some() {
             self.conditioned[usize::from(looks_back)].remove(changed)
         } else if !key.bounds.is_empty() {
-            let is_it = |own: &PossibleQuery| own.query == *query;
-            self.bounded[usize::from(looks_back)].remove(is_it, key.reach(), key.bounds.iter().copied())
+            let is_target = |candidate: &CandidateQuery| candidate.query == *query;
+            self.bounded[usize::from(looks_back)].remove(is_target, key.max_distance(), key.bounds.iter().copied())
         } else if looks_back {
-            place(&self.joined).map(|at| self.joined.remove(at)).is_some()
+            position(&self.two_way).map(|at| self.two_way.remove(at)).is_some()
         } else {
-            place(&self.followed).map(|at| self.followed.remove(at)).is_some()
+            position(&self.forward).map(|at| self.forward.remove(at)).is_some()
         };
         self.count -= usize::from(was_there);
     }
 
-    /// Follows the changes of the queries that some edges lead to; gives the number of changes that were looked at.
-    fn update(&mut self, population: &Population, edges: &[EdgeId], scope: Scope, slots: [&[u32]; 2]) -> u64 {
-        let is_own = |key: &QueryKey| {
-            key.left.is_some() && !key.needs_time() && key.edges.iter().all(|edge| edges.binary_search(edge).is_ok())
+    /// Applies the change log: removes every changed query, and inserts those that still exist. Returns the number of
+    /// log entries read.
+    fn update(&mut self, population: &Population, edges: &[EdgeId], scope: PairScope, slots: [&[u32]; 2]) -> u64 {
+        let applies = |key: &QueryKey| {
+            key.left.is_some() && !key.has_deadlines() && key.edges.iter().all(|edge| edges.binary_search(edge).is_ok())
         };
         let (mut queries, mut steps) = (Vec::new(), 0);
-        for changed in
-            population.changes_since(std::mem::replace(&mut self.stamp, population.stamp())).into_iter().flatten()
+        for changed in population
+            .changes_since(std::mem::replace(&mut self.log_position, population.log_position()))
+            .into_iter()
+            .flatten()
         {
             steps += 1;
-            if is_own(&changed.key) {
+            if applies(&changed.key) {
                 self.remove(changed);
                 queries.push(changed.query);
             }
@@ -175,7 +181,7 @@ impl Decided {
         queries.sort_unstable();
         queries.dedup();
         for id in queries {
-            if population.queries().get(id).is_some_and(|query| is_own(&query.key) && scope.includes(query)) {
+            if population.queries().get(id).is_some_and(|query| applies(&query.key) && scope.includes(query)) {
                 self.insert(population, id, slots);
             }
         }
@@ -185,153 +191,147 @@ impl Decided {
     fn memory_bytes(&self) -> usize {
         let indexes = self.bounded.iter().map(BoundIndex::memory_bytes);
         let indexes: usize = indexes.chain(self.conditioned.iter().map(ConditionIndex::memory_bytes)).sum();
-        (self.followed.len() + self.joined.len()) * size_of::<PossibleQuery>() + indexes + 160
+        (self.forward.len() + self.two_way.len()) * size_of::<CandidateQuery>() + indexes + 160
     }
 
-    /// No query has a longer window.
     pub(super) fn longest_window(&self) -> i64 {
-        let plain = self.followed.first().into_iter().chain(self.joined.first()).map(|own| own.window);
-        let indexed = self.bounded.iter().map(|index| index.longest);
+        let plain = self.forward.first().into_iter().chain(self.two_way.first()).map(|candidate| candidate.window);
+        let indexed = self.bounded.iter().map(|index| index.max_window);
         plain.chain(indexed).chain(self.conditioned.iter().map(ConditionIndex::longest_window)).fold(0, i64::max)
     }
 
-    /// Whether any of the queries has bounds.
     #[inline]
-    pub fn has_bounds(&self) -> bool {
+    pub(super) fn has_bounds(&self) -> bool {
         self.bounded.iter().any(|index| !index.is_empty())
     }
 
-    /// Whether any of the queries has a condition.
     #[inline]
-    pub fn has_conditions(&self) -> bool {
+    pub(super) fn has_conditions(&self) -> bool {
         self.conditioned.iter().any(|index| !index.is_empty())
     }
 
-    /// False only if no query holds for any tuples of two summaries, or would but for a tie.
-    pub(super) fn may_hold(&self, population: &Population, left: &Summary, right: &Summary) -> bool {
-        let (least, most) = left.gaps_to(right);
-        let distance = least.max(most.saturating_neg()).max(0);
-        [(0, &self.followed[..]), (1, &self.joined[..])].into_iter().any(|(looks_back, plain)| {
-            (looks_back == 1 || most >= 0)
+    /// Returns false only if no pair from the two summaries satisfies a query, or would do so but for equal timestamps.
+    pub(super) fn may_hold(&self, population: &Population, left: &TupleSummary, right: &TupleSummary) -> bool {
+        let (min_gap, max_gap) = left.gaps_to(right);
+        let distance = min_gap.max(max_gap.saturating_neg()).max(0);
+        [(0, &self.forward[..]), (1, &self.two_way[..])].into_iter().any(|(looks_back, plain)| {
+            (looks_back == 1 || max_gap >= 0)
                 && (plain.first().is_some_and(|longest| longest.window >= distance)
-                    || self.bounded[looks_back].longest >= distance
+                    || self.bounded[looks_back].max_window >= distance
                     || self.conditioned[looks_back].may_hold(population, left, right, distance))
         })
     }
 
-    /// How many queries without bounds hold where the right tuple comes so much later, from the front of either list.
+    /// Returns the lengths of the prefixes of `forward` and `two_way` whose windows admit `gap`.
     #[inline]
-    pub fn within(&self, after: i64) -> (usize, usize) {
-        let apart = after.saturating_abs();
-        let longer = |candidates: &[PossibleQuery]| candidates.partition_point(|candidate| candidate.window >= apart);
-        (if after > 0 { longer(&self.followed) } else { 0 }, longer(&self.joined))
+    pub(super) fn counts_within(&self, gap: i64) -> (usize, usize) {
+        let apart = gap.saturating_abs();
+        let longer = |candidates: &[CandidateQuery]| candidates.partition_point(|candidate| candidate.window >= apart);
+        (if gap > 0 { longer(&self.forward) } else { 0 }, longer(&self.two_way))
     }
 }
 
-/// How much later the right one of two tuples comes, of which one stands at `time`, and is left or not.
+/// Returns the right timestamp minus the left timestamp. `is_left` says on which side `time` is.
 #[inline]
-pub fn later(time: i64, is_left: bool, other: i64) -> i64 {
+pub(super) fn gap_between(time: i64, is_left: bool, other: i64) -> i64 {
     if is_left { other.saturating_sub(time) } else { time.saturating_sub(other) }
 }
 
-/// What was decided.
+/// Interned sets of edges, and their decisions. The sets are the states of a lazy automaton whose transitions add one
+/// edge. The pair operator fills the cache, which is not saved and can be cleared between documents.
 #[derive(Debug)]
-pub struct Decisions {
+pub(crate) struct DecisionCache {
     sets: Vec<Arc<[EdgeId]>>,
-    set_ids: HashMap<Arc<[EdgeId]>, SetId, FixedState>,
-    with_edge: HashMap<(SetId, EdgeId), SetId, FixedState>,
-    wanted: HashMap<SetId, usize, FixedState>,
-    decided: HashMap<(SetId, ClassId, ClassId, Scope), Arc<Decided>, FixedState>,
+    set_ids: HashMap<Arc<[EdgeId]>, EdgeSetId, FixedState>,
+    transitions: HashMap<(EdgeSetId, EdgeId), EdgeSetId, FixedState>,
+    query_counts: HashMap<EdgeSetId, usize, FixedState>,
+    by_key: HashMap<(EdgeSetId, ClassId, ClassId, PairScope), Arc<Decision>, FixedState>,
     bytes: usize,
-    /// The version of the population that is joined.
-    stamp: Stamp,
-    /// The scope of the tuple that is joined.
-    pub(super) scope: Scope,
-    /// Queries that nothing leads to at the moment, sorted.
-    left_out: Vec<QueryId>,
-    /// Units of work that deciding anew has taken.
-    pub(crate) work: u64,
-    /// How often a pair was decided by what is remembered, and how often not.
-    pub hits: u64,
-    /// The latter.
-    pub misses: u64,
-    /// How often everything was forgotten to stay within the limit.
-    pub clears: u64,
+    log_position: LogPosition,
+    pub(super) scope: PairScope,
+    /// The queries that the current budget excludes, sorted. Decisions omit them.
+    excluded: Vec<QueryId>,
+    /// The budget units for cache misses that have not been charged yet.
+    pub(super) unpaid_work: u64,
+    pub(crate) hits: u64,
+    pub(crate) misses: u64,
+    /// How often the cache was cleared because of its size.
+    pub(crate) clears: u64,
 }
 
-impl Default for Decisions {
-    fn default() -> Decisions {
-        let mut decisions = Decisions {
+impl Default for DecisionCache {
+    fn default() -> DecisionCache {
+        let mut decisions = DecisionCache {
             sets: Vec::new(),
             set_ids: HashMap::default(),
-            with_edge: HashMap::default(),
-            wanted: HashMap::default(),
-            decided: HashMap::default(),
+            transitions: HashMap::default(),
+            query_counts: HashMap::default(),
+            by_key: HashMap::default(),
             bytes: 0,
-            stamp: Stamp::default(),
-            scope: Scope::All,
-            left_out: Vec::new(),
-            work: 0,
+            log_position: LogPosition::default(),
+            scope: PairScope::All,
+            excluded: Vec::new(),
+            unpaid_work: 0,
             hits: 0,
             misses: 0,
             clears: 0,
         };
-        decisions.forget();
+        decisions.clear();
         decisions
     }
 }
 
-impl Decisions {
-    fn forget(&mut self) {
+impl DecisionCache {
+    fn clear(&mut self) {
         self.sets = vec![Arc::from([])];
         self.set_ids = HashMap::default();
-        self.set_ids.insert(Arc::from([]), EMPTY);
-        self.with_edge = HashMap::default();
-        self.wanted = HashMap::default();
-        self.decided = HashMap::default();
+        self.set_ids.insert(Arc::from([]), NO_EDGES);
+        self.transitions = HashMap::default();
+        self.query_counts = HashMap::default();
+        self.by_key = HashMap::default();
         self.bytes = 0;
     }
 
-    /// Forgets everything if other queries are left out, if the changes of the population are not known, or if it takes
-    /// more than `limit` bytes. Numbers of sets from before are void after it.
-    pub fn renew(&mut self, population: &Population, left_out: &[QueryId], limit: usize) {
-        let former = std::mem::replace(&mut self.stamp, population.stamp());
-        let is_changed = former != self.stamp;
+    /// Prepares for an attempt. Clears the cache if the excluded queries differ, if the change log cannot update it, or
+    /// if it exceeds `limit` bytes. Earlier set ids are then invalid.
+    pub(crate) fn sync_with(&mut self, population: &Population, excluded: &[QueryId], limit: usize) {
+        let former = std::mem::replace(&mut self.log_position, population.log_position());
+        let is_changed = former != self.log_position;
         if is_changed {
-            self.bytes -= WANTED_BYTES * std::mem::take(&mut self.wanted).len();
+            self.bytes -= QUERY_COUNT_BYTES * std::mem::take(&mut self.query_counts).len();
         }
-        if self.left_out != left_out
-            || (is_changed && (!left_out.is_empty() || population.changes_since(former).is_none()))
+        if self.excluded != excluded
+            || (is_changed && (!excluded.is_empty() || population.changes_since(former).is_none()))
         {
-            self.left_out = left_out.to_vec();
-            self.forget();
+            self.excluded = excluded.to_vec();
+            self.clear();
         } else if self.bytes > limit {
             self.clears += 1;
-            self.forget();
+            self.clear();
         }
     }
 
-    /// The set with one more edge.
     #[inline]
-    pub fn with(&mut self, set: SetId, edge: EdgeId) -> SetId {
-        match self.with_edge.get(&(set, edge)) {
+    pub(super) fn with_edge(&mut self, set: EdgeSetId, edge: EdgeId) -> EdgeSetId {
+        match self.transitions.get(&(set, edge)) {
             Some(known) => *known,
-            None => self.add(set, edge),
+            None => self.add_transition(set, edge),
         }
     }
 
-    fn add(&mut self, set: SetId, edge: EdgeId) -> SetId {
+    /// Computes a missing transition. The numbers are estimates of its work, and of the bytes of its table entries.
+    fn add_transition(&mut self, set: EdgeSetId, edge: EdgeId) -> EdgeSetId {
         let mut edges = self.sets[set as usize].to_vec();
-        self.work += 20 + edges.len() as u64;
+        self.unpaid_work += 20 + edges.len() as u64;
         let larger = match edges.binary_search(&edge) {
             Ok(_) => set,
-            Err(place) => {
-                edges.insert(place, edge);
+            Err(position) => {
+                edges.insert(position, edge);
                 let edges: Arc<[EdgeId]> = edges.into();
                 match self.set_ids.get(&edges) {
                     Some(known) => *known,
                     None => {
-                        let id = self.sets.len() as SetId;
+                        let id = self.sets.len() as EdgeSetId;
                         self.bytes += edges.len() * size_of::<EdgeId>() + 96;
                         self.sets.push(edges.clone());
                         self.set_ids.insert(edges, id);
@@ -341,85 +341,85 @@ impl Decisions {
             }
         };
         self.bytes += 16;
-        self.with_edge.insert((set, edge), larger);
+        self.transitions.insert((set, edge), larger);
         larger
     }
 
-    /// The edges of a set.
-    pub(crate) fn edges(&self, set: SetId) -> Arc<[EdgeId]> {
+    pub(super) fn edges(&self, set: EdgeSetId) -> Arc<[EdgeId]> {
         self.sets[set as usize].clone()
     }
 
-    /// The queries that a set of edges leads to.
-    fn queries(&mut self, population: &Population, set: SetId) -> Vec<QueryId> {
+    /// Returns the queries in scope whose edges are a subset of `set`.
+    fn queries(&mut self, population: &Population, set: EdgeSetId) -> Vec<QueryId> {
         let mut steps = 0;
         let mut queries = population.trie().subsets(&self.sets[set as usize], &mut steps);
-        // It is remembered for other documents, so this one does not pay for all of it.
-        self.work += steps / STEPS_OF_A_UNIT;
+        // The result serves later documents too, so this document pays only a fraction.
+        self.unpaid_work += steps / STEPS_PER_UNIT;
         queries.retain(|query| {
-            self.left_out.binary_search(query).is_err() && self.scope.includes(&population.queries()[*query])
+            self.excluded.binary_search(query).is_err() && self.scope.includes(&population.queries()[*query])
         });
         queries
     }
 
-    /// How many queries a set of edges leads to.
-    pub fn wanted(&mut self, population: &Population, classes: &Classes, set: SetId) -> usize {
-        if self.scope != Scope::All {
-            return self.decide(population, classes, set, REGULAR, REGULAR).count;
+    /// Returns the number of queries in scope whose edges are a subset of `set`.
+    pub(super) fn query_count(&mut self, population: &Population, classes: &Classes, set: EdgeSetId) -> usize {
+        if self.scope != PairScope::All {
+            return self.decide(population, classes, set, REGULAR_BIT, REGULAR_BIT).count;
         }
-        if let Some(known) = self.wanted.get(&set) {
+        if let Some(known) = self.query_counts.get(&set) {
             return *known;
         }
         let (mut count, mut steps) = (0, 0);
-        if self.left_out.is_empty() {
+        if self.excluded.is_empty() {
             population.trie().visit_subsets(&self.sets[set as usize], &mut steps, |queries| count += queries.len());
         } else {
             count = self.queries(population, set).len();
         }
-        self.work += steps / STEPS_OF_A_UNIT;
-        self.bytes += WANTED_BYTES;
-        self.wanted.insert(set, count);
+        self.unpaid_work += steps / STEPS_PER_UNIT;
+        self.bytes += QUERY_COUNT_BYTES;
+        self.query_counts.insert(set, count);
         count
     }
 
-    /// The queries that a set of edges leads to between tuples of two classes.
-    pub fn decide(
+    /// Returns the decision for a set of edges between two classes, and computes or updates it if necessary.
+    pub(super) fn decide(
         &mut self,
         population: &Population,
         classes: &Classes,
-        set: SetId,
+        set: EdgeSetId,
         left: ClassId,
         right: ClassId,
-    ) -> Arc<Decided> {
-        let (key, slots) = ((set, left, right, self.scope), || [left, right].map(|class| classes.irregular(class)));
-        if let Some(known) = self.decided.get_mut(&key) {
+    ) -> Arc<Decision> {
+        let (key, slots) =
+            ((set, left, right, self.scope), || [left, right].map(|class| classes.irregular_slots(class)));
+        if let Some(known) = self.by_key.get_mut(&key) {
             self.hits += 1;
-            if known.stamp != self.stamp {
+            if known.log_position != self.log_position {
                 self.bytes -= known.memory_bytes();
                 let steps = Arc::make_mut(known).update(population, &self.sets[set as usize], self.scope, slots());
-                (self.bytes, self.work) = (self.bytes + known.memory_bytes(), self.work + steps / STEPS_OF_A_UNIT);
+                (self.bytes, self.unpaid_work) =
+                    (self.bytes + known.memory_bytes(), self.unpaid_work + steps / STEPS_PER_UNIT);
             }
             return known.clone();
         }
         self.misses += 1;
-        let decided = Arc::new(Decided::new(population, &self.queries(population, set), slots()));
-        self.bytes += decided.memory_bytes();
-        self.decided.insert(key, decided.clone());
-        decided
+        let decision = Arc::new(Decision::new(population, &self.queries(population, set), slots()));
+        self.bytes += decision.memory_bytes();
+        self.by_key.insert(key, decision.clone());
+        decision
     }
 
-    /// How many sets and decisions are remembered.
-    pub fn counts(&self) -> (usize, usize) {
-        (self.sets.len(), self.decided.len())
+    /// Returns the numbers of cached sets and decisions.
+    pub(crate) fn counts(&self) -> (usize, usize) {
+        (self.sets.len(), self.by_key.len())
     }
 
-    /// What is remembered takes.
-    pub fn memory_bytes(&self) -> usize {
+    pub(crate) fn memory_bytes(&self) -> usize {
         self.bytes
     }
 }
 
-/// Whether two sorted lists have a member in common.
-fn share(a: &[u32], b: &[u32]) -> bool {
+/// `b` must be sorted.
+fn intersects(a: &[u32], b: &[u32]) -> bool {
     !b.is_empty() && a.iter().any(|slot| b.binary_search(slot).is_ok())
 }

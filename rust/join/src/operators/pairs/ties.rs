@@ -1,66 +1,72 @@
-//! The pairs of `FOLLOWED BY` that only a tie has prevented.
+//! Detects the pairs of `FOLLOWED BY` that only equal timestamps have prevented, so that their subscriptions get a
+//! warning.
+//!
+//! The pair is evaluated as if the right tuple were one microsecond later. It produces no result.
+//! `state/uncertainty/ties.rs` collects the affected queries.
 
-use super::Pairing;
-use super::conditions::Pair;
-use super::decisions::{Decided, PossibleQuery};
-use crate::operators::node_choice::NodeChoice;
-use crate::plan::bounds::Measures;
-use crate::plan::budget::{Payer, RemainingBudget};
+use super::PairOperator;
+use super::condition_index::TuplePair;
+use super::decisions::{CandidateQuery, Decision};
+use crate::ids::TupleId;
+use crate::operators::proof::Proof;
+use crate::plan::budget::{Payer, ResourceBudget};
+use crate::plan::patterns::bounds::Measures;
 use crate::plan::population::Population;
-use crate::plan::query::LATER;
-use crate::state::tuple::Tuple;
-use crate::state::values::TupleId;
+use crate::plan::query::STRICTLY_LATER;
+use crate::state::tuples::tuple::Tuple;
 
-/// What looking at one of them may cost, and at all of one tuple. No budget pays for that, so that a warning leaves
-/// nothing undecided.
-const PROBE_COST: u64 = 100_000;
-const TUPLE_COST: u64 = 800_000;
+/// Probing has its own limits, and is not charged to the document's budget, so that a warning never leaves a
+/// subscription undecided.
+const MAX_COST_PER_PAIR: u64 = 100_000;
+const MAX_COST_PER_TUPLE: u64 = 800_000;
 
-impl Pairing<'_> {
-    /// Notes the `FOLLOWED BY` queries that two tuples with one timestamp would satisfy if the right tuple were later.
+impl PairOperator<'_> {
+    /// Records the queries that two tuples with one timestamp would satisfy if the right tuple were later. Only the
+    /// forward queries of the decision, at index 0, are affected.
     #[cold]
-    pub(crate) fn probe_tied_pair(
+    pub(super) fn probe_tied_pair(
         &mut self,
         population: &Population,
-        decided: &Decided,
+        decision: &Decision,
         tuple: &Tuple,
         other: TupleId,
         is_left: bool,
     ) {
-        if self.state.ties.cost >= TUPLE_COST {
+        if self.state.ties.cost >= MAX_COST_PER_TUPLE {
             return;
         }
-        let (parts, kept, mut remaining) =
-            (population.parts(), &self.state.tuples[other], RemainingBudget::new(PROBE_COST));
-        let (left, right) = if is_left { (tuple, kept) } else { (kept, tuple) };
-        let (mut possible, mut conditioned) = (decided.followed[..decided.within(LATER).0].to_vec(), Vec::new());
-        if decided.has_bounds() {
-            decided.bounded[0].find(&Measures::of(right, Some(left), parts, &self.state.values), LATER, &mut possible);
+        let (parts, stored, mut budget) =
+            (population.parts(), &self.state.tuples[other], ResourceBudget::new(MAX_COST_PER_PAIR));
+        let (left, right) = if is_left { (tuple, stored) } else { (stored, tuple) };
+        let (mut candidates, mut conditioned) =
+            (decision.forward[..decision.counts_within(STRICTLY_LATER).0].to_vec(), Vec::new());
+        if decision.has_bounds() {
+            decision.bounded[0].find(
+                &Measures::of(right, Some(left), parts, &self.state.values),
+                STRICTLY_LATER,
+                &mut candidates,
+            );
         }
-        let pair = Pair { left, right, values: &self.state.values };
-        decided.conditioned[0].find(population, pair, LATER, &mut remaining, &mut conditioned);
-        possible
-            .extend(conditioned.into_iter().map(|(own, is_certain)| PossibleQuery { needs_nodes: !is_certain, ..own }));
-        self.state.ties.cost += possible.len() as u64;
-        for PossibleQuery { query: id, since, needs_nodes, .. } in possible {
+        let pair = TuplePair { left, right, values: &self.state.values };
+        decision.conditioned[0].find(population, pair, STRICTLY_LATER, &mut budget, &mut conditioned);
+        candidates.extend(
+            conditioned
+                .into_iter()
+                .map(|(candidate, is_certain)| CandidateQuery { needs_proof: !is_certain, ..candidate }),
+        );
+        self.state.ties.cost += candidates.len() as u64;
+        for CandidateQuery { query: id, since, needs_proof, .. } in candidates {
             let query = &population.queries()[id];
             let mut is_proved = || {
-                let choices = NodeChoice::run(
-                    query,
-                    parts,
-                    &self.state.values,
-                    Some(left),
-                    right,
-                    &mut remaining,
-                    Payer::Query(id),
-                );
+                let choices =
+                    Proof::run(query, parts, &self.state.values, Some(left), right, &mut budget, Payer::Query(id));
                 choices.is_some_and(|choices| !choices.is_empty())
             };
-            let is_new = query.key.lower == LATER && !self.state.ties.known.contains(&id);
-            if is_new && since <= left.version.min(right.version) && (!needs_nodes || is_proved()) {
-                self.state.ties.note(id);
+            let is_new = query.key.min_gap == STRICTLY_LATER && !self.state.ties.known.contains(&id);
+            if is_new && since <= left.version.min(right.version) && (!needs_proof || is_proved()) {
+                self.state.ties.record(id);
             }
         }
-        self.state.ties.cost += remaining.spent();
+        self.state.ties.cost += budget.spent();
     }
 }

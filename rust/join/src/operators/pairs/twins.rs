@@ -1,67 +1,80 @@
-//! `FOLLOWED BY` with a partner that is not later than the left side, and so must have no [twin](crate::state::twins).
+//! Applies the rule of twins to `FOLLOWED BY` with a window that admits equal or earlier timestamps.
+//!
+//! Such a partner does not count if its document also matches the left block with the same key. That match is a *twin*
+//! (`state/tuples/twins.rs`). The rule applies to each key separately: one proof finds the right key nodes that a twin
+//! matches, and a second finds the pair's results together with their key nodes.
 
-use super::{Joining, Pairing};
-use crate::operators::node_choice::{Checks, NodeChoice, Question};
-use crate::plan::bounds::Measures;
+use super::{JoinRun, PairOperator};
+use crate::operators::proof::{Proof, ProofChecks, ProofGoal};
 use crate::plan::budget::Payer;
 use crate::plan::parts::{OperandId, QueryId};
-use crate::plan::query::Output;
-use crate::state::found::Given;
-use crate::state::tuple::Tuple;
-use crate::state::twins::is_twin;
+use crate::plan::patterns::bounds::Measures;
+use crate::plan::query::QueryOutput;
+use crate::state::results::query_result::OutputNodes;
+use crate::state::tuples::tuple::Tuple;
+use crate::state::tuples::twins::is_twin;
 use std::collections::BTreeSet;
 
-impl Pairing<'_> {
-    /// The results of `FOLLOWED BY` for a partner that is not later, without the keys that the partner's twins have.
-    /// None if the pair gives the same results as any other.
+impl PairOperator<'_> {
+    /// Returns the results of a pair without the keys that have twins, or `None` if the pair needs no special
+    /// treatment.
     ///
-    /// A bucket has the twins of its own keys only, and so gives only the results of these keys.
-    pub(crate) fn without_twins(
+    /// A bucket has only the twins of its own keys, and so returns only the results of those keys.
+    pub(super) fn without_twins(
         &self,
-        run: &mut Joining<'_>,
+        run: &mut JoinRun<'_>,
         id: QueryId,
         left: &Tuple,
         right: &Tuple,
-    ) -> Option<BTreeSet<Given>> {
+    ) -> Option<BTreeSet<OutputNodes>> {
         let (parts, query) = (run.population.parts(), &run.population.queries()[id]);
         let operands: Vec<OperandId> = query.key.edges.iter().map(|edge| parts.edges[*edge].right).collect();
-        let kept =
+        let stored =
             self.state.posted_twins(left.source, right, &operands[..1]).into_iter().map(|id| &self.state.tuples[id]);
         let new = run.done.iter().chain(&run.waiting).chain([right]);
-        let twins: Vec<&Tuple> = kept.chain(new.filter(|own| is_twin(own, left.source, right))).collect();
-        let partition = self.state.partition.as_ref().and_then(|shard| Some((shard, shard.partition_of(id)?)));
-        if left.parts.len() > 1 || (twins.is_empty() && partition.is_none()) {
+        let twins: Vec<&Tuple> = stored.chain(new.filter(|tuple| is_twin(tuple, left.source, right))).collect();
+        let partition = self.state.partition.as_ref().and_then(|shard| Some((shard, shard.partition_edges(id)?)));
+        if left.roots.len() > 1 || (twins.is_empty() && partition.is_none()) {
             return None;
         }
-        let node_of = |operand: &OperandId| Output { is_left: false, definition: parts.operands[*operand].definition };
+        let node_of =
+            |operand: &OperandId| QueryOutput { is_left: false, pattern_node: parts.operands[*operand].pattern_node };
         let (mut keys, mut outputs) = (Vec::new(), query.key.outputs.to_vec());
         for node in operands.iter().map(node_of) {
             keys.extend((!keys.contains(&node)).then_some(node));
             outputs.extend((!outputs.contains(&node)).then_some(node));
         }
-        let mut ask = |left, outputs, checks| {
-            let (question, remaining) = (Question { query, outputs, checks }, &mut run.budget.cost);
-            let choices =
-                NodeChoice::ask(question, parts, &self.state.values, Some(left), right, remaining, Payer::Query(id));
+        let mut prove = |left, outputs, checks| {
+            let (goal, remaining) = (ProofGoal { query, outputs, checks }, &mut run.budget.cost);
+            let choices = Proof::solve(goal, parts, &self.state.values, Some(left), right, remaining, Payer::Query(id));
             choices.unwrap_or_default()
         };
         let passes =
             |twin: &&Tuple| Measures::of(right, Some(twin), parts, &self.state.values).reach(&query.key.bounds);
-        let excluded: BTreeSet<Given> =
-            twins.into_iter().filter(passes).flat_map(|twin| ask(twin, &keys, Checks::Blocks)).collect();
-        let chosen = |nodes: &Given, node: &Output| nodes[outputs.iter().take_while(|own| *own != node).count()];
-        let value = |nodes: &Given, operand: OperandId| {
-            let node = chosen(nodes, &node_of(&operand));
-            right.cells_of(operand).find(|cell| right.bindings[cell.binding as usize].node == node).map(|own| own.value)
+        let excluded: BTreeSet<OutputNodes> =
+            twins.into_iter().filter(passes).flat_map(|twin| prove(twin, &keys, ProofChecks::Blocks)).collect();
+        let chosen = |nodes: &OutputNodes, node: &QueryOutput| {
+            nodes[outputs.iter().take_while(|output| *output != node).count()]
         };
-        let is_own = |nodes: &Given| {
+        let value = |nodes: &OutputNodes, operand: OperandId| {
+            let node = chosen(nodes, &node_of(&operand));
+            right
+                .cells_of(operand)
+                .find(|cell| right.bindings[cell.binding as usize].node == node)
+                .map(|cell| cell.value)
+        };
+        let is_in_bucket = |nodes: &OutputNodes| {
             partition.is_none_or(|(shard, edges)| {
                 let key: Vec<_> = edges.iter().filter_map(|edge| value(nodes, parts.edges[*edge].right)).collect();
-                shard.has_values(&key, &self.state.values)
+                shard.owns_key(&key, &self.state.values)
             })
         };
-        let is_free = |nodes: &Given| !excluded.contains(&keys.iter().map(|key| chosen(nodes, key)).collect::<Given>());
-        let all = ask(left, &outputs, Checks::All).into_iter().filter(|nodes| is_own(nodes) && is_free(nodes));
-        Some(all.map(|nodes| Given::from_slice(&nodes[..query.key.outputs.len()])).collect())
+        let has_no_twin = |nodes: &OutputNodes| {
+            !excluded.contains(&keys.iter().map(|key| chosen(nodes, key)).collect::<OutputNodes>())
+        };
+        let results = prove(left, &outputs, ProofChecks::All)
+            .into_iter()
+            .filter(|nodes| is_in_bucket(nodes) && has_no_twin(nodes));
+        Some(results.map(|nodes| OutputNodes::from_slice(&nodes[..query.key.outputs.len()])).collect())
     }
 }

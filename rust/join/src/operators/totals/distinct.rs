@@ -1,6 +1,8 @@
-//! How many different values the end of a sequence has, for any length of that end.
+//! Computes `count(distinct v)` for any suffix of a series in logarithmic time, so that all windows share one
+//! structure.
 //!
-//! A suffix has as many different values as it has last occurrences. A Fenwick tree counts the other occurrences.
+//! The number of distinct values in a suffix equals the number of last occurrences in it. A Fenwick tree counts the
+//! other occurrences, which a later equal value has superseded.
 
 use foldhash::fast::RandomState;
 use hashbrown::HashTable;
@@ -9,23 +11,24 @@ use smallvec::SmallVec;
 use std::hash::BuildHasher;
 use std::num::NonZeroU32;
 
-/// A value as [`key_of`](crate::state::values::key_of) gives it.
+/// A value in its stored form, as a text or a hash.
 pub(super) type ValueKey = SmallVec<[u8; 24]>;
 
 #[derive(Debug)]
 struct Occurrence {
     value: ValueKey,
-    /// The position of the same value before this one.
+    /// The position of the previous occurrence of the same value.
     previous: Option<u32>,
-    /// The position of the same value after this one.
+    /// The position of the next occurrence.
     next: Option<NonZeroU32>,
-    /// The node of the Fenwick tree that ends here: how many of its occurrences are not the last of their values.
+    /// The node of the Fenwick tree that ends here: the number of superseded occurrences in its range.
     repeated: u32,
 }
 
-/// A sequence of values that grows and shrinks at its end.
+/// A sequence of values that grows and shrinks only at its end. The occurrences of each value form a doubly linked
+/// list.
 #[derive(Debug, Default)]
-pub(super) struct Distinct {
+pub(super) struct DistinctCounter {
     occurrences: Vec<Occurrence>,
     /// The position of each value's last occurrence.
     last: HashTable<u32>,
@@ -33,17 +36,17 @@ pub(super) struct Distinct {
     spilled_bytes: usize,
 }
 
-/// What a value takes on the heap.
+/// The heap memory of a value that is too long to be stored inline.
 pub(super) fn spilled_bytes(value: &ValueKey) -> usize {
     if value.spilled() { value.len() } else { 0 }
 }
 
-impl Distinct {
+impl DistinctCounter {
     pub(super) fn value(&self, at: usize) -> &ValueKey {
         &self.occurrences[at].value
     }
 
-    /// The positions of a value, the last one first.
+    /// Returns the positions of a value, last first.
     pub(super) fn positions(&self, value: &ValueKey) -> impl Iterator<Item = usize> {
         let last = self.last.find(self.hasher.hash_one(value), |at| self.value(*at as usize) == value);
         self.positions_from(last.map(|at| *at as usize))
@@ -54,13 +57,13 @@ impl Distinct {
         std::iter::successors(Some(at), |at| self.occurrences[*at].next.map(|at| at.get() as usize)).skip(1)
     }
 
-    /// A position, and the earlier positions of its value.
+    /// Returns `at`, followed by the earlier positions of the same value.
     pub(super) fn positions_from(&self, at: Option<usize>) -> impl Iterator<Item = usize> {
         std::iter::successors(at, |at| self.occurrences[*at].previous.map(|at| at as usize))
     }
 
     pub(super) fn push(&mut self, value: ValueKey) {
-        let Distinct { occurrences, last, hasher, .. } = self;
+        let DistinctCounter { occurrences, last, hasher, .. } = self;
         let (at, known) = (occurrences.len(), |at: &u32| &occurrences[*at as usize].value);
         let entry = last.entry(hasher.hash_one(&value), |at| *known(at) == value, |at| hasher.hash_one(known(at)));
         let previous = match entry {
@@ -84,8 +87,10 @@ impl Distinct {
         while self.occurrences.len() > length {
             let Some(Occurrence { value, previous, .. }) = self.occurrences.pop() else { return };
             self.spilled_bytes -= spilled_bytes(&value);
-            let own = self.occurrences.len() as u32;
-            let Ok(mut entry) = self.last.find_entry(self.hasher.hash_one(&value), |at| *at == own) else { continue };
+            let position = self.occurrences.len() as u32;
+            let Ok(mut entry) = self.last.find_entry(self.hasher.hash_one(&value), |at| *at == position) else {
+                continue;
+            };
             match previous {
                 Some(previous) => {
                     *entry.get_mut() = previous;
@@ -105,7 +110,8 @@ impl Distinct {
         }
     }
 
-    /// The number of different values from a position on.
+    /// Returns the number of distinct values from `start` on: all distinct values, minus those whose last occurrence is
+    /// earlier.
     pub(super) fn count_from(&self, start: usize) -> usize {
         let (mut end, mut repeated) = (start, 0);
         while end > 0 {
@@ -116,7 +122,7 @@ impl Distinct {
     }
 
     pub(super) fn memory_bytes(&self) -> usize {
-        size_of::<Distinct>()
+        size_of::<DistinctCounter>()
             + self.occurrences.capacity() * size_of::<Occurrence>()
             + self.last.allocation_size()
             + self.spilled_bytes

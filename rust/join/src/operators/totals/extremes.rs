@@ -1,9 +1,10 @@
-//! The smallest and the largest number at the end of a sequence, for any length of that end, in logarithmic time.
+//! Computes `min` and `max` for any range of a series in logarithmic time.
 
-use super::sums::Sums;
-use crate::plan::amount::Amount;
+use super::prefix_sums::PrefixSums;
+use crate::plan::totals::amount::Amount;
 
-/// A segment tree over the values of some [`Sums`], which grows and shrinks at its end.
+/// A segment tree over the values of a [`PrefixSums`]. It stores only positions, so its owner must push and truncate
+/// both together.
 #[derive(Debug, Default)]
 pub(super) struct Extremes {
     /// Level k has the positions of the smallest and the largest value in each complete block of 2^(k + 1) values.
@@ -11,13 +12,13 @@ pub(super) struct Extremes {
 }
 
 impl Extremes {
-    /// The positions of the extremes in a block of 2^`height` values.
+    /// Returns the positions of the minimum and the maximum in a block of 2^`height` values.
     fn block(&self, height: usize, number: usize) -> [u32; 2] {
         height.checked_sub(1).map_or([number as u32; 2], |level| self.levels[level][number])
     }
 
-    /// Follows sums that have just got their value at a position.
-    pub(super) fn push(&mut self, sums: &Sums, at: usize) {
+    /// Adds the blocks that the new last value, at position `at`, completes.
+    pub(super) fn push(&mut self, sums: &PrefixSums, at: usize) {
         let amount = |at: &u32| sums.value(*at as usize).amount;
         for height in 0..at.trailing_ones() as usize {
             let [a, b] = [self.block(height, (at >> height) - 1), self.block(height, at >> height)];
@@ -33,8 +34,9 @@ impl Extremes {
         (1..).zip(&mut self.levels).for_each(|(height, level)| level.truncate(length >> height));
     }
 
-    /// Some values from `start` up to `end`, among which are the smallest and the largest of these.
-    pub(super) fn candidates(&self, sums: &Sums, mut start: usize, end: usize) -> impl Iterator<Item = Amount> {
+    /// Covers `start..end` with aligned blocks, and returns the extremes of each. The extremes of the range are among
+    /// them.
+    pub(super) fn candidates(&self, sums: &PrefixSums, mut start: usize, end: usize) -> impl Iterator<Item = Amount> {
         let blocks = std::iter::from_fn(move || {
             let height = end.checked_sub(start)?.checked_ilog2()?.min(start.trailing_zeros()) as usize;
             let block = self.block(height, start >> height);

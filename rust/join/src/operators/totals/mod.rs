@@ -1,52 +1,48 @@
-//! Totals: `GROUP{keys, T} HAVING condition`.
+//! Totals: `GROUP{keys, window} HAVING condition`. The paper has no such operator.
 //!
-//! Totals that differ only in windows and thresholds are one *grouping*, which has one *series* for each key. A document
-//! adds [`Rows`] to the *moment* of its key and timestamp, and the moment waits on a timer. When time has passed it, its
-//! rows are compared with the series for all windows and thresholds at once, and then appended. Totals keep no tuples:
-//! the [`Ledger`] has only timestamps, aggregated values, and which thresholds of the block these have passed.
+//! Totals that aggregate the same values form a grouping, which has one series for each key. A document adds *rows*
+//! (`rows.rs`) to the *moment* of its key and timestamp, which waits on a timer (`state.rs`). When that fires
+//! (`fire.rs`), the rows are compared with the series for all subscriptions at once, and then appended. Totals keep no
+//! tuples, only timestamps, aggregated values and measures.
 //!
-//! That describes totals that ask whether one count or sum rises. For any other condition, a series holds a `table` with a
-//! column for each operand, and values that leave the window have moments too (`transitions`), unless they
-//! can make no condition true (`departures`).
+//! A *rising* total asks whether one count or sum rises past a constant (`crossings.rs`). For any other, *general*
+//! `HAVING`, a series has a column for each operand (`table.rs`). Values that leave the window then have moments too
+//! (`transitions.rs`), unless they can make no condition true (`departures.rs`).
 
+mod arrival;
 mod crossings;
 mod departures;
 mod distinct;
 mod extremes;
-mod filtered;
-mod judge;
-mod ledger;
+mod fire;
+mod forecast;
+pub(crate) mod inspect;
+mod losses;
 mod moment;
-mod outlook;
-mod passed;
-mod rows;
+mod prefix_sums;
+mod row_measures;
+pub(crate) mod rows;
 mod saved;
 mod series;
-mod step;
-mod subjects;
-mod summary;
-mod sums;
+mod sliding;
+pub(crate) mod state;
 mod table;
 mod transitions;
-mod upgrade;
-
-pub use judge::Judgement;
-pub use ledger::Ledger;
-pub use rows::Rows;
-pub(crate) use upgrade::EarlierSeries;
+pub(crate) mod upgrade;
+mod window_summary;
 
 use crate::state::State;
+use state::TotalState;
 
-/// The [`Ledger`] together with the shared state.
-pub(crate) struct Counting<'s> {
+/// Borrows the [`TotalState`] and the shared state for one call.
+pub(crate) struct TotalOperator<'s> {
     state: &'s mut State,
-    totals: &'s mut Ledger,
+    totals: &'s mut TotalState,
 }
 
-impl Ledger {
-    /// Sets it to work on the shared state.
+impl TotalState {
     #[inline]
-    pub(crate) fn with<'s>(&'s mut self, state: &'s mut State) -> Counting<'s> {
-        Counting { state, totals: self }
+    pub(crate) fn operator<'s>(&'s mut self, state: &'s mut State) -> TotalOperator<'s> {
+        TotalOperator { state, totals: self }
     }
 }

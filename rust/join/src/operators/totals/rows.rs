@@ -1,24 +1,27 @@
-//! What a document adds to totals. Its rows are read within its budget, and enter the state once that has settled.
+//! Turns the tuples of a document into *rows*: the keys and values that it adds to totals.
+//!
+//! Series cannot be undone, so there are two phases. The rows are collected during an attempt, within the document's
+//! budget, and are added to the state after the attempt has succeeded.
 
-use super::Counting;
+use super::TotalOperator;
 use super::distinct::ValueKey;
-use super::ledger::most_bytes;
-use super::moment::{Origin, Row};
-use super::passed::Passed;
-use super::series::Value;
-use crate::operators::node_choice::{Checks, NodeChoice, Question};
-use crate::plan::amount::{Decimal, NotDecimal};
-use crate::plan::budget::{Budget, Payer, RemainingBudget};
-use crate::plan::groupings::{Grouping, Groupings, block_bounds};
+use super::moment::{RowOrigin, SeriesRow};
+use super::row_measures::RowMeasures;
+use super::series::SeriesValue;
+use super::state::max_row_bytes;
+use crate::operators::proof::{Proof, ProofChecks, ProofGoal};
+use crate::plan::budget::{Budget, Payer, ResourceBudget};
 use crate::plan::parts::{OperandId, QueryId, Reading};
+use crate::plan::patterns::bounds::{BlockBounds, NO_BOUNDS, reaches_bounds};
+use crate::plan::patterns::verbatim::verbatim_texts;
 use crate::plan::population::Population;
-use crate::plan::query::Output;
-use crate::plan::threshold_tree::{BlockBounds, NO_BOUNDS, reaches};
-use crate::plan::whole::whole_texts;
+use crate::plan::query::QueryOutput;
+use crate::plan::totals::amount::{Decimal, DecimalError};
+use crate::plan::totals::groupings::{Grouping, Groupings, block_bounds};
 use crate::state::State;
-use crate::state::found::{Failure, Reason};
-use crate::state::measures::measure_of;
-use crate::state::tuple::{Cell, Tuple};
+use crate::state::results::failure::{Failure, FailureReason};
+use crate::state::tuples::measures::measure_of;
+use crate::state::tuples::tuple::{Tuple, TupleCell};
 use foldhash::fast::FixedState;
 use hashbrown::HashMap;
 use sardonyx_document::NodeId;
@@ -28,44 +31,39 @@ use smallvec::SmallVec;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// What a row costs, and how many bytes of its key and value are read for one more unit.
-const ROW: u64 = 60;
-const READ_BYTES: usize = 4;
-/// How much of a text that is no number an error repeats.
+const ROW_COST: u64 = 60;
+const READ_BYTES_PER_UNIT: usize = 4;
+/// The number of characters of an unreadable number that an error message quotes.
 const SHOWN_CHARACTERS: usize = 60;
 
-/// One cell for each key of a grouping, and one for the value of a column if that has one.
-type Choice<'t> = SmallVec<[&'t Cell; 3]>;
+/// The cells of one row: one for each key, followed by the aggregated value unless the column is a count.
+type RowCells<'t> = SmallVec<[&'t TupleCell; 3]>;
 
-/// What one document adds to totals.
+/// The rows of one document that wait for the end of the attempt. A grouping is identified by its first query.
 #[derive(Debug, Default)]
-pub struct Rows {
+pub(crate) struct DocumentRows {
     time: i64,
     version: u64,
-    /// Each with its key.
-    rows: Vec<(Arc<Grouping>, String, Row)>,
-    /// A value of each grouping that cannot be added, by the grouping's first query and the measures of the value's
-    /// root. Of several values, a subscription is told the one with the smallest message, so that buckets with a part of
-    /// the document each can agree on it.
+    /// The grouping, the verbatim key and the row.
+    rows: Vec<(Arc<Grouping>, String, SeriesRow)>,
+    /// The errors for values that are not numbers, by grouping and root measures. A subscription gets the smallest
+    /// message, so that buckets which each see part of the document agree.
     unreadable: BTreeMap<(QueryId, BlockBounds), (Arc<Grouping>, TransformError)>,
-    /// The groupings that the budget has left out, by their first queries.
-    left_out: BTreeMap<QueryId, Arc<Grouping>>,
+    /// The groupings that the budget has excluded.
+    excluded: BTreeMap<QueryId, Arc<Grouping>>,
 }
 
-impl Rows {
-    /// Whether the document means nothing to any total.
+impl DocumentRows {
     pub(crate) fn is_empty(&self) -> bool {
-        self.rows.is_empty() && self.unreadable.is_empty() && self.left_out.is_empty()
+        self.rows.is_empty() && self.unreadable.is_empty() && self.excluded.is_empty()
     }
 
-    /// At most what the rows add to a state.
-    pub(crate) fn most_bytes(&self) -> usize {
-        self.rows.iter().map(|(grouping, key, row)| most_bytes(grouping, key, row)).sum()
+    pub(crate) fn max_bytes(&self) -> usize {
+        self.rows.iter().map(|(grouping, key, row)| max_row_bytes(grouping, key, row)).sum()
     }
 
-    /// Adds the rows of one of the document's tuples.
-    pub(crate) fn read(&mut self, population: &Population, state: &State, tuple: &Tuple, budget: &mut Budget) {
-        let Some(groupings) = Groupings::of(population, tuple.source) else { return };
+    pub(crate) fn add_tuple(&mut self, population: &Population, state: &State, tuple: &Tuple, budget: &mut Budget) {
+        let Some(groupings) = Groupings::of_source(population, tuple.source) else { return };
         (self.time, self.version) = (tuple.time, tuple.version);
         let operands = tuple.cells.chunk_by(|a, b| a.operand == b.operand).map(|cells| cells[0].operand);
         for grouping in operands.flat_map(|operand| groupings.listed_under(operand)) {
@@ -73,18 +71,18 @@ impl Rows {
             if state.is_late_for(tuple, grouping.stream_set) {
                 continue;
             }
-            if budget.is_left_out(&Payer::Query(first)) {
-                self.left_out.insert(first, grouping.clone());
+            if budget.is_excluded(&Payer::Query(first)) {
+                self.excluded.insert(first, grouping.clone());
             } else if grouping.thresholds.since() <= tuple.version {
-                let measures = if grouping.has_bounds() { measures_of(population, state, tuple) } else { NO_BOUNDS };
-                if !reaches(&measures, &grouping.thresholds.loosest()) {
+                let measures = if grouping.has_bounds() { root_measures(population, state, tuple) } else { NO_BOUNDS };
+                if !reaches_bounds(&measures, &grouping.thresholds.loosest()) {
                     continue;
                 }
                 let payer = Payer::Totals(first);
                 'columns: for (column, (kind, value)) in (0..).zip(grouping.key.all_columns()) {
                     for choice in choices(population, state, (grouping, value), tuple, &mut budget.cost) {
                         let bytes: usize = choice.iter().map(|cell| state.values.key(cell.value).len()).sum();
-                        if !budget.cost.charge(payer.clone(), ROW + (bytes / READ_BYTES) as u64) {
+                        if !budget.cost.charge(payer.clone(), ROW_COST + (bytes / READ_BYTES_PER_UNIT) as u64) {
                             break 'columns;
                         }
                         self.push(state, (grouping, column, kind), tuple, measures, &choice);
@@ -100,37 +98,43 @@ impl Rows {
         (grouping, column, kind): (&Arc<Grouping>, u8, Aggregate),
         tuple: &Tuple,
         measures: BlockBounds,
-        choice: &[&Cell],
+        choice: &[&TupleCell],
     ) {
         let (keys, cell) = (&choice[..grouping.key.keys.len()], choice.get(grouping.key.keys.len()));
-        let key: String = keys.iter().map(|cell| state.values.whole(cell.value)).collect();
+        let key: String = keys.iter().map(|cell| state.values.verbatim(cell.value)).collect();
         let value = match cell {
-            None => Value::Root,
+            None => SeriesValue::Root,
             Some(cell) if kind.reads_numbers() => {
-                let text = whole_texts(state.values.whole(cell.value)).next().unwrap_or_default();
-                let Some(number) = self.number(text, grouping, measures) else { return };
-                Value::Number(number)
+                let text = verbatim_texts(state.values.verbatim(cell.value)).next().unwrap_or_default();
+                let Some(number) = self.parse_number(text, grouping, measures) else { return };
+                SeriesValue::Number(number)
             }
-            Some(cell) => Value::Text(ValueKey::from_slice(state.values.key(cell.value))),
+            Some(cell) => SeriesValue::Text(ValueKey::from_slice(state.values.key(cell.value))),
         };
-        if state.partition.as_ref().is_some_and(|partition| !partition.has_total(&key)) {
+        if state.partition.as_ref().is_some_and(|partition| !partition.owns_total(&key)) {
             return;
         }
-        let document = &state.documents[tuple.parts[0].document];
+        let document = &state.documents[tuple.roots[0].document];
         let node = tuple.bindings[cell.map_or(0, |cell| cell.binding as usize)].node;
-        let origin = Some(Origin { id: document.id.clone(), stream: document.stream.clone(), node });
-        let passed = grouping.has_bounds().then(|| {
+        let origin = Some(RowOrigin { id: document.id.clone(), stream: document.stream.clone(), node });
+        let row_measures = grouping.has_bounds().then(|| {
             let is_upgraded = state.partition.as_ref().is_some_and(|partition| partition.is_upgraded(tuple));
-            Box::new(if is_upgraded { Passed::only(measures) } else { Passed::up_to(measures) })
+            Box::new(if is_upgraded { RowMeasures::exactly(measures) } else { RowMeasures::up_to(measures) })
         });
-        self.rows.push((grouping.clone(), key, Row { version: tuple.version, value, column, passed, origin }));
+        self.rows.push((
+            grouping.clone(),
+            key,
+            SeriesRow { version: tuple.version, value, column, measures: row_measures, origin },
+        ));
     }
 
-    /// The number in a text of a root with some measures. Any other text is noted as unreadable.
-    fn number(&mut self, text: &str, grouping: &Arc<Grouping>, measures: BlockBounds) -> Option<Decimal> {
+    /// Returns `None`, and records an error, if the text is not a decimal.
+    fn parse_number(&mut self, text: &str, grouping: &Arc<Grouping>, measures: BlockBounds) -> Option<Decimal> {
         let error = match text.parse() {
             Ok(number) => return Some(number),
-            Err(why) => not_added(if grouping.havings.is_some() { "HAVING" } else { "sum()" }, text, why),
+            Err(why) => {
+                unreadable_number_error(if grouping.having_index.is_some() { "HAVING" } else { "sum()" }, text, why)
+            }
         };
         let other = self.unreadable.get(&(grouping.queries[0], measures));
         if other.is_none_or(|(_, other)| error.to_string() < other.to_string()) {
@@ -140,20 +144,21 @@ impl Rows {
     }
 }
 
-/// The measures of a tuple's root.
-fn measures_of(population: &Population, state: &State, tuple: &Tuple) -> BlockBounds {
+fn root_measures(population: &Population, state: &State, tuple: &Tuple) -> BlockBounds {
     let mut measures = NO_BOUNDS;
     for cell in tuple.cells.iter().filter(|cell| cell.binding == 0) {
-        if let Some(Reading::Measure(number)) = population.parts().operands.get(cell.operand).map(|own| own.reading) {
+        if let Some(Reading::Measure(number)) =
+            population.parts().operands.get(cell.operand).map(|operand| operand.reading)
+        {
             measures[number as usize] = measure_of(cell, &state.values);
         }
     }
     measures
 }
 
-fn not_added(reader: &str, text: &str, why: NotDecimal) -> TransformError {
+fn unreadable_number_error(reader: &str, text: &str, why: DecimalError) -> TransformError {
     let shown: String = text.chars().take(SHOWN_CHARACTERS).collect();
-    let code = if why == NotDecimal::Syntax { "FORG0001" } else { "FOCA0001" };
+    let code = if why == DecimalError::Syntax { "FORG0001" } else { "FOCA0001" };
     let message = format!(
         "{reader} leaves out the value {shown:?}, which {why}. Exclude such values by a condition in the block, or \
          clean them in a join of one block and add up the stream that it publishes, as in: SELECT <p card=\"{{$c}}\" \
@@ -162,65 +167,73 @@ fn not_added(reader: &str, text: &str, why: NotDecimal) -> TransformError {
     TransformError::dynamic(code, message)
 }
 
-/// The choices of nodes for the keys of a grouping and the value of one column in a tuple; none if they cost too much.
+/// Returns the cells for each choice of nodes for a grouping's keys and one column. A proof enumerates them if a
+/// variable binds several nodes. Returns nothing if the budget runs out.
 fn choices<'t>(
     population: &Population,
     state: &State,
     (grouping, value): (&Grouping, Option<OperandId>),
     tuple: &'t Tuple,
-    remaining: &mut RemainingBudget,
-) -> SmallVec<[Choice<'t>; 1]> {
-    let (query, parts) = (grouping.query(population), population.parts());
+    budget: &mut ResourceBudget,
+) -> SmallVec<[RowCells<'t>; 1]> {
+    let (query, parts) = (grouping.any_query(population), population.parts());
     let operands = || grouping.key.keys.iter().copied().chain(value);
-    if query.right.nodes.iter().all(|definition| tuple.places(*definition).len() == 1) {
-        let only: Option<Choice<'t>> = operands().map(|operand| tuple.cells_of(operand).next()).collect();
+    if query.right.nodes.iter().all(|pattern_node| tuple.binding_range(*pattern_node).len() == 1) {
+        let only: Option<RowCells<'t>> = operands().map(|operand| tuple.cells_of(operand).next()).collect();
         return only.into_iter().collect();
     }
     let payer = Payer::Totals(grouping.queries[0]);
-    let is_read = |output: &Output| operands().any(|operand| parts.operands[operand].definition == output.definition);
-    let outputs: SmallVec<[Output; 3]> = query.key.outputs.iter().copied().filter(is_read).collect();
-    let question = Question { query, outputs: &outputs, checks: Checks::All };
-    let chosen = NodeChoice::ask(question, parts, &state.values, None, tuple, remaining, payer).unwrap_or_default();
-    let own = operands().filter(|_| !chosen.is_empty()).flat_map(|operand| tuple.cells_of(operand));
-    let cells: HashMap<(OperandId, NodeId), &Cell, FixedState> =
-        own.map(|cell| ((cell.operand, tuple.bindings[cell.binding as usize].node), cell)).collect();
+    let is_read =
+        |output: &QueryOutput| operands().any(|operand| parts.operands[operand].pattern_node == output.pattern_node);
+    let outputs: SmallVec<[QueryOutput; 3]> = query.key.outputs.iter().copied().filter(is_read).collect();
+    let goal = ProofGoal { query, outputs: &outputs, checks: ProofChecks::All };
+    let chosen = Proof::solve(goal, parts, &state.values, None, tuple, budget, payer).unwrap_or_default();
+    let read_cells = operands().filter(|_| !chosen.is_empty()).flat_map(|operand| tuple.cells_of(operand));
+    let cells: HashMap<(OperandId, NodeId), &TupleCell, FixedState> =
+        read_cells.map(|cell| ((cell.operand, tuple.bindings[cell.binding as usize].node), cell)).collect();
     let cell = |nodes: &[NodeId], operand: OperandId| {
-        let place = outputs.iter().position(|own| own.definition == parts.operands[operand].definition)?;
-        cells.get(&(operand, nodes[place])).copied()
+        let position = outputs.iter().position(|output| output.pattern_node == parts.operands[operand].pattern_node)?;
+        cells.get(&(operand, nodes[position])).copied()
     };
     let choice = |nodes: &[NodeId]| operands().map(|operand| cell(nodes, operand)).collect();
-    chosen.iter().filter_map(|nodes| -> Option<Choice<'t>> { choice(nodes) }).collect()
+    chosen.iter().filter_map(|nodes| -> Option<RowCells<'t>> { choice(nodes) }).collect()
 }
 
-impl Counting<'_> {
-    /// Enters the rows of a document. Gives the subscriptions for which it has a value that cannot be added, as failures
-    /// of the document with this number. Rows before the watermark count for later totals, but are not judged.
-    pub(crate) fn count(&mut self, population: &Population, rows: Rows, number: u32) -> Vec<Failure> {
-        let Rows { time, version, rows, unreadable, left_out, .. } = rows;
-        self.totals.renew(population, &mut self.state.timers);
+impl TotalOperator<'_> {
+    /// Adds the rows of the document with `number` to their moments. Returns a failure for each subscription that would
+    /// have counted an unreadable value. Rows behind the watermark count for later totals, but trigger none.
+    pub(crate) fn add_rows(&mut self, population: &Population, rows: DocumentRows, number: u32) -> Vec<Failure> {
+        let DocumentRows { time, version, rows, unreadable, excluded, .. } = rows;
+        self.totals.sync_with(population, &mut self.state.timers);
         for (grouping, key, row) in rows {
-            let watermark = self.state.watermarks.of(grouping.stream_set);
+            let watermark = self.state.watermarks.watermark(grouping.stream_set);
             let is_past = time < watermark;
-            let series = self.totals.series(&grouping, &key);
-            if is_past && grouping.havings.is_some() {
-                self.totals.add_past(series, time, row, watermark, &mut self.state.timers);
+            let series = self.totals.find_or_add_series(&grouping, &key);
+            if is_past && grouping.having_index.is_some() {
+                self.totals.add_past_row(series, time, row, watermark, &mut self.state.timers);
             } else {
-                self.totals.add(series, time, row, is_past, &mut self.state.timers);
+                self.totals.add_row(series, time, row, is_past, &mut self.state.timers);
             }
         }
-        for grouping in left_out.values() {
-            self.state.note_possible_loss(population, grouping.subject(population), [time; 2], false);
+        for grouping in excluded.values() {
+            self.state.record_possible_loss(population, grouping.loss_subject(population), [time; 2], false);
         }
         let (mut failures, mut unreadable) = (Vec::new(), Vec::from_iter(unreadable));
         unreadable.sort_by_cached_key(|((first, _), (_, error))| (*first, error.to_string()));
         for run in unreadable.chunk_by(|(a, _), (b, _)| a.0 == b.0) {
             let (_, (grouping, _)) = &run[0];
-            for own in grouping.subscriptions(population).filter(|subscription| subscription.since <= version) {
-                let bounds = block_bounds(population, &population.queries()[own.last_step()]);
-                let error =
-                    run.iter().find(|((_, measures), _)| reaches(measures, &bounds)).map(|(_, (_, error))| error);
-                failures
-                    .extend(error.map(|error| Failure::new(number, own.id.clone(), Reason::Summand(error.clone()))));
+            for subscription in grouping.subscriptions(population).filter(|subscription| subscription.since <= version)
+            {
+                let bounds = block_bounds(population, &population.queries()[subscription.last_step()]);
+                let error = run
+                    .iter()
+                    .find(|((_, measures), _)| reaches_bounds(measures, &bounds))
+                    .map(|(_, (_, error))| error);
+                failures.extend(
+                    error.map(|error| {
+                        Failure::new(number, subscription.id.clone(), FailureReason::Summand(error.clone()))
+                    }),
+                );
             }
         }
         failures.sort_by(|a, b| a.subscription_id.cmp(&b.subscription_id));

@@ -1,41 +1,47 @@
-//! The section of a saved state that holds the totals: for each grouping its name and its series.
+//! Encodes the totals as a section of a saved state (`engine/saved/state.rs`).
+//!
+//! Each grouping has its stable name, followed by a block with its series. A series has its key, its values and its
+//! moments (the rows of recent timestamps). Prefix sums, other indexes and timers are rebuilt on reading.
 
 use super::distinct::ValueKey;
-use super::ledger::{Ledger, SeriesId, moments_of};
-use super::moment::{Moment, Origin, Row};
-use super::passed::{Passed, read_bounds, write_bounds};
-use super::series::Value;
-use super::upgrade::EarlierSeries;
-use crate::plan::amount::{Amount, Decimal};
-use crate::plan::groupings::{Grouping, Groupings};
-use crate::plan::having::Columns;
-use crate::plan::names::Name;
+use super::moment::{Moment, RowOrigin, SeriesRow};
+use super::row_measures::{RowMeasures, read_bounds, write_bounds};
+use super::series::SeriesValue;
+use super::state::{SeriesId, TotalState, moments_of};
+use super::upgrade::LegacySeries;
+use crate::plan::identity::stable_names::StableName;
+use crate::plan::patterns::bounds::NO_BOUNDS;
 use crate::plan::population::Population;
-use crate::plan::threshold_tree::{Condition, NO_BOUNDS};
+use crate::plan::totals::amount::{Amount, Decimal};
+use crate::plan::totals::groupings::{Grouping, Groupings};
+use crate::plan::totals::having::Columns;
+use crate::plan::totals::rising_index::TotalCondition;
 use crate::time::timers::Timers;
 use sardonyx_index::bytes::{Malformed, Read, Reader, Writer};
 use sardonyx_query::syntax::xscl::ast::Aggregate;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+/// The bits of a moment's flags.
 const APPENDED: u8 = 1;
 const PAST: u8 = 2;
 const DISORDER: Malformed = Malformed("the values of a total are out of order");
 
-/// What the layout of a series depends on.
+/// The properties of a grouping that decide which fields are encoded. They are not stored, since the grouping's name
+/// implies them.
 #[derive(Clone, Copy)]
-pub(super) struct Layout<'c> {
+pub(super) struct SeriesFormat<'c> {
     pub(super) aggregate: Aggregate,
     pub(super) has_bounds: bool,
     pub(super) columns: Option<&'c Columns>,
 }
 
 /// The key of a series, its values and its moments, each with its timestamp.
-pub(super) type SavedSeries<'r> = (&'r str, Vec<(i64, Row)>, Vec<(i64, Moment)>);
+pub(super) type SavedSeries<'r> = (&'r str, Vec<(i64, SeriesRow)>, Vec<(i64, Moment)>);
 
-impl Layout<'_> {
-    fn of(grouping: &Grouping) -> Layout<'_> {
-        Layout {
+impl SeriesFormat<'_> {
+    fn of(grouping: &Grouping) -> SeriesFormat<'_> {
+        SeriesFormat {
             aggregate: grouping.key.aggregate,
             has_bounds: grouping.has_bounds(),
             columns: grouping.key.columns.as_deref(),
@@ -43,20 +49,20 @@ impl Layout<'_> {
     }
 
     /// Writes a row without its origin.
-    fn write_value(self, writer: &mut Writer, row: &Row) {
+    fn write_value(self, writer: &mut Writer, row: &SeriesRow) {
         writer.write_u64(row.version);
         writer.bytes.extend(self.columns.map(|_| row.column));
         match &row.value {
-            Value::Root => {}
-            Value::Text(text) => writer.block(text),
-            Value::Number(number) => number.write(writer),
+            SeriesValue::Root => {}
+            SeriesValue::Text(text) => writer.block(text),
+            SeriesValue::Number(number) => number.write(writer),
         }
         if self.has_bounds {
-            row.passed.as_deref().unwrap_or(&Passed::unmeasured()).write(writer);
+            row.measures.as_deref().unwrap_or(&RowMeasures::unmeasured()).write(writer);
         }
     }
 
-    fn read_value(self, reader: &mut Reader<'_>) -> Read<Row> {
+    fn read_value(self, reader: &mut Reader<'_>) -> Read<SeriesRow> {
         let version = reader.read_u64()?;
         let (column, aggregate) = match self.columns {
             None => (0, self.aggregate),
@@ -66,12 +72,14 @@ impl Layout<'_> {
             }
         };
         let value = match aggregate {
-            Aggregate::Count => Value::Root,
-            Aggregate::CountDistinct => Value::Text(ValueKey::from_slice(reader.block()?)),
-            Aggregate::Sum | Aggregate::Avg | Aggregate::Min | Aggregate::Max => Value::Number(Decimal::read(reader)?),
+            Aggregate::Count => SeriesValue::Root,
+            Aggregate::CountDistinct => SeriesValue::Text(ValueKey::from_slice(reader.block()?)),
+            Aggregate::Sum | Aggregate::Avg | Aggregate::Min | Aggregate::Max => {
+                SeriesValue::Number(Decimal::read(reader)?)
+            }
         };
-        let passed = self.has_bounds.then(|| Passed::read(reader).map(Box::new)).transpose()?;
-        Ok(Row { version, value, column, passed, origin: None })
+        let measures = self.has_bounds.then(|| RowMeasures::read(reader).map(Box::new)).transpose()?;
+        Ok(SeriesRow { version, value, column, measures, origin: None })
     }
 
     fn write_moment(self, writer: &mut Writer, moment: &Moment) {
@@ -85,12 +93,12 @@ impl Layout<'_> {
         for condition in &moment.reported {
             writer.write_i64(condition.window);
             writer.write_u64(condition.since);
-            condition.least.write(writer);
+            condition.min_total.write(writer);
             if self.has_bounds {
                 write_bounds(writer, &condition.bounds);
             }
             if self.columns.is_some() {
-                writer.write_u64(condition.having);
+                writer.write_u64(condition.having_digest);
             }
         }
     }
@@ -99,16 +107,16 @@ impl Layout<'_> {
         let flags = reader.take(1)?[0];
         let rows = reader.list(|reader| {
             let row = self.read_value(reader)?;
-            Ok(Row { origin: reader.option(read_origin)?, ..row })
+            Ok(SeriesRow { origin: reader.option(read_origin)?, ..row })
         })?;
         let reported = reader.list(|reader| {
             let (window, since, least) = (reader.read_i64()?, reader.read_u64()?, Amount::read(reader)?);
-            Ok(Condition {
+            Ok(TotalCondition {
                 window,
                 since,
-                least,
+                min_total: least,
                 bounds: if self.has_bounds { read_bounds(reader)? } else { NO_BOUNDS },
-                having: if self.columns.is_some() { reader.read_u64()? } else { 0 },
+                having_digest: if self.columns.is_some() { reader.read_u64()? } else { 0 },
             })
         })?;
         Ok(Moment { rows, reported, is_appended: flags & APPENDED != 0, is_past: flags & PAST != 0 })
@@ -118,48 +126,51 @@ impl Layout<'_> {
         let key = reader.text()?;
         let values = reader.list(|reader| {
             let (time, row) = (reader.read_i64()?, self.read_value(reader)?);
-            Ok((time, Row { origin: if self.columns.is_some() { reader.option(read_origin)? } else { None }, ..row }))
+            Ok((
+                time,
+                SeriesRow { origin: if self.columns.is_some() { reader.option(read_origin)? } else { None }, ..row },
+            ))
         })?;
         Ok((key, values, reader.list(|reader| Ok((reader.read_i64()?, self.read_moment(reader)?)))?))
     }
 }
 
-fn write_origin(writer: &mut Writer, origin: &Origin) {
+fn write_origin(writer: &mut Writer, origin: &RowOrigin) {
     writer.block(origin.id.as_bytes());
     writer.option(origin.stream.as_deref().map(str::as_bytes), Writer::block);
     writer.write_u32(origin.node);
 }
 
-fn read_origin(reader: &mut Reader<'_>) -> Read<Origin> {
+fn read_origin(reader: &mut Reader<'_>) -> Read<RowOrigin> {
     let (id, stream) = (reader.text()?.into(), reader.option(Reader::text)?.map(Arc::from));
-    Ok(Origin { id, stream, node: reader.read_u32()? })
+    Ok(RowOrigin { id, stream, node: reader.read_u32()? })
 }
 
-impl Ledger {
-    /// The series that the totals of a population read; no bytes if there are none. Equal states give equal bytes.
+impl TotalState {
+    /// Encodes the series that the population still reads. Everything is sorted, so equal states give equal bytes.
     pub(crate) fn save(&self, population: &Population) -> Writer {
         let groups = self.groups.iter().filter_map(|(_, group)| {
-            Some((Groupings::find(population, &group.grouping.key)?.name(population), &group.series))
+            Some((Groupings::find(population, &group.grouping.key)?.stable_name(population), &group.series))
         });
         let mut writer = Writer::default();
         for (name, table) in groups.collect::<BTreeMap<_, _>>() {
-            let (mut own, mut all) = (Writer::default(), table.iter().copied().collect::<Vec<SeriesId>>());
-            all.sort_unstable_by_key(|id| &self.entries[*id].key);
-            all.into_iter().for_each(|id| self.write_series(&mut own, id));
+            let (mut block, mut series_ids) = (Writer::default(), table.iter().copied().collect::<Vec<SeriesId>>());
+            series_ids.sort_unstable_by_key(|id| &self.entries[*id].key);
+            series_ids.into_iter().for_each(|id| self.write_series(&mut block, id));
             writer.bytes.extend(name);
-            writer.block(&own.bytes);
+            writer.block(&block.bytes);
         }
         writer
     }
 
     fn write_series(&self, writer: &mut Writer, id: SeriesId) {
-        let (entry, layout) = (&self.entries[id], Layout::of(self.grouping(id)));
+        let (entry, format) = (&self.entries[id], SeriesFormat::of(self.grouping(id)));
         writer.block(entry.key.as_bytes());
         writer.length(entry.series.len());
         for (time, row) in entry.series.values_from(0) {
             writer.write_i64(time);
-            layout.write_value(writer, &row);
-            if layout.columns.is_some() {
+            format.write_value(writer, &row);
+            if format.columns.is_some() {
                 writer.option(row.origin.as_ref(), write_origin);
             }
         }
@@ -167,42 +178,43 @@ impl Ledger {
         writer.length(moments.clone().count());
         for ((_, time), moment) in moments {
             writer.write_i64(*time);
-            layout.write_moment(writer, moment);
+            format.write_moment(writer, moment);
         }
     }
 
-    /// Puts what [`Ledger::save`] wrote into an empty ledger, except the series that no total of the population reads.
+    /// Decodes [`Self::save`] into an empty state. Unknown groupings go to `legacy`, which keeps those of release 0.3.0
+    /// and drops the rest.
     pub(crate) fn restore(
         &mut self,
         population: &Population,
         reader: &mut Reader<'_>,
-        mut earlier: EarlierSeries<'_>,
+        mut legacy: LegacySeries<'_>,
         timers: &mut Timers,
     ) -> Read<()> {
-        let sources = population.parts().sources.iter().filter_map(|(id, _)| Groupings::of(population, id));
-        let named = sources.flat_map(Groupings::iter).map(|grouping| (grouping.name(population), grouping));
-        let by_name: BTreeMap<Name, &Arc<Grouping>> = named.collect();
+        let sources = population.parts().sources.iter().filter_map(|(id, _)| Groupings::of_source(population, id));
+        let named = sources.flat_map(Groupings::iter).map(|grouping| (grouping.stable_name(population), grouping));
+        let by_name: BTreeMap<StableName, &Arc<Grouping>> = named.collect();
         while !reader.is_empty() {
-            let (name, mut own) = (reader.take(size_of::<Name>())?, Reader::new(reader.block()?));
+            let (name, mut block) = (reader.take(size_of::<StableName>())?, Reader::new(reader.block()?));
             let Some(grouping) = by_name.get(name) else {
-                earlier.read(name, &mut own)?;
+                legacy.read(name, &mut block)?;
                 continue;
             };
-            while !own.is_empty() {
-                self.add_series(grouping, Layout::of(grouping).read_series(&mut own)?, timers)?;
+            while !block.is_empty() {
+                self.add_series(grouping, SeriesFormat::of(grouping).read_series(&mut block)?, timers)?;
             }
         }
-        earlier.merge(|grouping, series| self.add_series(grouping, series, timers))
+        legacy.merge(|grouping, series| self.add_series(grouping, series, timers))
     }
 
     fn add_series(&mut self, grouping: &Arc<Grouping>, saved: SavedSeries<'_>, timers: &mut Timers) -> Read<()> {
         let (key, values, moments) = saved;
-        let id = self.series(grouping, key);
+        let id = self.find_or_add_series(grouping, key);
         for (time, row) in values {
             if self.entries[id].series.last_time() > Some(time) {
                 return Err(DISORDER);
             }
-            self.edit(id, |series| series.push(time, &row));
+            self.edit_series(id, |series| series.push(time, &row));
         }
         for (time, moment) in moments {
             if !moment.is_appended && self.entries[id].series.last_time() >= Some(time) {
@@ -211,9 +223,9 @@ impl Ledger {
             if moment.is_open() {
                 self.entries[id].set_timer(id, time, timers);
             }
-            self.insert(id, time, moment);
+            self.insert_moment(id, time, moment);
         }
-        // The subscriptions may have changed, so what they need is decided anew.
+        // The subscriptions may have changed, so the series is trimmed at the next opportunity.
         self.trim_after(id, i64::MIN);
         Ok(())
     }

@@ -1,24 +1,24 @@
-//! A series: the values of one key in the order of their timestamps, as far as time has passed them.
+//! A series: the values of one grouping and key in the order of their timestamps, as far as their timers have fired.
 //!
-//! A window is a suffix of a series. A subscription sees only the values whose version is at least its own, which is
-//! a suffix as well, except where documents were out of order when it was registered.
+//! Every window is a suffix of the series, so one series serves all windows. A subscription sees only the values whose
+//! version is at least its own. Those form a suffix too, except for *stragglers*: older values that follow newer ones,
+//! because documents were out of order around a registration.
 
-use super::distinct::{Distinct, ValueKey};
-use super::filtered::SlidingTotals;
-use super::moment::Row;
-use super::outlook::Outlook;
-use super::passed::Passed;
-use super::sums::Sums;
-use super::table::Table;
-use crate::plan::amount::{Amount, Decimal};
-use crate::plan::groupings::GroupingKey;
-use crate::plan::threshold_tree::{BlockBounds, MOST_BOUNDS, lower_of, reaches};
+use super::distinct::{DistinctCounter, ValueKey};
+use super::forecast::Forecast;
+use super::moment::SeriesRow;
+use super::prefix_sums::PrefixSums;
+use super::row_measures::RowMeasures;
+use super::sliding::SlidingTotals;
+use super::table::ColumnTable;
+use crate::plan::patterns::bounds::{BlockBounds, MAX_BOUNDS, min_bounds, reaches_bounds};
+use crate::plan::totals::amount::{Amount, Decimal};
+use crate::plan::totals::groupings::GroupingKey;
 use sardonyx_query::syntax::xscl::ast::Aggregate;
 use std::ops::Range;
 
-/// What is aggregated.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Value {
+pub(super) enum SeriesValue {
     /// A root, for `count()`.
     Root,
     /// A string-value, for `count(distinct v)`.
@@ -28,71 +28,74 @@ pub(super) enum Value {
 }
 
 #[derive(Clone, Copy, Debug)]
-struct Stamp {
+struct ValueStamp {
     time: i64,
-    /// The version of the population by which the document was taken apart.
+    /// The population version with which the document was extracted.
     version: u64,
-    /// The largest version up to here.
-    newest: u64,
+    /// The largest version up to this position, which allows a binary search.
+    max_version: u64,
 }
 
-/// The values, in the form that their aggregate needs.
+/// The values, in a structure that aggregates any suffix quickly. A count needs no data.
 #[derive(Debug)]
-pub(super) enum Column {
+pub(super) enum SeriesColumn {
     Roots,
-    Texts(Box<Distinct>),
-    Numbers(Sums),
+    Texts(Box<DistinctCounter>),
+    Numbers(PrefixSums),
 }
 
-impl Column {
-    fn new(aggregate: Aggregate) -> Column {
+impl SeriesColumn {
+    fn new(aggregate: Aggregate) -> SeriesColumn {
         match aggregate {
-            Aggregate::Count => Column::Roots,
-            Aggregate::CountDistinct => Column::Texts(Box::default()),
-            Aggregate::Sum | Aggregate::Avg | Aggregate::Min | Aggregate::Max => Column::Numbers(Sums::default()),
+            Aggregate::Count => SeriesColumn::Roots,
+            Aggregate::CountDistinct => SeriesColumn::Texts(Box::default()),
+            Aggregate::Sum | Aggregate::Avg | Aggregate::Min | Aggregate::Max => {
+                SeriesColumn::Numbers(PrefixSums::default())
+            }
         }
     }
 }
 
-/// What a series has besides its values, if its block has thresholds.
+/// The additional data of a series whose block has thresholds.
 #[derive(Debug)]
-struct Filter {
-    /// For each value.
-    passed: Vec<Passed>,
+struct SeriesMeasures {
+    per_value: Vec<RowMeasures>,
     spilled_bytes: usize,
     /// All values count under these bounds, and under looser ones.
-    weakest: BlockBounds,
+    common_bounds: BlockBounds,
     totals: SlidingTotals,
 }
 
-impl Filter {
-    /// Adds what the value at a position has passed.
-    fn push(&mut self, at: usize, passed: Passed) {
-        // A series outlasts its subscriptions if others get their numbers. Those see none of the earlier values.
-        self.passed.resize_with(at, Passed::unmeasured);
-        self.weakest = lower_of(self.weakest, passed.reached());
-        self.spilled_bytes += passed.spilled_bytes();
-        self.passed.reserve_exact(usize::from(at == 0));
-        self.passed.push(passed);
-        // Some totals may be those of subscriptions that are gone.
+impl SeriesMeasures {
+    fn push(&mut self, at: usize, measures: RowMeasures) {
+        // A series can outlive subscriptions without thresholds, if others reuse their ids. The new subscriptions see
+        // none of the earlier values.
+        self.per_value.resize_with(at, RowMeasures::unmeasured);
+        self.common_bounds = min_bounds(self.common_bounds, measures.guaranteed_bounds());
+        self.spilled_bytes += measures.spilled_bytes();
+        self.per_value.reserve_exact(usize::from(at == 0));
+        self.per_value.push(measures);
+        // Clears the cache now and then, since it may have totals of removed subscriptions.
         if at.is_power_of_two() {
             self.totals = SlidingTotals::default();
         }
     }
 }
 
+/// The values of one key. `TotalState` appends and truncates only at the end, and drops expired values by copying a
+/// suffix. All per-value arrays use the same positions.
 #[derive(Debug)]
 pub(super) struct Series {
-    stamps: Vec<Stamp>,
+    stamps: Vec<ValueStamp>,
     /// Pairs of a version and a position, both ascending. No value of this version or an older one follows a newer
     /// value from that position on.
     stragglers: Vec<(u64, usize)>,
-    column: Column,
-    filter: Option<Box<Filter>>,
-    /// If its grouping has columns, this has the values in place of `column`.
-    table: Option<Box<Table>>,
-    /// Saves searches, and is not saved. It has fewer nodes than the series has values.
-    pub(super) outlook: Option<Box<Outlook>>,
+    column: SeriesColumn,
+    measures: Option<Box<SeriesMeasures>>,
+    /// For a general `HAVING`, this holds the values instead of `column`.
+    table: Option<Box<ColumnTable>>,
+    /// A cache, which is not saved. It has fewer nodes than the series has values.
+    pub(super) forecast: Option<Box<Forecast>>,
 }
 
 impl Series {
@@ -100,19 +103,21 @@ impl Series {
         Series {
             stamps: Vec::new(),
             stragglers: Vec::new(),
-            column: Column::new(aggregate),
-            filter: None,
+            column: SeriesColumn::new(aggregate),
+            measures: None,
             table: None,
-            outlook: None,
+            forecast: None,
         }
     }
 
-    /// An empty series of a grouping.
-    pub(super) fn of(key: &GroupingKey) -> Series {
-        Series { table: key.columns.as_ref().map(|own| Box::new(Table::new(own))), ..Series::new(key.aggregate) }
+    pub(super) fn for_grouping(key: &GroupingKey) -> Series {
+        Series {
+            table: key.columns.as_ref().map(|columns| Box::new(ColumnTable::new(columns))),
+            ..Series::new(key.aggregate)
+        }
     }
 
-    pub(super) fn table(&self) -> Option<&Table> {
+    pub(super) fn table(&self) -> Option<&ColumnTable> {
         self.table.as_deref()
     }
 
@@ -120,7 +125,7 @@ impl Series {
         self.stamps.len()
     }
 
-    pub(super) fn column(&self) -> &Column {
+    pub(super) fn column(&self) -> &SeriesColumn {
         &self.column
     }
 
@@ -136,53 +141,51 @@ impl Series {
         self.stamps[at].version
     }
 
-    /// The thresholds that a value has passed; None if its block has none.
-    pub(super) fn passed(&self, at: usize) -> Option<&Passed> {
-        self.filter.as_ref()?.passed.get(at)
+    pub(super) fn measures_at(&self, at: usize) -> Option<&RowMeasures> {
+        self.measures.as_ref()?.per_value.get(at)
     }
 
     /// Whether all values are known to count under some bounds.
     pub(super) fn all_pass(&self, bounds: &BlockBounds) -> bool {
-        self.filter.as_ref().is_none_or(|filter| reaches(&filter.weakest, bounds))
+        self.measures.as_ref().is_none_or(|measures| reaches_bounds(&measures.common_bounds, bounds))
     }
 
-    /// Exchanges the totals that it remembers, so that they can change while the series is read.
+    /// Swaps the cached totals out or back in, so that they can change while the series is borrowed.
     pub(super) fn swap_totals(&mut self, totals: &mut SlidingTotals) {
-        self.filter.iter_mut().for_each(|filter| std::mem::swap(&mut filter.totals, totals));
+        self.measures.iter_mut().for_each(|measures| std::mem::swap(&mut measures.totals, totals));
     }
 
-    /// The value at a position.
-    pub(super) fn row(&self, at: usize) -> Row {
+    pub(super) fn row(&self, at: usize) -> SeriesRow {
         if let Some(table) = &self.table {
             return table.row(at);
         }
         let value = match &self.column {
-            Column::Roots => Value::Root,
-            Column::Texts(texts) => Value::Text(texts.value(at).clone()),
-            Column::Numbers(sums) => Value::Number(sums.value(at)),
+            SeriesColumn::Roots => SeriesValue::Root,
+            SeriesColumn::Texts(texts) => SeriesValue::Text(texts.value(at).clone()),
+            SeriesColumn::Numbers(sums) => SeriesValue::Number(sums.value(at)),
         };
-        let passed = self.passed(at).cloned().map(Box::new);
-        Row { version: self.stamps[at].version, value, column: 0, passed, origin: None }
+        let row_measures = self.measures_at(at).cloned().map(Box::new);
+        SeriesRow { version: self.stamps[at].version, value, column: 0, measures: row_measures, origin: None }
     }
 
     /// The values from a position on, each with its timestamp.
-    pub(super) fn values_from(&self, start: usize) -> impl Iterator<Item = (i64, Row)> {
+    pub(super) fn values_from(&self, start: usize) -> impl Iterator<Item = (i64, SeriesRow)> {
         (start..self.len()).map(|at| (self.stamps[at].time, self.row(at)))
     }
 
-    /// Appends a value of the series' aggregate, whose timestamp is not before the last one.
-    pub(super) fn push(&mut self, time: i64, row: &Row) {
-        let &Row { version, ref value, ref passed, .. } = row;
-        if let Some(passed) = passed {
-            let (weakest, totals) = ([i64::MAX; MOST_BOUNDS], SlidingTotals::default());
-            let new = || Box::new(Filter { passed: Vec::new(), spilled_bytes: 0, weakest, totals });
-            self.filter.get_or_insert_with(new).push(self.stamps.len(), (**passed).clone());
+    /// Appends a value. `time` must not be before the last timestamp.
+    pub(super) fn push(&mut self, time: i64, row: &SeriesRow) {
+        let &SeriesRow { version, ref value, ref measures, .. } = row;
+        if let Some(measures) = measures {
+            let (common_bounds, totals) = ([i64::MAX; MAX_BOUNDS], SlidingTotals::default());
+            let new = || Box::new(SeriesMeasures { per_value: Vec::new(), spilled_bytes: 0, common_bounds, totals });
+            self.measures.get_or_insert_with(new).push(self.stamps.len(), (**measures).clone());
         }
-        let newest = self.stamps.last().map_or(version, |last| last.newest.max(version));
-        // Most keys never get a second value.
+        let max_version = self.stamps.last().map_or(version, |last| last.max_version.max(version));
+        // Most keys never get a second value, so the first allocation is exact.
         self.stamps.reserve_exact(usize::from(self.stamps.is_empty()));
-        self.stamps.push(Stamp { time, version, newest });
-        if version < newest {
+        self.stamps.push(ValueStamp { time, version, max_version });
+        if version < max_version {
             self.stragglers.truncate(self.stragglers.partition_point(|(older, _)| *older < version));
             self.stragglers.push((version, self.stamps.len()));
         }
@@ -190,96 +193,95 @@ impl Series {
             return table.push(time, row);
         }
         match (&mut self.column, value) {
-            (Column::Roots, Value::Root) => {}
-            (Column::Texts(texts), Value::Text(text)) => texts.push(text.clone()),
-            (Column::Numbers(sums), Value::Number(number)) => sums.push(*number),
+            (SeriesColumn::Roots, SeriesValue::Root) => {}
+            (SeriesColumn::Texts(texts), SeriesValue::Text(text)) => texts.push(text.clone()),
+            (SeriesColumn::Numbers(sums), SeriesValue::Number(number)) => sums.push(*number),
             _ => unreachable!("a value is read for the aggregate of its series"),
         }
-        if let Some(mut outlook) = self.outlook.take() {
-            outlook.slack = outlook.slack - self.movement_from(self.len() - 1);
-            self.outlook = Some(outlook);
+        if let Some(mut forecast) = self.forecast.take() {
+            forecast.slack = forecast.slack - self.movement_from(self.len() - 1);
+            self.forecast = Some(forecast);
         }
     }
 
     pub(super) fn truncate(&mut self, length: usize) {
-        self.outlook = None;
+        self.forecast = None;
         let mut totals = SlidingTotals::default();
         self.swap_totals(&mut totals);
         totals.truncate(self, length);
-        if let Some(filter) = &mut self.filter {
-            let gone = filter.passed.drain(length.min(filter.passed.len())..);
-            filter.spilled_bytes -= gone.map(|passed| passed.spilled_bytes()).sum::<usize>();
-            filter.totals = totals;
+        if let Some(measures) = &mut self.measures {
+            let gone = measures.per_value.drain(length.min(measures.per_value.len())..);
+            measures.spilled_bytes -= gone.map(|row_measures| row_measures.spilled_bytes()).sum::<usize>();
+            measures.totals = totals;
         }
         self.stamps.truncate(length);
         self.table.iter_mut().for_each(|table| table.truncate(length));
         self.stragglers.iter_mut().for_each(|(_, end)| *end = length.min(*end));
         match &mut self.column {
-            Column::Roots => {}
-            Column::Texts(texts) => texts.truncate(length),
-            Column::Numbers(sums) => sums.truncate(length),
+            SeriesColumn::Roots => {}
+            SeriesColumn::Texts(texts) => texts.truncate(length),
+            SeriesColumn::Numbers(sums) => sums.truncate(length),
         }
     }
 
     /// A copy without the values before a position.
     pub(super) fn suffix(&self, start: usize, key: &GroupingKey) -> Series {
-        let mut suffix = Series::of(key);
+        let mut suffix = Series::for_grouping(key);
         self.values_from(start).for_each(|(time, row)| suffix.push(time, &row));
         suffix
     }
 
-    /// The first position whose timestamp is at least `time`, if that is known to be in `within` or its end.
-    pub(super) fn start(&self, time: i64, within: Range<usize>) -> usize {
+    /// Returns the first position with a timestamp of at least `time`, which must be in `within` or at its end.
+    pub(super) fn first_at_or_after(&self, time: i64, within: Range<usize>) -> usize {
         within.start + self.stamps[within].partition_point(|stamp| stamp.time < time)
     }
 
     /// The first position that a subscription of this version sees.
-    pub(super) fn first_seen(&self, since: u64) -> usize {
-        if self.stamps.first().is_none_or(|first| first.newest >= since) {
+    pub(super) fn first_visible(&self, since: u64) -> usize {
+        if self.stamps.first().is_none_or(|first| first.max_version >= since) {
             return 0;
         }
-        self.stamps.partition_point(|stamp| stamp.newest < since)
+        self.stamps.partition_point(|stamp| stamp.max_version < since)
     }
 
     /// A position from which a subscription of this version sees all values.
-    pub(super) fn all_seen(&self, since: u64) -> usize {
+    pub(super) fn all_visible_from(&self, since: u64) -> usize {
         let older = &self.stragglers[..self.stragglers.partition_point(|(version, _)| *version < since)];
-        older.last().map_or(0, |(_, end)| *end).max(self.first_seen(since))
+        older.last().map_or(0, |(_, end)| *end).max(self.first_visible(since))
     }
 
     /// The aggregate of all values from a position on.
     pub(super) fn total_from(&self, start: usize) -> Amount {
         match &self.column {
-            Column::Roots => Amount::of_count(self.len() - start),
-            Column::Texts(texts) => Amount::of_count(texts.count_from(start)),
-            Column::Numbers(sums) => sums.sum_from(start),
+            SeriesColumn::Roots => Amount::from_count(self.len() - start),
+            SeriesColumn::Texts(texts) => Amount::from_count(texts.count_from(start)),
+            SeriesColumn::Numbers(sums) => sums.sum_from(start),
         }
     }
 
-    /// At most how far the values from a position on move a total, up and down together.
+    /// Returns the sum of the absolute changes that the values from `start` on can make to a total.
     pub(super) fn movement_from(&self, start: usize) -> Amount {
-        let Column::Numbers(sums) = &self.column else { return Amount::of_count(self.len() - start) };
-        let negative = sums.negative(start..self.len());
+        let SeriesColumn::Numbers(sums) = &self.column else { return Amount::from_count(self.len() - start) };
+        let negative = sums.negative_sum(start..self.len());
         sums.sum_from(start) - negative - negative
     }
 
-    /// What the series takes on the heap.
     pub(super) fn memory_bytes(&self) -> usize {
         let column = match &self.column {
-            Column::Roots => 0,
-            Column::Texts(texts) => texts.memory_bytes(),
-            Column::Numbers(sums) => sums.memory_bytes(),
+            SeriesColumn::Roots => 0,
+            SeriesColumn::Texts(texts) => texts.memory_bytes(),
+            SeriesColumn::Numbers(sums) => sums.memory_bytes(),
         };
-        let filter = self.filter.as_ref().map_or(0, |own| {
-            size_of::<Filter>()
-                + own.passed.capacity() * size_of::<Passed>()
-                + own.spilled_bytes
-                + own.totals.memory_bytes()
+        let measures = self.measures.as_ref().map_or(0, |measures| {
+            size_of::<SeriesMeasures>()
+                + measures.per_value.capacity() * size_of::<RowMeasures>()
+                + measures.spilled_bytes
+                + measures.totals.memory_bytes()
         });
         column
-            + filter
-            + self.table.as_deref().map_or(0, Table::memory_bytes)
-            + self.stamps.capacity() * size_of::<Stamp>()
+            + measures
+            + self.table.as_deref().map_or(0, ColumnTable::memory_bytes)
+            + self.stamps.capacity() * size_of::<ValueStamp>()
             + self.stragglers.capacity() * size_of::<(u64, usize)>()
     }
 }

@@ -1,56 +1,57 @@
-//! Judging the moments of totals with a [`Having`](crate::plan::having::Having), which values that leave can satisfy too.
+//! Slides the window of a total with a general `HAVING`, which can become true when values enter or leave.
 //!
-//! At a timestamp t, the window changes twice: the rows of t *arrive*, and then the values of t − T *depart*. A series
-//! has an open moment, which may have no rows, no later than its next departure that [may make a condition
-//! true](super::departures). Each moment opens the next such one.
+//! At a timestamp t, a window of length T changes twice: the rows of t *arrive*, and then the values of t − T *depart*.
+//! Each change is a *transition*. Departures need timers too, so each evaluated moment (the rows of one timestamp)
+//! opens another, possibly empty moment. That lies no later than the next departure which may make a condition true
+//! (`departures.rs`).
 
-use super::ledger::{Ledger, SeriesId};
-use super::moment::{Moment, Origin};
-use super::summary::Summary;
-use super::table::Table;
-use crate::plan::groupings::Grouping;
-use crate::plan::having::Form;
-use crate::plan::having_tree::{Change, HavingTree};
-use crate::plan::threshold_tree::Condition;
-use crate::state::crossing::Crossing;
-use crate::state::found::{Found, FoundDocument};
+use super::moment::{Moment, RowOrigin};
+use super::state::{SeriesId, TotalState};
+use super::table::ColumnTable;
+use super::window_summary::WindowSummary;
+use crate::plan::totals::groupings::Grouping;
+use crate::plan::totals::having::HavingForm;
+use crate::plan::totals::having_index::{AggregateChange, HavingIndex};
+use crate::plan::totals::rising_index::TotalCondition;
+use crate::state::results::crossing::Crossing;
+use crate::state::results::query_result::{QueryResult, ResultDocument};
 use crate::time::timers::Timers;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 
-/// A change of a window, as the subscriptions of some versions see it.
+/// A change of a window, as the subscriptions of the versions `since` see it.
 #[derive(Debug)]
 pub(super) struct Transition {
-    pub(super) since: RangeInclusive<u64>,
-    pub(super) before: Summary,
-    pub(super) after: Summary,
+    since: RangeInclusive<u64>,
+    pub(super) before: WindowSummary,
+    pub(super) after: WindowSummary,
     pub(super) is_departure: bool,
     /// The timestamp of the documents that arrive or depart.
     time: i64,
 }
 
 impl Transition {
-    /// What it means for a form; None if the form is not judged.
-    pub(super) fn change(&self, form: &Form) -> Option<Change> {
+    /// Returns the compared values before and after, or `None` for a departure that the form ignores.
+    pub(super) fn change(&self, form: &HavingForm) -> Option<AggregateChange> {
         (!self.is_departure || form.watches_departures())
-            .then(|| [self.before.compared(form), self.after.compared(form)])
+            .then(|| [self.before.comparison_values(form), self.after.comparison_values(form)])
     }
 
     /// The documents that arrive or depart, by id and then stream.
-    pub(super) fn documents(&self, table: &Table) -> Arc<[FoundDocument]> {
-        let mut origins: Vec<&Origin> = table.roots_at(self.time, *self.since.end()).collect();
+    pub(super) fn documents(&self, table: &ColumnTable) -> Arc<[ResultDocument]> {
+        let mut origins: Vec<&RowOrigin> = table.roots_at(self.time, *self.since.end()).collect();
         origins.dedup_by(|a, b| (&a.id, &a.stream) == (&b.id, &b.stream));
         origins.into_iter().map(|origin| origin.document(self.time)).collect()
     }
 }
 
-impl Ledger {
-    pub(super) fn table(&self, id: SeriesId) -> &Table {
+impl TotalState {
+    pub(super) fn table(&self, id: SeriesId) -> &ColumnTable {
         self.entries[id].series.table().expect("a series with columns")
     }
 
-    /// Appends a moment that was taken, and opens the moment of the next departure. Gives what changes at the timestamp.
-    /// Departures before `until` are skipped if they can make no condition true.
+    /// Appends a moment, sets a timer for the next departure, and returns the transitions at `time`. Departures before
+    /// `until` are skipped if they can make no condition true.
     pub(super) fn slide(
         &mut self,
         (id, time): (SeriesId, i64),
@@ -85,41 +86,41 @@ impl Ledger {
                 });
             }
             if has_departure {
-                let after = Summary { is_whole: true, ..table.summary(from + 1, version, window) };
+                let after = WindowSummary { is_fully_observed: true, ..table.summary(from + 1, version, window) };
                 transitions.push(Transition { since, before: full, after, is_departure: true, time: from });
             }
         }
         let end = self.moment_after(id, time).map_or(until, |next| next.min(until));
         if let Some(next) = self.next_to_depart(id, from, end.saturating_sub(window)) {
-            self.wake(id, time + 1..=next.saturating_add(window), timers);
+            self.ensure_timer(id, time + 1..=next.saturating_add(window), timers);
         }
         transitions
     }
 
-    /// The results of the conditions that some transitions make true, unless the moment has `reported` them. Adds these
-    /// conditions to `crossed`, and gives the number of nodes that were visited too.
-    pub(super) fn satisfied(
+    /// Returns the results of the conditions that the transitions make true, except those already `reported`, and the
+    /// number of tree nodes visited. Appends the conditions to `crossed`.
+    pub(super) fn satisfied_results(
         &self,
         (id, time): (SeriesId, i64),
-        tree: &HavingTree,
+        tree: &HavingIndex,
         transitions: &[Transition],
-        reported: &[Condition],
-        crossed: &mut Vec<Condition>,
-    ) -> (Vec<Found>, u64) {
-        let (mut found, mut searches) = (Vec::new(), 0);
+        reported: &[TotalCondition],
+        crossed: &mut Vec<TotalCondition>,
+    ) -> (Vec<QueryResult>, u64) {
+        let (mut results, mut searches) = (Vec::new(), 0);
         for transition in transitions {
             let (mut entries, visited) = tree.find(&transition.since, |form| transition.change(form));
             searches += visited;
-            entries.retain(|own| reported.binary_search(&own.condition).is_err());
+            entries.retain(|entry| reported.binary_search(&entry.condition).is_err());
             if entries.is_empty() {
                 continue;
             }
-            crossed.extend(entries.iter().map(|own| own.condition));
+            crossed.extend(entries.iter().map(|entry| entry.condition));
             let (key, documents) = (Arc::<str>::from(&*self.entries[id].key), transition.documents(self.table(id)));
-            found.extend(entries.chunk_by(|a, b| a.query == b.query).map(|run| {
+            results.extend(entries.chunk_by(|a, b| a.query == b.query).map(|run| {
                 let totals = transition.after.totals(&run[0].having.form);
                 let crossing = Arc::new(Crossing { key: key.clone(), totals, documents: documents.clone() });
-                Found::of_total(
+                QueryResult::of_total(
                     run[0].query,
                     run[0].condition.since..=run[run.len() - 1].condition.since,
                     time,
@@ -127,16 +128,16 @@ impl Ledger {
                 )
             }));
         }
-        (found, searches)
+        (results, searches)
     }
 }
 
-/// The ranges of versions that have subscriptions, and whose subscriptions see the same values, given the sorted versions
-/// of these values.
+/// Divides the subscriptions into *cohorts*: ranges of versions that see the same values, and so share a summary.
+/// `versions` has two sorted lists with the versions of the values.
 pub(super) fn cohorts(grouping: &Grouping, versions: [&[u64]; 2]) -> impl Iterator<Item = RangeInclusive<u64>> {
     let cohort = move |from: u64| {
-        let first = grouping.havings.as_ref()?.first_version(from)?;
-        let last = versions.iter().filter_map(|all| all.get(all.partition_point(|own| *own < first))).min()?;
+        let first = grouping.having_index.as_ref()?.first_version(from)?;
+        let last = versions.iter().filter_map(|all| all.get(all.partition_point(|version| *version < first))).min()?;
         Some(first..=*last)
     };
     std::iter::successors(cohort(grouping.thresholds.since()), move |since| cohort(since.end().checked_add(1)?))

@@ -1,32 +1,31 @@
-//! Comparisons whose constants can be searched.
+//! XPath 1.0 comparisons in a `WHERE` whose constants are indexed, such as `new - old > 5`.
 //!
-//! For one choice of nodes, the constants with which such a comparison holds are an interval. Each constant has an
-//! integer *rank* that keeps the order of numbers, so the queries that pass are those whose ranks lie in the interval.
-//! As for [thresholds](crate::plan::thresholds), that is said by measures that have to reach bounds: the interval's end
-//! reaches the rank, and the complement of its start reaches the rank's complement.
+//! For one pair, the constants that satisfy such a comparison form an interval. Each constant has an integer *rank*
+//! that preserves the order of numbers. The test `start <= rank <= end` is written as the two threshold tests
+//! `end >= rank` and `!start >= !rank`, where `!` is the bitwise complement. So a constant gives two bounds, a pair
+//! gives two measures, and the index for the thresholds of blocks finds the satisfied queries.
 
-use super::expression::{Expression, Run};
-use super::{Coordinates, Searched};
-use crate::plan::thresholds::{number_of_rank, rank_of_number};
+use super::expression::{Evaluation, Expression};
+use super::{Coordinates, IndexedConstant};
+use crate::plan::patterns::thresholds::{number_of_rank, rank_of_number};
 use blake2::digest::consts::U16;
 use blake2::{Blake2b, Digest};
 use sardonyx_query::eval::compare_numbers;
 use sardonyx_query::ir::cells::{ArithmeticOp, CompareOp, Constant, Expr, ExprId, Type};
 use std::ops::RangeInclusive;
 
-/// A conjunct that compares a value with something that has a searched constant.
+/// A conjunct `value op comparand`, where the comparand contains an indexed constant.
 #[derive(Debug)]
-pub(super) struct Test {
+pub(super) struct IndexedComparison {
     value: ExprId,
     op: CompareOp,
-    other: Other,
-    /// The slot of the constant.
+    comparand: Comparand,
+    /// The position of the constant among the expression's constants.
     pub(super) slot: u32,
 }
 
-/// What the value is compared with.
 #[derive(Debug)]
-enum Other {
+enum Comparand {
     /// `s - p > 5`
     Number,
     /// `q = 'closed'`
@@ -35,48 +34,51 @@ enum Other {
     Scaled(ArithmeticOp, ExprId),
 }
 
-impl Searched {
-    /// Adds the bounds that it is.
+impl IndexedConstant {
+    /// Appends the two bounds of a number, or the four bounds of a string.
     pub(super) fn add_bounds(&self, bounds: &mut Coordinates) {
         match self {
-            Searched::Number(bits) => {
+            IndexedConstant::Number(bits) => {
                 let rank = rank_of_number(f64::from_bits(*bits));
                 bounds.extend([rank, !rank]);
             }
-            Searched::Millionths(count) => bounds.extend([*count, !*count]),
-            Searched::String(text) => bounds.extend(coordinates_of(text)),
+            IndexedConstant::Millionths(count) => bounds.extend([*count, !*count]),
+            IndexedConstant::String(text) => bounds.extend(coordinates_of(text)),
         }
     }
 }
 
-/// A string has two ranks: the halves of 128 bits of BLAKE2b.
+/// Strings are only tested for equality, so the two halves of a 128-bit BLAKE2b hash serve as ranks.
 fn coordinates_of(text: &str) -> [i64; 4] {
     let hash = i128::from_le_bytes(Blake2b::<U16>::digest(text.as_bytes()).into());
     let (high, low) = ((hash >> 64) as i64, hash as i64);
     [high, !high, low, !low]
 }
 
-impl Test {
-    /// A conjunct as a test, if it has a constant that can be searched.
-    pub(super) fn of(expression: &Expression, conjunct: ExprId) -> Option<Test> {
+impl IndexedComparison {
+    /// Returns `None` if the conjunct has no constant that can be indexed.
+    pub(super) fn from_conjunct(expression: &Expression, conjunct: ExprId) -> Option<IndexedComparison> {
         let Expr::Compare(op, a, b) = expression.query().expr(conjunct) else { return None };
-        let ways = [(a, op, b), (b, op.mirrored(), a)];
-        let plain = ways.iter().find_map(|&(value, op, other)| Test::plain(expression, value, op, other));
-        plain.or_else(|| ways.iter().find_map(|&(value, op, other)| Test::scaled(expression, value, op, other)))
+        let orientations = [(a, op, b), (b, op.mirrored(), a)];
+        let plain =
+            orientations.iter().find_map(|&(value, op, other)| IndexedComparison::plain(expression, value, op, other));
+        plain.or_else(|| {
+            orientations.iter().find_map(|&(value, op, other)| IndexedComparison::scaled(expression, value, op, other))
+        })
     }
 
-    fn plain(expression: &Expression, value: ExprId, op: CompareOp, other: ExprId) -> Option<Test> {
+    fn plain(expression: &Expression, value: ExprId, op: CompareOp, other: ExprId) -> Option<IndexedComparison> {
         let (slot, constant) = expression.literal(other)?;
         let other = match (expression.query().facts(value).kind(), op, constant) {
             (Type::Boolean, ..) | (_, CompareOp::NotEqual, _) => return None,
-            (_, _, Constant::Number(_)) => Other::Number,
-            (Type::String, CompareOp::Equal, Constant::String(_)) => Other::String,
+            (_, _, Constant::Number(_)) => Comparand::Number,
+            (Type::String, CompareOp::Equal, Constant::String(_)) => Comparand::String,
             _ => return None,
         };
-        Some(Test { value, op, other, slot })
+        Some(IndexedComparison { value, op, comparand: other, slot })
     }
 
-    fn scaled(expression: &Expression, value: ExprId, op: CompareOp, other: ExprId) -> Option<Test> {
+    fn scaled(expression: &Expression, value: ExprId, op: CompareOp, other: ExprId) -> Option<IndexedComparison> {
         let Expr::Arithmetic(scaling, a, b) = expression.query().expr(other) else { return None };
         let finite = |id: ExprId| match expression.literal(id)? {
             (slot, Constant::Number(number)) if number.is_finite() && *number != 0.0 => Some(slot),
@@ -88,22 +90,22 @@ impl Test {
             _ => return None,
         };
         let is_order = !matches!(op, CompareOp::Equal | CompareOp::NotEqual);
-        is_order.then_some(Test { value, op, other: Other::Scaled(scaling, operand), slot })
+        is_order.then_some(IndexedComparison { value, op, comparand: Comparand::Scaled(scaling, operand), slot })
     }
 
-    /// Whether its constant is a number.
     pub(super) fn is_number(&self) -> bool {
-        !matches!(self.other, Other::String)
+        !matches!(self.comparand, Comparand::String)
     }
 
-    /// Adds its measures, unless it holds with no constant; None if evaluating costs too much.
-    pub(super) fn add_measures(&self, run: &mut Run<'_>, measures: &mut Coordinates) -> Option<bool> {
-        let ranks = match self.other {
-            Other::Number => passing_numbers(run.number(self.value)?, self.op),
-            Other::Scaled(scaling, operand) => {
+    /// Appends the measures for one pair, and returns whether any constant satisfies the comparison. Returns `None` if
+    /// the budget runs out.
+    pub(super) fn add_measures(&self, run: &mut Evaluation<'_>, measures: &mut Coordinates) -> Option<bool> {
+        let ranks = match self.comparand {
+            Comparand::Number => passing_numbers(run.number(self.value)?, self.op),
+            Comparand::Scaled(scaling, operand) => {
                 passing_scales(run.number(self.value)?, self.op, scaling, run.number(operand)?)
             }
-            Other::String => {
+            Comparand::String => {
                 measures.extend(coordinates_of(&run.string(self.value)?));
                 return Some(true);
             }
@@ -125,11 +127,12 @@ fn passing_numbers(value: f64, op: CompareOp) -> Option<RangeInclusive<i64>> {
     })
 }
 
-/// The ranks of the constants for which `value op (operand scaling constant)` holds. Solving for the constant would
-/// round otherwise than the condition does. Rounding keeps the order, however, so bisection finds where the outcome turns.
+/// Returns the ranks of the constants for which `value op (operand scaling constant)` holds. Solving for the constant
+/// would round differently from the condition. Rounding is monotonic, however, so bisection finds the exact boundary.
 fn passing_scales(value: f64, op: CompareOp, scaling: ArithmeticOp, operand: f64) -> Option<RangeInclusive<i64>> {
     let holds = |rank: i64| {
-        // No searched constant is zero or infinite. Their products may be no numbers, which are out of order.
+        // Ranks -1 and 0 are the two zeros. No indexed constant is zero or infinite, because a product could then be
+        // NaN, which breaks the order.
         let constant = number_of_rank(if matches!(rank, -1 | 0) { 1 } else { rank });
         let scaled = match scaling {
             ArithmeticOp::Add => operand + constant,

@@ -1,76 +1,79 @@
-//! Interval arithmetic: whether a condition can hold for any of many tuples, given only the extremes of their values.
+//! Interval arithmetic that rules out a `WHERE` for many tuples at once.
+//!
+//! The index of a hot key (`state/hot_keys/key_index.rs`) knows the smallest and largest value in each range of tuples.
+//! If a form cannot hold within those extremes, the whole range is skipped. Every answer here is conservative: an
+//! expression that is not understood may have any value.
 
 use super::Form;
-use super::typed::{MILLION, Unit};
-use crate::plan::thresholds::number_of_rank;
-use crate::plan::whole::whole_texts;
+use super::typed_comparisons::{ConstantType, MILLION};
+use crate::plan::patterns::thresholds::number_of_rank;
+use crate::plan::patterns::verbatim::verbatim_texts;
 use sardonyx_query::ir::cells::{ArithmeticOp, CompareOp, Constant, Expr, ExprId, Function, Type};
 use sardonyx_query::library::xpath1_number::to_number;
 use sardonyx_query::library::{self, AtomicType};
 use smallvec::SmallVec;
 
-/// What some values may be as numbers.
+/// Encloses the numeric values of a set of texts. If no text is a number, `min` is greater than `max`.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(crate) struct Interval {
-    /// The least and the greatest number; the other way round if there is none.
-    least: f64,
-    greatest: f64,
+    min: f64,
+    max: f64,
     has_nan: bool,
     /// Whether any of the texts has more than digits and a sign, so that a cast to an integer may fail.
     has_non_integer: bool,
-    /// The number of the one whole value that all of them are, if they are one.
-    only: Option<u32>,
+    /// The value id, if all values are the same. It decides `!=` between strings.
+    single_value: Option<u32>,
 }
 
 impl Interval {
-    /// No value at all.
     pub(crate) const EMPTY: Interval = Interval {
-        least: f64::INFINITY,
-        greatest: f64::NEG_INFINITY,
+        min: f64::INFINITY,
+        max: f64::NEG_INFINITY,
         has_nan: false,
         has_non_integer: false,
-        only: None,
+        single_value: None,
     };
     const ANY: Interval = Interval {
-        least: f64::NEG_INFINITY,
-        greatest: f64::INFINITY,
+        min: f64::NEG_INFINITY,
+        max: f64::INFINITY,
         has_nan: true,
         has_non_integer: true,
-        only: None,
+        single_value: None,
     };
 
     fn of(number: f64) -> Interval {
         let only_nan = Interval { has_nan: true, ..Interval::EMPTY };
-        if number.is_nan() { only_nan } else { Interval { least: number, greatest: number, ..Interval::EMPTY } }
+        if number.is_nan() { only_nan } else { Interval { min: number, max: number, ..Interval::EMPTY } }
     }
 
-    /// The interval of the whole value with a number. Counts and sums are written as Rust writes numbers.
-    pub(crate) fn of_whole(value: &str, number: u32) -> Interval {
-        let numbers = whole_texts(value).flat_map(|text| [to_number(text)].into_iter().chain(text.trim().parse().ok()));
-        let all = numbers.map(Interval::of).reduce(Interval::with).unwrap_or(Interval::of(f64::NAN));
-        let has_non_integer = whole_texts(value).any(|text| text.trim().parse::<i64>().is_err());
-        Interval { only: Some(number), has_non_integer, ..all }
+    /// Returns the interval of the verbatim value with the id `number`. Each text is parsed by the rules of both XPath
+    /// and Rust, because counts and sums are stored in Rust's notation.
+    pub(crate) fn of_verbatim(value: &str, number: u32) -> Interval {
+        let numbers =
+            verbatim_texts(value).flat_map(|text| [to_number(text)].into_iter().chain(text.trim().parse().ok()));
+        let all = numbers.map(Interval::of).reduce(Interval::union).unwrap_or(Interval::of(f64::NAN));
+        let has_non_integer = verbatim_texts(value).any(|text| text.trim().parse::<i64>().is_err());
+        Interval { single_value: Some(number), has_non_integer, ..all }
     }
 
-    /// The interval of the values of both.
-    pub(crate) fn with(self, other: Interval) -> Interval {
+    pub(crate) fn union(self, other: Interval) -> Interval {
         Interval {
-            least: self.least.min(other.least),
-            greatest: self.greatest.max(other.greatest),
+            min: self.min.min(other.min),
+            max: self.max.max(other.max),
             has_nan: self.has_nan || other.has_nan,
             has_non_integer: self.has_non_integer || other.has_non_integer,
-            only: self.only.filter(|_| self.only == other.only),
+            single_value: self.single_value.filter(|_| self.single_value == other.single_value),
         }
     }
 
-    /// The interval that also has the exact decimals of which these numbers are the rounded values.
+    /// Adds a margin well above the rounding error, so that the interval also encloses the exact decimals.
     fn widened(self) -> Interval {
         let slack = |end: f64| if end.is_finite() { (1.0 + end.abs()) * 1e-12 } else { 0.0 };
-        Interval { least: self.least - slack(self.least), greatest: self.greatest + slack(self.greatest), ..self }
+        Interval { min: self.min - slack(self.min), max: self.max + slack(self.max), ..self }
     }
 
     fn has_numbers(self) -> bool {
-        self.least <= self.greatest
+        self.min <= self.max
     }
 
     /// Rounding is monotonic, so the results for the extremes enclose all results.
@@ -79,36 +82,36 @@ impl Interval {
             return Interval::of(f64::NAN);
         }
         let operation: fn(f64, f64) -> f64 = match op {
-            _ if ![self.least, self.greatest, other.least, other.greatest].iter().all(|end| end.is_finite()) => {
+            _ if ![self.min, self.max, other.min, other.max].iter().all(|end| end.is_finite()) => {
                 return Interval::ANY;
             }
             ArithmeticOp::Add => |a, b| a + b,
             ArithmeticOp::Subtract => |a, b| a - b,
             ArithmeticOp::Multiply => |a, b| a * b,
-            ArithmeticOp::Divide if other.least > 0.0 || other.greatest < 0.0 => |a, b| a / b,
+            ArithmeticOp::Divide if other.min > 0.0 || other.max < 0.0 => |a, b| a / b,
             _ => return Interval::ANY,
         };
-        let ends = [self.least, self.greatest].map(|a| [other.least, other.greatest].map(|b| operation(a, b)));
+        let ends = [self.min, self.max].map(|a| [other.min, other.max].map(|b| operation(a, b)));
         let none = Interval { has_nan: self.has_nan || other.has_nan, ..Interval::EMPTY };
-        ends.into_iter().flatten().map(Interval::of).fold(none, Interval::with)
+        ends.into_iter().flatten().map(Interval::of).fold(none, Interval::union)
     }
 
-    /// Whether a comparison holds for any two numbers, NaN aside.
-    fn may_be(self, op: CompareOp, other: Interval) -> bool {
+    /// Whether the comparison holds for some number from each interval, ignoring NaN.
+    fn may_compare(self, op: CompareOp, other: Interval) -> bool {
         self.has_numbers()
             && other.has_numbers()
             && match op {
-                CompareOp::Less => self.least < other.greatest,
-                CompareOp::LessEqual => self.least <= other.greatest,
-                CompareOp::Greater => self.greatest > other.least,
-                CompareOp::GreaterEqual => self.greatest >= other.least,
-                CompareOp::Equal => self.least <= other.greatest && other.least <= self.greatest,
-                CompareOp::NotEqual => self.least < other.greatest || other.least < self.greatest,
+                CompareOp::Less => self.min < other.max,
+                CompareOp::LessEqual => self.min <= other.max,
+                CompareOp::Greater => self.max > other.min,
+                CompareOp::GreaterEqual => self.max >= other.min,
+                CompareOp::Equal => self.min <= other.max && other.min <= self.max,
+                CompareOp::NotEqual => self.min < other.max || other.min < self.max,
             }
     }
 }
 
-/// The comparison that holds for two numbers, NaN aside, if another does not.
+/// Returns the negation of a comparison, ignoring NaN.
 fn opposite(op: CompareOp) -> CompareOp {
     match op {
         CompareOp::Less => CompareOp::GreaterEqual,
@@ -120,50 +123,55 @@ fn opposite(op: CompareOp) -> CompareOp {
     }
 }
 
-/// A form with an interval for each of its inputs and searched constants.
-struct Estimate<'e> {
+/// Evaluates a form with an interval in place of each input and each indexed constant.
+struct IntervalEvaluator<'e> {
     form: &'e Form,
     inputs: &'e [Interval],
-    /// By slot.
-    searched: SmallVec<[(u32, Interval); 2]>,
-    /// The searched numbers of typed tests, by the slot of their variable.
-    typed: SmallVec<[(u32, Interval); 2]>,
-    /// Whether a comparison that may be unknown counts as having either truth value.
+    /// The indexed constants of XPath 1.0, by slot.
+    constants: SmallVec<[(u32, Interval); 2]>,
+    /// The indexed numbers of XPath 3.1, by the slot of their variable.
+    typed_constants: SmallVec<[(u32, Interval); 2]>,
+    /// Whether a comparison that may raise an error counts as possibly true and possibly false.
     admits_unknown: bool,
 }
 
 impl Form {
-    /// False only if the form holds for no values within the intervals of its inputs. `bounds` has the least of each
-    /// [bound](super::Condition::bounds) of the conditions in question. With `admits_unknown`, it is not unknown either.
+    /// Returns false only if the form fails for all values within `inputs`. `bounds` has the minimum of each bound over
+    /// the conditions in question: two for a number, and four for a string (`comparisons.rs`). With `admits_unknown`, a
+    /// possible error gives true as well.
     pub(crate) fn may_hold(&self, inputs: &[Interval], mut bounds: &[i64], admits_unknown: bool) -> bool {
-        let searched = self.tests.iter().map(|test| {
-            let own = bounds.split_off(..if test.is_number() { 2 } else { 4 }).unwrap_or_default();
-            let numbers =
-                |least, most: i64| Interval::of(number_of_rank(least)).with(Interval::of(number_of_rank(!most)));
-            (test.slot, if let [least, most] = own { numbers(*least, *most) } else { Interval::ANY })
+        let constants = self.comparisons.iter().map(|test| {
+            let constant_bounds = bounds.split_off(..if test.is_number() { 2 } else { 4 }).unwrap_or_default();
+            let numbers = |min, max: i64| Interval::of(number_of_rank(min)).union(Interval::of(number_of_rank(!max)));
+            (test.slot, if let [min, max] = constant_bounds { numbers(*min, *max) } else { Interval::ANY })
         });
-        let searched = searched.collect();
-        let typed = self.expression.typed_tests.iter().zip(bounds.as_chunks().0);
-        let typed = typed.filter(|(test, _)| test.unit == Unit::Number).map(|(test, [least, most])| {
-            let [least, most] = [*least, !*most].map(|count| Interval::of(count as f64 / MILLION as f64));
-            (test.slots[2], least.with(most))
+        let constants = constants.collect();
+        let typed = self.expression.typed_comparisons.iter().zip(bounds.as_chunks().0);
+        let typed = typed.filter(|(test, _)| test.constant_type == ConstantType::Number).map(|(test, [min, max])| {
+            let [min, max] = [*min, !*max].map(|count| Interval::of(count as f64 / MILLION as f64));
+            (test.slots[2], min.union(max))
         });
-        let estimate = Estimate { form: self, inputs, searched, typed: typed.collect(), admits_unknown };
+        let estimate =
+            IntervalEvaluator { form: self, inputs, constants, typed_constants: typed.collect(), admits_unknown };
         !inputs.contains(&Interval::EMPTY) && estimate.may_be(self.expression.query().root, true)
     }
 }
 
-impl Estimate<'_> {
+impl IntervalEvaluator<'_> {
     fn number(&self, id: ExprId) -> Interval {
         let (expression, query) = (&self.form.expression, self.form.expression.query());
-        let argument = |list| query.list(list).next().map_or(Interval::ANY, |own| self.number(own));
+        let argument = |list| query.list(list).next().map_or(Interval::ANY, |first| self.number(first));
         match query.expr(id) {
             Expr::NumberConstant(slot) | Expr::StringConstant(slot) => {
-                let searched = self.searched.iter().find(|(own, _)| *own == slot).map(|(_, interval)| *interval);
-                match (searched, expression.input_at(slot), expression.literal(id)) {
+                let constants = self
+                    .constants
+                    .iter()
+                    .find(|(constant_slot, _)| *constant_slot == slot)
+                    .map(|(_, interval)| *interval);
+                match (constants, expression.input_at(slot), expression.literal(id)) {
                     (Some(interval), ..) => interval,
                     (_, Some((input, true)), _) => self.inputs[input],
-                    (_, Some((input, false)), _) => Interval { only: None, ..self.inputs[input] },
+                    (_, Some((input, false)), _) => Interval { single_value: None, ..self.inputs[input] },
                     (.., Some((_, Constant::Number(number)))) => Interval::of(*number),
                     (.., Some((_, Constant::String(text)))) => Interval::of(to_number(text)),
                     _ => Interval::ANY,
@@ -176,7 +184,8 @@ impl Estimate<'_> {
         }
     }
 
-    /// What a subexpression in `xpath3` may be, if it gives only numbers. `is_number`: an untyped value is read as one.
+    /// Returns the interval of an XPath 3.1 subexpression, or `None` if it is not known to be numeric. `is_number` says
+    /// that the context converts untyped text to a number.
     fn typed_number(&self, id: ExprId, is_number: bool) -> Option<Interval> {
         let (expression, query) = (&self.form.expression, self.form.expression.query());
         let zero = Interval::of(0.0);
@@ -185,18 +194,20 @@ impl Estimate<'_> {
                 (_, Constant::String(text)) => Interval::of(text.parse().ok()?),
                 (_, Constant::Number(_)) => return None,
             },
-            Expr::Variable(slot) => match self.typed.iter().find(|(own, _)| *own == slot) {
-                Some((_, searched)) => *searched,
+            Expr::Variable(slot) => match self.typed_constants.iter().find(|(constant_slot, _)| *constant_slot == slot)
+            {
+                Some((_, constants)) => *constants,
                 None => self.inputs[expression.untyped_input(slot).filter(|_| is_number)?],
             },
             Expr::Cast(AtomicType::Decimal | AtomicType::Double, _, a) => self.typed_number(a, true)?,
-            // A number would be cut, but a text must be a whole number.
+            // Only casts of inputs are handled: a computed number would be truncated, whereas a text must be an integer
+            // already.
             Expr::Cast(to, _, a)
                 if (to == AtomicType::Integer || to.bounds().is_some())
                     && matches!(query.expr(a), Expr::Variable(_)) =>
             {
                 let values = self.typed_number(a, true)?;
-                let exceeds = |(least, most)| values.least < least as f64 || values.greatest > most as f64;
+                let exceeds = |(min, max)| values.min < min as f64 || values.max > max as f64;
                 let may_fail = values.has_non_integer || to.bounds().is_some_and(exceeds);
                 Interval { has_nan: values.has_nan || may_fail, ..values }
             }
@@ -212,33 +223,34 @@ impl Estimate<'_> {
             }
             Expr::Minus(a) => zero.combined(ArithmeticOp::Subtract, self.typed_number(a, true)?),
             Expr::Apply(Function::Abs, list) => {
-                let own = self.typed_number(query.list(list).next()?, true)?;
-                let both = own.with(zero.combined(ArithmeticOp::Subtract, own));
-                Interval { least: own.least.max(-own.greatest).max(0.0), ..both }
+                let argument = self.typed_number(query.list(list).next()?, true)?;
+                let both = argument.union(zero.combined(ArithmeticOp::Subtract, argument));
+                Interval { min: argument.min.max(-argument.max).max(0.0), ..both }
             }
             _ => return None,
         };
         Some(interval.widened())
     }
 
-    /// False only if a subexpression never has a truth value.
+    /// Returns false only if the subexpression never evaluates to `truth`.
     fn may_be(&self, id: ExprId, truth: bool) -> bool {
         let (expression, query) = (&self.form.expression, self.form.expression.query());
-        let argument = |list, truth| query.list(list).next().is_none_or(|own| self.may_be(own, truth));
+        let argument = |list, truth| query.list(list).next().is_none_or(|first| self.may_be(first, truth));
         match (query.expr(id), truth) {
             (Expr::And(a, b), true) | (Expr::Or(a, b), false) => self.may_be(a, truth) && self.may_be(b, truth),
             (Expr::And(a, b), false) | (Expr::Or(a, b), true) => self.may_be(a, truth) || self.may_be(b, truth),
             (Expr::Call(Function::Not, list), _) => argument(list, !truth),
             (Expr::Call(Function::Boolean, list), _) => argument(list, truth),
             (Expr::NumberConstant(slot), true) => {
-                expression.existential_at(slot).is_none_or(|own| self.may_be(own, true))
+                expression.existential_at(slot).is_none_or(|comparison| self.may_be(comparison, true))
             }
             (Expr::General(op, a, b) | Expr::Value(op, a, b), _) => {
-                let sides = |a, b| self.typed_number(a, false).and_then(|own| Some((own, self.typed_number(b, true)?)));
+                let sides =
+                    |a, b| self.typed_number(a, false).and_then(|first| Some((first, self.typed_number(b, true)?)));
                 sides(a, b).or_else(|| sides(b, a).map(|(b, a)| (a, b))).is_none_or(|(a, b)| {
                     let has_nan =
                         (a.has_nan || b.has_nan) && (self.admits_unknown || truth == (op == CompareOp::NotEqual));
-                    has_nan || a.may_be(if truth { op } else { opposite(op) }, b)
+                    has_nan || a.may_compare(if truth { op } else { opposite(op) }, b)
                 })
             }
             (Expr::Compare(op, a, b), _) => {
@@ -247,10 +259,14 @@ impl Estimate<'_> {
                 let (has_nan, wanted) = (a.has_nan || b.has_nan, if truth { op } else { opposite(op) });
                 match (kinds, wanted) {
                     _ if kinds.contains(&Type::Boolean) => true,
-                    // Equal strings are equal numbers, or both are none.
-                    ([Type::String, Type::String], CompareOp::Equal) => a.may_be(wanted, b) || (a.has_nan && b.has_nan),
-                    ([Type::String, Type::String], CompareOp::NotEqual) => a.only.is_none() || a.only != b.only,
-                    _ => a.may_be(wanted, b) || (has_nan && truth == (op == CompareOp::NotEqual)),
+                    // Equal strings convert to equal numbers, or both to NaN.
+                    ([Type::String, Type::String], CompareOp::Equal) => {
+                        a.may_compare(wanted, b) || (a.has_nan && b.has_nan)
+                    }
+                    ([Type::String, Type::String], CompareOp::NotEqual) => {
+                        a.single_value.is_none() || a.single_value != b.single_value
+                    }
+                    _ => a.may_compare(wanted, b) || (has_nan && truth == (op == CompareOp::NotEqual)),
                 }
             }
             _ => true,

@@ -1,89 +1,89 @@
-//! Conditions on pairs of tuples: the `WHERE` of an operator.
+//! The `WHERE` conditions of operators, compiled so that similar conditions are evaluated once.
 //!
-//! What a condition reads of a document, its *inputs*, are operands whose values the tuples keep whole. So a condition
-//! is an expression over constants alone, some of which are filled in for each pair (`expression`). Conditions that
-//! differ only in constants that can be searched (`comparisons`) have one *form*, which is evaluated once for all.
+//! `new - old > 5` and `new - old > 9` have the same *form*, and differ in an *indexed constant*. Evaluating the form
+//! on a pair gives integer measures, and each query's constants give integer bounds. A condition holds exactly if every
+//! measure is at least its bound, so an index finds the satisfied queries. `comparisons.rs` explains the encoding.
+//!
+//! The values that a condition reads from the two documents are its *inputs*, which tuples store verbatim
+//! (`expression/`). The paper has only equalities between blocks.
 
 mod comparisons;
 mod expression;
 mod intervals;
-mod typed;
+mod typed_comparisons;
 
-pub(crate) use expression::{Conversion, Expected, Expression, Need};
+pub(crate) use expression::{Conversion, ExpectedTexts, Expression, InputSpec};
 pub(crate) use intervals::Interval;
 
-use super::parts::OperandId;
-use super::shared::SharedMap;
-use comparisons::Test;
-use expression::Run;
+use crate::collections::persistent::SharedMap;
+use crate::plan::parts::OperandId;
+use comparisons::IndexedComparison;
+use expression::Evaluation;
 use sardonyx_query::ir::cells::{Cell, Constant, ExprId};
 use smallvec::SmallVec;
 use std::hash::{Hash, Hasher};
 use std::sync::Arc;
-use typed::TypedTest;
+use typed_comparisons::TypedComparison;
 
-/// Number of a form.
-pub type FormId = u32;
+pub(crate) type FormId = u32;
 
-/// The bounds of a condition, or the measures that its form takes of a choice of nodes: it holds exactly where each
-/// measure reaches its bound.
+/// The bounds of a condition, or the corresponding measures of a pair.
 pub(crate) type Coordinates = SmallVec<[i64; 4]>;
 
-/// A value that a condition reads.
+/// Where an input is stored: in the left or right tuple, under an operand.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub struct Input {
-    /// Whether it is of the tuple left of the operator.
-    pub is_left: bool,
-    /// The operand that has it.
-    pub operand: OperandId,
+pub(crate) struct ConditionInput {
+    pub(crate) is_left: bool,
+    pub(crate) operand: OperandId,
 }
 
-/// A condition without its searched constants.
+/// A condition without its indexed constants. Forms are immutable, and are equal if their texts and inputs are.
 #[derive(Debug)]
-pub struct Form {
-    /// The canonical text, without the searched constants. Saved states name conditions by it.
-    pub(crate) text: Box<str>,
-    pub(crate) inputs: Box<[Input]>,
+pub(crate) struct Form {
+    /// The canonical text, which is part of stable names.
+    pub(super) text: Box<str>,
+    pub(crate) inputs: Box<[ConditionInput]>,
     expression: Expression,
-    /// The conjuncts that have a searched constant.
-    tests: Box<[Test]>,
-    /// The other conjuncts.
-    others: Box<[ExprId]>,
+    /// The XPath 1.0 conjuncts with an indexed constant. The expression lists those of XPath 3.1.
+    comparisons: Box<[IndexedComparison]>,
+    other_conjuncts: Box<[ExprId]>,
 }
 
 /// An operand of the outermost `and` of a form.
 enum Conjunct<'f> {
     Other(ExprId),
-    Test(&'f Test),
-    Typed(&'f TypedTest),
+    Indexed(&'f IndexedComparison),
+    Typed(&'f TypedComparison),
 }
 
 impl Conjunct<'_> {
-    /// Adds its measures, and returns whether it holds with any constant; None if evaluating costs too much.
+    /// Appends the conjunct's measures, and returns whether it holds for any constant. Returns `None` if the budget
+    /// runs out.
     #[inline]
-    fn add_measures(&self, run: &mut Run<'_>, measures: &mut Coordinates) -> Option<bool> {
+    fn add_measures(&self, evaluation: &mut Evaluation<'_>, measures: &mut Coordinates) -> Option<bool> {
         match self {
-            Conjunct::Other(id) => run.truth(*id),
-            Conjunct::Test(test) => test.add_measures(run, measures),
-            Conjunct::Typed(test) => test.add_measures(run, measures),
+            Conjunct::Other(id) => evaluation.truth(*id),
+            Conjunct::Indexed(comparison) => comparison.add_measures(evaluation, measures),
+            Conjunct::Typed(comparison) => comparison.add_measures(evaluation, measures),
         }
     }
 
     fn measure_count(&self) -> usize {
         match self {
             Conjunct::Other(_) => 0,
-            Conjunct::Test(test) if !test.is_number() => 4,
-            Conjunct::Test(_) | Conjunct::Typed(_) => 2,
+            Conjunct::Indexed(comparison) if !comparison.is_number() => 4,
+            Conjunct::Indexed(_) | Conjunct::Typed(_) => 2,
         }
     }
 }
 
-/// The result of a form for one choice of nodes.
+/// The result of a form on one pair, in three-valued logic. A conjunct that raises an error is *unknown*.
 #[derive(Default)]
-pub(crate) struct Evaluated {
-    /// See [`Form::measures`].
+pub(crate) struct FormResult {
+    /// `None` if the form holds for no constants.
     pub(crate) measures: Option<Coordinates>,
-    /// If a conjunct is unknown and none is false: the measures with the unknown conjuncts taken as true, and the error.
+    /// If a conjunct is unknown and none is false: the measures with the unknown conjuncts taken as true, and the
+    /// error.
     pub(crate) unknown: Option<(Coordinates, Arc<str>)>,
 }
 
@@ -102,154 +102,159 @@ impl Hash for Form {
 }
 
 impl Form {
-    /// Its measures where its inputs have these whole values; the inner None if it fails whatever the searched constants
-    /// are. Takes what that costs from what is `left`; None if that is not enough.
-    pub(crate) fn measures(&self, values: &[&str], left: &mut u64) -> Option<Option<Coordinates>> {
-        let mut run = self.expression.run(values, left)?;
+    /// Evaluates the form on the verbatim input `values` of one pair. Returns the measures to compare with each query's
+    /// bounds, or `Some(None)` if no constants can satisfy the form. Subtracts the cost from `remaining`, and returns
+    /// `None` if that runs out.
+    pub(crate) fn measures(&self, values: &[&str], remaining: &mut u64) -> Option<Option<Coordinates>> {
+        let mut evaluation = self.expression.start_evaluation(values, remaining)?;
         let mut measures = Coordinates::new();
         for conjunct in self.conjuncts() {
-            if !conjunct.add_measures(&mut run, &mut measures)? {
+            if !conjunct.add_measures(&mut evaluation, &mut measures)? {
                 return Some(None);
             }
         }
         Some(Some(measures))
     }
 
-    /// As [`Form::measures`], but tells a conjunct that is unknown from one that is false.
-    pub(crate) fn evaluate(&self, values: &[&str], left: &mut u64) -> Option<Evaluated> {
-        let mut run = self.expression.run(values, left)?;
+    /// Like [`Form::measures`], but distinguishes an error from false. Absences need that to mark a result as
+    /// uncertain.
+    pub(crate) fn evaluate(&self, values: &[&str], remaining: &mut u64) -> Option<FormResult> {
+        let mut evaluation = self.expression.start_evaluation(values, remaining)?;
         let (mut measures, mut possible, mut holds, mut error) = (Coordinates::new(), Coordinates::new(), true, None);
         for conjunct in self.conjuncts() {
             let first = measures.len();
-            let passes = conjunct.add_measures(&mut run, &mut measures)?;
-            match run.error.take() {
+            let passes = conjunct.add_measures(&mut evaluation, &mut measures)?;
+            match evaluation.error.take() {
                 Some(message) => {
                     error.get_or_insert(message);
                     possible.resize(possible.len() + conjunct.measure_count(), i64::MAX);
                 }
                 None if passes => possible.extend_from_slice(&measures[first..]),
-                None => return Some(Evaluated::default()),
+                None => return Some(FormResult::default()),
             }
             holds &= passes;
         }
-        Some(Evaluated { measures: holds.then_some(measures), unknown: error.map(|error| (possible, error)) })
+        Some(FormResult { measures: holds.then_some(measures), unknown: error.map(|error| (possible, error)) })
     }
 
     fn conjuncts(&self) -> impl Iterator<Item = Conjunct<'_>> {
-        let others = self.others.iter().copied().map(Conjunct::Other);
+        let others = self.other_conjuncts.iter().copied().map(Conjunct::Other);
         others
-            .chain(self.tests.iter().map(Conjunct::Test))
-            .chain(self.expression.typed_tests.iter().map(Conjunct::Typed))
+            .chain(self.comparisons.iter().map(Conjunct::Indexed))
+            .chain(self.expression.typed_comparisons.iter().map(Conjunct::Typed))
     }
 
-    /// The operands whose values it may be unable to read, each with its conversion.
+    /// Returns the operands whose values may be unreadable, each with its conversion.
     pub(crate) fn conversions(&self) -> impl Iterator<Item = (OperandId, Conversion)> {
-        self.expression.conversions().into_iter().map(|(input, own)| (self.inputs[input].operand, own))
+        self.expression.conversions().into_iter().map(|(input, conversion)| (self.inputs[input].operand, conversion))
     }
 
-    /// Whether it has constants that are not searched.
-    pub(crate) fn has_own_constants(&self) -> bool {
-        self.expression.literals() > self.tests.len() + self.expression.typed_tests.len()
+    pub(super) fn has_unindexed_constants(&self) -> bool {
+        self.expression.literal_count() > self.comparisons.len() + self.expression.typed_comparisons.len()
     }
 
-    /// What it has in common with the forms that differ from it in constants.
-    pub(crate) fn signature(&self) -> &[Cell] {
+    /// The structure of the expression, which is equal for forms that differ only in constants.
+    pub(super) fn signature(&self) -> &[Cell] {
         self.expression.cells()
     }
 }
 
-/// The forms of a population, each once, with its number and how many queries have it.
+/// Interns the forms of a population. Each form has an id, and a count of the queries that use it.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Forms {
-    known: SharedMap<Arc<Form>, (FormId, u32)>,
-    next: FormId,
+    by_form: SharedMap<Arc<Form>, (FormId, u32)>,
+    last_id: FormId,
 }
 
 impl Forms {
     pub(crate) fn len(&self) -> usize {
-        self.known.size()
+        self.by_form.size()
     }
 
     pub(crate) fn iter(&self) -> impl Iterator<Item = &Form> {
-        self.known.keys().map(|form| &**form)
+        self.by_form.keys().map(|form| &**form)
     }
 
-    /// The number of a condition's form, one more user counted. The condition shares the form from now on.
-    pub(crate) fn acquire(&mut self, condition: &mut Condition) -> FormId {
-        let (id, users) = match self.known.get_key_value(&condition.form) {
+    /// Adds a reference to the condition's form, points the condition at the shared copy, and returns the form's id.
+    pub(super) fn acquire(&mut self, condition: &mut Condition) -> FormId {
+        let (id, users) = match self.by_form.get_key_value(&condition.form) {
             Some((form, counted)) => {
                 condition.form = form.clone();
                 *counted
             }
             None => {
-                self.next = self.next.wrapping_add(1);
-                (self.next, 0)
+                self.last_id = self.last_id.wrapping_add(1);
+                (self.last_id, 0)
             }
         };
-        self.known.insert_mut(condition.form.clone(), (id, users + 1));
+        self.by_form.insert_mut(condition.form.clone(), (id, users + 1));
         id
     }
 
-    /// One user less of a condition's form.
-    pub(crate) fn release(&mut self, condition: &Condition) {
-        match self.known.get(&condition.form).copied() {
-            Some((id, users)) if users > 1 => self.known.insert_mut(condition.form.clone(), (id, users - 1)),
-            _ => _ = self.known.remove_mut(&condition.form),
+    pub(super) fn release(&mut self, condition: &Condition) {
+        match self.by_form.get(&condition.form).copied() {
+            Some((id, users)) if users > 1 => self.by_form.insert_mut(condition.form.clone(), (id, users - 1)),
+            _ => _ = self.by_form.remove_mut(&condition.form),
         }
     }
 }
 
-/// A searched constant.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub(crate) enum Searched {
-    /// The bits of a number.
+pub(super) enum IndexedConstant {
+    /// The bits of an `f64`, so that the constant can be hashed.
     Number(u64),
     String(Box<str>),
-    /// The constant of a [typed test](typed).
+    /// The constant of a [`TypedComparison`].
     Millionths(i64),
 }
 
-/// The condition of a query.
+/// The `WHERE` of one query: a shared form, and this query's constants.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Condition {
-    /// What it has in common with conditions that differ in their searched constants.
-    pub form: Arc<Form>,
-    /// These constants, one for each test of the form, then one for each of its typed tests.
-    pub(crate) searched: Box<[Searched]>,
+    pub(crate) form: Arc<Form>,
+    /// One constant for each XPath 1.0 comparison of the form, followed by one for each typed comparison.
+    pub(super) constants: Box<[IndexedConstant]>,
 }
 
 impl Condition {
-    /// The condition of an expression; `inputs` has one input for each of the expression's needs.
-    pub(crate) fn new(mut expression: Expression, inputs: Box<[Input]>) -> Condition {
-        let (mut tests, mut others, mut searched) = (Vec::new(), Vec::new(), Vec::new());
+    /// Splits an expression into its form and its indexed constants. `inputs` corresponds to the expression's input
+    /// specifications.
+    pub(super) fn new(mut expression: Expression, inputs: Box<[ConditionInput]>) -> Condition {
+        let (mut comparisons, mut others, mut constants) = (Vec::new(), Vec::new(), Vec::new());
         for conjunct in expression.conjuncts() {
-            let Some(test) = Test::of(&expression, conjunct) else {
-                others.extend(expression.typed_tests.iter().all(|own| own.conjunct != conjunct).then_some(conjunct));
+            let Some(comparison) = IndexedComparison::from_conjunct(&expression, conjunct) else {
+                others.extend(
+                    expression.typed_comparisons.iter().all(|typed| typed.conjunct != conjunct).then_some(conjunct),
+                );
                 continue;
             };
-            searched.push(match expression.take_literal(test.slot) {
-                Constant::Number(number) => Searched::Number(number.to_bits()),
-                Constant::String(text) => Searched::String(text),
+            constants.push(match expression.take_literal(comparison.slot) {
+                Constant::Number(number) => IndexedConstant::Number(number.to_bits()),
+                Constant::String(text) => IndexedConstant::String(text),
             });
-            tests.push(test);
+            comparisons.push(comparison);
         }
-        searched.extend(expression.millionths.drain(..).map(Searched::Millionths));
-        let form =
-            Form { text: expression.text().into(), inputs, expression, tests: tests.into(), others: others.into() };
-        Condition { form: Arc::new(form), searched: searched.into() }
+        constants.extend(expression.millionths.drain(..).map(IndexedConstant::Millionths));
+        let form = Form {
+            text: expression.text().into(),
+            inputs,
+            expression,
+            comparisons: comparisons.into(),
+            other_conjuncts: others.into(),
+        };
+        Condition { form: Arc::new(form), constants: constants.into() }
     }
 
-    /// Its bounds; none if it has no searched constant.
     pub(crate) fn bounds(&self) -> Coordinates {
         let mut bounds = Coordinates::new();
-        self.searched.iter().for_each(|constant| constant.add_bounds(&mut bounds));
+        self.constants.iter().for_each(|constant| constant.add_bounds(&mut bounds));
         bounds
     }
 
-    /// Whether it holds where its inputs have these whole values; costs as [`Form::measures`].
-    pub(crate) fn holds(&self, values: &[&str], left: &mut u64) -> Option<bool> {
+    /// Evaluates this condition alone. The arguments and the cost are those of [`Form::measures`].
+    pub(crate) fn holds(&self, values: &[&str], remaining: &mut u64) -> Option<bool> {
         let reach =
             |measures: Coordinates| measures.iter().zip(self.bounds()).all(|(measure, bound)| *measure >= bound);
-        Some(self.form.measures(values, left)?.is_some_and(reach))
+        Some(self.form.measures(values, remaining)?.is_some_and(reach))
     }
 }

@@ -1,0 +1,100 @@
+//! The data that the runner exchanges with a `Bucket`: the input of a batch, its chunks of output, and its summary.
+//!
+//! A *stream* has many batches and stores segments, whereas a *table* is one batch. A *mark* identifies a copy of a
+//! document, and is *void* if that copy turned out to be a duplicate (`marks.rs`).
+
+use super::alarms::FiringProgress;
+use super::marks::Marks;
+use super::segment::Segment;
+use crate::engine::outcome::Outcome;
+use crate::plan::streams::stream_sets::StreamSetId;
+use crate::time::holds::Progress;
+use crate::time::watermarks::Watermarks;
+use std::sync::Arc;
+
+/// The parameters of one batch, and the state that the previous batch has left.
+#[derive(Debug)]
+pub struct BatchInput {
+    /// The number of the bucket. The serial bucket has the number `buckets`.
+    pub number: u32,
+    /// How many hash buckets there are.
+    pub buckets: u32,
+    pub arrival: i64,
+    pub output_bytes: u64,
+    /// The watermarks after the previous batch, from `PartitionPlan::watermarks`.
+    pub watermarks: Watermarks,
+    /// How far the inputs that are not caught up have been read, with this batch.
+    pub progress: Vec<Progress>,
+    /// The stored state of a stream. `None` for a table, whose state expires as its documents are joined.
+    pub segments: Option<Vec<Segment>>,
+    /// Whether documents that were routed as undated are refused, and not joined at the time of their arrival.
+    pub refuses_undated: bool,
+    /// [`BatchSummary::fired`] of the previous batch.
+    pub fired: Option<FiringProgress>,
+    /// An advance of all stream sets after the documents. For a table, the default includes its largest timestamp.
+    pub advance: Option<i64>,
+    /// Whether the runner advances each stream set separately.
+    pub has_clock: bool,
+    /// Advances of single stream sets, after the documents: the stream set, its largest timestamp, and the time. A
+    /// document that moves that timestamp cancels the advance.
+    pub advances: Vec<(StreamSetId, i64, i64)>,
+    /// The sorted void marks of the previous batch, or of a first pass over the same table.
+    pub void: Vec<u64>,
+}
+
+/// An outcome, with the marks of the documents that each of its notifications depends on.
+#[derive(Debug, Default)]
+pub struct MarkedOutcome {
+    pub outcome: Outcome,
+    /// An entry for each notification.
+    pub marks: Vec<Marks>,
+}
+
+/// A piece of a bucket's output.
+#[derive(Debug, Default)]
+pub struct Chunk {
+    /// The id for each document number in the outcomes, or `None` for a round of timers.
+    pub ids: Vec<Option<Arc<str>>>,
+    /// The mark for each document number.
+    pub marks: Vec<u64>,
+    /// The numbers of the documents that were refused as undated.
+    pub undated: Vec<u32>,
+    /// Output that no other bucket has.
+    pub unique: MarkedOutcome,
+    /// Output that other buckets may have too, and that the runner must deduplicate.
+    pub repeated: MarkedOutcome,
+}
+
+/// A stream set, its largest timestamp, and a time before which none of its deadlines is due.
+pub type StreamSetTimes = (StreamSetId, Option<i64>, Option<i64>);
+
+/// The new state and the statistics of a finished batch. Each document is counted in only one bucket.
+#[derive(Debug, Default)]
+pub struct BatchSummary {
+    /// The new segment of a stream, if there is anything to store.
+    pub segment: Option<Vec<u8>>,
+    /// The largest timestamp so far, equal in all buckets.
+    pub clock: Option<i64>,
+    /// The watermarks as bytes, equal in all buckets.
+    pub watermarks: Vec<u8>,
+    /// How far the deadlines of a stream have fired; `None` if no query has any.
+    pub fired: Option<FiringProgress>,
+    /// No deadline of a stream is due before this time; `None` if there is none.
+    pub next_deadline: Option<i64>,
+    /// Set if the runner advances each stream set separately.
+    pub stream_sets: Option<Vec<StreamSetTimes>>,
+    /// The open deadlines of a table.
+    pub open_deadlines: u64,
+    /// Documents, late ones and duplicates included.
+    pub documents: u64,
+    pub late: u64,
+    pub repetitions: u64,
+    /// The marks of duplicates that other buckets may have joined.
+    pub void: Vec<u64>,
+    /// Tuples received.
+    pub tuples: u64,
+    /// Tuples loaded from segments.
+    pub loaded: u64,
+    /// The most frequent keys, with their numbers of tuples.
+    pub hot_keys: Vec<(String, u64)>,
+}

@@ -1,0 +1,281 @@
+//! Fires the due timers in order, and emits their results.
+//!
+//! Timers fire before a watermark moves, or during an advance. A result can publish a document that answers or opens
+//! another deadline. So the next timer is chosen anew after each, and a stream set waits for the earlier timers of the
+//! sets upstream of it.
+
+use super::Engine;
+use super::attempts::{emit_released, emit_timer_results};
+use super::outcome::Outcome;
+use super::publish::OutputOptions;
+use crate::operators::absences::silences::SilenceBatch;
+use crate::operators::timer_output::TimerOutput;
+use crate::plan::population::Population;
+use crate::plan::streams::stream_sets::StreamSetId;
+use crate::state::results::query_result::{PendingResult, Uncertainty};
+use crate::state::results::reported_absence::ReportedAbsence;
+use crate::time::pauses::Outages;
+use crate::time::timers::{FiringLimit, Timer, TimerTask};
+use crate::time::watermarks::StreamSetTime;
+
+/// Which timers fire. In every case, no timer fires past an input that holds its stream set.
+#[derive(Clone, Copy, Debug)]
+pub enum FiringScope<'a> {
+    /// The watermarks are about to move to their targets.
+    Targets {
+        /// For a runner without a clock: the time up to which the timers of all stream sets fire, as in an advance.
+        shared_limit: Option<i64>,
+    },
+    /// An advance, which moves no watermark.
+    Advance {
+        /// Timers that are due before this time fire.
+        time: i64,
+        /// Streams that may lack documents. Stream sets that read them, or streams derived from them, do not fire.
+        held: &'a [String],
+        /// Restricts the advance to these stream sets, which are sorted.
+        only: Option<&'a [StreamSetId]>,
+    },
+}
+
+impl FiringScope<'_> {
+    /// An advance of all stream sets.
+    pub(crate) fn advance(time: i64) -> FiringScope<'static> {
+        FiringScope::Advance { time, held: &[], only: None }
+    }
+}
+
+/// The options for one round of firing timers.
+#[derive(Clone, Copy, Debug)]
+pub struct TimerRun<'a> {
+    pub scope: FiringScope<'a>,
+    /// The document number under which the outcome lists the results: that of the document which moves the watermark.
+    pub number: u32,
+    /// The value of `current-dateTime()` in results.
+    pub now: i64,
+    /// The round stops once it has this many notifications, failures and derived documents.
+    pub limit: usize,
+    pub output: OutputOptions,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct DueTimer {
+    timer: Timer,
+    set: StreamSetId,
+    until: FiringLimit,
+    /// Whether the watermark passes the timer, so that no further document can change its result.
+    is_final: bool,
+}
+
+/// Fires the due timers, including those that their results set, without moving a watermark. Each timer has the budget
+/// of a document. At one due time, the publishers of a stream fire before its readers.
+pub(crate) fn fire_timers(population: &Population, engine: &mut Engine, run: TimerRun<'_>) -> Outcome {
+    let mut outcome = Outcome::default();
+    engine.sync_with(population);
+    engine.totals.sync_with(population, &mut engine.state.timers);
+    engine.quiet.sync_with(population, &mut engine.state.timers);
+    while let Some(due) = engine.next_timer(run.scope) {
+        if outcome.notifications.len() + outcome.failures.len() + outcome.derived.len() >= run.limit {
+            break;
+        }
+        if due.timer.task() == TimerTask::Quiet {
+            release_quiet_results(population, engine, due, &run, &mut outcome);
+        } else {
+            fire_tied_timers(population, engine, due, &run, &mut outcome);
+        }
+    }
+    outcome
+}
+
+fn release_quiet_results(
+    population: &Population,
+    engine: &mut Engine,
+    due: DueTimer,
+    run: &TimerRun<'_>,
+    outcome: &mut Outcome,
+) {
+    let is_unread = engine.state.watermarks.is_unread(due.set, due.timer.due);
+    for (mut notification, keys) in engine.quiet.release(due.set, due.timer.due, &mut engine.state.timers) {
+        if is_unread {
+            notification.uncertainty = Some(Uncertainty::UnreadInput);
+        }
+        outcome.add(emit_released(population, engine, &notification, &keys, run));
+    }
+}
+
+/// Fires a timer together with those of the same due time and tie-breaker. They belong to the same document and may
+/// have equal results, which are reported once. Chains continue with all their pairs at once. Timers that may report
+/// the same silence fire too (`operators/absences/silences.rs`).
+fn fire_tied_timers(
+    population: &Population,
+    engine: &mut Engine,
+    mut due: DueTimer,
+    run: &TimerRun<'_>,
+    outcome: &mut Outcome,
+) {
+    let (mut chains, mut unpinned, time) = (TimerOutput::default(), Vec::new(), due.timer.due);
+    // An unread document at the time of a `NEXT` pair's partner would not be a nearer partner.
+    let last_relevant = time - i64::from(matches!(due.timer.task(), TimerTask::Next(_)));
+    let is_unread = engine.state.watermarks.is_unread(due.set, last_relevant);
+    let mut silences = SilenceBatch::default();
+    loop {
+        engine.state.timers.remove(due.set, due.timer);
+        let mut fired = engine.fire(population, due);
+        if is_unread {
+            fired.results.iter_mut().for_each(|result| result.uncertainty = Some(Uncertainty::UnreadInput));
+            fired.partial_matches.iter_mut().for_each(|partial_match| partial_match.is_uncertain = true);
+        }
+        // The results refer to these tuples, so they stay pinned until the end.
+        unpinned.append(&mut engine.absences.watches.unpinned);
+        if !fired.partial_matches.is_empty() {
+            chains.partial_matches.append(&mut fired.partial_matches);
+            chains.document_id.clone_from(&fired.document_id);
+        }
+        if fired.silences.is_empty() {
+            outcome.add(emit_timer_results(population, engine, fired, time, run));
+        } else {
+            silences.add(population, &engine.absence_operator(), due.set, time, fired);
+        }
+        let tied = engine.state.timers.first_tie(due.set, due.timer);
+        let Some(next) = tied.or_else(|| silences.next_timer(&engine.absence_operator(), due.set)) else { break };
+        due.timer = next;
+    }
+    for fired in silences.finish(population, &mut engine.absence_operator(), due.is_final) {
+        outcome.add(emit_timer_results(population, engine, fired, time, run));
+    }
+    outcome.add(emit_timer_results(population, engine, chains, time, run));
+    engine.absences.watches.forget_reported();
+    engine.absences.watches.unpinned.append(&mut unpinned);
+    engine.absence_operator().release_unpinned();
+}
+
+impl Engine {
+    /// Returns the earliest timer in scope. At equal due times, the stream set that is furthest upstream wins.
+    #[inline]
+    pub(crate) fn next_timer(&self, scope: FiringScope<'_>) -> Option<DueTimer> {
+        let first = self.state.timers.first()?;
+        let furthest = match scope {
+            FiringScope::Advance { time, .. } => time,
+            FiringScope::Targets { shared_limit } => {
+                // Only a stream set that has a timer before its target counts: there may be many whose time is far
+                // behind.
+                let targets = self.state.watermarks.moving().filter_map(|set| {
+                    let target = self.state.watermarks.target(set).filter(|target| first.due <= *target)?;
+                    self.state.timers.first_of(set.id).filter(|timer| timer.due <= target).map(|_| target)
+                });
+                targets.chain(shared_limit).max()?
+            }
+        };
+        let mut best: Option<(DueTimer, u32)> = None;
+        for (timer, id) in self.state.timers.heads().take_while(|(timer, _)| timer.due <= furthest) {
+            if best.is_some_and(|(best, rank)| rank == 0 || best.timer.due < timer.due) {
+                break;
+            }
+            let Some(set) = self.state.watermarks.set(id) else { continue };
+            if best.is_none_or(|(_, rank)| set.rank < rank)
+                && let Some(due) = self.due_in_scope(timer, set, scope)
+            {
+                best = Some((due, set.rank));
+            }
+        }
+        best.map(|(due, _)| due)
+    }
+
+    /// Checks whether the first timer of a stream set may fire.
+    fn due_in_scope(&self, timer: Timer, set: &StreamSetTime, scope: FiringScope<'_>) -> Option<DueTimer> {
+        let held_at = self.state.watermarks.held_at(set);
+        let (until, is_final) = match scope {
+            FiringScope::Targets { shared_limit } => {
+                match self.state.watermarks.target(set).map(FiringLimit::Watermark) {
+                    Some(until) if until.fires(timer) => (until, true),
+                    _ => (FiringLimit::Watermark(shared_limit?.min(held_at)), false),
+                }
+            }
+            FiringScope::Advance { time, held, only } => {
+                let is_held = held.iter().any(|stream| self.state.watermarks.reaches(Some(stream), set));
+                if is_held || only.is_some_and(|only| only.binary_search(&set.id).is_err()) {
+                    return None;
+                }
+                (FiringLimit::Advance(time.min(held_at)), false)
+            }
+        };
+        // An earlier timer upstream may still publish a partner.
+        let is_earlier = |id: &StreamSetId| {
+            self.absences.open_from(&self.state.timers, &self.state.watermarks, *id).is_some_and(|due| due < timer.due)
+        };
+        (until.fires(timer) && !set.upstream.iter().any(is_earlier)).then_some(DueTimer {
+            timer,
+            set: set.id,
+            until,
+            is_final,
+        })
+    }
+
+    /// Counts the timers that an advance would fire, up to `limit`.
+    pub(super) fn due_within(&self, scope: FiringScope<'_>, limit: usize) -> usize {
+        let due_timers = self
+            .state
+            .timers
+            .heads()
+            .filter_map(|(first, id)| self.due_in_scope(first, self.state.watermarks.set(id)?, scope));
+        due_timers
+            .flat_map(|due| self.state.timers.iter_set(due.set).take_while(move |timer| due.until.fires(*timer)))
+            .take(limit)
+            .count()
+    }
+
+    /// Runs the task of a timer that has been removed from its queue. An absence ahead of the watermark is remembered,
+    /// to detect a belated reply.
+    fn fire(&mut self, population: &Population, DueTimer { timer, until, is_final, .. }: DueTimer) -> TimerOutput {
+        match timer.task() {
+            TimerTask::Absence(watch) if !is_final => {
+                let fired = self.absence_operator().fire_watch(population, watch, until.time());
+                for (result, key) in fired.results.iter().zip(&fired.absent_keys) {
+                    let Some(absence) = ReportedAbsence::new(result, key) else { continue };
+                    match &mut self.state.partition {
+                        Some(partition) => partition.store_absence(population, &absence, result),
+                        None => self.absences.reported.insert(population, &self.state, absence),
+                    }
+                }
+                fired
+            }
+            TimerTask::Next(watch) | TimerTask::Absence(watch) => {
+                self.absence_operator().fire_watch(population, watch, until.time())
+            }
+            TimerTask::Total(series) => {
+                self.total_operator().fire_total(population, series, timer.due, until.time(), is_final)
+            }
+            TimerTask::Quiet => unreachable!("that timer ties with no other"),
+        }
+    }
+
+    /// Starts and ends pauses, and moves frontiers. Returns whether an answer may depend on the change.
+    pub(super) fn apply_outages(&mut self, population: &Population, outages: &Outages) -> bool {
+        self.sync_with(population);
+        let fired_until =
+            self.state.watermarks.lowest().map(|lowest| self.absences.fired_until(&self.state.timers, lowest));
+        self.absence_operator().apply_outages(population, outages, fired_until)
+    }
+
+    /// Returns the number of a subscription's open deadlines, and the earliest `limit` of them.
+    pub(super) fn pending(
+        &mut self,
+        population: &Population,
+        subscription_id: &str,
+        limit: usize,
+    ) -> (usize, Vec<PendingResult>) {
+        let Some(subscription) = population.find(subscription_id) else { return (0, Vec::new()) };
+        self.sync_with(population);
+        self.quiet.sync_with(population, &mut self.state.timers);
+        let (count, mut pending) = if subscription.total.is_some() {
+            self.total_operator().pending_totals(population, subscription, limit)
+        } else {
+            self.absence_operator().pending_results(population, subscription, limit)
+        };
+        let shown = pending.len();
+        pending.extend(self.quiet.pending(subscription));
+        let count = count + pending.len() - shown;
+        pending.sort_by_key(|result| result.due);
+        pending.truncate(limit);
+        (count, pending)
+    }
+}

@@ -1,0 +1,142 @@
+//! Encodes witnesses, so that one process can extract a document and another can join it.
+//!
+//! Parts of the plan are written as ids, so both processes need the same population. Spark's checkpoints contain these
+//! bytes, which makes them a stored format.
+
+use crate::engine::publish::ExtractedDocument;
+use crate::extract::doubts::Doubt;
+use crate::extract::witnesses::{Binding, Witness, WitnessValue, Witnesses};
+use crate::plan::patterns::scratch::RootText;
+use crate::plan::population::Population;
+use crate::state::admission::UNKNOWN_CONTENT;
+use sardonyx_index::bytes::{Malformed, Read, Reader, Writer};
+use std::borrow::Cow;
+
+/// The digest follows the witnesses, except in release 0.3.0 and earlier.
+const DIGEST_BYTES: usize = 8;
+/// Appended to the list of unsearched pattern nodes to announce that doubts follow the witnesses.
+const HAS_DOUBTS: u32 = u32::MAX;
+
+/// Encodes the witnesses and the digest of a document.
+pub fn encode_witnesses(ExtractedDocument { witnesses, digest, .. }: &ExtractedDocument<'_>) -> Vec<u8> {
+    let mut writer = Writer::default();
+    write_witnesses(&mut writer, witnesses.tuples.iter(), &witnesses.unsearched, &witnesses.doubts);
+    writer.write_u64(*digest);
+    writer.bytes
+}
+
+/// Encodes a selection of a document's witnesses, without the digest. Writes nothing if there is nothing to join.
+pub(crate) fn write_witnesses<'w>(
+    writer: &mut Writer,
+    tuples: impl Iterator<Item = &'w Witness<'w>> + Clone,
+    unsearched: &[u32],
+    doubts: &[Doubt],
+) {
+    let unsearched: Vec<u32> = unsearched.iter().copied().chain((!doubts.is_empty()).then_some(HAS_DOUBTS)).collect();
+    let count = tuples.clone().count();
+    if count == 0 && unsearched.is_empty() {
+        return;
+    }
+    writer.length(unsearched.len());
+    unsearched.iter().for_each(|pattern_node| writer.write_u32(*pattern_node));
+    writer.length(count);
+    for tuple in tuples {
+        writer.write_u32(tuple.source);
+        writer.length(tuple.bindings.len());
+        for binding in &tuple.bindings {
+            [binding.pattern_node, binding.parent, binding.node]
+                .into_iter()
+                .for_each(|number| writer.write_u32(number));
+        }
+        writer.length(tuple.values.len());
+        for value in &tuple.values {
+            writer.write_u32(value.operand);
+            writer.write_u32(value.binding);
+            writer.block(value.value.as_bytes());
+        }
+        writer.option(tuple.text.as_ref(), write_text);
+    }
+    if !doubts.is_empty() {
+        writer.length(doubts.len());
+        doubts.iter().for_each(|doubt| doubt.write(writer));
+    }
+}
+
+pub(crate) fn write_text(writer: &mut Writer, text: &RootText) {
+    writer.bytes.push(u8::from(text.is_wrapped));
+    writer.block(text.xml.as_bytes());
+}
+
+pub(crate) fn read_text(reader: &mut Reader<'_>) -> Read<RootText> {
+    let is_wrapped = reader.take(1)?[0] != 0;
+    Ok(RootText { xml: reader.text()?.into(), is_wrapped })
+}
+
+/// Decodes [`encode_witnesses`] into the witnesses and the digest.
+///
+/// # Errors
+/// If the bytes are malformed, or refer to parts that the population lacks.
+pub(crate) fn decode_witnesses<'b>(population: &Population, bytes: &'b [u8]) -> Read<(Witnesses<'b>, u64)> {
+    let mut reader = Reader::new(bytes);
+    let witnesses =
+        if bytes.len() > DIGEST_BYTES { read_witnesses(population, &mut reader)? } else { Witnesses::default() };
+    Ok((witnesses, if reader.is_empty() { UNKNOWN_CONTENT } else { reader.read_u64()? }))
+}
+
+fn read_witnesses<'b>(population: &Population, reader: &mut Reader<'b>) -> Read<Witnesses<'b>> {
+    let parts = population.parts();
+    let mut unsearched = reader.list(Reader::read_u32)?;
+    let tuples = reader.list(|reader| {
+        let source = reader.read_u32()?;
+        let bindings = reader.list(|reader| {
+            Ok(Binding { pattern_node: reader.read_u32()?, parent: reader.read_u32()?, node: reader.read_u32()? })
+        })?;
+        let values = reader.list(|reader| {
+            let (operand, binding) = (reader.read_u32()?, reader.read_u32()?);
+            Ok(WitnessValue { operand, binding, value: Cow::Borrowed(reader.text()?) })
+        })?;
+        let text = reader.option(read_text)?;
+        let is_known = parts.sources.get(source).is_some()
+            && !bindings.is_empty()
+            && bindings.iter().all(|binding| {
+                parts.pattern_nodes.get(binding.pattern_node).is_some() && (binding.parent as usize) < bindings.len()
+            })
+            && values
+                .iter()
+                .all(|value| parts.operands.get(value.operand).is_some() && (value.binding as usize) < bindings.len());
+        if !is_known {
+            return Err(Malformed("witnesses are of another generation of the index"));
+        }
+        Ok(Witness { source, bindings: bindings.into(), values, text })
+    })?;
+    let has_doubts = unsearched.pop_if(|last| *last == HAS_DOUBTS).is_some();
+    let doubts = if has_doubts { reader.list(Doubt::read)? } else { Vec::new() };
+    Ok(Witnesses { tuples, unsearched, doubts })
+}
+
+/// Rebuilds an extracted document from its metadata and its encoded witnesses.
+///
+/// # Errors
+/// As [`decode_witnesses`].
+pub fn decode_document<'b>(
+    population: &Population,
+    number: u32,
+    stream: Option<&'b str>,
+    id: &'b str,
+    time: i64,
+    arrival: i64,
+    witnesses: &'b [u8],
+) -> Read<ExtractedDocument<'b>> {
+    let (witnesses, digest) = decode_witnesses(population, witnesses)?;
+    Ok(ExtractedDocument {
+        number,
+        stream,
+        id,
+        time,
+        arrival,
+        now: if arrival == i64::MAX { time } else { arrival },
+        version: population.version(),
+        digest,
+        witnesses,
+    })
+}

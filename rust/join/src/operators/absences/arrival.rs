@@ -1,0 +1,296 @@
+//! Handles a new tuple: offers it as a partner to existing watches, and opens watches for it as a left side.
+//!
+//! Documents can arrive out of order, so a new watch is also offered the right tuples that are stored already. A watch
+//! keeps a partner only if that partner *settles* (answers) a query that the others leave open. A watch whose absences
+//! are all settled is removed.
+
+use super::AbsenceOperator;
+use super::cases::RowMatch;
+use super::watches::{IDLE, Partner, WATCH_BYTES, Watch, WatchId};
+use crate::ids::{TupleId, ValueId};
+use crate::plan::absences::shapes::{Awaited, Shape, ShapeMember, WatchPlan};
+use crate::plan::parts::{OperandId, SourceId};
+use crate::plan::population::Population;
+use crate::state::tuples::tuple::NOT_POSTED;
+use crate::state::tuples::twins::is_twin;
+use smallvec::SmallVec;
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use xxhash_rust::xxh3::xxh3_64;
+
+/// Counting packed tuples stops here, which is enough to find the rarest value of a key.
+const MAX_COUNTED_PACKED: usize = 64;
+
+/// The effect of a new right tuple on a watch.
+#[derive(Default)]
+struct PartnerEffect {
+    /// Whether the tuple settles a query that the other partners leave open.
+    is_useful: bool,
+    /// Whether the tuple forms a `NEXT` pair, which must wait for its timer.
+    is_waiting: bool,
+    /// Whether a later right tuple could still settle a query.
+    is_open_later: bool,
+    /// The shortest window of an absence that is still open.
+    shortest: Option<i64>,
+}
+
+pub(super) fn shapes_of(population: &Population, left: SourceId, awaited: Awaited) -> &[Arc<Shape>] {
+    population.watch_plan(left).and_then(|watch_plan| watch_plan.shapes.get(&awaited)).map_or(&[], |shapes| shapes)
+}
+
+impl Population {
+    /// An upper bound of the memory for the watches of one tuple.
+    pub(crate) fn watch_bytes(&self, source: SourceId) -> usize {
+        self.watch_plan(source).map_or(0, |watch_plan| watch_plan.shapes.len() * WATCH_BYTES)
+    }
+}
+
+impl AbsenceOperator<'_> {
+    /// Shows a stored tuple to the `NEXT` and absence queries, on both sides. Tuples may come in any order. This cannot
+    /// be undone. Tuples that become unnecessary stay until [`Self::release_unpinned`].
+    pub(crate) fn process_tuple(&mut self, population: &Population, id: TupleId) {
+        let (source, time) = (self.state.tuples[id].source, self.state.tuples[id].time);
+        let Some(watch_plan) = population.watch_plan(source) else { return };
+        self.state.ties.begin(population);
+        let operands = self.rarest_operands(watch_plan, id, false);
+        if self.watches.packed.count > 0 {
+            let cells = operands.iter().flat_map(|operand| self.state.tuples[id].cells_of(*operand));
+            let values: SmallVec<[ValueId; 2]> = cells.map(|cell| cell.value).collect();
+            values.into_iter().for_each(|value| self.unpack_with_value(population, value));
+        }
+        self.match_stored_tuples(population, watch_plan, id, &operands, false);
+        if self.watches.late.len() > 0 {
+            for left in self.late_requests(id, &operands) {
+                self.offer_to_watches(population, left, id);
+            }
+        }
+        if self.frontiers.keeps_replies() {
+            self.keep_reply(population, watch_plan, id);
+        }
+        if self.frontiers.is_used && self.state.is_late(&self.state.tuples[id]) {
+            self.watch_late(population, watch_plan, id);
+            if self.state.tuples[id].cells.iter().all(|cell| cell.posting == NOT_POSTED) {
+                // The tuple is late for all joins, so only watches need it.
+                return self.watches.mark_only_pinned(id);
+            }
+        }
+        for (awaited, shapes) in &watch_plan.shapes {
+            if !self.state.is_late_for(&self.state.tuples[id], shapes[0].stream_set) {
+                self.open_watch(id, *awaited, shapes);
+            }
+        }
+        if !self.frontiers.is_empty() && !watch_plan.shapes.is_empty() {
+            for right in self.record_waiting(population, watch_plan, id, &self.rarest_operands(watch_plan, id, true)) {
+                self.offer_to_watches(population, id, right);
+            }
+        }
+        if !watch_plan.shapes.is_empty()
+            && time.saturating_add(self.shortest_gap(watch_plan)) <= self.state.max_tuple_time
+        {
+            self.match_stored_tuples(population, watch_plan, id, &self.rarest_operands(watch_plan, id, true), true);
+        }
+    }
+
+    /// For each key of a tuple on one side, returns the operand with the shortest posting lists. All equalities must
+    /// hold, so that operand alone leads to all partners.
+    pub(super) fn rarest_operands(
+        &self,
+        watch_plan: &WatchPlan,
+        id: TupleId,
+        is_left: bool,
+    ) -> SmallVec<[OperandId; 2]> {
+        let length = |operand: &&OperandId| -> usize {
+            self.state.tuples[id].cells_of(**operand).map(|cell| self.value_frequency(cell.value)).sum()
+        };
+        let keys = watch_plan.keys[usize::from(is_left)].keys();
+        let rarest = keys.filter_map(|key| if key.len() == 1 { key.first() } else { key.iter().min_by_key(length) });
+        let mut operands: SmallVec<[OperandId; 2]> = rarest.copied().collect();
+        operands.sort_unstable();
+        operands.dedup();
+        operands
+    }
+
+    /// Estimates how many tuples have a value, including packed tuples.
+    pub(super) fn value_frequency(&self, value: ValueId) -> usize {
+        self.state.values.postings(value).len()
+            + self.watches.packed.with_value(self.state.values.key(value)).take(MAX_COUNTED_PACKED).count()
+    }
+
+    /// The smallest gap at which a right tuple matters: negative with a look-back, 0 for the ties of `NEXT`, and
+    /// otherwise 1.
+    pub(super) fn shortest_gap(&self, watch_plan: &WatchPlan) -> i64 {
+        watch_plan
+            .look_back(self.state.settings.grace_us)
+            .map_or(i64::from(!watch_plan.has_next()), |look_back| -look_back)
+    }
+
+    /// Opens a watch if the tuple passes the left block of any query. An absence is due at the end of its shortest
+    /// window, and `NEXT` has no timer until a partner arrives.
+    pub(super) fn open_watch(&mut self, id: TupleId, awaited: Awaited, shapes: &[Arc<Shape>]) {
+        let (left, mut shortest) = (&self.state.tuples[id], None);
+        let (set, partition) = (shapes[0].stream_set, self.state.partition.as_ref().filter(|_| !awaited.is_next));
+        let from = partition.map_or(0, |partition| partition.shortest_open_window(set, left.time));
+        self.visit_cases(shapes, awaited.is_next, (left, None), &[], |case| {
+            case.lower_to_shortest_open(from, &mut shortest)
+        });
+        if let Some(shortest) = shortest.filter(|_| self.watches.find(id, awaited).is_none()) {
+            let longest = shapes.iter().map(|shape| shape.max_window()).fold(0, i64::max);
+            let due = if awaited.is_next { IDLE } else { left.time.saturating_add(shortest) };
+            let last = left.roots.last().map(|root| &self.state.documents[root.document]);
+            let tie_breaker = last.map_or(0, |document| xxh3_64(document.id.as_bytes()) as u32);
+            let watch = self.add_watch(Watch::new(awaited, set, tie_breaker, due, left.time.saturating_add(longest)));
+            self.watches.attach(watch, id);
+        }
+    }
+
+    /// Offers `right` to the absence watch and the `NEXT` watch of `left`, unless the timestamps rule it out.
+    pub(super) fn offer_to_watches(&mut self, population: &Population, left: TupleId, right: TupleId) {
+        let (source, time) = (self.state.tuples[right].source, self.state.tuples[right].time);
+        for is_next in [false, true] {
+            let Some(id) = self.watches.find(left, Awaited { source, is_next }) else { continue };
+            let watch = &self.watches.by_id[id];
+            let is_late = self.state.is_late_for(&self.state.tuples[right], watch.stream_set);
+            let may_matter = if is_late && (is_next || !self.frontiers.is_used) {
+                false
+            } else if is_next && time == self.state.tuples[left].time {
+                self.probe_tied_next(population, id, right);
+                continue;
+            } else if is_next {
+                time <= watch.end && self.state.tuples[left].time < time
+            } else if time <= self.state.tuples[left].time {
+                self.has_overtaken(id, right) || self.is_within_look_back(population, id, right)
+            } else {
+                time <= watch.end || !self.has_plain_gaps()
+            };
+            if may_matter && watch.partners.iter().all(|partner| partner.tuple != right) {
+                self.add_partner(population, id, right);
+            }
+        }
+    }
+
+    /// Whether a right tuple that is not later than the left tuple of a watch may matter to its absences all the same.
+    fn is_within_look_back(&self, population: &Population, id: WatchId, right: TupleId) -> bool {
+        let (left, right) = (&self.state.tuples[self.watches.by_id[id].left], &self.state.tuples[right]);
+        let earliest = self.earliest_request_time(left, self.watches.waited_since(id), right);
+        let look_back = population
+            .watch_plan(left.source)
+            .and_then(|watch_plan| watch_plan.look_back(self.state.settings.grace_us));
+        look_back.is_some_and(|look_back| earliest.saturating_sub(right.time) <= look_back)
+            && !left.shares_document(right)
+    }
+
+    /// Records a warning for the `NEXT` queries that a right tuple with the same timestamp would satisfy if it were
+    /// later. The credit of -1 makes it one microsecond later.
+    #[cold]
+    fn probe_tied_next(&mut self, population: &Population, id: WatchId, right: TupleId) {
+        let watch = &self.watches.by_id[id];
+        let (left, mut queries) = (&self.state.tuples[watch.left], Vec::new());
+        if left.shares_document(&self.state.tuples[right]) || !self.state.ties.take_probe() {
+            return;
+        }
+        let (shapes, later) = (
+            shapes_of(population, left.source, watch.awaited),
+            [Partner { tuple: right, is_waiting: false, credit: -1 }],
+        );
+        let mut note = |member: ShapeMember| {
+            queries.push(member.query);
+            i64::MAX
+        };
+        if self.state.ties.has_probes() {
+            self.visit_cases(shapes, true, (left, None), &later, |case| {
+                for satisfied in
+                    case.matches.iter().filter_map(|row_match| row_match.row.and(row_match.condition_point.as_ref()))
+                {
+                    case.visit_open(0, Some(satisfied), |_| false, |member, _, _| note(member))?;
+                }
+                Some(())
+            });
+        } else if self.state.ties.overflowed.insert((left.source, watch.awaited.source)) {
+            // The probes are used up, and the remaining tuples may satisfy any query.
+            for members in shapes.iter().map(|shape| &shape.members) {
+                members.search(members.corners().1, &[], |member, _| note(member));
+            }
+        }
+        queries.into_iter().for_each(|query| self.state.ties.record(query));
+    }
+
+    /// Returns the other tuples of the right tuple's document that match the left `source` (`state/tuples/twins.rs`).
+    pub(super) fn twins_of(&self, population: &Population, source: SourceId, right: TupleId) -> BTreeSet<TupleId> {
+        let tuple = &self.state.tuples[right];
+        let Some(watch_plan) = population.watch_plan(tuple.source) else { return BTreeSet::new() };
+        let operands = self.rarest_operands(watch_plan, right, false);
+        let mut twins = self.state.posted_twins(source, tuple, &operands);
+        if self.frontiers.keeps_replies() {
+            let kept = self.kept_replies(right, &operands, tuple.time..=tuple.time).into_iter();
+            twins.extend(kept.filter(|id| is_twin(&self.state.tuples[*id], source, tuple)));
+        }
+        twins.remove(&right);
+        twins
+    }
+
+    /// Adds a right tuple to a watch if it settles another query, drops the partners that no longer matter, and moves
+    /// the timer.
+    fn add_partner(&mut self, population: &Population, id: WatchId, right: TupleId) {
+        self.state.counters.pairs += 1;
+        let watch = &self.watches.by_id[id];
+        let (left, time, is_next) =
+            (&self.state.tuples[watch.left], self.state.tuples[right].time, watch.awaited.is_next);
+        let is_earlier = time <= left.time && !self.has_overtaken(id, right);
+        let gap =
+            if is_earlier { time - left.time } else { self.gap(population, is_next, left, &self.state.tuples[right]) };
+        let start = left.time + self.watches.delay(id);
+        let from = if is_next { 0 } else { watch.due.saturating_sub(start) };
+        let mut partners: SmallVec<[Partner; 4]> = SmallVec::from_slice(&watch.partners);
+        if is_earlier {
+            let twins = self.twins_of(population, left.source, right).into_iter();
+            let twins = twins.filter(|twin| watch.partners.iter().all(|partner| partner.tuple != *twin));
+            partners.extend(twins.map(|tuple| Partner { tuple, is_waiting: false, credit: 0 }));
+        }
+        // A twin may be a partner itself, so it is evaluated together with the new tuple.
+        let (known, new) = (watch.partners.len(), partners.len());
+        partners.push(Partner { tuple: right, is_waiting: false, credit: time - left.time - gap });
+        let mut effect = PartnerEffect::default();
+        self.visit_cases(
+            shapes_of(population, left.source, watch.awaited),
+            is_next,
+            (left, self.watches.waited_since(id)),
+            &partners,
+            |case| {
+                for row_match in case.matches.iter().filter(|row_match| row_match.partner >= known) {
+                    let satisfied = row_match.condition_point.as_ref();
+                    if is_next {
+                        effect.is_useful = effect.is_useful
+                            || case.has_open(0, Some(&row_match.block_point), |other| other.gap < gap)?;
+                        effect.is_waiting = effect.is_waiting
+                            || (satisfied.is_some() && case.has_open(0, satisfied, |other| other.gap < gap)?);
+                    } else if satisfied.is_some() && !effect.is_useful {
+                        let counts = |other: &RowMatch<'_>| other.partner < known && other.rank() >= row_match.rank();
+                        effect.is_useful = case.has_open(from, satisfied, counts)?;
+                    }
+                }
+                effect.is_open_later = effect.is_open_later
+                    || case.has_open(from.max(gap + 1), None, |other| other.gap <= gap && !other.is_near_miss)?;
+                if is_next { Some(()) } else { case.lower_to_shortest_open(from, &mut effect.shortest) }
+            },
+        );
+        if !effect.is_useful {
+            return;
+        }
+        partners[new].is_waiting = effect.is_waiting;
+        let end = if effect.is_open_later { watch.end.max(time) } else { time.max(left.time + gap) };
+        partners.retain(|partner| self.state.tuples[partner.tuple].time - partner.credit <= end);
+        let due = match effect.shortest {
+            _ if is_next => self.first_waiting(&partners),
+            Some(shortest) => start.saturating_add(shortest),
+            None => return self.remove_watch(id),
+        };
+        self.set_partners(id, &partners);
+        self.set_times(id, due, end);
+    }
+
+    /// Returns the due time of the first unreported `NEXT` pair, or `IDLE`.
+    pub(super) fn first_waiting(&self, partners: &[Partner]) -> i64 {
+        let waiting = partners.iter().filter(|partner| partner.is_waiting);
+        waiting.map(|partner| self.state.tuples[partner.tuple].time).fold(IDLE, i64::min)
+    }
+}

@@ -1,0 +1,326 @@
+//! Decides which queries of a shape are still open for a left tuple, given its partners.
+//!
+//! The left tuple is expanded into rows, one for each choice of nodes. A *case* is one left row with the right rows
+//! that have the same key. Each row becomes a point that *reaches* the queries whose window, version and bounds it
+//! satisfies (`plan/absences/member_tree.rs`). A query is *open* if the left row reaches it and no right row *settles*
+//! it. Any right row in the window settles a `NEXT`, whereas an absence also needs its `WHERE` to hold.
+
+use super::AbsenceOperator;
+use super::rows::{Allowance, TupleRow};
+use super::watches::Partner;
+use crate::ids::ValueId;
+use crate::plan::absences::member_tree::{FIRST_BOUND_AXIS, MIN_GAP_AXIS, Point, VERSION_AXIS, WINDOW_AXIS, reaches};
+use crate::plan::absences::shapes::{Shape, ShapeMember};
+use crate::plan::query::STRICTLY_LATER;
+use crate::state::tuples::tuple::Tuple;
+use crate::state::tuples::twins::is_twin;
+use smallvec::{SmallVec, smallvec};
+use std::sync::Arc;
+
+const MATCH_COST: u64 = 10;
+/// The allowance that a shape gets even if earlier shapes have used up the limit.
+const MIN_ALLOWANCE: u64 = 10_000;
+
+/// A right row with the same key as the left row of its case.
+#[derive(Clone)]
+pub(super) struct RowMatch<'c> {
+    /// The position of the row's tuple among the partners.
+    pub(super) partner: usize,
+    /// The time from the left tuple to the right tuple, minus the partner's credit.
+    pub(super) gap: i64,
+    /// `None` if expanding the rows exceeded the allowance.
+    pub(super) row: Option<&'c TupleRow>,
+    /// Reaches the queries whose window and right block this row satisfies.
+    pub(super) block_point: Point,
+    /// Reaches the queries whose `WHERE` it satisfies as well. `None` if there are none.
+    pub(super) condition_point: Option<Point>,
+    /// Each point reaches the queries whose left block the same document matches with this key. For those, the row is
+    /// no partner.
+    twins: Vec<Point>,
+    /// Whether this is a *near miss*, which came at most `grace` too early or has an `error`. It settles no query, but
+    /// makes an absence uncertain.
+    pub(super) is_near_miss: bool,
+    /// An error in `WHERE`. `condition_point` then reaches the queries whose condition is not definitely false.
+    pub(super) error: Option<Arc<str>>,
+}
+
+impl RowMatch<'_> {
+    /// A match makes others of the same or a lower rank redundant: a partner (2) outranks an error (1), which outranks
+    /// a tie (0).
+    pub(super) fn rank(&self) -> u8 {
+        if self.is_near_miss { u8::from(self.error.is_some()) } else { 2 }
+    }
+}
+
+/// One left row and its matches. The searches return `None` if they exhaust the allowance.
+pub(super) struct Case<'c> {
+    pub(super) shape: &'c Shape,
+    /// `None` if expanding the rows exceeded the allowance. The case then stands for all queries, which are undecided.
+    pub(super) row: Option<&'c TupleRow>,
+    pub(super) matches: &'c [RowMatch<'c>],
+    is_next: bool,
+    /// Reaches the queries whose left block the row satisfies.
+    left_point: Point,
+    pub(super) allowance: &'c mut Allowance,
+}
+
+impl Case<'_> {
+    /// Visits the open queries that have a window of at least `from`, and that `limits` reaches. Only the matches that
+    /// pass `is_counted` settle queries. `visit` gets a member, its window and its version, and returns the maximum
+    /// window for the rest of the search.
+    pub(super) fn visit_open(
+        &mut self,
+        from: i64,
+        limits: Option<&Point>,
+        is_counted: impl Fn(&RowMatch<'_>) -> bool,
+        mut visit: impl FnMut(ShapeMember, i64, u64) -> i64,
+    ) -> Option<()> {
+        let mut wanted = self.left_point.clone();
+        wanted[WINDOW_AXIS] = !from;
+        wanted
+            .iter_mut()
+            .zip(limits.into_iter().flatten())
+            .for_each(|(coordinate, limit)| *coordinate = *limit.min(coordinate));
+        let (mut settled, mut twinned) = (SmallVec::<[&[i64]; 4]>::new(), Vec::new());
+        for row_match in self.matches.iter().filter(|row_match| row_match.row.is_some() && is_counted(row_match)) {
+            match if self.is_next { Some(&row_match.block_point) } else { row_match.condition_point.as_ref() } {
+                Some(point) if row_match.twins.is_empty() => settled.push(point),
+                Some(point) => twinned.push((point, &row_match.twins)),
+                None => {}
+            }
+        }
+        let mut longest = i64::MAX;
+        let visit = |member, point: &[i64]| {
+            let is_twin = |twins: &[Point]| twins.iter().any(|twin| reaches(twin, point));
+            if !twinned.iter().any(|(match_point, twins)| reaches(match_point, point) && !is_twin(twins)) {
+                longest = visit(member, !point[WINDOW_AXIS], point[VERSION_AXIS].cast_unsigned());
+            }
+            longest
+        };
+        self.allowance.charge(self.shape.members.search(&wanted, &settled, visit))
+    }
+
+    /// Visits the queries with exactly this `window` that a match satisfies, each with its version.
+    pub(super) fn visit_satisfied(
+        &mut self,
+        row_match: &RowMatch<'_>,
+        window: i64,
+        mut visit: impl FnMut(ShapeMember, u64),
+    ) -> Option<()> {
+        let Some(mut wanted) = row_match.condition_point.clone() else { return Some(()) };
+        wanted[WINDOW_AXIS] = wanted[WINDOW_AXIS].min(!window);
+        self.allowance.charge(self.shape.members.search(&wanted, &[], |member, point: &[i64]| {
+            if point[WINDOW_AXIS] == !window && !row_match.twins.iter().any(|twin| reaches(twin, point)) {
+                visit(member, point[VERSION_AXIS].cast_unsigned());
+            }
+            window
+        }))
+    }
+
+    /// Whether [`Self::visit_open`] would visit any query. The window -1 ends that search at the first hit.
+    pub(super) fn has_open(
+        &mut self,
+        from: i64,
+        limits: Option<&Point>,
+        is_counted: impl Fn(&RowMatch<'_>) -> bool,
+    ) -> Option<bool> {
+        let mut is_found = false;
+        self.visit_open(from, limits, is_counted, |_, _, _| {
+            is_found = true;
+            -1
+        })?;
+        Some(is_found)
+    }
+
+    /// Lowers `shortest` to the shortest open window that is at least `from`.
+    pub(super) fn lower_to_shortest_open(&mut self, from: i64, shortest: &mut Option<i64>) -> Option<()> {
+        self.visit_open(
+            from,
+            None,
+            |row_match| !row_match.is_near_miss,
+            |_, window, _| *shortest.insert(shortest.map_or(window, |known| known.min(window))) - 1,
+        )
+    }
+}
+
+impl AbsenceOperator<'_> {
+    /// Calls `visit` for every case of a left tuple in `shapes`. If a shape exceeds the allowance, `visit` is called
+    /// once more, with a case that has no row. `waited` is the time since which the left document may have waited in an
+    /// input.
+    pub(super) fn visit_cases(
+        &self,
+        shapes: &[Arc<Shape>],
+        is_next: bool,
+        (left, waited): (&Tuple, Option<i64>),
+        partners: &[Partner],
+        mut visit: impl FnMut(&mut Case<'_>) -> Option<()>,
+    ) {
+        let mut allowance = Allowance(self.state.settings.cost_limit);
+        for shape in shapes.iter().filter(|shape| shape.existed_at(left.version)) {
+            allowance.0 = allowance.0.max(MIN_ALLOWANCE);
+            if self.visit_shape_cases(shape, is_next, (left, waited), partners, &mut allowance, &mut visit).is_none() {
+                let left_point = unrestricted_point(shape, 0, left.version);
+                let unknown = |(partner, right): (usize, &Partner)| {
+                    let (right, credit) = (&self.state.tuples[right.tuple], right.credit);
+                    let gap = right.time - left.time - credit;
+                    let block_point = unrestricted_point(shape, gap, right.version);
+                    let condition_point = Some(block_point.clone());
+                    RowMatch {
+                        partner,
+                        gap,
+                        row: None,
+                        condition_point,
+                        block_point,
+                        twins: Vec::new(),
+                        is_near_miss: false,
+                        error: None,
+                    }
+                };
+                let matches: Vec<RowMatch<'_>> = partners.iter().enumerate().map(unknown).collect();
+                visit(&mut Case {
+                    shape,
+                    row: None,
+                    matches: &matches,
+                    is_next,
+                    left_point,
+                    allowance: &mut Allowance(u64::MAX),
+                });
+            }
+        }
+    }
+
+    fn visit_shape_cases(
+        &self,
+        shape: &Shape,
+        is_next: bool,
+        (left, waited): (&Tuple, Option<i64>),
+        partners: &[Partner],
+        allowance: &mut Allowance,
+        visit: &mut impl FnMut(&mut Case<'_>) -> Option<()>,
+    ) -> Option<()> {
+        let left_rows = shape.left.rows(left, allowance)?;
+        let mut right_rows: SmallVec<[(usize, TupleRow); 2]> = SmallVec::new();
+        for (position, partner) in partners.iter().enumerate().filter(|_| !left_rows.is_empty()) {
+            right_rows.extend(
+                shape.right.rows(&self.state.tuples[partner.tuple], allowance)?.into_iter().map(|row| (position, row)),
+            );
+        }
+        right_rows.sort_unstable_by(|(_, a), (_, b)| shape.right.key(a).cmp(shape.right.key(b)));
+        let first_right = FIRST_BOUND_AXIS + shape.left.measure_count();
+        let first_constant = shape.first_condition_axis();
+        for row in &left_rows {
+            let key = shape.left.key(row);
+            if self
+                .state
+                .partition
+                .as_ref()
+                .is_some_and(|partition| !partition.may_decide(key, &self.state.values, left))
+            {
+                continue;
+            }
+            let from = right_rows.partition_point(|(_, right)| shape.right.key(right) < key);
+            let mut matches: SmallVec<[RowMatch<'_>; 2]> = SmallVec::new();
+            for (partner, right) in right_rows[from..].iter().take_while(|(_, right)| shape.right.key(right) == key) {
+                allowance.charge(MATCH_COST)?;
+                let tuple = &self.state.tuples[partners[*partner].tuple];
+                let gap = tuple.time - left.time - partners[*partner].credit;
+                if gap == 0 && shape.is_look_back && shape.is_reflexive {
+                    continue;
+                }
+                let twins = if gap > 0 || (gap < 0 && shape.is_look_back) {
+                    Vec::new()
+                } else {
+                    self.twin_points(shape, left, tuple, partners, key, allowance)?
+                };
+                if twins.iter().any(|twin| reaches(twin, shape.members.corners().1)) {
+                    continue;
+                }
+                let mut block_point = unrestricted_point(shape, gap.min(tuple.time - left.time), tuple.version);
+                block_point[MIN_GAP_AXIS] =
+                    gap.max(tuple.time.saturating_sub(self.earliest_request_time(left, waited, tuple)));
+                write_measures(&mut block_point[first_right..], shape.right.measures(right, &self.state.values));
+                let (mut condition_point, mut unknown) = (Some(block_point.clone()), None);
+                if let Some(form) = &shape.form {
+                    let texts = form.inputs.iter().map(|input| {
+                        let (layout, row) = if input.is_left { (&shape.left, row) } else { (&shape.right, right) };
+                        layout.value(row, input.operand).map_or("", |value| self.state.values.verbatim(value))
+                    });
+                    let texts: SmallVec<[&str; 4]> = texts.collect();
+                    let point = |measures| {
+                        let mut point = block_point.clone();
+                        write_measures(&mut point[first_constant..], measures);
+                        point
+                    };
+                    let evaluated = form.evaluate(&texts, &mut allowance.0)?;
+                    condition_point = evaluated.measures.map(point);
+                    unknown = evaluated.unknown.filter(|_| !is_next).map(|(measures, error)| (point(measures), error));
+                }
+                let row_match = RowMatch {
+                    partner: *partner,
+                    gap,
+                    row: Some(right),
+                    block_point,
+                    condition_point,
+                    twins,
+                    is_near_miss: false,
+                    error: None,
+                };
+                if let Some((point, error)) = unknown {
+                    matches.push(RowMatch {
+                        condition_point: Some(point),
+                        is_near_miss: true,
+                        error: Some(error),
+                        ..row_match.clone()
+                    });
+                }
+                if (-self.state.settings.grace_us..=0).contains(&gap) && !shape.is_reflexive {
+                    let mut near = RowMatch { is_near_miss: true, ..row_match.clone() };
+                    near.condition_point.iter_mut().for_each(|point| point[MIN_GAP_AXIS] = STRICTLY_LATER);
+                    matches.push(near);
+                }
+                matches.push(row_match);
+            }
+            let mut left_point = unrestricted_point(shape, 0, left.version);
+            write_measures(&mut left_point[FIRST_BOUND_AXIS..], shape.left.measures(row, &self.state.values));
+            visit(&mut Case { shape, row: Some(row), matches: &matches, is_next, left_point, allowance })?;
+        }
+        Some(())
+    }
+
+    /// Computes [`RowMatch::twins`] for a right tuple and a key. The twins are among the partners, which include that
+    /// tuple.
+    pub(super) fn twin_points(
+        &self,
+        shape: &Shape,
+        left: &Tuple,
+        right: &Tuple,
+        partners: &[Partner],
+        key: &[ValueId],
+        allowance: &mut Allowance,
+    ) -> Option<Vec<Point>> {
+        let mut points = Vec::new();
+        for twin in partners
+            .iter()
+            .map(|partner| &self.state.tuples[partner.tuple])
+            .filter(|tuple| is_twin(tuple, left.source, right))
+        {
+            for row in shape.left.rows(twin, allowance)?.iter().filter(|row| shape.left.key(row) == key) {
+                let mut point = unrestricted_point(shape, 0, i64::MAX.cast_unsigned());
+                write_measures(&mut point[FIRST_BOUND_AXIS..], shape.left.measures(row, &self.state.values));
+                points.push(point);
+            }
+        }
+        Some(points)
+    }
+}
+
+/// Returns a point that reaches all bounds, the windows of at least `gap`, and the queries that existed at `version`.
+fn unrestricted_point(shape: &Shape, gap: i64, version: u64) -> Point {
+    let mut point: Point = smallvec![i64::MAX; shape.members.corners().0.len()];
+    (point[WINDOW_AXIS], point[VERSION_AXIS]) = (!gap, version.cast_signed());
+    point
+}
+
+fn write_measures(coordinates: &mut [i64], measures: impl IntoIterator<Item = i64>) {
+    coordinates.iter_mut().zip(measures).for_each(|(coordinate, measure)| *coordinate = measure);
+}

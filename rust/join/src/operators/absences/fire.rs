@@ -1,0 +1,467 @@
+//! Fires the timer of a watch.
+//!
+//! For an absence, the timer stands at the end of the shortest open window. The open queries with that window are
+//! reported, and the timer moves to the next longer window. For `NEXT`, the timer stands at a partner's timestamp, and
+//! the pair is reported for the queries that have no nearer partner. `cases.rs` finds the open queries.
+//!
+//! Each result is checked for reasons to distrust it. A tie, a late document or an unreadable value marks it as
+//! uncertain. If a limit may have hidden the reply, the subscription is undecided, and gets a failure instead.
+
+use super::AbsenceOperator;
+use super::arrival::shapes_of;
+use super::belated::value_hash;
+use super::cases::{Case, RowMatch};
+use super::watches::{Partner, Watch, WatchId};
+use crate::ids::{TupleId, ValueId};
+use crate::operators::partial_match::PartialMatch;
+use crate::operators::timer_output::{Silence, TimerOutput};
+use crate::plan::absences::shapes::{Awaited, Shape, ShapeMember};
+use crate::plan::budget::ExceededLimit;
+use crate::plan::population::Population;
+use crate::plan::streams::flows::streams_of;
+use crate::state::results::failure::{Failure, FailureReason};
+use crate::state::results::query_result::{OutputNodes, QueryResult, Uncertainty};
+use crate::state::tuples::values::key_text;
+use crate::state::uncertainty::possible_losses::{late_subject, pattern_node_subject, stream_subject, value_subject};
+use smallvec::SmallVec;
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::RangeInclusive;
+use std::sync::Arc;
+
+const RESULT_COST: u64 = 70;
+
+/// An absence or a `NEXT` pair for one member of a shape.
+#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct DueResult {
+    member: ShapeMember,
+    /// The right tuple of a pair.
+    pub(super) right: Option<TupleId>,
+    pub(super) nodes: OutputNodes,
+    /// The earliest version of the subscriptions to which the result applies.
+    since: u64,
+    /// The values that the edges of an absence compare.
+    pub(super) key: SmallVec<[ValueId; 2]>,
+    /// Whether a reply came just before the request, or another document ties with the partner of `NEXT`.
+    is_tied: bool,
+    /// Whether a late document may have been a nearer partner of `NEXT`, or a partner of the absence.
+    has_late_rival: bool,
+    /// A possible reply for which `WHERE` raised an error.
+    unknown: Option<UnknownPartner>,
+    /// Whether a cast failed in the block of a possible reply.
+    has_doubt: bool,
+}
+
+/// The id of a document, and the error that has kept it from being a partner.
+type UnknownPartner = (Arc<str>, Arc<str>);
+
+type VersionedMembers = SmallVec<[(ShapeMember, u64); 4]>;
+
+/// Everything that is due for a watch at one time.
+#[derive(Debug, Default)]
+pub(super) struct WatchVerdict {
+    pub(super) results: Vec<DueResult>,
+    /// The undecided members, each with its version and the limit that is to blame.
+    undecided: BTreeMap<(ShapeMember, u64), ExceededLimit>,
+    /// The shortest window that stays open.
+    next_window: Option<i64>,
+}
+
+impl AbsenceOperator<'_> {
+    /// Reports the due results of a watch, and resets its timer or removes the watch. A frontier or a pause may
+    /// postpone the timer instead. `now` is the time up to which timers are being fired.
+    pub(crate) fn fire_watch(&mut self, population: &Population, id: WatchId, now: i64) -> TimerOutput {
+        if self.hold_for_frontier(population, id) {
+            return TimerOutput::default();
+        }
+        let left = self.unpack(population, id);
+        let watch = &self.watches.by_id[id];
+        let Watch { awaited, due, end, stream_set, .. } = *watch;
+        let (source, time) = (self.state.tuples[left].source, self.state.tuples[left].time);
+        let start = time + self.watches.delay(id);
+        let elapsed = due.saturating_sub(start);
+        if !awaited.is_next && !self.pauses.is_empty() {
+            let later = self.end_of_window(population, id, elapsed, now);
+            if later > due {
+                self.watches.delays.insert(id, later - elapsed - time);
+                self.set_times(id, later, end);
+                return TimerOutput::default();
+            }
+        }
+        let WatchVerdict { results, undecided, next_window: shortest } =
+            self.evaluate_watch(population, shapes_of(population, source, awaited), watch, due, elapsed);
+        let last = self.state.tuples[left].roots.last().map(|root| self.state.documents[root.document].id.clone());
+        let mut fired = TimerOutput { document_id: last, ..TimerOutput::default() };
+        self.report_undecided(population, left, &undecided, &mut fired);
+        self.report_unknown_partners(population, left, &results, &mut fired);
+        let is_dated = start > time && self.pauses.has_only_dated(&self.state.watermarks, stream_set);
+        let reported_due = if is_dated { time.saturating_add(elapsed) } else { due };
+        results
+            .into_iter()
+            .for_each(|due_result| self.report(population, left, awaited, reported_due, due_result, &mut fired));
+        if awaited.is_next {
+            let mut partners: SmallVec<[Partner; 4]> = SmallVec::from_slice(&self.watches.by_id[id].partners);
+            partners.iter_mut().for_each(|partner| partner.is_waiting &= self.state.tuples[partner.tuple].time > due);
+            self.watches.by_id[id].partners.copy_from_slice(&partners);
+            self.set_times(id, self.first_waiting(&partners), end);
+        } else if let Some(shortest) = shortest {
+            self.set_times(id, start.saturating_add(shortest), end);
+        } else {
+            self.remove_watch(id);
+        }
+        fired
+    }
+
+    /// Computes the distinct results of a watch at `due`, without changing the state. `elapsed` is the time since the
+    /// left tuple, without pauses.
+    pub(super) fn evaluate_watch(
+        &self,
+        population: &Population,
+        shapes: &[Arc<Shape>],
+        watch: &Watch,
+        due: i64,
+        elapsed: i64,
+    ) -> WatchVerdict {
+        let (left, mut verdict) = (&self.state.tuples[watch.left], WatchVerdict::default());
+        let id = || self.watches.find(watch.left, watch.awaited);
+        let waited = (!self.watches.waited.is_empty()).then(id).flatten().and_then(|id| self.watches.waited_since(id));
+        self.visit_cases(shapes, watch.awaited.is_next, (left, waited), &watch.partners, |case| {
+            let mut members = VersionedMembers::new();
+            if !watch.awaited.is_next {
+                let shortest = &mut verdict.next_window;
+                case.visit_open(
+                    elapsed,
+                    None,
+                    |row_match| !row_match.is_near_miss,
+                    |member, window, since| {
+                        if window == elapsed {
+                            members.push((member, since));
+                        } else {
+                            *shortest = Some(shortest.map_or(window, |known| known.min(window)));
+                        }
+                        shortest.map_or(i64::MAX, |shortest| shortest - 1)
+                    },
+                )?;
+                if self.possible_loss_of(population, case, watch, case.shape.min_gap(), due).is_some() {
+                    for member in std::mem::take(&mut members) {
+                        let (min_gap, mut single) =
+                            (population.queries()[member.0.query].key.min_gap, VersionedMembers::from_elem(member, 1));
+                        match self.possible_loss_of(population, case, watch, min_gap, due) {
+                            None => members.push(member),
+                            loss => self.add_results(
+                                population,
+                                case,
+                                watch,
+                                None,
+                                elapsed,
+                                &mut single,
+                                loss,
+                                &mut verdict,
+                            )?,
+                        }
+                    }
+                }
+                return self.add_results(population, case, watch, None, elapsed, &mut members, None, &mut verdict);
+            }
+            for row_match in
+                case.matches.iter().filter(|row_match| row_match.gap == elapsed && row_match.condition_point.is_some())
+            {
+                if watch.partners[row_match.partner].is_waiting {
+                    members.clear();
+                    case.visit_open(
+                        0,
+                        row_match.condition_point.as_ref(),
+                        |other| other.gap < elapsed,
+                        |member, _, since| {
+                            members.push((member, since));
+                            i64::MAX
+                        },
+                    )?;
+                    self.add_results(
+                        population,
+                        case,
+                        watch,
+                        Some(row_match),
+                        elapsed,
+                        &mut members,
+                        None,
+                        &mut verdict,
+                    )?;
+                }
+            }
+            Some(())
+        });
+        verdict.results.sort_unstable();
+        verdict.results.dedup_by(|a, b| (a.member, a.right, &a.nodes) == (b.member, b.right, &b.nodes));
+        verdict
+    }
+
+    /// Adds a result for each of `members`, or marks them as undecided if there is a `loss`. `row_match` is the partner
+    /// of `NEXT`. Returns `None` if the allowance runs out.
+    #[allow(clippy::too_many_arguments)] // A result depends on all of these.
+    fn add_results(
+        &self,
+        population: &Population,
+        case: &mut Case<'_>,
+        watch: &Watch,
+        row_match: Option<&RowMatch<'_>>,
+        elapsed: i64,
+        members: &mut VersionedMembers,
+        loss: Option<ExceededLimit>,
+        verdict: &mut WatchVerdict,
+    ) -> Option<()> {
+        if let Some(partition) = &self.state.partition {
+            let key = case.row.map(|row| case.shape.left.key(row));
+            members.retain(|(member, _)| {
+                partition.decides((member.query, member.is_intermediate), key, &self.state.values, watch.due)
+            });
+        }
+        let Some((first, _)) = members.first() else { return Some(()) };
+        let Some(row) = case.row.filter(|_| loss.is_none()) else {
+            let excess = loss.unwrap_or(ExceededLimit::Cost(self.state.settings.cost_limit));
+            verdict.undecided.extend(members.iter().map(|member| (*member, excess)));
+            return Some(());
+        };
+        case.allowance.charge(RESULT_COST * members.len() as u64)?;
+        let right = row_match.map(|row_match| watch.partners[row_match.partner].tuple);
+        let nodes = population.queries()[first.query].key.outputs.iter().map(|output| {
+            let (layout, tuple, row) = match right.zip(row_match.and_then(|row_match| row_match.row)) {
+                Some((right, row)) if !output.is_left => (&case.shape.right, right, row),
+                _ => (&case.shape.left, watch.left, row),
+            };
+            self.state.tuples[tuple].bindings[layout.binding_position(row, output.pattern_node)].node
+        });
+        let nodes: OutputNodes = nodes.collect();
+        let key = if right.is_none() { case.shape.left.key(row) } else { &[] };
+        let (key, certain) = (SmallVec::from_slice(key), self.certain_members(case, watch, row_match, elapsed)?);
+        let has_late_rival = right.is_some_and(|right| {
+            let between = self.state.tuples[watch.left].time + 1..=self.state.tuples[right].time - 1;
+            self.has_late_partner(population, case, between)
+        });
+        let (mut unknown_partners, time) =
+            (self.unknown_partners(case, watch, elapsed)?, self.state.tuples[watch.left].time);
+        verdict.results.extend(members.iter().map(|&(member, since)| {
+            let is_tied = certain.as_ref().is_some_and(|certain| certain.binary_search(&(member, since)).is_err());
+            let (query, unknown) = (&population.queries()[member.query].key, unknown_partners.remove(&(member, since)));
+            let times = time.saturating_add(query.min_gap)..=watch.due;
+            let has_late_rival = has_late_rival
+                || (right.is_none()
+                    && self.state.is_behind_ended_hold(*times.start())
+                    && self.has_late_partner(population, case, times.clone()));
+            let has_doubt = right.is_none() && self.state.has_doubt(population, case.shape, query, &key, times);
+            DueResult {
+                member,
+                right,
+                nodes: nodes.clone(),
+                since,
+                key: key.clone(),
+                is_tied,
+                has_late_rival,
+                unknown,
+                has_doubt,
+            }
+        }));
+        Some(())
+    }
+
+    /// For each member whose window is `elapsed`, finds the first possible reply for which `WHERE` raised an error.
+    fn unknown_partners(
+        &self,
+        case: &mut Case<'_>,
+        watch: &Watch,
+        elapsed: i64,
+    ) -> Option<BTreeMap<(ShapeMember, u64), UnknownPartner>> {
+        let mut partners = BTreeMap::new();
+        for row_match in case.matches {
+            let Some(error) = &row_match.error else { continue };
+            let document = self.state.tuples[watch.partners[row_match.partner].tuple].roots[0].document;
+            let id = &self.state.documents[document].id;
+            case.visit_satisfied(row_match, elapsed, |member, since| {
+                partners.entry((member, since)).or_insert_with(|| (id.clone(), error.clone()));
+            })?;
+        }
+        Some(partners)
+    }
+
+    /// Adds one failure for each subscription and unknown partner in `results`.
+    fn report_unknown_partners(
+        &self,
+        population: &Population,
+        left: TupleId,
+        results: &[DueResult],
+        fired: &mut TimerOutput,
+    ) {
+        let (left, mut errors) = (&self.state.tuples[left], BTreeSet::new());
+        for due_result in results {
+            let Some((partner, error)) = &due_result.unknown else { continue };
+            for number in &population.queries()[due_result.member.query].subscriptions {
+                let subscription = &population.subscriptions()[*number];
+                if (left.since.max(due_result.since)..=left.version).contains(&subscription.since) {
+                    errors.insert((&subscription.id, partner, error));
+                }
+            }
+        }
+        for (id, partner, error) in errors {
+            let left = fired.document_id.clone().unwrap_or_default();
+            let reason = FailureReason::UnreadableInWhere { left, error: error.clone() };
+            fired.failures.push(Failure { document_id: Some(partner.clone()), ..Failure::new(0, id.clone(), reason) });
+        }
+    }
+
+    /// Whether a late document within `times` may have had the key of the case.
+    fn has_late_partner(&self, population: &Population, case: &Case<'_>, times: RangeInclusive<i64>) -> bool {
+        let Some(row) = case.row.filter(|_| !self.state.possible_losses.is_empty()) else { return false };
+        let [_, operands] = case.shape.stable_names(population);
+        operands.iter().zip(case.shape.left.key(row)).all(|(name, value)| {
+            let subjects = [Some(self.state.values.key(*value)), None].map(|key| late_subject(name, key));
+            subjects.into_iter().any(|subject| self.state.possible_losses.find(subject, times.clone()).is_some())
+        })
+    }
+
+    /// Returns the sorted members that would be due even if near misses and tied partners counted. Returns `Some(None)`
+    /// if the case has neither.
+    fn certain_members(
+        &self,
+        case: &mut Case<'_>,
+        watch: &Watch,
+        row_match: Option<&RowMatch<'_>>,
+        elapsed: i64,
+    ) -> Option<Option<VersionedMembers>> {
+        let tuple = |candidate: &RowMatch<'_>| &self.state.tuples[watch.partners[candidate.partner].tuple];
+        let is_rival = |candidate: &RowMatch<'_>| match row_match {
+            Some(row_match) => candidate.gap == row_match.gap && !tuple(candidate).shares_document(tuple(row_match)),
+            None => candidate.is_near_miss,
+        };
+        if !case.matches.iter().any(is_rival) {
+            return Some(None);
+        }
+        let (from, longest) = if row_match.is_some() { (0, i64::MAX) } else { (elapsed, elapsed) };
+        let (counts, mut certain) = (
+            |candidate: &RowMatch<'_>| row_match.is_none() || candidate.gap < elapsed || is_rival(candidate),
+            VersionedMembers::new(),
+        );
+        case.visit_open(
+            from,
+            row_match.and_then(|row_match| row_match.condition_point.as_ref()),
+            counts,
+            |member, _, since| {
+                certain.push((member, since));
+                longest
+            },
+        )?;
+        certain.sort_unstable();
+        Some(Some(certain))
+    }
+
+    /// Returns the limit that may have hidden a reply with the key of the case, between `min_gap` and `due`.
+    fn possible_loss_of(
+        &self,
+        population: &Population,
+        case: &Case<'_>,
+        watch: &Watch,
+        min_gap: i64,
+        due: i64,
+    ) -> Option<ExceededLimit> {
+        let row = case.row.filter(|_| !self.state.possible_losses.is_empty())?;
+        let earliest = self.state.tuples[watch.left].time.saturating_add(min_gap);
+        let find = |subject: u64| self.state.possible_losses.find(subject, earliest..=due);
+        let [pattern_nodes, operands] = case.shape.stable_names(population);
+        let streams = streams_of(population, [watch.awaited.source]).into_iter().flatten();
+        let mut subjects =
+            pattern_nodes.iter().map(pattern_node_subject).chain(streams.map(|stream| stream_subject(&stream)));
+        let values = operands.iter().zip(case.shape.left.key(row));
+        let of_values =
+            || values.map(|(name, value)| find(value_subject(name, self.state.values.key(*value)))).reduce(Option::and);
+        subjects.find_map(find).or_else(|| of_values().flatten()).map(|loss| loss.exceeded_limit(&self.state.settings))
+    }
+
+    /// Adds a due result to `fired`, as a partial match or as a result for subscriptions. Versions that another tuple
+    /// has already given the same result are left out.
+    fn report(
+        &mut self,
+        population: &Population,
+        left: TupleId,
+        awaited: Awaited,
+        due: i64,
+        due_result: DueResult,
+        fired: &mut TimerOutput,
+    ) {
+        let DueResult { member, right, nodes, since, key, is_tied, has_late_rival, unknown, has_doubt } = due_result;
+        let since = since.max(self.state.tuples[left].since);
+        let query = &population.queries()[member.query];
+        let sides = [Some(&self.state.tuples[left]), right.map(|right| &self.state.tuples[right])];
+        let mut newest = u64::MAX;
+        if query.may_repeat {
+            let documents = sides.iter().flatten().flat_map(|tuple| &tuple.roots).map(|root| root.document).collect();
+            let reported = self.watches.reported.entry((member, documents, nodes.clone())).or_insert(u64::MAX);
+            if *reported <= since {
+                return;
+            }
+            newest = std::mem::replace(reported, since) - 1;
+        }
+        match (query.partial_match_source, sides) {
+            (Some(source), [Some(left), Some(right)]) if member.is_intermediate => {
+                let mut partial_match = PartialMatch::new((population, self.state), query, source, left, right, &nodes);
+                (partial_match.version, partial_match.since) = (partial_match.version.min(newest), since);
+                partial_match.is_uncertain |= has_late_rival;
+                let pair = self.state.partition.is_some().then(|| self.state.query_result(member.query, sides, nodes));
+                if self.state.partition.as_mut().zip(pair).is_none_or(|(partition, pair)| {
+                    partition.is_new_partial_match(source, &pair, query.stream_set, due)
+                }) {
+                    fired.partial_matches.push(partial_match);
+                    if is_tied {
+                        self.state.ties.begin(population);
+                        self.state.ties.record(member.query);
+                    }
+                }
+            }
+            _ => {
+                let quiet = self.state.quiet_keys(&query.key, sides, &nodes);
+                let found = self.state.query_result(member.query, sides, nodes);
+                let due = right.is_none().then_some(due);
+                let texts = key.iter().map(|value| key_text(self.state.values.key(*value)).map(Arc::from));
+                let texts = texts.chain(quiet).collect();
+                fired.absent_keys.extend(due.map(|_| key.iter().map(|value| value_hash(self.state, *value)).collect()));
+                if query.key.reports_silences() && self.state.tuples[left].roots.len() == 1 {
+                    fired.silences.push(Silence { position: fired.results.len(), left, awaited, key });
+                }
+                let (version, uncertainty) = (
+                    found.version.min(newest),
+                    found
+                        .uncertainty
+                        .or(has_late_rival.then_some(Uncertainty::UnreadInput))
+                        .or((has_doubt || unknown.is_some()).then_some(Uncertainty::UnreadableValue))
+                        .or(is_tied.then_some(Uncertainty::Tie)),
+                );
+                fired.results.push(QueryResult { version, since, due, key: texts, uncertainty, ..found });
+            }
+        }
+    }
+
+    fn report_undecided(
+        &self,
+        population: &Population,
+        left: TupleId,
+        undecided: &BTreeMap<(ShapeMember, u64), ExceededLimit>,
+        fired: &mut TimerOutput,
+    ) {
+        let mut failed: BTreeMap<Arc<str>, ExceededLimit> = BTreeMap::new();
+        let mut before = None;
+        for ((member, since), excess) in
+            undecided.iter().filter(|((member, _), _)| before.replace(*member) != Some(*member))
+        {
+            let direct = population.queries()[member.query].subscriptions.iter().filter(|_| !member.is_intermediate);
+            let all = member.is_intermediate.then(|| population.subscriptions().iter()).into_iter().flatten();
+            let chains = all.map(|(_, chain)| chain).filter(|chain| chain.steps.contains(&member.query));
+            for subscription in direct.map(|number| &population.subscriptions()[*number]).chain(chains) {
+                if (self.state.tuples[left].since.max(*since)..=self.state.tuples[left].version)
+                    .contains(&subscription.since)
+                {
+                    failed.insert(subscription.id.clone(), *excess);
+                }
+            }
+        }
+        fired
+            .failures
+            .extend(failed.into_iter().map(|(id, excess)| Failure::new(0, id, FailureReason::Undecided(excess))));
+    }
+}

@@ -1,0 +1,189 @@
+//! Lets absences use late documents, if the runner reports frontiers (`time/frontiers.rs`). Other operators ignore such
+//! documents.
+//!
+//! A late reply ends the absences that are still open. A late request opens its deadlines if the state still has all
+//! replies that may have followed it. The state keeps those replies while an input of requests is unread, and while
+//! publishers may be repeating what they could not send during downtime. A backlog thus keeps its absences even if
+//! other streams have moved the watermark.
+
+use super::AbsenceOperator;
+use super::watches::WatchId;
+use crate::ids::{TupleId, ValueId};
+use crate::plan::absences::shapes::WatchPlan;
+use crate::plan::budget::Budget;
+use crate::plan::parts::{OperandId, SourceId};
+use crate::plan::population::Population;
+use crate::state::admission::ArrivedDocument;
+use crate::state::tuples::lifecycle::WITHOUT_POSTINGS;
+use crate::state::tuples::tuple::NOT_POSTED;
+use std::collections::BTreeSet;
+use std::ops::Range;
+
+/// An index by value of the watches of late requests. Their tuples have no postings, since other operators would find
+/// those.
+#[derive(Debug, Default)]
+pub(super) struct LateRequests {
+    by_value: BTreeSet<(ValueId, WatchId)>,
+    /// The serials of the tuples of the latest late document that opens deadlines.
+    opening: Range<u64>,
+}
+
+impl LateRequests {
+    pub(super) fn len(&self) -> usize {
+        self.by_value.len()
+    }
+
+    pub(super) fn with_value(&self, value: ValueId) -> impl Iterator<Item = WatchId> {
+        self.by_value.range((value, 0)..=(value, WatchId::MAX)).map(|(_, watch)| *watch)
+    }
+}
+
+/// How much of a late document the absences could use.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum LateUse {
+    /// At most the document's replies.
+    Replies,
+    /// Also its requests, but some join still misses the document.
+    Requests,
+    /// No join misses the document, so it needs no dead letter.
+    All,
+}
+
+impl AbsenceOperator<'_> {
+    /// Stores the requests and replies of a document that is late for all joins. The engine shows them to the watches
+    /// when it commits.
+    pub(crate) fn accept_late(
+        &mut self,
+        population: &Population,
+        arrived: &ArrivedDocument<'_>,
+        budget: &mut Budget,
+        has_room: bool,
+    ) -> LateUse {
+        if !self.frontiers.is_used {
+            return LateUse::Replies;
+        }
+        let opens = self.may_open_late(population, arrived) && has_room;
+        let first = self.state.last_serial + 1;
+        self.store_late(population, arrived, budget, opens);
+        if opens {
+            self.watches.late.opening = first..self.state.last_serial + 1;
+        }
+        if self.serves_late(population, arrived, opens) {
+            LateUse::All
+        } else if opens {
+            LateUse::Requests
+        } else {
+            LateUse::Replies
+        }
+    }
+
+    /// Lets absences use a document that other joins have accepted, and whose tuples have the serials from `first` on.
+    /// Returns whether no join misses the document.
+    pub(crate) fn accept_partly_late(
+        &mut self,
+        population: &Population,
+        arrived: &ArrivedDocument<'_>,
+        first: u64,
+    ) -> bool {
+        let opens = self.frontiers.is_used && self.may_open_late(population, arrived);
+        if opens {
+            self.watches.late.opening = first..self.state.last_serial + 1;
+        }
+        self.frontiers.is_used && self.serves_late(population, arrived, opens)
+    }
+
+    /// Whether a late document has a request, and the state has all replies that may have followed it.
+    fn may_open_late(&self, population: &Population, arrived: &ArrivedDocument<'_>) -> bool {
+        let mut watch_plan = arrived.witnesses.iter().filter_map(|witness| population.watch_plan(witness.source));
+        watch_plan.any(WatchPlan::opens_absences)
+            && self.frontiers.has_replies_after(arrived.stream.as_deref(), arrived.time)
+    }
+
+    /// Whether all joins for which a document is late are absences that can use the document all the same.
+    fn serves_late(&self, population: &Population, arrived: &ArrivedDocument<'_>, opens: bool) -> bool {
+        let is_expected = self.frontiers.expects(arrived.stream.as_deref().unwrap_or_default(), arrived.time);
+        let late = arrived.lateness.as_ref().map_or(&[][..], |late| &late.sets);
+        let is_served = |id: SourceId| {
+            let Some(source) = population.parts().sources.get(id) else { return true };
+            !late.iter().any(|set| source.stream_sets.contains_key(set))
+                || population.watch_plan(id).is_some_and(|watch_plan| {
+                    watch_plan.are_only_absences(source)
+                        && (opens || !watch_plan.opens_absences())
+                        && (is_expected || watch_plan.request_streams.is_empty())
+                })
+        };
+        !arrived.witnesses.is_empty() && arrived.witnesses.iter().all(|witness| is_served(witness.source))
+    }
+
+    /// Stores the replies of a late document without postings, and also its requests if it `opens` deadlines.
+    pub(crate) fn store_late(
+        &mut self,
+        population: &Population,
+        arrived: &ArrivedDocument<'_>,
+        budget: &mut Budget,
+        opens: bool,
+    ) {
+        let document = self.state.add_document(arrived);
+        let is_needed = |watch_plan: &WatchPlan| {
+            watch_plan.concerns_requests(arrived.witnesses.len()) || (opens && watch_plan.opens_absences())
+        };
+        for witness in &arrived.witnesses {
+            if population.watch_plan(witness.source).is_some_and(is_needed) {
+                let tuple = self.state.tuple_from_witness(population, arrived, witness, document, &mut budget.cost);
+                let (serial, id) = (tuple.serial, self.state.store_until(population, tuple, WITHOUT_POSTINGS));
+                self.state.uncommitted.push((serial, id));
+            }
+        }
+        self.state.drop_document_if_unused(document);
+    }
+
+    /// Opens the watches of a late request that has been accepted, and shows them the kept replies.
+    pub(super) fn watch_late(&mut self, population: &Population, watch_plan: &WatchPlan, id: TupleId) {
+        if !self.watches.late.opening.contains(&self.state.tuples[id].serial) {
+            return;
+        }
+        for (awaited, shapes) in watch_plan.shapes.iter().filter(|(awaited, _)| !awaited.is_next) {
+            if !self.state.is_late_for(&self.state.tuples[id], shapes[0].stream_set) {
+                continue;
+            }
+            self.open_watch(id, *awaited, shapes);
+            if let Some(watch) = self.watches.find(id, *awaited) {
+                self.index_late_watch(watch);
+            }
+        }
+        let times = self.state.tuples[id].time.saturating_add(self.shortest_gap(watch_plan))..=i64::MAX;
+        for reply in self.kept_replies(id, &self.rarest_operands(watch_plan, id, true), times) {
+            self.offer_to_watches(population, id, reply);
+        }
+    }
+
+    /// Lets replies find a watch whose request has no postings.
+    pub(super) fn index_late_watch(&mut self, id: WatchId) {
+        let cells = &self.state.tuples[self.watches.by_id[id].left].cells;
+        if cells.iter().all(|cell| cell.posting == NOT_POSTED) {
+            self.watches.late.by_value.extend(cells.iter().map(|cell| (cell.value, id)));
+        }
+    }
+
+    pub(super) fn unindex_late_watch(&mut self, id: WatchId, request: TupleId) {
+        if !self.watches.late.by_value.is_empty() {
+            self.state.tuples[request]
+                .cells
+                .iter()
+                .for_each(|cell| _ = self.watches.late.by_value.remove(&(cell.value, id)));
+        }
+    }
+
+    /// The watch must not be packed.
+    pub(super) fn has_late_request(&self, id: WatchId) -> bool {
+        let first = self.state.tuples[self.watches.by_id[id].left].cells.first();
+        first.is_some_and(|cell| self.watches.late.by_value.contains(&(cell.value, id)))
+    }
+
+    /// Returns the watched late requests that share a value of `operands` with a reply.
+    pub(super) fn late_requests(&self, reply: TupleId, operands: &[OperandId]) -> BTreeSet<TupleId> {
+        let cells = operands.iter().flat_map(|operand| self.state.tuples[reply].cells_of(*operand));
+        let watches = cells.flat_map(|cell| self.watches.late.with_value(cell.value));
+        watches.map(|watch| self.watches.by_id[watch].left).collect()
+    }
+}

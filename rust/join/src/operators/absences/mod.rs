@@ -1,0 +1,64 @@
+//! `NOT FOLLOWED BY` and `NEXT`: the operators whose answers depend on documents that do not come. `NEXT` belongs here
+//! because it asserts the absence of a nearer partner. The paper has neither operator.
+//!
+//! A left tuple has one *watch* for each right source and operator. The watch has one timer, and remembers the right
+//! tuples that answer a query which no other tuple answers. With one shape and no thresholds, that is just the nearest
+//! tuple. When a partner arrives (`arrival.rs`) or the timer fires (`fire.rs`), one search compares these tuples with
+//! all windows and thresholds of a shape (`cases.rs`). A watch thus depends neither on the number of queries nor on the
+//! order of arrival.
+
+mod arrival;
+mod belated;
+mod cases;
+mod fire;
+pub(crate) mod late_documents;
+mod lookup;
+mod outages;
+mod packed;
+mod pending;
+mod rows;
+pub(crate) mod saved;
+pub(crate) mod silences;
+mod slow_inputs;
+mod watches;
+
+use crate::state::State;
+use crate::time::frontiers::Frontiers;
+use crate::time::pauses::Pauses;
+use belated::ReportedAbsences;
+use watches::Watches;
+
+/// The state that this operator owns. Changes to watches cannot be undone, so new tuples reach them only after their
+/// attempt has succeeded.
+#[derive(Debug, Default)]
+pub(crate) struct AbsenceState {
+    pub(crate) watches: Watches,
+    pub(crate) pauses: Pauses,
+    pub(crate) frontiers: Frontiers,
+    pub(crate) reported: ReportedAbsences,
+}
+
+/// Borrows the [`AbsenceState`] and the shared state for one call. The files of this folder implement its methods.
+pub(crate) struct AbsenceOperator<'s> {
+    state: &'s mut State,
+    watches: &'s mut Watches,
+    pauses: &'s mut Pauses,
+    frontiers: &'s mut Frontiers,
+    /// The memory of the other operators.
+    other_bytes: usize,
+}
+
+impl AbsenceOperator<'_> {
+    /// The memory of the whole engine.
+    fn memory_bytes(&self) -> usize {
+        self.state.memory_bytes() + self.watches.memory_bytes() + self.other_bytes
+    }
+}
+
+impl AbsenceState {
+    #[inline]
+    pub(crate) fn operator<'s>(&'s mut self, state: &'s mut State, other_bytes: usize) -> AbsenceOperator<'s> {
+        let AbsenceState { watches, pauses, frontiers, .. } = self;
+        AbsenceOperator { state, watches, pauses, frontiers, other_bytes }
+    }
+}

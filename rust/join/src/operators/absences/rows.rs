@@ -1,0 +1,92 @@
+//! Expands a tuple into *rows*, one for each way to choose a document node for every pattern node of a query's side.
+//!
+//! An order with three lines gives three rows for `order[line/sku->s]`. Each row has a single key, and so waits for its
+//! own reply. The number of rows can be exponential, so their cost is limited.
+
+use crate::ids::ValueId;
+use crate::plan::absences::row_layout::RowLayout;
+use crate::plan::parts::{OperandId, PatternNodeId};
+use crate::state::tuples::measures::measure_of;
+use crate::state::tuples::tuple::{Tuple, TupleCell};
+use crate::state::tuples::values::Values;
+use smallvec::{SmallVec, smallvec};
+
+const ROW_COST: u64 = 20;
+
+/// The budget units that remain for evaluating one watch.
+#[derive(Debug)]
+pub(super) struct Allowance(pub(crate) u64);
+
+impl Allowance {
+    /// Returns `None`, and uses up the allowance, if it is less than `units`.
+    pub(super) fn charge(&mut self, units: u64) -> Option<()> {
+        let rest = self.0.checked_sub(units);
+        self.0 = rest.unwrap_or(0);
+        rest.map(|_| ())
+    }
+}
+
+/// One choice of nodes, which is read through the [`RowLayout`] that produced it.
+#[derive(Clone, Debug, Default)]
+pub(super) struct TupleRow {
+    /// For each pattern node of the layout, a position among the tuple's bindings.
+    bindings: SmallVec<[u32; 4]>,
+    /// The value of each operand of the layout: the key, the measures, and then the inputs of the condition.
+    values: SmallVec<[ValueId; 4]>,
+}
+
+impl RowLayout {
+    /// The values that the equalities compare.
+    pub(super) fn key<'r>(&self, row: &'r TupleRow) -> &'r [ValueId] {
+        &row.values[..self.key_count]
+    }
+
+    pub(super) fn measures(&self, row: &TupleRow, values: &Values) -> impl Iterator<Item = i64> {
+        let cell = |value: &ValueId| TupleCell { operand: 0, binding: 0, value: *value, posting: 0 };
+        row.values[self.key_count..][..self.measure_count].iter().map(move |value| measure_of(&cell(value), values))
+    }
+
+    pub(super) fn value(&self, row: &TupleRow, operand: OperandId) -> Option<ValueId> {
+        self.operands.iter().position(|(column, _)| *column == operand).map(|at| row.values[at])
+    }
+
+    pub(super) fn binding_position(&self, row: &TupleRow, pattern_node: PatternNodeId) -> usize {
+        self.pattern_nodes().position(|node| node == pattern_node).map_or(0, |at| row.bindings[at] as usize)
+    }
+
+    /// Starts with the root, extends the rows by one pattern node at a time, and then fills in the values. Rows that
+    /// lack a node or a value are dropped. Scanning eight bindings costs one unit. Returns `None` if the allowance runs
+    /// out.
+    pub(super) fn rows(&self, tuple: &Tuple, allowance: &mut Allowance) -> Option<SmallVec<[TupleRow; 1]>> {
+        let mut rows: SmallVec<[TupleRow; 1]> = smallvec![TupleRow { bindings: smallvec![0], values: SmallVec::new() }];
+        for (pattern_node, parent) in &self.nodes[1..] {
+            let range = tuple.binding_range(*pattern_node);
+            allowance.charge(1 + u64::from(range.end) / 8)?;
+            let bindings = &tuple.bindings[range.start as usize..range.end as usize];
+            if let ([only], [row]) = (bindings, &mut rows[..])
+                && only.parent == row.bindings[*parent]
+            {
+                row.bindings.push(range.start);
+                continue;
+            }
+            for row in std::mem::take(&mut rows) {
+                // The bindings of a pattern node are sorted by parent.
+                let from = bindings.partition_point(|binding| binding.parent < row.bindings[*parent]);
+                let to = bindings.partition_point(|binding| binding.parent <= row.bindings[*parent]);
+                allowance.charge(ROW_COST * (to - from) as u64)?;
+                rows.extend((from..to).map(|at| {
+                    let mut longer = row.clone();
+                    longer.bindings.push(range.start + at as u32);
+                    longer
+                }));
+            }
+        }
+        for (operand, node) in &self.operands {
+            let mut column: SmallVec<[Option<ValueId>; 8]> = smallvec![None; tuple.bindings.len()];
+            allowance.charge(1 + (rows.len() + column.len() / 8) as u64)?;
+            tuple.cells_of(*operand).for_each(|cell| column[cell.binding as usize] = Some(cell.value));
+            rows.retain(|row| column[row.bindings[*node] as usize].map(|value| row.values.push(value)).is_some());
+        }
+        Some(rows)
+    }
+}

@@ -1,0 +1,198 @@
+//! Quiet periods: `QUIET{keys, P}` suppresses a result if its subscription has another result for the key at most P
+//! earlier.
+//!
+//! The results of a key whose gaps are at most P form a *burst*, of which only the first is notified. That result is
+//! held until time has passed it, because an earlier result may still arrive. Notifying at once would let the order of
+//! arrival choose the result.
+//!
+//! # Why a suppressed result restarts the period
+//!
+//! A further result can only extend or merge bursts, so an answer depends only on the results of one period, in any
+//! order. A bucket can therefore drop the results of a duplicate afterwards, and a rebuilt state needs only bounded
+//! history. If the period began at the last notification, each answer would depend on all earlier answers, and one
+//! missing document would shift them all. The price is that an endless burst gives no reminder.
+
+pub(crate) mod burst;
+
+use crate::plan::population::Population;
+use crate::plan::streams::stream_sets::{StreamSetId, update_count};
+use crate::plan::subscription::Subscription;
+use crate::state::results::notification::Notification;
+use crate::state::results::query_result::PendingResult;
+use crate::state::uncertainty::missed::KeyDigests;
+use crate::time::StreamSetQueues;
+use crate::time::timers::{Timer, TimerTask, Timers};
+use burst::{Burst, NewQuietResult, QuietKey, QuietSubscription, RELEASED, is_registered};
+use sardonyx_index::bytes::{Read, Reader, Writer};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+/// The bursts of all subscriptions. The bursts of one key are always more than a period apart. The engine merges
+/// results in after each successful attempt, and releases them when their timer fires.
+#[derive(Debug, Default)]
+pub(crate) struct QuietPeriods {
+    /// By key and start.
+    bursts: BTreeMap<(QuietKey, i64), Burst>,
+    /// The start and the key of each burst that holds a notification. Each of these times has a timer.
+    held: StreamSetQueues<(i64, QuietKey)>,
+    /// The [`Burst::until`], the key and the start of each burst.
+    expiry: StreamSetQueues<(i64, QuietKey, i64)>,
+    /// How many bursts the subscription with each id and version has.
+    owners: BTreeMap<(Arc<str>, u64), u32>,
+    /// The population version at the last `sync_with`.
+    version: u64,
+    bytes: usize,
+    /// In a streaming bucket, the new results that have yet to be written to a segment.
+    pub(crate) unstored: Option<Vec<NewQuietResult>>,
+}
+
+fn timer(due: i64) -> Timer {
+    Timer::new(due, TimerTask::Quiet, 0)
+}
+
+impl QuietPeriods {
+    #[inline]
+    pub(crate) fn len(&self) -> usize {
+        self.bursts.len()
+    }
+
+    #[inline]
+    pub(crate) fn memory_bytes(&self) -> usize {
+        self.bytes
+    }
+
+    /// The last burst of a key that starts no later than a time.
+    pub(crate) fn latest(&self, key: QuietKey, time: i64) -> Option<&Burst> {
+        self.bursts.range((key, i64::MIN)..=(key, time)).next_back().map(|(_, burst)| burst)
+    }
+
+    fn first_held(&self, set: StreamSetId, time: i64) -> Option<QuietKey> {
+        self.held.queue(set)?.range((time, 0)..=(time, QuietKey::MAX)).next().map(|(_, key)| *key)
+    }
+
+    fn insert(&mut self, burst: Burst, timers: &mut Timers) {
+        let Burst { key, start, owner: QuietSubscription { set, since, .. }, .. } = burst;
+        if burst.held.is_some() {
+            self.held.insert(set, (start, key));
+            timers.insert(set, timer(start));
+        }
+        self.expiry.insert(set, (burst.until(), key, start));
+        update_count(&mut self.owners, &(burst.owner.id.clone(), since), true);
+        self.bytes += burst.memory_bytes();
+        self.bursts.insert((key, start), burst);
+    }
+
+    fn remove(&mut self, key: QuietKey, start: i64, timers: &mut Timers) -> Option<Burst> {
+        let burst = self.bursts.remove(&(key, start))?;
+        let set = burst.owner.set;
+        if self.held.remove(set, (start, key)) && self.first_held(set, start).is_none() {
+            timers.remove(set, timer(start));
+        }
+        self.expiry.remove(set, (burst.until(), key, start));
+        update_count(&mut self.owners, &(burst.owner.id.clone(), burst.owner.since), false);
+        self.bytes -= burst.memory_bytes();
+        Some(burst)
+    }
+
+    /// Adds a burst, and merges it with those within a period of it. Only the earliest notification survives.
+    pub(crate) fn merge(&mut self, mut burst: Burst, timers: &mut Timers) {
+        while let Some(start) =
+            self.latest(burst.key, burst.until()).filter(|other| burst.start <= other.until()).map(|other| other.start)
+            && let Some(other) = self.remove(burst.key, start, timers)
+        {
+            let end = burst.end.max(other.end);
+            let first = std::cmp::min_by_key(other, burst, |candidate| {
+                (candidate.start, candidate.id, candidate.held.is_none())
+            });
+            burst = Burst { end, ..first };
+        }
+        self.insert(burst, timers);
+    }
+
+    /// Takes the notifications that are held at `time`, sorted by subscription and id. Their bursts stay, to suppress
+    /// later results.
+    pub(crate) fn release(
+        &mut self,
+        set: StreamSetId,
+        time: i64,
+        timers: &mut Timers,
+    ) -> Vec<(Notification, KeyDigests)> {
+        let mut released = Vec::new();
+        while let Some(mut burst) = self.first_held(set, time).and_then(|key| self.remove(key, time, timers)) {
+            released.extend(burst.held.take().map(|held| (*held, burst.digests.clone())));
+            self.insert(Burst { id: RELEASED, ..burst }, timers);
+        }
+        released.sort_by(|(a, _), (b, _)| {
+            (&a.subscription_id, a.notification_id).cmp(&(&b.subscription_id, b.notification_id))
+        });
+        released
+    }
+
+    /// Drops the bursts that can suppress no result from `time` on, nor the result of an unfired timer.
+    pub(crate) fn expire(&mut self, set: StreamSetId, time: i64, timers: &mut Timers) {
+        let floor = timers.first_of(set).map_or(time, |timer| timer.due.min(time));
+        while let Some((_, key, start)) = self.expiry.first(set).filter(|(until, ..)| *until < floor) {
+            self.remove(key, start, timers);
+        }
+    }
+
+    /// Drops the bursts of subscriptions that have been removed or replaced.
+    #[inline]
+    pub(crate) fn sync_with(&mut self, population: &Population, timers: &mut Timers) {
+        if std::mem::replace(&mut self.version, population.version()) != population.version() {
+            self.drop_orphans(population, timers);
+        }
+    }
+
+    fn drop_orphans(&mut self, population: &Population, timers: &mut Timers) {
+        if self.owners.keys().all(|(id, since)| is_registered(population, id, *since)) {
+            return;
+        }
+        let gone =
+            self.bursts.iter().filter(|(_, burst)| !burst.owner.is_registered_in(population)).map(|(name, _)| *name);
+        for (key, start) in gone.collect::<Vec<_>>() {
+            self.remove(key, start, timers);
+        }
+        self.held.shrink();
+        self.expiry.shrink();
+    }
+
+    /// The bursts that hold a notification.
+    pub(crate) fn waiting(&self) -> impl Iterator<Item = &Burst> {
+        self.held.iter().flat_map(|(_, all)| all).map(|(start, key)| &self.bursts[&(*key, *start)])
+    }
+
+    /// The notifications that are held for a subscription, earliest first.
+    pub(crate) fn pending<'q>(&'q self, subscription: &'q Subscription) -> impl Iterator<Item = PendingResult> {
+        let bursts = self.waiting().filter(|burst| burst.owner.id == subscription.id);
+        bursts.filter_map(|burst| {
+            Some(PendingResult { due: burst.start, documents: burst.held.as_ref()?.documents.to_vec() })
+        })
+    }
+
+    /// The bursts of a population's subscriptions, as a section of a saved state.
+    pub(crate) fn save(&self, population: &Population) -> Writer {
+        let mut writer = Writer::default();
+        self.bursts
+            .values()
+            .filter(|burst| burst.owner.is_registered_in(population))
+            .for_each(|burst| burst.write(&mut writer, true));
+        writer
+    }
+
+    /// Decodes [`Self::save`], and keeps the bursts of the subscription ids for which `continues` holds.
+    pub(crate) fn restore(
+        &mut self,
+        reader: &mut Reader<'_>,
+        continues: impl Fn(&str) -> bool,
+        timers: &mut Timers,
+    ) -> Read<()> {
+        while !reader.is_empty() {
+            let burst = Burst::read(reader)?;
+            if continues(&burst.owner.id) {
+                self.merge(burst, timers);
+            }
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,123 @@
+//! Builds the filters that detect *doubts*: possible replies whose block is neither true nor false, because a cast
+//! failed.
+//!
+//! For the block `/ship[xs:date(@on) > …]`, a shipment with an unreadable date has no witness, so its order would be
+//! reported as absent. To mark that absence as uncertain, each awaited pattern node with a cast gets a second filter,
+//! which matches only such documents. `extract/doubts.rs` finds their keys, and `state/uncertainty/doubts.rs` stores
+//! them.
+//!
+//! Doubts add no parts to a population, because Spark's checkpoints hold witnesses by the ids of their parts.
+
+use crate::plan::identity::stable_names::{StableName, StableNames};
+use crate::plan::parts::{OperandId, PatternNodeId, SourceId};
+use crate::plan::population::Population;
+use crate::plan::query::Query;
+use sardonyx_query::ir::cells::{self, Expr, ExprId, Function, NONE, PathStart, QueryBuilder, Step, Type};
+use sardonyx_query::syntax::xscl::ast::OperatorKind;
+use xxhash_rust::xxh3::xxh3_64;
+
+/// Added to the id of a pattern node to name its doubt filter.
+pub(crate) const DOUBT_FILTER_BIT: PatternNodeId = 1 << 31;
+
+/// Adds a copy of a condition or path in which every predicate that raises an error counts as true. Returns the copy's
+/// root.
+pub fn relaxed(builder: &mut QueryBuilder, id: ExprId) -> ExprId {
+    let (facts, expr) = (builder.query(id).facts(id), builder.query(id).expr(id));
+    // A number in a predicate is a position, which `or` would turn into a truth value.
+    if !facts.can_fail() || matches!(facts.kind(), Type::Number | Type::Any) {
+        return id;
+    }
+    let copy = match expr {
+        Expr::And(a, b) => Expr::And(relaxed(builder, a), relaxed(builder, b)),
+        Expr::Or(a, b) => Expr::Or(relaxed(builder, a), relaxed(builder, b)),
+        Expr::Path(start @ (PathStart::Root | PathStart::Context), first) => {
+            let steps: Vec<Step> = builder.query(id).steps(first).collect();
+            let mut next = NONE;
+            for step in steps.into_iter().rev() {
+                let mut predicates: Vec<ExprId> = builder.query(id).list(step.predicates).collect();
+                predicates.iter_mut().for_each(|predicate| *predicate = relaxed(builder, *predicate));
+                let predicates = builder.list(&predicates);
+                next = builder.step(Step { predicates, next, ..step });
+            }
+            Expr::Path(start, next)
+        }
+        _ => Expr::Or(id, builder.expr(Expr::Fails(id))),
+    };
+    builder.expr(copy)
+}
+
+/// The predicates of the last step of a path.
+pub(crate) fn last_predicates(path: cells::Query<'_>) -> impl Iterator<Item = ExprId> {
+    let first = if let Expr::Path(_, first) = path.expr(path.root) { first } else { NONE };
+    path.list(path.steps(first).last().map_or(NONE, |step| step.predicates))
+}
+
+/// The XSCL parser gives a path in a `WHERE` a *holder*: a pattern node with the predicate `[true() or path]`. Returns
+/// that path if it has a predicate that can fail. Such a predicate drops its node, so the `WHERE` itself sees no error.
+pub(crate) fn fallible_reference(holder: cells::Query<'_>) -> Option<ExprId> {
+    let Expr::Or(always, reference) = holder.expr(last_predicates(holder).next()?) else { return None };
+    let has_fallible_predicate = |id| {
+        let filtered = if let Some(Expr::Filter(_, list)) = holder.as_expr(id) { list } else { NONE };
+        let predicates = holder.as_step(id).map_or(filtered, |step| step.predicates);
+        holder.list(predicates).any(|predicate| holder.facts(predicate).can_fail())
+    };
+    (holder.call(always) == Some(Function::True) && (always..=reference).any(has_fallible_predicate))
+        .then_some(reference)
+}
+
+/// Adds the filter for the documents in which an error may hide a node of an absolute path, and returns its root.
+pub(crate) fn doubt_filter(builder: &mut QueryBuilder, path: ExprId) -> ExprId {
+    let mut fails = builder.expr(Expr::Fails(path));
+    if let Some(reference) = fallible_reference(builder.query(path)) {
+        let reference_fails = builder.expr(Expr::Fails(reference));
+        let predicates = builder.list(&[reference_fails]);
+        let holders = builder.expr(Expr::Filter(path, predicates));
+        fails = builder.expr(Expr::Or(fails, holders));
+    }
+    let possible = relaxed(builder, path);
+    builder.expr(Expr::And(possible, fails))
+}
+
+/// Identifies a block by the stable names of its pattern nodes and key operands, in any order. Saved states contain
+/// this hash.
+pub(crate) fn block_hash(names: impl Iterator<Item = StableName>) -> u64 {
+    names.map(|name| xxh3_64(&name)).fold(0, u64::wrapping_add)
+}
+
+impl Population {
+    /// Returns the absence queries whose right side is `source`.
+    pub(crate) fn absences_awaiting(&self, source: SourceId) -> impl Iterator<Item = &Query> {
+        let timed = self.parts.sources.get(source).into_iter().flat_map(|source| &source.watching_queries);
+        let queries = timed.map(|id| &self.queries[*id]);
+        queries.filter(move |query| query.key.kind == OperatorKind::Absence && query.key.right == source)
+    }
+
+    /// The right operands of a query's equalities.
+    pub(crate) fn awaited_key(&self, query: &Query) -> impl Iterator<Item = OperandId> {
+        query.key.edges.iter().map(|edge| self.parts.edges[*edge].right)
+    }
+
+    pub(crate) fn awaited_block_hash(&self, query: &Query, names: &mut StableNames<'_>) -> u64 {
+        let nodes: Vec<StableName> = query.right.nodes.iter().map(|id| names.pattern_node(*id)).collect();
+        block_hash(nodes.into_iter().chain(self.awaited_key(query).map(|id| names.operand(id))))
+    }
+
+    /// Marks the pattern nodes of a new query that need doubt filters. Returns those whose existing filters must be
+    /// replaced.
+    pub(crate) fn request_doubt_filters(&mut self, query: &Query) -> Vec<PatternNodeId> {
+        let mut outdated = Vec::new();
+        for id in query.right.nodes.iter().copied().filter(|_| query.key.kind == OperatorKind::Absence) {
+            let pattern_nodes = &self.parts.pattern_nodes;
+            let mut ancestors =
+                std::iter::successors(pattern_nodes.get(id), |node| pattern_nodes.get(node.key.parent?));
+            if !pattern_nodes[id].has_doubt_filter
+                && ancestors.any(|node| self.paths.get(node.key.path).may_be_unknown())
+            {
+                let pattern_node = &mut self.parts.pattern_nodes[id];
+                pattern_node.has_doubt_filter = true;
+                outdated.extend(std::mem::take(&mut pattern_node.has_filter).then_some(id));
+            }
+        }
+        outdated
+    }
+}

@@ -1,0 +1,256 @@
+//! Groups the `NEXT` and absence queries of a source into *shapes*, each of which is evaluated once for all its
+//! queries.
+//!
+//! The queries of a shape differ only in numbers: windows, thresholds and indexed constants. Each query is a point in a
+//! k-d tree over those numbers, which `member_tree.rs` searches.
+
+use super::member_tree::{FIRST_BOUND_AXIS, MIN_GAP_AXIS, MemberTree, Point, VERSION_AXIS, WINDOW_AXIS};
+use super::row_layout::RowLayout;
+use crate::collections::persistent::Durations;
+use crate::plan::conditions::Form;
+use crate::plan::identity::stable_names::{StableName, StableNames};
+use crate::plan::parts::{OperandId, QueryId, Source, SourceId};
+use crate::plan::patterns::bounds::Dimension;
+use crate::plan::population::Population;
+use crate::plan::query::{QueryKey, STRICTLY_LATER};
+use crate::plan::streams::flows::{StreamSelector, streams_of};
+use crate::plan::streams::stream_sets::{StreamSetId, update_count};
+use foldhash::fast::FixedState;
+use hashbrown::HashMap;
+use sardonyx_query::syntax::xscl::ast::OperatorKind;
+use smallvec::SmallVec;
+use std::collections::BTreeMap;
+use std::hash::Hash;
+use std::sync::{Arc, OnceLock};
+
+/// A query in a shape. It occurs once for each version in which subscriptions to it were registered.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub(crate) struct ShapeMember {
+    pub(crate) query: QueryId,
+    /// Whether the results continue a chain, instead of notifying subscriptions.
+    pub(crate) is_intermediate: bool,
+}
+
+/// Queries with the same sources, operator, edges, outputs and form. A shape is never empty. Registration updates a
+/// copy.
+#[derive(Clone, Debug)]
+pub(crate) struct Shape {
+    pub(crate) left: RowLayout,
+    pub(crate) right: RowLayout,
+    pub(crate) form: Option<Arc<Form>>,
+    /// Equal for all shapes with the same two sources.
+    pub(crate) stream_set: StreamSetId,
+    /// See [`QueryKey::is_reflexive`].
+    pub(crate) is_reflexive: bool,
+    /// See [`QueryKey::is_look_back`].
+    pub(crate) is_look_back: bool,
+    /// The axes are the window, the version and the minimum gap, followed by the bounds of the left block, the right
+    /// block and the condition.
+    pub(crate) members: MemberTree<ShapeMember>,
+    stable_names: OnceLock<[Vec<StableName>; 2]>,
+}
+
+impl Shape {
+    /// Builds a shape from members and their versions.
+    pub(crate) fn new(population: &Population, members: &[(ShapeMember, u64)]) -> Shape {
+        let (parts, query) = (population.parts(), &population.queries()[members[0].0.query]);
+        let form = query.key.condition.as_ref().map(|condition| condition.form.clone());
+        let layout = |is_left: bool| {
+            let keys = key_operands(population, &query.key, is_left);
+            let measures = query.key.bounds_of(is_left).iter().map(|bound| bound.dimension.operand).collect();
+            let read = form
+                .iter()
+                .flat_map(|form| &form.inputs)
+                .filter(|input| input.is_left == is_left)
+                .map(|input| input.operand)
+                .collect();
+            RowLayout::new(parts, if is_left { &query.left } else { &query.right }, [keys, measures, read])
+        };
+        let points: Vec<i64> =
+            members.iter().flat_map(|(member, since)| point_of(population, *member, *since)).collect();
+        let items: Vec<ShapeMember> = members.iter().map(|(member, _)| *member).collect();
+        let members = MemberTree::new(&items, &points, points.len() / items.len(), Some(VERSION_AXIS));
+        let (left, right, stream_set, is_reflexive) =
+            (layout(true), layout(false), query.stream_set, query.key.is_reflexive);
+        let is_look_back = query.key.is_look_back();
+        Shape { left, right, form, stream_set, is_reflexive, is_look_back, members, stable_names: OnceLock::new() }
+    }
+
+    pub(crate) fn max_window(&self) -> i64 {
+        !self.members.corners().0[WINDOW_AXIS]
+    }
+
+    pub(crate) fn first_condition_axis(&self) -> usize {
+        FIRST_BOUND_AXIS + self.left.measure_count() + self.right.measure_count()
+    }
+
+    pub(crate) fn min_gap(&self) -> i64 {
+        self.members.corners().0[MIN_GAP_AXIS]
+    }
+
+    /// Whether any member was registered in `version` or earlier.
+    pub(crate) fn existed_at(&self, version: u64) -> bool {
+        self.members.corners().0[VERSION_AXIS] <= version.cast_signed()
+    }
+
+    /// Returns the stable names of the right side's pattern nodes and of its key operands, for looking up possible
+    /// losses.
+    pub(crate) fn stable_names(&self, population: &Population) -> &[Vec<StableName>; 2] {
+        self.stable_names.get_or_init(|| {
+            let mut names = StableNames::new(population);
+            let pattern_nodes = self.right.pattern_nodes().map(|id| names.pattern_node(id)).collect();
+            [pattern_nodes, self.right.key_operands().map(|id| names.operand(id)).collect()]
+        })
+    }
+}
+
+fn key_operands(population: &Population, key: &QueryKey, is_left: bool) -> Vec<OperandId> {
+    let edges = key.edges.iter().map(|edge| &population.parts().edges[*edge]);
+    edges.map(|edge| if is_left { edge.left } else { edge.right }).collect()
+}
+
+fn point_of(population: &Population, member: ShapeMember, since: u64) -> Point {
+    let key = &population.queries()[member.query].key;
+    let mut point = Point::from_slice(&[!key.window, since.cast_signed(), key.min_gap]);
+    point.extend([true, false].iter().flat_map(|is_left| key.bounds_of(*is_left)).map(|bound| bound.min));
+    point.extend(key.condition.iter().flat_map(|condition| condition.bounds()));
+    point
+}
+
+/// What the queries of a shape have in common, besides their left source.
+fn shape_key(key: &QueryKey) -> impl Eq + Hash + use<'_> {
+    let dimensions: SmallVec<[Dimension; 4]> = key.bounds.iter().map(|bound| bound.dimension).collect();
+    let form = key.condition.as_ref().map(|condition| &condition.form);
+    (Awaited::by(key), &key.edges, &key.outputs, dimensions, form, key.is_reflexive, key.is_look_back())
+}
+
+/// What a watch waits for: the tuples of a right source, as partners of `NEXT` or as replies to an absence.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub(crate) struct Awaited {
+    pub(crate) source: SourceId,
+    pub(crate) is_next: bool,
+}
+
+impl Awaited {
+    pub(crate) fn by(key: &QueryKey) -> Awaited {
+        Awaited { source: key.right, is_next: key.kind == OperatorKind::Next }
+    }
+}
+
+/// Everything that a new tuple needs to know about the `NEXT` and absence queries that read its source, on either side.
+/// `registration/readers.rs` keeps it current.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct WatchPlan {
+    /// The queries that read the source on their left. A tuple opens one watch for each entry.
+    pub(crate) shapes: BTreeMap<Awaited, Vec<Arc<Shape>>>,
+    /// The distinct lists of key operands with their numbers of queries: at 0 for the right side, and at 1 for the
+    /// left.
+    pub(crate) keys: [BTreeMap<Vec<OperandId>, u32>; 2],
+    /// The streams of the requests that this source's tuples can answer, with their counts.
+    pub(crate) request_streams: BTreeMap<StreamSelector, u32>,
+    pub(crate) max_window: i64,
+    windows: Durations,
+    /// How much earlier than its request a reply may be. `None` if no absence cares about earlier documents.
+    look_back: Option<i64>,
+    look_backs: Durations,
+    next_count: usize,
+    /// The number of these queries that are also in `Source::bounded_queries`.
+    bounded_count: usize,
+}
+
+impl WatchPlan {
+    pub(crate) fn new(population: &Population, source: SourceId) -> WatchPlan {
+        let mut watch_plan = WatchPlan::default();
+        let mut group_positions: HashMap<_, usize, FixedState> = HashMap::default();
+        let mut groups: Vec<Vec<(ShapeMember, u64)>> = Vec::new();
+        for id in population.parts().sources[source].watching_queries.iter().copied() {
+            let query = &population.queries()[id];
+            watch_plan.count_query(population, source, &query.key, true);
+            if query.key.left == Some(source) {
+                let number = *group_positions.entry(shape_key(&query.key)).or_insert_with(|| {
+                    groups.push(Vec::new());
+                    groups.len() - 1
+                });
+                groups[number].extend(
+                    query
+                        .live_versions()
+                        .map(|(since, is_intermediate)| (ShapeMember { query: id, is_intermediate }, since)),
+                );
+            }
+        }
+        for members in groups.iter().filter(|members| !members.is_empty()) {
+            let awaited = Awaited::by(&population.queries()[members[0].0.query].key);
+            watch_plan.shapes.entry(awaited).or_default().push(Arc::new(Shape::new(population, members)));
+        }
+        watch_plan
+    }
+
+    /// Updates everything except `shapes` for a query that is added or removed.
+    pub(crate) fn count_query(&mut self, population: &Population, source: SourceId, key: &QueryKey, is_added: bool) {
+        let (change, is_absence) = (if is_added { 1 } else { -1 }, key.kind == OperatorKind::Absence);
+        self.windows.update(key.window, is_added);
+        if is_absence && (!key.is_reflexive || key.is_look_back()) && key.min_gap <= STRICTLY_LATER {
+            self.look_backs.update(key.look_back().unwrap_or(0), is_added);
+        }
+        (self.max_window, self.look_back) = (self.windows.longest().unwrap_or(0), self.look_backs.longest());
+        self.next_count = self.next_count.wrapping_add_signed(change * isize::from(!is_absence));
+        let mut is_bounded = false;
+        for (is_left, _) in key.sides().filter(|(_, side_source)| *side_source == source) {
+            update_count(&mut self.keys[usize::from(is_left)], &key_operands(population, key, is_left), is_added);
+            is_bounded |= !key.bounds_of(is_left).is_empty();
+        }
+        self.bounded_count = self.bounded_count.wrapping_add_signed(change * isize::from(is_bounded));
+        if key.right == source && is_absence {
+            streams_of(population, key.left)
+                .iter()
+                .for_each(|read| _ = update_count(&mut self.request_streams, read, is_added));
+        }
+    }
+
+    /// Adds a member to its shape, or removes it. The queries of all members must be in the population.
+    pub(crate) fn count_member(&mut self, population: &Population, member: ShapeMember, since: u64, is_added: bool) {
+        let key_of = |member: ShapeMember| &population.queries()[member.query].key;
+        let (awaited, member_key) = (Awaited::by(key_of(member)), shape_key(key_of(member)));
+        let shapes = self.shapes.entry(awaited).or_default();
+        let point = point_of(population, member, since);
+        match shapes.iter_mut().find(|shape| shape_key(key_of(shape.members.any_item())) == member_key) {
+            Some(shape) if is_added => Arc::make_mut(shape).members.insert(member, &point),
+            Some(shape) => _ = Arc::make_mut(shape).members.remove(&|other| *other == member, &point),
+            None => shapes.extend(is_added.then(|| Arc::new(Shape::new(population, &[(member, since)])))),
+        }
+        shapes.retain(|shape| !shape.members.is_empty());
+        if shapes.is_empty() {
+            self.shapes.remove(&awaited);
+        }
+    }
+
+    pub(crate) fn has_next(&self) -> bool {
+        self.next_count > 0
+    }
+
+    /// How much earlier than a request a reply may be, and still answer the request or make its absence uncertain.
+    pub(crate) fn look_back(&self, grace: i64) -> Option<i64> {
+        self.look_back.map(|look_back| look_back.max(grace))
+    }
+
+    /// Whether a tuple of this source is a reply or, given the number of `tuples` in its document, may be the twin of a
+    /// reply (`state/tuples/twins.rs`).
+    pub(crate) fn concerns_requests(&self, tuples: usize) -> bool {
+        !self.request_streams.is_empty() || (self.look_back.is_some() && tuples > 1)
+    }
+
+    /// Whether the tuples of the source are requests: left sides of absences.
+    pub(crate) fn opens_absences(&self) -> bool {
+        self.shapes.keys().any(|awaited| !awaited.is_next)
+    }
+
+    /// Whether absences are the only queries that read `source`.
+    pub(crate) fn are_only_absences(&self, source: &Source) -> bool {
+        let is_paired =
+            !source.left_windows.is_empty() || !source.right_look_backs.is_empty() || source.follower_count > 0;
+        let has_others = !source.single_block_queries.is_empty()
+            || !source.totals.is_empty()
+            || source.bounded_queries.len() > self.bounded_count;
+        !self.has_next() && !is_paired && !has_others
+    }
+}

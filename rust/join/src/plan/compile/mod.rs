@@ -1,0 +1,5 @@
+//! Translates the syntax tree of a subscription into queries over shared parts. Start at `steps.rs`.
+
+pub(super) mod queries;
+mod reflexive;
+mod steps;

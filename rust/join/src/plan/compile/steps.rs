@@ -1,0 +1,116 @@
+//! Compiles a subscription into its *steps*: one query for each operator, or one query for a single block.
+//!
+//! Operators associate to the left, so the partial matches of each step are the left side of the next. Everything that
+//! can fail happens before the first query is added, and an error releases the parts that were acquired.
+
+use super::queries::{
+    PreparedOperator, ReducedBlocks, compile_pair, compile_single_block, compile_total, partial_match_side,
+    quiet_readings, total_readings,
+};
+use crate::plan::parts::QueryId;
+use crate::plan::population::Population;
+use crate::plan::query::{PartReferences, QueryOutput};
+use crate::plan::subscription::Registration;
+use sardonyx_query::syntax::xpath::error::XPathError;
+use sardonyx_query::syntax::xpath::parser::{QueryLimits, StaticContext};
+use sardonyx_query::syntax::xscl::ast::{JoinQuery, NodeAt};
+use std::sync::Arc;
+
+impl Population {
+    /// Compiles an accepted subscription again, and returns the parts of each step in the order of the text. Upgrades
+    /// use this to match the parts of two populations.
+    pub(crate) fn parts_of(&mut self, registration: &Registration) -> Vec<PartReferences> {
+        let Registration { parsed, stream, namespaces, .. } = registration;
+        let mut parts = Vec::new();
+        let steps =
+            self.compile_steps(parsed, stream.as_ref(), namespaces, &mut |references| parts.push(references.clone()));
+        steps.expect("a query that was compiled before");
+        parts
+    }
+
+    /// Acquires the queries of a subscription, and calls `on_step` with the parts of each.
+    pub(crate) fn compile_steps(
+        &mut self,
+        parsed: &JoinQuery,
+        stream: Option<&Arc<str>>,
+        namespaces: &Arc<[(String, String)]>,
+        on_step: &mut dyn FnMut(&PartReferences),
+    ) -> Result<Vec<QueryId>, XPathError> {
+        let borrowed: Vec<(&str, &str)> = namespaces.iter().map(|(prefix, uri)| (&**prefix, &**uri)).collect();
+        // The parser has checked each path against the limits, but concatenated paths may be longer.
+        let limits = QueryLimits { length_bytes: usize::MAX, cells: usize::MAX, ..self.limits };
+        let context = StaticContext { namespaces: &borrowed, ignore_namespaces: false, limits };
+        let blocks = ReducedBlocks::new(parsed, stream);
+        let operators =
+            (0..parsed.operators.len()).map(|number| PreparedOperator::new(&blocks, number, &mut self.paths, &context));
+        let operators = operators.collect::<Result<Vec<_>, _>>()?;
+        let readings =
+            parsed.total.as_ref().map(|total| total_readings(total, &mut self.paths, &context)).transpose()?;
+        let quiet = parsed.quiet.as_ref().map(|quiet| quiet_readings(quiet, &mut self.paths, &context)).transpose()?;
+        let mut references: Vec<PartReferences> = Vec::new();
+        let mut sides = Vec::new();
+        for number in 0..parsed.blocks.len() {
+            let mut block_references = PartReferences::default();
+            match blocks.compile_block(number, &mut self.parts, &mut self.paths, &context, &mut block_references) {
+                Ok(side) => sides.push(side),
+                Err(error) => {
+                    references.iter().for_each(|references| self.release_parts(references));
+                    return Err(error);
+                }
+            }
+            references.push(block_references);
+        }
+        let mut references = references.into_iter();
+        let mut sides = sides.into_iter();
+        let (Some(mut left), Some(mut step_references)) = (sides.next(), references.next()) else {
+            return Ok(Vec::new());
+        };
+        let mut steps = Vec::new();
+        if parsed.operators.is_empty() {
+            let output_nodes = blocks.outputs();
+            let mut compiled = match parsed.total.as_ref().zip(readings) {
+                Some((total, readings)) => {
+                    compile_total(total, &readings, &left, &output_nodes, &mut self.parts, step_references)
+                }
+                None => compile_single_block(&left, &output_nodes, &self.parts, step_references),
+            };
+            if let Some(readings) = &quiet {
+                compiled.add_quiet(readings, &output_nodes, &mut self.parts, &|_| Vec::new());
+            }
+            on_step(&compiled.references);
+            steps.push(self.acquire_query(compiled));
+            return Ok(steps);
+        }
+        for (number, (operator, (right, right_references))) in
+            operators.into_iter().zip(sides.zip(references)).enumerate()
+        {
+            let is_last = number + 1 == parsed.operators.len();
+            let output_nodes: Vec<NodeAt> = if is_last { blocks.outputs() } else { blocks.needed_after(number) };
+            step_references.sources.extend(right_references.sources);
+            step_references.pattern_nodes.extend(right_references.pattern_nodes);
+            step_references.operands.extend(right_references.operands);
+            let queries = &self.queries;
+            let outputs_of = |query: QueryId| -> Vec<QueryOutput> { queries[query].key.outputs.to_vec() };
+            let mut compiled = compile_pair(
+                operator,
+                &left,
+                &right,
+                &output_nodes,
+                &mut self.parts,
+                &outputs_of,
+                std::mem::take(&mut step_references),
+            );
+            if let Some(readings) = quiet.as_ref().filter(|_| is_last) {
+                compiled.add_quiet(readings, &output_nodes, &mut self.parts, &outputs_of);
+            }
+            on_step(&compiled.references);
+            let query = self.acquire_query(compiled);
+            steps.push(query);
+            if !is_last {
+                left = partial_match_side(query, &output_nodes, &mut self.parts, &mut step_references);
+                self.queries[query].partial_match_source = Some(left.source);
+            }
+        }
+        Ok(steps)
+    }
+}

@@ -1,0 +1,5 @@
+//! Descriptions of joins and warnings about their cost. Nothing here affects an answer.
+
+pub mod outline;
+pub(super) mod unselective_groups;
+mod unshared;

@@ -1,0 +1,170 @@
+//! Stable names: hashes that identify a part of the plan in every population.
+//!
+//! The ids of sources, pattern nodes and operands depend on the order of registration. Saved states refer to them by
+//! stable names instead, and so can be restored with other subscriptions. **Everything that is hashed here is part of
+//! the stored format**, including the canonical text of paths and the `Debug` output of enums. See decision 0050 in
+//! `docs/internals/decisions.md`.
+
+use crate::plan::conditions::{Condition, IndexedConstant};
+use crate::plan::parts::{EdgeId, NO_PATH, OperandId, PatternNodeId, QueryId, Reading, SourceId, SourceKind};
+use crate::plan::population::Population;
+use crate::plan::query::{STRICTLY_LATER, Total, TotalTest};
+use blake2::digest::consts::U32;
+use blake2::{Blake2b, Digest};
+use foldhash::fast::FixedState;
+use hashbrown::HashMap;
+
+/// A 256-bit BLAKE2b hash of a part's content.
+pub(crate) type StableName = [u8; 32];
+
+/// Computes the stable names of one population, and caches those that other names are built from.
+pub(crate) struct StableNames<'p> {
+    population: &'p Population,
+    sources: HashMap<SourceId, StableName, FixedState>,
+    pattern_nodes: HashMap<PatternNodeId, StableName, FixedState>,
+}
+
+/// Hashes byte strings, each after its length, so that their boundaries are unambiguous.
+fn digest<'a>(parts: impl IntoIterator<Item = &'a [u8]>) -> StableName {
+    let mut digest = Blake2b::<U32>::new();
+    for part in parts {
+        digest.update((part.len() as u64).to_le_bytes());
+        digest.update(part);
+    }
+    digest.finalize().into()
+}
+
+impl<'p> StableNames<'p> {
+    pub(crate) fn new(population: &'p Population) -> StableNames<'p> {
+        StableNames { population, sources: HashMap::default(), pattern_nodes: HashMap::default() }
+    }
+
+    pub(crate) fn source(&mut self, id: SourceId) -> StableName {
+        if let Some(known) = self.sources.get(&id) {
+            return *known;
+        }
+        let population = self.population;
+        let name = match &population.parts().sources[id].kind {
+            SourceKind::Pattern { stream, path } => {
+                let stream: &[&[u8]] = match stream {
+                    Some(stream) => &[b"stream", stream.as_bytes()],
+                    None => &[b"any"],
+                };
+                let path = population.paths().full_text(*path);
+                digest(stream.iter().copied().chain([path.as_bytes()]))
+            }
+            SourceKind::PartialMatches(query) => {
+                let query = self.query(*query);
+                digest([b"found".as_slice(), &query])
+            }
+        };
+        self.sources.insert(id, name);
+        name
+    }
+
+    pub(crate) fn pattern_node(&mut self, id: PatternNodeId) -> StableName {
+        if let Some(known) = self.pattern_nodes.get(&id) {
+            return *known;
+        }
+        let population = self.population;
+        let key = &population.parts().pattern_nodes[id].key;
+        let source = self.source(key.source);
+        let parent = key.parent.map_or([0; 32], |parent| self.pattern_node(parent));
+        let path = match population.parts().sources[key.source].kind {
+            SourceKind::Pattern { .. } => population.paths().full_text(key.path),
+            SourceKind::PartialMatches(_) if key.path == NO_PATH => "root".to_owned(),
+            SourceKind::PartialMatches(_) => key.path.to_string(),
+        };
+        let name = digest([&source[..], &parent, path.as_bytes(), &key.copy.to_le_bytes()]);
+        self.pattern_nodes.insert(id, name);
+        name
+    }
+
+    pub(crate) fn operand(&mut self, id: OperandId) -> StableName {
+        let operand = &self.population.parts().operands[id];
+        let pattern_node = self.pattern_node(operand.pattern_node);
+        let reading = match operand.reading {
+            Reading::Text(normal) => format!("{normal:?}"),
+            Reading::Measure(number) => format!("measure {number}"),
+            Reading::Verbatim(expression) => format!("whole {}", self.population.paths().full_text(expression)),
+        };
+        digest([&pattern_node[..], reading.as_bytes()])
+    }
+
+    pub(crate) fn edge(&mut self, id: EdgeId) -> StableName {
+        let edge = &self.population.parts().edges[id];
+        let (left, right) = (self.operand(edge.left), self.operand(edge.right));
+        digest([&left[..], &right])
+    }
+
+    /// Names the series of a total. The constants after `HAVING` do not count, so all totals of a grouping get the same
+    /// name.
+    pub(crate) fn series(&mut self, total: &Total) -> StableName {
+        let (kind, values): (String, Vec<OperandId>) = match &total.test {
+            TotalTest::Rising { aggregate, value, .. } => (format!("{aggregate:?}"), value.iter().copied().collect()),
+            TotalTest::General(having) => {
+                let kinds: Vec<_> = having.columns.kinds().collect();
+                let values = having.columns.values.iter().map(|(_, operand)| *operand);
+                (format!("{kinds:?} {}", having.columns.window), values.collect())
+            }
+        };
+        let operands: Vec<StableName> = total.keys.iter().chain(&values).map(|id| self.operand(*id)).collect();
+        digest([kind.as_bytes(), &operands.concat()])
+    }
+
+    fn condition(&mut self, condition: &Condition) -> StableName {
+        let inputs = condition.form.inputs.iter();
+        let inputs = inputs.map(|input| digest([&[u8::from(input.is_left)][..], &self.operand(input.operand)]));
+        let inputs: Vec<StableName> = inputs.collect();
+        let constants = condition.constants.iter().map(|constant| match constant {
+            IndexedConstant::Number(bits) => digest([&bits.to_le_bytes()[..]]),
+            IndexedConstant::Millionths(count) => digest([&count.to_le_bytes()[..]]),
+            IndexedConstant::String(text) => digest([text.as_bytes()]),
+        });
+        let constants: Vec<StableName> = constants.collect();
+        digest([b"where".as_slice(), condition.form.text.as_bytes(), &inputs.concat(), &constants.concat()])
+    }
+
+    /// Edges and bounds are sorted by name, because their order in the key depends on ids. A feature that the query
+    /// does not use adds nothing to the hash.
+    pub(crate) fn query(&mut self, id: QueryId) -> StableName {
+        let key = &self.population.queries()[id].key;
+        let mut edges: Vec<StableName> = key.edges.iter().map(|edge| self.edge(*edge)).collect();
+        edges.sort_unstable();
+        let outputs: Vec<StableName> = key
+            .outputs
+            .iter()
+            .map(|output| {
+                let name = self.pattern_node(output.pattern_node);
+                digest([&[u8::from(output.is_left)][..], &name])
+            })
+            .collect();
+        let lower =
+            if key.named_min_gap == STRICTLY_LATER { String::new() } else { format!(" from {}", key.named_min_gap) };
+        let form = format!("{:?} {}{lower}", key.kind, key.window);
+        let mut bounds: Vec<StableName> = key
+            .bounds
+            .iter()
+            .map(|bound| {
+                let name = self.operand(bound.dimension.operand);
+                digest([&[u8::from(bound.dimension.is_left)][..], &name, &bound.min.to_le_bytes()])
+            })
+            .collect();
+        bounds.sort_unstable();
+        let condition = key.condition.as_ref().map(|condition| self.condition(condition));
+        let total = key.total.as_ref().map(|total| match &total.test {
+            TotalTest::Rising { is_strict, threshold, .. } => {
+                digest([&self.series(total)[..], &[u8::from(*is_strict)], threshold.as_bytes()])
+            }
+            TotalTest::General(having) => digest([&self.series(total)[..], &having.digest.to_le_bytes()]),
+        });
+        let quiet = key.quiet.as_ref().map(|keys| {
+            let keys =
+                keys.iter().map(|key| digest([&(key.position as u64).to_le_bytes()[..], &self.operand(key.operand)]));
+            digest([b"quiet".as_slice(), &keys.collect::<Vec<StableName>>().concat()])
+        });
+        let (edges, outputs) = (edges.concat(), outputs.concat());
+        let optional = bounds.iter().chain(&condition).chain(&total).chain(&quiet);
+        digest([form.as_bytes(), &edges, &outputs].into_iter().chain(optional.map(|name| &name[..])))
+    }
+}

@@ -1,0 +1,10 @@
+//! The tree patterns of blocks: their reduction, their compiled paths, their thresholds, and the encoding of their
+//! values. Start at `paths.rs`.
+
+pub(crate) mod bounds;
+pub(crate) mod graph_minor;
+pub mod paths;
+pub(crate) mod scratch;
+pub(crate) mod thresholds;
+pub(crate) mod verbatim;
+pub(crate) mod walks;

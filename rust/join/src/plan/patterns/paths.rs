@@ -1,0 +1,309 @@
+//! Compiles and interns the XPath expressions of pattern nodes and operands.
+//!
+//! Paths are compared by canonical text, so prefixes and spelling do not matter. Thresholds are taken out first
+//! (`thresholds.rs`): `/order[total > 50]` and `/order[total > 90]` give one path and two different bounds. A path that
+//! keeps its thresholds as ordinary constants is compiled *as written*.
+
+use super::bounds::MAX_BOUNDS;
+use super::scratch::Scratch;
+use super::thresholds::{Threshold, thresholds_of};
+use super::walks::Walk;
+use crate::collections::persistent::{SharedMap, SharedSlab, SharedSymbols};
+use sardonyx_query::ir::cells::{
+    Cell, Constant, ConstantRef, Expr, ExprId, Function, NONE, PathStart, Query, QueryBuilder, Step,
+};
+use sardonyx_query::ir::display::query_text;
+use sardonyx_query::syntax::xpath::error::XPathError;
+use sardonyx_query::syntax::xpath::parser::{ParsedQuery, Parser, StaticContext};
+use smallvec::SmallVec;
+use std::sync::{Arc, Mutex, PoisonError};
+
+pub type PathId = u32;
+
+/// Follows the text of a path whose thresholds were replaced by zero. It is part of stable names.
+const ANY_THRESHOLD: &str = " (any threshold)";
+/// The suffix for the root of a total's block. Totals share no such path with other joins, because earlier releases
+/// stored them apart.
+const ANY_THRESHOLD_OF_TOTAL: &str = " (any threshold of a total)";
+
+/// Which thresholds are taken out of their paths. The older variants are needed to read the states of older releases.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum SharedThresholds {
+    /// As in release 0.2.0 and earlier.
+    None,
+    /// As in release 0.3.0.
+    ExceptTotals,
+    /// Includes the thresholds in the root path of a total, if there are at most [`MAX_BOUNDS`].
+    #[default]
+    All,
+}
+
+/// An immutable, parsed path, whose thresholds are parameters.
+#[derive(Debug)]
+pub(crate) struct CompiledPath {
+    cells: Box<[Cell]>,
+    root: ExprId,
+    constants: Box<[Constant]>,
+    pub(crate) thresholds: Box<[Threshold]>,
+    /// Empty, `ANY_THRESHOLD` or `ANY_THRESHOLD_OF_TOTAL`.
+    suffix: &'static str,
+    /// Records which operands follow the rules of `xpath3`. It comes after the suffix wherever a text identifies the
+    /// path.
+    languages: Box<str>,
+    pub(crate) walk: Walk,
+    /// The canonical text and the suffix, with the prefixes of [`Paths::prefixes`].
+    pub(crate) text: Arc<str>,
+}
+
+impl CompiledPath {
+    pub(crate) fn query(&self) -> Query<'_> {
+        Query { cells: &self.cells, root: self.root }
+    }
+
+    pub(crate) fn parts(&self) -> (&[Cell], ExprId, &[Constant]) {
+        (&self.cells, self.root, &self.constants)
+    }
+
+    /// Whether the path has constants other than thresholds.
+    pub(crate) fn has_unindexed_constants(&self) -> bool {
+        self.constants.len() > self.thresholds.len()
+    }
+
+    /// Whether the values of the expression are stored with their types (`verbatim.rs`).
+    pub(crate) fn is_typed(&self) -> bool {
+        matches!(self.query().expr(self.root), Expr::Apply(Function::Data, _))
+    }
+
+    /// Whether an `xpath3` operand can raise an error in a predicate.
+    pub(crate) fn may_be_unknown(&self) -> bool {
+        !self.languages.is_empty() && self.query().facts(self.root).can_fail()
+    }
+
+    pub(crate) fn is_shared_by_totals(&self) -> bool {
+        self.suffix == ANY_THRESHOLD_OF_TOTAL
+    }
+
+    /// Returns the constants for evaluating the path, with its thresholds set to `bounds`.
+    pub(crate) fn constants(&self, bounds: &[i64]) -> Vec<ConstantRef<'_>> {
+        let mut constants: Vec<ConstantRef<'_>> = self.constants.iter().map(Constant::as_ref).collect();
+        for (threshold, bound) in self.thresholds.iter().zip(bounds) {
+            constants[threshold.slot as usize] = ConstantRef::Number(threshold.constant(*bound));
+        }
+        constants
+    }
+}
+
+/// One bound for each threshold of a path.
+pub(crate) type PathBounds = SmallVec<[i64; 2]>;
+
+/// Pairs of prefix and URI.
+type NamespaceBindings = Vec<(Box<str>, Box<str>)>;
+
+/// The paths of a population. Registration adds paths and never removes any, so a `PathId` stays valid.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Paths {
+    symbols: SharedSymbols,
+    compiled: SharedSlab<CompiledPath>,
+    by_text: SharedMap<Arc<str>, PathId>,
+    /// Saves parsing, since most spellings recur. The key is the number of the namespace context, the suffix and the
+    /// text.
+    by_spelling: SharedMap<(u32, &'static str, Box<str>), (PathId, PathBounds)>,
+    contexts: SharedMap<NamespaceBindings, u32>,
+    /// A generated prefix for each namespace URI that subscriptions have declared.
+    prefixes: Vec<(String, String)>,
+    shared_thresholds: SharedThresholds,
+    has_unindexed_constants: bool,
+    scratch_pool: ScratchPool,
+}
+
+/// Idle buffers for extraction. They cache symbols of this table, so a clone starts empty.
+#[derive(Debug, Default)]
+#[allow(clippy::vec_box)] // Every document takes and returns a scratch, and moving it unboxed is measurable.
+struct ScratchPool(Mutex<Vec<Box<Scratch>>>);
+
+impl Clone for ScratchPool {
+    fn clone(&self) -> ScratchPool {
+        ScratchPool::default()
+    }
+}
+
+impl Paths {
+    pub(crate) fn with_shared_thresholds(shared_thresholds: SharedThresholds) -> Paths {
+        Paths { shared_thresholds, ..Paths::default() }
+    }
+
+    /// Returns the id of a path and the bounds of its thresholds.
+    ///
+    /// # Errors
+    /// If the text is not an XPath expression that the context admits.
+    pub(crate) fn intern(
+        &mut self,
+        text: &str,
+        context: &StaticContext<'_>,
+    ) -> Result<(PathId, PathBounds), XPathError> {
+        self.intern_with(
+            text,
+            context,
+            if self.shared_thresholds == SharedThresholds::None { "" } else { ANY_THRESHOLD },
+        )
+    }
+
+    /// As [`Paths::intern`], for the root of a total's block.
+    pub(crate) fn intern_root_of_total(
+        &mut self,
+        text: &str,
+        context: &StaticContext<'_>,
+    ) -> Result<(PathId, PathBounds), XPathError> {
+        self.intern_with(
+            text,
+            context,
+            if self.shared_thresholds == SharedThresholds::All { ANY_THRESHOLD_OF_TOTAL } else { "" },
+        )
+    }
+
+    /// Interns a path or another expression, and leaves its thresholds in it.
+    pub(crate) fn intern_as_written(&mut self, text: &str, context: &StaticContext<'_>) -> Result<PathId, XPathError> {
+        Ok(self.intern_with(text, context, "")?.0)
+    }
+
+    /// Thresholds become parameters unless `suffix` is empty.
+    fn intern_with(
+        &mut self,
+        text: &str,
+        context: &StaticContext<'_>,
+        suffix: &'static str,
+    ) -> Result<(PathId, PathBounds), XPathError> {
+        let namespaces: NamespaceBindings =
+            context.namespaces.iter().map(|(prefix, uri)| ((*prefix).into(), (*uri).into())).collect();
+        let known = self.contexts.get(&namespaces).copied();
+        let context_number = known.unwrap_or(self.contexts.size() as u32);
+        if known.is_none() {
+            self.contexts.insert_mut(namespaces, context_number);
+            for (_, uri) in context.namespaces {
+                if self.prefixes.iter().all(|(_, other)| other != uri) {
+                    self.prefixes.push((format!("n{}", self.prefixes.len()), (*uri).into()));
+                }
+            }
+        }
+        let key = (context_number, suffix, Box::from(text));
+        if let Some(known) = self.by_spelling.get(&key) {
+            return Ok(known.clone());
+        }
+        self.scratch_pool = ScratchPool::default();
+        let mut parser = Parser::for_joins();
+        let root = parser.parse(text, context, &mut self.symbols)?.root;
+        let languages = parser.languages();
+        let parsed = ParsedQuery { builder: parser.builder(), root };
+        let mut thresholds =
+            if suffix.is_empty() { Vec::new() } else { thresholds_of(parsed.query(), parsed.root, parsed.constants()) };
+        if suffix == ANY_THRESHOLD_OF_TOTAL && thresholds.len() > MAX_BOUNDS {
+            thresholds.clear();
+        }
+        let suffix = if thresholds.is_empty() { "" } else { suffix };
+        let bounds: PathBounds = thresholds.iter().map(|threshold| threshold.bound(parsed.constants())).collect();
+        let (mut cells, mut constants) = (parsed.cells().to_vec(), parsed.constants().to_vec());
+        thresholds.iter().for_each(|threshold| threshold.make_parameter(&mut cells, &mut constants));
+        let borrowed: Vec<ConstantRef<'_>> = constants.iter().map(Constant::as_ref).collect();
+        let prefixes: Vec<(&str, &str)> = self.prefixes.iter().map(|(prefix, uri)| (&**prefix, &**uri)).collect();
+        let text = query_text(Query { cells: &cells, root }, &borrowed, &self.symbols, Some(&prefixes));
+        let canonical: Arc<str> = (text + suffix).into();
+        let identity = if languages.is_empty() { canonical.clone() } else { format!("{canonical}{languages}").into() };
+        let id = self.by_text.get(&identity).copied().unwrap_or_else(|| {
+            let id = self.compiled.insert(CompiledPath {
+                cells: cells.into(),
+                root: parsed.root,
+                constants: constants.into(),
+                thresholds: thresholds.into(),
+                suffix,
+                languages: languages.into(),
+                walk: Walk::of(parsed.query()),
+                text: canonical,
+            });
+            self.has_unindexed_constants |= self.compiled[id].has_unindexed_constants();
+            self.by_text.insert_mut(identity, id);
+            id
+        });
+        self.by_spelling.insert_mut(key, (id, bounds.clone()));
+        Ok((id, bounds))
+    }
+
+    pub(crate) fn take_scratch(&self) -> Box<Scratch> {
+        self.scratch_pool.0.lock().unwrap_or_else(PoisonError::into_inner).pop().unwrap_or_default()
+    }
+
+    pub(crate) fn return_scratch(&self, scratch: Box<Scratch>) {
+        self.scratch_pool.0.lock().unwrap_or_else(PoisonError::into_inner).push(scratch);
+    }
+
+    pub(crate) fn has_unindexed_constants(&self) -> bool {
+        self.has_unindexed_constants
+    }
+
+    pub(crate) fn get(&self, id: PathId) -> &CompiledPath {
+        &self.compiled[id]
+    }
+
+    /// The name tests of all paths.
+    pub(crate) fn symbols(&self) -> &SharedSymbols {
+        &self.symbols
+    }
+
+    /// Returns the text of a path with URIs in place of prefixes, which is the same in every population.
+    pub(crate) fn full_text(&self, id: PathId) -> String {
+        let path = self.get(id);
+        query_text(path.query(), &path.constants(&[]), &self.symbols, None) + path.suffix + &path.languages
+    }
+
+    /// Concatenates `paths` into one absolute path, with their thresholds set to `bounds`. The root of the result is
+    /// its last cell.
+    pub(crate) fn concatenate(&self, paths: &[PathId], mut bounds: &[i64]) -> (Vec<Cell>, Vec<Constant>) {
+        let mut builder = QueryBuilder::default();
+        let mut steps: Vec<Step> = Vec::new();
+        for path in paths.iter().map(|id| self.get(*id)) {
+            let (cells, slots) = (builder.cells.len() as u32, builder.constants.len() as u32);
+            let moved = |cell: &Cell| cell.map_references(|id| id + cells).map_slot(|slot| slot + slots);
+            builder.cells.extend(path.cells.iter().map(moved));
+            builder.constants.extend_from_slice(&path.constants);
+            let (path_bounds, rest) = bounds.split_at(path.thresholds.len());
+            bounds = rest;
+            for (threshold, bound) in path.thresholds.iter().zip(path_bounds) {
+                builder.constants[(slots + threshold.slot) as usize] = Constant::Number(threshold.constant(*bound));
+            }
+            let query = builder.query(path.root + cells);
+            let Expr::Path(_, first) = query.expr(query.root) else { unreachable!("a pattern node has a path") };
+            steps.extend(query.steps(first));
+        }
+        let first = steps.into_iter().rev().fold(NONE, |next, step| builder.step(Step { next, ..step }));
+        let root = builder.expr(Expr::Path(PathStart::Root, first));
+        let mut cells = Vec::new();
+        builder.query(root).extract(&mut cells);
+        (cells, builder.constants)
+    }
+}
+
+/// Appends the text of the relative path `below` to the path `above`.
+pub(crate) fn join_paths(above: &str, below: &str) -> String {
+    match below.strip_prefix('.') {
+        Some(rest) if rest.starts_with('/') => format!("{above}{rest}"),
+        _ => format!("{above}/{below}"),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn equal_paths_are_one_whatever_their_prefixes() {
+        let mut paths = Paths::default();
+        let context = |namespaces| StaticContext { namespaces, ..StaticContext::default() };
+        let a = paths.intern(".//a:x[@k = 'v']/text()", &context(&[("a", "urn:a")])).unwrap().0;
+        let b = paths.intern("descendant::b:x [ @k='v' ]/text()", &context(&[("b", "urn:a")])).unwrap().0;
+        let c = paths.intern(".//b:x[@k = 'v']/text()", &context(&[("b", "urn:b")])).unwrap().0;
+        assert_eq!((a == b, a == c), (true, false));
+        let text = &paths.get(a).text;
+        assert_eq!(&**text, ".//n0:x[@k = \"v\"]/text()");
+        assert_eq!(join_paths("/r", text), "/r//n0:x[@k = \"v\"]/text()");
+        assert_eq!(join_paths("/r", "@k"), "/r/@k");
+    }
+}

@@ -1,0 +1,85 @@
+//! The buffers that `extract/search.rs` fills for one document. They are defined here because the population pools them
+//! between documents.
+
+use crate::plan::parts::{PatternNodeId, SourceId};
+use sardonyx_document::NodeId;
+use sardonyx_query::ir::symbols::{DocumentSymbols, SymbolCache};
+use std::ops::Range;
+use std::sync::Arc;
+
+/// Buffers that have grown beyond this size are freed, so that one large document does not hold memory for ever.
+const MAX_KEPT_ITEMS: usize = 1 << 12;
+
+/// The reusable memory of one thread. Its symbol cache is valid for only one table of paths.
+#[derive(Debug, Default)]
+pub(crate) struct Scratch {
+    pub(crate) symbols: DocumentSymbols,
+    pub(crate) cache: SymbolCache,
+    pub(crate) buffers: SearchBuffers,
+}
+
+/// The results for all pattern nodes of one document. Each target owns one range of each buffer.
+#[derive(Debug, Default)]
+pub(crate) struct SearchBuffers {
+    /// Sorted by source, with parents before children.
+    pub(crate) targets: Vec<SearchTarget>,
+    /// Each document node, after the position of its parent among the nodes of the parent target.
+    pub(crate) nodes: Vec<(u32, NodeId)>,
+    /// The XML text of each root, if texts are asked for.
+    pub(crate) texts: Vec<RootText>,
+    /// For each node, one measure for each threshold of its path.
+    pub(crate) measures: Vec<i64>,
+    /// For each node, one value for each verbatim operand.
+    pub(crate) verbatim_values: Vec<String>,
+    /// The nodes that the last path selected.
+    pub(crate) selected: Vec<NodeId>,
+    /// The buffer for serialising a root.
+    pub(crate) xml: String,
+}
+
+impl SearchBuffers {
+    pub(crate) fn clear(&mut self) {
+        let longest = self.targets.capacity().max(self.nodes.capacity()).max(self.selected.capacity());
+        if longest.max(self.xml.capacity() / 16) > MAX_KEPT_ITEMS {
+            *self = SearchBuffers::default();
+        }
+        self.targets.clear();
+        self.nodes.clear();
+        self.texts.clear();
+        self.measures.clear();
+        self.verbatim_values.clear();
+    }
+}
+
+/// A pattern node that may occur in the document.
+#[derive(Debug)]
+pub(crate) struct SearchTarget {
+    pub(crate) source: SourceId,
+    pub(crate) depth: u32,
+    pub(crate) pattern_node: PatternNodeId,
+    /// True if the filter matched, and false if it ran out of budget.
+    pub(crate) is_certain: bool,
+    /// The position of the parent in `SearchBuffers::targets`.
+    pub(crate) parent: Option<usize>,
+    /// Set once the search for this target has finished.
+    pub(crate) found: Option<BufferRanges>,
+}
+
+/// The results of one target in the [`SearchBuffers`], ordered by their parent nodes.
+#[derive(Debug, Default)]
+pub(crate) struct BufferRanges {
+    pub(crate) nodes: Range<usize>,
+    pub(crate) texts: Range<usize>,
+    pub(crate) measures: Range<usize>,
+    pub(crate) verbatim_values: Range<usize>,
+}
+
+/// The serialised root of a block, from which results are built after the document is gone.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct RootText {
+    /// Always an element, so that it can be parsed again.
+    pub(crate) xml: Arc<str>,
+    /// Whether the root is not an element, and has been wrapped in one. An attribute becomes both an attribute and the
+    /// content of the wrapper.
+    pub(crate) is_wrapped: bool,
+}

@@ -1,0 +1,88 @@
+//! How documents flow between streams, and which streams lie behind a source.
+//!
+//! A subscription with `PUBLISH` turns its results into the documents of a *derived* stream. A delay or loss on one
+//! stream therefore affects all streams downstream of it.
+
+use crate::plan::parts::{SourceId, SourceKind};
+use crate::plan::population::Population;
+use smallvec::SmallVec;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+/// The stream that a block reads. `None` means every stream that is not derived.
+pub type StreamSelector = Option<Arc<str>>;
+
+/// The graph of streams for one version of a population. Registration refuses cycles.
+#[derive(Debug, Default)]
+pub(crate) struct StreamFlows {
+    pub(crate) version: u64,
+    /// For each stream, the streams that its readers publish.
+    targets: BTreeMap<StreamSelector, BTreeSet<Arc<str>>>,
+}
+
+impl StreamFlows {
+    pub(crate) fn new(population: &Population) -> StreamFlows {
+        let mut flows = StreamFlows { version: population.version(), ..StreamFlows::default() };
+        if !population.publishes() {
+            return flows;
+        }
+        for (_, set) in population.stream_sets().sorted().into_iter().filter(|(_, set)| !set.publishes.is_empty()) {
+            for stream in set.streams.iter() {
+                flows.targets.entry(stream.clone()).or_default().extend(set.publishes.keys().cloned());
+            }
+        }
+        flows
+    }
+
+    /// Returns the streams that are derived, directly or indirectly, from `streams`.
+    pub(crate) fn downstream(&self, streams: impl IntoIterator<Item = StreamSelector>) -> BTreeSet<Arc<str>> {
+        let (mut open, mut reached): (Vec<StreamSelector>, _) = (streams.into_iter().collect(), BTreeSet::new());
+        while let Some(stream) = open.pop() {
+            let targets = self.targets.get(&stream).into_iter().flatten();
+            open.extend(targets.filter(|target| reached.insert(Arc::clone(target))).cloned().map(Some));
+        }
+        reached
+    }
+
+    /// A stream, and the derived streams that its documents may lead to.
+    pub(crate) fn with_derived(&self, stream: &str) -> BTreeSet<Arc<str>> {
+        let mut streams = self.downstream([None, Some(stream.into())]);
+        streams.insert(stream.into());
+        streams
+    }
+}
+
+/// Expands sources of partial matches into the sources of their blocks, last block first. Returns each with its stream.
+pub(crate) fn block_sources(
+    population: &Population,
+    sources: impl IntoIterator<Item = SourceId>,
+) -> impl Iterator<Item = (SourceId, &StreamSelector)> {
+    let mut open: SmallVec<[SourceId; 4]> = sources.into_iter().collect();
+    std::iter::from_fn(move || {
+        loop {
+            let source = open.pop()?;
+            match population.parts().sources.get(source).map(|source| &source.kind) {
+                Some(SourceKind::Pattern { stream, .. }) => return Some((source, stream)),
+                Some(SourceKind::PartialMatches(query)) => {
+                    let key = &population.queries()[*query].key;
+                    open.extend(key.left.into_iter().chain([key.right]));
+                }
+                None => {}
+            }
+        }
+    })
+}
+
+/// Returns the stream of every block behind `sources`.
+pub(crate) fn streams_of(
+    population: &Population,
+    sources: impl IntoIterator<Item = SourceId>,
+) -> SmallVec<[StreamSelector; 2]> {
+    block_sources(population, sources).map(|(_, stream)| stream.clone()).collect()
+}
+
+/// Returns the stream of a source's last block. The source's tuples expire with the slowest reader of that stream.
+#[inline]
+pub(crate) fn last_stream(population: &Population, source: SourceId) -> Option<&str> {
+    block_sources(population, [source]).next().and_then(|(_, stream)| stream.as_deref())
+}

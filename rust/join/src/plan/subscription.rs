@@ -1,0 +1,110 @@
+//! A join subscription before and after it is compiled.
+
+use crate::collections::persistent::IdList;
+use sardonyx_query::syntax::xpath::error::XPathError;
+use sardonyx_query::syntax::xpath::parser::QueryLimits;
+use sardonyx_query::syntax::xquery::parser::StaticContext;
+use sardonyx_query::syntax::xscl::ast::{JoinQuery, Selected};
+use sardonyx_query::syntax::xscl::parser::parse;
+use sardonyx_transform::evaluate::StandaloneProgram;
+use std::sync::Arc;
+
+/// A request to register a join.
+#[derive(Debug)]
+pub struct Registration {
+    /// A subscription with the same id is replaced.
+    pub id: Arc<str>,
+    pub query: Arc<str>,
+    pub namespaces: Arc<[(String, String)]>,
+    /// The default stream, for blocks that name none.
+    pub stream: Option<Arc<str>>,
+    pub parsed: JoinQuery,
+}
+
+/// Why a syntactically valid join cannot be registered.
+#[derive(Clone, Debug, thiserror::Error)]
+pub enum RegisterError {
+    /// A path exceeds the limits once its pieces are concatenated.
+    #[error("{0}")]
+    Path(#[from] XPathError),
+    /// The subscription publishes `stream`, which leads back to a stream that it `reads`.
+    #[error(
+        "PUBLISH {stream} closes a cycle: what is published on {stream} leads to {reads}, which this subscription reads"
+    )]
+    Cycle { stream: Arc<str>, reads: Arc<str> },
+}
+
+/// The labels in the result of a total. Its `Debug` output, with the names of the type and the fields, is hashed into
+/// the meanings that bucket plans store.
+#[derive(Clone, Debug)]
+pub(crate) struct TotalNames {
+    pub(crate) keys: Box<[Box<str>]>,
+    /// The aggregates as they are written; empty if there is only one.
+    pub(crate) aggregates: Box<[Box<str>]>,
+    /// The key or aggregate that each variable of the constructor stands for.
+    pub(crate) selected: Box<[Selected]>,
+}
+
+/// How the XML of a notification is built.
+#[derive(Clone, Debug)]
+pub(crate) enum ResultTemplate {
+    /// Copies of the roots of the blocks.
+    Roots,
+    /// The element constructor after `SELECT`.
+    Constructed {
+        /// Its first variables are the query's outputs.
+        constructor: Arc<StandaloneProgram>,
+        /// The block of each output.
+        blocks: Box<[u16]>,
+    },
+}
+
+/// A registered join. Matching is done by the shared queries in `steps`, and the subscription adds what is individual:
+/// its result, its quiet period, and the version from which it sees documents.
+#[derive(Clone, Debug)]
+pub struct Subscription {
+    pub id: Arc<str>,
+    pub query: Arc<str>,
+    pub namespaces: Arc<[(String, String)]>,
+    /// The default stream, for blocks that name none.
+    pub stream: Option<Arc<str>>,
+    /// The query of each operator, from left to right. Never empty.
+    pub(crate) steps: IdList,
+    /// For an absence: the position among the last step's edges of each equality, in the order of the text.
+    pub(crate) key_positions: Box<[u32]>,
+    pub(crate) template: ResultTemplate,
+    pub(crate) total: Option<TotalNames>,
+    /// In microseconds, if the last step has quiet keys. `i64::MAX` means for ever.
+    pub(crate) quiet_period: i64,
+    /// The stream on which its results are published.
+    pub publish: Option<Arc<str>>,
+    /// The population version in which the subscription was registered.
+    pub(crate) since: u64,
+    /// The streams that the blocks name, sorted.
+    pub reads: Box<[Arc<str>]>,
+    pub warning: Option<Arc<str>>,
+}
+
+impl Subscription {
+    /// Encodes the query text, the namespaces and the stream. Saved states contain these bytes.
+    pub(crate) fn identity(&self) -> Vec<u8> {
+        format!("{:?}", (&self.query, &self.namespaces, &self.stream)).into_bytes()
+    }
+
+    /// Recreates the registration by parsing the query again.
+    pub(crate) fn registration(&self) -> Registration {
+        let namespaces: Vec<(&str, &str)> = self.namespaces.iter().map(|(prefix, uri)| (&**prefix, &**uri)).collect();
+        let parsed = parse(&self.query, &StaticContext { namespaces: &namespaces, limits: QueryLimits::STORED });
+        Registration {
+            id: self.id.clone(),
+            query: self.query.clone(),
+            namespaces: self.namespaces.clone(),
+            stream: self.stream.clone(),
+            parsed: parsed.expect("a query that was parsed before"),
+        }
+    }
+
+    pub fn last_step(&self) -> u32 {
+        self.steps[self.steps.len() - 1]
+    }
+}

@@ -1,0 +1,5 @@
+//! Statistics and indexes for *hot keys*, the values that so many tuples share that walking their posting lists for
+//! each new tuple would take quadratic time.
+
+pub(crate) mod key_index;
+pub(crate) mod statistics;

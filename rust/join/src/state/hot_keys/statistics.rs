@@ -1,0 +1,149 @@
+//! Statistics on the posting lists of hot keys.
+//!
+//! They tell the operators which edges a long list can contribute, and which timestamps it spans. With that, a new
+//! tuple can often skip the list or count its results without walking it (`operators/pairs/posting_lists.rs`).
+
+use super::key_index::KeyIndex;
+use crate::ids::{TupleId, ValueId};
+use crate::plan::parts::{EdgeId, OperandId};
+use crate::state::State;
+use crate::state::tuples::classes::ClassId;
+use crate::state::tuples::tuple::TupleHead;
+use crate::state::tuples::values::Posting;
+use foldhash::fast::FixedState;
+use hashbrown::HashMap;
+use smallvec::SmallVec;
+
+/// A value is a hot key while it has at least this many postings.
+pub(crate) const HOT_KEY_POSTINGS: usize = 64;
+const MAX_GROUPS: usize = 16;
+
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct PostingGroup {
+    pub(crate) operand: OperandId,
+    pub(crate) class: ClassId,
+    pub(crate) tuple_count: u32,
+}
+
+pub(crate) const HOT_KEY_BYTES: usize = size_of::<HotKey>() + 16;
+
+/// The statistics of one hot key, which the state updates with each posting.
+///
+/// The counts in `groups` are exact. The timestamps and the version are only bounds, because removing a tuple does not
+/// tighten them. Everything is rebuilt once more postings have been removed than remain.
+#[derive(Debug)]
+pub(crate) struct HotKey {
+    /// The postings by operand and tuple class, or `None` if there are more than `MAX_GROUPS` combinations.
+    pub(crate) groups: Option<SmallVec<[PostingGroup; 2]>>,
+    pub(crate) earliest: i64,
+    pub(crate) latest: i64,
+    pub(crate) min_version: u64,
+    removed_count: usize,
+    /// The indexes that operators have built since the last rebuild.
+    pub(super) indexes: Vec<KeyIndex>,
+}
+
+impl HotKey {
+    fn of(postings: &[Posting], heads: &[TupleHead]) -> HotKey {
+        let groups = Some(SmallVec::new());
+        let mut hot_key = HotKey {
+            groups,
+            earliest: i64::MAX,
+            latest: i64::MIN,
+            min_version: u64::MAX,
+            removed_count: 0,
+            indexes: Vec::new(),
+        };
+        postings.iter().for_each(|posting| hot_key.add(posting.operand, &heads[posting.tuple as usize]));
+        hot_key
+    }
+
+    fn add(&mut self, operand: OperandId, head: &TupleHead) {
+        self.earliest = self.earliest.min(head.time);
+        self.latest = self.latest.max(head.time);
+        self.min_version = self.min_version.min(head.version);
+        let Some(groups) = &mut self.groups else { return };
+        match groups.iter().position(|group| (group.operand, group.class) == (operand, head.class)) {
+            Some(at) => groups[at].tuple_count += 1,
+            None if groups.len() < MAX_GROUPS => {
+                groups.push(PostingGroup { operand, class: head.class, tuple_count: 1 })
+            }
+            None => self.groups = None,
+        }
+    }
+
+    /// Returns the edges that can hold with the tuples of this list, or `None` without groups. `partners` has the edges
+    /// of the new tuple's operand, by their other end.
+    pub(crate) fn edges(&self, partners: &HashMap<OperandId, EdgeId, FixedState>) -> Option<SmallVec<[EdgeId; 2]>> {
+        let groups = self.groups.as_ref()?;
+        let mut edges: SmallVec<[EdgeId; 2]> =
+            groups.iter().filter_map(|group| partners.get(&group.operand).copied()).collect();
+        edges.sort_unstable();
+        edges.dedup();
+        Some(edges)
+    }
+
+    /// Like [`Self::edges`], but returns the operands at the other end.
+    pub(crate) fn operands(
+        &self,
+        partners: &HashMap<OperandId, EdgeId, FixedState>,
+    ) -> Option<SmallVec<[OperandId; 2]>> {
+        let all = self.groups.as_ref()?.iter().map(|group| group.operand);
+        let mut operands: SmallVec<[OperandId; 2]> = all.filter(|operand| partners.contains_key(operand)).collect();
+        operands.sort_unstable();
+        operands.dedup();
+        Some(operands)
+    }
+
+    fn remove(&mut self, operand: OperandId, class: ClassId) {
+        self.removed_count += 1;
+        let Some(groups) = &mut self.groups else { return };
+        let Some(at) = groups.iter().position(|group| (group.operand, group.class) == (operand, class)) else { return };
+        groups[at].tuple_count -= 1;
+        if groups[at].tuple_count == 0 {
+            groups.swap_remove(at);
+        }
+    }
+}
+
+impl State {
+    /// `tuple` is the id and serial of the tuple whose posting was just added.
+    pub(crate) fn on_posting_added(
+        &mut self,
+        value: ValueId,
+        operand: OperandId,
+        head: &TupleHead,
+        tuple: (TupleId, u64),
+    ) {
+        let postings = self.values.postings(value);
+        if postings.len() < HOT_KEY_POSTINGS {
+            return;
+        }
+        match self.hot_keys.get_mut(&value) {
+            Some(hot_key) => {
+                hot_key.add(operand, head);
+                hot_key
+                    .indexes
+                    .iter_mut()
+                    .filter(|index| index.operand == operand)
+                    .for_each(|index| index.tuples.push(tuple));
+            }
+            None => {
+                self.hot_keys.insert(value, HotKey::of(postings, &self.heads));
+            }
+        }
+    }
+
+    pub(crate) fn on_posting_removed(&mut self, value: ValueId, operand: OperandId, class: ClassId) {
+        let Some(hot_key) = self.hot_keys.get_mut(&value) else { return };
+        let postings = self.values.postings(value);
+        if postings.len() < HOT_KEY_POSTINGS {
+            self.hot_keys.remove(&value);
+            return;
+        }
+        hot_key.remove(operand, class);
+        if hot_key.removed_count > postings.len() {
+            *hot_key = HotKey::of(postings, &self.heads);
+        }
+    }
+}

@@ -1,0 +1,73 @@
+//! Failures of single subscriptions, which the runner turns into dead letters. Other subscriptions still get the
+//! document.
+
+use super::query_result::QueryResult;
+use crate::plan::budget::ExceededLimit;
+use sardonyx_transform::error::TransformError;
+use std::sync::Arc;
+
+#[derive(Clone, Debug, thiserror::Error)]
+pub enum FailureReason {
+    /// The constructor after `SELECT` raised an error.
+    #[error(transparent)]
+    Constructor(#[from] TransformError),
+    /// The budget excluded the subscription.
+    #[error(transparent)]
+    Excess(#[from] ExceededLimit),
+    /// A deadline has passed, but a limit may have hidden a partner.
+    #[error(
+        "the subscription is undecided at its deadline, and reports nothing for this document: it or a possible \
+         partner met a limit ({}); raise that limit", .0.setting()
+    )]
+    Undecided(ExceededLimit),
+    /// A total has crossed its threshold, but a limit may have hidden a document of its window.
+    #[error(
+        "the total that this document takes past its threshold may be incomplete, because a document in its window met \
+         a limit ({}); raise that limit", .0.setting()
+    )]
+    Incomplete(ExceededLimit),
+    /// A value cannot be added to a sum.
+    #[error(transparent)]
+    Summand(TransformError),
+    /// A dynamic error has made the awaited block of an absence unknown.
+    #[error(
+        "the join cannot read a value of this possible partner: {0}. The absences that the document could have \
+         prevented are marked as uncertain; if such values are expected, test them with `castable as`"
+    )]
+    UnreadableInBlock(Arc<str>),
+    /// A dynamic error has made the `WHERE` of an absence unknown for a possible partner.
+    #[error(
+        "WHERE cannot compare this possible partner with {left:?}: {error}. The absence is marked as uncertain; if \
+         such values are expected, test them with `castable as`"
+    )]
+    UnreadableInWhere {
+        /// The id of the request.
+        left: Arc<str>,
+        error: Arc<str>,
+    },
+}
+
+/// The failure of one subscription on one document or timer.
+#[derive(Clone, Debug)]
+pub struct Failure {
+    /// The position of the document in its batch.
+    pub number: u32,
+    pub subscription_id: Arc<str>,
+    pub error: FailureReason,
+    /// The document to blame, if `number` does not identify it, as for a timer.
+    pub document_id: Option<Arc<str>>,
+    /// The due time, if a timer failed.
+    pub(crate) due: Option<i64>,
+}
+
+impl Failure {
+    /// Attributes the failure to the last document of `result`, if that is a total.
+    pub(crate) fn of_total(self, result: &QueryResult) -> Failure {
+        let last = result.crossing.as_ref().and_then(|crossing| crossing.documents.last());
+        Failure { document_id: last.map(|document| document.id.clone()), ..self }
+    }
+
+    pub(crate) fn new(number: u32, subscription_id: Arc<str>, error: FailureReason) -> Failure {
+        Failure { number, subscription_id, error, document_id: None, due: None }
+    }
+}

@@ -1,0 +1,26 @@
+//! The settings of an engine, which the runner derives from `JoinSettings` and the limits. Durations are microseconds.
+
+use std::collections::BTreeMap;
+
+#[derive(Clone, Debug)]
+pub struct Settings {
+    /// How far a timestamp may lie behind the largest timestamp so far.
+    pub lateness_us: i64,
+    /// An absence is uncertain if a document at most this long before its request would otherwise be a reply.
+    pub grace_us: i64,
+    /// Whether the runner advances the time of each stream set while no document comes. Otherwise a document fires the
+    /// timers of all stream sets.
+    pub has_clock: bool,
+    /// How far a timestamp may lie ahead of its document's arrival.
+    pub ahead_us: i64,
+    /// Overrides `ahead_us` for single streams.
+    pub ahead_us_by_stream: BTreeMap<String, i64>,
+    /// The limit on the size of the join state.
+    pub state_bytes: usize,
+    /// The limit on the size of the pair operator's decision cache.
+    pub cache_bytes: usize,
+    /// Whether notifications contain XML, for which tuples must store their serialised roots.
+    pub results: bool,
+    /// The limit on the work for one document, in budget units.
+    pub cost_limit: u64,
+}

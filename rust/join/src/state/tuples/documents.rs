@@ -1,0 +1,86 @@
+//! The table of the documents that have tuples in the state.
+//!
+//! An entry counts its stored tuples, and is removed with the last of them. A document's *name* is its stream and id.
+//! Entries are indexed by the hash of that name, so that unpacked or loaded tuples of one document share an entry.
+
+use super::tuple::{DocumentEntry, DocumentId, Tuple};
+use crate::state::State;
+use crate::state::admission::ArrivedDocument;
+use foldhash::fast::FixedState;
+use std::hash::BuildHasher;
+use std::sync::Arc;
+
+impl State {
+    pub(super) fn release_document(&mut self, document: DocumentId) {
+        let entry = &mut self.documents[document];
+        entry.tuple_count -= 1;
+        if entry.tuple_count == 0 {
+            self.remove_document(document);
+        }
+    }
+
+    fn remove_document(&mut self, document: DocumentId) {
+        let Some(entry) = self.documents.remove(document) else { return };
+        self.stored_bytes -= entry.memory_bytes();
+        if !self.siblings.is_empty() {
+            self.siblings.remove(&document);
+        }
+        if !self.late_documents.is_empty() {
+            self.late_documents.remove(&document);
+        }
+        if let Ok(slot) = self.documents_by_name.find_entry(entry.name_hash, |other| *other == document) {
+            slot.remove();
+        }
+    }
+
+    /// Whether the state has a tuple of any document with the same stream and id as a document of `tuple`.
+    pub(crate) fn has_stored_namesake(&self, tuple: &Tuple) -> bool {
+        tuple.roots.iter().any(|root| {
+            let document = &self.documents[root.document];
+            let is_named = |other: &DocumentEntry| {
+                other.tuple_count > 0 && (&other.stream, &other.id) == (&document.stream, &document.id)
+            };
+            self.documents_by_name.find(root.name_hash, |other| is_named(&self.documents[*other])).is_some()
+        })
+    }
+
+    /// Adds a document before its tuples are created. `drop_document_if_unused` must follow.
+    pub(crate) fn add_document(&mut self, arrived: &ArrivedDocument<'_>) -> DocumentId {
+        let document = self.add_named_document(arrived.stream.clone(), arrived.id.clone(), arrived.time);
+        if arrived.witnesses.len() > 1 && !self.hot_keys.is_empty() {
+            self.siblings.insert(document, Vec::new());
+        }
+        if let Some(lateness) = &arrived.lateness {
+            self.late_documents.insert(document, lateness.sets.clone());
+        }
+        document
+    }
+
+    pub(crate) fn find_or_add_document(&mut self, stream: Option<&str>, id: &str, time: i64) -> DocumentId {
+        let is_same = |entry: &DocumentEntry| (entry.time, entry.stream.as_deref(), &*entry.id) == (time, stream, id);
+        let known =
+            self.documents_by_name.find(name_hash(stream, id), |other| is_same(&self.documents[*other])).copied();
+        known.unwrap_or_else(|| self.add_named_document(stream.map(Arc::from), id.into(), time))
+    }
+
+    pub(crate) fn add_named_document(&mut self, stream: Option<Arc<str>>, id: Arc<str>, time: i64) -> DocumentId {
+        let hash = name_hash(stream.as_deref(), &id);
+        let entry = DocumentEntry { stream, id, time, name_hash: hash, tuple_count: 0 };
+        self.stored_bytes += entry.memory_bytes();
+        let document = self.documents.insert(entry);
+        let documents = &self.documents;
+        self.documents_by_name.insert_unique(hash, document, |other| documents[*other].name_hash);
+        document
+    }
+
+    pub(crate) fn drop_document_if_unused(&mut self, document: DocumentId) {
+        if self.documents[document].tuple_count == 0 {
+            self.remove_document(document);
+        }
+    }
+}
+
+/// A hash of a document's stream and id; never zero.
+pub(crate) fn name_hash(stream: Option<&str>, id: &str) -> u64 {
+    FixedState::with_seed(0).hash_one((stream, id)).max(1)
+}

@@ -1,0 +1,48 @@
+//! Reads the measures of stored tuples, and derives how long a tuple is needed.
+//!
+//! A tuple is kept only for the queries whose thresholds it passes. A small order need not stay for the long window of
+//! a query on large orders.
+
+use super::tuple::{Tuple, TupleCell};
+use super::values::{Values, key_text};
+use crate::plan::parts::{Parts, Reading};
+use crate::plan::patterns::bounds::{Dimension, Measures};
+use crate::plan::population::Population;
+
+/// Decodes a measure, which is stored as decimal text. Any other value reaches no bound.
+pub(crate) fn measure_of(cell: &TupleCell, values: &Values) -> i64 {
+    key_text(values.key(cell.value)).and_then(|text| text.parse().ok()).unwrap_or(i64::MIN)
+}
+
+impl Measures {
+    /// Collects the largest measure of each operand in a pair. A single tuple counts as the right side.
+    pub(crate) fn of(right: &Tuple, left: Option<&Tuple>, parts: &Parts, values: &Values) -> Measures {
+        let mut measures = Measures::default();
+        for (is_left, tuple) in [(false, right)].into_iter().chain(left.map(|left| (true, left))) {
+            for cells in tuple.cells.chunk_by(|a, b| a.operand == b.operand) {
+                let operand = cells[0].operand;
+                if parts
+                    .operands
+                    .get(operand)
+                    .is_some_and(|stored_operand| matches!(stored_operand.reading, Reading::Measure(_)))
+                {
+                    let largest = cells.iter().map(|cell| measure_of(cell, values)).fold(i64::MIN, i64::max);
+                    measures.0.push((Dimension { is_left, operand }, largest));
+                }
+            }
+        }
+        measures
+    }
+}
+
+impl Population {
+    /// Returns the last watermark at which a tuple may find a partner (`i64::MAX`: for ever), or `None` if no query
+    /// needs the tuple.
+    pub(crate) fn needed_until(&self, tuple: &Tuple, values: &Values) -> Option<i64> {
+        let bounded = self
+            .bounded_readers(tuple.source)
+            .and_then(|readers| readers.pairs.longest_window(&Measures::of(tuple, None, self.parts(), values)));
+        let window = self.parts().sources.get(tuple.source)?.longest_window().max(bounded)?;
+        Some(if window == i64::MAX { window } else { tuple.time.saturating_add(window) })
+    }
+}

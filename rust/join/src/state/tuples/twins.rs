@@ -1,0 +1,42 @@
+//! Finds *twins*, which keep two documents of the same kind from answering each other.
+//!
+//! If a window includes equal or earlier timestamps, two heartbeats could each count as the reply to the other. So a
+//! partner that is not later than the left tuple must not itself match the left block with the same key. A twin is the
+//! evidence of such a match: a tuple of the left source from the partner's document.
+//!
+//! In a look-back (`PRECEDED BY`), two documents can answer each other only at equal timestamps, so twins count only
+//! there.
+
+use super::tuple::Tuple;
+use crate::ids::TupleId;
+use crate::plan::parts::{OperandId, SourceId};
+use crate::state::State;
+use std::collections::BTreeSet;
+
+/// Whether `tuple` belongs to the left `source` and comes from the document of `partner`. The caller compares the keys.
+pub(crate) fn is_twin(tuple: &Tuple, source: SourceId, partner: &Tuple) -> bool {
+    tuple.source == source && tuple.roots.len() == 1 && tuple.roots[0].document == partner.roots[0].document
+}
+
+impl State {
+    /// Returns the stored twins that share a value of `operands` with `partner`. The partner itself may be left out.
+    /// Scans the document's tuples or the posting lists, whichever is shorter.
+    pub(crate) fn posted_twins(&self, source: SourceId, partner: &Tuple, operands: &[OperandId]) -> BTreeSet<TupleId> {
+        if self.documents[partner.roots[0].document].tuple_count < 2 {
+            return BTreeSet::new();
+        }
+        let cells = || operands.iter().flat_map(|operand| partner.cells_of(*operand));
+        let posted: usize = cells().map(|cell| self.values.postings(cell.value).len()).sum();
+        if let Some(siblings) = self.siblings.get(&partner.roots[0].document).filter(|siblings| siblings.len() < posted)
+        {
+            let shares_value = |sibling: &Tuple| {
+                cells().any(|cell| sibling.cells.iter().any(|sibling_cell| sibling_cell.value == cell.value))
+            };
+            let is_wanted = |sibling: &Tuple| is_twin(sibling, source, partner) && shares_value(sibling);
+            return siblings.iter().copied().filter(|id| self.tuples.get(*id).is_some_and(is_wanted)).collect();
+        }
+        let tied = cells().flat_map(|cell| self.values.postings(cell.value)).map(|posting| posting.tuple);
+        tied.filter(|id| self.heads[*id as usize].time == partner.time && is_twin(&self.tuples[*id], source, partner))
+            .collect()
+    }
+}

@@ -1,0 +1,8 @@
+//! Evidence that an answer may be wrong: documents that were lost or late, unreadable values, and equal timestamps. It
+//! becomes warnings, failures, and marks of uncertainty on notifications.
+
+mod doubts;
+pub(crate) mod missed;
+pub(crate) mod possible_losses;
+pub(super) mod ties;
+pub(crate) mod unreadable;

@@ -1,0 +1,81 @@
+//! Collects warnings about *ties*: pairs that only equal timestamps have prevented.
+//!
+//! A plain window needs a strictly later partner, which surprises users with coarse timestamps. So operators *probe*
+//! tuples with equal timestamps, by testing whether they would pair if one were later. This file limits the work of
+//! probing, and remembers the affected queries so that each is reported once for a population version.
+
+use crate::plan::parts::{QueryId, SourceId};
+use crate::plan::population::Population;
+use foldhash::fast::FixedState;
+use hashbrown::HashSet;
+use std::sync::Arc;
+
+/// The number of tied tuples of one source that `NEXT` probes for a new tuple on a hot key.
+const MAX_PROBES: u32 = 64;
+
+/// The queries that a tie has affected. Operators record them, and the engine takes the warnings after each document.
+#[derive(Debug, Default)]
+pub(crate) struct TieWarnings {
+    /// The population version that the query ids belong to.
+    version: u64,
+    pub(crate) known: HashSet<QueryId, FixedState>,
+    unreported: HashSet<QueryId, FixedState>,
+    /// The pairs of left and right source that had more ties than probes. All their `NEXT` queries count as affected.
+    pub(crate) overflowed: HashSet<(SourceId, SourceId), FixedState>,
+    probes_left: u32,
+    /// The cost so far of the current tuple's probes for `FOLLOWED BY`.
+    pub(crate) cost: u64,
+}
+
+impl TieWarnings {
+    /// Must precede the probes of each new tuple.
+    #[inline]
+    pub(crate) fn begin(&mut self, population: &Population) {
+        if self.version != population.version() {
+            *self = TieWarnings { version: population.version(), ..TieWarnings::default() };
+        }
+        (self.probes_left, self.cost) = (MAX_PROBES, 0);
+    }
+
+    /// Must precede the probes of `NEXT` for the tuples of two sources.
+    #[inline]
+    pub(crate) fn begin_sources(&mut self, sources: (SourceId, SourceId)) {
+        self.probes_left = if self.overflowed.contains(&sources) { 0 } else { MAX_PROBES };
+    }
+
+    pub(crate) fn has_probes(&self) -> bool {
+        self.probes_left > 0
+    }
+
+    /// Uses up one probe, and returns false if none was left.
+    pub(crate) fn take_probe(&mut self) -> bool {
+        self.probes_left.checked_sub(1).map(|rest| self.probes_left = rest).is_some()
+    }
+
+    pub(crate) fn record(&mut self, query: QueryId) {
+        if self.known.insert(query) {
+            self.unreported.insert(query);
+        }
+    }
+
+    /// Returns the sorted ids of the subscriptions whose queries were recorded since the last call. Queries do not list
+    /// the chains that continue them, so those are found by a scan.
+    #[inline]
+    pub(crate) fn take_subscriptions(&mut self, population: &Population) -> Vec<Arc<str>> {
+        if self.unreported.is_empty() {
+            return Vec::new();
+        }
+        let (queries_to_report, subscriptions) = (std::mem::take(&mut self.unreported), population.subscriptions());
+        let queries = || queries_to_report.iter().filter_map(|id| population.queries().get(*id));
+        let mut ids: Vec<_> = if queries().any(|query| query.partial_match_source.is_some()) {
+            let affected = subscriptions
+                .iter()
+                .filter(|(_, subscription)| subscription.steps.iter().any(|step| queries_to_report.contains(step)));
+            affected.map(|(_, subscription)| subscription.id.clone()).collect()
+        } else {
+            queries().flat_map(|query| &query.subscriptions).map(|number| subscriptions[*number].id.clone()).collect()
+        };
+        ids.sort_unstable();
+        ids
+    }
+}
