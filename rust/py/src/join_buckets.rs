@@ -47,7 +47,7 @@ fn marks_of(bytes: &[u8]) -> Vec<u64> {
     bytes.as_chunks().0.iter().copied().map(u64::from_le_bytes).collect()
 }
 
-/// A [`Fired`] as a dictionary, which streams store.
+/// A [`FiringProgress`] as a dictionary, which streams store.
 #[derive(FromPyObject, IntoPyObject)]
 #[pyo3(from_item_all)]
 struct FiredItems {

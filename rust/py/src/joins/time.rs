@@ -29,7 +29,7 @@ pub(crate) fn progress_of(inputs: Inputs) -> Vec<Progress> {
     inputs.into_iter().map(progress).collect()
 }
 
-/// The ids of stream sets, as [`Reach::Advance`] takes them.
+/// The ids of stream sets, as [`FiringScope::Advance`] takes them.
 pub(super) fn sorted(mut ids: Vec<u64>) -> Vec<u64> {
     ids.sort_unstable();
     ids
