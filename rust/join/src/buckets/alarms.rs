@@ -90,6 +90,7 @@ pub(super) struct Alarms {
     pub(super) rung_by_set: Map<StreamSetId, i64>,
     /// The keys that are loaded, and whether the next batch needs them if the tentative mark is void.
     loaded: Map<PartitionKey, bool>,
+    /// Whether timers are firing. Only their results can repeat those of an earlier batch.
     pub(super) is_firing: bool,
     /// Set once the documents are joined: the tentative mark, and the serial of the last tuple that does not have it.
     pub(super) tentative: Option<(u64, u64)>,

@@ -1,7 +1,8 @@
 //! The data that the runner exchanges with a `Bucket`: the input of a batch, its chunks of output, and its summary.
 //!
-//! A *stream* has many batches and stores segments, whereas a *table* is one batch. A *mark* identifies a copy of a
-//! document, and is *void* if that copy turned out to be a duplicate (`marks.rs`).
+//! A Spark *stream* has many batches and stores segments, whereas a *table* is one batch. Either may carry any of the
+//! named streams that stream sets consist of. A *mark* identifies one delivery of a document, is equal in all buckets,
+//! and is *void* if that delivery turned out to be a duplicate (`marks.rs`).
 
 use super::alarms::FiringProgress;
 use super::marks::Marks;
@@ -19,7 +20,9 @@ pub struct BatchInput {
     pub number: u32,
     /// How many hash buckets there are.
     pub buckets: u32,
+    /// The wall-clock time of the batch, which is the arrival of all its documents.
     pub arrival: i64,
+    /// The limit on the notifications and results of one document or timer.
     pub output_bytes: u64,
     /// The watermarks after the previous batch, from `PartitionPlan::watermarks`.
     pub watermarks: Watermarks,
@@ -31,12 +34,14 @@ pub struct BatchInput {
     pub refuses_undated: bool,
     /// [`BatchSummary::fired`] of the previous batch.
     pub fired: Option<FiringProgress>,
-    /// An advance of all stream sets after the documents. For a table, the default includes its largest timestamp.
+    /// After the documents, the timers of all stream sets that are due before this time fire. With `None`, a table
+    /// fires those up to and including its largest timestamp, and a stream has no such advance.
     pub advance: Option<i64>,
-    /// Whether the runner advances each stream set separately.
+    /// Whether the runner lets time pass by its wall clock, through `advances`. Otherwise the documents of any stream
+    /// fire the timers of all stream sets.
     pub has_clock: bool,
-    /// Advances of single stream sets, after the documents: the stream set, its largest timestamp, and the time. A
-    /// document that moves that timestamp cancels the advance.
+    /// Advances of single stream sets, after the documents: the stream set, its largest timestamp, and the time before
+    /// which its timers fire. A document that moves that timestamp cancels the advance.
     pub advances: Vec<(StreamSetId, i64, i64)>,
     /// The sorted void marks of the previous batch, or of a first pass over the same table.
     pub void: Vec<u64>,

@@ -71,6 +71,7 @@ pub struct Bucket {
     engine: Engine,
     /// The watermarks of the previous batch, while the state is rewound to fire its deadlines again.
     resumed: Option<Watermarks>,
+    /// The watermarks at which the batch ends.
     final_watermarks: Watermarks,
     parcels: SharedBytes,
     /// Timestamps and offsets of the entries to join.

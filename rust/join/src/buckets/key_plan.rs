@@ -1,9 +1,11 @@
 //! Chooses the partition keys for the subscriptions that run together, either in the hash buckets or in the serial
 //! bucket.
 //!
-//! A query's key is a subset of its equalities. Tuples that satisfy the query agree on those values, and so meet in one
-//! bucket. More equalities spread the tuples better, but every distinct key costs another copy of each tuple. A
-//! `KeySide` (`keys.rs`) has the operands of one side of a key.
+//! In this file, a *key* is a partition key: a subset of a query's equalities. Tuples that satisfy the query agree on
+//! those values, and so meet in one bucket. More equalities spread the tuples better, but every distinct key costs
+//! another copy of each tuple. A `KeySide` (`keys.rs`) has the operands of one side of a key. A *routed* side chooses
+//! the buckets of a tuple. Its *roles* say how segments list the tuple: as the left side of a pair (0), as the right
+//! side (1), or for a query with deadlines (`DEADLINE_ROLE`).
 
 use super::keys::{KeySide, Keyed};
 use super::quiet::quiet_key_positions;
@@ -21,7 +23,8 @@ use std::sync::Arc;
 /// Once two sources have this many keys, a query reuses a key with fewer equalities and no shorter window, whose
 /// partners are loaded anyway.
 const MAX_EXACT_KEYS: usize = 4;
-/// From this many keys on, a query reuses a key whatever its window.
+/// From this many keys on, a query reuses a key whatever its window. It still gets a new key if no key is a subset of
+/// its equalities.
 const MAX_KEYS: usize = 32;
 
 /// Returns the left (role 0) or right (role 1) operand of each edge.
@@ -44,13 +47,14 @@ pub(super) struct KeyPlan {
     pub(super) without_next_key: Set<SourceId>,
     /// For each pair query that is a last step, the positions in `sides` of its left and right key.
     pub(super) result_sides: Map<QueryId, [usize; 2]>,
-    /// For each source of queries with deadlines, their longest history.
+    /// For each source of queries with deadlines, how far back from a due time they read its tuples.
     pub(super) deadline_windows: Map<SourceId, i64>,
-    /// The keys of `NEXT` and absence queries, as positions among their edges. The flag is true for the chains that
-    /// continue the query, whose keys may differ from those of its subscriptions.
+    /// The keys of `NEXT` and absence queries, as positions among their edges. The flag is true where the query is an
+    /// earlier step of a chain, and false where it is the last step. A query can have several keys, because each chain
+    /// is partitioned by the values that all its blocks share.
     pub(super) partitions: Map<(QueryId, bool), Vec<Vec<usize>>>,
-    /// Whether a chain partitions such a query by only some of its equalities. A bucket then has whole keys that do not
-    /// hash to its number.
+    /// Whether a chain partitions such a query by only some of its equalities. Tuples are then routed by those
+    /// equalities but loaded by all, so a bucket also stores tuples under hashes that would choose another bucket.
     pub(super) has_partial_keys: bool,
     /// Whether a query has the operator `NEXT`, for which several keys can give the same result.
     pub(super) has_next: bool,
@@ -63,8 +67,10 @@ pub(super) struct KeyPlan {
     by_operand: Map<OperandId, Vec<usize>>,
     /// The edges of each key, with the longest window of its queries.
     keys: Vec<(Vec<EdgeId>, i64)>,
+    /// The positions in `keys`, by their edges. Planning has no budget, and ignores the cost of a search.
     key_ids: SetTrie,
     key_counts: Map<(Option<SourceId>, SourceId), usize>,
+    /// The position in `keys` for each pair query.
     chosen: Map<QueryId, usize>,
 }
 
@@ -110,6 +116,7 @@ impl KeyPlan {
         for (step, edges) in subscription.steps.iter().zip(keys) {
             let query = &population.queries()[*step].key;
             self.has_quiet |= query.quiet.is_some();
+            // A partner that is not later counts only if its document does not match the left block too.
             let needs_twins = query.kind == OperatorKind::FollowedBy && query.min_gap <= 0;
             for source in query.left.into_iter().chain([query.right]) {
                 self.sources.entry(source).and_modify(|known| *known = since.min(*known)).or_insert(since);
@@ -160,12 +167,12 @@ impl KeyPlan {
 
     /// Adds a `NEXT` or an absence. Its tuples are routed by the equalities of `key`, and loaded by all of its
     /// equalities.
-    fn add_watching_query(&mut self, parts: &Parts, member: (QueryId, bool), query: &QueryKey, key: &[EdgeId]) {
+    fn add_watching_query(&mut self, parts: &Parts, step: (QueryId, bool), query: &QueryKey, key: &[EdgeId]) {
         let positions: Vec<usize> =
             key.iter().filter_map(|edge| query.edges.iter().position(|other| other == edge)).collect();
         self.has_partial_keys |= positions.len() < query.edges.len();
         self.has_next |= query.kind == OperatorKind::Next;
-        let known = self.partitions.entry(member).or_default();
+        let known = self.partitions.entry(step).or_default();
         if !known.contains(&positions) {
             known.push(positions);
             for role in 0..2 {

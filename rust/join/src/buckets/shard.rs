@@ -1,9 +1,9 @@
 //! Connects the in-memory state of a bucket to its segments: loads the partners of new tuples, and writes what is new.
 //!
 //! A segment lists a tuple under an *index key* for each of its partition keys and *roles*. Role 0 is the left side of
-//! a pair, and role 1 the right side, so a new tuple loads only the opposite side. Queries with deadlines use one role
-//! for both sides. A *wide* tuple has too many keys to list. It is stored without a key, is loaded for every key, and
-//! itself loads everything.
+//! a pair, and role 1 the right side, so a new tuple loads only the opposite side. Queries with deadlines use role 2
+//! for both sides. Roles 3 to 5 list deferred tuples, reported absences and the results of quiet periods. A *wide*
+//! tuple has too many keys to list. It is stored without a key, is loaded for every key, and itself loads everything.
 
 use super::alarms::{Alarms, PartitionKey, alarm_record};
 use super::deferred::{ALL_DEFERRED_KEY, StoredDeferred, held_until};

@@ -102,9 +102,9 @@ fn release_quiet_results(
     }
 }
 
-/// Fires a timer together with those of the same due time and tie-breaker. They belong to the same document and may
-/// have equal results, which are reported once. Chains continue with all their pairs at once. Timers that may report
-/// the same silence fire too (`operators/absences/silences.rs`).
+/// Fires a timer together with those of the same due time and tie-breaker. These include all due watches of one
+/// document, whose equal results are reported once. Chains continue with all their pairs at once. Timers that may
+/// report the same silence fire too (`operators/absences/silences.rs`).
 fn fire_tied_timers(
     population: &Population,
     engine: &mut Engine,

@@ -75,11 +75,11 @@ fn prefetch_partners<'s>(
 /// Touches the first shape of each source.
 fn prefetch_shapes(sources: &[&Source]) {
     let plans: PrefetchList<_> = sources.iter().filter_map(|source| source.by_shapes.get()).collect();
-    for plans in &plans {
-        black_box((plans.max_window, plans.shapes.len(), plans.keys[0].len(), plans.has_next()));
+    for plan in &plans {
+        black_box((plan.max_window, plan.shapes.len(), plan.keys[0].len(), plan.has_next()));
     }
-    for plans in &plans {
-        black_box((plans.shapes.values().next().map(Vec::len), plans.keys[0].keys().next().map(Vec::len)));
+    for plan in &plans {
+        black_box((plan.shapes.values().next().map(Vec::len), plan.keys[0].keys().next().map(Vec::len)));
     }
     let shapes: PrefetchList<&Shape> =
         plans.iter().filter_map(|plan| Some(&**plan.shapes.values().next()?.first()?)).collect();

@@ -279,8 +279,8 @@ impl Session {
         let mut engine = self.lock();
         let latest = current();
         if latest.as_ref().version() != view.as_ref().version() {
-            // The subscriptions have changed meanwhile. The second extraction runs under the lock, so it cannot be
-            // overtaken again.
+            // The subscriptions have changed meanwhile. The second extraction runs under the lock, so no other thread
+            // can join documents of a still newer version first.
             (documents, rest) = extract(&latest);
             view = latest;
         }

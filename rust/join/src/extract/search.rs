@@ -1,9 +1,9 @@
 //! Searches one document for the pattern nodes of all blocks.
 //!
 //! First, the filter index lists the pattern nodes that occur in the document, which become the *targets*. Then each
-//! target's path is evaluated from the nodes of its parent, and the results go into flat buffers. Finally, those
-//! buffers are divided into one witness for each root. Each target has a separate allowance, so an expensive path fails
-//! alone.
+//! target's path is evaluated from the nodes of its parent, once for all blocks that share the target. The results go
+//! into flat buffers. Finally, those buffers are divided into one witness for each root. Each target has a separate
+//! allowance, so an expensive path fails alone.
 
 use super::doubts::find_doubts;
 use super::witnesses::{Binding, PublishedDocument, RootTexts, Witness, WitnessValue, Witnesses, normalized};

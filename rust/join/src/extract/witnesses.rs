@@ -1,8 +1,8 @@
 //! Witnesses, and the entry points that extract them for all blocks at once (Hong et al., section 3.1).
 //!
 //! A witness has the node that matches a block's root, the nodes bound below it with their parents (the paper's
-//! relation RbinW), and their values (RdocW). As in the paper, the bindings are stored as a tree, and not as all
-//! combinations of nodes. `search.rs` finds them.
+//! relation RbinW), and their values (RdocW). As in the paper, the bindings are stored as pairs of parent and child,
+//! and not as all combinations of nodes. `search.rs` finds them.
 
 use super::doubts::Doubt;
 use super::search::search;
@@ -45,7 +45,7 @@ pub struct Witness<'d> {
     pub bindings: SmallVec<[Binding; 4]>,
     /// Sorted by operand.
     pub values: Vec<WitnessValue<'d>>,
-    /// Set if results are built.
+    /// Set if notifications or derived documents need the XML of the root.
     pub(crate) text: Option<RootText>,
 }
 

@@ -2,7 +2,8 @@
 //!
 //! The files of this folder define the data model: a `Population` has subscriptions, a subscription has one query for
 //! each of its operators, and queries share their `Parts`. The subfolders build and index that model, one subject each.
-//! Nothing here depends on the documents that have been published.
+//! `budget.rs` is here because extraction and the operators both charge their work to parts of the plan. Nothing else
+//! here depends on the documents that have been published.
 
 pub(crate) mod absences;
 pub mod budget;

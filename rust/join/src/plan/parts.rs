@@ -57,9 +57,11 @@ pub struct Source {
     pub(super) right_look_backs: Durations,
     /// The maximum of `left_windows` and `right_look_backs`.
     max_window: Option<i64>,
-    /// The number of such queries whose right tuple must be later, and which so have no look-back.
+    /// The number of pair queries that read this source on their right, without thresholds, and need the right tuple to
+    /// be strictly later.
     pub(super) follower_count: u32,
-    /// The queries with thresholds on this source, except totals. They are in none of the fields above.
+    /// The queries with thresholds on this source, except totals. A side with thresholds counts in none of the fields
+    /// above.
     pub(crate) bounded_queries: IdList,
     /// The index of `bounded_queries`.
     pub(super) by_bounds: OnceLock<Arc<BoundedReaders>>,
@@ -70,6 +72,7 @@ pub struct Source {
     /// For the source of a block, the number of queries in each stream set that its tuples can reach, also along
     /// chains.
     pub(crate) stream_sets: BTreeMap<StreamSetId, u32>,
+    /// Whether chains may defer the tuples of this source, and for how long.
     pub(crate) chain_uses: ChainUses,
     ref_count: u32,
 }
@@ -87,7 +90,7 @@ impl Source {
             || !self.bounded_queries.is_empty()
     }
 
-    /// Whether a result may contain the XML of the source's roots. The result of a total never does.
+    /// Whether extraction must serialise the roots for results. False if only totals read the source.
     pub(crate) fn shows_roots(&self) -> bool {
         self.totals.is_empty()
             || self.may_pair()
@@ -129,15 +132,15 @@ pub struct PatternNodeKey {
 #[derive(Clone, Debug)]
 pub struct PatternNode {
     pub key: PatternNodeKey,
-    /// A small number that is unique within the source, for tuple classes. Reusing it is harmless, because a query sees
-    /// only the tuples that arrived after its registration.
+    /// A small number that is unique within the source, by which a tuple's class lists the pattern nodes that bind
+    /// several nodes. Reusing it is harmless, because a query sees only the tuples that arrived after its registration.
     pub(crate) slot: u32,
     pub(crate) operands: IdList,
     /// `None` in a partial match.
     pub(crate) absolute_path: Option<PathId>,
     /// Whether the population's filter index has a current filter for this node.
     pub(crate) has_filter: bool,
-    /// Whether the node needs a second filter; see `absences/doubts.rs`.
+    /// Whether the node needs a second filter, for possible replies in which a cast fails (`absences/doubts.rs`).
     pub(crate) has_doubt_filter: bool,
     /// How often queries ask extraction to search for this node. At zero the node has no filter, even if a child has
     /// one, so a document that has only this node yields no witness.
@@ -152,7 +155,8 @@ pub struct PatternNode {
 /// Which value an operand reads from a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum Reading {
-    /// The normalised string-value. It is only tested for equality, so a long text may be stored as a hash.
+    /// The string-value, after any `normalize-space` or `lower-case`. It is only tested for equality, so a long text
+    /// may be stored as a hash.
     Text(Normal),
     /// The measure for the threshold with this number in the pattern node's path.
     Measure(u32),
@@ -169,6 +173,7 @@ pub struct Operand {
     pub(crate) as_left: HashMap<OperandId, EdgeId, FixedState>,
     /// The edges whose right end is this operand, by their left end.
     pub(crate) as_right: HashMap<OperandId, EdgeId, FixedState>,
+    /// The later steps of chains that compare this operand with partial matches.
     pub(crate) continuations: Continuations,
     ref_count: u32,
 }
@@ -190,8 +195,9 @@ pub struct Edge {
 
 /// The interned parts of a population.
 ///
-/// Parts are reference-counted: compilation acquires them, and removing a query releases them. The id of a released
-/// part is reused, and stored tuples may still contain that id.
+/// Parts are reference-counted: compilation acquires them, and removing a query releases them. A part unlinks itself
+/// from its owners, so the order of release must be edges, operands, pattern nodes (children first) and sources. The id
+/// of a released part is reused, and stored tuples may still contain that id.
 #[derive(Clone, Debug, Default)]
 pub struct Parts {
     pub sources: SharedSlab<Source>,

@@ -52,7 +52,9 @@ pub struct StateFull {
 pub(crate) struct Counters {
     pub(crate) documents: u64,
     pub(crate) late: u64,
+    /// Duplicates that were skipped.
     pub(crate) repetitions: u64,
+    /// Tuples that were freed because no query needed them any more.
     pub(crate) expired: u64,
     /// Pairs of tuples that were examined because an edge holds between them.
     pub(crate) pairs: u64,
@@ -78,28 +80,34 @@ pub(crate) struct State {
     pub(crate) heads: Vec<TupleHead>,
     pub(crate) values: Values,
     pub(crate) hot_keys: HashMap<ValueId, HotKey, FixedState>,
+    /// Which pattern nodes bind several nodes in each tuple. That decides whether a pair needs a proof.
     pub(crate) classes: Classes,
     pub(crate) max_tuple_time: i64,
-    /// While a document is joined, the watermark that will follow at once. A tuple that would expire before it is not
-    /// stored. Otherwise `i64::MIN`.
+    /// While a document is joined, the time to which its batch is about to move the watermark. A tuple that would
+    /// expire before that time is not stored. `i64::MIN` between documents, and if any query has deadlines.
     pub(crate) horizon: i64,
     pub(crate) counters: Counters,
     pub(crate) timers: Timers,
     flows: Arc<StreamFlows>,
+    /// The tuples whose pairs have not been passed on to chains yet.
     pub(crate) deferred: DeferredTuples,
     /// The serials of the tuples that [are uncertain](State::is_uncertain).
     pub(crate) uncertain: HashSet<u64, FixedState>,
+    /// The keys and times for which absences, `NEXT` and totals may lack a document, as after a limit.
     pub(crate) possible_losses: PossibleLosses,
+    /// The keys of late documents that could have changed a quiet period or a general `HAVING`.
     pub(crate) missed: MissedDocuments,
+    /// Warnings about pairs that only equal timestamps have prevented.
     pub(crate) ties: TieWarnings,
+    /// Warnings about values that a `WHERE` cannot convert.
     pub(crate) unreadable: UnreadableValues,
     pub(crate) watermarks: Watermarks,
     pub(crate) expiry: ExpiryQueues,
     pub(crate) seen: SeenDocuments,
     /// The stored documents that were late for some stream sets, each with those sets, sorted.
     pub(crate) late_documents: HashMap<DocumentId, SmallVec<[StreamSetId; 2]>, FixedState>,
-    /// The tuples of each document that had several witnesses and arrived while any key was hot, for finding twins.
-    /// Some may have expired.
+    /// The tuples of each document that had several witnesses and arrived while any key was hot, for finding the other
+    /// matches of that document quickly (`tuples/twins.rs`). Some may have expired.
     siblings: HashMap<DocumentId, Vec<TupleId>, FixedState>,
     documents_by_name: HashTable<DocumentId>,
     /// Set if this state belongs to a bucket.
@@ -108,7 +116,8 @@ pub(crate) struct State {
     stored_bytes: usize,
     /// The share of partial matches in `stored_bytes`.
     pub(crate) partial_match_bytes: usize,
-    /// The serial and id of the tuples of this attempt that watches have yet to see, in order.
+    /// The serial and id of the tuples of this attempt that watches have yet to see, in order. `Engine::commit` empties
+    /// the list when the attempt has succeeded.
     pub(crate) uncommitted: Vec<(u64, TupleId)>,
     /// All tuples that were stored in this attempt. Some may have expired.
     recent: Vec<TupleId>,
@@ -208,6 +217,7 @@ impl State {
         self.counters = savepoint.counters;
     }
 
+    /// Returns the timestamp with which a document is joined, and the time to which it raises its stream's clock.
     pub(crate) fn effective_times(&self, time: i64, arrival: i64) -> (i64, i64) {
         effective_times(self.watermarks.clock(), time, arrival)
     }

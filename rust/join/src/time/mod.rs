@@ -3,8 +3,8 @@
 //! A deadline must not fire while a document that could change its result is still unread. Three mechanisms see to
 //! that:
 //!
-//! - A *hold* keeps a watermark at the progress of an input that is behind (`watermarks.rs`). It serves all operators,
-//!   and ends on a timeout or when the state is full.
+//! - A *hold* keeps a watermark at the progress of an input that is behind (`holds.rs`). It serves all operators, and
+//!   ends on a timeout or when the state is full.
 //! - A *frontier* keeps an absence from firing until the inputs of its replies are read past its deadline
 //!   (`frontiers.rs`), even after a hold has ended.
 //! - A *pause* is an outage that does not count towards the window of an absence (`pauses.rs`).

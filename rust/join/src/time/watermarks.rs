@@ -1,8 +1,9 @@
 //! The watermark of each stream set.
 //!
 //! The *clock* of a stream or stream set is its largest timestamp so far. A stream set's *time* is its clock, capped by
-//! the progress of the inputs that hold it (`holds.rs`). That time never falls, and the watermark is the time minus
-//! `lateness`. The clock of a set also follows the streams from which its streams are derived.
+//! the progress of the inputs that hold it (`holds.rs`). Neither a document nor a hold lowers that time, and the
+//! watermark is the time minus `lateness`. The clock of a set also follows the streams from which its streams are
+//! derived.
 //!
 //! Time moves in three steps. `observe` records the timestamps of documents, and `choose_targets` gives each stream set
 //! a *target*. After the engine has fired the timers before the targets, `commit` moves the watermarks.
@@ -63,11 +64,13 @@ pub(crate) struct StreamSetTime {
     pub(crate) rank: u32,
     pub(super) clock: i64,
     pub(super) time: i64,
+    /// The value that `time` is about to move to.
     target: Option<i64>,
     /// The minimum progress of the inputs that hold this set, or `i64::MAX`.
     pub(super) hold: i64,
     /// The minimum progress of all its inputs that are behind, or `i64::MAX`.
     pub(super) min_progress: i64,
+    /// Whether the set is listed in `Watermarks::pending`.
     pub(super) is_pending: bool,
 }
 

@@ -94,8 +94,8 @@ impl AbsenceOperator<'_> {
 
     /// Whether a late document has a request, and the state has all replies that may have followed it.
     fn may_open_late(&self, population: &Population, arrived: &ArrivedDocument<'_>) -> bool {
-        let mut watch_plan = arrived.witnesses.iter().filter_map(|witness| population.watch_plan(witness.source));
-        watch_plan.any(WatchPlan::opens_absences)
+        let mut watch_plans = arrived.witnesses.iter().filter_map(|witness| population.watch_plan(witness.source));
+        watch_plans.any(WatchPlan::opens_absences)
             && self.frontiers.has_replies_after(arrived.stream.as_deref(), arrived.time)
     }
 

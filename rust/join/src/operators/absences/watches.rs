@@ -83,6 +83,7 @@ pub(super) struct TuplePin {
     left_of: WatchId,
     /// Whether the tuple's normal expiry has passed, so that it is removed with its last pin.
     is_only_pinned: bool,
+    /// Set for a tuple of a hot key, which each further right tuple would unpack again.
     stays_unpacked: bool,
 }
 

@@ -2,8 +2,9 @@
 //!
 //! Apart from windows and constants, the queries of a pair depend only on the edges that hold between its tuples, and
 //! on the *classes* of the tuples, which say where variables bind several nodes. Both recur from pair to pair, even
-//! with hundreds of thousands of queries. Hong et al. (section 4.4) evaluate one relational query for each template
-//! instead, whose cost grows with the number of templates.
+//! with hundreds of thousands of queries. Hong et al. (section 4.4) evaluate one relational query for each *template*,
+//! a set of queries with isomorphic join graphs. That cost grows with the number of templates, whereas one lookup here
+//! serves all templates.
 
 use super::condition_index::ConditionIndex;
 use crate::plan::parts::{EdgeId, QueryId};

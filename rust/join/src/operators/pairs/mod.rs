@@ -1,4 +1,5 @@
-//! `JOIN` and `FOLLOWED BY`: finds the partners of a new tuple for all queries at once (Hong et al., section 4).
+//! `JOIN` and `FOLLOWED BY`: finds the partners of a new tuple for all queries at once. Hong et al. (section 4) do this
+//! with relational queries, and `decisions.rs` says why this crate does not.
 //!
 //! Each value of the new tuple leads to a posting list. Walking those lists collects, for every stored tuple, the set
 //! of edges that hold between the two. A cache maps that set to its queries (`decisions.rs`), whose windows, thresholds

@@ -3,7 +3,8 @@
 //! Totals that aggregate the same values form a grouping, which has one series for each key. A document adds *rows*
 //! (`rows.rs`) to the *moment* of its key and timestamp, which waits on a timer (`state.rs`). When that fires
 //! (`fire.rs`), the rows are compared with the series for all subscriptions at once, and then appended. Totals keep no
-//! tuples, only timestamps, aggregated values and measures.
+//! tuples, only timestamps, aggregated values and measures. A streaming bucket does store the tuples, and rebuilds the
+//! series from them.
 //!
 //! A *rising* total asks whether one count or sum rises past a constant (`crossings.rs`). For any other, *general*
 //! `HAVING`, a series has a column for each operand (`table.rs`). Values that leave the window then have moments too

@@ -43,6 +43,7 @@ pub(super) struct GroupingSeries {
 /// The series of one grouping and key.
 #[derive(Debug)]
 pub(super) struct SeriesEntry {
+    /// The position of the grouping in `TotalState::groups`.
     group: u32,
     /// The values of the keys, as one verbatim value.
     pub(super) key: Box<str>,

@@ -522,11 +522,11 @@ fn required_nodes(
 
 /// Whether two tuples of one document and source always differ in their outputs, and so cannot give the same result.
 fn outputs_identify_tuple(source: SourceId, is_left: bool, outputs: &[QueryOutput], parts: &Parts) -> bool {
-    let output_nodes =
+    let is_output =
         |id: &PatternNodeId| outputs.iter().any(|output| output.is_left == is_left && output.pattern_node == *id);
     let pattern_nodes = &parts.sources[source].pattern_nodes;
     match parts.sources[source].kind {
-        SourceKind::Pattern { .. } => output_nodes(&pattern_nodes[0]),
-        SourceKind::PartialMatches(_) => pattern_nodes[1..].iter().all(output_nodes),
+        SourceKind::Pattern { .. } => is_output(&pattern_nodes[0]),
+        SourceKind::PartialMatches(_) => pattern_nodes[1..].iter().all(is_output),
     }
 }

@@ -18,7 +18,8 @@ use std::sync::Arc;
 
 impl Population {
     /// Compiles an accepted subscription again, and returns the parts of each step in the order of the text. Upgrades
-    /// use this to match the parts of two populations.
+    /// use this to match the parts of two populations. The queries are acquired and never released, so call this only
+    /// on a private copy.
     pub(crate) fn parts_of(&mut self, registration: &Registration) -> Vec<PartReferences> {
         let Registration { parsed, stream, namespaces, .. } = registration;
         let mut parts = Vec::new();
@@ -28,7 +29,9 @@ impl Population {
         parts
     }
 
-    /// Acquires the queries of a subscription, and calls `on_step` with the parts of each.
+    /// Acquires the queries of a subscription, and calls `on_step` with the parts of each. Blocks are first reduced to
+    /// the nodes that the join reads (`patterns/graph_minor.rs`). A *reading* says which value to extract at such a
+    /// node.
     pub(crate) fn compile_steps(
         &mut self,
         parsed: &JoinQuery,
@@ -54,6 +57,7 @@ impl Population {
             match blocks.compile_block(number, &mut self.parts, &mut self.paths, &context, &mut block_references) {
                 Ok(side) => sides.push(side),
                 Err(error) => {
+                    // The failing block has acquired nothing.
                     references.iter().for_each(|references| self.release_parts(references));
                     return Err(error);
                 }
@@ -75,6 +79,7 @@ impl Population {
                 None => compile_single_block(&left, &output_nodes, &self.parts, step_references),
             };
             if let Some(readings) = &quiet {
+                // A single block has no earlier step whose outputs could be asked for.
                 compiled.add_quiet(readings, &output_nodes, &mut self.parts, &|_| Vec::new());
             }
             on_step(&compiled.references);

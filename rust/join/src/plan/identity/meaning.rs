@@ -12,7 +12,8 @@ use sardonyx_query::syntax::xquery::parser::StaticContext;
 use sardonyx_query::syntax::xscl::ast::Select;
 use sardonyx_query::syntax::xscl::parser::parse;
 
-/// A hash of a join's compiled steps and of its result. It may change between releases.
+/// A hash of a join's compiled steps and of its result. It may change between releases. Bucket plans store it, but look
+/// a subscription up by its text first.
 pub type Meaning = [u8; 16];
 
 /// Hashes a subscription. White space, comments, unused prefixes and other subscriptions do not affect the hash.

@@ -2,7 +2,8 @@
 //!
 //! `thresholds.rs` turns each threshold into the integer test `measure >= bound`. A query is then a point with one
 //! coordinate for its window and one for each bound. Finding the satisfied queries is a dominance search, which a k-d
-//! tree answers without visiting the other queries.
+//! tree answers without visiting the other queries. Totals have their own index, and use only the fixed-size
+//! `BlockBounds` at the end of this file.
 
 use crate::collections::kd_tree::{KdNode, KdTree};
 use crate::plan::parts::OperandId;
@@ -21,8 +22,8 @@ pub(crate) struct Dimension {
 }
 
 impl Dimension {
-    /// The dimension for the measure with this number that a `WHERE` computes from both tuples. Bit 31 makes it sort
-    /// after the dimensions of all real operands.
+    /// A `WHERE` computes its measures from both tuples, so they have a `number` instead of a side and an operand.
+    /// `is_left` and bit 31 only make them sort after the dimensions of all real operands.
     pub(crate) fn of_condition(number: u32) -> Dimension {
         Dimension { is_left: true, operand: (1 << 31) + number }
     }
@@ -160,6 +161,7 @@ impl<T: Copy> BoundIndex<T> {
         let (dimensions, point) = point_of(window, bounds);
         let was_there = self.edit_tree(&dimensions, |points| points.remove(&is_target, &point)).unwrap_or(false);
         if was_there && window == self.max_window {
+            // Axis 0 of the lowest corner is the complement of the longest window.
             let windows = self.trees.values().flatten().map(|tree| !tree.points.corners().0[0]);
             self.max_window = windows.fold(i64::MIN, i64::max);
         }
@@ -238,7 +240,7 @@ pub(crate) type BlockBounds = [i64; MAX_BOUNDS];
 pub(crate) const NO_BOUNDS: BlockBounds = [i64::MIN; MAX_BOUNDS];
 
 pub(crate) fn reaches_bounds(measures: &BlockBounds, bounds: &BlockBounds) -> bool {
-    measures.iter().zip(bounds).all(|(metric, bound)| metric >= bound)
+    measures.iter().zip(bounds).all(|(measure, bound)| measure >= bound)
 }
 
 pub(crate) fn min_bounds(a: BlockBounds, b: BlockBounds) -> BlockBounds {

@@ -1,9 +1,10 @@
-//! Reduces a block to the pattern nodes that the join needs: the graph minor of Hong et al., section 4.2.
+//! Reduces a block to the pattern nodes that the join needs, after the graph minor of Hong et al., section 4.2. Unlike
+//! the paper's minor, this one also keeps the root and the outputs, from which results are built.
 //!
 //! A node is kept if it is the root, if it is compared or output, or if two kept branches meet in it and so must start
 //! from the same document node. A branch without a kept node becomes a predicate of its parent. Any other node becomes
-//! part of its child's path. For example, if only `name` is compared in `author[name][mail]`, one node remains, with
-//! the path `author[mail]/name`.
+//! part of its child's path. For example, if only `name` is compared in `/blog[author[name][mail]]`, the root keeps one
+//! child, with the path `author[mail]/name`.
 
 use super::paths::join_paths;
 use sardonyx_query::syntax::xscl::ast::{Block, Reference};

@@ -70,6 +70,7 @@ pub(crate) struct Grouping {
     pub(crate) key: GroupingKey,
     /// Sorted, and never empty.
     pub(crate) queries: IdList,
+    /// The index of the conditions. It also supplies the windows and versions of a general `HAVING`.
     pub(crate) thresholds: RisingIndex,
     /// For a general `HAVING`, this index is searched instead of `thresholds`.
     pub(crate) having_index: Option<HavingIndex>,

@@ -35,7 +35,7 @@ impl DocumentEntry {
 pub(crate) struct BlockRoot {
     pub(crate) document: DocumentId,
     pub(crate) root: NodeId,
-    /// Set if results are built.
+    /// Set if notifications or derived documents need the XML of the root.
     pub(crate) text: Option<RootText>,
     pub(crate) name_hash: u64,
 }
@@ -75,10 +75,13 @@ pub(crate) const NOT_POSTED: u32 = u32::MAX;
 #[derive(Clone, Debug)]
 pub(crate) struct Tuple {
     pub(crate) source: SourceId,
+    /// Says which pattern nodes bind several nodes in this tuple (`classes.rs`).
     pub(crate) class: ClassId,
     /// The oldest population version with which one of its documents was extracted.
     pub(crate) version: u64,
-    /// Zero, unless older subscriptions have seen a nearer partner for a `NEXT` in this partial match.
+    /// Hides the tuple from subscriptions that were registered before this version. It is zero unless the tuple
+    /// contains a `NEXT` pair, where older subscriptions may have had a nearer partner that newer subscriptions do not
+    /// see.
     pub(crate) since: u64,
     /// The latest timestamp of the tuple's documents.
     pub(crate) time: i64,
@@ -115,12 +118,13 @@ impl Tuple {
         let cells = &self.cells[self.cells.partition_point(|cell| cell.operand < operand)..];
         let cells = &cells[..cells.partition_point(|cell| cell.operand == operand)];
         let node_of = |cell: &TupleCell| self.bindings[cell.binding as usize].node;
-        // A binary search usually succeeds, but the cells need not be in document order, for example if their parents
-        // are nested.
+        // The cells are sorted by value id. That is often the document order too, because new values are interned in
+        // the order of their bindings. So a binary search is tried before the scan.
         let at = cells.binary_search_by_key(&node, node_of).ok();
         at.or_else(|| cells.iter().position(|cell| node_of(cell) == node)).map(|at| cells[at].value)
     }
 
+    /// Returns the value of an operand at a position in [`Tuple::bindings`].
     pub(crate) fn value(&self, operand: OperandId, binding: u32) -> Option<ValueId> {
         self.cells_of(operand).find(|cell| cell.binding == binding).map(|cell| cell.value)
     }
@@ -138,7 +142,8 @@ impl Tuple {
         if self.roots.len() > 1 { self.stored_bytes() } else { 0 }
     }
 
-    /// The texts of a partial match are not counted, since it shares them with the tuples that it was made from.
+    /// The texts of a partial match are not counted, since it shares them with the tuples that it was made from. Each
+    /// text has 16 bytes for the counters of its `Arc`.
     fn memory_bytes(&self) -> usize {
         let texts: usize =
             self.roots.iter().filter_map(|root| root.text.as_ref()).map(|text| text.xml.len() + 16).sum();
