@@ -1,7 +1,13 @@
-//! The operators. Each owns a state, and works on that together with the [shared state](crate::state).
+//! The operators, one in each folder: stage 2 in Hong et al., section 4. The paper has only the operators in `pairs/`.
+//!
+//! Each operator owns some state, such as `PairState`. To work, it borrows the shared `State` as well, through a
+//! short-lived type such as `PairOperator`. Quiet periods need only the timers, and have no such type.
+//! `partial_match.rs`, `proof.rs` and `timer_output.rs` serve several operators.
 
-pub mod deadlines;
-pub mod fired;
-mod node_choice;
-pub mod pairs;
-pub mod totals;
+pub(crate) mod absences;
+pub(crate) mod pairs;
+pub(crate) mod partial_match;
+mod proof;
+pub(crate) mod quiet;
+pub(crate) mod timer_output;
+pub(crate) mod totals;
