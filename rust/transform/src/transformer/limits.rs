@@ -1,4 +1,6 @@
 //! The limits on the work and the output of one document, and the budgets that divide them among plans.
+//!
+//! The budgets are created before the candidates are known, so allowances depend on the number of all plans.
 
 use crate::error::TransformError;
 use sardonyx_index::budget::Budget;
