@@ -7,7 +7,6 @@ import time
 import uuid
 from contextlib import contextmanager
 from datetime import datetime
-from unittest import mock
 
 import pytest
 from confluent_kafka import Producer
@@ -115,22 +114,6 @@ def on_spark(spark, *pipelines):
         run_pipeline(PipelineSettings(**settings), spark=spark)
 
 
-@contextmanager
-def logging_workers(spark, file):
-    """Write the standard error of Python workers to a file.
-
-    Spark starts new workers for a new environment, and copies their output to the `System.err` of that moment.
-    """
-    java, environment = spark._jvm.java, spark.sparkContext.environment
-    before = java.lang.System.err
-    java.lang.System.setErr(java.io.PrintStream(str(file)))
-    try:
-        with mock.patch.dict(environment, SDX_TEST_WORKER_LOG=str(file)):
-            yield
-    finally:
-        java.lang.System.setErr(before)
-
-
 def source_of(admin, topic, **more):
     options = {"kafka.bootstrap.servers": admin.cluster["bootstrap.servers"], "subscribe": topic}
     return {"format": "kafka", "options": {**options, "startingOffsets": "earliest"}, "stream": "shop", **more}
@@ -202,7 +185,7 @@ def test_the_prefilter_changes_nothing(spark_with_kafka, admin, tmp_path, caplog
 
 
 @pytest.mark.timeout(900)
-def test_in_a_pipeline(spark_with_kafka, admin, tmp_path):
+def test_in_a_pipeline(spark_with_kafka, admin, tmp_path, caplog):
     """The results show a document's stream by the subscription, and its time by a join with an earlier mark."""
     mark = (b"<mark>Z\xc3\xbcrich</mark>", {"timestamp": "2026-05-04T07:59:59Z"}, None)
     topic = topic_with(admin, [mark, *((each.body, each.headers, each.key) for each in CASES)])
@@ -213,8 +196,7 @@ def test_in_a_pipeline(spark_with_kafka, admin, tmp_path):
     )
     sink = {"format": "json", "path": str(tmp_path / "out")}
     settings = {"subscriptions": str(path), "sink": sink, "checkpoint": str(tmp_path / "state")}
-    with logging_workers(spark_with_kafka, log := tmp_path / "workers.log"):
-        on_spark(spark_with_kafka, {"source": source_of(admin, topic, key_is_id=True), **settings})
+    on_spark(spark_with_kafka, {"source": source_of(admin, topic, key_is_id=True), **settings})
     rows = [json.loads(line) for file in tmp_path.glob("out/**/part-*.json") for line in file.read_text().splitlines()]
     times = {row["document_id"]: datetime.fromisoformat(TIME) for row in rows if row.get("subscription_id") == "dated"}
     documents = [
@@ -223,4 +205,4 @@ def test_in_a_pipeline(spark_with_kafka, admin, tmp_path):
         if row.get("subscription_id") in ("shop", "other")
     ]
     assert_read_alike("pipeline", documents, [row["error"]["kind"] for row in rows if row.get("error")])
-    assert "its header timestamp is 'soon'" in log.read_text()
+    assert "its header timestamp is 'soon'" in caplog.text
