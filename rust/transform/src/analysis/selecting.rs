@@ -2,7 +2,7 @@
 //!
 //! `<r>{//item}</r>` constructs an element for every document, but its subscriber is notified only if `//item` selects
 //! something. These definitions decide who is notified and which errors count (docs/guides/transformations.md), so the
-//! evaluator, plans and derived filters must all use them.
+//! evaluator, plans, derived filters, projection and restructuring must all use them.
 
 use sardonyx_query::library::Returns;
 use sardonyx_query::syntax::xquery::ast::{Expr, Function, Literal, Part, Step, TypeOp};

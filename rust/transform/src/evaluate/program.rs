@@ -14,7 +14,10 @@ use std::hash::{Hash, Hasher};
 
 /// A compiled expression: a whole query, a residual, a sort key or the path of a stream.
 ///
-/// A program is built once, at registration, and is immutable. Its name tests refer to the symbol table with which it
+/// The programs of a plan are built with their segment. If the path matcher gives up on a document, each whole query is
+/// compiled again for that document.
+///
+/// A program is immutable. Its name tests refer to the symbol table with which it
 /// was compiled. Programs can be compared and hashed, so that templates and conditions with residuals can be interned.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Program {

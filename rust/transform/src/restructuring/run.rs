@@ -1,7 +1,7 @@
 //! Runs steps on a document, and writes its projection with the steps' values as attributes.
 //!
 //! The output is parsed again, to check that it is within the document limits and that no query can see the added
-//! attributes, for example through `@*`.
+//! attributes, for example through `@*`. A site compiles a link's steps when it first forwards a document with them.
 
 use super::constructors::{contains_constructor, encode_content};
 use super::values::{ATTRIBUTE_PREFIX, attribute_name, encode_atomics};
