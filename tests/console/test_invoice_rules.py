@@ -8,6 +8,7 @@ from sardonyx.inputs.columns import FEW_DOCUMENTS
 from sardonyx.profiles import Profile
 from tests.console.forms import Form
 from tests.service.added_feeds.conftest import add, polled, site, until, web
+from tests.support.invoices import dated_invoice
 
 __all__ = ["site", "web"]
 
@@ -16,17 +17,9 @@ WARNING = "*[@role = 'note']"
 SETTING = "clock: arrival under streams.invoices"
 
 
-def invoice(number, day):
-    namespace = "urn:oasis:names:specification:ubl:schema:xsd:"
-    return (
-        f"<Invoice xmlns='{namespace}Invoice-2' xmlns:cbc='{namespace}CommonBasicComponents-2'>"
-        f"<cbc:ID>{number}</cbc:ID><cbc:IssueDate>2025-05-{day:02}</cbc:IssueDate></Invoice>"
-    )
-
-
 def test_an_early_payment_counts_and_a_saved_rule_keeps_its_query(site):
     user = site.start(streams={"invoices": {"profile": "ubl", "clock": "arrival"}})
-    user.publish("invoices", "sample", invoice("S", 9))
+    user.publish("invoices", "sample", dated_invoice("S", 9))
     user.publish("payments", "sample", "<payment><invoice>S</invoice></payment>")
     form = Form(user, "/alerts/new?kind=absence&stream=invoices").send(reply_stream="payments").send(**UNPAID)
     assert "within 5 days or up to 5 days before" in form.text()
@@ -45,7 +38,9 @@ def test_an_early_payment_counts_and_a_saved_rule_keeps_its_query(site):
         assert window in user.get(f"/v1/subscriptions/{name}")["query"]
     user.publish("payments", "early", "<payment><invoice>A</invoice></payment>")
     for number, day in (("A", 2), ("B", 1)):
-        user.ok("POST", f"/v1/streams/invoices/documents?timestamp=2025-05-0{day}T00:00:00Z", invoice(number, day))
+        user.ok(
+            "POST", f"/v1/streams/invoices/documents?timestamp=2025-05-0{day}T00:00:00Z", dated_invoice(number, day)
+        )
     assert [user.get(f"/v1/subscriptions/{name}")["deadlines"]["open"] for name in ("new", "released")] == [1, 2]
     assert user.get("/v1/dead-letters") == []
 
@@ -66,11 +61,11 @@ def test_the_form_and_the_notice_name_the_setting_until_it_is_set(site, tmp_path
     )
     assert [Form(*page).text(WARNING) for page in unaffected] == ["", "", ""]
 
-    counting = {"pasted": invoice("S", 1), "aggregate": "count", "threshold": "1"}
+    counting = {"pasted": dated_invoice("S", 1), "aggregate": "count", "threshold": "1"}
     Form(user, total).save(**counting)
-    (inbox / "1.xml").write_text(invoice("A", 2))
+    (inbox / "1.xml").write_text(dated_invoice("A", 2))
     until(lambda: user.get("/v1/documents?stream=invoices"))
-    (inbox / "2.xml").write_text(invoice("B", 1))
+    (inbox / "2.xml").write_text(dated_invoice("B", 1))
     (letter,) = until(lambda: user.get("/v1/dead-letters"))
     assert (letter["kind"], "JoinSettings" in letter["message"]) == ("late_document", False)
     conditions = site.service.stages.publishing.conditions
@@ -94,14 +89,14 @@ def test_a_large_upload_and_a_withheld_backlog_are_timed_by_arrival(site, web):
     user = site.start(streams={"invoices": {"profile": "ubl", "clock": "arrival"}})
     site.service.register(Subscription("unpaid", "invoices/*->a NOT FOLLOWED BY{1 d} payments/*->b", "xscl"))
     lines = (
-        json.dumps({"payload": invoice(number, 1), "timestamp": f"{2025 - number}-05-01T00:00:00Z"})
+        json.dumps({"payload": dated_invoice(number, 1), "timestamp": f"{2025 - number}-05-01T00:00:00Z"})
         for number in range(FEW_DOCUMENTS)
     )
     headers = {"Content-Type": "application/x-ndjson"}
     user.ok("POST", "/v1/streams/invoices/documents", "\n".join(lines), headers=headers)
     assert (site.service.pending("unpaid").open, user.get("/v1/dead-letters")) == (FEW_DOCUMENTS, [])
 
-    web.put("/old", invoice("old", 1))
+    web.put("/old", dated_invoice("old", 1))
     user.ok("POST", "/v1/sources", {"url": f"{web.url}/old", "stream": "invoices", "notify_backlog": False})
     until(lambda: "they count towards totals" in user.get("/notices"))
 
@@ -113,7 +108,7 @@ def test_only_the_consoles_new_streams_of_business_documents_get_the_arrival_clo
         web.put(f"/{name}", profile.sample(profile.samples()[0]))
         assert user.ask("POST", "/sources", data={"url": f"{web.url}/{name}"}).status_code == 200
     add(user, f"{web.url}/ubl", stream="released")
-    web.put("/more", invoice("A", 1))
+    web.put("/more", dated_invoice("A", 1))
     assert user.ask("POST", "/sources", data={"url": f"{web.url}/more", "stream": "released"}).status_code == 200
     for source in user.get("/v1/sources"):
         polled(user, source)

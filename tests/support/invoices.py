@@ -64,3 +64,12 @@ def passing_the_limit(invoices):
         sums[invoice.supplier] += invoice.amount
     assert found
     return found
+
+
+def dated_invoice(number, day):
+    """The smallest UBL invoice that was issued on a day of May 2025."""
+    namespace = "urn:oasis:names:specification:ubl:schema:xsd:"
+    return (
+        f"<Invoice xmlns='{namespace}Invoice-2' xmlns:cbc='{namespace}CommonBasicComponents-2'>"
+        f"<cbc:ID>{number}</cbc:ID><cbc:IssueDate>2025-05-{day:02}</cbc:IssueDate></Invoice>"
+    )

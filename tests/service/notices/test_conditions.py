@@ -14,12 +14,12 @@ from sardonyx.service.sources import health, runner
 from sardonyx.service.sources.record_notices import note_records
 from sardonyx.store import Delivery, Store, tables
 from sardonyx.store.service import watched
-from tests.console.test_invoice_rules import invoice
 from tests.service.conftest import make
 from tests.service.deadlines.conftest import UNSHIPPED, at, on_both, order
 from tests.service.deadlines.inputs import Depot, Feed, send, start, start_with
 from tests.service.scripted_sources import Given
 from tests.support.containers import zipped
+from tests.support.invoices import dated_invoice
 
 
 class Pushing(Source):
@@ -249,8 +249,8 @@ def test_no_other_late_document_displaces_the_advice_about_a_clock(rig):
     rig.publish(order("late"))
     assert rig.wait(minutes=1) == ["dead-letters"]
     for stream in ("bills", "credits"):
-        rig.publish(Document("new", invoice("A", 2), stream, at(86_400)))
-        rig.publish(Document("late", invoice("B", 1), stream, at(0)))
+        rig.publish(Document("new", dated_invoice("A", 2), stream, at(86_400)))
+        rig.publish(Document("late", dated_invoice("B", 1), stream, at(0)))
     rig.publish(order("late again"))
     (notice,) = rig.notices_after(minutes=1)
     for stream in ("bills", "credits"):

@@ -17,14 +17,14 @@ import pytest
 from sardonyx import Broker, Subscription
 from sardonyx.inputs.messages import Message
 from sardonyx.publishing.shared_settings import SettingsMismatchError
-from sardonyx.service import Service
 from sardonyx.service.sharing import share_settings
 from sardonyx.store import pipelines, shared_settings
 from sardonyx.store.db.fence import DisplacedError
-from sardonyx.store.pipelines import Counts, Key, Options, RevokedError, Run
+from sardonyx.store.pipelines import Counts, Options, RevokedError, Run
 from sardonyx.store.service.pipelines import Start, grant
 from sardonyx.store.shared_settings import SettingsChangedError, leased
-from tests.service.conftest import make, soon
+from tests.service.conftest import soon
+from tests.service.pipelines.services import KEY, Services, streams
 from tests.support.databases import sql
 from tests.support.feeds import reported
 
@@ -34,35 +34,6 @@ from sardonyx.spark.publishing import each_batch, row_task
 from sardonyx.spark.publishing.driver import Driver
 from sardonyx.spark.publishing.row_task import RowTask
 from tests.support.growing import Job, driving
-
-KEY = Key("pipeline:job", "s")
-
-
-def streams(**options: Any) -> dict[str, Any]:
-    return {"s": {"sources": [{"pipeline": "job", **options}]}}
-
-
-class Services:
-    """The processes of one store. None of them works in the background."""
-
-    def __init__(self, folder: Path, url: str) -> None:
-        self.folder, self.url, self.all = folder, url, list[Service]()
-        self.active = self.standby()
-        self.take_over(self.active)
-
-    def standby(self, **settings: Any) -> Service:
-        self.all.append(make(self.folder / str(len(self.all)), **{"store": self.url, "streams": streams(), **settings}))
-        return self.all[-1]
-
-    def take_over(self, service: Service) -> None:
-        if self.active.stages.claim is not None:
-            self.active.stages.claim.release()
-        service.claim()
-        share_settings(service.stages)
-        self.active = service
-
-    def restart(self, **settings: Any) -> None:
-        self.take_over(self.standby(**settings))
 
 
 @pytest.fixture

@@ -12,7 +12,7 @@ from sardonyx.spark import publish_each_batch
 from sardonyx.spark.publishing.row_task import RowTask
 from sardonyx.store import pipelines
 from sardonyx.store.service.pipelines import Start, grant
-from tests.service.pipelines.test_settings import KEY, Services, streams
+from tests.service.pipelines.services import KEY, Services, streams
 
 
 @pytest.mark.soak
