@@ -159,7 +159,7 @@ class _Text(ABC):
             self._show_joined(each)
 
     def _happened(self, joined: Notification) -> str:
-        """The documents of a join's notification, what time has shown of them, and why that may be false."""
+        """Describe a join's notification: its documents, its kind and due time, and any uncertainty."""
         text, fields = " + ".join(map(printable, joined.documents)), join_fields_as_text(joined)
         if kind := fields.pop("kind", None):
             outline = self._outline(joined.subscription_id)

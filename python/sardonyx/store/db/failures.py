@@ -26,7 +26,7 @@ _VIOLATIONS = ("23514", "54000")
 missing or transaction ids have run out."""
 _DUPLICATE = "23505"
 _OWN_CONSTRAINTS = {constraint.name for table in metadata.tables.values() for constraint in table.constraints}
-"""A duplicate in one of these is not the fault of a value: a sequence may be behind after a restore."""
+"""A duplicate in a constraint of Sardonyx is no fault of the value: a sequence may be behind after a restore."""
 _ATTEMPTS = 30
 _PAUSE_SECONDS = 0.01
 _OUTAGE_SECONDS = 120.0

@@ -31,7 +31,7 @@ class LateJoins:
         self.has_queued_documents = any(first is not None for first in firsts)
 
     def fall_back_to(self, snapshots: Iterable[tuple[int, int]]) -> None:
-        """If the snapshot has failed, go by the earlier ones, each given by its last document and its last advance."""
+        """After a failed snapshot, use the earlier snapshots, each given by its last document and last advance."""
         with self._reading:
             for document, advance in snapshots:
                 self.last_document = min(self.last_document, document)
