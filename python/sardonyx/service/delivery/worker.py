@@ -67,6 +67,8 @@ class Worker:
         self._size = _MOST
         self._refused_up_to = 0
         """The last number of the message in which the cause of a refusal is being sought."""
+        self._refused_probes = 0
+        """How many later documents the endpoint has refused too, since it last accepted a message."""
         self._follower = log.follow(endpoint=progress.endpoint_id, after=max(progress.cursor, empty_up_to))
         self._follower.needs_documents = sender.sends_documents
 
@@ -198,6 +200,7 @@ class Worker:
             self._ahead.discard(progress.cursor)
             count -= 1
         self._size = min(2 * self._size, _MOST)
+        self._refused_probes = 0
         progress.attempts, progress.failing_since, progress.due_at = 0, None, None
         self._journal.note(progress)
 
@@ -214,17 +217,18 @@ class Worker:
 
     async def _takes_another(self, follower: Follower, refused: Entry | None = None) -> bool:
         """After many refusals: whether the endpoint takes a later notification, of another document."""
-        further = self.progress.attempts - _REFUSALS + 1
-        if further < 0:
+        if self.progress.attempts + 1 < _REFUSALS:
             return False
         after, document = (follower.position, None) if refused is None else (refused.number, _document(refused))
-        # It may refuse the next ones too: each time a further one is tried.
-        entry = await follower.another(after, document, self._ahead, further)
+        # Only refused documents are skipped, so that the accepted ones keep their order.
+        entry = await follower.another(after, document, self._ahead, self._refused_probes)
         if entry is None:
             return False
         attempt = await self._send("notifications", notifications=[entry])
         if attempt.is_taken:
             self._ahead.add(entry.number)
+        elif attempt.outcome.verdict == "refused":
+            self._refused_probes += 1
         return attempt.is_taken
 
     async def _failed(self, attempt: Attempt) -> None:
