@@ -21,7 +21,7 @@ from sardonyx import Document, Subscription
 from sardonyx.service import Service, ServiceSettings
 from sardonyx.service.accounts import tenants
 from sardonyx.service.contracts.sources import Batch, Source
-from sardonyx.service.publishing.publisher import Publisher
+from sardonyx.service.intake.publisher import Publisher
 from sardonyx.store.scope import Tenant
 
 __all__ = ["run"]

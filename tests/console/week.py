@@ -16,7 +16,7 @@ from anyio.from_thread import start_blocking_portal
 from lxml import etree, html
 
 from sardonyx.profiles import Profile
-from sardonyx.service.publishing import timekeeper
+from sardonyx.service.joins.time import timekeeper
 from tests.service.clock import SimulatedClock
 from tests.service.conftest import listening, make, soon, stop_jobs
 from tests.support.feeds import item, rss, serving

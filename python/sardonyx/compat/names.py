@@ -68,7 +68,9 @@ NAMES: dict[str, dict[str, tuple[str, str]]] = {
     "sardonyx.service.areas": _moved("publishing.areas.selection", "Areas select"),
     "sardonyx.service.channels.settings": _moved("service.settings", "ChannelSettings"),
     "sardonyx.service.delivery": {"Delivery": ("service.delivery.dispatcher:Dispatcher", "Service.delivery")},
-    "sardonyx.service.publishing": _moved("service.publishing.publisher", "BusyError Publisher"),
+    "sardonyx.service.joins": _moved("store.service.join_state", "JoinMemory"),
+    "sardonyx.service.notices": _moved("service.notices.notices", "Notices"),
+    "sardonyx.service.publishing": _moved("service.intake.publisher", "BusyError Publisher"),
     "sardonyx.service.tenants.quotas": _moved("service.tenants.throttle", "Throttle ThrottledError"),
     "sardonyx.service.sources": _adapted("sources", run="create_app"),
     "sardonyx.service.summary": {

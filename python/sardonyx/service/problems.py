@@ -25,7 +25,7 @@ from sardonyx.model import DeadLetter
 from sardonyx.service.accounts.account import ForbiddenStreamError
 from sardonyx.service.accounts.channels import ChannelConflictError
 from sardonyx.service.accounts.sources import SourceConflictError, UnknownSourceError
-from sardonyx.service.publishing.publisher import BusyError
+from sardonyx.service.intake.publisher import BusyError
 from sardonyx.service.tenants.throttle import ThrottledError
 from sardonyx.store.db.failures import DATABASE_ERRORS, VALUE_ERRORS, failure_of, is_refused_value
 from sardonyx.store.db.fence import DisplacedError

@@ -16,8 +16,8 @@ from sardonyx.service.accounts import consent, notices
 from sardonyx.service.accounts.account import Account
 from sardonyx.service.clock import Clock
 from sardonyx.service.connectors.apprise.stored import open_stored
+from sardonyx.service.intake.upgrade import adopt_stored
 from sardonyx.service.maintenance import Maintenance
-from sardonyx.service.publishing.upgrade import adopt_stored
 from sardonyx.service.settings import ServiceSettings
 from sardonyx.service.sharing import share_settings
 from sardonyx.service.wiring import Stages

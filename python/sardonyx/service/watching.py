@@ -9,9 +9,9 @@ from collections.abc import Mapping
 from datetime import timedelta
 
 from sardonyx.publishing.clocks import PROFILE_DATE
-from sardonyx.service.publishing.condition_texts import ENDPOINT_GONE, SOURCE_GONE
-from sardonyx.service.publishing.conditions import KINDS, Reporter
-from sardonyx.service.publishing.stage import ROOM_BYTES
+from sardonyx.service.intake.stage import ROOM_BYTES
+from sardonyx.service.notices.condition_texts import ENDPOINT_GONE, SOURCE_GONE
+from sardonyx.service.notices.conditions import KINDS, Reporter
 from sardonyx.service.wiring import Stages
 from sardonyx.store.charsets import MOVE_TO_UTF8, charset_of
 from sardonyx.store.scope import tenant_of

@@ -18,8 +18,8 @@ from sardonyx.service.delivery.dispatcher import Dispatcher
 from sardonyx.service.delivery.facts import FactsReader
 from sardonyx.service.delivery.log import Log
 from sardonyx.service.intake.intake import Intake
+from sardonyx.service.intake.stage import Publishing
 from sardonyx.service.metrics import Metrics
-from sardonyx.service.publishing.stage import Publishing
 from sardonyx.service.settings import STORE_FILE, ServiceSettings
 from sardonyx.service.sources.added import AddedFeeds
 from sardonyx.service.sources.supervisor import Supervisor

@@ -218,7 +218,7 @@ def test_a_store_that_cannot_grow(client: TestClient, service: Service) -> None:
 
 def test_too_much_at_once(client: TestClient, monkeypatch: pytest.MonkeyPatch) -> None:
     """Whoever publishes faster than the disk writes is asked to wait."""
-    monkeypatch.setattr("sardonyx.service.publishing.publisher._WAITING_BYTES", -1)
+    monkeypatch.setattr("sardonyx.service.intake.publisher._WAITING_BYTES", -1)
     busy = put(client, "1", "<a/>")
     assert (busy.status_code, busy.headers["retry-after"]) == (429, "1")
     monkeypatch.undo()

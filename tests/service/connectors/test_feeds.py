@@ -10,7 +10,7 @@ from fastapi.testclient import TestClient
 from sardonyx import Document, Subscription
 from sardonyx.service import create_app
 from sardonyx.service.api.atom import atom as outgoing_feed
-from sardonyx.service.publishing.upgrade import adopt_stored
+from sardonyx.service.intake.upgrade import adopt_stored
 from tests.service.conftest import make
 from tests.support.containers import zipped
 from tests.support.feeds import atom, item, rss, run, stored

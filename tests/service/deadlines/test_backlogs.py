@@ -7,7 +7,7 @@ from datetime import timedelta
 import pytest
 
 from sardonyx import Broker, Document, JoinSettings
-from sardonyx.service.publishing.totals import may_affect
+from sardonyx.service.joins.details.uncertain_totals import may_affect
 from sardonyx.store.details import Outage
 from sardonyx.store.lookup import Lookup
 from tests.service.deadlines.conftest import GRACE, UNSHIPPED, Rig, at, for_both_owners, order, ship
@@ -187,7 +187,7 @@ def test_an_absence_after_downtime_is_uncertain_if_an_earlier_reply_cannot_be_ru
     if limit is None:
         past.subscribe("SELECT <ship><order>{string($b)}</order></ship> FROM depot/ship[order->b] PUBLISH clean", "c")
     else:
-        monkeypatch.setattr(f"sardonyx.service.publishing.overtaking.{limit}", 1)
+        monkeypatch.setattr(f"sardonyx.service.joins.details.overtaking.{limit}", 1)
     past.subscribe(UNSHIPPED if limit else UNSHIPPED.replace("depot/", "clean/"))
     restart(past, end=Rig.stop)
     past.idle(9)

@@ -10,8 +10,8 @@ import sqlalchemy as sa
 
 from sardonyx import Broker, Document, Subscription
 from sardonyx.notification_ids import notification_id
+from sardonyx.service.joins.engines import deadlines
 from sardonyx.service.operations.backup import backup, restore
-from sardonyx.service.publishing import deadlines
 from sardonyx.store import Delivery, Store, notifications
 from tests.service.deadlines.conftest import (
     GRACE,

@@ -10,7 +10,7 @@ import pytest
 from sardonyx import Document, Subscription
 from sardonyx.inputs.messages import Message
 from sardonyx.service.contracts.sources import Batch
-from sardonyx.service.publishing.deadlines import Due
+from sardonyx.service.joins.engines.deadlines import Due
 from sardonyx.store import join_advances, tables
 from sardonyx.store.service.maintenance import retention
 from tests.service.deadlines.conftest import GRACE, UNSHIPPED, Rig, at, for_both_owners, on_both, order, ship

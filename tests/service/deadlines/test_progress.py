@@ -13,7 +13,7 @@ from sardonyx.inputs.messages import Message
 from sardonyx.joins.idle import Idle
 from sardonyx.service.contracts.sources import Batch, Source, SourceError
 from sardonyx.service.delivery import timed
-from sardonyx.service.publishing.frontiers import ClockHistory
+from sardonyx.service.joins.time.frontiers import ClockHistory
 from sardonyx.store import join_advances
 from tests.service.deadlines.conftest import GRACE, SPENT, UNSHIPPED, Rig, at, for_both_owners, order, payment, ship
 from tests.service.deadlines.inputs import (

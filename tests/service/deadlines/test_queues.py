@@ -7,7 +7,7 @@ import pytest
 
 from sardonyx import Broker, Document, Subscription
 from sardonyx.service.accounts import editing
-from sardonyx.service.publishing.join_queues import JoinQueues
+from sardonyx.service.joins.time.queues import JoinQueues
 from sardonyx.store.service.join_state import JoinMemory
 from sardonyx.store.service.maintenance import retention
 from tests.service.conftest import stop_jobs

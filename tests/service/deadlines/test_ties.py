@@ -7,8 +7,8 @@ import pytest
 
 from sardonyx.service.accounts import endpoints
 from sardonyx.service.delivery import timed
-from sardonyx.service.publishing.notices import has_tie
-from sardonyx.service.publishing.outages import Progress
+from sardonyx.service.joins.time.outages import Progress
+from sardonyx.service.notices.notices import has_tie
 from sardonyx.store import Delivery
 from sardonyx.store.details import Outage
 from tests.service.conftest import soon
@@ -97,7 +97,7 @@ def test_an_absence_is_uncertain_while_another_tenants_feed_is_unread(past, tena
 
 
 def test_a_notice_says_that_a_stream_is_too_busy_to_look_for_earlier_replies(past, monkeypatch):
-    monkeypatch.setattr("sardonyx.service.publishing.overtaking._DOCUMENTS", 2)
+    monkeypatch.setattr("sardonyx.service.joins.details.overtaking._DOCUMENTS", 2)
     past.start()
     past.subscribe()
     send(past, ship(1, 0), ship(2, 0))

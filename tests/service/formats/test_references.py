@@ -8,7 +8,7 @@ import pytest
 from fastapi.testclient import TestClient
 
 from sardonyx import Document, Subscription
-from sardonyx.service.publishing.upgrade import adopt_stored
+from sardonyx.service.intake.upgrade import adopt_stored
 from sardonyx.store.notifications import MANY
 from tests.service.formats.conftest import Driver
 from tests.support.formats import FAR, HERE, NEAR, SENDER, SENT, SEVERE, THERE, alert, cancel, edxl, refer

@@ -14,7 +14,7 @@ from sardonyx.errors import SettingsError
 from sardonyx.inputs.messages import MessageReader
 from sardonyx.kafka.records import Received, read_record
 from sardonyx.service.contracts import Batch, Message, Source, SourceSettings
-from sardonyx.service.publishing.publisher import BusyError
+from sardonyx.service.intake.publisher import BusyError
 from sardonyx.service.sources.runner import Runner
 from tests.service.clock import SimulatedClock
 from tests.service.conftest import client_of, make

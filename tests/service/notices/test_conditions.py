@@ -9,7 +9,7 @@ from sardonyx import Document, Subscription
 from sardonyx.inputs.messages import Message
 from sardonyx.service import watching
 from sardonyx.service.contracts.sources import Batch, Source
-from sardonyx.service.publishing.conditions import Conditions
+from sardonyx.service.notices.conditions import Conditions
 from sardonyx.service.sources import health, runner
 from sardonyx.service.sources.record_notices import note_records
 from sardonyx.store import Delivery, Store, tables

@@ -62,7 +62,7 @@ def test_old_documents_are_deleted_faster_than_new_ones_come(tmp_path: Path, mon
 
 def test_a_full_disk_with_room_in_the_store(opened: Open, monkeypatch: pytest.MonkeyPatch) -> None:
     """The file of the store does not become smaller when old documents are deleted; new ones take their place."""
-    monkeypatch.setattr("sardonyx.service.publishing.stage.ROOM_BYTES", 1_000_000)
+    monkeypatch.setattr("sardonyx.service.intake.stage.ROOM_BYTES", 1_000_000)
 
     async def run() -> None:
         clock = SimulatedClock()

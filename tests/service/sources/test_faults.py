@@ -6,7 +6,7 @@ import threading
 import pytest
 
 from sardonyx.service.contracts import Batch, Message, Source, SourceError
-from sardonyx.service.publishing.publisher import BusyError
+from sardonyx.service.intake.publisher import BusyError
 from sardonyx.service.sources import health, runner
 from tests.service.conftest import listening, make, soon
 from tests.service.scripted_sources import Given, Queue, errors, ids, service_with

@@ -11,7 +11,7 @@ import pytest
 from sardonyx.inputs.messages import Message
 from sardonyx.model import DeadLetter
 from sardonyx.service.contracts.sources import Batch, Source, SourceError
-from sardonyx.service.publishing.publisher import BusyError
+from sardonyx.service.intake.publisher import BusyError
 from sardonyx.service.sources import runner
 from tests.service.clock import SimulatedClock
 from tests.service.conftest import listening, make, soon

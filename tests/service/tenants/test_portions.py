@@ -3,7 +3,7 @@
 import pytest
 
 from sardonyx import Broker, Document, _core
-from sardonyx.service.publishing import publisher
+from sardonyx.service.intake import publisher
 from sardonyx.store.matching import BrokerMatcher, Matches
 from sardonyx.store.publishing import Transaction
 

@@ -49,7 +49,7 @@ from sardonyx.service.accounts.registration_warnings import (
     stream_warning,
 )
 from sardonyx.service.accounts.suppression import suppression
-from sardonyx.service.publishing.timekeeper import OpenDeadlines
+from sardonyx.service.joins.time.timekeeper import OpenDeadlines
 from sardonyx.service.settings import StreamSettings
 from sardonyx.service.tenants import admission
 from sardonyx.service.tenants.buffers import Buffer

@@ -21,7 +21,7 @@ from sardonyx.model import Document, Subscription, to_microseconds
 from sardonyx.publishing.clocks import apply_clocks
 from sardonyx.publishing.references import Streams
 from sardonyx.service.accounts.backtesting import SHOWN, Select, alone, holding
-from sardonyx.service.publishing.wording import short
+from sardonyx.service.joins.details.wording import short
 from sardonyx.service.settings import RequestLimits
 from sardonyx.settings import BrokerSettings
 from sardonyx.store.reading import history

@@ -16,8 +16,8 @@ from sardonyx.model import Subscription
 from sardonyx.service.accounts import endpoints
 from sardonyx.service.accounts.account import Account
 from sardonyx.service.accounts.destination import Destination, check_destination
-from sardonyx.service.publishing.condition_texts import feed_titles, heading, name_of, said_of
-from sardonyx.service.publishing.conditions import KINDS
+from sardonyx.service.notices.condition_texts import feed_titles, heading, name_of, said_of
+from sardonyx.service.notices.conditions import KINDS
 from sardonyx.store import Delivery
 from sardonyx.store.db.failures import DATABASE_ERRORS
 from sardonyx.store.records import EndpointState, StoredSubscription

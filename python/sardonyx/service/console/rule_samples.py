@@ -19,7 +19,7 @@ from sardonyx.service.accounts.account import Account
 from sardonyx.service.accounts.backtesting import holding
 from sardonyx.service.accounts.rules import label_of
 from sardonyx.service.accounts.searches import Formats
-from sardonyx.service.publishing.wording import short
+from sardonyx.service.joins.details.wording import short
 from sardonyx.store.records import StoredDocument
 from sardonyx.store.scope import NOTICES, prefix_in
 

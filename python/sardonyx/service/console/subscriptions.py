@@ -24,8 +24,8 @@ from sardonyx.service.console.drawing import drawn
 from sardonyx.service.console.hints import ignored_area, offer_of, why_none
 from sardonyx.service.console.rendering import Pages, place, route_class
 from sardonyx.service.console.summary import streams
-from sardonyx.service.publishing.describing import duration
-from sardonyx.service.publishing.notices import TIE, has_tie
+from sardonyx.service.joins.details.describer import duration
+from sardonyx.service.notices.notices import TIE, has_tie
 from sardonyx.service.service import Service
 from sardonyx.service.tenants.throttle import ThrottledError
 from sardonyx.store.once import DEFAULT_SECONDS

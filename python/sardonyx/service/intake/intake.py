@@ -14,9 +14,9 @@ from sardonyx.model import DeadLetter, Document
 from sardonyx.publishing.intake.decoding import Decoder
 from sardonyx.publishing.intake.policy import MESSAGES, Policy
 from sardonyx.publishing.intake.reader import Brought, Reader, letter_times
-from sardonyx.service.publishing.inputs import Read
-from sardonyx.service.publishing.outages import Input
-from sardonyx.service.publishing.stage import Publishing
+from sardonyx.service.intake.stage import Publishing
+from sardonyx.service.joins.time.input_reports import Read
+from sardonyx.service.joins.time.outages import Input
 from sardonyx.store import sources
 from sardonyx.store.db.failures import retried
 from sardonyx.store.reading.queries import Queries

@@ -11,7 +11,7 @@ from datetime import datetime, timedelta
 from sardonyx.inputs.feeds.links import mask_tokens
 from sardonyx.inputs.feeds.repair import FORBIDDEN_CHARACTERS
 from sardonyx.service.clock import Clock
-from sardonyx.service.publishing.conditions import Reporter
+from sardonyx.service.notices.conditions import Reporter
 
 __all__ = ["Health", "printable"]
 

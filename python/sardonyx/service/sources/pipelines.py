@@ -10,7 +10,7 @@ from datetime import UTC
 from sardonyx.inputs.messages import Message
 from sardonyx.model import to_microseconds
 from sardonyx.service.contracts.sources import Batch, Source, SourceError
-from sardonyx.service.publishing.conditions import Reporter
+from sardonyx.service.notices.conditions import Reporter
 from sardonyx.service.sources.context import Context, Shared
 from sardonyx.service.sources.named_streams import NamedStreams
 from sardonyx.service.sources.record_notices import report_reformatted

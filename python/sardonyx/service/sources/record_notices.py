@@ -7,7 +7,7 @@ from functools import partial
 
 from sardonyx.publishing.intake.decoding import Decoder
 from sardonyx.publishing.intake.seen_records import RecordSource
-from sardonyx.service.publishing.conditions import Reporter
+from sardonyx.service.notices.conditions import Reporter
 from sardonyx.service.sources.context import Context
 from sardonyx.service.sources.health import printable
 

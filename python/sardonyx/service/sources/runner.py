@@ -21,8 +21,8 @@ from sardonyx.publishing.intake.policy import FILES, MESSAGES
 from sardonyx.publishing.intake.seen_records import DeliveredRecords
 from sardonyx.service.contracts.backoff import Backoff
 from sardonyx.service.contracts.sources import Batch, Source, SourceError
-from sardonyx.service.publishing.outages import Input, Progress
-from sardonyx.service.publishing.publisher import BusyError
+from sardonyx.service.intake.publisher import BusyError
+from sardonyx.service.joins.time.outages import Input, Progress
 from sardonyx.service.sources.context import Context, Shared, Tenancy
 from sardonyx.service.sources.extractor import Extractor
 from sardonyx.service.sources.first_poll import FirstPoll

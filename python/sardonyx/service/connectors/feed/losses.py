@@ -10,7 +10,7 @@ from sardonyx.inputs.feeds.links import split_credentials
 from sardonyx.inputs.messages import Message
 from sardonyx.model import DeadLetter
 from sardonyx.publishing.identity import fingerprint
-from sardonyx.service.publishing.conditions import Reporter
+from sardonyx.service.notices.conditions import Reporter
 from sardonyx.service.sources.health import printable
 
 __all__ = ["Losses", "abandoned", "failing_marks"]

@@ -14,8 +14,8 @@ from sardonyx.model import Document, notification_id
 from sardonyx.publishing.conditions import CONDITION_ID
 from sardonyx.publishing.subscriptions import LiveSubscriptions
 from sardonyx.service.clock import Clock
-from sardonyx.service.publishing.condition_texts import feed_titles, name_of, text_of, title_of
-from sardonyx.service.publishing.conditions import KINDS, Conditions, Due
+from sardonyx.service.notices.condition_texts import feed_titles, name_of, text_of, title_of
+from sardonyx.service.notices.conditions import KINDS, Conditions, Due
 from sardonyx.service.tenants.registry import Owner, Tenants
 from sardonyx.store import suspension
 from sardonyx.store.details import Outage

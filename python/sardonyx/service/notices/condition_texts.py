@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 from datetime import datetime
 
-from sardonyx.service.publishing.conditions import KINDS, Due
+from sardonyx.service.notices.conditions import KINDS, Due
 from sardonyx.store import Store, feeds
 from sardonyx.store.scope import prefix_in
 from sardonyx.store.service.conditions import Condition, Key

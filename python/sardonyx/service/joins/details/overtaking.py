@@ -20,7 +20,7 @@ from sardonyx.inputs.encoding import as_bytes
 from sardonyx.model import Document, Notification
 from sardonyx.publishing.references import Streams
 from sardonyx.publishing.tenants.bucket import Bucket
-from sardonyx.service.publishing.wording import Wording
+from sardonyx.service.joins.details.wording import Wording
 from sardonyx.store.details import Outage
 from sardonyx.store.lookup import Found, Lookup
 from sardonyx.store.scope import prefix_in

@@ -9,7 +9,7 @@ from functools import cache
 from sardonyx.joins.engine import JoinEngine, Pause
 from sardonyx.joins.outline import JoinOutline
 from sardonyx.model import from_microseconds, to_microseconds
-from sardonyx.service.publishing.outages import Progress
+from sardonyx.service.joins.time.outages import Progress
 from sardonyx.store.details import Outage
 from sardonyx.store.uptime import Origin
 

@@ -21,14 +21,14 @@ from sardonyx.publishing.delayed import DelayedMatching
 from sardonyx.publishing.intake.columns import as_objects
 from sardonyx.publishing.subscriptions import LiveSubscriptions
 from sardonyx.service.clock import Clock
-from sardonyx.service.publishing.deadlines import Deadlines
-from sardonyx.service.publishing.inputs import Read
-from sardonyx.service.publishing.notices import Notices
-from sardonyx.service.publishing.outages import Progress
-from sardonyx.service.publishing.pacing import Pacing
-from sardonyx.service.publishing.publisher import OnCommit, Publisher
-from sardonyx.service.publishing.tenant_joins import TenantJoins
-from sardonyx.service.publishing.timekeeper import Timekeeper
+from sardonyx.service.intake.publisher import OnCommit, Publisher
+from sardonyx.service.joins.engines.deadlines import Deadlines
+from sardonyx.service.joins.engines.tenant_joins import TenantJoins
+from sardonyx.service.joins.time.input_reports import Read
+from sardonyx.service.joins.time.outages import Progress
+from sardonyx.service.joins.time.pacing import Pacing
+from sardonyx.service.joins.time.timekeeper import Timekeeper
+from sardonyx.service.notices.notices import Notices
 from sardonyx.service.settings import ServiceSettings
 from sardonyx.service.tenants.registry import Tenants
 from sardonyx.store import Store

@@ -12,13 +12,13 @@ from sardonyx.joins.idle import Idle, Uptime
 from sardonyx.joins.progress import InputProgress
 from sardonyx.model import from_microseconds, to_microseconds
 from sardonyx.service.clock import Clock
-from sardonyx.service.publishing.bypassed import Bypassed
-from sardonyx.service.publishing.deadlines import Deadlines, Due
-from sardonyx.service.publishing.frontiers import ClockHistory, Frontiers
-from sardonyx.service.publishing.inputs import Arrivals, InputReports
-from sardonyx.service.publishing.join_queues import JoinQueues
-from sardonyx.service.publishing.outages import Input, Outages, Progress, seen_by
-from sardonyx.service.publishing.pauses import Pauses
+from sardonyx.service.joins.engines.deadlines import Deadlines, Due
+from sardonyx.service.joins.time.bypassed import Bypassed
+from sardonyx.service.joins.time.frontiers import ClockHistory, Frontiers
+from sardonyx.service.joins.time.input_reports import Arrivals, InputReports
+from sardonyx.service.joins.time.outages import Input, Outages, Progress, seen_by
+from sardonyx.service.joins.time.pauses import Pauses
+from sardonyx.service.joins.time.queues import JoinQueues
 from sardonyx.settings import JoinSettings, microseconds
 from sardonyx.store import Store, uptime
 from sardonyx.store.details import Outage

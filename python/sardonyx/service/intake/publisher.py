@@ -28,15 +28,15 @@ from sardonyx.publishing.subscriptions import LiveSubscriptions
 from sardonyx.publishing.tenants.budgets import FairMatcher
 from sardonyx.publishing.transactions import UNWRITTEN_SIZE, Transactions
 from sardonyx.service.clock import Clock
-from sardonyx.service.publishing.bypassed import Unselected
-from sardonyx.service.publishing.deadlines import Deadlines, Due
-from sardonyx.service.publishing.describing import Describer
-from sardonyx.service.publishing.inputs import Arrivals, Read
-from sardonyx.service.publishing.join_group import JoinGroup
-from sardonyx.service.publishing.overtaking import Overtaking
-from sardonyx.service.publishing.pacing import Pacing
-from sardonyx.service.publishing.tenant_joins import Routes, TenantJoins
-from sardonyx.service.publishing.timekeeper import Timekeeper
+from sardonyx.service.joins.details.describer import Describer
+from sardonyx.service.joins.details.overtaking import Overtaking
+from sardonyx.service.joins.engines.deadlines import Deadlines, Due
+from sardonyx.service.joins.engines.tenant_joins import Routes, TenantJoins
+from sardonyx.service.joins.time.bypassed import Unselected
+from sardonyx.service.joins.time.input_reports import Arrivals, Read
+from sardonyx.service.joins.time.pacing import Pacing
+from sardonyx.service.joins.time.timekeeper import Timekeeper
+from sardonyx.service.joins.transaction import JoinGroup
 from sardonyx.service.tenants.registry import Tenants
 from sardonyx.store import join_advances, uptime
 from sardonyx.store.columns import concatenated, last_number

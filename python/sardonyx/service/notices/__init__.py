@@ -1,4 +1,4 @@
-"""From documents to notifications in the log: group commit, matching, recipients and joins."""
+"""Notices, which tell the operator and tenants of faults."""
 
 import typing
 

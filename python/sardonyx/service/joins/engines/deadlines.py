@@ -17,7 +17,7 @@ from sardonyx.joins.progress import InputProgress
 from sardonyx.joins.reception import is_too_far_ahead
 from sardonyx.joins.undated import is_undated
 from sardonyx.model import Document, to_microseconds
-from sardonyx.service.publishing.tenant_joins import TenantJoins
+from sardonyx.service.joins.engines.tenant_joins import TenantJoins
 from sardonyx.settings import BrokerSettings, microseconds
 from sardonyx.store.join_advances import Advance
 from sardonyx.store.matching import Matches

@@ -6,11 +6,11 @@ from collections.abc import Collection, Iterable, Sequence
 
 from sardonyx.joins.progress import InputProgress
 from sardonyx.model import Document
-from sardonyx.service.publishing.deadlines import Deadlines
-from sardonyx.service.publishing.inputs import Arrivals
-from sardonyx.service.publishing.pacing import Pacing
-from sardonyx.service.publishing.tenant_joins import Routes
-from sardonyx.service.publishing.timekeeper import Timekeeper
+from sardonyx.service.joins.engines.deadlines import Deadlines
+from sardonyx.service.joins.engines.tenant_joins import Routes
+from sardonyx.service.joins.time.input_reports import Arrivals
+from sardonyx.service.joins.time.pacing import Pacing
+from sardonyx.service.joins.time.timekeeper import Timekeeper
 from sardonyx.store.documents import key
 from sardonyx.store.join_advances import Advance
 from sardonyx.store.matching import Matches

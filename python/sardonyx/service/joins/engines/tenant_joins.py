@@ -21,7 +21,7 @@ from sardonyx.joins.reception import Reception
 from sardonyx.model import DeadLetter, Document
 from sardonyx.publishing.quotas import within
 from sardonyx.service.clock import Clock
-from sardonyx.service.publishing.tenant_engine import TenantEngine
+from sardonyx.service.joins.engines.tenant_engine import TenantEngine
 from sardonyx.service.tenants.admission import Extent
 from sardonyx.service.tenants.registry import Tenants
 from sardonyx.store import Store

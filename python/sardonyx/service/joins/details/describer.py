@@ -17,13 +17,13 @@ from sardonyx.joins.outline import JoinOutline
 from sardonyx.model import DeadLetter, Notification
 from sardonyx.publishing.recipients import Recipients
 from sardonyx.service.clock import Clock
-from sardonyx.service.publishing.deadlines import Deadlines
-from sardonyx.service.publishing.outages import Progress, seen_by, unread_by_stream
-from sardonyx.service.publishing.overtaking import Overtaking, downtime_before, overtaken
-from sardonyx.service.publishing.pauses import Window
-from sardonyx.service.publishing.timekeeper import Timekeeper
-from sardonyx.service.publishing.totals import may_affect, may_rest_on_a_lack
-from sardonyx.service.publishing.wording import Key, Wording
+from sardonyx.service.joins.details.overtaking import Overtaking, downtime_before, overtaken
+from sardonyx.service.joins.details.uncertain_totals import may_affect, may_rest_on_a_lack
+from sardonyx.service.joins.details.wording import Key, Wording
+from sardonyx.service.joins.engines.deadlines import Deadlines
+from sardonyx.service.joins.time.outages import Progress, seen_by, unread_by_stream
+from sardonyx.service.joins.time.pauses import Window
+from sardonyx.service.joins.time.timekeeper import Timekeeper
 from sardonyx.settings import JoinSettings
 from sardonyx.store.details import Details, Outage
 from sardonyx.store.lookup import UNTIMED, Lookup, Missed

@@ -18,10 +18,10 @@ from sardonyx.joins.extraction import stated_times
 from sardonyx.joins.progress import InputProgress
 from sardonyx.model import Document, to_microseconds
 from sardonyx.publishing.identity import backlog_of
-from sardonyx.service.publishing.conditions import Conditions
-from sardonyx.service.publishing.deadlines import Deadlines
-from sardonyx.service.publishing.inputs import Arrivals
-from sardonyx.service.publishing.timekeeper import Timekeeper
+from sardonyx.service.joins.engines.deadlines import Deadlines
+from sardonyx.service.joins.time.input_reports import Arrivals
+from sardonyx.service.joins.time.timekeeper import Timekeeper
+from sardonyx.service.notices.conditions import Conditions
 from sardonyx.service.settings import ServiceSettings
 from sardonyx.store import Store
 from sardonyx.store.reading import history

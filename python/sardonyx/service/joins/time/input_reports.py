@@ -17,7 +17,7 @@ from sardonyx.inputs.columns import DocumentColumns, streams_of
 from sardonyx.joins.engine import JoinEngine, StreamSet
 from sardonyx.joins.progress import Backlog, Holds, InputProgress
 from sardonyx.model import Document, to_microseconds
-from sardonyx.service.publishing.outages import Input, Progress
+from sardonyx.service.joins.time.outages import Input, Progress
 from sardonyx.settings import JoinSettings, microseconds
 
 __all__ = ["Arrivals", "InputReports", "Read", "TimeAt"]

@@ -1,0 +1,8 @@
+"""Joins in the service: their engines, their time, and the details of their notifications."""
+
+import typing
+
+from sardonyx.compat.names import old_names
+
+if not typing.TYPE_CHECKING:  # type checkers would accept any name
+    __getattr__ = old_names(__name__)

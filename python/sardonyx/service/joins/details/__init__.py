@@ -1,0 +1,1 @@
+"""The titles, texts and uncertainty marks of the notifications of joins."""

@@ -1,0 +1,1 @@
+"""Tenants' join engines, and the deadlines of all engines."""
