@@ -10,6 +10,8 @@ pub(super) fn group_tuples<'a>(
     tuples: Vec<KeyedTuple<'a, VariableValues<'a>>>,
     meter: &mut Meter,
 ) -> Outcome<Vec<KeyedTuple<'a, VariableValues<'a>>>> {
+    // An integer or decimal is rounded to single precision when compared with an `xs:float`, so equal keys may differ
+    // as doubles. If any key is a float, all numbers are therefore hashed as floats rather than as doubles.
     let has_floats = tuples.iter().flat_map(|tuple| &tuple.keys).any(|key| matches!(key, Some(Atomic::Float(_))));
     let mut groups: Vec<KeyedTuple<'a, VariableValues<'a>>> = Vec::new();
     // The hash of each group's keys, and the group's index in `groups`.

@@ -24,6 +24,10 @@ const LEVELS_PER_COST_UNIT: u64 = 8;
 
 impl<'a> Execution<'a> {
     /// Computes a stream and its ancestors, unless they are cached.
+    ///
+    /// A stream with `AccessMethod::Navigation` is charged to the current plan's allowance. Any other stream may cost
+    /// up to `shared_limit`, which the transformer sets to half of the document's remaining budget. That cost is added
+    /// to `settled_cost`, which counts against the budget but not against the allowance.
     pub(super) fn compute_stream(&mut self, id: StreamId) -> Outcome<()> {
         let stream = self.operators.stream(id);
         // Streams that start at the document are shared under every strategy.
@@ -80,6 +84,8 @@ impl<'a> Execution<'a> {
             return Ok(());
         }
         let value = self.evaluator.value(&stream.program, from);
+        // The query may never visit `from`, so this error may be spurious. If the plan fails with a dynamic error, the
+        // flag makes `Self::text` run the whole query in the evaluator.
         self.has_imprecise_error |= value.is_err();
         for item in value? {
             if let Item::Node(node) = item {
@@ -300,6 +306,8 @@ impl<'a> Execution<'a> {
                 EdgeKind::Element => NodeKind::Element,
                 EdgeKind::Attribute => NodeKind::Attribute,
                 EdgeKind::Text => NodeKind::Text,
+                // A gap (`//`) skips any element. `Computed` is a value that the filter index computes at a node, and
+                // never occurs in the path of a stream.
                 EdgeKind::Gap | EdgeKind::Computed => return entry.kind == NodeKind::Element,
             };
             entry.kind == kind && edge.symbol().is_none_or(|symbol| self.evaluator.symbols().passes(entry.name, symbol))

@@ -116,6 +116,8 @@ impl<'e> Translator<'e, '_> {
         match expr {
             Expr::Root => start(PathOrigin::Document),
             Expr::Context if self.scope == Scope::Predicate => start(PathOrigin::Context),
+            // In the test of `a[some $x in b satisfies $x = .]`, the filter's context node is `$x`, so the query's `.`,
+            // which is `a`, cannot be expressed.
             Expr::Context if matches!(self.scope, Scope::VariableInPredicate(_)) => None,
             Expr::Context => start(PathOrigin::Document),
             Expr::Variable(slot) => match self.lets.get(slot).copied() {
@@ -203,7 +205,8 @@ impl<'e> Translator<'e, '_> {
 
     /// Adds a condition and its errors to the last step. `scope` says how the condition refers to the step's nodes.
     fn restrict_path(&mut self, filter_path: &mut FilterPath, scope: Scope, condition: &'e Expr) {
-        // These expressions may return a number, which a predicate treats as a position.
+        // A predicate treats a number as a position. These two expressions may return one, but `translate_condition`
+        // could translate them as booleans. It already gives up on arithmetic and numeric calls in a predicate.
         let is_position = scope == Scope::Predicate && matches!(condition, Expr::Variable(_) | Expr::If(..));
         let (approximation, error_filters) = self.in_scope(scope, |this| {
             if is_position { Approximation::UNKNOWN } else { this.translate_condition(condition) }
@@ -216,6 +219,8 @@ impl<'e> Translator<'e, '_> {
         step.predicates.extend(approximation.filter);
         if !approximation.covers_errors && !is_infallible(condition) {
             filter_path.last_step().error_filters.push(NONE);
+            // This error filter matches every node of the step. When the count rises, `require_condition` tries to
+            // lower the whole condition, for a more selective filter.
             self.coarse_error_count += 1;
         }
         filter_path.is_exact &= approximation.is_exact;
@@ -276,6 +281,7 @@ impl<'e> Translator<'e, '_> {
             self.record_cardinality_error(nodes);
             return true;
         }
+        // Both calls record the key's errors in `self.error_filters`. No filter needs the key's value.
         self.translate_number(key).is_some() || self.lower_key(key).is_some()
     }
 

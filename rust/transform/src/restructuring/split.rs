@@ -58,7 +58,9 @@ pub struct Variant {
     pub steps: Vec<RestructuringStep>,
     /// The projection lines that the remainder query needs once all steps have run.
     pub needs: Vec<String>,
-    /// Valid only in this process, since placeholders have a random namespace.
+    /// The query text and its namespace bindings. The hole of a constructing step is filled with a *placeholder*, an
+    /// element that serialisation replaces with the step's value. Placeholders have a random namespace, so the text is
+    /// valid only in this process.
     pub remainder: Written,
 }
 
@@ -71,8 +73,9 @@ pub fn split(module: &Module, limits: QueryLimits) -> Option<Split> {
     (atomic.is_some() || !constructing.is_empty()).then_some(Split { atomic, constructing })
 }
 
-/// Whether a FLWOR expression contains a reshaping constructor. Steps occur only inside FLWOR expressions, so this
-/// cheap test spares most queries the constructing variants.
+/// Whether a FLWOR expression contains a *reshaping* constructor, whose output may be smaller than a projection of its
+/// input (see [`reshapes`]). Steps occur only inside FLWOR expressions, so this cheap test spares most queries the
+/// constructing variants.
 fn has_inner_reshaping(expr: &Expr) -> bool {
     let test = if matches!(expr, Expr::Flwor(_)) { has_reshaping } else { has_inner_reshaping };
     expr.operands_ref().into_iter().any(|(operand, _)| test(operand))
@@ -110,6 +113,7 @@ fn build_variant(module: &Module, limits: QueryLimits, level: ConstructorLevel) 
         body
     };
     let lines = |fill: &dyn Fn(usize) -> Option<Expr>| {
+        // `needs` ignores `second_document`, the URI in the query's `doc()` calls, so `None` avoids a clone.
         needs(&Module { body: clear_unused_lets(fill_holes(fill)), second_document: None, ..*module })
     };
     let remainder_lines = lines(&|_| None)?;
@@ -142,6 +146,7 @@ fn build_variant(module: &Module, limits: QueryLimits, level: ConstructorLevel) 
         let decoder = if extracted_step.constructs { content_decoder } else { atomic_decoder };
         Some(Expr::If(Box::new(attribute.clone()), Box::new(decoder(&attribute)), Box::new(original)))
     });
+    // This fails unless the text parses back to the same expression. For example, the decoders may exceed `limits`.
     let remainder = Written::of(&remainder, limits)?;
     steps.iter().any(|step| step.constructs == level.is_some()).then_some(Variant {
         steps,

@@ -40,14 +40,19 @@ impl Fingerprint {
         Fingerprint { group: hash_shape(query), variant: FixedState::default().hash_one(query) }
     }
 
-    /// For a derived filter that belongs to an unselective `group` of the index.
+    /// For a derived filter that the index evaluates row by row. Filters that differ only in constants share a
+    /// signature, and a *row* is one list of `constants` for it. `group` is a hash shared by the rows that the index's
+    /// look-ups cannot tell apart.
     pub(super) fn of_row(group: u64, constants: &[ConstantRef<'_>]) -> Fingerprint {
         let variant = hash_with(|hasher| constants.iter().for_each(|constant| write_constant(*constant, hasher)));
         Fingerprint { group, variant }
     }
 
-    /// For a query with derived filters. Queries with equal filters form a group. A fallible skeleton that contains
-    /// numbers is checked on every document, so those queries are grouped by shape instead.
+    /// For a query with derived filters. Queries with equal filters form a group.
+    ///
+    /// Each distinct fallible skeleton is checked on every document, whatever the filters say. Queries whose fallible
+    /// skeletons contain numbers are therefore grouped by shape, with a variant for each skeleton. The test for numbers
+    /// is only a heuristic for skeletons that vary between subscriptions: the others are checked too.
     pub(super) fn of_filtered_query(query: &Expr, filters: &[DerivedFilter], symbols: &Symbols) -> Fingerprint {
         match is_selecting(query).then(|| fallible_skeleton(query)).flatten().filter(has_numbers) {
             Some(skeleton) => {
