@@ -13,10 +13,10 @@ from tests.support.kafka_admin import Administrator, until
 
 
 class Transactions:
-    """Transactions on partition 0 of a topic. Each method returns once readers can see its effect."""
+    """Transactions on one partition of a topic. Each method returns once readers can see its effect."""
 
-    def __init__(self, admin: Administrator, topic: str) -> None:
-        self._cluster, self._topic = admin.cluster, topic
+    def __init__(self, admin: Administrator, topic: str, partition: int = 0) -> None:
+        self._cluster, self._topic, self._partition = admin.cluster, topic, partition
         self._open: deque[Producer] = deque()
 
     def begin(self, payload: str = "<audit/>", **record: Any) -> None:
@@ -24,13 +24,13 @@ class Transactions:
         producer = Producer({**self._cluster, "transactional.id": uuid.uuid4().hex, "transaction.timeout.ms": 900_000})
         producer.init_transactions(120)
         producer.begin_transaction()
-        producer.produce(self._topic, payload, partition=0, **record)
+        producer.produce(self._topic, payload, partition=self._partition, **record)
         assert producer.flush(60) == 0
         self._open.append(producer)
 
     def end(self, *, commits: bool = True) -> None:
         """End the oldest open transaction."""
-        producer, place = self._open.popleft(), TopicPartition(self._topic, 0)
+        producer, place = self._open.popleft(), TopicPartition(self._topic, self._partition)
         with closing(Consumer({**self._cluster, "group.id": "test"})) as consumer:
             _, stable = consumer.get_watermark_offsets(place, 60)
             (producer.commit_transaction if commits else producer.abort_transaction)(60)

@@ -22,7 +22,7 @@ def spark(request: pytest.FixtureRequest) -> Iterator[Any]:
     with pytest.MonkeyPatch.context() as patch:
         if any("spark_with_kafka" in getattr(item, "fixturenames", ()) for item in request.session.items):
             # With `spark.jars.packages`, Ivy would run at each start, and Python workers would get the jars too.
-            patch.setenv("SPARK_DIST_CLASSPATH", _kafka_connector())
+            patch.setenv("SPARK_DIST_CLASSPATH", kafka_connector())
         session = local_session(cores=2)
     yield session
     session.stop()
@@ -39,7 +39,7 @@ def spark_with_kafka(spark: Any) -> Iterator[Any]:
         yield spark
 
 
-def _kafka_connector() -> str:
+def kafka_connector() -> str:
     """The class path of Spark's Kafka connector, which is downloaded on first use."""
     from sardonyx.spark.sites.runner import CONNECTOR
     from tests.support.maven import jars

@@ -1,5 +1,6 @@
 """What every runner promises about time. Each check yields the violations that it finds."""
 
+import math
 import re
 from collections import Counter
 from dataclasses import replace
@@ -22,7 +23,7 @@ class Violation(NamedTuple):
 def violations(scenario, runner):
     """Play a scenario, and check all properties."""
     run = _Run(runner.adapted(scenario), runner)
-    checks = (_equals_the_sorted_whole, _is_independent, _admits_uncertainty, _drains)
+    checks = (_equals_the_sorted_whole, _is_independent, _admits_uncertainty, _only_postpones, _drains)
     return [violation for check in checks for violation in check(run)]
 
 
@@ -114,6 +115,17 @@ def _admits_uncertainty(run):
 
 def _crossing(answer):
     return answer.query, answer.kind, answer.due, *re.findall("<key .*?</key>", answer.result or "")
+
+
+def _only_postpones(run):
+    """Extra time may postpone an absence or admit a further reply, but gives no false, repeated or early absence."""
+    world = run.scenario.world
+    if not (names := {query.id for query in world.queries if _gets_extra_time(query, run.scenario)}):
+        return
+    due_times = {run.shown(answer)._replace(due=None): answer.due for answer in run.oracle.answers()}
+    for _, answer in run.outcome.answers(world):
+        if answer.query in names and answer.due < due_times.pop(answer._replace(due=None), math.inf):
+            yield Violation("false notification", str(answer))
 
 
 def _drains(run):

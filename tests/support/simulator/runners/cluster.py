@@ -1,6 +1,7 @@
 """A Kafka and a Spark session, which several scenarios share."""
 
 import multiprocessing
+import os
 import tempfile
 from concurrent.futures import ProcessPoolExecutor, ThreadPoolExecutor
 from contextlib import contextmanager
@@ -9,6 +10,7 @@ from pathlib import Path
 from tests.spark.spark_support import configured
 from tests.support.kafka_admin import Administrator
 from tests.support.servers import kafka
+from tests.support.spark_session import kafka_connector
 
 _STATE_STORE = "spark.sql.streaming.stateStore"
 _SETTINGS = {
@@ -49,6 +51,6 @@ def _kafka():
 
 def _start_spark():
     from sardonyx.spark import local_session
-    from sardonyx.spark.sites.runner import CONNECTOR
 
-    local_session(driver_memory="1g", settings=CONNECTOR | _SETTINGS)
+    os.environ["SPARK_DIST_CLASSPATH"] = kafka_connector()
+    local_session(driver_memory="1g", settings=_SETTINGS)

@@ -1,12 +1,18 @@
 """A service in this process, with the tenants and subscriptions of a world."""
 
+import asyncio
+
 from sardonyx.service import Service, ServiceSettings
 from sardonyx.service.accounts import tenants
+from sardonyx.service.clock import Clock
 from sardonyx.store.scope import Tenant
 from tests.support.simulator.model import ARRIVAL_STREAMS, CLOCK_SKEW, GRACE, TENANTS
 from tests.support.simulator.outcome import Notified, Outcome
+from tests.support.simulator.runners import records
 
 _ALL = 1_000_000
+_LAST_RUNS, _SECONDS_BETWEEN_RUNS = 12, 15
+"""The last deadlines wait for the real clock, so more frequent runs of Spark would only cost CPU time."""
 
 
 class Host:
@@ -58,6 +64,37 @@ class Host:
             ]
             found.dead_letters += [(each.kind, each.document_id) for each in account.dead_letters(limit=_ALL)]
         return found
+
+
+class RealTimeHost(Host):
+    """A service on the real clock, which gets the events of `records.appended`."""
+
+    def __init__(self, scenario, folder):
+        super().__init__(scenario.world, folder, Clock())
+        self._scenario = scenario
+        self.broker["joins"]["hold_timeout"] = "1 h"  # on a loaded machine, a few runs of Spark outlast the default
+
+    async def finish(self, run_spark):
+        """Wait until all events are read and all deadlines have fired. Each call of `run_spark` lets time pass."""
+        for _ in range(_LAST_RUNS):
+            for _ in range(_SECONDS_BETWEEN_RUNS):
+                await asyncio.sleep(1)
+                if self._is_complete():
+                    await self.service.fire_deadlines()  # waits for the commit of the last ones
+                    return
+            await run_spark()
+
+    def _is_complete(self):
+        service = self.service
+        if self._has_work():
+            return False
+        notified = [(stored.subscription_id, stored.document_id) for stored in service.notifications(limit=_ALL)]
+        letters = [(letter.kind, letter.document_id) for letter in service.dead_letters(limit=_ALL)]
+        return records.is_complete(self._scenario, notified, letters) and not self._has_work()
+
+    def _has_work(self):
+        """A tenant's documents may still wait in the store when the operator's sentinel has fired."""
+        return self.service.stages.publishing.timekeeper.queues.owners() or self.service.deadlines().open
 
 
 def _notified(stored):

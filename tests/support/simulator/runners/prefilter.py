@@ -5,18 +5,16 @@ import tempfile
 import uuid
 from pathlib import Path
 
-from sardonyx.service.clock import Clock
 from tests.support.simulator.disturbances import Outage
 from tests.support.simulator.model import GRACE
 from tests.support.simulator.runners import records
-from tests.support.simulator.runners.hosting import Host
+from tests.support.simulator.runners.hosting import RealTimeHost
 from tests.support.simulator.runners.protocol import Runner
 from tests.support.simulator.runners.spark import run_pipeline
 from tests.support.simulator.runners.topics import Topics
 
 _STOPPED_SECONDS = GRACE + 15
 """So long an outage stops the prefilter: long enough for the shorter windows to end."""
-_LAST_RUNS = 12
 
 
 class PrefilterRunner(Runner):
@@ -36,9 +34,9 @@ class PrefilterRunner(Runner):
 class _Run:
     def __init__(self, cluster, scenario, folder):
         self._cluster, self._scenario, self._folder = cluster, scenario, folder
-        self._host, self._topics = Host(scenario.world, folder, Clock()), Topics(cluster, scenario)
+        self._host, self._topics = RealTimeHost(scenario, folder), Topics(cluster, scenario)
         self._wanted = uuid.uuid4().hex
-        cluster.admin.create(self._wanted, config=records.TOPIC_CONFIG)
+        cluster.admin.create(self._wanted)
 
     async def play(self):
         streams = {"shop": {"sources": [{"kafka": "main", "topic": self._wanted, "group": self._wanted}]}}
@@ -67,17 +65,8 @@ class _Run:
             await self._catch_up(source)
             await asyncio.sleep(_STOPPED_SECONDS)
             self._topics.log.end_transactions()
-        for _ in range(_LAST_RUNS):
-            await self._catch_up(source)
-            await asyncio.sleep(3)
-            if self._is_complete():
-                return
-
-    def _is_complete(self):
-        service = self._host.service
-        notified = [(each.subscription_id, each.document_id) for each in service.notifications(limit=10**6)]
-        letters = self._host.outcome().dead_letters
-        return records.is_complete(self._scenario, notified, letters) and not service.deadlines().open
+        await self._catch_up(source)
+        await self._host.finish(lambda: self._catch_up(source))
 
     async def _catch_up(self, source):
         settings = {

@@ -2,6 +2,7 @@
 
 import asyncio
 import re
+from contextlib import closing
 from dataclasses import replace
 
 import yaml
@@ -66,4 +67,6 @@ def _run_job(folder, options, names_columns):
         columns = {"payload": "xml", "document_id": "id"}
     publish = publish_each_batch(folder / "service.yaml", "job", **columns)
     writer = documents.writeStream.foreachBatch(publish).option("checkpointLocation", str(folder / "state"))
-    publish.follow(writer.trigger(availableNow=True).start())
+    # The JVM keeps the function alive, so the connections of all runs would add up to PostgreSQL's limit.
+    with closing(publish._driver):
+        publish.follow(writer.trigger(availableNow=True).start())

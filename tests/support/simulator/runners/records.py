@@ -1,20 +1,16 @@
 """A scenario as records of Kafka, for runners that choose their own batches."""
 
-import uuid
 from dataclasses import replace
 
-from confluent_kafka import IsolationLevel, Producer, TopicPartition
-from confluent_kafka.admin import AdminClient, OffsetSpec
+from confluent_kafka import Producer
 
-from tests.support.kafka_admin import until
+from tests.support.kafka_transactions import Transactions
 from tests.support.simulator import delivery
 from tests.support.simulator.disturbances import Backlog, Batching, Edit, OpenTransaction, Restart
 from tests.support.simulator.model import CLOCK_SKEW, HORIZON, Event, Query, moment
 
 _BURST = 60
 _BATCHES = 4
-TOPIC_CONFIG = {"retention.ms": "-1"}
-"""The records have their event times as timestamps, which are older than the default retention."""
 
 SENTINELS = (
     Query("sentinel-read", "<read>{/end}</read>", "xquery"),
@@ -72,10 +68,9 @@ def batch_size(scenario, events):
 class Log:
     """Appends the events of a scenario to Kafka, between the records of its open transactions."""
 
-    def __init__(self, servers, scenario, place, dates_records=True):
-        """`place` gives the topic and the partition of an input. With `dates_records`, topics need `TOPIC_CONFIG`."""
-        self._client = {"bootstrap.servers": servers, "linger.ms": 50}
-        self._place, self._dates_records = place, dates_records
+    def __init__(self, admin, scenario, place, dates_records=True):
+        """`place` gives the topic and the partition of an input. `dates_records` makes event times Kafka's times."""
+        self._admin, self._place, self._dates_records = admin, place, dates_records
         self._planned = {transaction.input: transaction for transaction in scenario.all(OpenTransaction)}
         self._open = []
 
@@ -84,51 +79,38 @@ class Log:
         return bool(self._open)
 
     def append(self, events):
-        producer = Producer(self._client)
+        producer = Producer(self._admin.cluster | {"linger.ms": 50})
         for event in events:
             if event.input in self._planned and event.written >= self._planned[event.input].second:
                 assert producer.flush(60) == 0
                 self._begin(self._planned.pop(event.input), event)
-            self._produce(producer, event)
+            topic, partition = self._place(event.input)
+            producer.produce(topic, event.xml, partition=partition, **self._record_fields(event))
         assert producer.flush(60) == 0
 
     def end_transactions(self):
         """Commit or abort, and wait until the hidden records can be read."""
         while self._open:
             transaction, producer = self._open.pop()
-            (producer.abort_transaction if transaction.is_aborted else producer.commit_transaction)(60)
-            self._await_stable_end(TopicPartition(*self._place(transaction.input)))
-
-    def _await_stable_end(self, partition):
-        admin = AdminClient({"bootstrap.servers": self._client["bootstrap.servers"]})
-
-        def end(isolation):
-            (future,) = admin.list_offsets({partition: OffsetSpec.latest()}, isolation_level=isolation).values()
-            return future.result(60).offset
-
-        written = end(IsolationLevel.READ_UNCOMMITTED)
-        until(lambda: end(IsolationLevel.READ_COMMITTED) >= written, "the transaction has ended")
+            producer.end(commits=not transaction.is_aborted)
 
     def _begin(self, transaction, next_event):
         """A record that will be aborted copies an event, so that reading it changes the answers."""
-        producer = Producer(self._client | {"transactional.id": uuid.uuid4().hex, "transaction.timeout.ms": 900_000})
-        producer.init_transactions(120)
-        producer.begin_transaction()
+        producer = Transactions(self._admin, *self._place(transaction.input))
         xml = next_event.xml if transaction.is_aborted else "<audit/>"
-        self._produce(producer, replace(next_event, id=f"transaction-{transaction.input}", xml=xml))
-        assert producer.flush(60) == 0
+        producer.begin(xml, **self._record_fields(replace(next_event, id=f"transaction-{transaction.input}")))
         self._open.append((transaction, producer))
 
-    def _produce(self, producer, event):
-        (topic, partition), time = self._place(event.input), moment(event.second)
+    def _record_fields(self, event):
+        time = moment(event.second)
         headers = {"stream": event.stream, "document-id": event.id, "timestamp": time.isoformat()}
         dated = {"timestamp": int(time.timestamp() * 1000)} if self._dates_records else {}
-        producer.produce(topic, event.xml, event.id, partition, headers=headers, **dated)
+        return {"key": event.id, "headers": headers} | dated
 
 
 def is_complete(scenario, notified, dead_letters):
-    """Whether the sentinels are among some pairs of a subscription and a document. A late one opens no deadline."""
+    """Whether the sentinels are among some pairs of a subscription and a document. A refused one opens no deadline."""
     read, fired = SENTINELS
     closing = scenario.world.closing_events(scenario.world.end + HORIZON)
-    has_fired = (fired.id, "last") in notified or ("late_document", "last") in dead_letters
+    has_fired = (fired.id, "last") in notified or any(document == "last" for _, document in dead_letters)
     return has_fired and all((read.id, each.id) in notified for each in closing)

@@ -2,15 +2,13 @@
 
 import asyncio
 import tempfile
-import time
 import uuid
 from pathlib import Path
 
-from sardonyx.service.clock import Clock
 from tests.support.simulator.disturbances import Outage
 from tests.support.simulator.model import GRACE
 from tests.support.simulator.runners import records
-from tests.support.simulator.runners.hosting import Host
+from tests.support.simulator.runners.hosting import RealTimeHost
 from tests.support.simulator.runners.protocol import Runner
 
 _STOPPED_SECONDS = GRACE + 15
@@ -42,10 +40,10 @@ class Replay:
 
     def __init__(self, cluster, scenario, folder, **settings):
         self.cluster, self.scenario, self.folder, self.topic = cluster, scenario, folder, uuid.uuid4().hex
-        self.host, self._reading = Host(scenario.world, folder, Clock()), None
+        self.host, self._reading = RealTimeHost(scenario, folder), None
         names = [source.name for source in scenario.world.inputs]
-        cluster.admin.create(self.topic, partitions=len(names), config=records.TOPIC_CONFIG)
-        self._log = records.Log(cluster.servers, scenario, lambda name: (self.topic, names.index(name)))
+        cluster.admin.create(self.topic, partitions=len(names))
+        self._log = records.Log(cluster.admin, scenario, lambda name: (self.topic, names.index(name)))
         streams = {"shop": {"sources": [self.source()]}}
         self.settings = settings | {"streams": streams, "kafka": {"main": cluster.admin.cluster}}
 
@@ -70,10 +68,8 @@ class Replay:
                 await self.run_batch()
                 await asyncio.sleep(3)
                 self._log.end_transactions()
-            deadline, pause = time.monotonic() + _PATIENCE_SECONDS, 2
-            while not self._is_complete() and time.monotonic() < deadline:
                 await self.run_batch()
-                await asyncio.sleep(pause := min(pause + 1, GRACE))
+            await self.host.finish(self.run_batch)
             return self.host.outcome()
         finally:
             await self._stop()
@@ -110,9 +106,3 @@ class Replay:
         self._log.append(events)
         await self._read()
         await asyncio.sleep(1)  # so that a restart finds joined documents to replay
-
-    def _is_complete(self):
-        service = self.host.service
-        notified = [(stored.subscription_id, stored.document_id) for stored in service.notifications(limit=10**6)]
-        letters = self.host.outcome().dead_letters
-        return records.is_complete(self.scenario, notified, letters) and not service.deadlines().open

@@ -61,7 +61,7 @@ class SiteRunner(Runner):
             return records.is_complete(scenario, notified, _dead_letters(sites))
 
         events, has_outage = records.appended(scenario), bool(scenario.all(Outage))
-        log = records.Log(self._cluster.servers, scenario, place, dates_records=False)
+        log = records.Log(self._cluster.admin, scenario, place, dates_records=False)
         with ExitStack() as neighbour:
             there = neighbour.enter_context(sites.running("there"))["there"]
             with sites.running("here") as workers:

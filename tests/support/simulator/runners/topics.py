@@ -13,8 +13,8 @@ class Topics:
         self._servers, self._scenario, prefix = cluster.servers, scenario, uuid.uuid4().hex
         is_shared = scenario.switches.isdisjoint(_NEED_OWN_TOPICS)
         self._names = {each.name: prefix if is_shared else f"{prefix}-{each.name}" for each in scenario.world.inputs}
-        cluster.admin.create(*set(self._names.values()), config=records.TOPIC_CONFIG)
-        self.log = records.Log(cluster.servers, scenario, lambda name: (self._names[name], 0))
+        cluster.admin.create(*set(self._names.values()))
+        self.log = records.Log(cluster.admin, scenario, lambda name: (self._names[name], 0))
 
     def append(self, events):
         """Returns the settings of a source that reads the topics, in batches that suit these events."""
