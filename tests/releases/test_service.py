@@ -14,6 +14,7 @@ from tests.releases.archives import extract
 from tests.releases.writers import outages, service, tenants
 from tests.releases.writers.service import resume, settings_of
 from tests.service.conftest import stop_jobs
+from tests.support.databases import sql
 
 FIXTURES = Path(__file__).with_name("fixtures")
 FIXTURE = FIXTURES / "f61aa92" / "service"
@@ -57,6 +58,8 @@ def _restricted(new, old):
 @pytest.mark.parametrize("data", ["data", "restored", "moved"])
 def test_the_service_continues(data, tmp_path, request):
     extract(FIXTURE / "service.tar.xz", tmp_path)
+    for file in ("data/sardonyx.db", "backup.db"):  # retention deletes dead letters after 30 days
+        sql(tmp_path / file, "UPDATE dead_letter SET refused_at = CURRENT_TIMESTAMP")
     if data == "restored":
         restore(settings_of(tmp_path / data), tmp_path / "backup.db")
     if data == "moved":
