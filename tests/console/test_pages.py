@@ -195,6 +195,7 @@ def test_the_live_view_can_leave_out_what_nobody_asked_for(signed_in: Browser, s
     signed_in.open(service.url + LIVE_ALERTS)
     signed_in.find("input[name='matched']").click()
     signed_in.find(".filter button").click()
+    signed_in.find("input[name='matched'][checked]")  # only the filtered page has this attribute
     signed_in.wait_for("1 subscription", "#live")
     assert "no match" not in signed_in.find("#live").text
     info = "<info><severity>{}</severity><event>{}</event></info>"
