@@ -208,7 +208,7 @@ def _as_the_only_time(clock, monkeypatch):
 def simulated(folder, monkeypatch, feeds):
     """A `Week` whose service has no settings file, and is not started."""
     stop_jobs(monkeypatch, "firing deadlines", "reporting conditions", "counting matches", "retention and saving state")
-    monkeypatch.setattr(timekeeper, "_LEAST_GAP", STEP)  # or each step would count as downtime
+    monkeypatch.setattr(timekeeper, "_MIN_DOWNTIME", STEP)  # or each step would count as downtime
     with start_blocking_portal() as portal, portal.wrap_async_context_manager(serving()) as site:
         week = Week(folder, portal, site, feeds)
         with _as_the_only_time(week.clock, monkeypatch), week.running:

@@ -242,9 +242,9 @@ def test_a_restored_backup_fires_what_it_lacks_under_the_same_id(rig, tmp_path):
 @for_both_owners
 @pytest.mark.parametrize("by_document", [False, True])
 def test_many_deadlines_fire_in_steps(rig, tenant, by_document, monkeypatch):
-    monkeypatch.setattr(deadlines, "_STEP", 5)
+    monkeypatch.setattr(deadlines, "_STEP_NOTIFICATIONS", 5)
     monkeypatch.setattr(deadlines, "_TURN_SIZE", 1200)
-    monkeypatch.setattr(deadlines, "_AT_ONCE", 10)
+    monkeypatch.setattr(deadlines, "_MAX_NOTIFICATIONS", 10)
     rig.start()
     rig.become(tenant)
     rig.subscribe()

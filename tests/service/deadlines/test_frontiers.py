@@ -10,7 +10,7 @@ import pytest
 from sardonyx import Document, Subscription
 from sardonyx.inputs.messages import Message
 from sardonyx.service.contracts.sources import Batch
-from sardonyx.service.joins.engines.deadlines import Due
+from sardonyx.service.joins.engines.deadlines import DueDeadlines
 from sardonyx.store import join_advances, tables
 from sardonyx.store.service.maintenance import retention
 from tests.service.deadlines.conftest import GRACE, UNSHIPPED, Rig, at, for_both_owners, on_both, order, ship
@@ -349,7 +349,7 @@ def test_an_absence_is_uncertain_if_retention_has_deleted_possible_partners_befo
     rebuild(rig)
     rig.start()
     publishing = rig.service.stages.publishing
-    publishing._publisher.between(lambda: publishing._publisher.fire([Due("", 2**62, None)]))
+    publishing._publisher.run_exclusively(lambda: publishing._publisher.fire([DueDeadlines("", 2**62, None)]))
     assert rig.told()[0].details.outages[0].cause == "rebuilt"
 
 

@@ -7,7 +7,7 @@ import pytest
 
 from sardonyx.service.accounts import endpoints
 from sardonyx.service.delivery import timed
-from sardonyx.service.joins.time.outages import Progress
+from sardonyx.service.joins.time.outages import SourceProgress
 from sardonyx.service.notices.notices import has_tie
 from sardonyx.store import Delivery
 from sardonyx.store.details import Outage
@@ -88,10 +88,13 @@ def test_an_absence_is_uncertain_while_another_tenants_feed_is_unread(past, tena
     past.become(tenant)
     past.subscribe()
     now = past.clock.now()
-    read, elsewhere = Progress("@rival:a", "depot", now + timedelta(days=1)), Progress("@rival:a", "shop", now)
+    read, elsewhere = (
+        SourceProgress("@rival:a", "depot", now + timedelta(days=1)),
+        SourceProgress("@rival:a", "shop", now),
+    )
     assert outages(1, read, elsewhere) == ()
-    failing = Progress("@rival:b", "depot", None, Outage("failing", now, None, "@rival:b", "depot"))
-    for name, feed in enumerate((failing, Progress("@rival:b", "depot", now)), 2):
+    failing = SourceProgress("@rival:b", "depot", None, Outage("failing", now, None, "@rival:b", "depot"))
+    for name, feed in enumerate((failing, SourceProgress("@rival:b", "depot", now)), 2):
         assert outages(name, read, feed) == (Outage("backlog", now, stream="depot"),)
     assert past.absent() == ["o1", "o2", "o3"]
 

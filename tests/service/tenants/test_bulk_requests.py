@@ -315,13 +315,13 @@ def test_a_few_bad_or_repeated_documents_leave_the_others_in_arrow(site, made):
     operator.subscribe("all", "/o")
     operator.subscribe("rare", "/p", once_per="/p")
     post(operator, ["<o n='700'/>"])
-    unselected = site.service.stages.publishing._publisher.unselected
-    unselected.streams()
+    bypass_reporter = site.service.stages.publishing._publisher.bypass_reporter
+    bypass_reporter.streams()
     made.clear()
     answers = post(operator, ["<o>" if n == 300 else f"<o n='{n}'/>" for n in range(1000)])
     assert [n for n, each in enumerate(answers) if "status" in each or each["duplicate"]] == [300, 700]
     assert len(made) < 20
-    assert unselected.streams() == []
+    assert bypass_reporter.streams() == []
 
 
 @on_both

@@ -16,7 +16,7 @@ from sardonyx.model import Subscription
 from sardonyx.service.accounts import endpoints
 from sardonyx.service.accounts.account import Account
 from sardonyx.service.accounts.destination import Destination, check_destination
-from sardonyx.service.notices.condition_texts import feed_titles, heading, name_of, said_of
+from sardonyx.service.notices.condition_texts import feed_titles, heading, name_of, text_with_advice
 from sardonyx.service.notices.conditions import KINDS
 from sardonyx.store import Delivery
 from sardonyx.store.db.failures import DATABASE_ERRORS
@@ -75,7 +75,7 @@ def faults(account: Account, *, with_new: bool = False) -> list[Fault]:
     found = [
         Fault(
             key.kind, name_of(key) or None, account.scope.shown(key.stream) or None, heading(key, titles),
-            said_of(key, each), each.since, each.until, each.events,
+            text_with_advice(key, each), each.since, each.until, each.events,
         )
         for key, each in own.items()
     ]  # fmt: skip

@@ -1,1 +1,1 @@
-"""Hands the documents of sources and requests to the publishing thread."""
+"""From the documents of sources and requests to the log: reading, backpressure and the publishing thread."""

@@ -15,7 +15,7 @@ from sardonyx.publishing.intake.decoding import Decoder
 from sardonyx.publishing.intake.policy import MESSAGES, Policy
 from sardonyx.publishing.intake.reader import Brought, Reader, letter_times
 from sardonyx.service.intake.stage import Publishing
-from sardonyx.service.joins.time.input_reports import Read
+from sardonyx.service.joins.time.input_reports import BatchProgress
 from sardonyx.service.joins.time.outages import Input
 from sardonyx.store import sources
 from sardonyx.store.db.failures import retried
@@ -129,7 +129,7 @@ class Intake(Reader):
             first += len(portion)
         return duplicates
 
-    async def accept(self, documents: Sequence[Document], read: Read | None = None) -> Sequence[Published]:
+    async def accept(self, documents: Sequence[Document], read: BatchProgress | None = None) -> Sequence[Published]:
         """As `Publishing.accept`, and the dead letters of refused documents keep the event times.
 
         Publishing itself cannot tell these from the arrival times that it gives to undated documents.
@@ -186,7 +186,7 @@ class Intake(Reader):
 
         return retried(lambda: around_refusals(attempt))
 
-    async def _accept_new(self, documents: list[Document], read: Read, policy: Policy) -> list[Published]:
+    async def _accept_new(self, documents: list[Document], read: BatchProgress, policy: Policy) -> list[Published]:
         """As `accept`. A document whose id another writer has taken since `_new` gets a longer one."""
         published = list(await self.accept(documents, read))
         for at, each in enumerate(published):
@@ -208,7 +208,7 @@ class Intake(Reader):
             if self._publishing.timekeeper.has_ended(each):
                 self.note_new_inputs()
 
-    def _progress(self, brought: Sequence[Brought], inputs: Mapping[int | None, Input]) -> Read:
+    def _progress(self, brought: Sequence[Brought], inputs: Mapping[int | None, Input]) -> BatchProgress:
         """A timestamp in the future moves no watermark past the present, and none at all if joins refuse it."""
         now_us, largest_us = time.time_ns() // 1000, dict[Input, int]()
         dated = [(each, each.time_us) for each in brought if each.time_us is not None]
@@ -218,4 +218,4 @@ class Intake(Reader):
                 known_us, read_us = largest_us.get(own, own.largest_us), min(time_us, now_us)
                 largest_us[own] = read_us if known_us is None else max(known_us, read_us)
                 own.disorder_us = max(own.disorder_us, largest_us[own] - read_us)
-        return Read(largest_us, [time_us for each, time_us in dated if each.document.timestamp is None])
+        return BatchProgress(largest_us, [time_us for each, time_us in dated if each.document.timestamp is None])

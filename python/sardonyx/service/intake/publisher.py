@@ -1,4 +1,4 @@
-"""`Publisher`: the publish transaction of the service, with group commit and backpressure in front of it."""
+"""The service's publish transaction, with group commit and backpressure."""
 
 from __future__ import annotations
 
@@ -29,14 +29,14 @@ from sardonyx.publishing.tenants.budgets import FairMatcher
 from sardonyx.publishing.transactions import UNWRITTEN_SIZE, Transactions
 from sardonyx.service.clock import Clock
 from sardonyx.service.joins.details.describer import Describer
-from sardonyx.service.joins.details.overtaking import Overtaking
-from sardonyx.service.joins.engines.deadlines import Deadlines, Due
+from sardonyx.service.joins.details.overtaking import OvertakingSearch
+from sardonyx.service.joins.engines.deadlines import Deadlines, DueDeadlines
 from sardonyx.service.joins.engines.tenant_joins import Routes, TenantJoins
-from sardonyx.service.joins.time.bypassed import Unselected
-from sardonyx.service.joins.time.input_reports import Arrivals, Read
+from sardonyx.service.joins.time.bypassed import BypassReporter
+from sardonyx.service.joins.time.input_reports import Arrivals, BatchProgress
 from sardonyx.service.joins.time.pacing import Pacing
 from sardonyx.service.joins.time.timekeeper import Timekeeper
-from sardonyx.service.joins.transaction import JoinGroup
+from sardonyx.service.joins.transaction import JoinTransaction
 from sardonyx.service.tenants.registry import Tenants
 from sardonyx.store import join_advances, uptime
 from sardonyx.store.columns import concatenated, last_number
@@ -58,25 +58,32 @@ from sardonyx.system.serial_thread import SerialThread
 __all__ = ["BusyError", "OnCommit", "Publisher"]
 
 OnCommit = Callable[[Sequence[Published], float], None]
-"""Gets a committed group and the seconds that it took, on the event loop."""
+"""Called on the event loop with a committed group and its duration in seconds."""
 
-_Request = tuple[Sequence[Document], Mapping[str, Sequence[str]] | None, Mapping[str, bool], Read | None]
+_Request = tuple[Sequence[Document], Mapping[str, Sequence[str]] | None, Mapping[str, bool], BatchProgress | None]
 """The arguments of `Publisher.publish`."""
 
 _MANY_DOCUMENTS = 500
 _WAITING_BYTES = 256 * 1024 * 1024
 _JOINED_BYTES = 1024 * 1024
-"""Payloads that are converted together for tenants' joins."""
+"""The bytes of payloads that are converted to Arrow together for tenants' joins."""
 _TURN_SECONDS = 0.25
-"""Waiting documents are joined for about so long before new documents have their turn."""
+"""Roughly how long queued documents are joined before new documents have their turn."""
 
 
 class BusyError(Exception):
-    """More documents wait to be written than the service keeps; the publisher should come back in a moment."""
+    """Too many documents are waiting to be written. The caller should retry in a moment."""
 
 
 class Publisher:
-    """Writes documents in groups."""
+    """Owns the publishing thread, on which documents are matched, joined and stored.
+
+    Requests that arrive during a transaction are written together in the next one. Fired deadlines and queued documents
+    have their own transactions on the same thread, so the join states change in the order of the log. An engine changes
+    before its transaction commits, so after a failure `repair` restores it from the store.
+
+    Call `publish` and the coroutines on the event loop. Other threads use `run_exclusively`.
+    """
 
     def __init__(
         self, population: LiveSubscriptions, tenants: Tenants, joins: OperatorJoins, tenant_joins: TenantJoins,
@@ -88,40 +95,40 @@ class Publisher:
         self._clock = clock
         self.deadlines, self.timekeeper, self._pacing = deadlines, timekeeper, pacing
         self.on_timed: Callable[[int], None] = lambda _: None
-        """Gets the number of committed notifications that were made because time passed, on the publishing thread."""
+        """Called on the publishing thread with the number of committed notifications that timers have fired."""
         self._transactions = transactions = Transactions(population, tenants, delayed, tenant_joins)
         self._suspender, self._with_lookups = transactions.suspender, population.with_lookups
         self._fair = FairMatcher(population.broker, tenants, self._suspender.withhold)
-        self._fair_notices, self._fair_lookups = transactions.match_filters, transactions.match_lookups
-        self.unselected = Unselected(population)
-        self._overtaking = Overtaking(population.streams)
+        self._match_filters, self._match_lookups = transactions.match_filters, transactions.match_lookups
+        self.bypass_reporter = BypassReporter(population)
+        self._overtaking = OvertakingSearch(population.streams)
         self._last_advance = 0
-        self._ahead: tuple[int, Matches] | None = None
+        self._matched_ahead: tuple[int, Matches] | None = None
         """How many of the postponed documents the shared index has matched already, and their matches."""
         self._thread = SerialThread("sardonyx-publishing")
-        # After a lost connection, what was committed after all is a duplicate.
+        # Retrying after a lost connection is safe: documents that were committed after all become duplicates.
         self._groups = GroupCommit(self._thread, self._write, on_commit, is_disconnect)
 
     def publish(
         self, documents: Sequence[Document], also: Mapping[str, Sequence[str]] | None, is_dated: Mapping[str, bool],
-        read: Read | None,
+        read: BatchProgress | None,
     ) -> asyncio.Future[Sequence[Published]]:  # fmt: skip
-        """Publish documents; the answer comes when all of them are on the disk.
+        """Publish documents. The future completes when all of them are on the disk.
 
-        `also` names, by the id of a document, subscriptions that are notified whatever they ask for. `is_dated` says
-        by stream whether the documents state their own time, and `read` is for those of a source. Raises `BusyError`
-        while too much waits.
+        `also` maps document ids to subscriptions that are notified regardless of their queries. `is_dated` says by
+        stream whether the documents state their own time. `read` is given for the documents of a source. Raises
+        `BusyError` while too many bytes are waiting.
         """
         if (waiting := self._groups.waiting_bytes) > _WAITING_BYTES:
             raise BusyError(f"documents of {waiting:,} bytes wait to be written")
         return self._groups.submit((documents, also, is_dated, read), len(documents), payload_bytes(documents))
 
-    def between(self, work: Callable[[], object]) -> None:
-        """Do something while nothing is published, and wait for it."""
+    def run_exclusively(self, work: Callable[[], object]) -> None:
+        """Run `work` on the publishing thread, between transactions, and wait for it."""
         self._thread.call(work)
 
     def in_turn(self, work: Callable[[], object]) -> asyncio.Future[None]:
-        """As `between`, for the event loop: after the documents that wait now, and before any that come later."""
+        """Schedule `work` from the event loop, after the documents that are waiting and before any later ones."""
         return self._groups.call_in_turn(work)
 
     async def settle(self) -> None:
@@ -129,25 +136,28 @@ class Publisher:
         if self._groups.waiting_bytes:
             await self._groups.submit(((), None, {}, None), 0, 0)
 
-    def fire(self, due: Sequence[Due]) -> tuple[bool, bool]:
-        """Fire the first of some deadlines in one transaction; returns whether any have fired, and whether some remain.
+    def fire(self, due: Sequence[DueDeadlines]) -> tuple[bool, bool]:
+        """Fire the earliest deadlines in one transaction. Returns whether any have fired, and whether any remain.
 
-        Call it within `between`. An owner with many deadlines takes turns with the others, and with documents.
+        Call it within `run_exclusively`. An owner with many deadlines takes turns with other owners, and with
+        documents.
         """
         matches, size, unfinished = Matches(), 0, set[str]()
-        until_us = {each.owner: each.time_us for each in sorted(due, key=attrgetter("time_us"))}
-        with self._undoing():
-            for each in due:
+        until_us = {deadlines.owner: deadlines.time_us for deadlines in sorted(due, key=attrgetter("time_us"))}
+        with self._restoring_on_error():
+            for deadlines in due:
                 if size >= UNWRITTEN_SIZE:
-                    unfinished.add(each.owner)
-                elif each.owner not in unfinished:
-                    if each.owner in until_us:
-                        inputs = self.timekeeper.progress_for(each.owner, Arrivals(), until_us.pop(each.owner))
-                        matches.extend(Matches(advances=self.deadlines.report_progress(each.owner, inputs)))
-                    more, is_cut = self.deadlines.fire(each, self._complete)
+                    unfinished.add(deadlines.owner)
+                elif deadlines.owner not in unfinished:
+                    if deadlines.owner in until_us:
+                        inputs = self.timekeeper.progress_for(
+                            deadlines.owner, Arrivals(), until_us.pop(deadlines.owner)
+                        )
+                        matches.extend(Matches(advances=self.deadlines.report_progress(deadlines.owner, inputs)))
+                    more, has_more = self.deadlines.fire(deadlines, self._complete)
                     size += more.size()
                     matches.extend(more)
-                    unfinished.update([each.owner] if is_cut else ())
+                    unfinished.update([deadlines.owner] if has_more else ())
             if matches.advances:
                 with self._transaction() as transaction:
                     transaction.advance(matches)
@@ -156,9 +166,10 @@ class Publisher:
         return bool(matches.advances), bool(unfinished)
 
     def join_stored(self, page: pipelines.Unjoined) -> int:
-        """Join documents that a pipeline has stored and matched; returns the number of notifications that joins made.
+        """Join documents that a pipeline has stored and matched, and return the number of new notifications.
 
-        Call it within `between`. After an error, the documents that are not joined are still in the pipeline's queue.
+        Call it within `run_exclusively`. After an error, the documents that are not joined are still in the pipeline's
+        queue.
         """
         start = notified = 0
         while start < len(page.documents):
@@ -170,17 +181,21 @@ class Publisher:
     def _join_stored_once(
         self, stored: Sequence[tuple[int, Document]], times_us: Sequence[int], stamps: Mapping[int, datetime]
     ) -> tuple[int, int]:
-        """One transaction; returns how many of the first documents it has joined, and their notifications."""
+        """Join the first documents in one transaction. Returns the numbers of joined documents and of notifications."""
         self.repair()
         now = datetime.now(UTC)
-        documents = next(runs([replace(each, arrival=now) for _, each in stored]))
+        documents = next(runs([replace(document, arrival=now) for _, document in stored]))
         numbers = [number for number, _ in stored[: len(documents)]]
-        is_dated = {each.stream or "": each.stream not in self._population.streams.by_arrival for each in documents}
+        is_dated = {
+            document.stream or "": document.stream not in self._population.streams.by_arrival for document in documents
+        }
         self.timekeeper.pauses.note_documents(is_dated)
         self._catch_up_pauses(is_dated.keys())
-        declared_us = [time_us for each, time_us in zip(documents, times_us, strict=False) if each.timestamp is None]
-        joining = self._join_group([(documents, None, is_dated, Read({}, declared_us))])
-        with self._undoing():
+        declared_us = [
+            time_us for document, time_us in zip(documents, times_us, strict=False) if document.timestamp is None
+        ]
+        joining = self._join_transaction([(documents, None, is_dated, BatchProgress({}, declared_us))])
+        with self._restoring_on_error():
             count, matches = self._join(joining, documents, numbers, now, joining.admit)
             with self._transaction() as transaction:
                 uptime.save_dated(transaction.connection, self.timekeeper.pauses.unsaved)
@@ -195,7 +210,7 @@ class Publisher:
     def join_waiting(self) -> bool:
         """Join documents from the owners' queues, in turns; returns whether it has joined any.
 
-        Call it within `between`. It returns soon, but not while a queue exceeds its bound.
+        Call it within `run_exclusively`. It returns soon, but not while a queue exceeds its bound.
         """
         owners, has_joined = deque(self.timekeeper.queues.owners()), False
         until = time.monotonic() + _TURN_SECONDS
@@ -208,7 +223,7 @@ class Publisher:
         return has_joined
 
     def _join_waiting_once(self, owner: str) -> bool:
-        """One transaction; returns False if none of an owner's waiting documents can be joined now."""
+        """Join one page of an owner's queue in one transaction. Returns False if no document can be joined now."""
         self.repair()
         if not (page := self._pacing.next_page(owner)):
             return False
@@ -218,13 +233,13 @@ class Publisher:
         numbers, streams = [entry.document for entry in entries], {entry.stream for entry in entries}
         self._catch_up_pauses(streams)
         arrivals = Arrivals(streams, entries[-1].time_us, entries[0].time_us)
-        joining = JoinGroup(self.deadlines, self.timekeeper, self._pacing, arrivals)
+        joining = JoinTransaction(self.deadlines, self.timekeeper, self._pacing, arrivals)
 
         def admit(_documents: Sequence[Document], routes: Routes) -> Routes:
-            joining.tell([owner])
+            joining.report_progress([owner])
             return {owner: routes[owner]} if owner in routes else {}
 
-        with self._undoing():
+        with self._restoring_on_error():
             count, matches = self._join(joining, documents, numbers, now, admit)
             with self._transaction() as transaction:
                 notified = self._transactions.joined(transaction, documents[:count], numbers[:count], matches)
@@ -234,18 +249,18 @@ class Publisher:
         return True
 
     def _join(
-        self, joining: JoinGroup, documents: Sequence[Document], numbers: Sequence[int], now: datetime,
+        self, joining: JoinTransaction, documents: Sequence[Document], numbers: Sequence[int], now: datetime,
         admit: Callable[[Sequence[Document], Routes], Routes],
     ) -> tuple[int, Matches]:  # fmt: skip
-        """As `_match` for joins alone: how many of the first documents they have met, and what they have found.
+        """Join stored documents without running filters. Returns how many of the first were joined, and their matches.
 
-        The advances name these documents, since a replay cannot tell their order from their numbers. `admit` chooses
-        the documents that each owner's joins get, as `JoinGroup.admit` does.
+        The advances list these documents, since a replay cannot infer their order from their numbers. `admit` chooses
+        the documents for each owner's joins, as `JoinTransaction.admit` does.
         """
         if not self.deadlines.has_joins:
             return len(documents), Matches()
         routes = dict(admit(documents, {OPERATOR: range(len(documents))} if self._joins.is_used else {}))
-        count, matches = self.deadlines.make_way(documents, self._complete, joining.tell)
+        count, matches = self.deadlines.limit_batch(documents, self._complete, joining.report_progress)
 
         def prepare(routed: Sequence[Document], found: Routes) -> Routes:
             routes.update(admitted := admit(routed, found))
@@ -253,32 +268,40 @@ class Publisher:
 
         if count and self._tenant_joins.is_used:
             most = min(
-                count, bisect_left(list(accumulate(len(it.payload or b"") for it in documents)), _JOINED_BYTES) + 1
+                count,
+                bisect_left(list(accumulate(len(document.payload or b"") for document in documents)), _JOINED_BYTES)
+                + 1,
             )
             join, count = self._tenant_joins.joiner(documents[:most], self._suspender.withhold, prepare), 0
             while count < most and matches.size() < UNWRITTEN_SIZE:
                 more, found = join(count, most, UNWRITTEN_SIZE, documents_at_once(self._fair.shares))
                 count += more
                 matches.extend(found)
-        if for_operator := [documents[at] for at in routes.get(OPERATOR, ()) if at < count]:
+        if for_operator := [documents[position] for position in routes.get(OPERATOR, ()) if position < count]:
             found = self._complete(OPERATOR, self._joins.join(for_operator))
             found.mark_earlier(self._population.broker, for_operator)
             matches.extend(found)
-        met = {owner: own for owner, route in routes.items() if (own := [numbers[at] for at in route if at < count])}
-        matches.extend(Matches(advances=self.deadlines.note_joined(met, now)))
+        joined_numbers = {
+            owner: routed
+            for owner, route in routes.items()
+            if (routed := [numbers[position] for position in route if position < count])
+        }
+        matches.extend(Matches(advances=self.deadlines.note_joined(joined_numbers, now)))
         return count, joining.logged_with(matches)
 
     def pause(self, now: datetime, streams: Collection[str] = ()) -> None:
-        """Tell joins what `Timekeeper.pauses_for` gives, and log what that changes. Call it within `between`."""
-        told = self.timekeeper.pauses_for(streams)
-        with self._undoing():
-            advances = [advance for owner, each in told.items() for advance in self.deadlines.pause(owner, now, each)]
+        """Report `Timekeeper.pauses_for` to the engines, and log the changes. Call it within `run_exclusively`."""
+        reports = self.timekeeper.pauses_for(streams)
+        with self._restoring_on_error():
+            advances = [
+                advance for owner, pause in reports.items() for advance in self.deadlines.pause(owner, now, pause)
+            ]
             if advances:
                 with self._transaction() as transaction:
                     transaction.advance(Matches(advances=advances))
         if advances:
             self._committed(0)
-        self.timekeeper.mark_told(streams, told)
+        self.timekeeper.mark_reported(streams, reports)
 
     def _catch_up_pauses(self, streams: Collection[str] = ()) -> None:
         if (now := self.timekeeper.catch_up(streams)) is not None:
@@ -286,27 +309,27 @@ class Publisher:
             self.pause(now, streams)
 
     def repair(self) -> None:
-        """If a transaction has failed, restore the state of joins and what it suspended. Call it within `between`."""
+        """Restore the join states and suspensions after a failed transaction. Call it within `run_exclusively`."""
         self._joins.repair()
         self._tenant_joins.repair()
         self._transactions.repair()
         self.timekeeper.queues.repair()
 
     async def close(self) -> None:
-        """Wait until everything is written that was given."""
+        """Write all accepted documents, save the join states, and stop the publishing thread."""
         await self._groups.drain()
-        await asyncio.to_thread(self.between, self._joins.save)
-        # Without the claim, its state may lack what the active service has published.
+        await asyncio.to_thread(self.run_exclusively, self._joins.save)
+        # Without the claim, this process's state may lack documents that the active service has published.
         if self._store.engine.dialect.name != "postgresql" or fence_of(self._store.engine) is not None:
             for prefixes in self._tenant_joins.unsaved():
-                await asyncio.to_thread(self.between, partial(self._tenant_joins.save, prefixes))
+                await asyncio.to_thread(self.run_exclusively, partial(self._tenant_joins.save, prefixes))
         if self.deadlines.is_used:
-            await asyncio.to_thread(self.between, self._catch_up_pauses)
-            await asyncio.to_thread(self.between, partial(self.timekeeper.heartbeat, is_last=True))
+            await asyncio.to_thread(self.run_exclusively, self._catch_up_pauses)
+            await asyncio.to_thread(self.run_exclusively, partial(self.timekeeper.heartbeat, is_last=True))
         self._thread.close()
 
     def _write(self, group: Sequence[_Request]) -> Sequence[Published]:
-        if len(group) > 1:  # after an error, each request comes again alone
+        if len(group) > 1:  # after an error, each request is retried alone
             return retried(partial(self._write_once, group))
         ((documents, also, is_dated, read),) = group
 
@@ -320,44 +343,46 @@ class Publisher:
         return publish_around_refusals(self._store, documents, self._population.broker.generation, write)
 
     def _write_once(self, group: Sequence[_Request]) -> Sequence[Published]:
-        if not (parts := in_parts([own for own, *_ in group])):
+        if not (parts := in_parts([documents for documents, *_ in group])):
             return []
         also: dict[str, Sequence[str]] = {}
         is_dated: dict[str, bool] = {}
         for _, further, dating, _ in group:
             also |= further or {}
-            is_dated |= {name: each and is_dated.get(name, True) for name, each in dating.items()}
+            is_dated |= {name: dated and is_dated.get(name, True) for name, dated in dating.items()}
         if self.deadlines.is_crowded:
             settings, profile_of = self._population.broker.settings, self._population.profile
-            parts = [[with_tree_for_time(settings, it) for each in parts for it in as_objects(each, profile_of)]]
+            parts = [
+                [with_tree_for_time(settings, document) for part in parts for document in as_objects(part, profile_of)]
+            ]
         prepared = list(map(self._transactions.prepare, parts))
         self.repair()
         self.timekeeper.pauses.note_documents(is_dated)
         self._catch_up_pauses(is_dated.keys())
-        match = partial(self._match, joining := self._join_group(group))
-        with self._undoing(), self._transaction() as transaction:
+        match = partial(self._match, joining := self._join_transaction(group))
+        with self._restoring_on_error(), self._transaction() as transaction:
             uptime.save_dated(transaction.connection, self.timekeeper.pauses.unsaved)
-            published = concatenated([self._transactions.publish(transaction, it, match, also) for it in prepared])
-            self.unselected.write(transaction, published)
+            published = concatenated([self._transactions.publish(transaction, part, match, also) for part in prepared])
+            self.bypass_reporter.write(transaction, published)
             joining.write(transaction, _new_numbers(published))
         self.timekeeper.pauses.unsaved.clear()
         self.timekeeper.bypassed.note(published)
-        self.unselected.note(published)
+        self.bypass_reporter.note(published)
         self._committed(last_number(published))
         return published
 
-    def _join_group(self, group: Sequence[_Request]) -> JoinGroup:
+    def _join_transaction(self, group: Sequence[_Request]) -> JoinTransaction:
         requests = ((documents, read) for documents, *_, read in group if self.timekeeper.has_inputs)
         arrivals = Arrivals.of(requests, self._population.broker.settings.joins)
-        return JoinGroup(self.deadlines, self.timekeeper, self._pacing, arrivals)
+        return JoinTransaction(self.deadlines, self.timekeeper, self._pacing, arrivals)
 
     @contextmanager
-    def _undoing(self) -> Iterator[None]:
+    def _restoring_on_error(self) -> Iterator[None]:
         """After an error in the block, joins forget the documents and advances that are not stored."""
         try:
             yield
         except BaseException:
-            self._ahead, self.deadlines.has_fired = None, False
+            self._matched_ahead, self.deadlines.has_fired = None, False
             self.timekeeper.queues.invalidate()
             self._joins.restore()
             raise
@@ -393,30 +418,35 @@ class Publisher:
         self._transactions.committed()
 
     def _complete(self, owner: str, joined: Joined) -> Matches:
-        """What an owner's deadlines have fired, and what subscriptions make of the published results."""
+        """The results of an owner's joins, together with the matches of their derived documents."""
         if owner:
             return self._tenant_joins.complete(owner, joined, self._suspender.withhold)
         matches = Matches(notifications=joined.notifications, letters=joined.dead_letters, derived=joined.derived)
         if joined.derived:
-            found, ids = self._fair_notices(joined.derived), self._population.broker.notification_ids
-            told = [
-                Notification(name, who, ids.make(name, who, each.stream), found.results[name].get(who))
-                for each in joined.derived
-                for name in [each.document_id]
-                for who in found.ids[name]
+            found, ids = self._match_filters(joined.derived), self._population.broker.notification_ids
+            notifications = [
+                Notification(
+                    name,
+                    subscription_id,
+                    ids.make(name, subscription_id, document.stream),
+                    found.results[name].get(subscription_id),
+                )
+                for document in joined.derived
+                for name in [document.document_id]
+                for subscription_id in found.ids[name]
             ]
-            matches.extend(Matches(notifications=told, letters=found.letters))
+            matches.extend(Matches(notifications=notifications, letters=found.letters))
             if self._with_lookups:
-                self._with_lookups.add_to(matches, [], self._store.notification_ids, self._fair_lookups)
+                self._with_lookups.add_to(matches, [], self._store.notification_ids, self._match_lookups)
         return matches
 
-    def _match(self, joining: JoinGroup, documents: Sequence[Document]) -> Matches:
+    def _match(self, joining: JoinTransaction, documents: Sequence[Document]) -> Matches:
         count = len(documents)
         if count and self.deadlines.has_joins:
             if not joining.has_postponed:  # the operator's joins may have met postponed documents already
                 joining.set_aside(OPERATOR, documents)
-            joining.tell([OPERATOR])
-            count, fired = self.deadlines.make_way(documents, self._complete, joining.tell)
+            joining.report_progress([OPERATOR])
+            count, fired = self.deadlines.limit_batch(documents, self._complete, joining.report_progress)
             if not count:
                 fired.postponed = len(documents)
                 return joining.logged_with(fired)
@@ -428,13 +458,15 @@ class Publisher:
         if matches.notifications:
             matches.mark_earlier(self._population.broker, documents)
         if self._with_lookups:
-            self._with_lookups.add_to(matches, list(documents), self._store.notification_ids, self._fair_lookups)
+            self._with_lookups.add_to(matches, list(documents), self._store.notification_ids, self._match_lookups)
         if joined is not None:
             matches.extend(joined)
         return joining.logged_with(matches)
 
-    def _match_some(self, joining: JoinGroup, documents: Sequence[Document], most: int) -> tuple[int, Matches, Matches]:
-        """Match up to `most` documents; returns how many, what the shared index finds, and what tenants' joins find.
+    def _match_some(
+        self, joining: JoinTransaction, documents: Sequence[Document], most: int
+    ) -> tuple[int, Matches, Matches]:
+        """Match up to `most` documents. Returns their count, the shared index's matches, and those of tenants' joins.
 
         A tenant's results must fit into memory until they are charged and written, so matching stops once they are
         large. If the joins stop before the shared index did, its further matches are kept for the next call.
@@ -442,35 +474,39 @@ class Publisher:
         shared, joined, join = Matches(), Matches(), None
         given, documents = documents, documents[: min(most, _MANY_DOCUMENTS)]
         if self._tenant_joins.is_used:
-            sizes = list(accumulate(len(each.payload or b"") for each in documents))
+            sizes = list(accumulate(len(document.payload or b"") for document in documents))
             documents = documents[: bisect_left(sizes, _JOINED_BYTES) + 1]
             join = self._tenant_joins.joiner(documents, self._suspender.withhold, joining.admit)
         private = {stream for stream in streams_of(documents) if self._tenants.owner_of(stream).tenant_id}
         count = matched = size = 0  # `matched` documents have passed the shared index, and `count` the joins too
-        if self._ahead is not None:
-            (matched, shared), self._ahead = self._ahead, None
+        if self._matched_ahead is not None:
+            (matched, shared), self._matched_ahead = self._matched_ahead, None
         can_split = True
         while count < len(documents) and (size < UNWRITTEN_SIZE or (count < matched and not can_split)):
             if count == matched:
                 limit = UNWRITTEN_SIZE - size if join is not None or self._fair.has_transformations else None
                 more, matches = self._match_shared(joining, documents[count:], private, limit)
                 matched, size = matched + more, size + matches.size()
-                # What the operator's joins make cannot be split by document, but they get few documents at a time.
+                # Results of the operator's joins cannot be split by document, but these joins get small batches.
                 can_split = not (matches.notifications or matches.derived)
                 shared.extend(matches)
             if join is None:
                 count = matched
             else:
-                end, few = min(matched, len(documents)), documents_at_once(self._fair.shares)
-                more, matches = join(count, end, UNWRITTEN_SIZE, few)
+                end, follow_up_limit = min(matched, len(documents)), documents_at_once(self._fair.shares)
+                more, matches = join(count, end, UNWRITTEN_SIZE, follow_up_limit)
                 count, size = count + more, size + matches.size()
                 joined.extend(matches)
         if count < matched:
-            self._ahead = (matched - count, shared.split_off(given[count:matched]))
+            self._matched_ahead = (matched - count, shared.split_off(given[count:matched]))
         return count, shared, joined
 
     def _match_shared(
-        self, joining: JoinGroup, documents: Sequence[Document], private: Container[str | None], size_limit: int | None
+        self,
+        joining: JoinTransaction,
+        documents: Sequence[Document],
+        private: Container[str | None],
+        size_limit: int | None,
     ) -> tuple[int, Matches]:
         """Match the first documents with the shared index; returns how many, and their matches."""
 
@@ -481,7 +517,7 @@ class Publisher:
         only_filters = skips_joins(documents[0])
         if private or joining.has_waiting(OPERATOR):
             documents = list(takewhile(lambda document: skips_joins(document) == only_filters, documents))
-        matches = (self._fair_notices if only_filters else self._fair)(documents, size_limit)
+        matches = (self._match_filters if only_filters else self._fair)(documents, size_limit)
         return len(documents) - matches.postponed, matches
 
 

@@ -1,4 +1,4 @@
-"""`Publishing`: the stage between intake and the log."""
+"""The publishing stage, between the intake and the log."""
 
 from __future__ import annotations
 
@@ -24,8 +24,8 @@ from sardonyx.service.clock import Clock
 from sardonyx.service.intake.publisher import OnCommit, Publisher
 from sardonyx.service.joins.engines.deadlines import Deadlines
 from sardonyx.service.joins.engines.tenant_joins import TenantJoins
-from sardonyx.service.joins.time.input_reports import Read
-from sardonyx.service.joins.time.outages import Progress
+from sardonyx.service.joins.time.input_reports import BatchProgress
+from sardonyx.service.joins.time.outages import SourceProgress
 from sardonyx.service.joins.time.pacing import Pacing
 from sardonyx.service.joins.time.timekeeper import Timekeeper
 from sardonyx.service.notices.notices import Notices
@@ -44,7 +44,7 @@ from sardonyx.store.service.pipelines import Unjoined
 __all__ = ["ROOM_BYTES", "Publishing"]
 
 ROOM_BYTES = 100 * 1024 * 1024
-"""With less room on the disk nothing is published."""
+"""Nothing is published while the disk has less free space than this."""
 _FILLING_BYTES = 10**10
 """No disk fills by more than this in a second."""
 _CONFLICT = (
@@ -54,9 +54,13 @@ _CONFLICT = (
 
 
 class Publishing:
-    """Takes documents, and keeps subscriptions and joins current.
+    """Accepts documents, and keeps subscriptions and joins current.
 
-    It works with stored ids, and checks no rights. Its synchronous methods are thread-safe, and may block.
+    It builds and connects the index, the join engines, the `Timekeeper`, the `Publisher` and `Notices`. The intake
+    calls `accept`, and background jobs call `pass_time`, `follow` and `save`. Undated documents are stamped here, in
+    the order in which the joins get them.
+
+    Ids are in their stored form, and no rights are checked. Synchronous methods are thread-safe, and may block.
     """
 
     def __init__(
@@ -65,7 +69,7 @@ class Publishing:
     ) -> None:  # fmt: skip
         """Load subscriptions and joins. Unless the store `is_claimed`, another process may be serving it."""
         self.store, self.settings, self.tenants, self.clock = store, settings, tenants, clock
-        # Recorded once it delivers or publishes: another process may be serving, with another rule.
+        # The rule is recorded only once this process delivers or publishes: another may be serving with its own.
         self._has_new_rule = start_id_rule(store, records=is_claimed)
         self.population = population = LiveSubscriptions(store, settings, settings.data / "index")
         self.notices = Notices(population, tenants, clock, self._enqueue)
@@ -88,28 +92,28 @@ class Publishing:
         self.overdue: Mapping[str, Sequence[Outage]] | None = None
         """As `Timekeeper.overdue`, when time last passed; None until then."""
         self._following, self._followed = threading.Lock(), population.index.version
-        self._arrivals = ArrivalClock(settings.broker.joins.ahead)
+        self._arrival_clock = ArrivalClock(settings.broker.joins.ahead)
         self._free, self._free_until = 0, 0.0
 
     def take_over(self) -> None:
         """After the store has been claimed, load what another process may have changed while it served."""
         self._has_new_rule = start_id_rule(self.store, records=True)
-        self._publisher.between(self._publisher.unselected.resume)
+        self._publisher.run_exclusively(self._publisher.bypass_reporter.resume)
         if self.settings.is_postgresql:
             self.population.refresh()
             self.population.load_streams()
             self.conditions.load()
-            self._publisher.between(self.joins.restore)
+            self._publisher.run_exclusively(self.joins.restore)
             self._follow_tenants(self.tenants.load(self.store))
-            self._publisher.between(lambda: self.tenant_joins.reload(()))
+            self._publisher.run_exclusively(lambda: self.tenant_joins.reload(()))
 
     def start(self, on_timed: Callable[[int], None]) -> None:
-        """Begin to count time, once the store is claimed. `on_timed` is that of `Publisher`."""
+        """Start counting time, once the store is claimed. See `Publisher.on_timed` for the callback."""
         self._publisher.on_timed = on_timed
         undated = dict.fromkeys(self.population.streams.by_arrival, False)  # the last run may have had other clocks
-        self._publisher.between(partial(self.timekeeper.pauses.note_documents, undated))
-        self._publisher.between(self.timekeeper.start)
-        self._publisher.between(partial(self._pacing.start, self.clock.now()))
+        self._publisher.run_exclusively(partial(self.timekeeper.pauses.note_documents, undated))
+        self._publisher.run_exclusively(self.timekeeper.start)
+        self._publisher.run_exclusively(partial(self._pacing.start, self.clock.now()))
 
     async def pass_time(self, on_fired: Callable[[], object]) -> None:
         """Join the documents whose wait is over, and fire the deadlines that are due. Call it about once a second.
@@ -125,10 +129,10 @@ class Publishing:
             self._has_due = True
             try:
                 while self._has_due:
-                    # Documents that came before this moment may be what a deadline waits for.
+                    # A deadline may be waiting for documents that were accepted before this moment.
                     step = partial(self._step, self.clock.now(), self.timekeeper.outages.progress(), on_fired)
                     await self._publisher.settle()
-                    await asyncio.to_thread(self._publisher.between, step)
+                    await asyncio.to_thread(self._publisher.run_exclusively, step)
             except Exception:
                 self.timekeeper.interrupt()
                 raise
@@ -137,17 +141,17 @@ class Publishing:
     @property
     def last_document(self) -> int | None:
         """After `close`, the newest document that `look_for_bypasses` has covered."""
-        return self._publisher.unselected.last_document
+        return self._publisher.bypass_reporter.last_document
 
     async def look_for_bypasses(self) -> None:
         """Report documents that another program has stored without `once_per` and areas. Call it every few seconds."""
-        if (unselected := self._publisher.unselected).is_needed:
-            await asyncio.to_thread(self._publisher.between, unselected.look)
+        if (bypass_reporter := self._publisher.bypass_reporter).is_needed:
+            await asyncio.to_thread(self._publisher.run_exclusively, bypass_reporter.look)
 
-    def _step(self, now: datetime, progress: Sequence[Progress], on_fired: Callable[[], object]) -> None:
-        """Count the time, and write one transaction of what is due."""
+    def _step(self, now: datetime, progress: Sequence[SourceProgress], on_fired: Callable[[], object]) -> None:
+        """Advance the time, fire one transaction of due deadlines, and join queued documents."""
         self.check_room()
-        _ = self.store.version  # while the database is away, nobody can publish
+        _ = self.store.version  # raises while the database is unreachable, which counts as downtime
         self._publisher.repair()
         self.timekeeper.tick(now, progress)
         self._stalled = self.timekeeper.stalled(progress)
@@ -170,7 +174,7 @@ class Publishing:
 
     async def report_warnings(self) -> None:
         """Tell the owners of joins of the warnings about these joins."""
-        for engine in (each for _, each in self.deadlines.engines() if each.has_conflict):
+        for engine in (engine for _, engine in self.deadlines.engines() if engine.has_conflict):
             engine.has_conflict = False
             self.conditions.about().event("stream-warning", _CONFLICT, cause="conflict", logs=False)
         self._warnings.update(self.deadlines.take_warnings())
@@ -180,23 +184,23 @@ class Publishing:
 
     async def report_conditions(self) -> None:
         """Publish the notices that are due for `conditions`, even while the disk is nearly full."""
-        await self.notices.report_conditions(self._harmless_time)
+        await self.notices.report_conditions(self._notice_timestamp)
 
-    def _harmless_time(self) -> datetime | None:
+    def _notice_timestamp(self) -> datetime | None:
         """A timestamp that moves the watermark of no join of all streams; None if there is no such join."""
         engine = self.deadlines.engine("")
-        if engine is None or not any(None in each.streams for each in engine.stream_sets()):
+        if engine is None or not any(None in stream_set.streams for stream_set in engine.stream_sets()):
             return None
         return self._time_of_joins() or from_microseconds(0)
 
     def _time_of_joins(self) -> datetime | None:
-        """With the time of the operator's joins, a notice makes no document late for those of all streams."""
+        """The clock of the operator's joins. A notice with this timestamp makes no document late for them."""
         clock_us = self.population.broker.joins.clock_us
         return None if clock_us is None else from_microseconds(clock_us)
 
     def save_joins(self) -> None:
         """Write the state of all joins."""
-        self._publisher.between(self.joins.save)
+        self._publisher.run_exclusively(self.joins.save)
         self.save_tenant_joins()
 
     def save(self) -> None:
@@ -208,10 +212,10 @@ class Publishing:
         """Wait until the accepted documents are written, and save the state of joins."""
         await self._publisher.close()
         with suppress(*DATABASE_ERRORS):  # the next start then knows as little as after a crash
-            await asyncio.to_thread(self._publisher.unselected.close)
+            await asyncio.to_thread(self._publisher.bypass_reporter.close)
         await asyncio.to_thread(self.conditions.save)
 
-    async def accept(self, documents: Sequence[Document], read: Read | None = None) -> Sequence[Published]:
+    async def accept(self, documents: Sequence[Document], read: BatchProgress | None = None) -> Sequence[Published]:
         """Publish documents, whatever their streams. Raises `OSError` for a full disk, and `BusyError`.
 
         `read` is for the documents of a source.
@@ -224,7 +228,7 @@ class Publishing:
 
     async def join_stored(self, page: Unjoined) -> None:
         """Give the joins some documents that a pipeline has stored. The undated ones arrive now."""
-        page = self._stamped(page)
+        page = self._stamp_page(page)
 
         def join() -> None:
             self._publisher.on_timed(self._publisher.join_stored(page))
@@ -232,14 +236,14 @@ class Publishing:
         # Documents must reach the joins in the order of their stamps, or they would make each other late.
         await self._publisher.in_turn(join)
 
-    def _stamped(self, page: Unjoined) -> Unjoined:
+    def _stamp_page(self, page: Unjoined) -> Unjoined:
         """A page whose undated documents have the current time, and are therefore its last ones."""
         settings = self.settings.broker.joins
         undated = {number: document for number, document in page.documents if is_undated(document, settings)}
         if not undated:
             return page
         rows = [row for row in zip(page.documents, page.times_us, strict=True) if row[0][0] not in undated]
-        first_us, stamps = self._arrivals.stamp(to_microseconds(self.clock.now()), len(undated)), {}
+        first_us, stamps = self._arrival_clock.stamp(to_microseconds(self.clock.now()), len(undated)), {}
         for time_us, (number, document) in enumerate(undated.items(), first_us):
             stamps[number] = from_microseconds(time_us)
             rows.append(((number, replace(document, timestamp=stamps[number])), time_us))
@@ -248,9 +252,12 @@ class Publishing:
         )
 
     def _enqueue(
-        self, documents: Sequence[Document], also: Mapping[str, Sequence[str]] | None = None, read: Read | None = None
+        self,
+        documents: Sequence[Document],
+        also: Mapping[str, Sequence[str]] | None = None,
+        read: BatchProgress | None = None,
     ) -> Awaitable[Sequence[Published]]:
-        documents, is_dated = self._dated(documents) if self.has_joins else (documents, {})
+        documents, is_dated = self._stamp_undated(documents) if self.has_joins else (documents, {})
         return self._publisher.publish(documents, also, is_dated, read)
 
     @property
@@ -258,30 +265,30 @@ class Publishing:
         """Whether the operator or a tenant has a join."""
         return self.deadlines.has_joins
 
-    def _dated(self, documents: Sequence[Document]) -> tuple[list[Document], dict[str, bool]]:
-        """Documents with the time of their arrival, if they say none: after a restart joins need it again.
+    def _stamp_undated(self, documents: Sequence[Document]) -> tuple[list[Document], dict[str, bool]]:
+        """Stamp undated documents with their arrival, which is stored because a replay of the joins needs it.
 
-        Also returns, by stream, whether all its documents say their time.
+        Also returns, by stream, whether all its documents were dated.
         """
         dated, is_dated, undated = as_objects(documents, self.population.profile), dict[str, bool](), list[int]()
-        for place, each in enumerate(dated):
-            if each.stream == NOTICES and (held_at := self.timekeeper.time_for_notices()) is not None:
+        for position, document in enumerate(dated):
+            if document.stream == NOTICES and (held_at := self.timekeeper.time_for_notices()) is not None:
                 # An outage causes notices, and these must not make its backlog late.
-                dated[place] = replace(each, timestamp=held_at)
-            elif is_undated(each, self.settings.broker.joins):
-                undated.append(place)
-                is_dated[each.stream or ""] = False
-            elif each.stream != NOTICES and not prefix_in(each.stream):
-                is_dated.setdefault(each.stream or "", True)
+                dated[position] = replace(document, timestamp=held_at)
+            elif is_undated(document, self.settings.broker.joins):
+                undated.append(position)
+                is_dated[document.stream or ""] = False
+            elif document.stream != NOTICES and not prefix_in(document.stream):
+                is_dated.setdefault(document.stream or "", True)
         if undated:
-            first_us = self._arrivals.stamp(to_microseconds(self.clock.now()), len(undated))
-            for time_us, place in enumerate(undated, first_us):
-                dated[place] = replace(dated[place], timestamp=from_microseconds(time_us))
+            first_us = self._arrival_clock.stamp(to_microseconds(self.clock.now()), len(undated))
+            for time_us, position in enumerate(undated, first_us):
+                dated[position] = replace(dated[position], timestamp=from_microseconds(time_us))
         return dated, is_dated
 
     def check_room(self) -> None:
         """Raise `OSError` if the disk is nearly full."""
-        # What is left is for those who wait for their notifications. The file of SQLite never becomes smaller: where
+        # The remaining space is reserved for delivering notifications. An SQLite file never shrinks, but where
         # old documents were deleted, new ones have room.
         free = self.free_bytes()
         if free < ROOM_BYTES and free + self.store.reusable_bytes() < ROOM_BYTES:
@@ -295,9 +302,9 @@ class Publishing:
         return self._free
 
     def refresh(self, prefixes: Iterable[str] = ()) -> None:
-        """Match with the subscriptions as they are now, and with the new quotas of some tenants.
+        """Apply the current subscriptions, and the new quotas of the tenants with these prefixes.
 
-        Joins that are new have met no earlier document.
+        New joins do not see earlier documents.
         """
         self.population.refresh()
         self._save_changed_joins()
@@ -319,15 +326,15 @@ class Publishing:
             if self.tenants and version != self._followed:
                 changed.update(self.tenant_joins.changed(self._followed))
             if changed:
-                self._publisher.between(lambda: self.tenant_joins.reload(changed))
+                self._publisher.run_exclusively(lambda: self.tenant_joins.reload(changed))
             self._followed = version
 
     def save_tenant_joins(self) -> None:
         """Write the snapshots that are outdated."""
         for prefixes in self.tenant_joins.unsaved():  # documents are published in between
-            self._publisher.between(partial(self.tenant_joins.save, prefixes))
-        self._publisher.between(self.tenant_joins.advance)
+            self._publisher.run_exclusively(partial(self.tenant_joins.save, prefixes))
+        self._publisher.run_exclusively(self.tenant_joins.advance)
 
     def _save_changed_joins(self) -> None:
         if self.joins.is_outdated:
-            self._publisher.between(self.joins.save)
+            self._publisher.run_exclusively(self.joins.save)

@@ -1,4 +1,4 @@
-"""At start-up: what profiles need of documents and subscriptions that were stored without today's rules."""
+"""At start-up, checks the documents and subscriptions that were stored without the current rules of profiles."""
 
 from __future__ import annotations
 
@@ -9,8 +9,8 @@ from sardonyx.publishing.references import References
 __all__ = ["adopt_stored"]
 
 _logger = logging.getLogger("sardonyx")
-_NEWEST = 100_000
-_NAMED = 20
+_MAX_DOCUMENTS = 100_000
+_MAX_NAMES = 20
 _FORMER_CAMT = {"camt": "urn:iso:std:iso:20022:tech:xsd:camt.*"}
 
 
@@ -19,16 +19,16 @@ def adopt_stored(references: References) -> None:
     lookup = references.lookup
     for stream, settings in references.streams.settings.streams.items():
         if references.are_followed(stream):
-            for position, documents in enumerate(lookup.without_aliases(stream, _NEWEST)):
+            for position, documents in enumerate(lookup.without_aliases(stream, _MAX_DOCUMENTS)):
                 if position % 100 == 10:
                     _logger.info("indexing the references of %r, now at document %d", stream, documents[0].number)
                 references.record(documents)
         # Not rewritten: their owners may have chosen this namespace, and a changed join forgets its documents.
-        if settings.profile == "camt" and (names := lookup.subscriptions_with(stream, _FORMER_CAMT, _NAMED + 1)):
+        if settings.profile == "camt" and (names := lookup.subscriptions_with(stream, _FORMER_CAMT, _MAX_NAMES + 1)):
             _logger.warning(
                 "subscriptions of the stream %r bind `camt` to the ISO namespace alone, and miss Austrian, Swiss and "
                 "SWIFT statements; register them again without `namespaces`: %s%s",
                 stream,
-                ", ".join(map(repr, names[:_NAMED])),
-                " and more" if len(names) > _NAMED else "",
+                ", ".join(map(repr, names[:_MAX_NAMES])),
+                " and more" if len(names) > _MAX_NAMES else "",
             )

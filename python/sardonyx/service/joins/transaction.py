@@ -1,4 +1,4 @@
-"""`JoinGroup`: prepares the joins for the documents of one transaction."""
+"""Prepares the join engines for the documents of one publish transaction."""
 
 from __future__ import annotations
 
@@ -17,34 +17,36 @@ from sardonyx.store.matching import Matches
 from sardonyx.store.publishing import Transaction
 from sardonyx.store.service.join_queue import Entry
 
-__all__ = ["JoinGroup"]
+__all__ = ["JoinTransaction"]
 
 
-class JoinGroup:
-    """Sets aside the documents that must wait, and tells each owner's joins the progress of their inputs.
+class JoinTransaction:
+    """The queued documents and the progress reports of one publish transaction.
 
-    For the publishing thread.
+    It sets aside the documents that `Pacing` wants to wait, and reports the progress of the inputs to each engine
+    before that engine gets a document. The report includes a hold for the documents set aside, so that they do not
+    become late. The publisher creates one for each attempt at a transaction, on the publishing thread.
     """
 
     def __init__(self, deadlines: Deadlines, timekeeper: Timekeeper, pacing: Pacing, arrivals: Arrivals) -> None:
         self._deadlines, self._timekeeper, self._pacing, self._arrivals = deadlines, timekeeper, pacing, arrivals
-        self._told: set[str] = set()
+        self._reported: set[str] = set()
         self._unlogged: list[Advance] = []
         self._waiting: dict[str, dict[tuple[str, str], Entry]] = {}
         """By owner, and by stream and id, the documents that are set aside. `write` gives them their numbers."""
         self._first_us: dict[str, dict[str, int]] = {}
-        """By owner and stream, the earliest time among them."""
+        """By owner and stream, the earliest time among the documents that are set aside."""
         self.has_postponed = False
         """Whether the last matches have left documents for the next call of the matcher."""
 
     def set_aside(self, owner: str, documents: Sequence[Document]) -> None:
-        """Choose the documents that wait for an owner's joins. `tell` must follow before these get the others."""
+        """Choose the documents to queue for an owner. Call `report_progress` before joining the other documents."""
         for position, time_us in self._pacing.must_wait(owner, documents, self._arrivals, self._holds(owner)).items():
             document, first_us = documents[position], self._first_us.setdefault(owner, {})
             entry = Entry(time_us, 0, document.stream or "", len(document.payload or b""))
             self._waiting.setdefault(owner, {})[key(document)] = entry
             first_us[entry.stream] = min(time_us, first_us.get(entry.stream, time_us))
-            self._told.discard(owner)
+            self._reported.discard(owner)
 
     def has_waiting(self, owner: str) -> bool:
         """Whether any document is set aside for an owner."""
@@ -55,23 +57,25 @@ class JoinGroup:
         return owner in self._waiting and key(document) in self._waiting[owner]
 
     def admit(self, documents: Sequence[Document], routes: Routes) -> Routes:
-        """`set_aside` and `tell`, given by owner the positions of its documents. Returns the positions to join now."""
+        """Call `set_aside` and `report_progress` for each owner in `routes`. Returns the routes to join now."""
         admitted = dict(routes)
         for owner, positions in routes.items():
             self.set_aside(owner, [documents[position] for position in positions])
             if self.has_waiting(owner):
-                admitted[owner] = [at for at in positions if not self.is_waiting(owner, documents[at])]
-        self.tell(routes)
+                admitted[owner] = [
+                    position for position in positions if not self.is_waiting(owner, documents[position])
+                ]
+        self.report_progress(routes)
         return admitted
 
     def _holds(self, owner: str) -> list[InputProgress]:
         return [InputProgress(stream, time_us) for stream, time_us in self._first_us.get(owner, {}).items()]
 
-    def tell(self, owners: Collection[str]) -> None:
-        """Report the progress of their inputs to those of some owners' joins that do not have it yet."""
+    def report_progress(self, owners: Collection[str]) -> None:
+        """Report the progress of the inputs to each of these owners whose report is missing or outdated."""
         for owner in owners:
-            if owner not in self._told:
-                self._told.add(owner)
+            if owner not in self._reported:
+                self._reported.add(owner)
                 inputs = self._timekeeper.progress_for(owner, self._arrivals) + self._holds(owner)
                 self._unlogged += self._deadlines.report_progress(owner, inputs)
 
@@ -83,7 +87,7 @@ class JoinGroup:
         return matches
 
     def write(self, transaction: Transaction, stored: Iterable[tuple[tuple[str, str], int]]) -> None:
-        """Queue what was set aside among the documents that the transaction completes, given by key and number."""
+        """Queue the documents that were set aside. `stored` has the key and number of each completed document."""
         numbers = dict(stored) if self._waiting else {}
         for owner, waiting in self._waiting.items():
             if entries := [

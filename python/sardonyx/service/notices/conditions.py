@@ -1,4 +1,4 @@
-"""`Conditions`: what is wrong at present, as sources and stages report it, and when a person is to be told."""
+"""Tracks the faults that sources and stages report, and decides when a person gets a notice."""
 
 from __future__ import annotations
 
@@ -17,27 +17,27 @@ from sardonyx.store.service import conditions as stored
 from sardonyx.store.service.conditions import Condition, Key
 from sardonyx.store.store import Store
 
-__all__ = ["KINDS", "Conditions", "Due", "Kind", "Reporter"]
+__all__ = ["KINDS", "Conditions", "DueNotice", "Kind", "Reporter"]
 
 _log = logging.getLogger("sardonyx")
 
-_GATHERING = timedelta(minutes=1)
-"""A notice waits for so long, so that it covers all that has one reason."""
-_CALM = timedelta(minutes=10)
-"""A state has ended when it has not held for so long."""
-_CALM_AFTER_RETURN = timedelta(days=1)
-"""As `_CALM` for a state that has ended before, so that a source that comes and goes causes few notices."""
+_NOTICE_DELAY = timedelta(minutes=1)
+"""How long a notice is delayed, so that it covers all conditions with a common cause."""
+_END_DELAY = timedelta(minutes=10)
+"""How long a fault must be gone before its end is announced."""
+_END_DELAY_AFTER_RETURN = timedelta(days=1)
+"""Replaces `_END_DELAY` for a fault that has returned, so that a flapping source causes few notices."""
 _WEEK = timedelta(days=7)
-"""So long a condition is remembered after its end."""
+"""How long a condition is remembered after its end."""
 _PERIODIC = ("formatting", "moved", "no record", "replaced")
 """The causes of events that may come with each issue of a daily or weekly feed or dump."""
-_CALM_OF_PERIODIC = timedelta(days=8)
+_END_DELAY_OF_PERIODIC = timedelta(days=8)
 _HOUR = timedelta(hours=1)
-_PER_HOUR = 3
-"""Notices of one kind for one owner. What is due beyond these waits, and then shares one notice."""
-_CAUSES = 50
-"""The conditions of one subject; further causes count as one."""
-_CHARACTERS = 1000
+_NOTICES_PER_HOUR = 3
+"""The limit for one kind and owner. Further conditions wait, and then share one notice."""
+_MAX_CAUSES = 50
+"""The most conditions of one subject. Further causes are counted as one."""
+_MAX_CHARACTERS = 1000
 
 
 class Kind(NamedTuple):
@@ -48,7 +48,7 @@ class Kind(NamedTuple):
     begun: str
     ended: str
     quiet: timedelta = timedelta(days=1)
-    """A series of events has ended when there has been none for so long."""
+    """A series of events ends after this long without an event."""
 
 
 KINDS: Mapping[str, Kind] = {
@@ -76,7 +76,7 @@ KINDS: Mapping[str, Kind] = {
 }
 
 
-class Due(NamedTuple):
+class DueNotice(NamedTuple):
     """The conditions of one owner and kind that share a notice."""
 
     prefix: str
@@ -86,40 +86,50 @@ class Due(NamedTuple):
 
 
 class Conditions:
-    """Thread-safe. Only `load` and `save` block."""
+    """The current and recent conditions of all owners.
+
+    A condition is a lasting state, such as a failing source, or a series of events, such as losses. Stages report
+    conditions through a `Reporter`. Each condition starts as "untold", becomes "told" with its first notice, and is
+    "over" once it has stayed away for a while. `Notices` publishes the result of `due`, and saves the conditions so
+    that a restart repeats no notice.
+
+    All methods are thread-safe. Only `load` and `save` block.
+    """
 
     def __init__(self, store: Store, clock: Clock) -> None:
         self._store, self._clock = store, clock
-        self._changing, self._saving = threading.Lock(), threading.Lock()
+        self._change_lock, self._save_lock = threading.Lock(), threading.Lock()
         self._known: dict[Key, Condition] = {}
         self._keys: dict[tuple[str, str], set[Key]] = defaultdict(set)
         """By subject and stream."""
         self._unsaved: set[Key] = set()
         self._unconfirmed: set[Key] = set()
-        """What the last run has left, and this run has not reported. Its cause may be gone."""
+        """The conditions from the last run that this run has not reported. Their causes may be gone."""
         self._logged_at: dict[Key, datetime] = {}
-        self._told_at: dict[tuple[str, str, bool], deque[datetime]] = defaultdict(lambda: deque(maxlen=_PER_HOUR))
+        self._told_at: dict[tuple[str, str, bool], deque[datetime]] = defaultdict(
+            lambda: deque(maxlen=_NOTICES_PER_HOUR)
+        )
         self.load()
 
     def load(self) -> None:
-        """Go on where the last service of the store ended."""
+        """Load the stored conditions, keeping any unsaved changes."""
         found = stored.load(self._store)
-        with self._changing:
+        with self._change_lock:
             for key in {*self._known, *found} - self._unsaved:
                 self._set(key, found.get(key))
                 self._unsaved.discard(key)
             self._unconfirmed = found.keys() - self._unsaved
 
     def save(self) -> None:
-        """Write what has changed. After an error, the next call writes that too."""
-        with self._saving:
-            with self._changing:
+        """Write the changed conditions. After an error, the next call writes them again."""
+        with self._save_lock:
+            with self._change_lock:
                 changes, self._unsaved = {key: self._known.get(key) for key in self._unsaved}, set()
             try:
                 if changes:
                     stored.save(self._store, changes)
             except BaseException:
-                with self._changing:
+                with self._change_lock:
                     self._unsaved.update(changes)
                 raise
 
@@ -129,11 +139,15 @@ class Conditions:
         return not self._unsaved
 
     def has_unsaved_events(self, subject: str, stream: str) -> bool:
-        """Whether the store may lack a subject's loss, or the first event of another series."""
+        """Whether a loss of this subject, or the first event of another series, may still be unsaved."""
         if (subject, stream) not in self._keys:
             return False
-        own = (key for key, each in self.of(subject, stream).items() if each.events == 1 or key.kind == "source-loss")
-        return any(key in self._unsaved or self._saving.locked() for key in own)
+        keys = (
+            key
+            for key, condition in self.of(subject, stream).items()
+            if condition.events == 1 or key.kind == "source-loss"
+        )
+        return any(key in self._unsaved or self._save_lock.locked() for key in keys)
 
     def about(self, subject: str = "", stream: str = "") -> Reporter:
         """The reporter for a stored name. A tenant's prefix alone is that tenant, and the empty name the service."""
@@ -142,7 +156,7 @@ class Conditions:
     def begin(self, key: Key, text: str, after: timedelta, since: datetime | None) -> None:
         """See `Reporter.begin`."""
         now, text = self._clock.now(), _storable(text)
-        with self._changing:
+        with self._change_lock:
             known = self._known.get(key := self._bounded(key))
             if known is None or known.state == "over":
                 self._set(key, Condition(text, since or now, now + after, has_returned=known is not None))
@@ -151,11 +165,11 @@ class Conditions:
             self._unconfirmed.discard(key)
 
     def end(self, subject: str, stream: str, has_ended: Callable[[Key], bool], remark: str = "") -> None:
-        """End some of the lasting states of a subject. The `remark` is added to their texts."""
+        """End the subject's lasting states for which `has_ended` is true, and append `remark` to their texts."""
         if (subject, stream) not in self._keys:
             return
-        with self._changing:
-            for key in [each for each in self._keys.get((subject, stream), ()) if has_ended(each)]:
+        with self._change_lock:
+            for key in [key for key in self._keys.get((subject, stream), ()) if has_ended(key)]:
                 if (known := self._known[key]).until is None:
                     text = f"{known.text.rstrip('.')}. {remark}" if remark else known.text
                     ended = replace(known, text=text, until=self._clock.now())
@@ -164,10 +178,10 @@ class Conditions:
     def event(self, key: Key, text: str, count: int, *, logs: bool) -> None:
         """See `Reporter.event`."""
         now, text = self._clock.now(), _storable(text)
-        with self._changing:
+        with self._change_lock:
             known = self._known.get(key := self._bounded(key))
             if known is None or known.state == "over":
-                known = Condition(text, now, now + _GATHERING)
+                known = Condition(text, now, now + _NOTICE_DELAY)
             self._set(key, replace(known, text=text, until=now, events=known.events + count))
             if logs := logs and abs(now - self._logged_at.get(key, now - _HOUR)) >= _HOUR:
                 self._logged_at[key] = now
@@ -177,52 +191,62 @@ class Conditions:
 
     def of(self, subject: str, stream: str) -> dict[Key, Condition]:
         """The conditions of a subject, with those that have ended in the last week."""
-        with self._changing:
+        with self._change_lock:
             return {key: self._known[key] for key in sorted(self._keys.get((subject, stream), ()))}
 
     def has_described(self, subject: str, stream: str, kind: str) -> bool:
         """See `Reporter.has_described`."""
-        since, known = self._clock.now() - _CALM, self.of(subject, stream).items()
-        return any(key.kind == kind and key.cause and each.until and each.until >= since for key, each in known)
+        since, known = self._clock.now() - _END_DELAY, self.of(subject, stream).items()
+        return any(
+            key.kind == kind and key.cause and condition.until and condition.until >= since for key, condition in known
+        )
 
     def all(self) -> dict[Key, Condition]:
         """As `of`, for all subjects."""
-        with self._changing:
+        with self._change_lock:
             return dict(self._known)
 
     def forget(self, prefix: str) -> None:
         """Drop the conditions of a tenant that is gone."""
-        with self._changing:
-            for key in [each for each in self._known if prefix_in(each.subject) == prefix]:
+        with self._change_lock:
+            for key in [key for key in self._known if prefix_in(key.subject) == prefix]:
                 self._set(key, None)
 
-    def due(self) -> list[Due]:
+    def due(self) -> list[DueNotice]:
         """The notices to publish now, after a `save`. Call `mark_told` after each."""
         now = self._clock.now()
         groups: dict[tuple[str, str, bool], dict[Key, Condition]] = defaultdict(dict)
-        with self._changing:
-            for key, each in list(self._known.items()):
+        with self._change_lock:
+            for key, condition in list(self._known.items()):
                 if key.kind not in KINDS:  # from a later release
                     continue
-                if each.state == "untold":
-                    if each.due_at <= now and (each.events or key not in self._unconfirmed):
-                        groups[prefix_in(key.subject), key.kind, False][key] = each
-                elif each.until is None or now - each.until < _calm(key, each):
+                if condition.state == "untold":
+                    if condition.due_at <= now and (condition.events or key not in self._unconfirmed):
+                        groups[prefix_in(key.subject), key.kind, False][key] = condition
+                elif condition.until is None or now - condition.until < _end_delay(key, condition):
                     continue
-                elif each.state == "over":
-                    if now - each.until >= _WEEK:
+                elif condition.state == "over":
+                    if now - condition.until >= _WEEK:
                         self._set(key, None)
-                elif each.events and each.events == each.told_events:  # the first notice has said it all
-                    self._set(key, replace(each, state="over"))
+                elif (
+                    condition.events and condition.events == condition.told_events
+                ):  # the first notice covered all events
+                    self._set(key, replace(condition, state="over"))
                 else:
-                    groups[prefix_in(key.subject), key.kind, True][key] = each
-            recent = {group: sum(abs(now - at) < _HOUR for at in self._told_at.get(group, ())) for group in groups}
-        return [Due(*group, dict(sorted(own.items()))) for group, own in groups.items() if recent[group] < _PER_HOUR]
+                    groups[prefix_in(key.subject), key.kind, True][key] = condition
+            recent = {
+                group: sum(abs(now - told_at) < _HOUR for told_at in self._told_at.get(group, ())) for group in groups
+            }
+        return [
+            DueNotice(*group, dict(sorted(members.items())))
+            for group, members in groups.items()
+            if recent[group] < _NOTICES_PER_HOUR
+        ]
 
-    def mark_told(self, due: Due) -> None:
+    def mark_told(self, due: DueNotice) -> None:
         """Note that a notice is published. Its conditions may have changed since `due`."""
         now = self._clock.now()
-        with self._changing:
+        with self._change_lock:
             self._told_at[due.prefix, due.kind, due.is_end].append(now)
             for key, told in due.conditions.items():
                 known = self._known.get(key) or replace(told, until=now)
@@ -231,11 +255,11 @@ class Conditions:
                 elif known.until == told.until:
                     self._set(key, replace(known, state="over"))
                 else:
-                    anew = replace(known, since=now, due_at=now + _GATHERING, state="untold", has_returned=True)
+                    anew = replace(known, since=now, due_at=now + _NOTICE_DELAY, state="untold", has_returned=True)
                     self._set(key, replace(anew, events=known.events - told.events, told_events=0))
 
     def _bounded(self, key: Key) -> Key:
-        is_full = key not in self._known and len(self._keys.get(key[:2], ())) >= _CAUSES
+        is_full = key not in self._known and len(self._keys.get(key[:2], ())) >= _MAX_CAUSES
         return key._replace(cause="") if is_full else key
 
     def _set(self, key: Key, condition: Condition | None) -> None:
@@ -264,21 +288,21 @@ class Reporter:
     stream: str
 
     def begin(
-        self, kind: str, text: str, *, cause: str = "", after: timedelta = _GATHERING, since: datetime | None = None
+        self, kind: str, text: str, *, cause: str = "", after: timedelta = _NOTICE_DELAY, since: datetime | None = None
     ) -> None:
-        """A state holds until `end`, also across a restart. Nobody is told if it ends within the time `after`."""
+        """Report a state that lasts until `end`, even across a restart. No notice is sent if it ends within `after`."""
         self.conditions.begin(self._key(kind, cause), text, after, since)
 
     def end(self, kind: str, *, cause: str | None = None, remark: str = "") -> None:
-        """A state does not hold, or without `cause` none of a kind does. Cheap enough for every poll."""
+        """End a state or, without `cause`, all states of a kind. Cheap enough to call at every poll."""
         self.end_each(lambda key: key.kind == kind and cause in (None, key.cause), remark)
 
     def end_each(self, has_ended: Callable[[Key], bool], remark: str = "") -> None:
-        """As `end`, for the states that pass a test."""
+        """End the states for which `has_ended` is true."""
         self.conditions.end(self.subject, self.stream, has_ended, remark)
 
     def event(self, kind: str, text: str, *, cause: str = "", count: int = 1, logs: bool = True) -> None:
-        """Something has happened, such as a possible loss. The first event is told, and later the number of repeats."""
+        """Report an event, such as a possible loss. The first causes a notice, and a later one counts the repeats."""
         self.conditions.event(self._key(kind, cause), text, count, logs=logs)
 
     async def stored(self) -> None:
@@ -296,12 +320,12 @@ class Reporter:
         return Key(self.subject, self.stream, kind, _storable(cause)[:200])
 
 
-def _calm(key: Key, condition: Condition) -> timedelta:
+def _end_delay(key: Key, condition: Condition) -> timedelta:
     if condition.events:
-        return _CALM_OF_PERIODIC if key.cause in _PERIODIC else KINDS[key.kind].quiet
-    return _CALM_AFTER_RETURN if condition.has_returned else _CALM
+        return _END_DELAY_OF_PERIODIC if key.cause in _PERIODIC else KINDS[key.kind].quiet
+    return _END_DELAY_AFTER_RETURN if condition.has_returned else _END_DELAY
 
 
 def _storable(text: str) -> str:
-    text = text[:_CHARACTERS]
-    return text if text.isprintable() else "".join(each if each.isprintable() else " " for each in text)
+    text = text[:_MAX_CHARACTERS]
+    return text if text.isprintable() else "".join(character if character.isprintable() else " " for character in text)

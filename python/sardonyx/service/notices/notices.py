@@ -1,4 +1,4 @@
-"""`Notices`: what the service tells its users, as documents in the stream `notices` of whoever is concerned."""
+"""Publishes the service's messages to the operator and to tenants, as documents in their stream `notices`."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from sardonyx.publishing.conditions import CONDITION_ID
 from sardonyx.publishing.subscriptions import LiveSubscriptions
 from sardonyx.service.clock import Clock
 from sardonyx.service.notices.condition_texts import feed_titles, name_of, text_of, title_of
-from sardonyx.service.notices.conditions import KINDS, Conditions, Due
+from sardonyx.service.notices.conditions import KINDS, Conditions, DueNotice
 from sardonyx.service.tenants.registry import Owner, Tenants
 from sardonyx.store import suspension
 from sardonyx.store.details import Outage
@@ -28,7 +28,7 @@ from sardonyx.store.suspension import Suspension
 
 __all__ = ["TIE", "Notices", "has_tie"]
 
-_log, _sent = logging.getLogger("sardonyx"), logging.getLogger("sardonyx.notices")
+_log, _notice_log = logging.getLogger("sardonyx"), logging.getLogger("sardonyx.notices")
 
 Publish = Callable[[Sequence[Document], Mapping[str, Sequence[str]]], Awaitable[object]]
 
@@ -37,10 +37,10 @@ TIE = (
     "FOLLOWED BY admits an equal timestamp with a window such as 0 s TO 1 h."
 )
 
-_OF_STREAMS = ("area", "bypassed", "references", "results", "skipped", "unrecognised", "unwrapped", "whole")
+_STREAM_TOPICS = ("area", "bypassed", "references", "results", "skipped", "unrecognised", "unwrapped", "whole")
 """The topics of `Streams.warn` that have no dead letter, and concern no single subscription."""
 
-_ABOUT_JOINS = {
+_JOIN_WARNINGS = {
     "belated_reply": (
         "An absence of the subscription {} may be false: a document with its key and a timestamp in its window came "
         "only after it was reported. Raise joins.grace to the delay of that document's publisher."
@@ -52,49 +52,54 @@ _ABOUT_JOINS = {
 
 
 class Notices:
-    """Takes stored ids. Saying the same again does nothing. For the event loop."""
+    """Turns conditions, warnings and suspensions into notices for their owners.
+
+    The id of a notice is derived from its subject and the start of its fault, so reporting the same fault again
+    publishes nothing, even after a restart. Methods take ids in their stored form, with the tenant's prefix, and must
+    run on the event loop.
+    """
 
     def __init__(self, population: LiveSubscriptions, tenants: Tenants, clock: Clock, publish: Publish) -> None:
         self._population, self._store = population, population.store
         self._tenants, self._clock, self._publish = tenants, clock, publish
         self.conditions = Conditions(self._store, clock)
-        self._reporting, self._telling = asyncio.Lock(), asyncio.Lock()
+        self._suspensions_lock, self._conditions_lock = asyncio.Lock(), asyncio.Lock()
         self._stalled: set[tuple[str | None, datetime]] = set()
         population.streams.listeners.append(self._about_document)
 
     def _about_document(self, document: Document, topic: str, remark: str, subscription_id: str | None) -> None:
-        """Any thread may call it."""
+        """Record a warning from `Streams.warn` as a condition. Thread-safe."""
         text = f"{document.document_id[:200]!r}: {remark}" if document.document_id else remark
         if subscription_id is not None:
             text = text.replace(subscription_id, self._tenants.owner_of(subscription_id).scope.shown(subscription_id))
             kind = "subscription-repeat" if topic == "once_per" else "subscription-warning"
             self.conditions.about(subscription_id).event(kind, text, cause=topic, logs=False)
-        elif topic in _OF_STREAMS:
+        elif topic in _STREAM_TOPICS:
             self.conditions.about("", document.stream or "").event("stream-warning", text, cause=topic, logs=False)
 
     async def report_conditions(self, timestamp: Callable[[], datetime | None]) -> None:
-        """Tell the beginnings and ends of conditions that are due. `timestamp` may block."""
-        async with self._telling:
+        """Publish the due notices about conditions that have begun or ended. `timestamp` may block."""
+        async with self._conditions_lock:
             for due in self.conditions.due():
                 if (owner := self._tenants.get(tenant_of(due.prefix))) is None:
                     self.conditions.forget(due.prefix)
                     continue
-                # The stored times name the notice, so that it is not published again after a crash.
+                # The notice's id derives from the stored times, so that it is not published again after a crash.
                 await asyncio.to_thread(self.conditions.save)
-                await self._tell(owner, due, await asyncio.to_thread(timestamp))
+                await self._publish_due(owner, due, await asyncio.to_thread(timestamp))
                 self.conditions.mark_told(due)
             if not self.conditions.is_saved:
                 await asyncio.to_thread(self.conditions.save)
 
-    async def _tell(self, owner: Owner, due: Due, timestamp: datetime | None) -> None:
+    async def _publish_due(self, owner: Owner, due: DueNotice, timestamp: datetime | None) -> None:
         (key, first), noun = next(iter(due.conditions.items())), KINDS[due.kind].noun
         titles = await asyncio.to_thread(feed_titles, self._store, due.conditions)
         about = {"kind": f"{due.kind}-ended" if due.is_end else due.kind, "title": title_of(due, titles)}
         about |= {noun: name_of(key)} if noun else {}
-        named = "\n".join(f"{each} {it.since.isoformat()}" for each, it in due.conditions.items())
-        name = CONDITION_ID + notification_id(owner.scope.stored(about["kind"]), named)
-        await self._say(owner, about, first.since, text_of(due, titles), [], timestamp, name)
-        _sent.info("notice%s: %s", f" for tenant {owner.tenant_id}" if owner.tenant_id else "", about["title"])
+        identity = "\n".join(f"{key} {condition.since.isoformat()}" for key, condition in due.conditions.items())
+        name = CONDITION_ID + notification_id(owner.scope.stored(about["kind"]), identity)
+        await self._publish_once(owner, about, first.since, text_of(due, titles), [], timestamp, name)
+        _notice_log.info("notice%s: %s", f" for tenant {owner.tenant_id}" if owner.tenant_id else "", about["title"])
 
     async def about_endpoint(self, kind: str, endpoint_id: str, since: datetime, answer: str) -> None:
         """Report that an endpoint fails, is paused, or may have got a message twice."""
@@ -104,55 +109,55 @@ class Notices:
             return
         for row in await asyncio.to_thread(endpoints.named, self._store, [endpoint_id]):
             if row.owner is None:
-                said = f"Sending to {row.recipient} has failed: {answer}" if row.recipient else answer
-                reporter.begin("endpoint-unreachable", said, cause=kind, since=since)
+                failure = f"Sending to {row.recipient} has failed: {answer}" if row.recipient else answer
+                reporter.begin("endpoint-unreachable", failure, cause=kind, since=since)
         name = owner.scope.shown(endpoint_id)
         text = f"The endpoint {name} has not accepted notifications since {since:%Y-%m-%d %H:%M} UTC: {answer}"
-        await self._say(owner, {"kind": kind, "endpoint": name}, since, text, [])
+        await self._publish_once(owner, {"kind": kind, "endpoint": name}, since, text, [])
 
     async def about_silence(self, silence: Silence) -> None:
-        """Tell a subscription that nothing matches it any more."""
+        """Notify a subscription that no document has matched it for too long."""
         owner = self._tenants.owner_of(silence.subscription_id)
         name, since = owner.scope.shown(silence.subscription_id), silence.since
         text = f"No document has matched the subscription {name} since {since:%Y-%m-%d %H:%M} UTC."
-        await self._say(
+        await self._publish_once(
             owner, {"kind": "subscription-silent", "subscription": name}, since, text, [silence.subscription_id]
         )
 
     async def about_join(self, warning: JoinWarning, timestamp: datetime | None) -> None:
-        """Report a warning about a join to its owner. The notice is no notification of that join."""
+        """Report a warning about a join to its owner. The notice is not delivered as a notification of that join."""
         owner = self._tenants.owner_of(warning.subject)
         name = owner.scope.shown(warning.subject)
         about = _about_warning(warning.kind, name)
-        text = _ABOUT_JOINS[warning.kind].format(name)
+        text = _JOIN_WARNINGS[warning.kind].format(name)
         if warning.kind in ("belated_reply", "unreadable_value"):
             day = self._clock.now().replace(hour=0, minute=0, second=0, microsecond=0)
-            await self._say(owner, about, day, text, [], timestamp)
+            await self._publish_once(owner, about, day, text, [], timestamp)
         elif (known := await asyncio.to_thread(Queries(self._store, scope=owner.scope).subscription, name)) is not None:
-            # The time of the registration names the notice, so each registration gets only one.
-            await self._say(owner, about, known.changed_at, text, [], timestamp)
+            # The notice's id derives from the time of the registration, so each registration gets only one.
+            await self._publish_once(owner, about, known.changed_at, text, [], timestamp)
 
     async def about_stalled_sources(self, outages: Sequence[Outage]) -> None:
         """Report the sources that joins have stopped waiting for, once for each outage."""
-        self._stalled &= {(each.source, each.since) for each in outages}
-        for each in (each for each in outages if (each.source, each.since) not in self._stalled):
-            owner = self._tenants.owner_of(each.source or "")
-            name = owner.scope.shown(each.source or "")
+        self._stalled &= {(outage.source, outage.since) for outage in outages}
+        for outage in (outage for outage in outages if (outage.source, outage.since) not in self._stalled):
+            owner = self._tenants.owner_of(outage.source or "")
+            name = owner.scope.shown(outage.source or "")
             text = (
-                f"{replace(each, source=name)} It has made no progress for joins.hold_timeout, so totals and NEXT "
+                f"{replace(outage, source=name)} It has made no progress for joins.hold_timeout, so totals and NEXT "
                 "no longer wait for it and are marked as uncertain, and its backlog may be late. Absences that await "
                 "its documents keep waiting, until it has caught up or is removed."
             )
-            await self._say(owner, {"kind": "source-stalled", "source": name}, each.since, text, [])
+            await self._publish_once(owner, {"kind": "source-stalled", "source": name}, outage.since, text, [])
             _log.warning("%s", _printable(text))
-            self._stalled.add((each.source, each.since))
+            self._stalled.add((outage.source, outage.since))
 
     async def report_suspensions(self) -> None:
-        """Tell tenants of their suspended subscriptions: one notice for those of one cause, once to each endpoint.
+        """Notify tenants of suspended subscriptions, with one notice for each cause, sent once to each endpoint.
 
-        A call returns only when an earlier one has ended too.
+        A call also waits for any earlier call to finish.
         """
-        async with self._reporting:
+        async with self._suspensions_lock:
             if self._population.has_suspensions:
                 await self._report_untold()
 
@@ -160,36 +165,39 @@ class Notices:
         self._population.has_suspensions = False
         try:
             groups: dict[tuple[Owner, datetime, str], list[Suspension]] = {}
-            for each in await asyncio.to_thread(suspension.untold, self._store):
-                owner = self._tenants.owner_of(each.subscription_id)
-                groups.setdefault((owner, each.since, each.reason), []).append(each)
+            for suspended in await asyncio.to_thread(suspension.untold, self._store):
+                owner = self._tenants.owner_of(suspended.subscription_id)
+                groups.setdefault((owner, suspended.since, suspended.reason), []).append(suspended)
             for (owner, _, _), group in groups.items():
-                await self._report(owner, group)
+                await self._report_suspended(owner, group)
         except BaseException:
             self._population.has_suspensions = True
             raise
 
-    async def _report(self, owner: Owner, group: Sequence[Suspension]) -> None:
+    async def _report_suspended(self, owner: Owner, group: Sequence[Suspension]) -> None:
         first = group[0]
         name = owner.scope.shown(first.subscription_id)
         others = f", with {len(group) - 1:,} more" if len(group) > 1 else ""
         text = (
             f"The subscription {name} is suspended{others}: {first.reason}. Once the cause is gone, register it again."
         )
-        if any(each.delay_seconds is not None for each in group):
+        if any(suspended.delay_seconds is not None for suspended in group):
             text += " Documents that still waited for its delay may not have been matched."
         _log.warning("tenant %s: %s", owner.tenant_id, _printable(text))
-        told = {each.endpoint: each.subscription_id for each in reversed(group)}
+        by_endpoint = {suspended.endpoint: suspended.subscription_id for suspended in reversed(group)}
         about = {"kind": "subscription-suspended", "subscription": name}
-        await self._say(owner, about, first.since, text, list(told.values()))
-        names = [each.subscription_id for each in group]
+        await self._publish_once(owner, about, first.since, text, list(by_endpoint.values()))
+        names = [suspended.subscription_id for suspended in group]
         await asyncio.to_thread(suspension.mark_told, self._store, names, self._clock.now())
 
-    async def _say(
+    async def _publish_once(
         self, owner: Owner, about: dict[str, str], since: datetime, text: str, subscription_ids: Sequence[str],
         timestamp: datetime | None = None, name: str | None = None,
     ) -> None:  # fmt: skip
-        """`subscription_ids` get the notice whatever they ask for. By default `about` and `since` make its `name`."""
+        """Publish a notice with the id `name`, unless it exists. The default id derives from `about` and `since`.
+
+        `subscription_ids` get the notice regardless of their queries.
+        """
         attributes = {**about, "since": since.isoformat()}
         given = " ".join(f"{name}={quoteattr(_printable(value))}" for name, value in attributes.items())
         lines = "\n".join(map(_printable, text.split("\n")))
@@ -215,5 +223,5 @@ def _document_id(scope: Scope, about: Mapping[str, str], since: datetime) -> str
 
 
 def _printable(text: str) -> str:
-    """Text that XML can hold."""
+    """Replace unprintable characters by spaces, so that XML can hold the text."""
     return "".join(character if character.isprintable() else " " for character in text)

@@ -6,7 +6,7 @@ import asyncio
 from typing import NamedTuple
 
 from sardonyx.service.contracts.sources import SourceSettings
-from sardonyx.service.joins.time.outages import Input, Progress
+from sardonyx.service.joins.time.outages import Input, SourceProgress
 from sardonyx.service.sources.context import Tenancy
 from sardonyx.service.sources.runner import Runner
 from sardonyx.service.sources.supervisor import Supervisor
@@ -26,11 +26,11 @@ class _Running(NamedTuple):
     runner: Runner
 
 
-def _paused(feed: AddedFeed) -> Progress:
+def _paused(feed: AddedFeed) -> SourceProgress:
     """Joins wait for a paused feed as for one that fails."""
     assert feed.paused_at is not None
     outage = Outage("paused", feed.paused_at, source=feed.source_id, stream=feed.stream)
-    return Progress(*feed.key, None, outage, inputs=[Input("\n".join(feed.key))])
+    return SourceProgress(*feed.key, None, outage, inputs=[Input("\n".join(feed.key))])
 
 
 class AddedFeeds:

@@ -22,7 +22,7 @@ from sardonyx.publishing.intake.seen_records import DeliveredRecords
 from sardonyx.service.contracts.backoff import Backoff
 from sardonyx.service.contracts.sources import Batch, Source, SourceError
 from sardonyx.service.intake.publisher import BusyError
-from sardonyx.service.joins.time.outages import Input, Progress
+from sardonyx.service.joins.time.outages import Input, SourceProgress
 from sardonyx.service.sources.context import Context, Shared, Tenancy
 from sardonyx.service.sources.extractor import Extractor
 from sardonyx.service.sources.first_poll import FirstPoll
@@ -358,7 +358,7 @@ class Runner:
             raise InvalidFieldError("its file has no document that is new to the stream; discard the dead letter")
         return results[0]
 
-    def progress(self, now: datetime) -> Iterator[Progress]:
+    def progress(self, now: datetime) -> Iterator[SourceProgress]:
         """How far it has been read, for each of its streams. Thread-safe."""
         health, outage, is_starting = self.health, None, False
         caught_up_at, failing_since = health.caught_up_at, health.failing_since
@@ -374,7 +374,7 @@ class Runner:
         for stream in dict.fromkeys((self.stream or None, *others)):
             own = outage and replace(outage, source=self.name, stream=stream)
             loss = None if lost is None else Outage("lost", *lost, self.name, stream)
-            yield Progress(self.name, stream, caught_up_at, own, is_starting, loss, inputs)
+            yield SourceProgress(self.name, stream, caught_up_at, own, is_starting, loss, inputs)
 
     async def _in_time(self, source: Source, action: str, step: Awaitable[_T]) -> _T:
         """Await a step of the source. After its timeout the step is cancelled, and again if its clean-up hangs too."""

@@ -16,7 +16,7 @@ from sardonyx.inputs.messages import Message
 from sardonyx.service.clock import Clock
 from sardonyx.service.contracts.sources import SourceSettings
 from sardonyx.service.intake.intake import Intake
-from sardonyx.service.joins.time.outages import Progress
+from sardonyx.service.joins.time.outages import SourceProgress
 from sardonyx.service.settings import ServiceSettings
 from sardonyx.service.sources.context import Shared, Tenancy
 from sardonyx.service.sources.extractor import Extractor
@@ -46,7 +46,7 @@ class Supervisor:
         self.runners: list[Runner] = []
         """Those of the settings. Others, such as the link to a site, are added before `run`. The list is
         replaced when one is removed, since other threads read it."""
-        self.paused: Mapping[tuple[str, str], Progress] = {}
+        self.paused: Mapping[tuple[str, str], SourceProgress] = {}
         """The paused feeds, which have no runner, by name and stream. It is replaced too."""
         self._tasks: dict[Runner, asyncio.Task[None]] = {}
         self._group: asyncio.TaskGroup | None = None
@@ -129,15 +129,15 @@ class Supervisor:
         for peer in sorted({each.peer if each.pipeline is None else "Spark" for each in self.disconnected}):
             yield f"a link to {peer} is down or still connecting; the console's overview has the cause"
 
-    def progress(self, tenants: Collection[str] = ()) -> list[Progress]:
+    def progress(self, tenants: Collection[str] = ()) -> list[SourceProgress]:
         """How far the sources have been read: the operator's, and those of the tenants with some prefixes."""
         return self._progress({"", *tenants}.__contains__)
 
-    def progress_of_tenants(self) -> list[Progress]:
+    def progress_of_tenants(self) -> list[SourceProgress]:
         """How far the feeds of all tenants have been read."""
         return self._progress(bool)
 
-    def _progress(self, is_wanted: Callable[[str], bool]) -> list[Progress]:
+    def _progress(self, is_wanted: Callable[[str], bool]) -> list[SourceProgress]:
         now = self.shared.clock.now()
         runners = (each for each in self.runners if each.is_inbound and is_wanted(prefix_in(each.name)))
         paused = (each for each in self.paused.values() if is_wanted(each.owner))

@@ -25,34 +25,36 @@ from sardonyx.store.details import Outage
 from sardonyx.store.lookup import Found, Lookup
 from sardonyx.store.scope import prefix_in
 
-__all__ = ["Overtaking", "downtime_before", "overtaken"]
+__all__ = ["OvertakingSearch", "downtime_before", "overtaken"]
 
-_RETRIES = timedelta(minutes=15)
-"""For so long after downtime, publishers may repeat what they could not send. The join state assumes the same."""
+_RETRY_PERIOD = timedelta(minutes=15)
+"""How long after downtime publishers may retry their failed documents. The join state assumes the same."""
 _DOCUMENTS, _BYTES = 2000, 4 * 2**20
-"""The most that is read to rule out a reply."""
-_ASKED = datetime(2000, 1, 1, tzinfo=UTC)
+"""The most documents and bytes that are read to rule out a reply."""
+_REPLAY_START = datetime(2000, 1, 1, tzinfo=UTC)
 _END_OF_TIME = datetime(9999, 1, 1, tzinfo=UTC)
-_SHARE, _BURST_SECONDS = 0.05, 1.0
-"""The CPU time that the search for replies may take for one owner: a share of all time, and at once."""
-_AT_A_TIME = 200
+_CPU_SHARE, _BURST_SECONDS = 0.05, 1.0
+"""The CPU time that one owner's searches may take: a share of the elapsed time, and the largest burst."""
+_BATCH_DOCUMENTS = 200
 _now = partial(datetime.now, UTC)
 _UNCHECKED = (
     "an absence could not be compared with all documents of the 15 minutes before its request, so it is not marked as "
     "uncertain if its reply came first"
 )
 _ADVICE = "publish requests with their timestamp, or give the window a negative lower bound"
-_OF_DERIVED = (
+_READS_DERIVED = (
     "an absence reads a derived stream and documents without a timestamp, so it is not marked as uncertain if its "
     "reply came before its request"
 )
 
 
-class Overtaking:
-    """Looks for a reply that came shortly before its request, and after no other request with that key.
+class OvertakingSearch:
+    """Searches for a reply that arrived shortly before its request, and after no other request with that key.
 
-    It replays the stored documents backwards in time, scaled so that the join's window covers `_RETRIES`. A chain
-    keeps its order instead, and all other documents follow it. For the publishing thread.
+    The search runs the subscription in a temporary broker, once on the requests alone and once with the other stored
+    documents. An absence that disappears in the second run was overtaken. The documents are replayed backwards in time,
+    scaled so that the join's window covers `_RETRY_PERIOD`. A chain keeps its order instead, and all other documents
+    follow it. Each owner has a CPU allowance. Use it on the publishing thread.
     """
 
     def __init__(self, streams: Streams) -> None:
@@ -61,37 +63,37 @@ class Overtaking:
     def warn_of_derived(self, subscription_id: str) -> None:
         """Tell the owner of an absence that no reply was looked for, since derived documents cannot be replayed."""
         advice = "publish documents with their timestamp"
-        self._streams.warn(Document("", None), "derived", _OF_DERIVED, advice, subscription_id)
+        self._streams.warn(Document("", None), "derived", _READS_DERIVED, advice, subscription_id)
 
     def find(
         self, lookup: Lookup, broker: Broker, subscription_id: str, requests: Mapping[int, datetime],
         streams: Collection[str] | None, window_us: int, wording: Wording, chains: Collection[int] | None = None,
     ) -> set[int]:  # fmt: skip
-        """Those of some undated requests, given by number with their arrivals, that a reply has overtaken.
+        """The numbers of the undated `requests` that a reply has overtaken. `requests` maps numbers to arrivals.
 
         The subscription is an absence that reads `streams`. If it has more than two blocks, `chains` are the documents
-        that precede the requests. Its owner is told if the search is incomplete.
+        that precede the requests. Its owner gets a warning if the search is incomplete.
         """
-        allowance = self._allowances.setdefault(prefix_in(subscription_id), Bucket(_now, _SHARE, _BURST_SECONDS))
+        allowance = self._allowances.setdefault(prefix_in(subscription_id), Bucket(_now, _CPU_SHARE, _BURST_SECONDS))
         found, is_complete, started = set[int](), False, time.thread_time()
         if (seconds := _BURST_SECONDS - allowance.used) > 0:
-            since = min(requests.values()) - _RETRIES
+            since = min(requests.values()) - _RETRY_PERIOD
             arrivals, is_complete = lookup.before(streams, max(requests), since, _DOCUMENTS, _BYTES)
             stored = sorted(lookup.documents(list(arrivals), _BYTES) or (), reverse=True)
             if chains is None:
                 replayed = _backwards(stored, arrivals, window_us)
-                asked = [each for each in replayed if int(each.document_id) in requests]
+                asked = [document for document in replayed if int(document.document_id) in requests]
             else:
                 numbers = {*chains, *requests}
-                own = sorted(lookup.documents(list(numbers), _BYTES) or ())
-                replayed = _in_order([*own, *(each for each in stored if each.number not in numbers)])
-                asked = replayed[: len(own)]
+                chain_rows = sorted(lookup.documents(list(numbers), _BYTES) or ())
+                replayed = _in_order([*chain_rows, *(row for row in stored if row.number not in numbers)])
+                asked = replayed[: len(chain_rows)]
             try:
-                alone, both = (_absences(broker, subscription_id, it, started + seconds) for it in (asked, replayed))
+                alone, both = (_absences(broker, subscription_id, run, started + seconds) for run in (asked, replayed))
                 ended = {int(number) for _, number in alone - both}
                 found = _first_of_their_keys(ended, stored, wording)
                 is_complete &= chains is None or {int(number) for _, number in alone}.issuperset(requests)
-            except (SardonyxError, TimeoutError):  # the former if it has just been suspended
+            except (SardonyxError, TimeoutError):  # `SardonyxError` if the join has just been suspended
                 is_complete = False
             allowance.take(time.thread_time() - started, may_owe=True)
         if not is_complete:
@@ -100,21 +102,25 @@ class Overtaking:
 
 
 def _backwards(stored: Sequence[Found], arrivals: Mapping[int, datetime], window_us: int) -> list[Document]:
-    """Documents that are given newest first, with rising timestamps."""
-    scale, newest = timedelta(microseconds=window_us) / _RETRIES, max(arrivals.values(), default=_ASKED)
-    documents, at = list[Document](), _ASKED
-    for each in stored:
-        at = max(at + timedelta(microseconds=1), _ASKED + (newest - arrivals[each.number]) * scale)
-        documents += _stamped([each], at)
+    """Give rising timestamps to documents that are sorted newest first."""
+    scale, newest = timedelta(microseconds=window_us) / _RETRY_PERIOD, max(arrivals.values(), default=_REPLAY_START)
+    documents, timestamp = list[Document](), _REPLAY_START
+    for row in stored:
+        timestamp = max(timestamp + timedelta(microseconds=1), _REPLAY_START + (newest - arrivals[row.number]) * scale)
+        documents += _stamped([row], timestamp)
     return documents
 
 
 def _in_order(stored: Sequence[Found]) -> list[Document]:
-    return [it for at, each in enumerate(stored) for it in _stamped([each], _ASKED + timedelta(microseconds=at))]
+    return [
+        document
+        for position, row in enumerate(stored)
+        for document in _stamped([row], _REPLAY_START + timedelta(microseconds=position))
+    ]
 
 
 def _first_of_their_keys(requests: Collection[int], stored: Sequence[Found], wording: Wording) -> set[int]:
-    """Without the requests that follow another with their key, which the earlier reply has answered."""
+    """Drop each request that follows another with the same key, since the earlier reply answered that other request."""
     first: set[int] = set()
     known: set[tuple[str, ...]] = set()
     for number, document in reversed(stored) if requests else ():
@@ -128,20 +134,22 @@ def _first_of_their_keys(requests: Collection[int], stored: Sequence[Found], wor
 
 def downtime_before(outages: Sequence[Outage], arrival: datetime) -> Outage | None:
     """The earliest downtime that may have held up a document, among outages that are given newest first."""
-    down = (each for each in reversed(outages) if each.cause == "down")
-    return next((each for each in down if each.since <= arrival <= (each.until or arrival) + _RETRIES), None)
+    down = (outage for outage in reversed(outages) if outage.cause == "down")
+    return next(
+        (outage for outage in down if outage.since <= arrival <= (outage.until or arrival) + _RETRY_PERIOD), None
+    )
 
 
 def overtaken(
     lookup: Lookup, broker: Broker, subscription_id: str, requests: Collection[int], awaited: Collection[str] | None,
     downtime: Outage, *, is_dated: bool,
 ) -> Collection[int]:  # fmt: skip
-    """The numbers of those of some requests that a document since the downtime would answer if it had come later.
+    """The numbers of the requests that a document since the downtime would have answered, had it come later.
 
-    The subscription is an absence of two blocks. `awaited` are the streams of its replies; if these state their own
-    time, a reply may also arrive after its request and be earlier. Returns all requests if there is too much to read.
+    The subscription is an absence of two blocks. `awaited` are the streams of its replies. If these are dated, a reply
+    may also arrive after its request but have an earlier timestamp. Returns all requests if there is too much to read.
     """
-    until = (downtime.until or downtime.since) + _RETRIES if is_dated else None
+    until = (downtime.until or downtime.since) + _RETRY_PERIOD if is_dated else None
     replies = lookup.around(awaited, max(requests), downtime.since, until, _DOCUMENTS)
     if replies is None:
         return requests
@@ -149,8 +157,10 @@ def overtaken(
         return ()
     if (stored := lookup.documents([*requests, *replies], _BYTES)) is None:
         return requests
-    asked = _stamped((each for each in stored if each.number in requests), _ASKED)
-    answered = _stamped((each for each in stored if each.number not in requests), _ASKED + timedelta(microseconds=1))
+    asked = _stamped((row for row in stored if row.number in requests), _REPLAY_START)
+    answered = _stamped(
+        (row for row in stored if row.number not in requests), _REPLAY_START + timedelta(microseconds=1)
+    )
     try:
         ended = _absences(broker, subscription_id, asked) - _absences(broker, subscription_id, asked + answered)
     except SardonyxError:  # it has just been suspended
@@ -172,9 +182,9 @@ def _absences(
     trial = Broker(broker.settings)
     trial.register_many([broker[subscription_id]], stored=True)
     found: list[Notification] = []
-    for start in range(0, len(documents), _AT_A_TIME):
+    for start in range(0, len(documents), _BATCH_DOCUMENTS):
         if time.thread_time() > until:
             raise TimeoutError
-        found += trial.publish_many(documents[start : start + _AT_A_TIME]).notifications
+        found += trial.publish_many(documents[start : start + _BATCH_DOCUMENTS]).notifications
     found += trial.advance(_END_OF_TIME).notifications
-    return {(each.notification_id, each.document_id) for each in found}
+    return {(absence.notification_id, absence.document_id) for absence in found}

@@ -11,22 +11,22 @@ from sardonyx.joins.outline import Formula, JoinOutline
 from sardonyx.settings import JoinSettings
 from sardonyx.store.details import Outage
 
-__all__ = ["may_affect", "may_rest_on_a_lack"]
+__all__ = ["may_affect", "may_depend_on_absence"]
 
 _OPERATORS = {">": operator.gt, ">=": operator.ge, "<": operator.lt, "<=": operator.le}
-_LASTING = {("count", ">"), ("sum", ">"), ("max", ">"), ("min", "<")}
+_MONOTONIC = {("count", ">"), ("sum", ">"), ("max", ">"), ("min", "<")}
 """Comparisons that stay true if the window gets a further document, each with the first character of its operator."""
 _ROUNDING = timedelta(seconds=1)
-"""A stored arrival may be rounded down by so much."""
+"""The most by which a stored arrival time is rounded down."""
 
 
-def may_rest_on_a_lack(outline: JoinOutline, totals: Sequence[str]) -> bool:
+def may_depend_on_absence(outline: JoinOutline, totals: Sequence[str]) -> bool:
     """Whether the condition of a total holds only with a comparison that a further document could make false.
 
     `totals` are the aggregates of the result. Without them, any comparison may have decided.
     """
-    lasting = [(outline.aggregates[place][0], sign[0]) in _LASTING for place, sign, _ in outline.comparisons]
-    if outline.formula is None or all(lasting):
+    monotonic = [(outline.aggregates[place][0], sign[0]) in _MONOTONIC for place, sign, _ in outline.comparisons]
+    if outline.formula is None or all(monotonic):
         return False
     if outline.has_constructor or len(totals) != len(outline.aggregates):
         return True
@@ -36,7 +36,9 @@ def may_rest_on_a_lack(outline: JoinOutline, totals: Sequence[str]) -> bool:
             word, operands = formula
             return (all if word == "and" else any)(map(is_reached, operands))
         place, sign, constant = outline.comparisons[formula]
-        return lasting[formula] and bool(totals[place] and _OPERATORS[sign](Decimal(totals[place]), Decimal(constant)))
+        return monotonic[formula] and bool(
+            totals[place] and _OPERATORS[sign](Decimal(totals[place]), Decimal(constant))
+        )
 
     return not is_reached(outline.formula)
 
@@ -54,7 +56,7 @@ def may_affect(
     (start, end), delay = window, settings.lateness + settings.grace
     if outage.cause in ("bypassed", "lost") or arrival is None or not start - _ROUNDING <= arrival <= start + delay:
         return True
-    # The document that has left the window came on time, so the window by the clock is about that by the timestamps.
-    is_dated = any(streams is None or each in streams for each in dated)
+    # The document that has left the window came on time, so event time and the wall clock roughly agree.
+    is_dated = any(streams is None or stream in streams for stream in dated)
     ends_before = outage.until is not None and outage.until < min(start, arrival)
     return not ends_before and outage.since <= (end + delay if is_dated else end)

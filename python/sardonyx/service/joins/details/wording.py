@@ -1,4 +1,4 @@
-"""`Wording`: says what a join has found, with the names and values of the documents."""
+"""Writes one sentence about a result of a join, with the names and values from its documents."""
 
 from __future__ import annotations
 
@@ -18,15 +18,12 @@ Key = Sequence[Sequence[str]]
 """For each operand, the values that it may have had."""
 
 _CHARACTERS = 60
-"""Of a name or a value."""
+"""The length to which names and values are shortened."""
 _CONDITION_CHARACTERS = 200
-_OPERANDS = 4
-"""Operands of a key that are named."""
-_VALUES = 3
-"""Values of an operand that are listed."""
-_NODES = 20
-"""Nodes of an operand that are read."""
-_COST = 1_000_000
+_MAX_OPERANDS = 4
+_MAX_VALUES = 3
+_MAX_NODES_READ = 20
+_COST_LIMIT = 1_000_000
 _IDENTIFIERS = frozenset({"id", "identifier", "key", "number"})
 _OPERATORS = {">": "more than", ">=": "at least", "<": "less than", "<=": "at most"}
 _FUNCTIONS = {
@@ -39,41 +36,44 @@ _FUNCTIONS = {
 
 
 class Wording:
-    """The sentences of one subscription. No method raises an error because of a document. Not thread-safe."""
+    """Writes the summaries for one subscription, such as "No ship followed order 7".
+
+    Names come from the query's outline. Values come from the notification's key, its result or its document, and are
+    omitted if they cannot be read, so no document causes an error. Not thread-safe.
+    """
 
     def __init__(self, subscription: Subscription, outline: JoinOutline, limits: Limits) -> None:
-        """`outline` is that of the subscription."""
         self._subscription, self._outline, self._limits = subscription, outline, limits.for_core()
-        self._keys = [*dict.fromkeys(outline.keys)][:_OPERANDS]
-        self._present = outline.blocks[:-1] if outline.is_absence else outline.blocks
+        self._keys = [*dict.fromkeys(outline.keys)][:_MAX_OPERANDS]
+        self._matched_blocks = outline.blocks[:-1] if outline.is_absence else outline.blocks
         self._verb = "preceded" if outline.look_back_us else "followed"
-        has_elements = all(each.is_element for each in self._present)
+        has_elements = all(block.is_element for block in self._matched_blocks)
         self._has_roots = not outline.has_constructor and outline.having is None and has_elements
 
     def key(self, notification: Notification) -> Key:
         """The key of an absence or a total. Only a very long value is looked for in the result, and may be missing."""
         values = dict(zip(self._outline.keys, notification.key, strict=False))
-        known = [values.get(each) for each in self._keys]
+        known = [values.get(node) for node in self._keys]
         parsed = self._parse(notification.result) if self._has_roots and None in known else None
         pairs = zip(self._keys, known, strict=True)
         return [self._in_result(parsed, node) if value is None else [short(value)] for node, value in pairs]
 
     def key_in_document(self, payload: bytes) -> Key:
         """The key of an absence, as far as its last document shows it."""
-        parsed, last = self._parse(payload), len(self._present) - 1
-        root = self._present[last].root
-        return [self._values(parsed, root + each.path[1:]) if each.block == last else [] for each in self._keys]
+        parsed, last = self._parse(payload), len(self._matched_blocks) - 1
+        root = self._matched_blocks[last].root
+        return [self._values(parsed, root + node.path[1:]) if node.block == last else [] for node in self._keys]
 
     def absence(self, key: Key, document_id: str) -> str:
-        """What did not follow or precede what. Without any value of the key, it names the document."""
+        """The summary of an absence. It names the document if no value of the key is known."""
         if (subject := self._subject(key)) is None:
-            left, name = self._present[-1].name, short(document_id, _CONDITION_CHARACTERS)
+            left, name = self._matched_blocks[-1].name, short(document_id, _CONDITION_CHARACTERS)
             subject = name if name.lower().startswith(left.lower()) else f"{short(left)} {name}"
         return f"No {short(self._outline.blocks[-1].name)} {self._verb} {subject}"
 
     def total(self, key: Key, totals: Sequence[str], within: str) -> str:
-        """What has crossed which threshold. `totals` are the aggregates in the result, if it shows them."""
-        outline, root = self._outline, short(self._present[0].name)
+        """The summary of a total, with its threshold. `totals` are the aggregates in the result, if it shows them."""
+        outline, root = self._outline, short(self._matched_blocks[0].name)
         names = [_aggregate(function, operand, root) for function, operand in outline.aggregates]
         named = [
             f"{_label(node)} {short(values[0])}" if len(values) == 1 else f"one {_label(node)}"
@@ -97,29 +97,29 @@ class Wording:
         return sentence[0].upper() + sentence[1:]
 
     def pair(self, result: str) -> Pair | None:
-        """What has changed or held; None for a join without `NEXT` and `WHERE`, and for one with `SELECT`."""
+        """The summary and the sides of a pair; None for a join with `SELECT`, or with neither `NEXT` nor `WHERE`."""
         outline = self._outline
         if not self._has_roots or outline.is_absence or not (outline.has_condition or "next" in outline.operators):
             return None
         if (parsed := self._parse(result)) is None:
             return None
-        roots = [each for each in parsed.extents("/*/*") if each is not None]
+        roots = [extent for extent in parsed.extents("/*/*") if extent is not None]
         if len(roots) != len(outline.blocks):  # the subscription has been replaced
             return None
         labels = ["Before", "After"] if outline.operators in (("next",), ("followed_by",)) else []
         labels = labels[::-1] if outline.look_back_us else labels
         labels = labels or [f"Document {number}" for number, _ in enumerate(roots, 1)]
         sides = [(label, result[start:end]) for label, (start, end) in zip(labels, roots, strict=True)]
-        subject = self._subject([self._in_result(parsed, each) for each in self._keys])
+        subject = self._subject([self._in_result(parsed, node) for node in self._keys])
         if subject is None:
             return None
-        nodes = [*dict.fromkeys(each for each in outline.condition if isinstance(each, Node))][: 2 * _OPERANDS]
-        found = {each: self._in_result(parsed, each) for each in nodes}
-        values = {node: own[0] for node, own in found.items() if len(own) == 1}
-        return Pair(self._change(subject, values) or self._held(subject, values), sides)
+        nodes = [*dict.fromkeys(part for part in outline.condition if isinstance(part, Node))][: 2 * _MAX_OPERANDS]
+        found = {node: self._in_result(parsed, node) for node in nodes}
+        values = {node: texts[0] for node, texts in found.items() if len(texts) == 1}
+        return Pair(self._describe_change(subject, values) or self._describe_condition(subject, values), sides)
 
-    def _change(self, subject: str, values: Mapping[Node, str]) -> str | None:
-        """If `NEXT` compares the same nodes of two states of one thing, how these differ."""
+    def _describe_change(self, subject: str, values: Mapping[Node, str]) -> str | None:
+        """Describe the changed values, if `NEXT` compares the same nodes in both documents."""
         if self._outline.operators != ("next",):
             return None
         before = {(node.path, node.names): value for node, value in values.items() if node.block == 0}
@@ -133,26 +133,26 @@ class Wording:
         (name, change), *others = changes
         return ", ".join([f"{name} of {subject} changed {change}", *map(" ".join, others)])
 
-    def _held(self, subject: str, values: Mapping[Node, str]) -> str:
+    def _describe_condition(self, subject: str, values: Mapping[Node, str]) -> str:
         outline = self._outline
         verb = "matches" if outline.operators[-1] == "join" else self._verb
         text = "".join(
-            each if isinstance(each, str) else f"{_label(each)} {values.get(each, '')}".strip()
-            for each in outline.condition
+            part if isinstance(part, str) else f"{_label(part)} {values.get(part, '')}".strip()
+            for part in outline.condition
         )
         condition = f": {short(text, _CONDITION_CHARACTERS)}" if text else ""
         return f"{short(outline.blocks[-1].name)} {verb} {subject}{condition}"
 
     def _subject(self, key: Key) -> str | None:
-        """Such as `order 7 with sku B`; None if no value is known."""
+        """The subject of a summary, such as `order 7 with sku B`; None if no value is known."""
         known = [(node, values) for node, values in zip(self._keys, key, strict=True) if any(values)]
         if not known:
             return None
         subject, others = short(known[0][0].names[0]), []
         for node, values in known:
-            shown = " or ".join([*values[:_VALUES], *["…"] * (len(values) > _VALUES)])
-            is_own = node.block == known[0][0].block and " " not in subject
-            if is_own and (len(node.names) == 1 or _label(node).lower() in _IDENTIFIERS):
+            shown = " or ".join([*values[:_MAX_VALUES], *["…"] * (len(values) > _MAX_VALUES)])
+            is_subject_block = node.block == known[0][0].block and " " not in subject
+            if is_subject_block and (len(node.names) == 1 or _label(node).lower() in _IDENTIFIERS):
                 subject += f" {shown}"
             else:
                 others.append(f"{_label(node)} {shown}")
@@ -167,17 +167,17 @@ class Wording:
         return self._values(result, f"/*/*[{node.block + 1}]{node.path[1:]}")
 
     def _values(self, document: _core.Document | None, path: str) -> list[str]:
-        """The first different values; none if unread nodes might add a value that would be listed."""
+        """The first distinct values at a path; empty if unread nodes might add a value that would be listed."""
         if document is None:
             return []
-        own, first = self._subscription, f"({path})[position() <= {_NODES}]"
+        subscription, first = self._subscription, f"({path})[position() <= {_MAX_NODES_READ}]"
         try:
-            nodes = document.evaluate(first, own.namespaces, own.ignore_namespaces, _COST)
+            nodes = document.evaluate(first, subscription.namespaces, subscription.ignore_namespaces, _COST_LIMIT)
         except SardonyxError:
             return []
         assert isinstance(nodes, list)
-        values = [short(value) for value in dict.fromkeys(each["value"] for each in nodes)]
-        return [] if len(nodes) == _NODES and len(values) <= _VALUES else values[: _VALUES + 1]
+        values = [short(value) for value in dict.fromkeys(node["value"] for node in nodes)]
+        return [] if len(nodes) == _MAX_NODES_READ and len(values) <= _MAX_VALUES else values[: _MAX_VALUES + 1]
 
 
 def _aggregate(function: str, operand: Node | None, root: str) -> str:

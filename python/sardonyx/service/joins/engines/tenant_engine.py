@@ -1,4 +1,4 @@
-"""`TenantEngine`: the joins of one tenant, with their own state, watermarks, budgets and derived streams."""
+"""The joins of one tenant, with their own state, watermarks, budgets and derived streams."""
 
 from __future__ import annotations
 
@@ -24,17 +24,22 @@ __all__ = ["Pattern", "TenantEngine"]
 
 @dataclass(slots=True)
 class Pattern:
-    """A filter that every document satisfies which some joins have a use for, in one shared stream."""
+    """A filter on one shared stream that matches every document which the listed `joins` can use."""
 
     row: dict[str, Any]
-    """Its fields as a subscription, without the id."""
+    """The filter's fields as a subscription, without the id."""
     joins: list[str] = field(default_factory=list)
     matched_bytes: int = 0
     since: float = field(default_factory=time.monotonic)
 
 
 class TenantEngine:
-    """Takes and returns stored ids and streams. For one thread, except for reading its attributes and `measure`."""
+    """A private `Broker` for one tenant's joins and for the subscriptions to their derived streams.
+
+    `TenantJoins` keeps it equal to the tenant's stored subscriptions through `update`, and gives it the documents that
+    match its `patterns`. Ids and streams are passed in their stored form, with the tenant's prefix. Use it on the
+    publishing thread; other threads may only read its attributes and call `measure`.
+    """
 
     def __init__(self, owner: Owner) -> None:
         assert owner.scope.tenant is not None
@@ -42,7 +47,7 @@ class TenantEngine:
         self.broker = Broker(owner.budget())
         self.broker.joins.use_clock()
         self.subscriptions: dict[str, Subscription | None] = {}
-        """Its joins and the readers of its derived streams, by stored id; None for one that is withheld."""
+        """The subscriptions by stored id; None for a subscription that is withheld."""
         self.extents: dict[str, Extent] = {}
         self.patterns: dict[str, Pattern] = {}
         """By an id that has the tenant's prefix."""
@@ -53,22 +58,27 @@ class TenantEngine:
         self.state_bytes = self.broker.joins.stats()["join_state_bytes"]
 
     def update(self, rows: Sequence[Registration], report: Callable[[DeadLetter], None]) -> bool:
-        """Hold exactly these subscriptions; returns whether that is a change. `report` gets those that are refused.
+        """Replace the subscriptions by `rows`, and return whether any changed. `report` is called for each refusal.
 
-        Joins that it holds already keep their state, unless their meaning has changed.
+        Joins that are already registered keep their state, unless their meaning has changed.
         """
-        held = self.subscriptions
-        wanted: dict[str, Subscription | None] = {each.subscription.subscription_id: each.subscription for each in rows}
-        if wanted == held:
+        registered = self.subscriptions
+        wanted: dict[str, Subscription | None] = {row.subscription.subscription_id: row.subscription for row in rows}
+        if wanted == registered:
             return False
-        self.broker.unregister(name for name, each in held.items() if each is None or name not in wanted)
-        new = (each.subscription for each in rows if not self.holds(each))
-        shown = [replace(each, stream=each.stream and self.owner.scope.shown(each.stream)) for each in new]
+        self.broker.unregister(
+            name for name, subscription in registered.items() if subscription is None or name not in wanted
+        )
+        new = (row.subscription for row in rows if not self.holds(row))
+        shown = [
+            replace(subscription, stream=subscription.stream and self.owner.scope.shown(subscription.stream))
+            for subscription in new
+        ]
         if refused := self.broker.register_many(shown, stored=True, keep_state=True).refused:
-            # Their former queries must go. Those of others are gone by now, and may have closed a cycle.
+            # Remove their former queries and retry: another former query, now gone, may have closed a cycle.
             self.broker.unregister(names := {str(letter.subscription_id) for letter in refused})
-            again = [each for each in shown if each.subscription_id in names]
-            refused = self.broker.register_many(again, stored=True).refused
+            retried = [subscription for subscription in shown if subscription.subscription_id in names]
+            refused = self.broker.register_many(retried, stored=True).refused
         for letter in refused:
             report(replace(letter, message=f"the subscription is not matched any more: {letter.message}"))
         self.subscriptions = wanted
@@ -77,7 +87,7 @@ class TenantEngine:
         return True
 
     def holds(self, row: Registration) -> bool:
-        """Whether it has this subscription with the same query, namespaces and stream."""
+        """Whether this subscription is registered with the same query, namespaces and stream."""
         return self.subscriptions.get(row.subscription.subscription_id) == row.subscription
 
     def withhold(self, subscription_id: str) -> None:
@@ -85,12 +95,16 @@ class TenantEngine:
         if subscription_id in self.subscriptions:
             self.broker.unregister(subscription_id)
             self.subscriptions = {**self.subscriptions, subscription_id: None}
-            self.extents = {name: each for name, each in self.extents.items() if name != subscription_id}
+            self.extents = {name: extent for name, extent in self.extents.items() if name != subscription_id}
 
     def _patterns(self, rows: Sequence[Registration]) -> dict[str, Pattern]:
-        joins = [each.subscription for each in rows if each.subscription.subscription_id in self.extents]
+        joins = [
+            registration.subscription
+            for registration in rows
+            if registration.subscription.subscription_id in self.extents
+        ]
         table = pa.Table.from_pylist(list(map(tabular.row_of, joins)), tabular.SCHEMA)
-        former = {str(each.row): each for each in self.patterns.values()}
+        former = {str(pattern.row): pattern for pattern in self.patterns.values()}
         found: dict[str, Pattern] = {}
         for join, condition in zip(joins, pa.record_batch(_core.conditions(table)).to_pylist(), strict=True):
             fields = {name: condition[name] for name in ("namespaces", "ignore_namespaces")}
@@ -99,10 +113,10 @@ class TenantEngine:
                 if (key := str(row)) not in found:
                     found[key] = replace(former[key], joins=[]) if key in former else Pattern(row)
                 found[key].joins.append(join.subscription_id)
-        return {f"{self.owner.scope.prefix}{number}": each for number, each in enumerate(found.values())}
+        return {f"{self.owner.scope.prefix}{number}": pattern for number, pattern in enumerate(found.values())}
 
     def largest(self) -> list[str]:
-        """The joins that hold the most, estimated by the bytes that their patterns match within their window.
+        """The joins with the most state, estimated by the bytes that their patterns match within their window.
 
         Joins share state, so there are several if they have the same patterns and window.
         """
@@ -116,18 +130,25 @@ class TenantEngine:
         return [name for name, rank in ranks.items() if rank == most]
 
     def complete(self, joined: Joined) -> Matches | None:
-        """What documents joined with, and what the published results match; None if there is nothing.
+        """The results of the joins, together with the matches of their derived documents; None if there are none.
 
-        What is wrong with a document itself is not reported.
+        Faults of a document itself are not reported.
         """
         broker = self.broker
         if not len(joined):
             return None
         notifications, letters = list(joined.notifications), list(joined.dead_letters)
         for shares, start, end in sharing(joined.budgets):
-            some = joined.derived[start:end]
-            report, names = broker.match_batch(some, threads=1, shares=shares), [each.document_id for each in some]
-            notifications += report.notifications(names, [each.stream for each in some], broker.notification_ids)
-            letters += (each for each in report.dead_letters(names) if each.subscription_id is not None)
-        derived = [replace(each, stream=f"{self.owner.scope.prefix}{each.stream}") for each in joined.derived]
+            documents = joined.derived[start:end]
+            report, names = (
+                broker.match_batch(documents, threads=1, shares=shares),
+                [document.document_id for document in documents],
+            )
+            notifications += report.notifications(
+                names, [document.stream for document in documents], broker.notification_ids
+            )
+            letters += (letter for letter in report.dead_letters(names) if letter.subscription_id is not None)
+        derived = [
+            replace(document, stream=f"{self.owner.scope.prefix}{document.stream}") for document in joined.derived
+        ]
         return Matches(notifications=notifications, letters=letters, derived=derived)

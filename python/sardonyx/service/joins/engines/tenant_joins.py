@@ -1,7 +1,4 @@
-"""Tenants' joins. Each tenant has a `TenantEngine` of its own.
-
-One shared index of the joins' patterns says which tenants a document concerns, so the others cost nothing.
-"""
+"""Routes documents to the join engines of tenants, and enforces their quotas."""
 
 from __future__ import annotations
 
@@ -39,9 +36,12 @@ Routes = Mapping[str, Sequence[int]]
 
 
 class TenantJoins(JoinMemory):
-    """The joins of all tenants, each within its quotas. Their snapshots are in the store.
+    """The joins of all tenants, with one `TenantEngine` for each tenant that has a running join.
 
-    What changes or saves state must run where documents are published; the rest is thread-safe.
+    One shared index of the joins' patterns finds the tenants that a document concerns, so other tenants cost nothing. A
+    join that exceeds a quota gets a strike, and repeated strikes suspend it. The engines' snapshots are in the store.
+
+    Methods that change or save state must run on the publishing thread. The others are thread-safe.
     """
 
     def __init__(self, store: Store, tenants: Tenants, clock: Clock, keep_days: Mapping[str, float | None]) -> None:
@@ -57,8 +57,8 @@ class TenantJoins(JoinMemory):
         self._advanced = self._covered
         """The last document that all snapshots are known to cover."""
         by_prefix: dict[str, list[Registration]] = {}
-        for each in Holdings(self._store).isolated():
-            by_prefix.setdefault(prefix_in(each.subscription.subscription_id), []).append(each)
+        for row in Holdings(self._store).isolated():
+            by_prefix.setdefault(prefix_in(row.subscription.subscription_id), []).append(row)
         for prefix, rows in by_prefix.items():
             self._update(prefix, rows)
         self._uncommitted.update(self._engines)
@@ -71,13 +71,13 @@ class TenantJoins(JoinMemory):
 
     @property
     def subscriptions(self) -> int:
-        """How many subscriptions are matched here."""
-        return sum(len(each.subscriptions) for each in list(self._engines.values()))
+        """The number of subscriptions in all tenants' engines."""
+        return sum(len(engine.subscriptions) for engine in list(self._engines.values()))
 
     def state_bytes(self, prefix: str | None = None) -> int:
         """The size of a tenant's state, or of all tenants', as last measured."""
         engines = self._engines.values() if prefix is None else [self._engines.get(prefix)]
-        return sum(each.state_bytes for each in list(engines) if each)
+        return sum(engine.state_bytes for engine in list(engines) if engine)
 
     def extents(self, prefix: str) -> Mapping[str, Extent]:
         """A tenant's running joins, by stored id."""
@@ -90,13 +90,13 @@ class TenantJoins(JoinMemory):
         return [prefix for prefix, is_isolated in found.items() if is_isolated or prefix in self._engines]
 
     def reload(self, prefixes: Collection[str]) -> None:
-        """Apply the stored subscriptions and quotas of some tenants. New joins have met no earlier document."""
+        """Apply the stored subscriptions and quotas of these tenants. New joins do not see earlier documents."""
         self._catch_up()
         started = time.perf_counter()
         for prefix in prefixes:
             self._update(prefix, Holdings(self._store).isolated(prefix))
         self.save(prefixes)
-        # Everybody's documents have waited for this.
+        # The reload has delayed the documents of all owners, so these tenants are charged for the time.
         for throttle in filter(None, (self._tenants.owner_of(prefix).throttle for prefix in prefixes)):
             throttle.charge((time.perf_counter() - started) / len(prefixes))
 
@@ -106,8 +106,8 @@ class TenantJoins(JoinMemory):
 
     def _update(self, prefix: str, rows: Sequence[Registration]) -> None:
         owner, former = self._tenants.owner_of(prefix), self._engines.get(prefix)
-        rows = [each for each in rows if not each.is_suspended and owner.scope.tenant is not None]
-        if not any(each.subscription.language == "xscl" for each in rows):
+        rows = [row for row in rows if not row.is_suspended and owner.scope.tenant is not None]
+        if not any(row.subscription.language == "xscl" for row in rows):
             if former is not None:
                 self._patterns.unregister(former.patterns)
                 del self._engines[prefix]
@@ -117,12 +117,14 @@ class TenantJoins(JoinMemory):
         engine = former if former is not None and former.owner is owner else TenantEngine(owner)
         if former is not None and engine is not former:
             # The state moves to the new quotas with the joins that it belongs to.
-            held = [each for each in rows if former.subscriptions.get(each.subscription.subscription_id)]
+            held = [row for row in rows if former.subscriptions.get(row.subscription.subscription_id)]
             engine.update(held, self._report)
             engine.broker.joins.restore(former.broker.joins.save())
         if engine.update(rows, self._report) or engine is not former:
             self._patterns.unregister(outdated)
-            self._register_patterns([{"subscription_id": name, **each.row} for name, each in engine.patterns.items()])
+            self._register_patterns(
+                [{"subscription_id": name, **pattern.row} for name, pattern in engine.patterns.items()]
+            )
             self._engines[prefix] = engine
             self._unsaved.add(prefix)
             self._unmeasured.add(prefix)
@@ -130,22 +132,26 @@ class TenantJoins(JoinMemory):
     def _register_patterns(self, rows: list[dict[str, object]]) -> None:
         index = self._patterns.index
         if refused := index.register(pa.Table.from_pylist(rows, tabular.SCHEMA)):  # larger than a query may be
-            index.register(pa.Table.from_pylist([rows[at] | {"query": "/*"} for at, _, _ in refused], tabular.SCHEMA))
+            index.register(
+                pa.Table.from_pylist([rows[position] | {"query": "/*"} for position, _, _ in refused], tabular.SCHEMA)
+            )
 
     def _route(self, documents: Sequence[Document]) -> dict[str, list[int]]:
-        """By prefix, the positions of the documents that a tenant's joins may have a use for."""
-        places = {each.document_id: at for at, each in enumerate(documents)}
-        if len(places) < len(documents):  # replayed documents of different streams
-            return self._route([replace(each, document_id=str(at)) for at, each in enumerate(documents)])
+        """By prefix, the positions of the documents that a tenant's joins may need."""
+        position_of = {document.document_id: position for position, document in enumerate(documents)}
+        if len(position_of) < len(documents):  # replayed documents of different streams
+            return self._route(
+                [replace(document, document_id=str(position)) for position, document in enumerate(documents)]
+            )
         matches, by_pattern = self._match_patterns(documents), defaultdict[str, list[int]](list)
         for document_id, names in matches.ids.items():
-            at = places[document_id]
+            position = position_of[document_id]
             for name in names:
-                by_pattern[name].append(at)
+                by_pattern[name].append(position)
         for letter in matches.letters:
             if letter.subscription_id:
-                by_pattern[letter.subscription_id].append(places[str(letter.document_id)])
-        sizes, found = [len(each.payload or b"") for each in documents], defaultdict[str, set[int]](set)
+                by_pattern[letter.subscription_id].append(position_of[str(letter.document_id)])
+        sizes, found = [len(document.payload or b"") for document in documents], defaultdict[str, set[int]](set)
         for name, positions in by_pattern.items():
             found[prefix := prefix_in(name)].update(positions)
             self._engines[prefix].patterns[name].matched_bytes += sum(map(sizes.__getitem__, positions))
@@ -155,53 +161,57 @@ class TenantJoins(JoinMemory):
         self, documents: Sequence[Document], withhold: Callable[[dict[str, str]], None],
         admit: Callable[[Sequence[Document], Routes], Routes],
     ) -> Callable[[int, int, int, int], tuple[int, Matches]]:  # fmt: skip
-        """A function that joins some new documents, from one position up to another; call it for consecutive ranges.
+        """Return a function that joins a range of these new documents. Call it for consecutive ranges.
 
-        The function also takes the two limits of `join_in_step`, and returns how many documents it has joined. Routing
-        and converting to Arrow cost mostly per call, so they are done here for all documents. `commit` or `repair` must
-        follow. `withhold` is that of `FairMatcher`. `admit` gets the documents with their routes, and returns the
-        routes of those to join.
+        The function takes the range and the two limits of `join_in_step`, and returns how many documents it has joined,
+        with their matches. Routing and converting to Arrow cost mostly per call, so they are done here for all
+        documents. `commit` or `repair` must follow.
+
+        `withhold` is called with the subscriptions to suspend, as in `FairMatcher`. `admit` is called with the
+        documents and their routes, and returns the routes of the documents to join now.
         """
         routes = admit(documents, self._route(documents))
         prefixes, readers = list(routes), [list[int]() for _ in documents]
         for number, positions in enumerate(routes.values()):
-            for at in positions:
-                readers[at].append(number)
+            for position in positions:
+                readers[position].append(number)
         engines = [self._engines[prefix] for prefix in prefixes]
-        joins = [each.broker.joins for each in engines]
+        joins = [engine.broker.joins for engine in engines]
         arrived = self._reception.receive(documents, datetime.now(UTC)) if routes else None
-        places = {each.document_id: at for at, each in enumerate(documents)}
+        position_of = {document.document_id: position for position, document in enumerate(documents)}
 
         def join(start: int, end: int, size_limit: int, follow_up_limit: int) -> tuple[int, Matches]:
-            found, own = Matches(), readers[start:end]
-            if arrived is None or not any(own):
+            found, batch_readers = Matches(), readers[start:end]
+            if arrived is None or not any(batch_readers):
                 return end - start, found
-            self._uncommitted.update(prefixes[number] for number in set().union(*own))
-            some = arrived.slice(start, end)
-            count, outputs = join_in_step(joins, own, some, size_limit, follow_up_limit)
+            self._uncommitted.update(prefixes[number] for number in set().union(*batch_readers))
+            batch = arrived.slice(start, end)
+            count, outputs = join_in_step(joins, batch_readers, batch, size_limit, follow_up_limit)
             for number, output in outputs.items():
                 engine = engines[number]
-                if (matches := engine.complete(output.objects(some))) is not None:
-                    named = (places.get(each.document_id, end) for each in matches.notifications)
-                    matches.mark_earlier(engine.broker, [documents[at] for at in named if at < start + count])
-                    due: dict[str, str] = {}
-                    matches.letters = [self._strike(engine, each, due) for each in matches.letters]
-                    withhold(due)
+                if (matches := engine.complete(output.objects(batch))) is not None:
+                    named = (position_of.get(notification.document_id, end) for notification in matches.notifications)
+                    matches.mark_earlier(
+                        engine.broker, [documents[position] for position in named if position < start + count]
+                    )
+                    to_suspend: dict[str, str] = {}
+                    matches.letters = [self._strike(engine, letter, to_suspend) for letter in matches.letters]
+                    withhold(to_suspend)
                     found.extend(matches)
             return count, found
 
         return join
 
     def complete(self, prefix: str, joined: Joined, withhold: Callable[[dict[str, str]], None]) -> Matches:
-        """What a tenant's deadlines have fired, and what the published results match. See `joiner` for `withhold`."""
-        engine, due = self._engines[prefix], dict[str, str]()
+        """The results of a tenant's deadlines, and the matches of derived documents. See `joiner` for `withhold`."""
+        engine, to_suspend = self._engines[prefix], dict[str, str]()
         matches = engine.complete(joined) or Matches()
-        matches.letters = [self._strike(engine, each, due) for each in matches.letters]
-        withhold(due)
+        matches.letters = [self._strike(engine, letter, to_suspend) for letter in matches.letters]
+        withhold(to_suspend)
         return matches
 
     def withhold(self, subscription_ids: Iterable[str]) -> None:
-        """Stop matching those of some subscriptions that are here, until their tenant's `reload`."""
+        """Stop matching these subscriptions until their tenant's `reload`. Unknown ids are ignored."""
         for name in subscription_ids:
             if (engine := self._engines.get(prefix_in(name))) is not None:
                 engine.withhold(name)
@@ -213,8 +223,11 @@ class TenantJoins(JoinMemory):
                 self._update(prefix, Holdings(self._store).isolated(prefix))
         super().repair()
 
-    def _strike(self, engine: TenantEngine, letter: DeadLetter, due: dict[str, str]) -> DeadLetter:
-        """The letter as the tenant's. One that is about no single join has the bare prefix as its subscription."""
+    def _strike(self, engine: TenantEngine, letter: DeadLetter, to_suspend: dict[str, str]) -> DeadLetter:
+        """Count a strike if a dead letter reports an exceeded quota, and return the letter addressed to the tenant.
+
+        A letter that concerns no single join gets the bare prefix as its subscription.
+        """
         quota = {"cost_limit": "cost_limit", "state_limit": "join_state_bytes"}.get(letter.kind)
         if letter.kind == "state_limit" and self.is_excused(engine.owner.scope.prefix):
             cause = f"your joins exceed quotas.{quota} after a source's backlog or outage"
@@ -222,7 +235,9 @@ class TenantJoins(JoinMemory):
         elif quota is not None:
             is_named = letter.subscription_id is not None and letter.kind == "cost_limit"
             names = [str(letter.subscription_id)] if is_named else engine.largest()
-            due |= self._tenants.strikes.add(names, letter.document_id, quota, getattr(engine.owner.quotas, quota))
+            to_suspend |= self._tenants.strikes.add(
+                names, letter.document_id, quota, getattr(engine.owner.quotas, quota)
+            )
             letter = replace(letter, message=f"your joins together exceed quotas.{quota}; {letter.message}")
         return replace(letter, subscription_id=letter.subscription_id or engine.owner.scope.prefix)
 
@@ -241,7 +256,7 @@ class TenantJoins(JoinMemory):
 
     def _registrations(self, owner: str) -> Sequence[Registration]:
         rows = Holdings(self._store).isolated(owner)
-        return [each for each in rows if each.subscription.language == "xscl" and not each.is_suspended]
+        return [row for row in rows if row.subscription.language == "xscl" and not row.is_suspended]
 
     @contextmanager
     def _emptied(self, owners: Collection[str]) -> Iterator[AddJoins]:
@@ -272,13 +287,13 @@ class TenantJoins(JoinMemory):
             self._note_saved(self._saved.keys() - self._unsaved - self._uncommitted)
 
     def measure(self) -> dict[str, str]:
-        """Measure the state. If all tenants' together exceeds `broker.joins.state_bytes`, returns whom to suspend."""
+        """Measure the states. If their sum exceeds `broker.joins.state_bytes`, return the joins to suspend, and why."""
         while self._unmeasured:
             if (engine := self._engines.get(self._unmeasured.pop())) is not None:
                 engine.measure()
         limit = self._tenants.settings.broker.joins.state_bytes
         if self.state_bytes() <= limit:
             return {}
-        largest = max(list(self._engines.values()), key=lambda each: each.state_bytes)
+        largest = max(list(self._engines.values()), key=lambda engine: engine.state_bytes)
         reason = f"the service's memory for joins is full, and yours hold the most ({largest.state_bytes:,} bytes)"
         return dict.fromkeys(largest.largest(), reason)

@@ -1,4 +1,4 @@
-"""`Bypassed`: notices documents that another program has stored, which the service's stages do not get."""
+"""Detects documents that another program has written to the store, bypassing the service's joins and options."""
 
 from __future__ import annotations
 
@@ -14,49 +14,56 @@ from sardonyx.store.reading import history
 from sardonyx.store.records import Published
 from sardonyx.store.service import watched
 
-__all__ = ["Bypassed", "Unselected"]
+__all__ = ["BypassDetector", "BypassReporter"]
 
-_UNSELECTED = (
+_OPTIONS_SKIPPED = (
     "documents were stored by SQL or Store.publish, where once_per and areas do not apply, so subscriptions may have "
     "got repeats, or documents about other places"
 )
 
 
-class Bypassed:
-    """Compares the new documents of the store with those that the service has published. For the publishing thread."""
+class BypassDetector:
+    """Finds the streams that have received documents from another program.
+
+    It counts by stream the documents that the service commits, and each check compares these counts with the new
+    documents in the store. Any surplus has bypassed the service. Use it on the publishing thread.
+    """
 
     def __init__(self, store: Store) -> None:
         self._store = store
-        self._last: int | None = None
-        """The newest document at the last look."""
-        self._own: Counter[str] = Counter()
+        self._last_checked: int | None = None
+        """The number of the newest document at the last check; None while the detector rests."""
+        self._published_counts: Counter[str] = Counter()
 
     def note(self, published: Sequence[Published]) -> None:
         """Count documents that the service has committed."""
-        for part in () if self._last is None else parts_of(published):
+        for part in () if self._last_checked is None else parts_of(published):
             if isinstance(part, PublishedColumns):
-                self._own[part.stream or ""] += len(part)
+                self._published_counts[part.stream or ""] += len(part)
             else:
-                self._own.update(each.stream or "" for each in part if each.number and not each.is_duplicate)
+                self._published_counts.update(
+                    result.stream or "" for result in part if result.number and not result.is_duplicate
+                )
 
     def rest(self) -> None:
-        """Ignore all documents until the next look. Any thread may call it, but not during a look."""
-        self._last = None
+        """Ignore all documents until the next check. Any thread may call this, but not during a check."""
+        self._last_checked = None
 
     def streams(self) -> list[str]:
-        """The streams that have got documents from elsewhere since the last call."""
-        if self._last is None:
-            stored, self._last = Counter[str](), history.last_document(self._store)
+        """Check the store, and return the streams to which another program has written since the last check."""
+        if self._last_checked is None:
+            stored, self._last_checked = Counter[str](), history.last_document(self._store)
         else:
-            stored, self._last = history.count_after(self._store, self._last)
-        own, self._own = self._own, Counter()
-        return list(stored - own)
+            stored, self._last_checked = history.count_after(self._store, self._last_checked)
+        published, self._published_counts = self._published_counts, Counter()
+        return list(stored - published)
 
 
-class Unselected(Bypassed):
-    """Reports the documents from elsewhere to which `once_per` or an area should have applied.
+class BypassReporter(BypassDetector):
+    """Warns of bypassing documents to which `once_per` or an area should have applied.
 
-    While there are such options, a mark in the store follows the service's own documents, and so outlasts a crash.
+    While any subscription has such an option, the store keeps a mark: the number of the newest document that the
+    service has published or checked. After a restart or a crash, checking continues from that mark.
     """
 
     def __init__(self, population: LiveSubscriptions) -> None:
@@ -65,15 +72,15 @@ class Unselected(Bypassed):
         self._mark: int | None = None
         """`Watched.last_document`, as this service has last read or written it."""
         self.last_document: int | None = None
-        """After `close`, the newest document that has been looked at."""
+        """After `close`, the number of the newest document that has been checked."""
         self.resume(is_claimed=False)
 
     def resume(self, *, is_claimed: bool = True) -> None:
-        """Let the next look cover the time since the mark. Without the claim, that may be a running service's mark."""
+        """Start the next check at the stored mark. Unless `is_claimed`, the mark of a running service is ignored."""
         stored = watched.load(self._store)
         if (is_claimed or not stored.is_running) and stored.last_document != self._mark:
-            self._last = self._mark = stored.last_document
-            self._own = Counter()
+            self._last_checked = self._mark = stored.last_document
+            self._published_counts = Counter()
 
     def write(self, transaction: Transaction, published: Sequence[Published]) -> None:
         """Move the mark, in the transaction that publishes some documents."""
@@ -87,7 +94,7 @@ class Unselected(Bypassed):
             self._mark = max(self._mark, last_number(published))
 
     def close(self) -> None:
-        """Look for the last time. A service that has never started may have published too, so it moves the mark."""
+        """Run the last check, and move the mark: even a service that was never started may have published."""
         last = self._report()
         if self._mark is not None and self._mark != last:
             watched.move_last_document(self._store, last, self._mark)
@@ -96,32 +103,32 @@ class Unselected(Bypassed):
     @property
     def is_needed(self) -> bool:
         """Whether `look` has anything to do. Thread-safe."""
-        return self._last is not None or self._mark is not None or self._has_options
+        return self._last_checked is not None or self._mark is not None or self._has_options
 
     @property
     def _has_options(self) -> bool:
         return bool(self._population.once.by_id or self._population.areas.shapes)
 
     def look(self) -> None:
-        """Report the documents since the last look, and set the mark. For the service that has claimed the store."""
+        """Check the new documents, and set the mark. Only the service that has claimed the store may call this."""
         last = self._report()
-        if (mark := None if self._last is None else last) != self._mark:
+        if (mark := None if self._last_checked is None else last) != self._mark:
             watched.move_last_document(self._store, mark)
             self._mark = mark
 
     def _report(self) -> int:
-        """Report the documents since the last call, and return the newest number.
+        """Warn of bypassing documents since the last call, and return the number of the newest document.
 
-        The service itself matches subscriptions with a delay.
+        Subscriptions with a delay are unaffected, because the service itself matches them.
         """
         population = self._population
         for stream in self.streams():
             profile, rules = population.profile(stream), list(population.once.by_id.values())
             has_areas = population.areas.shapes and profile and (profile.document.area or profile.document.geocode)
-            if has_areas or any(each.stream in (None, stream) and not each.delay_ms for each in rules):
+            if has_areas or any(rule.stream in (None, stream) and not rule.delay_ms for rule in rules):
                 about = Document("", None, stream or None)
-                population.streams.warn(about, "bypassed", _UNSELECTED, "publish through the service")
-        last = self._last or 0
+                population.streams.warn(about, "bypassed", _OPTIONS_SKIPPED, "publish through the service")
+        last = self._last_checked or 0
         if not self._has_options:
             self.rest()
         return last

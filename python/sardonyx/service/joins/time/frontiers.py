@@ -1,4 +1,8 @@
-"""What the frontiers of sources are made from, and when joins are told them."""
+"""The clock history from which frontiers are computed, and the schedule for reporting them.
+
+The frontier of a stream is the event time up to which all its sources have been read. An absence cannot fire before the
+frontier of its replies has passed its deadline.
+"""
 
 from __future__ import annotations
 
@@ -9,17 +13,20 @@ from itertools import pairwise
 
 from sardonyx.joins.idle import Idle
 
-__all__ = ["ClockHistory", "Frontiers"]
+__all__ = ["ClockHistory", "FrontierSchedule"]
 
-_FRESH = timedelta(seconds=1)
-"""So long a state may get documents without being told its frontiers again."""
-_MOST_IDLES = 128
+_REPORT_LIFETIME = timedelta(seconds=1)
+"""How long an engine may receive documents before its frontiers are reported again."""
+_MAX_ENTRIES = 128
 _RESOLUTION = 4
 """A thinned history has an entry for about every quarter of the time that has passed since."""
 
 
 class ClockHistory:
-    """When the clock of a stream set has moved. The older entries are thinned out, which only makes answers earlier.
+    """Records at which uptime the clock of a stream set reached each value.
+
+    `Timekeeper` adds an entry at each tick, and uses the history to convert the moment at which a source caught up into
+    event time. Old entries are thinned out. That only makes answers earlier, so no deadline fires too soon.
 
     >>> history = ClockHistory()
     >>> history.add(Idle(500, 10)), history.add(Idle(900, 20))
@@ -29,62 +36,67 @@ class ClockHistory:
     """
 
     def __init__(self) -> None:
-        self._idles: list[Idle] = []
+        self._entries: list[Idle] = []
 
     def add(self, idle: Idle) -> None:
-        """Note the current value."""
-        if self._idles[-1:] != [idle]:
-            self._idles.append(idle)
-        if len(self._idles) > _MOST_IDLES:
-            kept = self._idles[:1]
-            for each, later in pairwise(self._idles[1:]):
+        """Record the current clock, unless it is unchanged."""
+        if self._entries[-1:] != [idle]:
+            self._entries.append(idle)
+        if len(self._entries) > _MAX_ENTRIES:
+            kept = self._entries[:1]
+            for entry, later in pairwise(self._entries[1:]):
                 if (later.since_us - kept[-1].since_us) * _RESOLUTION > idle.since_us - later.since_us:
-                    kept.append(each)
-            self._idles = [*kept, idle]
+                    kept.append(entry)
+            self._entries = [*kept, idle]
 
     def before(self, uptime_us: int) -> Idle:
-        """The last value that began before an uptime.
+        """The last entry that began before an uptime.
 
-        Timestamps that arrive after a source was read say nothing of that source: it may have older documents.
+        Timestamps that arrive after a source was read say nothing about that source, which may still have older
+        documents.
         """
-        count = bisect_left(self._idles, uptime_us, key=lambda each: each.since_us)
-        return self._idles[count - 1] if count else Idle()
+        count = bisect_left(self._entries, uptime_us, key=lambda entry: entry.since_us)
+        return self._entries[count - 1] if count else Idle()
 
 
-class Frontiers:
-    """Decides when the join states are told their frontiers. For one thread."""
+class FrontierSchedule:
+    """Decides which engines need new frontiers before their next documents.
+
+    Reports that change a state must be logged, so an engine gets one for each `_REPORT_LIFETIME` rather than for each
+    batch. The schedule remembers the owners and streams that the current period has covered. Use it on the publishing
+    thread.
+    """
 
     def __init__(self) -> None:
-        self._since: datetime | None = None
-        self._streams: set[str] = set()
-        self._owners: set[str] = set()
-        """The streams that have brought documents since `_since`, and the owners that were told for their sake."""
+        self._period_start: datetime | None = None
+        self._reported_streams: set[str] = set()
+        self._reported_owners: set[str] = set()
 
     def expire(self) -> None:
-        """Have the states told before their next documents. Any thread may call it."""
-        self._since = None
+        """Require a report to every engine before its next documents. Thread-safe."""
+        self._period_start = None
 
     def expire_for(self, owner: str) -> None:
-        """Have one owner's state told before its next documents."""
-        self._streams.clear()
-        self._owners.discard(owner)
+        """Require a report to one owner's engine before its next documents."""
+        self._reported_streams.clear()
+        self._reported_owners.discard(owner)
 
     def renew(self, now: datetime) -> bool:
-        """Forget who has been told, if that is too long ago; returns whether it is."""
-        if (since := self._since) is not None and abs(now - since) < _FRESH:
+        """Start a new period if the current one has expired, and return whether it had."""
+        if (since := self._period_start) is not None and abs(now - since) < _REPORT_LIFETIME:
             return False
-        self._since, self._streams, self._owners = now, set(), set()
+        self._period_start, self._reported_streams, self._reported_owners = now, set(), set()
         return True
 
-    def are_told(self, streams: Collection[str]) -> bool:
-        """Whether the states that read some streams are ready for documents of these."""
-        return self._streams.issuperset(streams)
+    def are_reported(self, streams: Collection[str]) -> bool:
+        """Whether all engines that read these streams have had their report in this period."""
+        return self._reported_streams.issuperset(streams)
 
     def is_needed(self, owner: str, readable: Collection[str] | None, streams: Collection[str]) -> bool:
-        """Whether an owner that may read some streams, or all, must be told before documents of `streams`."""
-        return owner not in self._owners and any(readable is None or name in readable for name in streams)
+        """Whether an owner needs a report before documents of `streams`. A `readable` of None means all streams."""
+        return owner not in self._reported_owners and any(readable is None or name in readable for name in streams)
 
-    def mark_told(self, streams: Iterable[str], owners: Iterable[str]) -> None:
-        """Note that some owners have been told for the documents of some streams."""
-        self._streams.update(streams)
-        self._owners.update(owners)
+    def mark_reported(self, streams: Iterable[str], owners: Iterable[str]) -> None:
+        """Record that these owners have had their report for documents of these streams."""
+        self._reported_streams.update(streams)
+        self._reported_owners.update(owners)

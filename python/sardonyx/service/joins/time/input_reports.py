@@ -1,6 +1,6 @@
-"""`InputReports`: tells joins the progress of their inputs, which are sources and their partitions.
+"""Computes the progress of inputs (sources and their partitions), with which they hold the watermarks of joins.
 
-An input's progress is the later of two times: the largest timestamp that it has brought, and the event time that its
+An input's progress is the later of two times: the largest timestamp among its documents, and the event time that its
 joins had reached when it last caught up. All times are microseconds.
 """
 
@@ -17,78 +17,89 @@ from sardonyx.inputs.columns import DocumentColumns, streams_of
 from sardonyx.joins.engine import JoinEngine, StreamSet
 from sardonyx.joins.progress import Backlog, Holds, InputProgress
 from sardonyx.model import Document, to_microseconds
-from sardonyx.service.joins.time.outages import Input, Progress
+from sardonyx.service.joins.time.outages import Input, SourceProgress
 from sardonyx.settings import JoinSettings, microseconds
 
-__all__ = ["Arrivals", "InputReports", "Read", "TimeAt"]
+__all__ = ["Arrivals", "BatchProgress", "InputReports", "TimeAt"]
 
 TimeAt = Callable[[StreamSet, datetime], int | None]
 """The event time that a stream set had reached at a moment; None if that is unknown."""
 
 _NEVER_US, _FOREVER_US = -(2**62), 2**62
 _NO_STREAM = ""
-"""Only the joins that read every stream get documents without a stream, so a report for it concerns only these."""
-_UNNAMED_STREAMS = 20
-"""Of the streams that no join names, so many are reported, the slowest first: a new join then starts behind them."""
+"""The stream of documents that name none. A report for it affects only the joins that read every stream."""
+_MAX_UNNAMED_STREAMS = 20
+"""How many streams that no join names are reported, slowest first, so that a new join starts behind them."""
 
 
-class Read(NamedTuple):
-    """What some documents of a source say of its progress."""
+class BatchProgress(NamedTuple):
+    """The progress that a source makes by publishing one batch."""
 
     largest_us: Mapping[Input, int]
-    """The `Input.largest_us` of their inputs, once they are published."""
+    """The value of `Input.largest_us` for each input, once the batch is published."""
     declared_us: Sequence[int]
-    """The timestamps that `JoinSettings.timestamps` finds in them."""
+    """The timestamps that `JoinSettings.timestamps` finds in the batch."""
 
 
 class Arrivals(NamedTuple):
-    """The documents that are about to be joined."""
+    """The streams and the range of timestamps of the documents that are about to be joined."""
 
     streams: Collection[str | None] = ()
     last_us: int = _NEVER_US
-    """None of them has a later timestamp."""
+    """An upper bound of the timestamps."""
     first_us: int = _NEVER_US
     largest_us: Mapping[Input, int] = MappingProxyType({})
-    """As in `Read`; empty unless the documents are in order within `lateness`."""
+    """As in `BatchProgress`; empty unless the documents are in order within `lateness`."""
 
     @classmethod
-    def of(cls, requests: Iterable[tuple[Sequence[Document], Read | None]], settings: JoinSettings) -> Arrivals:
-        """Of some requests, in their order. It parses no document."""
+    def of(
+        cls, requests: Iterable[tuple[Sequence[Document], BatchProgress | None]], settings: JoinSettings
+    ) -> Arrivals:
+        """Summarise requests that are joined in the given order, without parsing any document."""
         streams, times, largest_us = set[str | None](), list[int](), dict[Input, int]()
         for documents, read in requests:
             streams |= streams_of(documents)
             if isinstance(documents, DocumentColumns):
-                own = documents.times_us.drop_null().to_pylist()
+                stated_us = documents.times_us.drop_null().to_pylist()
             else:
-                own = [to_microseconds(each.timestamp) for each in documents if each.timestamp is not None]
+                stated_us = [
+                    to_microseconds(document.timestamp) for document in documents if document.timestamp is not None
+                ]
             if read is not None:
                 times += read.declared_us
                 largest_us.update(read.largest_us)
-            elif len(own) < len(documents):
+            elif len(stated_us) < len(documents):
                 times += (_FOREVER_US, _NEVER_US)
-            times += own
+            times += stated_us
         lateness_us = microseconds(settings.lateness)
-        is_in_order = all(most - lateness_us <= own for own, most in zip(times, accumulate(times, max), strict=True))
+        is_in_order = all(
+            max_us - lateness_us <= time_us for time_us, max_us in zip(times, accumulate(times, max), strict=True)
+        )
         first_us, last_us = min(times, default=_NEVER_US), max(times, default=_NEVER_US)
         return cls(streams, last_us, first_us, largest_us if is_in_order else {})
 
 
 @dataclass(slots=True)
-class _Inputs:
-    """Some inputs, each with the time at which it had caught up; the earliest first."""
+class _InputGroup:
+    """Inputs that still hold, and inputs whose hold has ended. Each list is sorted by when its inputs caught up."""
 
     holding: list[tuple[datetime | None, Input]] = field(default_factory=list)
     ended: list[tuple[datetime | None, Input]] = field(default_factory=list)
 
 
 class InputReports:
-    """Makes the reports for `JoinEngine.report_progress`. For the publishing thread."""
+    """Builds the reports for `JoinEngine.report_progress`.
+
+    `follow` groups the inputs by owner and stream, and ends the hold of an input that has stalled for `hold_timeout`.
+    `report` then gives the least progress for each stream of one engine. The operator's inputs hold the joins of all
+    owners, and a tenant's inputs only that tenant's. Use it on the publishing thread.
+    """
 
     def __init__(self, settings: JoinSettings) -> None:
         self._lateness_us, self._holds = microseconds(settings.lateness), Holds(settings)
-        self._by_owner: dict[str, dict[str | None, _Inputs]] = {}
-        """By the owner of the sources, and by stream, the slowest first; None for those that may bring any stream."""
-        self._of_operator = _Inputs()
+        self._by_owner: dict[str, dict[str | None, _InputGroup]] = {}
+        """The inputs by owner and stream, slowest first. The stream None has the inputs that may carry any stream."""
+        self._operator_inputs = _InputGroup()
 
     @property
     def is_empty(self) -> bool:
@@ -100,95 +111,112 @@ class InputReports:
         return source.name in self._holds.ended
 
     def holding(self, owner: str, streams: Collection[str] | None) -> Iterator[Input]:
-        """The inputs that hold an owner's joins of some streams, or of all, as of the last `follow`."""
+        """The inputs that hold an owner's joins of `streams` (None for all), as of the last `follow`."""
         for table in (self._by_owner[name] for name in {"", owner} if name in self._by_owner):
             for stream in table if streams is None else table.keys() & {None, *streams}:
                 yield from (source for _, source in table[stream].holding)
 
-    def follow(self, progress: Sequence[Progress], uptime_us: int, is_stamped: Callable[[str | None], bool]) -> None:
-        """Note how far the sources have been read. The time that a source needs to poll or to start is no stall."""
-        stalled = (each for each in progress if each.outage is not None and each.holds and not each.is_starting)
-        inputs = chain.from_iterable(each.inputs for each in stalled)
-        behind = {it.name: Backlog((), it.largest_us, (it.position, it.caught_up_at)) for it in inputs}
+    def follow(
+        self, progress: Sequence[SourceProgress], uptime_us: int, is_stamped: Callable[[str | None], bool]
+    ) -> None:
+        """Record how far the sources have been read. Waiting for a poll or starting up does not count as a stall."""
+        stalled = (
+            source for source in progress if source.outage is not None and source.holds and not source.is_starting
+        )
+        inputs = chain.from_iterable(source.inputs for source in stalled)
+        behind = {
+            partition.name: Backlog((), partition.largest_us, (partition.position, partition.caught_up_at))
+            for partition in inputs
+        }
         self._holds.report(behind, uptime_us)
-        self._by_owner, self._of_operator = {}, _Inputs()
-        rows = [(it.caught_up_at, it, each) for each in progress for it in each.inputs]
-        for caught_up_at, source, each in sorted(rows, key=lambda row: (row[0] is not None, row[0])):
-            has_ended = self.has_ended(source)
+        self._by_owner, self._operator_inputs = {}, _InputGroup()
+        rows = [(partition.caught_up_at, partition, source) for source in progress for partition in source.inputs]
+        for caught_up_at, partition, source in sorted(rows, key=lambda row: (row[0] is not None, row[0])):
+            has_ended = self.has_ended(partition)
             # A document that is stamped with its arrival cannot be late, however long it waits.
-            if has_ended or source.largest_us is not None or not is_stamped(each.stream):
-                own = self._by_owner.setdefault(each.owner, {}).setdefault(each.stream, _Inputs())
-                for some in (own,) if each.owner else (own, self._of_operator):
-                    (some.ended if has_ended else some.holding).append((caught_up_at, source))
+            if has_ended or partition.largest_us is not None or not is_stamped(source.stream):
+                stream_inputs = self._by_owner.setdefault(source.owner, {}).setdefault(source.stream, _InputGroup())
+                for group in (stream_inputs,) if source.owner else (stream_inputs, self._operator_inputs):
+                    (group.ended if has_ended else group.holding).append((caught_up_at, partition))
 
     def report(
         self, owner: str, engine: JoinEngine, readable: Collection[str] | None, time_at: TimeAt, arrivals: Arrivals,
         until_us: int | None, all_sets: Iterable[StreamSet],
     ) -> list[InputProgress]:  # fmt: skip
-        """What an owner's joins are told before some documents, or before an advance up to a time.
+        """The report for an owner's engine before `arrivals`, or before an advance to `until_us`.
 
-        `all_sets` are the engine's stream sets, with clocks that count the documents which wait in the store.
-        It leaves out the inputs that are too far ahead to matter, so that it seldom changes and is seldom logged.
+        `all_sets` are the engine's stream sets, with clocks that include the queued documents. Inputs that are too far
+        ahead to matter are omitted, so that the report seldom changes and is seldom logged.
         """
-        tables = [self._by_owner[each] for each in {"", owner} if each in self._by_owner]
+        tables = [self._by_owner[prefix] for prefix in {"", owner} if prefix in self._by_owner]
         if not tables:
             return []
         readers: dict[str | None, list[StreamSet]] = {}
         clocks: dict[int, int] = {}
         counted = arrivals.largest_us
-        for each in all_sets:
-            for stream in [None] if None in each.streams else each.streams:
-                readers.setdefault(stream, []).append(each)
-            clocks[each.stream_set_id] = clock_us = _NEVER_US if each.clock_us is None else each.clock_us
-            if any(map(each.reads, arrivals.streams)):
-                clocks[each.stream_set_id] = max(clock_us, arrivals.last_us)
+        for stream_set in all_sets:
+            for stream in [None] if None in stream_set.streams else stream_set.streams:
+                readers.setdefault(stream, []).append(stream_set)
+            clocks[stream_set.stream_set_id] = clock_us = (
+                _NEVER_US if stream_set.clock_us is None else stream_set.clock_us
+            )
+            if any(map(stream_set.reads, arrivals.streams)):
+                clocks[stream_set.stream_set_id] = max(clock_us, arrivals.last_us)
                 if clock_us - self._lateness_us > arrivals.first_us:
-                    counted = {}  # they are joined one by one, so the first would let the watermark pass the others
+                    counted = {}  # documents are joined one by one, so the first would make the others late
         advanced_us = None if until_us is None else until_us + self._lateness_us
-        horizon_us = max(each for each in (engine.clock_us, arrivals.last_us, advanced_us) if each is not None)
+        horizon_us = max(
+            bound_us for bound_us in (engine.clock_us, arrivals.last_us, advanced_us) if bound_us is not None
+        )
 
-        def least(inputs: Iterable[tuple[datetime | None, Input]], stream_set: StreamSet | None) -> int:
+        def least_progress(inputs: Iterable[tuple[datetime | None, Input]], stream_set: StreamSet | None) -> int:
             least_us = _FOREVER_US
             for caught_up_at, source in inputs:
                 time_us = None if caught_up_at is None or stream_set is None else time_at(stream_set, caught_up_at)
                 if time_us is not None and time_us >= least_us:
-                    break  # the further inputs have caught up later
+                    break  # the remaining inputs have caught up later
                 known = (time_us, source.largest_us, counted.get(source))
-                least_us = min(least_us, max((each for each in known if each is not None), default=_NEVER_US))
+                least_us = min(
+                    least_us, max((known_us for known_us in known if known_us is not None), default=_NEVER_US)
+                )
             return least_us
 
         report = []
-        for stream, own in self._by_stream(tables, readable, readers):
+        for stream, groups in self._by_stream(tables, readable, readers):
             stream_sets: list[StreamSet | None] = [*readers.get(stream, ()), *readers.get(None, ())]
             for holds in (True, False):
-                if lists := [inputs for each in own if (inputs := each.holding if holds else each.ended)]:
+                if lists := [inputs for group in groups if (inputs := group.holding if holds else group.ended)]:
                     times = [
-                        (min(least(inputs, it) for inputs in lists), clocks[it.stream_set_id] if it else _NEVER_US)
-                        for it in stream_sets or [None]
+                        (
+                            min(least_progress(inputs, reader) for inputs in lists),
+                            clocks[reader.stream_set_id] if reader else _NEVER_US,
+                        )
+                        for reader in stream_sets or [None]
                     ]
-                    if (time_us := _for_all(times, holds=holds)) < horizon_us:
+                    if (time_us := _common_progress(times, holds=holds)) < horizon_us:
                         report.append(InputProgress(stream, None if time_us == _NEVER_US else time_us, holds))
         return report
 
     def _by_stream(
-        self, tables: Sequence[Mapping[str | None, _Inputs]], readable: Collection[str] | None,
+        self, tables: Sequence[Mapping[str | None, _InputGroup]], readable: Collection[str] | None,
         named: Collection[str | None],
-    ) -> Iterable[tuple[str, list[_Inputs]]]:  # fmt: skip
+    ) -> Iterable[tuple[str, list[_InputGroup]]]:  # fmt: skip
         """The streams to report, each with the inputs that may carry it."""
-        streams = {*named, *islice(tables[0], _UNNAMED_STREAMS)} if readable is None else readable
+        streams = {*named, *islice(tables[0], _MAX_UNNAMED_STREAMS)} if readable is None else readable
         for stream in streams:
             if stream:
                 yield stream, [table[key] for table in tables for key in (stream, None) if key in table]
         if readable is None and None in named:
-            yield _NO_STREAM, [self._of_operator]
+            yield _NO_STREAM, [self._operator_inputs]
 
 
-def _for_all(times: Sequence[tuple[int, int]], *, holds: bool) -> int:
-    """One progress for all readers of a stream, given the progress in the time of each, and each one's clock.
+def _common_progress(times: Sequence[tuple[int, int]], *, holds: bool) -> int:
+    """Choose one progress for all stream sets that read a stream, given the pair (progress, clock) of each.
 
-    The clocks may be far apart. A reader whose clock has not passed the input needs no hold, so it delays no other.
+    The clocks may be far apart. A stream set whose clock has not passed the input needs no hold, so it must not delay
+    the others.
 
-    >>> _for_all([(5, 4), (900, 950)], holds=True), _for_all([(5, 6), (900, 950)], holds=True)
+    >>> _common_progress([(5, 4), (900, 950)], holds=True), _common_progress([(5, 6), (900, 950)], holds=True)
     (900, 5)
     """
     passed = (time_us for time_us, clock_us in times if time_us < clock_us or (clock_us > _NEVER_US and not holds))

@@ -1,4 +1,4 @@
-"""`Pacing`: decides which documents wait in the `JoinQueues`, and when the joins get them.
+"""Decides which documents wait in the `JoinQueues`, and when they are joined.
 
 A document that is ahead of a hold cannot expire. It is still joined at once while the state is small, so that its pairs
 are not delayed. Otherwise it waits until the hold has reached it, which merges the inputs by event time.
@@ -43,16 +43,16 @@ _OVERFLOW = (
 )
 
 
-class _Marks(NamedTuple):
-    """The sizes of a state from which documents wait."""
+class _QueueThresholds(NamedTuple):
+    """The state sizes, in bytes, from which documents are queued."""
 
     for_backlogs: int
-    """For inputs that read a backlog."""
+    """Applies to documents that are ahead of an input which reads a backlog."""
     for_all: int
-    """Also for inputs that are quiet, seldom polled or failing."""
+    """Applies to documents that are ahead of any input, even a quiet, seldom polled or failing one."""
 
 
-class _Usage(NamedTuple):
+class _SizeSamples(NamedTuple):
     """Samples of the size of a state. A sample is settled once all inputs have caught up after it was taken."""
 
     settled_bytes: int
@@ -61,7 +61,12 @@ class _Usage(NamedTuple):
 
 
 class Pacing:
-    """For the publishing thread. An owner is named by the prefix of its ids."""
+    """Keeps each owner's join state small while one input is behind the others.
+
+    The publisher asks `must_wait` which new documents to queue, and `next_page` which queued documents to join. Both
+    compare the state's size with thresholds, which `tick` adapts to the room that the owner's windows usually need. Use
+    it on the publishing thread.
+    """
 
     def __init__(
         self, store: Store, settings: ServiceSettings, deadlines: Deadlines, timekeeper: Timekeeper,
@@ -69,26 +74,28 @@ class Pacing:
     ) -> None:  # fmt: skip
         self._store, self._settings, self._conditions = store, settings, conditions
         self._deadlines, self._timekeeper, self._queues = deadlines, timekeeper, timekeeper.queues
-        self._usage: dict[str, _Usage] = {}
+        self._usage: dict[str, _SizeSamples] = {}
         self._are_tenants_crowded = False
         """Whether the states of all tenants together are close to `state_bytes`."""
         self._overflowed: set[str] = set()
         """The owners whose queue has exceeded its bound since it was last empty."""
         self._excused: dict[str, int] = {}
-        """The owners whose state has filled during a backlog or an outage, each with the size that ends its excuse."""
+        """The owners whose state filled during a backlog or an outage, each with the size at which strikes resume."""
 
     def start(self, now: datetime) -> None:
-        """Take the restored states as settled, unless documents wait for them."""
-        sizes = {owner: _size(engine) for owner, engine in self._deadlines.engines() if not self._queues.of(owner)}
-        self._usage = {owner: _Usage(size, size, now) for owner, size in sizes.items()}
+        """Treat the sizes of the restored states as settled, except for owners with queued documents."""
+        sizes = {
+            owner: _state_bytes(engine) for owner, engine in self._deadlines.engines() if not self._queues.of(owner)
+        }
+        self._usage = {owner: _SizeSamples(size, size, now) for owner, size in sizes.items()}
 
     def tick(self, now: datetime) -> None:
-        """After a tick of the `Timekeeper`: sample the sizes of the states."""
-        sizes = {owner: _size(engine) for owner, engine in self._deadlines.engines()}
-        self._usage = {owner: self._usage.get(owner) or _Usage(0, size, now) for owner, size in sizes.items()}
+        """Sample the sizes of the states. Call it after `Timekeeper.tick`."""
+        sizes = {owner: _state_bytes(engine) for owner, engine in self._deadlines.engines()}
+        self._usage = {owner: self._usage.get(owner) or _SizeSamples(0, size, now) for owner, size in sizes.items()}
         for owner, usage in self._usage.items():
             if self._timekeeper.has_read_past(owner, usage.sampled_at):
-                self._usage[owner] = _Usage(min(usage.sampled_bytes, sizes[owner]), sizes[owner], now)
+                self._usage[owner] = _SizeSamples(min(usage.sampled_bytes, sizes[owner]), sizes[owner], now)
         tenant_bytes = sum(size for owner, size in sizes.items() if owner)
         self._are_tenants_crowded = tenant_bytes > self._settings.broker.joins.state_bytes * 3 // 4
         self._overflowed.intersection_update(self._queues.owners())
@@ -99,22 +106,22 @@ class Pacing:
         return self._queues.payload_bytes(owner) > self._settings.join_queue_bytes
 
     def is_excused(self, owner: str) -> bool:
-        """For a full state: whether a backlog or an outage, and not the owner's windows, may be the cause.
+        """Whether an owner's state may be full because of a backlog or an outage, rather than because of its windows.
 
-        That lasts until the state has room again, since an undated backlog stays in it for a whole window.
+        The excuse lasts until the state has room again, since an undated backlog stays in the state for a whole window.
         """
         is_new = owner not in self._excused and (owner in self._overflowed or self._timekeeper.is_held(owner))
         if is_new and (engine := self._deadlines.engine(owner)) is not None:
             self._excused[owner] = engine.settings["state_bytes"] * 3 // 4
         return owner in self._excused
 
-    def _marks(self, owner: str, engine: JoinEngine) -> _Marks:
+    def _thresholds(self, owner: str, engine: JoinEngine) -> _QueueThresholds:
         """Documents that are ahead may take half of the room that is usually free; the input behind needs the rest."""
         if owner and self._are_tenants_crowded:
-            return _Marks(0, 0)
+            return _QueueThresholds(0, 0)
         limit, usage = engine.settings["state_bytes"], self._usage.get(owner)
         settled_bytes = 0 if usage is None else usage.settled_bytes
-        return _Marks(min(limit // 8, _SMALL_BYTES), min((limit + settled_bytes) // 2, limit * 3 // 4))
+        return _QueueThresholds(min(limit // 8, _SMALL_BYTES), min((limit + settled_bytes) // 2, limit * 3 // 4))
 
     def must_wait(
         self, owner: str, documents: Sequence[Document], arrivals: Arrivals, queued: Sequence[InputProgress]
@@ -126,12 +133,12 @@ class Pacing:
         timekeeper, queued = self._timekeeper, [*queued, *self._queues.progress(owner)]
         if not (timekeeper.has_inputs or queued) or (engine := self._deadlines.engine(owner)) is None:
             return {}
-        size, marks = _size(engine), self._marks(owner, engine)
+        size, thresholds = _state_bytes(engine), self._thresholds(owner, engine)
         costs = [_estimated_bytes(len(document.payload or b"")) for document in documents]
         has_backlog = timekeeper.has_backlog(owner)
-        if not queued and size + sum(costs) < (marks.for_backlogs if has_backlog else marks.for_all):
+        if not queued and size + sum(costs) < (thresholds.for_backlogs if has_backlog else thresholds.for_all):
             return {}
-        if has_backlog and size >= marks.for_backlogs:
+        if has_backlog and size >= thresholds.for_backlogs:
             timekeeper.follow_backlog(owner)
         if not (timekeeper.is_started and self._settings.join_queue_bytes):
             return {}
@@ -143,8 +150,8 @@ class Pacing:
             queue_us, backlog_us, source_us = holds_of(documents[position].stream or "")
             if (
                 time_us >= queue_us
-                or (time_us > backlog_us and size >= marks.for_backlogs)
-                or (time_us > source_us and size >= marks.for_all)
+                or (time_us > backlog_us and size >= thresholds.for_backlogs)
+                or (time_us > source_us and size >= thresholds.for_all)
             ):
                 waiting[position] = time_us
             elif time_us > source_us:
@@ -188,11 +195,11 @@ class Pacing:
 
     def _releasable(self, owner: str, engine: JoinEngine) -> dict[str, int]:
         """For each stream whose first waiting document can be joined, the time up to which its documents can."""
-        queue, size, marks = self._queues.of(owner), _size(engine), self._marks(owner, engine)
+        queue, size, thresholds = self._queues.of(owner), _state_bytes(engine), self._thresholds(owner, engine)
         arrivals = Arrivals(queue.keys(), max(summary.last_us for summary in queue.values()))
-        if size < marks.for_backlogs or self.is_overflowing(owner):
+        if size < thresholds.for_backlogs or self.is_overflowing(owner):
             report = []
-        elif size < marks.for_all:
+        elif size < thresholds.for_all:
             report = self._timekeeper.backlog_progress(owner, arrivals)
         else:
             report = self._timekeeper.source_progress(owner, arrivals)
@@ -201,12 +208,12 @@ class Pacing:
         return {stream: time_us for stream, time_us in until_us.items() if first_us[stream] <= time_us}
 
 
-def _size(engine: JoinEngine) -> int:
+def _state_bytes(engine: JoinEngine) -> int:
     return engine.stats()["join_state_bytes"]
 
 
 def _estimated_bytes(payload_bytes: int) -> int:
-    """A generous guess of what a document adds to a state. The state is measured again after each batch."""
+    """A generous estimate of the bytes that a document adds to a state, which is measured again after each batch."""
     return 4 * payload_bytes + 1024
 
 

@@ -1,4 +1,4 @@
-"""`Pauses`: what the join states are told of outages and sources, so that neither is taken for silence."""
+"""Turns outages into pauses: periods that do not count towards the window of an absence."""
 
 from __future__ import annotations
 
@@ -9,20 +9,25 @@ from functools import cache
 from sardonyx.joins.engine import JoinEngine, Pause
 from sardonyx.joins.outline import JoinOutline
 from sardonyx.model import from_microseconds, to_microseconds
-from sardonyx.service.joins.time.outages import Progress
+from sardonyx.service.joins.time.outages import SourceProgress
 from sardonyx.store.details import Outage
 from sardonyx.store.uptime import Origin
 
-__all__ = ["Pauses", "Window"]
+__all__ = ["PausedWindow", "Pauses"]
 
 _CATCHING_UP_US = 1_000_000
-"""The stamps of the documents that end an outage may be so much later than its end."""
+"""How long after the end of an outage its last documents may have been stamped."""
 _NEVER_JOINED = ("bypassed", "lost")
-"""The causes whose documents are not merely held up."""
+"""The causes of outages whose documents never reach the joins."""
 
 
 class Pauses:
-    """What the join states are to be told. For the publishing thread."""
+    """Collects the contents of the next `Pause` for each engine.
+
+    These are the service's downtime, the current outages of sources, how far each source has been read, and which
+    streams are dated (their documents state their own time). `Timekeeper` updates them. Downtime is kept until
+    `mark_reported` confirms that its report is committed. Use it on the publishing thread.
+    """
 
     def __init__(self, dated: Collection[str]) -> None:
         """`dated` are the streams whose documents are expected to state their own time."""
@@ -30,15 +35,14 @@ class Pauses:
         """By stream, whether its latest document has stated its own time."""
         self._declared = dict(self._is_dated)
         self.unsaved: dict[str, bool] = {}
-        """What the store lacks of `_is_dated`. Whoever commits it clears this."""
+        """The entries of `_is_dated` that are not stored yet. The publisher clears them after its commit."""
         self.is_outdated = True
-        """Whether all states must be told before they get a document."""
-        self._down: list[tuple[int, int]] = []
-        """The downtime that the states have not been told."""
-        self._lasting: dict[str, dict[str | None, int]] = {}
-        """By the owner of the sources and by stream, since when these hold it up."""
+        """Whether every engine needs a report before its next document."""
+        self._unreported_downtime: list[tuple[int, int]] = []
+        self._outage_starts_us: dict[str, dict[str | None, int]] = {}
+        """The start of the earliest current outage, by the owner of the sources and by stream."""
         self._read_at: dict[Origin, datetime] = {}
-        self._read: dict[str, dict[str | None, datetime | None]] = {}
+        self._read_by_owner: dict[str, dict[str | None, datetime | None]] = {}
 
     @property
     def dated(self) -> list[str]:
@@ -46,7 +50,7 @@ class Pauses:
         return sorted(name for name, is_dated in self._is_dated.items() if is_dated)
 
     def resume(self, is_dated: Mapping[str, bool]) -> None:
-        """Take over what earlier runs have stored."""
+        """Load which streams were dated in earlier runs."""
         self._is_dated = {**is_dated, **self._declared, **self.unsaved}
 
     def note_documents(self, is_dated: Mapping[str, bool]) -> None:
@@ -57,77 +61,85 @@ class Pauses:
             self.is_outdated = True
 
     def is_stamped(self, stream: str | None) -> bool:
-        """Whether the documents of a stream, or of all, are known to be stamped with their arrival."""
+        """Whether the documents of a stream (None for all streams) are known to be stamped with their arrival."""
         if stream is None:
             return bool(self._is_dated) and not any(self._is_dated.values())
         return self._is_dated.get(stream) is False
 
     def add_downtime(self, since: datetime, until: datetime) -> None:
-        """Note a time in which the service took no documents."""
-        self._down.append((to_microseconds(since), to_microseconds(until)))
+        """Record a period in which the service accepted no documents."""
+        self._unreported_downtime.append((to_microseconds(since), to_microseconds(until)))
         self.is_outdated = True
 
-    def note_reading(self, progress: Sequence[Progress]) -> None:
-        """Note how far the sources have been read. For one that fails, that is as far as before."""
-        self._read, before, self._read_at = {}, self._read_at, {}
-        for each in progress:
-            origin, read = (each.source, each.stream), self._read.setdefault(each.owner, {})
-            if (own := each.read_up_to or before.get(origin)) is not None:
-                self._read_at[origin] = own
-            read[each.stream] = _earlier(own, read.get(each.stream, own))
+    def note_reading(self, progress: Sequence[SourceProgress]) -> None:
+        """Record how far the sources have been read. A failing source keeps its previous time."""
+        self._read_by_owner, before, self._read_at = {}, self._read_at, {}
+        for source in progress:
+            origin, read = (source.source, source.stream), self._read_by_owner.setdefault(source.owner, {})
+            if (read_at := source.read_up_to or before.get(origin)) is not None:
+                self._read_at[origin] = read_at
+            read[source.stream] = _earlier(read_at, read.get(source.stream, read_at))
 
     def read_up_to(self, owner: str, streams: Collection[str] | None) -> dict[str | None, datetime | None]:
-        """For those of some streams that have sources, how far all of these have been read; None if unknown."""
-        read = dict(self._read.get("", {}))
-        for name, at in self._read.get(owner, {}).items() if owner else ():
-            read[name] = _earlier(at, read.get(name, at))
-        return {name: at for name, at in read.items() if name is None or streams is None or name in streams}
+        """For each of `streams` that has sources, the time up to which all of them have been read; None if unknown."""
+        read = dict(self._read_by_owner.get("", {}))
+        for stream, read_at in self._read_by_owner.get(owner, {}).items() if owner else ():
+            read[stream] = _earlier(read_at, read.get(stream, read_at))
+        return {
+            stream: read_at
+            for stream, read_at in read.items()
+            if stream is None or streams is None or stream in streams
+        }
 
-    def follow(self, progress: Sequence[Progress], started_at: datetime) -> None:
-        """Note which sources hold up their streams now. What was before the service's start is downtime, or past."""
+    def follow(self, progress: Sequence[SourceProgress], started_at: datetime) -> None:
+        """Record which sources delay their streams now. The time before `started_at` is already accounted for."""
         self.note_reading(progress)
-        self._lasting = {}
-        for each in progress:
-            origin = (each.source, each.stream)
-            if each.outage is not None and each.holds:
+        self._outage_starts_us = {}
+        for source in progress:
+            origin = (source.source, source.stream)
+            if source.outage is not None and source.holds:
                 # Single entries may have been failing for much longer than the source.
-                since_us = to_microseconds(max(each.outage.since, started_at, self._read_at.get(origin, started_at)))
-                lasting = self._lasting.setdefault(each.owner, {})
-                lasting[each.stream] = min(since_us, lasting.get(each.stream, since_us))
+                since_us = to_microseconds(max(source.outage.since, started_at, self._read_at.get(origin, started_at)))
+                lasting = self._outage_starts_us.setdefault(source.owner, {})
+                lasting[source.stream] = min(since_us, lasting.get(source.stream, since_us))
 
     def is_held_up(self, owner: str, stream: str | None) -> bool:
         """Whether a source of a stream had an outage at the last `follow`."""
-        return any(stream in self._lasting.get(each, ()) for each in ("", owner))
+        return any(stream in self._outage_starts_us.get(prefix, ()) for prefix in ("", owner))
 
     def for_streams(
         self, owner: str, streams: Collection[str] | None, read: Sequence[tuple[str | None, int | None]], *,
         documents_follow: bool,
     ) -> Pause:  # fmt: skip
-        """What to tell a state whose joins read some streams, or all, and have the frontiers `read`.
+        """The report for an engine whose joins read `streams` (None for all), with the frontiers `read`.
 
-        A source does not pause a dated stream, whose own timestamps tell whether a document is in time.
+        A source does not pause a dated stream, whose timestamps show whether a document is in time.
         """
         dated = [name for name in self.dated if streams is None or name in streams]
         lasting = [
             (name, since_us)
-            for each in dict.fromkeys(("", owner))
-            for name, since_us in self._lasting.get(each, {}).items()
+            for prefix in dict.fromkeys(("", owner))
+            for name, since_us in self._outage_starts_us.get(prefix, {}).items()
             if (not dated if name is None else name not in dated and (streams is None or name in streams))
         ]
-        return Pause(self._down, lasting, dated, read, documents_follow)
+        return Pause(self._unreported_downtime, lasting, dated, read, documents_follow)
 
-    def mark_told(self) -> None:
-        """Note that the store has what all states were told."""
-        self._down, self.is_outdated = [], False
+    def mark_reported(self) -> None:
+        """Record that the reports to all engines are committed."""
+        self._unreported_downtime, self.is_outdated = [], False
 
 
 def _earlier(first: datetime | None, second: datetime | None) -> datetime | None:
-    """None if either is unknown."""
+    """The earlier of two times; None if either is unknown."""
     return first and second and min(first, second)
 
 
-class Window:
-    """The pauses in the windows of one subscription. They postpone only absences."""
+class PausedWindow:
+    """The window of one subscription, extended by the pauses of the stream of its replies.
+
+    `Describer` uses it to decide whether an outage makes a notification uncertain. Only the windows of absences with
+    undated replies are extended.
+    """
 
     def __init__(self, engine: JoinEngine, outline: JoinOutline, dated: Collection[str]) -> None:
         *self._left, right = outline.streams
@@ -137,7 +149,7 @@ class Window:
         self._spans = [] if right in dated or not outline.is_absence else self._pauses(right)
 
     def opened(self, due: datetime) -> datetime:
-        """When a window began to count."""
+        """The start of the window that ends at `due`."""
         return from_microseconds(self._opened_us(to_microseconds(due)))
 
     def _opened_us(self, due_us: int) -> int:
@@ -147,11 +159,11 @@ class Window:
                 opened_us -= end_us - start_us
         return opened_us
 
-    def makes_up_for(self, outage: Outage, due: datetime) -> bool:
-        """Whether the window was extended by an outage, so that the outage has hidden no partner.
+    def compensates_for(self, outage: Outage, due: datetime) -> bool:
+        """Whether the window was extended by an outage, so that the outage has hidden no reply.
 
-        That is not so if the outage may have held up the left document too: within one stream, its partner may then
-        have overtaken it.
+        An extension does not suffice if the outage may have delayed the request too: within one stream, the reply may
+        then have overtaken the request.
         """
         if outage.until is None or outage.cause in _NEVER_JOINED:
             return False
@@ -161,10 +173,10 @@ class Window:
             return False
         return any(start_us <= since_us and until_us <= end_us <= due_us for start_us, end_us in self._spans)
 
-    def may_have_let_overtake(self, outage: Outage, due: datetime) -> bool:
-        """Whether an outage of a stream that is not awaited may have held up the left document without a frontier.
+    def may_have_delayed_request(self, outage: Outage, due: datetime) -> bool:
+        """Whether an outage of the request's stream may have delayed the request without holding a frontier.
 
-        That is so if only some entries failed: the source then counts as read, and there is no pause.
+        That happens if only some entries failed: the source then counts as read, and there is no pause.
         """
         since_us, opened_us = to_microseconds(outage.since), self._opened_us(to_microseconds(due))
         if outage.cause in _NEVER_JOINED or outage.stream in self._dated or opened_us < since_us:

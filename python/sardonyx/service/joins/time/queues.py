@@ -1,4 +1,4 @@
-"""`JoinQueues`: for each owner of joins, the documents that wait in the store instead of the join state."""
+"""The queues in which documents wait for a slower input, in the store rather than in the join state."""
 
 from __future__ import annotations
 
@@ -16,9 +16,11 @@ __all__ = ["JoinQueues"]
 
 
 class JoinQueues:
-    """Writes the queues, and keeps a summary of them in memory. For the publishing thread, unless stated.
+    """Writes each owner's queue, and keeps a summary of the queues in memory.
 
-    An owner is named by the prefix of its ids. Each stream of a queue is one more input of that owner's joins.
+    Each stream of a queue is one more input of the owner's joins, and holds their watermarks at its earliest document.
+    The summary changes before the transaction commits, so a failure must be followed by `invalidate` and `repair`. Use
+    it on the publishing thread, except for methods that are marked as thread-safe.
     """
 
     def __init__(self, store: Store) -> None:
@@ -44,7 +46,7 @@ class JoinQueues:
         return list(self._summaries)
 
     def of(self, owner: str) -> Mapping[str, Summary]:
-        """What waits for an owner's joins, by stream. Thread-safe."""
+        """The summary of an owner's queue, by stream. Thread-safe."""
         return self._summaries.get(owner, {})
 
     def payload_bytes(self, owner: str | None = None) -> int:

@@ -1,4 +1,4 @@
-"""`Timekeeper`: lets the time of joins pass while no document arrives, but not during an outage."""
+"""Advances the time of joins while no document arrives, but not during an outage."""
 
 from __future__ import annotations
 
@@ -12,11 +12,11 @@ from sardonyx.joins.idle import Idle, Uptime
 from sardonyx.joins.progress import InputProgress
 from sardonyx.model import from_microseconds, to_microseconds
 from sardonyx.service.clock import Clock
-from sardonyx.service.joins.engines.deadlines import Deadlines, Due
-from sardonyx.service.joins.time.bypassed import Bypassed
-from sardonyx.service.joins.time.frontiers import ClockHistory, Frontiers
+from sardonyx.service.joins.engines.deadlines import Deadlines, DueDeadlines
+from sardonyx.service.joins.time.bypassed import BypassDetector
+from sardonyx.service.joins.time.frontiers import ClockHistory, FrontierSchedule
 from sardonyx.service.joins.time.input_reports import Arrivals, InputReports
-from sardonyx.service.joins.time.outages import Input, Outages, Progress, seen_by
+from sardonyx.service.joins.time.outages import Input, Outages, SourceProgress, visible_outages
 from sardonyx.service.joins.time.pauses import Pauses
 from sardonyx.service.joins.time.queues import JoinQueues
 from sardonyx.settings import JoinSettings, microseconds
@@ -27,12 +27,12 @@ from sardonyx.store.service.join_state import tenant_key
 
 __all__ = ["OpenDeadlines", "Pending", "Timekeeper"]
 
-_LEAST_GAP = timedelta(seconds=5)
+_MIN_DOWNTIME = timedelta(seconds=5)
 """A pause of the service counts as downtime if it is longer than this and than `grace`."""
 _HEARTBEAT_US = (1_000_000, 60_000_000)
-"""The least and the most uptime between two heartbeats, and so the most that a crash delays a deadline by."""
+"""The shortest and longest uptime between two heartbeats. A crash delays a deadline by at most one such interval."""
 _STARTING = timedelta(seconds=30)
-"""For so long after its start, a source that has brought nothing is expected to bring a backlog."""
+"""For this long after its start, a source that has supplied nothing is assumed to have a backlog."""
 _LAST_US = to_microseconds(datetime(9999, 1, 1, tzinfo=UTC))
 
 
@@ -41,42 +41,48 @@ class Pending:
     """An open deadline of a subscription."""
 
     documents: tuple[str, ...]
-    """The ids of the documents that have opened it."""
+    """The ids of the documents that have opened the deadline."""
     due: datetime
-    """When it is due, in the time of the documents."""
+    """The due time, in event time."""
 
 
 @dataclass(frozen=True, slots=True)
 class OpenDeadlines:
-    """What waits for time to pass, for an account or for one subscription."""
+    """The deadlines of an account or of one subscription that have not fired yet."""
 
     open: int
     """How many deadlines are open."""
     next_due: datetime | None
-    """When the first is due, in the time of the documents."""
+    """The earliest due time, in event time."""
     held: tuple[Outage, ...]
-    """Why time does not pass now, for some of the streams."""
+    """The outages that currently keep time from advancing in some of the streams."""
     pending: tuple[Pending, ...] = ()
     """For a subscription, the first deadlines."""
 
 
 class Timekeeper:
-    """Applies the rule of `sardonyx.joins.idle` to each stream set. For the publishing thread, unless stated.
+    """Converts the service's uptime and the progress of its sources into the event time of each stream set.
 
-    While deadlines are open, it saves the uptime in heartbeats, more often as the next deadline comes near.
+    The publishing stage calls `tick` about once a second, and then fires the deadlines that `due` returns. Time
+    advances by the rule of `sardonyx.joins.idle`: downtime does not count, and neither does the time since the slowest
+    source caught up. Before documents are joined, `pauses_for` and `progress_for` give the reports that each engine
+    needs. The timekeeper itself changes no engine.
+
+    While deadlines are open, it saves the uptime in heartbeats, more often as the next deadline comes near. Use it on
+    the publishing thread, except for methods that are marked as thread-safe.
     """
 
     def __init__(self, store: Store, deadlines: Deadlines, settings: JoinSettings, clock: Clock) -> None:
         self._store, self._deadlines, self._settings, self._clock = store, deadlines, settings, clock
-        self.outages, self.pauses, self.frontiers = Outages(), Pauses(settings.timestamps or ()), Frontiers()
-        self.bypassed, self._inputs = Bypassed(store), InputReports(settings)
+        self.outages, self.pauses, self.frontiers = Outages(), Pauses(settings.timestamps or ()), FrontierSchedule()
+        self.bypassed, self._inputs = BypassDetector(store), InputReports(settings)
         self.queues = JoinQueues(store)
         self._backlogs = InputReports(settings)
         """Follows only the sources that read a backlog."""
         self._catching_up: dict[str, dict[str | None, int]] = {}
-        """The owners for which `follow_backlog` applies, each with the frontiers that it has raised, by stream."""
+        """The owners in the mode of `follow_backlog`, each with its raised frontiers by stream."""
         self._started_at = clock.now()
-        self._longest_gap = max(settings.grace, _LEAST_GAP)
+        self._longest_gap = max(settings.grace, _MIN_DOWNTIME)
         self._uptime, self._saved_us = Uptime(microseconds(self._longest_gap)), 0
         self._running_at: datetime | None = None
         """The time of the last tick; None before `start`."""
@@ -85,18 +91,18 @@ class Timekeeper:
         """When documents were last given to joins, or the service started."""
         self._idle: dict[str, Mapping[int | None, Idle]] = {}
         """By tenant and stream set, as in `uptime.Heartbeat`."""
-        self._streams: dict[str, Sequence[StreamSet]] = {}
+        self._sets_at_tick: dict[str, Sequence[StreamSet]] = {}
         """By owner, the stream sets at the last tick."""
         self._histories: dict[tuple[str, int], ClockHistory] = {}
         """By owner and stream set."""
-        self._saved: dict[str, Mapping[int | None, Idle]] = {}
+        self._saved_idle: dict[str, Mapping[int | None, Idle]] = {}
 
     def start(self) -> None:
-        """Go on where the last service of the store ended. The time since then was downtime."""
+        """Resume from the store's last heartbeat. The time since then was downtime."""
         beat, now = uptime.load(self._store), self._clock.now()
         self._uptime, self._saved_us = Uptime(microseconds(self._longest_gap), beat.total_us), beat.total_us
         self._uptime.tick(to_microseconds(now))
-        self._idle, self._saved, self._running_at = dict(beat.idle), dict(beat.idle), now
+        self._idle, self._saved_idle, self._running_at = dict(beat.idle), dict(beat.idle), now
         self._deadlines.measure([owner for owner, _ in self._deadlines.brokers()])
         self._started_at = self._joined_at = now
         self.queues.invalidate()
@@ -113,7 +119,7 @@ class Timekeeper:
         return self._running_at is not None
 
     def rest(self) -> None:
-        """In place of `tick` while no join waits for time or a source. Any thread may call it between ticks."""
+        """Replaces `tick` while no join waits for time or for a source. Any thread may call it between ticks."""
         self._uptime.pause()
         self.bypassed.rest()
         self._running_at, self._is_interrupted = self._clock.now(), False
@@ -134,7 +140,7 @@ class Timekeeper:
         return [*self._downtime(now := self._clock.now()), *self.outages.all(now)]
 
     def catch_up(self, streams: Collection[str]) -> datetime | None:
-        """Before documents of some streams are joined: if joins must be told `pauses_for` them, returns the time."""
+        """Prepare for documents of `streams`. Returns the current time if the engines need `pauses_for` first."""
         if self._running_at is None:
             return None
         now = self._clock.now()
@@ -146,23 +152,24 @@ class Timekeeper:
         if self.frontiers.renew(now) and self._deadlines.has_joins:
             self.pauses.note_reading(progress := self.outages.progress())
             self._follow_inputs(progress, now)
-        return now if self.pauses.is_outdated or not self.frontiers.are_told(streams) else None
+        return now if self.pauses.is_outdated or not self.frontiers.are_reported(streams) else None
 
     def pauses_for(self, streams: Collection[str]) -> dict[str, Pause]:
-        """By owner, what joins are to be told before documents of some streams; without streams, after a `tick`."""
-        told = {}
+        """The pauses and frontiers to report to each owner before documents of `streams`. After a `tick`, pass none."""
+        reports = {}
         for owner, broker in self._deadlines.brokers():
             readable = self._deadlines.readable(owner)
             is_needed = self.frontiers.is_needed(owner, readable, streams)
             if is_needed or not streams or self.pauses.is_outdated:
                 read = self.pauses.read_up_to(owner, readable).items()
                 frontiers = [
-                    (name, self._frontier_us(owner, broker.joins, name, at) if at else None) for name, at in read
+                    (stream, self._frontier_us(owner, broker.joins, stream, read_at) if read_at else None)
+                    for stream, read_at in read
                 ]
                 if owner in self._catching_up or self.queues.of(owner):
                     frontiers = list(self._within_backlog(owner, frontiers))
-                told[owner] = self.pauses.for_streams(owner, readable, frontiers, documents_follow=is_needed)
-        return told
+                reports[owner] = self.pauses.for_streams(owner, readable, frontiers, documents_follow=is_needed)
+        return reports
 
     def follow_backlog(self, owner: str) -> None:
         """Move an owner's frontiers with each batch of a large backlog, instead of at its end.
@@ -184,7 +191,7 @@ class Timekeeper:
         lateness_us, raised_us = microseconds(self._settings.lateness), self._catching_up.setdefault(owner, {})
         for stream, frontier_us in frontiers:
             known_us = [] if frontier_us is None else [frontier_us]
-            read_us, first_us = _least(report, stream), _least(queued, stream)
+            read_us, first_us = _least_progress(report, stream), _least_progress(queued, stream)
             inputs = self._inputs.holding(owner, None if stream is None else [stream])
             margin_us = max(lateness_us, 2 * max((source.disorder_us for source in inputs), default=0))
             if read_us is not None and not self.pauses.is_stamped(stream):
@@ -193,10 +200,10 @@ class Timekeeper:
             most_us = _LAST_US if first_us is None else first_us - lateness_us
             yield stream, min(max(known_us), most_us) if known_us else None
 
-    def mark_told(self, streams: Collection[str], told: Mapping[str, Pause]) -> None:
-        """Note that the store has the result of `pauses_for`."""
-        self.pauses.mark_told()
-        self.frontiers.mark_told(streams, (owner for owner, each in told.items() if each.documents_follow))
+    def mark_reported(self, streams: Collection[str], reports: Mapping[str, Pause]) -> None:
+        """Record that the reports from `pauses_for` are committed."""
+        self.pauses.mark_reported()
+        self.frontiers.mark_reported(streams, (owner for owner, pause in reports.items() if pause.documents_follow))
 
     @property
     def has_inputs(self) -> bool:
@@ -208,7 +215,7 @@ class Timekeeper:
         return self._inputs.has_ended(source)
 
     def progress_for(self, owner: str, arrivals: Arrivals, until_us: int | None = None) -> list[InputProgress]:
-        """The report for an owner's joins before some documents, after `catch_up`, or before an advance to a time."""
+        """The progress to report before `arrivals` (call `catch_up` first), or before an advance to `until_us`."""
         return self.source_progress(owner, arrivals, until_us) + self.queues.progress(owner)
 
     def source_progress(self, owner: str, arrivals: Arrivals, until_us: int | None = None) -> list[InputProgress]:
@@ -238,7 +245,7 @@ class Timekeeper:
         """Whether a source of an owner's joins is behind, failing or paused, even if its hold has ended."""
         engine = self._deadlines.engine(owner)
         stream_sets = () if engine is None else engine.stream_sets()
-        return any(self._held(owner, self._streams_of(owner, stream_set)) for stream_set in stream_sets)
+        return any(self._holding_outages(owner, self._streams_of(owner, stream_set)) for stream_set in stream_sets)
 
     def has_read_past(self, owner: str, moment: datetime) -> bool:
         """Whether all inputs that may hold an owner's joins have caught up after a moment."""
@@ -246,15 +253,18 @@ class Timekeeper:
         return all(source.caught_up_at is not None and source.caught_up_at > moment for source in inputs)
 
     def _frontier_us(self, owner: str, engine: JoinEngine, stream: str | None, read_at: datetime) -> int | None:
-        """The time of an owner's absences up to which a stream has been read; None if that is unknown.
+        """The event time up to which a stream has been read, for an owner's absences; None if that is unknown.
 
-        Their clocks may differ. The report of progress holds back the slower ones, but that hold may end in an outage.
+        The clocks of the absences may differ. The latest one usually applies, because the progress report holds back
+        the slower ones. In an outage that hold may end, so the earliest one applies.
         """
         if self.pauses.is_stamped(stream):
             return to_microseconds(read_at)
-        waiting = (each for each in self._streams.get(owner, ()) if each.has_absences)
-        readers = (each for each in waiting if stream is None or each.reads(stream))
-        times = [time_us for each in readers if (time_us := self._time_at(owner, engine, each, read_at)) is not None]
+        waiting = (stream_set for stream_set in self._sets_at_tick.get(owner, ()) if stream_set.has_absences)
+        readers = (stream_set for stream_set in waiting if stream is None or stream_set.reads(stream))
+        times = [
+            time_us for reader in readers if (time_us := self._time_at(owner, engine, reader, read_at)) is not None
+        ]
         choose = min if self.pauses.is_held_up(owner, stream) else max
         return choose(times) - microseconds(self._settings.lateness) if times else None
 
@@ -263,18 +273,18 @@ class Timekeeper:
         lag_us = max(microseconds((self._running_at or moment) - moment), 0)
         history = self._histories.get((owner, stream_set.stream_set_id))
         idle = Idle() if history is None else history.before(self._uptime.total_us - lag_us)
-        if idle.clock_us is None or (time_us := self._time_us(engine, idle, lag_us)) is None:
+        if idle.clock_us is None or (time_us := self._idle_time_us(engine, idle, lag_us)) is None:
             return None
         # `grace` is for the time that passes without documents, not for the watermark that documents have set.
         return max(time_us + microseconds(self._settings.lateness), idle.clock_us)
 
     def _idle_of(self, owner: str, stream_set: StreamSet) -> Idle:
         """The `Idle` of a stream set at the last tick."""
-        own = self._idle.get(tenant_key(owner), {})
-        return own.get(stream_set.stream_set_id) or own.get(None) or Idle()
+        by_stream_set = self._idle.get(tenant_key(owner), {})
+        return by_stream_set.get(stream_set.stream_set_id) or by_stream_set.get(None) or Idle()
 
-    def tick(self, now: datetime, progress: Sequence[Progress]) -> None:
-        """Count the time up to `now`, when the sources had this progress."""
+    def tick(self, now: datetime, progress: Sequence[SourceProgress]) -> None:
+        """Advance the uptime to `now`, and record the sources' `progress` at that moment."""
         for stream in self.bypassed.streams():
             self.outages.add(Outage("bypassed", min(self._running_at or now, now), now, stream=stream or None))
         for outage in self._downtime(now):
@@ -284,78 +294,90 @@ class Timekeeper:
         self._uptime.tick(to_microseconds(now))
         self._running_at, self._is_interrupted = now, False
         joined_us = max(self._uptime.total_us - max(microseconds(now - self._joined_at), 0), before_us)
-        self._streams = {owner: self._stream_sets(owner, engine) for owner, engine in self._deadlines.engines()}
+        self._sets_at_tick = {owner: self._stream_sets(owner, engine) for owner, engine in self._deadlines.engines()}
         histories, self._histories = self._histories, {}
-        for owner, stream_sets in self._streams.items():
+        for owner, stream_sets in self._sets_at_tick.items():
             self._idle[tenant_key(owner)] = {
-                each.stream_set_id: self._idle_of(owner, each).seeing(each.clock_us, joined_us)
-                for each in stream_sets
-                if each.clock_us is not None
+                stream_set.stream_set_id: self._idle_of(owner, stream_set).seeing(stream_set.clock_us, joined_us)
+                for stream_set in stream_sets
+                if stream_set.clock_us is not None
             }
-            for each in stream_sets:
-                key = (owner, each.stream_set_id)
+            for stream_set in stream_sets:
+                key = (owner, stream_set.stream_set_id)
                 self._histories[key] = history = histories.get(key) or ClockHistory()
-                if each.clock_us is not None:
-                    history.add(self._idle_of(owner, each))
+                if stream_set.clock_us is not None:
+                    history.add(self._idle_of(owner, stream_set))
         self.outages.follow(progress, now)
         self.pauses.follow(progress, self._started_at)
-        self.frontiers.expire()  # `progress` may be older than what documents have been joined with
+        self.frontiers.expire()  # `progress` may be older than the last report before documents
         self._follow_inputs(progress, now)
         for owner in list(self._catching_up):
             if not (self.queues.of(owner) or self.has_backlog(owner)):
                 del self._catching_up[owner]
 
-    def _follow_inputs(self, progress: Sequence[Progress], now: datetime) -> None:
+    def _follow_inputs(self, progress: Sequence[SourceProgress], now: datetime) -> None:
         backlogs = [source for source in progress if _reads_backlog(source, now)]
         self._inputs.follow(progress, self._uptime.total_us, self.pauses.is_stamped)
         self._backlogs.follow(backlogs, self._uptime.total_us, self.pauses.is_stamped)
 
-    def due(self, now: datetime, progress: Sequence[Progress]) -> list[Due]:
-        """What may be due after a `tick` with these arguments, once the joins have its pauses."""
+    def due(self, now: datetime, progress: Sequence[SourceProgress]) -> list[DueDeadlines]:
+        """The deadlines that may fire. Call `tick` with the same arguments first, and report its pauses."""
         lags = self._lags(progress, now)
-        due: list[Due] = []
-        for owner, engine, stream_set, next_us, time_us in self._waiting():
-            own = [lags[each] for each in {"", owner} if each in lags]
-            # What documents have made due behind a hold fires when that hold has passed, without `grace`.
+        due: list[DueDeadlines] = []
+        for owner, engine, stream_set, next_us, time_us in self._sets_with_deadlines():
+            owner_lags = [lags[prefix] for prefix in {"", owner} if prefix in lags]
+            # A deadline that documents have passed during a hold fires as soon as the hold allows, without `grace`.
             clock_us = stream_set.clock_us
             passed_us = next_us if clock_us is None else clock_us - microseconds(self._settings.lateness)
-            lag_us = _longest(own, self._streams_of(owner, stream_set)) if next_us < max(time_us, passed_us) else None
-            read_us = None if lag_us is None else self._time_us(engine, self._idle_of(owner, stream_set), lag_us)
+            lag_us = (
+                _longest_lag(owner_lags, self._streams_of(owner, stream_set))
+                if next_us < max(time_us, passed_us)
+                else None
+            )
+            read_us = None if lag_us is None else self._idle_time_us(engine, self._idle_of(owner, stream_set), lag_us)
             if read_us is not None and next_us < max(read_us, passed_us):
-                due.append(Due(owner, max(read_us, passed_us), [stream_set.stream_set_id]))
+                due.append(DueDeadlines(owner, max(read_us, passed_us), [stream_set.stream_set_id]))
         return due
 
-    def _lags(self, progress: Sequence[Progress], now: datetime) -> dict[str, dict[str | None, int | None]]:
-        """By the owner of the sources and by stream, for how long these may have had unread documents; None if unknown.
+    def _lags(self, progress: Sequence[SourceProgress], now: datetime) -> dict[str, dict[str | None, int | None]]:
+        """How long the sources may have had unread documents, by their owner and stream; None if that is unknown.
 
         An input whose hold has ended does not count.
         """
         lags: dict[str, dict[str | None, int | None]] = {}
-        for each in progress:
-            holding = [it.caught_up_at for it in each.inputs if not self._inputs.has_ended(it)]
-            own = lags.setdefault(each.owner, {})
-            for read_at in holding if len(holding) < len(each.inputs) else [each.read_up_to]:
-                known = own.get(each.stream, 0)
-                own[each.stream] = None if known is None or read_at is None else max(known, microseconds(now - read_at))
+        for source in progress:
+            holding = [partition.caught_up_at for partition in source.inputs if not self._inputs.has_ended(partition)]
+            by_stream = lags.setdefault(source.owner, {})
+            for read_at in holding if len(holding) < len(source.inputs) else [source.read_up_to]:
+                known = by_stream.get(source.stream, 0)
+                by_stream[source.stream] = (
+                    None if known is None or read_at is None else max(known, microseconds(now - read_at))
+                )
         return lags
 
-    def stalled(self, progress: Sequence[Progress]) -> list[Outage]:
-        """After a `tick` with this progress: the outages of the sources without which the time of a join passes."""
+    def stalled(self, progress: Sequence[SourceProgress]) -> list[Outage]:
+        """The outages of the sources for which a join has stopped waiting. Call `tick` with this progress first."""
         found: dict[str, Outage] = {}
-        for each in progress:
-            if each.outage is not None and any(map(self._inputs.has_ended, each.inputs)):
-                owners = [each.owner] if each.owner else self._streams
-                stream_sets = ((it, own) for it in owners for own in self._streams.get(it, ()))
-                streams = (self._streams_of(it, own) for it, own in stream_sets if own.clock_us is not None)
-                if any(_concerns(each.stream, own) for own in streams):
-                    found.setdefault(each.source, each.outage)
+        for source in progress:
+            if source.outage is not None and any(map(self._inputs.has_ended, source.inputs)):
+                owners = [source.owner] if source.owner else self._sets_at_tick
+                stream_sets = (
+                    (owner, stream_set) for owner in owners for stream_set in self._sets_at_tick.get(owner, ())
+                )
+                streams = (
+                    self._streams_of(owner, stream_set)
+                    for owner, stream_set in stream_sets
+                    if stream_set.clock_us is not None
+                )
+                if any(_may_supply(source.stream, names) for names in streams):
+                    found.setdefault(source.source, source.outage)
         return list(found.values())
 
     def overdue(self) -> dict[str, list[Outage]]:
-        """After a `tick`: by owner, the outages for which deadlines wait whose time has come."""
+        """By owner, the outages that delay deadlines which would otherwise be due. Call it after `tick`."""
         found: dict[str, list[Outage]] = {}
-        for owner, _, stream_set, next_us, time_us in self._waiting():
-            if next_us < time_us and (held := self._held(owner, self._streams_of(owner, stream_set))):
+        for owner, _, stream_set, next_us, time_us in self._sets_with_deadlines():
+            if next_us < time_us and (held := self._holding_outages(owner, self._streams_of(owner, stream_set))):
                 found[owner] = list(dict.fromkeys((*found.get(owner, ()), *held)))
         return found
 
@@ -363,15 +385,15 @@ class Timekeeper:
         """The streams of a stream set that an owner may read; None for all."""
         return self._deadlines.readable(owner) if None in stream_set.streams else {*filter(None, stream_set.streams)}
 
-    def _waiting(self) -> Iterator[tuple[str, JoinEngine, StreamSet, int, int]]:
+    def _sets_with_deadlines(self) -> Iterator[tuple[str, JoinEngine, StreamSet, int, int]]:
         """Each stream set with an open deadline: its owner and engine, its first due time, and its idle time."""
         for owner, broker in self._deadlines.brokers():
-            for each in broker.joins.stream_sets() if broker.joins.next_deadline_us is not None else ():
-                time_us = self._time_us(broker.joins, self._idle_of(owner, each))
-                if each.next_deadline_us is not None and time_us is not None:
-                    yield owner, broker.joins, each, each.next_deadline_us, time_us
+            for stream_set in broker.joins.stream_sets() if broker.joins.next_deadline_us is not None else ():
+                time_us = self._idle_time_us(broker.joins, self._idle_of(owner, stream_set))
+                if stream_set.next_deadline_us is not None and time_us is not None:
+                    yield owner, broker.joins, stream_set, stream_set.next_deadline_us, time_us
 
-    def _time_us(self, engine: JoinEngine, idle: Idle, lag_us: int = 0) -> int | None:
+    def _idle_time_us(self, engine: JoinEngine, idle: Idle, lag_us: int = 0) -> int | None:
         """The time to advance to. It skips downtime, by which the state has postponed its absences."""
         if idle.clock_us is None or (time_us := idle.time_us(self._settings, self._uptime.total_us)) is None:
             return None
@@ -383,9 +405,9 @@ class Timekeeper:
             return
         (least_us, most_us), total_us = _HEARTBEAT_US, self._uptime.total_us
         changed, intervals = {}, []
-        for owner, _, _, next_us, time_us in self._waiting():
+        for owner, _, _, next_us, time_us in self._sets_with_deadlines():
             intervals.append(most_us if next_us < time_us else min(max((next_us - time_us) // 10, least_us), most_us))
-            if self._idle[key := tenant_key(owner)] != self._saved.get(key):
+            if self._idle[key := tenant_key(owner)] != self._saved_idle.get(key):
                 changed[key] = self._idle[key]
         if is_last:
             self.outages.note_losses(self.outages.progress())
@@ -393,57 +415,67 @@ class Timekeeper:
         if is_last or outages or (intervals and total_us - self._saved_us >= min(intervals)):
             uptime.save(self._store, uptime.Heartbeat(total_us, self._running_at, changed, outages))
             self._saved_us = total_us
-            self._saved |= changed
+            self._saved_idle |= changed
             self.outages.mark_saved()
 
     def state_of(self, owner: str) -> OpenDeadlines:
-        """The open deadlines of a tenant; for the operator, those of all. Thread-safe; it blocks."""
-        own = self._deadlines.broker(owner) if owner else None
-        brokers = [broker for _, broker in self._deadlines.brokers()] if not owner else [own] if own else []
+        """The open deadlines of a tenant or, for the operator, of all owners. Thread-safe and blocking."""
+        tenant_broker = self._deadlines.broker(owner) if owner else None
+        brokers = (
+            [broker for _, broker in self._deadlines.brokers()]
+            if not owner
+            else [tenant_broker]
+            if tenant_broker
+            else []
+        )
         engines = [broker.joins for broker in brokers]
-        times = (each.next_due_us() for each in engines)
+        times = (engine.next_due_us() for engine in engines)
         first_us = min((due_us for due_us in times if due_us is not None), default=None)
-        held = self._held(owner, self._awaited(owner, engines)) if engines else ()
-        count = sum(each.open_deadlines for each in engines)
+        held = self._holding_outages(owner, self._awaited_streams(owner, engines)) if engines else ()
+        count = sum(engine.open_deadlines for engine in engines)
         return OpenDeadlines(count, None if first_us is None else _moment(first_us), held)
 
     def state_of_subscription(self, subscription_id: str, limit: int) -> OpenDeadlines | None:
-        """The open deadlines of a join, by its stored id; None if it needs no time to pass. Thread-safe; it blocks."""
+        """The open deadlines of a join, by its stored id; None if it uses no timers. Thread-safe and blocking."""
         if (found := self._deadlines.find(subscription_id)) is None:
             return None
         owner, broker, _ = found
         count, first = broker.joins.pending(subscription_id, limit)
         pending = tuple(Pending(tuple(documents), _moment(due_us)) for documents, due_us in first)
-        held = self._held(owner, self._deadlines.streams_of(subscription_id))
+        held = self._holding_outages(owner, self._deadlines.streams_of(subscription_id))
         return OpenDeadlines(count, pending[0].due if pending else None, held, pending)
 
-    def _awaited(self, owner: str, engines: Sequence[JoinEngine]) -> Collection[str] | None:
-        """The streams on which the open deadlines of some engines depend, or without any, their joins; None for all."""
-        stream_sets = [each for engine in engines for each in engine.stream_sets()]
-        waiting = [each for each in stream_sets if each.next_deadline_us is not None] or stream_sets
-        streams = {stream for each in waiting for stream in each.streams}
+    def _awaited_streams(self, owner: str, engines: Sequence[JoinEngine]) -> Collection[str] | None:
+        """The streams on which the engines' open deadlines depend, or their joins if none is open; None for all."""
+        stream_sets = [stream_set for engine in engines for stream_set in engine.stream_sets()]
+        waiting = [stream_set for stream_set in stream_sets if stream_set.next_deadline_us is not None] or stream_sets
+        streams = {stream for stream_set in waiting for stream in stream_set.streams}
         return self._deadlines.readable(owner) if None in streams else {*filter(None, streams)}
 
-    def _held(self, owner: str, streams: Collection[str] | None) -> tuple[Outage, ...]:
-        outages = [each.outage for each in self.outages.progress() if each.outage is not None and each.holds]
-        return tuple(seen_by(outages, streams, owner))
+    def _holding_outages(self, owner: str, streams: Collection[str] | None) -> tuple[Outage, ...]:
+        outages = [source.outage for source in self.outages.progress() if source.outage is not None and source.holds]
+        return tuple(visible_outages(outages, streams, owner))
 
     def time_for_notices(self) -> datetime | None:
         """A timestamp with which a notice moves no watermark of joins that wait for a source. Thread-safe; it blocks.
 
         None if there are no such joins.
         """
-        if (engine := self._deadlines.engine("")) is None or not self._held("", None):
+        if (engine := self._deadlines.engine("")) is None or not self._holding_outages("", None):
             return None
-        readers = (each for each in engine.stream_sets() if each.reads(NOTICES))
-        held = (each for each in readers if self._held("", self._streams_of("", each)))
-        clock_us = min((each.clock_us for each in held if each.clock_us is not None), default=None)
+        readers = (stream_set for stream_set in engine.stream_sets() if stream_set.reads(NOTICES))
+        held = (reader for reader in readers if self._holding_outages("", self._streams_of("", reader)))
+        clock_us = min((reader.clock_us for reader in held if reader.clock_us is not None), default=None)
         return None if clock_us is None else _moment(clock_us)
 
     def held_streams(self) -> dict[tuple[str, ...], bool]:
-        """For each stream with a source and each cause, whether time is held; the empty one is all. Thread-safe."""
-        held = {(each.stream, each.cause) for each in self._held("", None)} if self._deadlines.is_used else ()
-        streams = {each.stream for each in self.outages.progress() if not each.owner}
+        """Whether time is held, for each stream with a source and each cause. "" means all streams. Thread-safe."""
+        held = (
+            {(outage.stream, outage.cause) for outage in self._holding_outages("", None)}
+            if self._deadlines.is_used
+            else ()
+        )
+        streams = {source.stream for source in self.outages.progress() if not source.owner}
         flags = {(name, cause): False for name in streams for cause in ("failing", "backlog")}
         return {(name or "", cause): is_held for (name, cause), is_held in (flags | dict.fromkeys(held, True)).items()}
 
@@ -452,31 +484,31 @@ def _moment(time_us: int) -> datetime:
     return from_microseconds(min(time_us, _LAST_US))
 
 
-def _reads_backlog(source: Progress, now: datetime) -> bool:
-    """Whether a source is behind and at work. A feed that still waits for its first poll is not."""
+def _reads_backlog(source: SourceProgress, now: datetime) -> bool:
+    """Whether a source is actively reading a backlog. A feed that still waits for its first poll is not."""
     if source.outage is None or source.outage.cause != "backlog":
         return False
     has_begun = any(partition.position for partition in source.inputs)
     return has_begun or not source.is_starting or now - source.outage.since < _STARTING
 
 
-def _least(report: Sequence[InputProgress], stream: str | None) -> int | None:
+def _least_progress(report: Sequence[InputProgress], stream: str | None) -> int | None:
     """The least progress of the inputs of a stream, or of all streams; None if it is unknown."""
     times_us = [progress.read_up_to_us for progress in report if stream in (None, progress.stream)]
     return None if None in times_us else min((time_us for time_us in times_us if time_us is not None), default=None)
 
 
-def _concerns(stream: str | None, streams: Collection[str] | None) -> bool:
-    """Whether a source of a stream may bring one of some streams; None stands for all."""
+def _may_supply(stream: str | None, streams: Collection[str] | None) -> bool:
+    """Whether a source of `stream` may supply any of `streams`. In both, None means all streams."""
     return stream is None or streams is None or stream in streams
 
 
-def _longest(lags: Sequence[Mapping[str | None, int | None]], streams: Collection[str] | None) -> int | None:
-    """The longest lag of the sources that may bring some streams, or any stream; None if a lag is unknown.
+def _longest_lag(lags: Sequence[Mapping[str | None, int | None]], streams: Collection[str] | None) -> int | None:
+    """The longest lag among the sources that may supply `streams` (None for all); None if a lag is unknown.
 
     >>> lags = [{None: 1, "feed": 60}, {"topic": 5, "broken": None}]
-    >>> _longest(lags, ["feed", "topic"]), _longest(lags, ["shop"]), _longest(lags, None)
+    >>> _longest_lag(lags, ["feed", "topic"]), _longest_lag(lags, ["shop"]), _longest_lag(lags, None)
     (60, 1, None)
     """
-    own = [lag for each in lags for name, lag in each.items() if _concerns(name, streams)]
-    return None if None in own else max(filter(None, own), default=0)
+    relevant = [lag for by_stream in lags for name, lag in by_stream.items() if _may_supply(name, streams)]
+    return None if None in relevant else max(filter(None, relevant), default=0)
