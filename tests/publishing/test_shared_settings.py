@@ -149,3 +149,5 @@ def test_secrets_come_from_the_local_settings(
     with pytest.raises(SettingsMismatchError, match=rf"^lookups\.credit\.{field} differs") as raised:
         shared.resolve(PublishingSettings(lookups=lookups(refused)), tmp_path)
     assert "hunter2" not in str(raised.value)
+    with pytest.raises(SettingsMismatchError, match=rf"^lookups\.credit\.{field} .* Copy it"):
+        shared.resolve(PublishingSettings(), tmp_path)

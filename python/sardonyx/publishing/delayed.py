@@ -73,15 +73,21 @@ class DelayedMatching:
             if quota is not None:
                 quota.meter.settle(transaction)
 
-        match(
-            store,
-            self._tenants.confined(select),
-            self._tenants.settings.broker,
-            result_copies_bytes=self._tenants.settings.copies_bytes(),
-            before_commit=before_commit,
-            matcher_of=matcher_of if self._tenants else None,
-            allowance=quota,
-            keys_of=keys_of,
-        )
-        if quota is not None and quota.suspended:
-            self._population.has_suspensions = True
+        try:
+            match(
+                store,
+                self._tenants.confined(select),
+                self._tenants.settings.broker,
+                result_copies_bytes=self._tenants.settings.copies_bytes(),
+                before_commit=before_commit,
+                matcher_of=matcher_of if self._tenants else None,
+                allowance=quota,
+                keys_of=keys_of,
+            )
+        except BaseException:
+            if quota is not None:
+                quota.meter.refund()
+            raise
+        finally:
+            if quota is not None and quota.suspended:
+                self._population.has_suspensions = True

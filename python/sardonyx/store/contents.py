@@ -52,6 +52,9 @@ class Allowance(Protocol):
     def charge(self, connection: sa.Connection, subscription_id: str, size: int) -> bool:
         """Count other bytes that are stored for a subscription; False if there is no room."""
 
+    def committed(self) -> None:
+        """Make the charges final, if further transactions will use this allowance."""
+
 
 def share_results(connection: sa.Connection, rows: list[Row], copies_bytes: int | None) -> list[Row]:
     """Store equal results of one document once if their copies would exceed a size; returns the rows without those."""

@@ -174,11 +174,31 @@ def _backlog(drains: frozenset[str], has_held: bool) -> str:
 def accepted_rows(connection: sa.Connection, rows: list[Row]) -> tuple[list[Row], list[DeadLetter]]:
     """The notifications that pass a trial insert in careful mode, and a dead letter for each of the others.
 
-    Finding these before `append` keeps them out of the publisher's answer, and from suppressing others by `once_per`.
+    It is for rows that are logged later, so that a refused row does not suppress others by `once_per`.
     """
     if not is_careful():
         return rows, []
-    kept, refused = write_accepted(connection, rows, partial(_insert_all, connection), _REFUSED, is_trial=True)
+    return _insert_accepted(connection, rows, is_trial=True)
+
+
+def append_accepted(connection: sa.Connection, rows: list[Row]) -> tuple[list[Row], list[DeadLetter]]:
+    """Log rows at once in careful mode; returns the written rows, and an unwritten dead letter for each of the others.
+
+    Unlike a trial, this finds the rows that collide with others of the transaction in a unique index.
+    """
+    if rows:
+        backlog = Backlog.read(connection)
+        if backlog.has_batches:
+            flush(connection)
+        if backlog.has_held:
+            release_unread(connection, {row[2] for row in rows})
+    return _insert_accepted(connection, rows, is_trial=False)
+
+
+def _insert_accepted(
+    connection: sa.Connection, rows: list[Row], *, is_trial: bool
+) -> tuple[list[Row], list[DeadLetter]]:
+    kept, refused = write_accepted(connection, rows, partial(_insert_all, connection), _REFUSED, is_trial=is_trial)
     return list(kept), [replace(letter, document_id=row[1], subscription_id=row[2]) for row, letter in refused]
 
 

@@ -23,7 +23,7 @@ from sardonyx.store.details import Details, plain_details
 from sardonyx.store.documents import id_conflict, maybe_refused, quarantine, refusal, write_documents, write_letters
 from sardonyx.store.fan_outs import FanOutColumns
 from sardonyx.store.matching import Matcher, Matches, Select
-from sardonyx.store.notifications import Backlog, FanOut, Row, accepted_rows, with_details
+from sardonyx.store.notifications import Backlog, FanOut, Row, with_details
 from sardonyx.store.once import KeysOf, Ledger, without_repeats
 from sardonyx.store.records import Published
 from sardonyx.store.refusals import is_careful
@@ -310,7 +310,7 @@ class Transaction(NamedTuple):
             _add(own, rows, fan_outs)
             told = {row[1] for row in own}
             self._keep_derived([each for each in found.derived if each.document_id in told], caused, numbers, timed)
-        if rows or fan_outs:
+        if (rows or fan_outs) and not is_careful():
             notifications.append(self.connection, backlog, rows, fan_outs)
         return notified
 
@@ -372,6 +372,7 @@ class Transaction(NamedTuple):
         return rows
 
     def _admitted(self, stream: str | None, rows: list[Row], letters: list[DeadLetter]) -> list[Row]:
+        """The rows to write; the others are added to `letters`. In careful mode, this also writes the rows."""
         rows, unstorable = storable_rows(self.connection, rows)
         letters += unstorable
         if self.policy.allowance is None:
@@ -379,8 +380,9 @@ class Transaction(NamedTuple):
         else:
             rows, over_quota = self.policy.allowance.admit(self.connection, stream, rows)
             letters += over_quota
-        rows, refused = accepted_rows(self.connection, rows)
-        letters += refused
+        if is_careful():
+            rows, refused = notifications.append_accepted(self.connection, rows)
+            letters += refused
         return rows
 
     def _keep_derived(

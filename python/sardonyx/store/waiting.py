@@ -347,6 +347,8 @@ class _Round:
                 self._before_commit(connection, max(own))
         if self._allowance is None:
             self.letters += (letter for _, letter in letters)
+        else:
+            self._allowance.committed()
         self.documents += len(own)
 
     def _all_rows(

@@ -6,8 +6,9 @@ import pytest
 
 from sardonyx import Document, Subscription
 from sardonyx.inputs.messages import Message
+from sardonyx.publishing.tenants.meter import Meter
 from sardonyx.publishing.writer import Writer, open_store
-from sardonyx.store import Delivery, notifications
+from sardonyx.store import Delivery, notifications, waiting
 from sardonyx.store.service.pipelines import Unjoined
 from sardonyx.store.waiting import match_waiting
 from tests.service.conftest import stop_jobs
@@ -104,6 +105,39 @@ def test_a_refused_notification_is_not_reported_and_suppresses_no_other(rig):
     first, second = rig.publish(order(2), Document("again", order(2).payload, "shop"))
     assert (first.subscriptions, second.subscriptions) == (("other",), ("picky",))
     assert [letter.subscription_id for letter in first.undecided] == ["picky"]
+
+
+@pytest.mark.parametrize(
+    ("key", "recipients"), [("subscription_id", [2, 0]), ("lower(document_id)", [1, 1])], ids=["batch", "document"]
+)
+@on_both
+def test_the_answer_omits_a_notification_that_collides_with_another(rig, key, recipients):
+    with rig.service.store.writing() as connection:
+        connection.exec_driver_sql(f"CREATE UNIQUE INDEX only_one ON notification ({key})")
+    subscribe(rig)
+    answers = rig.publish(order(1), order(3))
+    assert [len(answer.subscriptions) for answer in answers] == recipients
+    listed = [(answer.document_id, name) for answer in answers for name in answer.subscriptions]
+    assert listed == [(row.document_id, row.subscription_id) for row in rig.account.notifications()]
+    assert sum(len(answer.undecided) for answer in answers) == len(rig.account.dead_letters()) == 2
+
+
+@pytest.mark.parametrize("delay", [None, SHORTLY])
+def test_a_repeated_transaction_is_charged_once(rig, monkeypatch, delay):
+    def used_after(*numbers):
+        rig.publish(*map(order, numbers))
+        rig.run(rig.service.match_waiting())
+        with rig.service.store.reading() as connection:
+            return Meter(rig.service.tenants).used(connection, rig.account.owner)
+
+    monkeypatch.setattr(waiting, "_DOCUMENTS", 1)  # so that a commit precedes the refusal
+    now = rig.clock.now()
+    monkeypatch.setattr(rig.service.tenants, "now", lambda: now)
+    rig.become("acme")
+    subscribe(rig, delay=delay)
+    without_refusal = used_after(4, 5, 6)
+    assert used_after(1, 2, 3) == 2 * without_refusal > 0
+    assert len(rig.account.dead_letters()) == 1
 
 
 @pytest.mark.parametrize("rig", ["postgresql"], indirect=True)

@@ -67,6 +67,10 @@ class Meter:
             self._charged.clear()
             usage.charge(connection, seconds, self._owners.now())
 
+    def committed(self) -> None:
+        """Keep the charges so far, even if a later transaction is refunded."""
+        self._charged.clear()
+
     def refund(self) -> None:
         """Take back all charges, since the transaction has failed."""
         for owner, size in self._charged.items():

@@ -165,6 +165,10 @@ class StorageQuota:
         """Count other bytes that are stored for a subscription; False, and nothing is counted, without room."""
         return self.meter.take(connection, self._tenants.owner_of(subscription_id), size)
 
+    def committed(self) -> None:
+        """Make the charges final, if further transactions will use this allowance."""
+        self.meter.committed()
+
     def _exempt_of(self, connection: Any, owner: Owner) -> Collection[str]:
         """Subscriptions that were stored before there was this quota keep working, until the tenant gets its own."""
         assert owner.scope.tenant is not None

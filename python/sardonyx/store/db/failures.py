@@ -8,7 +8,7 @@ import time
 from collections.abc import Callable
 from typing import Any, Literal, TypeVar
 
-from sqlalchemy import exc
+from sqlalchemy import PrimaryKeyConstraint, UniqueConstraint, exc
 
 from sardonyx.store.tables import metadata
 
@@ -27,6 +27,13 @@ missing or transaction ids have run out."""
 _DUPLICATE = "23505"
 _OWN_CONSTRAINTS = {constraint.name for table in metadata.tables.values() for constraint in table.constraints}
 """A duplicate in a constraint of Sardonyx is no fault of the value: a sequence may be behind after a restore."""
+_OWN_KEYS = {
+    ", ".join(f"{table.name}.{column.name}" for column in constraint.columns)
+    for table in metadata.tables.values()
+    for constraint in table.constraints
+    if isinstance(constraint, PrimaryKeyConstraint | UniqueConstraint)
+}
+"""The unique constraints of Sardonyx, as SQLite's errors name them."""
 _ATTEMPTS = 30
 _PAUSE_SECONDS = 0.01
 _OUTAGE_SECONDS = 120.0
@@ -111,6 +118,8 @@ def is_refused_value(error: BaseException) -> bool:
     if code == _DUPLICATE:
         name = cause.diag.constraint_name
         return name is not None and name not in _OWN_CONSTRAINTS and not name.endswith("_pkey")
+    if code == "SQLITE_CONSTRAINT_UNIQUE":
+        return str(cause).partition(": ")[2] not in _OWN_KEYS
     if code in _VIOLATIONS:
         return cause.diag.constraint_name is not None
     return code in (*_REFUSED_VALUES, "SQLITE_TOOBIG", "SQLITE_CONSTRAINT_CHECK")
