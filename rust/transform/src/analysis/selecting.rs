@@ -1,7 +1,8 @@
 //! Classifies the parts of a query that select nodes, and the predicates that restrict them.
 //!
 //! `<r>{//item}</r>` constructs an element for every document, but its subscriber is notified only if `//item` selects
-//! something. These definitions decide who is notified and which errors count (docs/guides/transformations.md), so the
+//! something. In contrast, `<r>{count(//item)}</r>` does not select, since its path is inside a call, and it always
+//! notifies. These definitions decide who is notified and which errors count (docs/guides/transformations.md), so the
 //! evaluator, plans, derived filters, projection and restructuring must all use them.
 
 use sardonyx_query::library::Returns;
