@@ -4,6 +4,7 @@ import asyncio
 import random
 from datetime import UTC, datetime, timedelta
 from functools import partial
+from unittest.mock import Mock
 
 import pytest
 
@@ -12,6 +13,7 @@ from sardonyx.errors import SettingsError
 from sardonyx.inputs.messages import Message
 from sardonyx.publishing.writer import Writer, open_store
 from sardonyx.service.accounts import endpoints
+from sardonyx.service.delivery import failure_log
 from sardonyx.store import Delivery, Store, sources
 from sardonyx.store.service.delivery import log
 from sardonyx.store.service.outbox import Outbox, note_received
@@ -204,3 +206,23 @@ def test_a_service_is_not_ready_while_its_server_is_read_only(store_database, tm
         finally:
             switch("off", 200)
         assert publish().is_success
+
+
+@on_event_loop
+async def test_an_outage_is_logged_at_its_start_and_its_end(opened, server, store_database, caplog, monkeypatch):
+    ((name,),) = sql(store_database, "SELECT current_database()")
+    allow = f'ALTER DATABASE "{name}" ALLOW_CONNECTIONS'
+    disconnect = f"SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE datname = '{name}'"
+    monkeypatch.setattr(failure_log, "_QUIET_SECONDS", 3600)
+    async with opened(store=store_database) as service:
+        service.log.stalls.limit_seconds = 3600
+        report = service.log.failures.report = Mock(wraps=service.log.failures.report)
+        sql(server, f"{allow} false", disconnect)
+        try:
+            await soon(lambda: report.call_count >= 6)
+            assert caplog.text.count("the database is unavailable") == 1 and "available again" not in caplog.text
+        finally:
+            sql(server, f"{allow} true")
+        monkeypatch.setattr(failure_log, "_QUIET_SECONDS", 0)
+        await soon(lambda: "the database is available again" in caplog.messages)
+        assert not [record for record in caplog.records if record.exc_info and record.name == "sardonyx"]

@@ -12,6 +12,7 @@ from datetime import datetime, timedelta
 from functools import partial
 
 from sardonyx.service.contracts.backoff import Backoff
+from sardonyx.service.delivery.failure_log import FailureLog
 from sardonyx.service.watching import Watch
 from sardonyx.service.wiring import Stages
 from sardonyx.store import notifications
@@ -34,6 +35,10 @@ _BEHIND_SECONDS = 1800
 """The operator is told when retention has not finished for so long."""
 _SLOW = "Look for locks and load on the database. On PostgreSQL, raise retention_connections or run fewer Spark tasks"
 _UNSAVED = "The join state cannot be saved, so the documents since its last snapshot are kept. The log has the cause"
+_UNDELIVERED = (
+    "Retention has deleted notifications that the endpoint had not received, up to number {}. It loses more until "
+    "it is resumed, repaired or removed, or has caught up. A higher keep_days lets notifications wait longer"
+)
 _LISTED_STREAMS = 5
 _logger = logging.getLogger("sardonyx")
 
@@ -62,22 +67,24 @@ class Maintenance:
     ) -> None:  # fmt: skip
         """Repeat each job at its interval, until this is cancelled."""
         self._started_at = started_at
+        every = partial(_every, failure_log=self._log.failures)
         await asyncio.gather(
             # Retried often: after an outage the stall must end before a standby tries the lock.
-            _every(0.2, "writing queued notifications", self.write_batches, longest_pause=1),
-            _every(1, "reporting stalls", self._log_stalls),
-            _every(1, "the checkpoint", lambda: asyncio.to_thread(self._store.checkpoint)),
-            _every(1, "following subscriptions", lambda: asyncio.to_thread(self._publishing.follow)),
-            _every(1, "reporting suspensions", self._publishing.notices.report_suspensions),
-            _every(1, "reporting the warnings of joins", self.report_join_warnings),
-            _every(2, "reporting conditions", self.report_conditions, longest_pause=10),
-            _every(5, "matching delayed subscriptions", self.match_waiting),
-            _every(1, "firing deadlines", self.fire_deadlines, longest_pause=5),
-            _every(1, "checking the lock", keep_claim),
-            _every(15, "retrying confirmation requests", retry_confirmations),
-            _every(60, "counting matches", self.watch),
-            _every(1, "retention", self.make_room),
-            _every(600, "retention and saving state", partial(self.tidy, _RUN_SECONDS)),
+            every(0.2, "writing queued notifications", self.write_batches, longest_pause=1),
+            every(1, "reporting stalls", self._log_stalls),
+            every(1, "checking the database", self._log.failures.check_recovery, longest_pause=2),
+            every(1, "the checkpoint", lambda: asyncio.to_thread(self._store.checkpoint)),
+            every(1, "following subscriptions", lambda: asyncio.to_thread(self._publishing.follow)),
+            every(1, "reporting suspensions", self._publishing.notices.report_suspensions),
+            every(1, "reporting the warnings of joins", self.report_join_warnings),
+            every(2, "reporting conditions", self.report_conditions, longest_pause=10),
+            every(5, "matching delayed subscriptions", self.match_waiting),
+            every(1, "firing deadlines", self.fire_deadlines, longest_pause=5),
+            every(1, "checking the lock", keep_claim),
+            every(15, "retrying confirmation requests", retry_confirmations),
+            every(60, "counting matches", self.watch),
+            every(1, "retention", self.make_room),
+            every(600, "retention and saving state", partial(self.tidy, _RUN_SECONDS)),
             return_exceptions=True,  # so that a cancelled run ends only when all jobs have
         )
 
@@ -204,10 +211,9 @@ class Maintenance:
             )  # fmt: skip
         finally:
             stop.set()  # after a cancellation, the thread would hold up the end of the process
+            for name, last in gaps.copy().items():
+                self._publishing.conditions.about(name).event("endpoint-loss", _UNDELIVERED.format(last))
             for name in list(gaps):
-                _logger.warning(
-                    "retention deleted notifications that the endpoint %s had not received; it is sent a gap", name
-                )
                 await stages.delivery.change(name)
 
     def _deletable(self, late_joins: LateJoins) -> int | None:
@@ -234,8 +240,9 @@ class Maintenance:
 
 
 async def _every(
-    seconds: float, name: str, work: Callable[[], Awaitable[object]], longest_pause: float = _LONGEST_PAUSE_SECONDS
-) -> None:
+    seconds: float, name: str, work: Callable[[], Awaitable[object]], longest_pause: float = _LONGEST_PAUSE_SECONDS,
+    *, failure_log: FailureLog,
+) -> None:  # fmt: skip
     """Do something again and again; an error is logged, and the next time comes, later after each further error."""
     backoff, failures, wait = Backoff(2 * seconds, max(seconds, longest_pause)), 0, seconds
     while True:
@@ -244,10 +251,10 @@ async def _every(
             await work()
         except DisplacedError:
             return
-        except Exception as error:
+        except Exception as error:  # noqa: BLE001  it is logged
             failures += 1
             wait = backoff.seconds(failures)
-            # A database may be away for a night: only the first time says where it happened.
-            _logger.error("maintenance failed (%s); retrying in %g s: %s", name, wait, error, exc_info=failures == 1)
+            message = f"maintenance failed ({name}); retrying in {wait:g} s"
+            failure_log.report(error, message, with_traceback=failures == 1)
         else:
             failures, wait = 0, seconds

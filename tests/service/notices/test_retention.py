@@ -1,13 +1,17 @@
-"""The operator is told when retention falls behind, and when it has caught up."""
+"""The operator is told when retention falls behind or catches up, and an owner when it deletes undelivered rows."""
 
 from datetime import timedelta
 
 import pytest
 import sqlalchemy as sa
 
-from sardonyx import Document
+from sardonyx import Document, Subscription
 from sardonyx.service import maintenance
+from sardonyx.service.accounts import endpoints
+from sardonyx.store import Delivery
 from sardonyx.store.service.maintenance import batches
+from tests.service.deadlines.conftest import for_both_owners
+from tests.service.receiver import answers, receiving
 from tests.support.databases import sql
 
 
@@ -47,3 +51,22 @@ def test_a_lasting_failure_is_told_with_its_cause(rig, service, monkeypatch):
         rig.run(service.tidy())
     (notice,) = rig.notices_after(minutes=10)
     assert "Retention fails: legal hold" in "".join(notice.itertext())
+
+
+@for_both_owners
+def test_the_deletion_of_undelivered_notifications_is_told(rig, service, tenant):
+    async def lose_one():
+        async with receiving() as receiver:
+            receiver.behave = answers(410)
+            for name in ("gone", "idle"):
+                await endpoints.put(rig.account, name, receiver.url)
+                rig.account.register(Subscription(name, f"/{name}", stream="old"), Delivery(endpoint=name))
+            await service.publish(Document("lost", "<gone/>", "old"))
+            rig.clock.move(timedelta(days=2))
+            await service.tidy()
+
+    rig.become(tenant, streams=("old",))
+    rig.run(lose_one())
+    (notice,) = [notice for notice in rig.notices_after(minutes=2) if notice.get("kind") == "endpoint-loss"]
+    text = "".join(notice.itertext())
+    assert notice.get("endpoint") == "gone" and "up to number 1." in text and "idle" not in text

@@ -55,7 +55,7 @@ class Dispatcher:
         self._clock = clock
         self._tell = tell
         self._channels = channels
-        self._journal = Journal(store, on_attempt, log.stalls)
+        self._journal = Journal(store, on_attempt, log.stalls, log.failures)
         self._health = Health(clock)
         self._is_running = False
         self._workers: dict[str, Worker] = {}
@@ -243,8 +243,8 @@ class Dispatcher:
                 progress, self._log, Sender(self._channels, row), self._clock, self._journal, self._health, self._tell,
                 self._sending.setdefault(name, asyncio.Lock()), holding, empty_up_to, self._release,
             )  # fmt: skip
-        except Exception:  # noqa: BLE001  it is logged
-            self._repair(row, progress)
+        except Exception as error:  # noqa: BLE001  it is logged
+            self._repair(row, progress, error)
         else:
             self._workers[name] = worker
             worker.when_due(partial(self._wake, name))
@@ -270,11 +270,11 @@ class Dispatcher:
     async def _deliver(self, endpoint_id: str, worker: Worker) -> None:
         try:
             await worker.run()
-        except Exception:  # noqa: BLE001  it is logged
+        except Exception as error:  # noqa: BLE001  it is logged
             # Whatever it is, it must not end delivery.
             if self._workers.get(endpoint_id) is worker:
                 self._workers.pop(endpoint_id).close()
-                self._repair(worker.sender.row, worker.progress)
+                self._repair(worker.sender.row, worker.progress, error)
                 self._release(endpoint_id)
         else:
             if self._workers.get(endpoint_id) is worker:
@@ -282,15 +282,15 @@ class Dispatcher:
                 self._release(endpoint_id)
                 worker.when_due(partial(self._wake, endpoint_id))
 
-    def _repair(self, row: Any, progress: Progress) -> None:
-        """Log the error that is being handled, and make a new worker soon."""
+    def _repair(self, row: Any, progress: Progress, error: Exception) -> None:
+        """Log a worker's error, and make a new worker soon."""
 
         async def start_again() -> None:
             await asyncio.sleep(_REPAIR.seconds())
             del self._tasks[row.endpoint_id]
             self._start(row, 0, progress)
 
-        _log.exception("delivery to the endpoint %s was interrupted; restarting", row.endpoint_id)
+        self._log.failures.report(error, f"delivery to the endpoint {row.endpoint_id} was interrupted; restarting")
         self._spawn(row.endpoint_id, start_again())
 
     async def _load(self, endpoint_id: str) -> None:
@@ -298,8 +298,8 @@ class Dispatcher:
         while True:
             try:
                 rows = await self._log.stalls.run("loading an endpoint", endpoints.named, self._store, [endpoint_id])
-            except Exception:  # noqa: BLE001  it is logged
-                _log.exception("delivery to the endpoint %s was interrupted; restarting", endpoint_id)
+            except Exception as error:  # noqa: BLE001  it is logged
+                self._log.failures.report(error, f"delivery to the endpoint {endpoint_id} was interrupted; restarting")
                 await asyncio.sleep(_REPAIR.seconds())
             else:
                 del self._tasks[endpoint_id]

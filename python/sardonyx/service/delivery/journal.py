@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 import asyncio
-import logging
 from collections import deque
 from collections.abc import Callable
 from operator import attrgetter
 
 from sardonyx.service.contracts.backoff import Backoff
 from sardonyx.service.delivery.attempts import Attempt
+from sardonyx.service.delivery.failure_log import FailureLog
 from sardonyx.service.delivery.log import Entry
 from sardonyx.service.delivery.stalls import Stalls
 from sardonyx.store import Store
@@ -23,15 +23,17 @@ _REFUSES = "refuses the notification, but accepts later ones"
 _FIELDS = attrgetter(*Progress.__dataclass_fields__)
 """`dataclasses.replace` takes several times as long."""
 _REPAIR = Backoff(5)
-_log = logging.getLogger("sardonyx")
 
 
 class Journal:
     """Collects what workers did, and writes it together."""
 
-    def __init__(self, store: Store, on_attempt: Callable[[Attempt], None], stalls: Stalls) -> None:
+    def __init__(
+        self, store: Store, on_attempt: Callable[[Attempt], None], stalls: Stalls, failures: FailureLog
+    ) -> None:
         self._store = store
         self._stalls = stalls
+        self._failures = failures
         self._on_attempt = on_attempt
         self._new = Outcomes()
         self._unsaved: deque[Outcomes] = deque()
@@ -91,8 +93,8 @@ class Journal:
                 await self.write()
             except DisplacedError:
                 return
-            except Exception:  # noqa: BLE001  it is tried again, and logged
-                _log.exception("delivery continues, but its cursors cannot be saved")
+            except Exception as error:  # noqa: BLE001  it is tried again, and logged
+                self._failures.report(error, "delivery continues, but its cursors cannot be saved")
                 await asyncio.sleep(_REPAIR.seconds())
 
     def close(self) -> None:

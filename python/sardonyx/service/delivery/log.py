@@ -15,6 +15,7 @@ from pydantic_core import to_json
 
 from sardonyx._core import is_json
 from sardonyx.inputs.encoding import declared_encoding
+from sardonyx.service.delivery.failure_log import FailureLog
 from sardonyx.service.delivery.stalls import Stalls
 from sardonyx.service.delivery.timed import fields_of
 from sardonyx.service.tenants.buffers import FREE_BYTES, Buffer, Buffers, Lease
@@ -278,6 +279,7 @@ class Log:
         self.is_closed = False
         self.stalls = Stalls()
         """Times what delivery asks of the store."""
+        self.failures = FailureLog(store)
         self.releasing = asyncio.Lock()
         """Held while delayed notifications are written, which takes many transactions."""
         self._store = store
@@ -361,8 +363,8 @@ class Log:
             self._written.clear()
             try:
                 await self.catch_up()
-            except Exception:  # noqa: BLE001  the database may be restarted
-                _log.exception("the notification log cannot be read; retrying")
+            except Exception as error:  # noqa: BLE001  the database may be restarted
+                self.failures.report(error, "the notification log cannot be read; retrying")
                 await asyncio.sleep(_LOOK_SECONDS)
                 self._written.set()
 

@@ -61,6 +61,7 @@ KINDS: Mapping[str, Kind] = {
     "subscription-repeat": Kind("subscription", "{} cannot apply once_per", "{} applies once_per again", _WEEK),
     "subscription-warning": Kind("subscription", "{} has a warning", "{} no longer has a warning", _WEEK),
     "endpoint-unreachable": Kind("endpoint", "{} gets no notifications", "{} no longer fails"),
+    "endpoint-loss": Kind("endpoint", "{} has lost notifications", "{} has had no further losses", _WEEK),
     "endpoint-repeat": Kind("endpoint", "{} may have got a message twice", "{} has had no further repeats"),
     "deadlines-held": Kind("", "Deadlines wait for a source", "Deadlines no longer wait for a source"),
     "joins-waiting": Kind("", "Joins wait for a source", "Joins no longer wait for a source"),

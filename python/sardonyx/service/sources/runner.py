@@ -31,7 +31,7 @@ from sardonyx.service.sources.masking import Masker
 from sardonyx.service.sources.memory import Memory
 from sardonyx.service.sources.pipelines import PipelineSource
 from sardonyx.service.sources.record_notices import record_source, watch
-from sardonyx.store.db.failures import DATABASE_ERRORS
+from sardonyx.store.db.failures import DATABASE_ERRORS, failure_of
 from sardonyx.store.details import Outage
 from sardonyx.store.pipelines import Pipeline
 from sardonyx.store.records import Published
@@ -465,7 +465,7 @@ class Runner:
         """Report an error; returns the backoff."""
         source, memory = self._source, self.memory
         reason = None if source is None else source.explain(error)
-        if reason is None and not self.health.failures:
+        if reason is None and not self.health.failures and failure_of(error) != "unavailable":
             _logger.error("reading %s failed", self.health.name, exc_info=error)
         # The backoff of a polled source goes on after a restart.
         failures = self.health.failures if memory is None or self.poll_seconds is None else memory.failures
@@ -491,7 +491,9 @@ class Runner:
                 async with self._workers:
                     await _written(partial(self.memory.keep, error, wait, is_partial=is_partial))
         except Exception as failure:  # noqa: BLE001  the store may be what failed
-            _logger.warning("the state of %s cannot be saved: %s", self.health.name, getattr(failure, "orig", failure))
+            if error is None or failure_of(failure) != "unavailable":  # otherwise each retry would log the outage
+                cause = getattr(failure, "orig", failure)
+                _logger.warning("the state of %s cannot be saved: %s", self.health.name, cause)
 
     async def _close(self) -> None:
         self.health.log_duplicates(is_last=True)
