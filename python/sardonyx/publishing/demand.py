@@ -14,8 +14,7 @@ from sardonyx.inputs.encoding import as_bytes
 from sardonyx.inputs.parsed import PARSED, parsed, trees_of, with_tree
 from sardonyx.model import Document
 from sardonyx.publishing.subscriptions import LiveSubscriptions
-from sardonyx.routing.necessary import register_necessary
-from sardonyx.store.interests import read_indirect
+from sardonyx.routing.necessary import IndexedFilters
 
 __all__ = ["Demand"]
 
@@ -26,36 +25,21 @@ _MATCHED_BYTES = 16 * 1024 * 1024
 
 
 class Demand:
-    """Asks the index for plain filters, and keeps necessary filters for all other subscriptions. For one thread."""
+    """Asks the index for plain filters, and `NecessaryFilters` for all other subscriptions. For one thread."""
 
     def __init__(self, population: LiveSubscriptions) -> None:
         self._population = population
-        self._necessary = Broker(population.broker.settings)
-        self._version = 0
-        self._joins: set[str] = set()
+        self._necessary = IndexedFilters(population.broker.settings, _OTHER, _JOIN, skips_plain_filters=True)
 
     @property
     def has_joins(self) -> bool:
         """Whether the operator or a tenant has a join."""
-        return bool(self._joins)
+        return bool(self._necessary.join_ids)
 
     def refresh(self) -> None:
         """Apply what changed in the store, if the index has."""
-        if self._version >= self._population.index.version:
-            return
-        with (
-            self._population.store.reading() as connection,
-            read_indirect(connection, self._version) as (version, changed, registered),
-        ):
-            if len(self._necessary):
-                self._necessary.unregister(target + name for name in changed for target in (_JOIN, _OTHER))
-                self._joins.difference_update(changed)
-            for table in registered:
-                is_join = pc.equal(table["language"], "xscl")
-                register_necessary(self._necessary, table.filter(pc.invert(is_join)), _OTHER)
-                register_necessary(self._necessary, joins := table.filter(is_join), _JOIN)
-                self._joins.update(joins["subscription_id"].to_pylist())
-        self._version = version
+        if self._necessary.version < self._population.index.version:
+            self._necessary.update(self._population.store)
 
     def wanted(self, documents: Sequence[Document], shares: int) -> dict[int, Document]:
         """By position, the documents that may satisfy a subscription or cannot be read; each keeps its tree.
@@ -63,13 +47,13 @@ class Demand:
         A document gets one of so many `shares` of the budget. What that leaves undecided is wanted, so that publishing
         finds the tenant who exceeds its `cost_limit`, also with a query that nothing satisfies.
         """
-        if self._version != self._population.index.version:
+        if self._necessary.version != self._population.index.version:
             # A subscription that has lost or gained its delay between the two versions is in neither broker.
             return dict(enumerate(documents))
-        brokers = (self._population.broker, self._necessary)[: 2 if len(self._necessary) else 1]
+        brokers = (self._population.broker, self._necessary.broker)[: 2 if len(self._necessary.broker) else 1]
         payloads, streams = _columns(documents)
         if shares > 1:  # routing always has the whole budget
-            limits = self._necessary.settings.limits
+            limits = self._necessary.broker.settings.limits
             given = [each.payload and parsed(each.payload, limits) for each in documents]
             trees = trees_of(given)
             found = {row for each in brokers for row in _rows_within(each, shares, payloads, streams, trees)}
@@ -85,10 +69,10 @@ class Demand:
 
     def readers(self, documents: Sequence[Document]) -> dict[int, set[str]]:
         """By position, the documents in which a join may have a witness. Their owners are not told apart."""
-        if not (self._joins and documents):
+        if not (self._necessary.join_ids and documents):
             return {}
         trees = trees_of([each.payload for each in documents])
-        hits, errors = map(pa.record_batch, self._necessary.index.route_batch(*_columns(documents), trees=trees))
+        hits, errors = map(pa.record_batch, self._necessary.broker.index.route_batch(*_columns(documents), trees=trees))
         rows: set[int] = set()
         for table in (hits, errors):
             is_join = pc.starts_with(table["subscription_id"].cast(pa.string()), _JOIN)

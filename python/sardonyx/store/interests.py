@@ -13,12 +13,12 @@ from sardonyx.store import tables
 from sardonyx.store.changes import as_tables
 from sardonyx.store.db.catalog import Catalog
 from sardonyx.store.db.database import Database, has_once_per, has_tenants, version_of
-from sardonyx.store.once import changed_ids, key_paths
+from sardonyx.store.once import key_paths
 from sardonyx.subscriptions.key_paths import KeyPath
 from sardonyx.subscriptions.lookups import FUNCTION
 from sardonyx.subscriptions.tabular import FIELDS, SCHEMA
 
-__all__ = ["ActiveChanges", "keeps_outlines", "read_active", "read_indirect"]
+__all__ = ["ActiveChanges", "keeps_outlines", "read_active"]
 
 
 class ActiveChanges(NamedTuple):
@@ -47,33 +47,27 @@ def keeps_outlines(database: Database, connection: sa.Connection) -> bool:
 
 
 @contextmanager
-def read_active(connection: sa.Connection, since: int) -> Iterator[ActiveChanges]:
-    """The changes after a version, in the connection's snapshot."""
+def read_active(connection: sa.Connection, since: int, *, skips_plain_filters: bool = False) -> Iterator[ActiveChanges]:
+    """The changes after a version, in the connection's snapshot.
+
+    `skips_plain_filters` is for a caller that has the service's index. It gets only transformations, joins, and filters
+    with a delay or a look-up, and neither `area_streams` nor `key_paths`. Every changed id then counts as removed,
+    since its subscription may have become a plain filter.
+    """
     known, gone = tables.subscription.c, tables.unregistered.c
     is_active = known.suspended_at.is_(None) if has_tenants(connection) else sa.true()
-    absent = sa.union_all(
-        sa.select(gone.subscription_id).where(gone.version > since),
-        sa.select(known.subscription_id).where(known.version > since, ~is_active),
-    )
-    removed = connection.scalars(absent).all() if since else []
-    streams = connection.scalars(sa.select(known.stream).where(known.area.is_not(None), is_active).distinct()).all()
     current = sa.select(*(known[name] for name in FIELDS)).where(known.version > since, is_active)
-    paths = key_paths(connection) if has_once_per(connection) else {}
+    outdated = sa.select(known.subscription_id).where(known.version > since)
+    if not skips_plain_filters:
+        outdated = outdated.where(~is_active)
+        streams = connection.scalars(sa.select(known.stream).where(known.area.is_not(None), is_active).distinct()).all()
+        paths = key_paths(connection) if has_once_per(connection) else {}
+    else:
+        current = current.where(
+            known.language.in_(("xquery", "xscl")) | known.delay_seconds.is_not(None) | known.query.contains(FUNCTION)
+        )
+        streams, paths = [], {}
+    absent = sa.union_all(sa.select(gone.subscription_id).where(gone.version > since), outdated)
+    removed = connection.scalars(absent).all() if since else []
     with closing(as_tables(connection, current, SCHEMA)) as registered:
         yield ActiveChanges(version_of(connection), removed, registered, streams, paths)
-
-
-@contextmanager
-def read_indirect(connection: sa.Connection, since: int) -> Iterator[tuple[int, list[str], Iterator[pa.Table]]]:
-    """The version, all ids that changed after another, and those of these subscriptions that are no plain filters.
-
-    These are the active transformations and joins, and the filters with a delay or a look-up.
-    """
-    known = tables.subscription.c
-    is_indirect = (
-        known.language.in_(("xquery", "xscl")) | known.delay_seconds.is_not(None) | known.query.contains(FUNCTION)
-    )
-    current = sa.select(*(known[name] for name in FIELDS)).where(known.version > since, known.suspended_at.is_(None))
-    changed = list(changed_ids(connection, since)) if since else []
-    with closing(as_tables(connection, current.where(is_indirect), SCHEMA)) as registered:
-        yield version_of(connection), changed, registered

@@ -17,7 +17,7 @@ from sardonyx.errors import SettingsError, SubscriptionFileError
 from sardonyx.profiles import Profile
 from sardonyx.publishing.outlines import outlines_in
 from sardonyx.service import Service, ServiceSettings
-from sardonyx.service.site.wanted import EVERYTHING, Wanted
+from sardonyx.service.site.filters import EVERYTHING, SiteFilters
 from sardonyx.settings import BrokerSettings, Limits
 from sardonyx.store import Delivery, Store
 from sardonyx.store.status import Status
@@ -129,7 +129,7 @@ def test_once_per_needs_the_keys_of_unwanted_alerts(selection: Selection, tmp_pa
         (outline,) = outlines_in(selection.rows(minor)[0]["payload"], "s")
         assert [type(each) for each in outline.keys.values()] == [int]
         assert selection.rows(minor, stream="other")[0]["payload"] is None
-        site = Wanted(service.stages, "service ")
+        site = SiteFilters(service.stages, "service ")
         site.follow()
         assert EVERYTHING in {site.candidates(name)[0].query for name in site}
         for number in range(1, 17):

@@ -15,7 +15,7 @@ from sardonyx.errors import UnsupportedError
 from sardonyx.relational import Matcher, install
 from sardonyx.routing.kafka import SiteSettings
 from sardonyx.routing.kafka.control import registrations
-from sardonyx.service.site.wanted import Wanted
+from sardonyx.service.site.filters import SiteFilters
 from sardonyx.store import SavedIndex
 from tests.service.conftest import make
 from tests.store.lookups.conftest import OVER, on_postgresql, on_sqlite, order
@@ -98,7 +98,7 @@ def test_a_site_s_interests_take_every_document_that_a_look_up_may_match(shop, t
     random, oracle = Random(4), Oracle(shop)
     payloads = [random_order(random) for _ in range(30)]
     service = make(tmp_path, lookups={name: {"query": LOOKUPS[name], "database": str(shop)} for name in LOOKUPS})
-    wanted, left_out = Wanted(service.stages, "service "), 0
+    wanted, left_out = SiteFilters(service.stages, "service "), 0
     try:
         for _ in range(40):
             query, site = random_filter(random), Broker()

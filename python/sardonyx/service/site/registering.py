@@ -14,7 +14,7 @@ from sardonyx.routing.kafka.control.registrations import register, unregister
 from sardonyx.service.connectors.kafka.cluster import InForce, Site
 from sardonyx.service.connectors.kafka.source import KafkaLink
 from sardonyx.service.contracts.sources import Batch
-from sardonyx.service.site.wanted import Wanted
+from sardonyx.service.site.filters import SiteFilters
 from sardonyx.service.wiring import Stages
 from sardonyx.store.service import outbox
 
@@ -37,7 +37,7 @@ class Registrar(KafkaLink):
         self._settings, self._group = site.settings, group
         self._store, self._has_offsets = stages.store, has_offsets
         self._topic, self._prefix = site.settings.topic("registrations"), site.prefix(stages.identity)
-        self._wanted = Wanted(stages, self._prefix)
+        self._wanted = SiteFilters(stages, self._prefix)
         self._consumer: clients.Consumer | None = None
         self._topic_id, self._offset = "", clients.OFFSET_BEGINNING
         self._registered: set[str] = set()

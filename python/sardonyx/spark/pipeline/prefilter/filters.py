@@ -1,27 +1,26 @@
-"""A store's subscriptions as necessary filters: the service has no use for a document that satisfies none of them."""
+"""`FilterSource`: a store's `NecessaryFilters` as the subscriptions that the prefilter matches."""
 
 from __future__ import annotations
 
 from collections.abc import Collection, Iterator, Mapping, Sequence
 
-from sardonyx.broker import Broker
 from sardonyx.model import Subscription
 from sardonyx.profiles import Profile
-from sardonyx.routing.necessary import register_necessary, widen
+from sardonyx.routing.necessary import IndexedFilters
 from sardonyx.settings import BrokerSettings
 from sardonyx.spark.pipeline.prefilter.task import ENVELOPE, OUTLINE, WANTED
 from sardonyx.spark.subscriptions.source import Built, Source
 from sardonyx.store.following import StoreReader
-from sardonyx.store.interests import keeps_outlines, read_active
+from sardonyx.store.interests import keeps_outlines
 from sardonyx.subscriptions.key_paths import KeyPath
 from sardonyx.subscriptions.tabular import Defaults
 
-__all__ = ["NecessaryFilters"]
+__all__ = ["FilterSource"]
 
 _OF_SUBSCRIPTION = f"{WANTED}subscription "
 
 
-class NecessaryFilters(Source):
+class FilterSource(Source):
     """An index for `Index.route_batch`, with the targets `WANTED`, `OUTLINE` and `ENVELOPE`. Only changes are read."""
 
     is_store = True
@@ -31,9 +30,7 @@ class NecessaryFilters(Source):
         self._reader, self._profiles = StoreReader(url), profiles
         self.name = self._reader.name
         self._identity: str | None = None
-        self._version = 0
-        self._broker: Broker | None = None
-        self._of_profiles: set[str] = set()
+        self._filters: IndexedFilters | None = None
         self.key_paths: Mapping[str | None, Collection[KeyPath]] = {}
         """As in `ActiveChanges`, at the last `build`."""
 
@@ -41,30 +38,20 @@ class NecessaryFilters(Source):
         """The store's identity and version."""
         with self._reader.opened() as store:
             identity, version = store.identity, store.version
-        if identity != self._identity or version < self._version:
-            self._broker = None  # the store was replaced, or restored from a backup
+        if identity != self._identity or (self._filters is not None and version < self._filters.version):
+            self._filters = None  # the store was replaced, or restored from a backup
         self._identity = identity
         return identity, version
 
     def build(self, settings: BrokerSettings, defaults: Defaults | None) -> Built:  # noqa: ARG002  applied when stored
         """Apply what changed since the last call."""
-        if self._broker is None:
-            self._broker, self._version = Broker(settings), 0
-        broker = self._broker
-        with self._reader.opened() as store, store.reading() as connection:
-            with read_active(connection, self._version) as changes:
-                broker.unregister(_OF_SUBSCRIPTION + name for name in changes.removed)
-                for table in changes.registered:
-                    register_necessary(broker, table, _OF_SUBSCRIPTION)
-            # The service of an earlier release needs whole alerts.
-            target = OUTLINE if keeps_outlines(store, connection) else WANTED
-            of_profiles = _of_profiles(self._profiles, changes.alert_streams, target)
-            others = {each.subscription_id: each for each in of_profiles}
-        broker.unregister(self._of_profiles - others.keys())
-        widen(broker, (letter.subscription_id for letter in broker.register_many(others.values()).refused))
-        self._version, self._of_profiles = changes.version, set(others)
-        self.key_paths = changes.key_paths
-        return Built((self._identity, self._version), broker)
+        filters = self._filters = self._filters or IndexedFilters(settings, _OF_SUBSCRIPTION)
+        with self._reader.opened() as store:
+            with store.reading() as connection:  # the service of an earlier release needs whole alerts
+                target = OUTLINE if keeps_outlines(store, connection) else WANTED
+            filters.update(store, lambda alert_streams: _of_profiles(self._profiles, alert_streams, target))
+        self.key_paths = filters.key_paths
+        return Built((self._identity, filters.version), filters.broker)
 
 
 def _of_profiles(

@@ -16,7 +16,7 @@ from sardonyx.profiles import Profile
 from sardonyx.spark.column.functions import Matcher
 from sardonyx.spark.column.udf import column_function
 from sardonyx.spark.pipeline.messages import kafka_record_bytes
-from sardonyx.spark.pipeline.prefilter.filters import NecessaryFilters
+from sardonyx.spark.pipeline.prefilter.filters import FilterSource
 from sardonyx.spark.pipeline.prefilter.progress import ProgressReporter
 from sardonyx.spark.pipeline.prefilter.records import forwarded_records
 from sardonyx.spark.pipeline.prefilter.task import WantedTask
@@ -46,7 +46,7 @@ class Prefilter:
         names = dict.fromkeys([*Profile.names(), settings.source.profile, *settings.prefilter_profiles])
         self._profiles = [Profile.load(name) for name in names if name]
         self._warns_of_keys = settings.source.key_is_id is None and settings.source.is_of_transport("document_id")
-        self.filters = NecessaryFilters(settings.subscriptions, self._profiles)
+        self.filters = FilterSource(settings.subscriptions, self._profiles)
         """What the batches are matched with."""
 
     def await_store(self, refresh: Callable[[], tuple[Any, str | None]]) -> None:

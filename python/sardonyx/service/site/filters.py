@@ -1,4 +1,4 @@
-"""`Wanted`: the distinct filters that take every document which some subscription of the service needs."""
+"""`SiteFilters`: the service's `NecessaryFilters` in the form that it registers at its site."""
 
 from __future__ import annotations
 
@@ -6,21 +6,21 @@ import hashlib
 import json
 import logging
 from collections import Counter
-from collections.abc import Collection, Iterator
+from collections.abc import Collection, Iterator, Sequence
+from functools import partial
 
 import pyarrow as pa
 
 from sardonyx.model import Subscription
 from sardonyx.publishing.references import References
 from sardonyx.routing.interests import EVERYTHING, conditions
+from sardonyx.routing.necessary import NecessaryFilters
 from sardonyx.service.wiring import Stages
-from sardonyx.store.interests import read_active
 from sardonyx.store.lookup import Lookup
 from sardonyx.store.service import outbox
 from sardonyx.subscriptions import tabular
-from sardonyx.subscriptions.lookups import weakened
 
-__all__ = ["Wanted"]
+__all__ = ["SiteFilters"]
 
 _FIELDS = ("query", "namespaces", "ignore_namespaces", "stream", "sharper")
 _LARGEST_BYTES = 200_000
@@ -28,12 +28,13 @@ _LARGEST_BYTES = 200_000
 _logger = logging.getLogger("sardonyx")
 
 
-class Wanted:
-    """Follows the store. An id is a hash of its filter, so it names no subscriber. For one thread at a time."""
+class SiteFilters(NecessaryFilters):
+    """Distinct filters. An id is a hash of its filter, so it names no subscriber. For one thread at a time."""
 
     def __init__(self, stages: Stages, prefix: str) -> None:
+        super().__init__()
         self._stages, self._prefix = stages, prefix
-        self._version: int | None = None
+        self._is_loaded = False
         self._by_subscription: dict[str, str] = {}
         self._by_profile: dict[str, str] = {}
         self._users: Counter[str] = Counter()
@@ -48,16 +49,9 @@ class Wanted:
 
     def follow(self) -> set[str]:
         """Apply what has changed in the store; returns the ids that may have come or gone."""
-        if (store := self._stages.store).version != self._version:
-            with store.reading() as connection, read_active(connection, self._version or 0) as changes:
-                for name in changes.removed:
-                    self._release(self._by_subscription.pop(name, None))
-                for table in changes.registered:
-                    self._replace(self._by_subscription, weakened(table))
-            while self._by_profile:
-                self._release(self._by_profile.popitem()[1])
-            self._replace(self._by_profile, tabular.table_of(list(_for_profiles(self._stages, changes.alert_streams))))
-            self._version = changes.version
+        if self._stages.store.version != self.version or not self._is_loaded:
+            self.update(self._stages.store, partial(_for_profiles, self._stages))
+            self._is_loaded = True
         changed, self._changed = self._changed, set()
         return changed
 
@@ -70,6 +64,18 @@ class Wanted:
             for each in (row | sharper, row)
         ]
         return [*exact, Subscription(name, EVERYTHING, stream=row["stream"])]
+
+    def _remove(self, subscription_ids: Sequence[str]) -> None:
+        for name in subscription_ids:
+            self._release(self._by_subscription.pop(name, None))
+
+    def _add(self, subscriptions: pa.Table) -> None:
+        self._replace(self._by_subscription, subscriptions)
+
+    def _set_profile_filters(self, filters: Sequence[Subscription]) -> None:
+        while self._by_profile:
+            self._release(self._by_profile.popitem()[1])
+        self._replace(self._by_profile, tabular.table_of(filters))
 
     def _replace(self, owners: dict[str, str], subscriptions: pa.Table) -> None:
         for row in conditions(subscriptions).to_pylist():
