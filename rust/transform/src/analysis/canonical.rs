@@ -171,6 +171,7 @@ impl<'m> Canonicalizer<'m> {
 
     /// Rewrites the sequence of a `for` clause. If inlining a variable brought predicates into the last step, a
     /// `self::node()` step is appended, so that they are not taken for the clause's [`binding_predicates`].
+    /// Those act like a `where` clause, so another condition that rejects the tuple would suppress their errors.
     fn rewrite_for_source(&mut self, sequence: &Expr) -> Option<Expr> {
         let mut rewritten = self.rewrite_expr(sequence)?;
         if binding_predicates(&rewritten).len() != binding_predicates(sequence).len()

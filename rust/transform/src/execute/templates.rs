@@ -105,7 +105,7 @@ impl<'a> Execution<'a> {
         Ok(text)
     }
 
-    /// Returns the arena range of the stream's nodes that belong to the current binding of its parent.
+    /// Returns the range of `ExecutionCache::arena` that holds the stream's nodes for its parent's current binding.
     pub(super) fn current_nodes(&mut self, stream: StreamId) -> Outcome<Range<u32>> {
         self.compute_for_output(stream)?;
         let definition = self.operators.stream(stream);
@@ -118,8 +118,8 @@ impl<'a> Execution<'a> {
         })
     }
 
-    /// Computes a stream of a `return` clause. If the strategy does not share such paths, [`Strategy::For`] replaces it
-    /// during the call, so that the evaluator follows the path.
+    /// Computes a stream of a `return` clause. If the strategy does not share such paths, the call runs under
+    /// [`Strategy::For`], so that the evaluator follows the path.
     fn compute_for_output(&mut self, stream: StreamId) -> Outcome<()> {
         if self.strategy < Strategy::ForWhereReturn {
             let strategy = std::mem::replace(&mut self.strategy, Strategy::For);

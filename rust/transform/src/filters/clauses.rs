@@ -21,8 +21,8 @@ use sardonyx_query::syntax::xquery::ast::{Clause, Expr, Flwor, Function, Slot, S
 struct Requirements {
     /// The conditions that a result requires.
     conditions: Vec<ExprId>,
-    /// The subset of `conditions` without error filters. These also match wherever the query's condition fails, if it
-    /// can, so only they may narrow an error filter.
+    /// The subset of `conditions` without error filters. Either the query's condition cannot raise an error, or its
+    /// translation also matches wherever it does. Only these can narrow an error filter without hiding an error.
     infallible: Vec<ExprId>,
     /// The errors of the current stage, which have not been emitted yet.
     error_filters: Vec<ExprId>,

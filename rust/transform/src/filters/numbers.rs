@@ -1,9 +1,9 @@
 //! Translates the arithmetic of a query into XPath 1.0 arithmetic.
 //!
 //! Both languages compute with doubles if an operand is the text of a node. They agree as long as each path has at most
-//! one node, and that node is numeric. The error filters for the other cases contain no constants, so all subscriptions
-//! share them. XQuery computes integers and decimals exactly, so types are tracked to avoid translations that would
-//! round.
+//! one node, and that node is numeric. The error filters for the other cases depend only on the path and its
+//! predicates, so subscriptions that compare it with different constants share them. XQuery computes integers and
+//! decimals exactly, so types are tracked to avoid translations that would round.
 
 use super::conditions::Approximation;
 use super::{FilterTarget, Translator};

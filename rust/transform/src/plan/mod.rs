@@ -42,6 +42,7 @@ pub struct Operators {
     bodies: HashTable<Interned<Template>>,
     tags: HashTable<Interned<StartTag>>,
     schema: Option<Arc<Schema>>,
+    /// Caches, for `a//b`, the chain of elements from `a` to `b` if the DTD allows exactly one.
     unique_paths: UniquePathCache,
     /// Whether any path was rewritten with the help of `schema`.
     relies_on_schema: bool,
@@ -54,6 +55,7 @@ impl Operators {
     }
 
     /// Returns the DTD if a path was rewritten with it. The operators are then valid only for conforming documents.
+    /// Other documents are still accepted, and run on `Segment::without_schema` instead.
     pub(crate) fn assumed_schema(&self) -> Option<&Schema> {
         self.schema.as_deref().filter(|_| self.relies_on_schema)
     }

@@ -14,15 +14,16 @@
 //! chooses among them.
 //!
 //! [`deciding_needs`] serves a site that has only a projection for other queries, and must tell whether a query has a
-//! result.
+//! result. It lists what the projection must keep for a result on it to imply a result on the whole document.
 //!
 //! An attribute holds exactly the value of its step, so the remainder query computes the original result. Three rules
 //! ensure that restructuring changes nothing else:
 //!
 //! - Elements keep their positions, names and namespaces, and no projection path can select the added attributes.
 //! - No `for` or `where` clause reads a step, and steps occur only in FLWOR expressions that return an item for each
-//!   tuple. So if the remainder query has a result or fails on a restructured document, the original query does too.
-//!   The document therefore still matches the filters by which sites forward it and choose candidate plans.
+//!   tuple. So if the remainder query has a result or fails on a restructured document, the original query does too,
+//!   on that same document. Derived filters match wherever their query has a result or fails, so the document still
+//!   matches the filters by which sites forward it and choose candidate plans.
 //! - A document on which a step fails is not restructured.
 
 mod constructors;

@@ -3,6 +3,9 @@
 //! Building a segment compiles each query against the same operators, and merges queries with equal templates into one
 //! plan. When all plans are known, three indexes are built: the derived filters, the path automaton and the shared
 //! selections. Adding subscriptions creates a new segment, and the crate `index` decides when segments are merged.
+//!
+//! An *unselective group* is a set of plans or filters that the index cannot tell apart. Each distinct member, or
+//! *variant*, costs one evaluation, so registration warns about large groups (see `unselective.rs`).
 
 mod filter_index;
 mod options;
@@ -78,7 +81,7 @@ static NEXT_SEGMENT_NUMBER: AtomicU64 = AtomicU64::new(0);
 
 /// Transformations that were compiled together: their subscriptions, their distinct plans, and the shared operators.
 ///
-/// After construction, only the pools of workers and the `OnceLock` fields change, so threads can share a segment.
+/// After construction, only the pool of workers and the `OnceLock` fields change, so threads can share a segment.
 /// Removed subscriptions stay in the segment, and the snapshot's tombstones hide them until a merge.
 #[derive(Debug)]
 pub struct Segment {
@@ -98,7 +101,8 @@ pub struct Segment {
     /// Collects derived filters until [`Self::finish`] turns them into `filters`.
     filter_builder: FilterIndexBuilder,
     filters: FilterIndex,
-    /// The fingerprints of the filters that the index evaluates row by row, sorted by plan.
+    /// The fingerprints of the filters that the index evaluates row by row, sorted by plan. Filters that differ only in
+    /// constants share a signature, and a row is one list of constants for it.
     row_wise: Vec<(PlanId, Fingerprint)>,
     /// The plans that run on every document, sorted by [`Self::finish`].
     unfiltered_plans: Vec<PlanId>,
