@@ -12,29 +12,20 @@ import pyarrow as pa
 import pyarrow.compute as pc
 
 from sardonyx import _core
+from sardonyx.inputs.batch import DocumentBatch
 from sardonyx.inputs.parsed import parse_batch, with_tree
 from sardonyx.model import Document, from_microseconds
 from sardonyx.settings import Limits
 
-__all__ = [
-    "FEW_DOCUMENTS",
-    "DocumentColumns",
-    "among",
-    "ids_of",
-    "in_parts",
-    "payload_bytes",
-    "streams_of",
-    "stretches",
-    "without",
-]
+__all__ = ["FEW_DOCUMENTS", "DocumentColumns", "stretches"]
 
 FEW_DOCUMENTS = 64
 """Fewer documents do not repay the fixed costs of Arrow."""
 
 
 @dataclass(frozen=True, slots=True, eq=False)
-class DocumentColumns(Sequence[Document]):
-    """Documents of one stream. A step that knows no columns gets new objects each time that it reads them."""
+class DocumentColumns(DocumentBatch):
+    """A batch in Arrow, whose documents share their stream and arrival."""
 
     ids: pa.LargeStringArray
     """Before intake, null for the documents that came without an id."""
@@ -69,6 +60,48 @@ class DocumentColumns(Sequence[Document]):
         for name, payload, moment, tree in zip(*rows, strict=True):
             yield Document(name, with_tree(payload.as_py(), tree), self.stream, moment, arrival=self.arrival)
 
+    def document_ids(self) -> list[str]:
+        return list(self.ids.to_pylist())
+
+    def streams(self) -> set[str | None]:
+        return {self.stream} if self else set()
+
+    def known_times_us(self) -> list[int]:
+        return list(self.times_us.drop_null().to_pylist())
+
+    def payload_bytes(self) -> int:
+        return pc.sum(self.sizes()).as_py() or 0
+
+    def has_distinct_ids(self) -> bool:
+        return len(self.ids.unique()) == len(self)
+
+    def has_instance_of(self, subclass: type[Document]) -> bool:  # noqa: ARG002
+        return False
+
+    def positions_of(self, ids: Collection[str]) -> list[int]:
+        return list(pc.indices_nonzero(self.have_ids(ids)).to_pylist())
+
+    def among(self, ids: Collection[str]) -> DocumentColumns:
+        return self.filter(self.have_ids(ids))
+
+    def without(self, ids: Collection[str]) -> DocumentColumns:
+        return self.filter(pc.invert(self.have_ids(ids)))
+
+    def maybe_invalid(self, id_bytes: int, document_bytes: int | None) -> Sequence[Document]:
+        is_invalid = pc.or_(pc.greater(pc.binary_length(self.ids), id_bytes), pc.match_substring(self.ids, "\0"))
+        if document_bytes is not None:
+            is_invalid = pc.or_(is_invalid, pc.greater(self.sizes(), document_bytes))
+        return self.filter(is_invalid) if is_invalid.true_count else ()
+
+    def with_arrival(self, arrival: datetime) -> DocumentColumns:
+        return replace(self, arrival=self.arrival or arrival)
+
+    def with_trees(self, limits: Limits) -> DocumentColumns:
+        return self if self.trees is not None else replace(self, trees=parse_batch(self.payloads, limits))
+
+    def without_timestamps(self, streams: Collection[str | None]) -> DocumentColumns:
+        return replace(self, times_us=pa.nulls(len(self), pa.int64())) if self.stream in streams else self
+
     def filter(self, is_kept: pa.BooleanArray) -> DocumentColumns:
         """Some of the documents."""
         ids, payloads, times_us = (each.filter(is_kept) for each in (self.ids, self.payloads, self.times_us))
@@ -80,10 +113,6 @@ class DocumentColumns(Sequence[Document]):
         """Whether the id of each document is one of some."""
         return pc.is_in(self.ids, pa.array(list(ids), pa.large_string()))
 
-    def with_trees(self, limits: Limits) -> DocumentColumns:
-        """The same documents, as `parsed` makes them."""
-        return self if self.trees is not None else replace(self, trees=parse_batch(self.payloads, limits))
-
     def timestamps(self) -> list[datetime | None]:
         """The timestamps as objects."""
         return [None if each is None else from_microseconds(each) for each in self.times_us.to_pylist()]
@@ -91,40 +120,6 @@ class DocumentColumns(Sequence[Document]):
     def sizes(self) -> pa.Array:
         """The bytes of each payload."""
         return pc.binary_length(self.payloads)
-
-
-def ids_of(documents: Sequence[Document]) -> list[str]:
-    """The id of each document."""
-    if isinstance(documents, DocumentColumns):
-        return list(documents.ids.to_pylist())
-    return [each.document_id for each in documents]
-
-
-def among(documents: Sequence[Document], ids: Collection[str]) -> Sequence[Document]:
-    """Those of some documents that have one of some ids."""
-    if isinstance(documents, DocumentColumns):
-        return documents.filter(documents.have_ids(ids))
-    return [each for each in documents if each.document_id in ids]
-
-
-def without(documents: Sequence[Document], ids: Collection[str]) -> Sequence[Document]:
-    """The opposite of `among`."""
-    if isinstance(documents, DocumentColumns):
-        return documents.filter(pc.invert(documents.have_ids(ids)))
-    return [each for each in documents if each.document_id not in ids]
-
-
-def in_parts(sequences: Sequence[Sequence[Document]]) -> list[Sequence[Document]]:
-    """The documents of some sequences in their order: columns as they are, and the objects between them together."""
-    parts: list[Sequence[Document]] = []
-    for each in filter(None, sequences):
-        if isinstance(each, DocumentColumns):
-            parts.append(each)
-        elif parts and isinstance(parts[-1], list):
-            parts[-1] += each
-        else:
-            parts.append(list(each))
-    return parts
 
 
 def stretches(count: int, exceptions: Sequence[int]) -> Iterator[tuple[slice, bool]]:
@@ -142,17 +137,3 @@ def stretches(count: int, exceptions: Sequence[int]) -> Iterator[tuple[slice, bo
             start = row
     if start < count:
         yield slice(start, count), False
-
-
-def payload_bytes(documents: Sequence[Document]) -> int:
-    """The length of all payloads together."""
-    if isinstance(documents, DocumentColumns):
-        return pc.sum(documents.sizes()).as_py() or 0
-    return sum(len(each.payload or b"") for each in documents)
-
-
-def streams_of(documents: Sequence[Document]) -> set[str | None]:
-    """The streams that some documents have."""
-    if isinstance(documents, DocumentColumns):
-        return {documents.stream} if documents else set()
-    return {each.stream for each in documents}

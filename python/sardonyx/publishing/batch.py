@@ -6,10 +6,11 @@ from collections.abc import Collection, Iterator, Sequence
 from dataclasses import replace
 from datetime import UTC, datetime
 
+from sardonyx.inputs.batch import DocumentBatch
 from sardonyx.inputs.columns import DocumentColumns
 from sardonyx.model import Document
 from sardonyx.publishing.identity import Holders, Incoming, ProfileOf, causal_order, disambiguate, incoming
-from sardonyx.publishing.intake.columns import undisputed_parts
+from sardonyx.publishing.intake.columns import as_objects, undisputed_parts
 from sardonyx.publishing.recipients import Recipients
 from sardonyx.publishing.references import References
 from sardonyx.settings import Limits
@@ -21,7 +22,7 @@ from sardonyx.store.matching import Matcher, Matches
 from sardonyx.store.publishing import Transaction
 from sardonyx.store.records import Published
 
-__all__ = ["Batch", "independent_runs"]
+__all__ = ["Batch", "ColumnBatch", "independent_runs"]
 
 
 class Batch:
@@ -31,33 +32,14 @@ class Batch:
         """`limits` are the broker's, which then needs no parse of its own."""
         self._profile_of = profile_of
         now = datetime.now(UTC)
-        if not isinstance(documents, DocumentColumns) or documents.facts is None:
-            documents = [incoming(each, profile_of(each.stream), limits, now) for each in documents]
-        self.documents = arrived(documents, now)
+        self.documents = arrived([incoming(each, profile_of(each.stream), limits, now) for each in documents], now)
 
     def publish(
         self, transaction: Transaction, match: Matcher, references: References, recipients: Recipients
     ) -> Sequence[Published]:
         """Publish them, each after those that it refers to; the results are in the original order."""
-        if not isinstance(self.documents, DocumentColumns):
-            return self._publish_objects(self.documents, references.holders, transaction, match, references, recipients)
-        results: list[Sequence[Published]] = []
-        refused: dict[str, Document] = {}
-
-        def holders(stream: str | None, ids: Collection[str]) -> dict[str, Document]:
-            """Within a batch, a refused document holds its id too."""
-            return {name: refused[name] for name in ids if name in refused} | references.holders(stream, ids)
-
-        for part in undisputed_parts(self.documents, references):
-            if isinstance(part, DocumentColumns):  # their ids are distinct and final, and they refer to nothing
-                results.append(_with_undecided(transaction.publish(part, match), recipients))
-                recipients.forward()
-            else:
-                results.append(own := self._publish_objects(part, holders, transaction, match, references, recipients))
-                for document, each in zip(part, own, strict=True):
-                    if each.refused is not None:
-                        refused.setdefault(each.document_id, document)
-        return concatenated(results)
+        documents = list(self.documents)
+        return self._publish_objects(documents, references.holders, transaction, match, references, recipients)
 
     def _publish_objects(
         self, given: Sequence[Document], holders: Holders, transaction: Transaction, match: Matcher,
@@ -77,8 +59,6 @@ class Batch:
 
     def settle(self, published: Sequence[Published], lookup: Lookup, recipients: Recipients) -> None:
         """Just before the commit, consider what rivals have committed since `publish`. Raises `ConflictError`."""
-        if isinstance(self.documents, DocumentColumns):  # they have neither references nor repeat keys
-            return
         pairs = zip(self.documents, published, strict=True)
         new = {each.number: document for document, each in pairs if each.number and not each.is_duplicate}
         if keys := list(filter(None, map(_repeat_key, new.values()))):
@@ -112,7 +92,42 @@ class Batch:
         return results
 
 
-def independent_runs(documents: Sequence[Document], references: References) -> Iterator[Sequence[Document]]:
+class ColumnBatch(Batch):
+    """A bulk request `with_stated_ids`. Only the parts that need more of their profile leave Arrow."""
+
+    documents: DocumentColumns
+
+    def __init__(self, documents: DocumentColumns, profile_of: ProfileOf) -> None:
+        self._profile_of, self.documents = profile_of, documents.with_arrival(datetime.now(UTC))
+
+    def publish(
+        self, transaction: Transaction, match: Matcher, references: References, recipients: Recipients
+    ) -> Sequence[Published]:
+        """Publish the documents in their order."""
+        results: list[Sequence[Published]] = []
+        refused: dict[str, Document] = {}
+
+        def holders(stream: str | None, ids: Collection[str]) -> dict[str, Document]:
+            """Within a batch, a refused document holds its id too."""
+            return {name: refused[name] for name in ids if name in refused} | references.holders(stream, ids)
+
+        for part, is_undisputed in undisputed_parts(self.documents, references):
+            if is_undisputed:  # their ids are distinct and final, and they refer to nothing
+                results.append(_with_undecided(transaction.publish(part, match), recipients))
+                recipients.forward()
+            else:
+                objects = as_objects(part, references.streams.profile)
+                results.append(self._publish_objects(objects, holders, transaction, match, references, recipients))
+                for document, outcome in zip(objects, results[-1], strict=True):
+                    if outcome.refused is not None:
+                        refused.setdefault(outcome.document_id, document)
+        return concatenated(results)
+
+    def settle(self, published: Sequence[Published], lookup: Lookup, recipients: Recipients) -> None:
+        """Do nothing: columns have neither references nor repeat keys."""
+
+
+def independent_runs(documents: Sequence[Document], references: References) -> Iterator[DocumentBatch]:
     """As `runs`; no document refers to an earlier one of its run, whose alias would not be written yet."""
     start = 0
     stated: set[str | None] = set()

@@ -9,9 +9,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import replace
 
-import pyarrow as pa
-
-from sardonyx.inputs.columns import DocumentColumns
+from sardonyx.inputs.batch import as_batch
 from sardonyx.model import DeadLetter, Document
 from sardonyx.publishing.identity import Incoming, incoming
 from sardonyx.publishing.references import Streams
@@ -27,16 +25,8 @@ _LATENESS_ADVICE = ". If it repeats an earlier document"
 
 def apply_clocks(streams: Streams, documents: Sequence[Document]) -> Sequence[Document]:
     """The documents, without a timestamp where their stream's clock is arrival. Thread-safe; does not block."""
-    if not (by_arrival := streams.by_arrival):
-        return documents
-    if isinstance(documents, DocumentColumns):
-        if documents.stream not in by_arrival:
-            return documents
-        return replace(documents, times_us=pa.nulls(len(documents), pa.int64()))
-    return [
-        replace(document, timestamp=None) if document.timestamp and document.stream in by_arrival else document
-        for document in documents
-    ]
+    by_arrival = streams.by_arrival
+    return as_batch(documents).without_timestamps(by_arrival) if by_arrival else documents
 
 
 def arrival_setting(streams: Streams, stream: str) -> str:

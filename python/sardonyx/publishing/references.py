@@ -13,7 +13,7 @@ from itertools import count
 from typing import NamedTuple
 
 from sardonyx.errors import DocumentError
-from sardonyx.inputs.columns import among, ids_of, streams_of
+from sardonyx.inputs.batch import DocumentBatch, as_batch
 from sardonyx.inputs.parsed import PARSED, parsed
 from sardonyx.model import Document
 from sardonyx.profiles import Facts, Profile
@@ -141,14 +141,14 @@ class References:
         stored = {name: each.document for name, each in self.lookup.by_ids(stream, ids).items()}
         return {**stored, **self.outlines(stream, set(ids).difference(stored))}
 
-    def displaced(self, documents: Sequence[Document]) -> list[Document]:
+    def displaced(self, documents: DocumentBatch) -> list[Document]:
         """Those of some documents whose id an unwanted document with another content holds."""
         found = []
-        for stream in (streams := streams_of(documents)):
-            some = documents if len(streams) == 1 else [each for each in documents if each.stream == stream]
-            if not (outlines := self.outlines(stream, ids_of(some))):
+        for stream in (streams := documents.streams()):
+            some = documents if len(streams) == 1 else as_batch([each for each in documents if each.stream == stream])
+            if not (outlines := self.outlines(stream, some.document_ids())):
                 continue
-            own = {each.document_id: each for each in among(some, outlines)}
+            own = {each.document_id: each for each in some.among(outlines)}
             others = [name for name, each in outlines.items() if not has_content_of(each, own[name])]
             stored = self.lookup.by_ids(stream, others)
             found += [own[name] for name in others if name not in stored]

@@ -7,7 +7,7 @@ from typing import NamedTuple
 
 from sardonyx.model import Document
 from sardonyx.publishing.references import Streams
-from sardonyx.store.columns import objects_of
+from sardonyx.store.columns import by_form
 from sardonyx.store.records import Published
 
 __all__ = ["Remarks", "Unrecognised"]
@@ -30,7 +30,8 @@ class Remarks:
 
     def note(self, published: Sequence[Published]) -> None:
         """Count and log new unrecognised documents, and documents with undecided subscriptions."""
-        for each in objects_of(published):
+        objects, _ = by_form(published)
+        for each in objects:
             if each.undecided and (undecided := [letter for letter in each.undecided if letter.subscription_id]):
                 first = undecided[0]
                 remark = (

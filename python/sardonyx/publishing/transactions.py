@@ -14,11 +14,11 @@ from functools import partial
 
 import pyarrow as pa
 
-from sardonyx.inputs.columns import DocumentColumns, streams_of
-from sardonyx.inputs.parsed import parsed
+from sardonyx.inputs.batch import DocumentBatch, as_batch
+from sardonyx.inputs.columns import DocumentColumns
 from sardonyx.model import Document
 from sardonyx.publishing.areas.parts import PartSelector
-from sardonyx.publishing.batch import Batch
+from sardonyx.publishing.batch import Batch, ColumnBatch
 from sardonyx.publishing.clocks import with_clock_advice
 from sardonyx.publishing.conditions import without_bystanders
 from sardonyx.publishing.delayed import DelayedMatching
@@ -63,16 +63,19 @@ class Transactions:
         self._settle: list[Callable[[], None]] = []
         """The last steps of the open transaction, during which others wait."""
 
-    def prepare(self, documents: Sequence[Document]) -> Batch | Sequence[Document]:
+    def prepare(self, documents: Sequence[Document]) -> Batch | DocumentBatch:
         """Do what needs no lock: read documents with their profiles, and let those that wait for a delay go first."""
         population, version = self._population, self._population.index.version
         if version != self._caught_up and is_overtaken(population.store):
             self._delayed.catch_up()
         self._caught_up = version
-        for document in documents[:1] if isinstance(documents, DocumentColumns) else documents:
-            if isinstance(document, Incoming) or population.profile(document.stream) is not None:
-                return Batch(documents, population.profile, population.broker.settings.limits)
-        return arrived(self._with_trees(documents) if population.once.by_id else documents)
+        documents, limits = as_batch(documents), population.broker.settings.limits
+        if not (any(map(population.profile, documents.streams())) or documents.has_instance_of(Incoming)):
+            # With trees, one parse serves matching and `once_per`.
+            return arrived(documents.with_trees(limits) if population.once.by_id else documents)
+        if isinstance(documents, DocumentColumns) and documents.facts is not None:
+            return ColumnBatch(documents, population.profile)
+        return Batch(documents, population.profile, limits)
 
     @contextmanager
     def begin(self, *, answers_duplicates: bool = True) -> Iterator[Transaction]:
@@ -110,7 +113,7 @@ class Transactions:
             self._settle = []
 
     def publish(
-        self, transaction: Transaction, prepared: Batch | Sequence[Document], match: Matcher,
+        self, transaction: Transaction, prepared: Batch | DocumentBatch, match: Matcher,
         also: Mapping[str, Sequence[str]] | None = None,
     ) -> Sequence[Published]:  # fmt: skip
         """`also` names, by the id of a document, subscriptions that are notified whatever they ask for."""
@@ -173,11 +176,11 @@ class Transactions:
         return any(name in once_per or name in areas for name in names)
 
     def _for_notices(
-        self, policy: PublishPolicy, documents: Sequence[Document], also: Mapping[str, Sequence[str]] | None
+        self, policy: PublishPolicy, documents: DocumentBatch, also: Mapping[str, Sequence[str]] | None
     ) -> PublishPolicy:
         """A policy that also selects the recipients of notices, if there may be any among some documents."""
         select = policy.select
-        if self._tenants and any(map(tenant_of, streams_of(documents))):
+        if self._tenants and any(map(tenant_of, documents.streams())):
             select = self._tenants.confined(select or _select_all)
         if also:
             select = partial(self._select_for_notices, select or _select_all, also)
@@ -189,18 +192,6 @@ class Transactions:
         ids = select(document, without_bystanders(self._population.find, document, matched))
         extra = [name for name in also.get(document.document_id, ()) if name not in ids]
         return [*ids, *extra] if extra else ids
-
-    def _with_trees(self, documents: Sequence[Document]) -> Sequence[Document]:
-        """Documents whose one parse serves matching and `once_per`."""
-        limits = self._population.broker.settings.limits
-        if isinstance(documents, DocumentColumns):
-            return documents.with_trees(limits)
-        return [
-            Document(
-                it.document_id, it.payload and parsed(it.payload, limits), it.stream, it.timestamp, arrival=it.arrival
-            )
-            for it in documents
-        ]
 
     def _withhold(self, due: dict[str, str]) -> None:
         self.suspender.withhold(due)

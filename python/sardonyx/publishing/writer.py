@@ -12,6 +12,7 @@ from typing import NamedTuple
 
 import sqlalchemy as sa
 
+from sardonyx.inputs.batch import DocumentList
 from sardonyx.inputs.messages import Message
 from sardonyx.joins.extraction import stated_times
 from sardonyx.joins.undated import ArrivalClock, is_undated
@@ -201,7 +202,7 @@ class Writer:
         portion.unwanted = len(portion.brought) - sum(not isinstance(each.document, Outline) for each in kept)
         new, outlines = self.intake.new(kept, MESSAGES, by_content)
         must_write = outlines or self._tenants.strikes.has_unshared
-        for run in list(independent_runs(new, self.intake.references)) or ([[]] if must_write else []):
+        for run in list(independent_runs(new, self.intake.references)) or ([DocumentList()] if must_write else []):
             self._commit(call, portion, run, outlines)
             outlines = []
         if portion.faulty:

@@ -31,7 +31,7 @@ from sardonyx.model import DeadLetter
 from sardonyx.service.delivery.attempts import Attempt
 from sardonyx.service.delivery.stalls import Stalls
 from sardonyx.service.sources.runner import Runner
-from sardonyx.store.columns import PublishedColumns, parts_of
+from sardonyx.store.columns import by_form
 from sardonyx.store.db.failures import DATABASE_ERRORS
 from sardonyx.store.reading.queries import MANY, Queries
 from sardonyx.store.records import Published
@@ -114,12 +114,11 @@ class Metrics(Collector):
 
     def published(self, published: Sequence[Published], seconds: float) -> None:
         """Count the documents of one transaction."""
-        rows: list[_Outcome] = []
-        for part in parts_of(published):
-            if isinstance(part, PublishedColumns):
-                rows.append((part.stream, False, None, part.fan_outs.notifications, None, len(part)))
-            else:
-                rows += [(it.stream, it.is_duplicate, it.refused, len(it.subscriptions), it.warning, 1) for it in part]
+        objects, columns = by_form(published)
+        rows: list[_Outcome] = [
+            (part.stream, False, None, part.fan_outs.notifications, None, len(part)) for part in columns
+        ]
+        rows += [(it.stream, it.is_duplicate, it.refused, len(it.subscriptions), it.warning, 1) for it in objects]
         self._uncounted.append((rows, seconds))
         if len(self._uncounted) >= _UNCOUNTED or len(rows) >= _UNCOUNTED:
             self._count()

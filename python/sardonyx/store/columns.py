@@ -12,7 +12,7 @@ import pyarrow.compute as pc
 from sardonyx.store.fan_outs import FanOutColumns
 from sardonyx.store.records import Published
 
-__all__ = ["PublishedColumns", "concatenated", "has_notified", "last_number", "objects_of", "parts_of"]
+__all__ = ["PublishedColumns", "by_form", "concatenated", "has_notified", "last_number", "parts_of"]
 
 
 @dataclass(frozen=True, slots=True, eq=False)
@@ -78,9 +78,8 @@ def concatenated(sequences: Iterable[Sequence[Published]]) -> Sequence[Published
     parts = [part for each in sequences for part in parts_of(each) if part]
     if len(parts) == 1:
         return parts[0]
-    if any(isinstance(each, PublishedColumns) for each in parts):
-        return _Parts(parts)
-    return [each for part in parts for each in part]
+    objects, columns = by_form(whole := _Parts(parts))
+    return whole if columns else objects
 
 
 def parts_of(published: Sequence[Published]) -> Sequence[Sequence[Published]]:
@@ -88,23 +87,29 @@ def parts_of(published: Sequence[Published]) -> Sequence[Sequence[Published]]:
     return published.parts if isinstance(published, _Parts) else (published,)
 
 
-def objects_of(published: Sequence[Published]) -> Iterator[Published]:
-    """The outcomes that are not in Arrow. They include all with a dead letter or a warning, and all duplicates."""
-    return (each for part in parts_of(published) if not isinstance(part, PublishedColumns) for each in part)
+def by_form(published: Sequence[Published]) -> tuple[list[Published], list[PublishedColumns]]:
+    """Separate the outcomes that are objects from those in Arrow.
 
-
-def _fan_outs(published: Sequence[Published]) -> list[FanOutColumns]:
-    return [each.fan_outs for each in parts_of(published) if isinstance(each, PublishedColumns)]
+    The objects include all duplicates, and all outcomes with a dead letter or a warning.
+    """
+    objects: list[Published] = []
+    columns: list[PublishedColumns] = []
+    for part in parts_of(published):
+        if isinstance(part, PublishedColumns):
+            columns.append(part)
+        else:
+            objects += part
+    return objects, columns
 
 
 def has_notified(published: Sequence[Published]) -> bool:
     """Whether any of some documents has a recipient."""
-    if any(each.subscriptions for each in objects_of(published)):
-        return True
-    return any(each.notifications for each in _fan_outs(published))
+    objects, columns = by_form(published)
+    return any(outcome.subscriptions for outcome in objects) or any(part.fan_outs.notifications for part in columns)
 
 
 def last_number(published: Sequence[Published]) -> int:
     """The highest number among some documents; 0 without any."""
-    in_arrow = (pc.max(each.documents).as_py() for each in _fan_outs(published))
-    return max(filter(None, chain(in_arrow, (each.number for each in objects_of(published)))), default=0)
+    objects, columns = by_form(published)
+    numbers = [outcome.number for outcome in objects] + [pc.max(part.fan_outs.documents).as_py() for part in columns]
+    return max(filter(None, numbers), default=0)

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import json
 from collections.abc import Iterator, Sequence
-from dataclasses import replace
 from datetime import UTC, datetime
 from functools import lru_cache
 from itertools import pairwise
@@ -15,7 +14,8 @@ import pyarrow.compute as pc
 import sqlalchemy as sa
 
 from sardonyx._core import concatenated, json_texts
-from sardonyx.inputs.columns import FEW_DOCUMENTS, DocumentColumns, ids_of, without
+from sardonyx.inputs.batch import DocumentBatch, DocumentList, as_batch
+from sardonyx.inputs.columns import FEW_DOCUMENTS, DocumentColumns
 from sardonyx.inputs.encoding import as_bytes as as_bytes
 from sardonyx.inputs.items import joined_bytes, json_array
 from sardonyx.inputs.messages import LONGEST_NAME as LONGEST_NAME
@@ -107,44 +107,33 @@ def refusal(document: Document, charset: Charset | None = None) -> DeadLetter | 
     return None
 
 
-def maybe_refused(documents: Sequence[Document], document_bytes: int | None) -> Sequence[Document]:
+def maybe_refused(documents: DocumentBatch, document_bytes: int | None) -> Sequence[Document]:
     """Some documents, or at least those among them that have a `refusal` or more than so many bytes."""
-    if not isinstance(documents, DocumentColumns) or not is_storable(documents.stream or ""):
+    suspects = documents.maybe_invalid(LONGEST_NAME, document_bytes)
+    if len(suspects) < len(documents) and not all(is_storable(stream or "") for stream in documents.streams()):
         return documents
-    ids = documents.ids
-    is_refused = pc.or_(pc.greater(pc.binary_length(ids), LONGEST_NAME), pc.match_substring(ids, "\0"))
-    if document_bytes is not None:
-        is_refused = pc.or_(is_refused, pc.greater(documents.sizes(), document_bytes))
-    return documents.filter(is_refused) if is_refused.true_count else ()
+    return suspects
 
 
-def arrived(documents: Sequence[Document], now: datetime | None = None) -> Sequence[Document]:
+def arrived(documents: Sequence[Document], now: datetime | None = None) -> DocumentBatch:
     """The documents, each with the arrival that it is matched and stored with: its own, or else now."""
-    now = now or datetime.now(UTC)
-    if isinstance(documents, DocumentColumns):
-        return replace(documents, arrival=documents.arrival or now)
-    return [each if each.arrival is not None else _with_arrival(each, now) for each in documents]
+    return as_batch(documents).with_arrival(now or datetime.now(UTC))
 
 
-def _with_arrival(document: Document, arrival: datetime) -> Document:
-    if type(document) is Document:  # `replace` takes three times as long
-        return Document(document.document_id, document.payload, document.stream, document.timestamp, arrival=arrival)
-    return replace(document, arrival=arrival)
-
-
-def runs(documents: Sequence[Document]) -> Iterator[Sequence[Document]]:
+def runs(documents: Sequence[Document]) -> Iterator[DocumentBatch]:
     """The documents in parts, in none of which an id comes twice: notifications name their document by its id."""
-    if isinstance(documents, DocumentColumns) and 0 < len(documents) == len(documents.ids.unique()):
+    documents = as_batch(documents)
+    if documents and documents.has_distinct_ids():
         yield documents
         return
     starts, seen = [0], set[str]()
-    for position, name in enumerate(ids_of(documents)):
+    for position, name in enumerate(documents.document_ids()):
         if name in seen:
             starts.append(position)
             seen.clear()
         seen.add(name)
     for start, end in pairwise([*starts, len(documents)] if documents else ()):
-        yield documents[start:end] if end - start >= FEW_DOCUMENTS else list(documents[start:end])
+        yield documents[start:end] if end - start >= FEW_DOCUMENTS else DocumentList(documents[start:end])
 
 
 def key(document: Document) -> tuple[str, str]:
@@ -166,7 +155,7 @@ def stored(connection: sa.Connection, documents: Sequence[Document]) -> set[tupl
 
 
 def write_documents(
-    connection: sa.Connection, documents: Sequence[Document]
+    connection: sa.Connection, documents: DocumentBatch
 ) -> tuple[dict[str, int], dict[str, int], list[DeadLetter]]:
     """Write `arrived` documents; returns by id the numbers of new ones and duplicates, and letters for conflicts."""
     if not documents:
@@ -175,9 +164,11 @@ def write_documents(
         numbers = _write_columns(connection, documents)
     else:
         numbers = _write_objects(connection, documents)
-    taken = list(without(documents, numbers)) if len(numbers) < len(documents) else []
+    if len(numbers) == len(documents):
+        return numbers, {}, []
+    taken = DocumentList(documents.without(numbers))
     repeated, differing = _stored_alike(connection, taken) if len(taken) > _ARRAYS_FROM else {}, []
-    for document in without(taken, repeated):
+    for document in taken.without(repeated):
         known = {"stream": document.stream or "", "id": (name := document.document_id)}
         same = (connection.scalar(_SAME, {**known, "payload": each}) for each in forms(as_bytes(document.payload)))
         if number := next(filter(None, same), None):

@@ -12,7 +12,8 @@ import pyarrow.compute as pc
 from sardonyx.broker import Broker
 from sardonyx.document_batches import documents_at_once
 from sardonyx.errors import LimitError, SardonyxError
-from sardonyx.inputs.columns import DocumentColumns, ids_of
+from sardonyx.inputs.batch import as_batch
+from sardonyx.inputs.columns import DocumentColumns
 from sardonyx.inputs.payloads import sorted_matches
 from sardonyx.model import DeadLetter, Document, Notification
 from sardonyx.reports import MatchReport, PublishReport
@@ -90,9 +91,9 @@ class Matches:
         count = report.documents
         if isinstance(documents, DocumentColumns) and _suits_columns(report):
             columns = FanOutColumns.of(documents.ids[:count], sorted_matches(report.matches))
-            letters = report.dead_letters(ids_of(documents[:count])) if report.errors.num_rows else ()
+            letters = report.dead_letters(documents[:count].document_ids()) if report.errors.num_rows else ()
             return cls(letters=letters, postponed=len(documents) - count, columns=columns)
-        names = ids_of(documents[:count])
+        names = as_batch(documents[:count]).document_ids()
         ids: dict[str, Sequence[str]] = dict(zip(names, report.ids(), strict=True))
         results = dict(zip(names, report.results(), strict=True))
         return cls(ids, results, letters=report.dead_letters(names), postponed=len(documents) - len(names))

@@ -12,7 +12,8 @@ import pyarrow.compute as pc
 import sqlalchemy as sa
 
 from sardonyx import errors
-from sardonyx.inputs.columns import DocumentColumns, among, ids_of, stretches, without
+from sardonyx.inputs.batch import DocumentBatch, DocumentList, as_batch
+from sardonyx.inputs.columns import DocumentColumns, stretches
 from sardonyx.model import DeadLetter, Document, Notification
 from sardonyx.store import join_advances, notifications, tables, withholding
 from sardonyx.store.charsets import Charset, charset_of
@@ -76,7 +77,7 @@ class PublishPolicy(NamedTuple):
     """False if neither `select` nor `keys_of` changes anything for `DocumentColumns` with these recipients."""
     backlog_of: Callable[[Document], withholding.SourceKey | None] | None = None
     """The source of a document that is stored without notifying. Joins get such a document all the same."""
-    displaced: Callable[[Sequence[Document]], Iterable[Document]] | None = None
+    displaced: Callable[[DocumentBatch], Iterable[Document]] | None = None
     """Finds the documents whose id belongs to another that is not stored. They are refused as if it were."""
 
 
@@ -91,7 +92,7 @@ class Transaction(NamedTuple):
     version: int
     generation: int = 0
 
-    def publish(self, run: Sequence[Document], match: Matcher) -> Sequence[Published]:
+    def publish(self, run: DocumentBatch, match: Matcher) -> Sequence[Published]:
         """Publish documents that have `arrived` and have distinct ids (see `documents.runs`).
 
         `match` gets those that are new. It is called again for any that it has `postponed`.
@@ -101,7 +102,7 @@ class Transaction(NamedTuple):
         numbers, duplicates, conflicts = write_documents(self.connection, storable)
         for letter in conflicts:
             refused[str(letter.document_id)] = letter
-        new = storable if len(numbers) == len(storable) else among(storable, numbers)
+        new = storable if len(numbers) == len(storable) else storable.among(numbers)
         published: dict[str, Published] = {}
         columns: list[FanOutColumns] = []
         while True:
@@ -109,11 +110,13 @@ class Transaction(NamedTuple):
             count = len(new) - matches.postponed
             if matches.advances:
                 join_advances.write(self.connection, matches.advances, numbers[new[0].document_id])
-            own = numbers if count == len(numbers) else {name: numbers[name] for name in ids_of(new[:count])}
-            if fan_outs := self._record(new[:count], own, matches, published, refused):
+            matched = new[:count] if matches.postponed else new
+            own = numbers if count == len(numbers) else {name: numbers[name] for name in matched.document_ids()}
+            if fan_outs := self._record(matched, own, matches, published, refused):
                 columns.append(fan_outs)
-            if not (new := new[count:]):
+            if not matches.postponed:
                 break
+            new = new[count:]
             del matches  # before the next ones are made
         if len(published) == len(run):
             return list(published.values())
@@ -125,12 +128,13 @@ class Transaction(NamedTuple):
                 published.get(it.document_id) or self._not_new(it, refused, duplicates, recipients) for it in documents
             ]
 
-        if not (columns and isinstance(run, DocumentColumns)):
+        if not columns:
             return answers(run)
-        in_arrow = PublishedColumns(FanOutColumns.concatenated(columns), run.stream, self.generation)
+        (stream,) = run.streams()
+        in_arrow = PublishedColumns(FanOutColumns.concatenated(columns), stream, self.generation)
         if len(in_arrow) == len(run):
             return in_arrow
-        others = pc.indices_nonzero(run.have_ids([*published, *refused, *duplicates])).to_pylist()
+        others = run.positions_of({*published, *refused, *duplicates})
         parts: list[Sequence[Published]] = []
         for rows, is_long in stretches(len(run), others):
             part = in_arrow[rows.start - bisect_left(others, rows.start) : rows.stop - bisect_left(others, rows.stop)]
@@ -142,29 +146,29 @@ class Transaction(NamedTuple):
         """Write what deadlines have fired without a document, and log the advances."""
         if matches.advances:
             join_advances.write(self.connection, matches.advances, None)
-        self._record([], {}, matches, {}, {})
+        self._record(DocumentList(), {}, matches, {}, {})
 
     def joined(self, documents: Sequence[Document], numbers: dict[str, int], matches: Matches) -> int:
         """As `advance`, for what joins have made of stored documents; returns how many notifications these caused."""
         if matches.advances:
             join_advances.write(self.connection, matches.advances, None)
         published: dict[str, Published] = {}
-        self._record(documents, numbers, matches, published, {}, is_new=False)
+        self._record(as_batch(documents), numbers, matches, published, {}, is_new=False)
         return sum(len(each.subscriptions) for each in published.values())
 
-    def _storable(self, run: Sequence[Document]) -> tuple[Sequence[Document], dict[str, DeadLetter]]:
+    def _storable(self, run: DocumentBatch) -> tuple[DocumentBatch, dict[str, DeadLetter]]:
         """The documents that the store can hold, and by id the dead letters of the others."""
         charset = charset_of(self.connection.dialect)
         doubtful = run if charset.is_limited else maybe_refused(run, self.policy.document_bytes)
         refused = {each.document_id: letter for each in doubtful if (letter := self._refusal(each, charset))}
-        storable = without(run, refused) if refused else run
+        storable = run.without(refused) if refused else run
         if self.policy.displaced is not None and (displaced := list(self.policy.displaced(storable))):
             refused |= {each.document_id: id_conflict(each.document_id) for each in displaced}
-            storable = without(run, refused)
+            storable = run.without(refused)
         return storable, refused
 
     def _record(
-        self, new: Sequence[Document], numbers: dict[str, int], matches: Matches, published: dict[str, Published],
+        self, new: DocumentBatch, numbers: dict[str, int], matches: Matches, published: dict[str, Published],
         refused: dict[str, DeadLetter], *, is_new: bool = True,
     ) -> FanOutColumns | None:  # fmt: skip
         """Write what some documents have caused. Each is added to `published` or `refused`, or is in the result."""
@@ -173,13 +177,14 @@ class Transaction(NamedTuple):
         if matches.letters:
             if self.policy.quarantines and is_new:
                 refused.update(self._withdraw_unreadable(numbers, matches))
-                new = among(new, numbers)
+                new = new.among(numbers)
             letters = [each for each in matches.letters if each.document_id not in refused]
             letters = letters if allowance is None else allowance.admit_letters(connection, letters)
         backlog = Backlog.read(connection)
         waiting: Collection[int] = numbers.values() if is_new else ()
         if (fan_outs := self._notify_columns(new, numbers, matches, backlog)) is None:
-            notifying = new = list(new)
+            new = DocumentList(new)
+            notifying: Sequence[Document] = new
             if self.policy.backlog_of is not None and any(map(self.policy.backlog_of, new)):
                 notifying = self._withhold(new, numbers, matches, self.policy.backlog_of)
                 waiting = [numbers[each.document_id] for each in notifying]
@@ -196,7 +201,7 @@ class Transaction(NamedTuple):
                 return fan_outs
             has_letters = pc.is_in(fan_outs.document_ids, pa.array(list(undecided), pa.large_string()))
             notified = {name: tuple(ids) for _, name, ids in fan_outs.filter(has_letters)}
-            new, fan_outs = among(new, notified), fan_outs.filter(pc.invert(has_letters))
+            new, fan_outs = new.among(notified), fan_outs.filter(pc.invert(has_letters))
         for document in new:
             name = document.document_id
             about = (name, document.stream, self.generation, numbers[name], notified.get(name, ()))

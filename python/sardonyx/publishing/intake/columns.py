@@ -57,8 +57,8 @@ def with_stated_ids(
     return replace(documents, ids=ids, facts=pa.record_batch(facts))
 
 
-def undisputed_parts(documents: DocumentColumns, references: References) -> Iterator[Sequence[Document]]:
-    """Documents `with_stated_ids` in parts. Those that `disambiguate` may rename or that get warnings are objects."""
+def undisputed_parts(documents: DocumentColumns, references: References) -> Iterator[tuple[DocumentColumns, bool]]:
+    """Documents `with_stated_ids` in parts. True marks a part in which no document can be renamed or get a warning."""
     assert documents.facts is not None
     facts, stream = documents.facts, documents.stream
     has_stated_id = facts["former_id"].is_valid()
@@ -72,7 +72,7 @@ def undisputed_parts(documents: DocumentColumns, references: References) -> Iter
     for each in (documents.ids, *names[1:]):
         is_disputed = pc.or_(is_disputed, pc.is_in(each, taken))
     for rows, is_long in stretches(len(documents), pc.indices_nonzero(is_disputed).to_pylist()):
-        yield documents[rows] if is_long else as_objects(documents[rows], references.streams.profile)
+        yield documents[rows], is_long
 
 
 def as_objects(documents: Sequence[Document], profile_of: ProfileOf) -> list[Document]:

@@ -38,7 +38,7 @@ from sardonyx.publishing.references import References
 from sardonyx.publishing.subscriptions import LiveSubscriptions
 from sardonyx.publishing.tenants.owners import Owner, Owners
 from sardonyx.settings import Limits
-from sardonyx.store.columns import PublishedColumns, objects_of, parts_of
+from sardonyx.store.columns import by_form, parts_of
 from sardonyx.store.documents import LONGEST_NAME, Origin, is_storable, quarantine, refusal, storable_time
 from sardonyx.store.lookup import Lookup
 from sardonyx.store.records import Published
@@ -289,12 +289,11 @@ class Reader:
 
 def letter_times(documents: Sequence[Document], published: Sequence[Published]) -> dict[int, datetime]:
     """By the number of its dead letter, the event time of each refused document that has one."""
-    if all(each.dead_letter is None for each in objects_of(published)):
-        return {}
     times, end = {}, 0
     for part in parts_of(published):
         start, end = end, end + len(part)
-        if isinstance(part, PublishedColumns):
+        objects, _ = by_form(part)
+        if all(outcome.dead_letter is None for outcome in objects):
             continue
         for document, each in zip(documents[start:end], part, strict=True):
             if each.dead_letter is not None and (moment := storable_time(document.timestamp)):

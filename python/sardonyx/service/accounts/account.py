@@ -24,7 +24,7 @@ from sardonyx.errors import (
     from_core,
 )
 from sardonyx.explanation import Explanation, Part
-from sardonyx.inputs.columns import streams_of
+from sardonyx.inputs.batch import as_batch
 from sardonyx.joins.extraction import stated_times
 from sardonyx.model import DeadLetter, Document, Subscription, from_microseconds
 from sardonyx.profiles import Profile
@@ -161,7 +161,8 @@ class Account(Queries):
 
     async def publish_many(self, documents: Sequence[Document]) -> Sequence[Published]:
         """As `publish`, for several documents in one transaction."""
-        for stream in streams_of(documents):
+        documents = as_batch(documents)
+        for stream in documents.streams():
             self.require_publishing(stream)
         published = await self.stages.intake.accept(documents)
         return published if self.scope.tenant is None else concatenated(map(self._own_part, parts_of(published)))

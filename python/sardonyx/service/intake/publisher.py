@@ -16,7 +16,7 @@ from operator import attrgetter
 from typing import Any
 
 from sardonyx.document_batches import documents_at_once
-from sardonyx.inputs.columns import in_parts, payload_bytes, streams_of
+from sardonyx.inputs.batch import DocumentList, as_batch, in_parts
 from sardonyx.joins.extraction import with_tree_for_time
 from sardonyx.joins.output import Joined
 from sardonyx.model import Document, Notification
@@ -121,7 +121,8 @@ class Publisher:
         """
         if (waiting := self._groups.waiting_bytes) > _WAITING_BYTES:
             raise BusyError(f"documents of {waiting:,} bytes wait to be written")
-        return self._groups.submit((documents, also, is_dated, read), len(documents), payload_bytes(documents))
+        documents = as_batch(documents)
+        return self._groups.submit((documents, also, is_dated, read), len(documents), documents.payload_bytes())
 
     def run_exclusively(self, work: Callable[[], object]) -> None:
         """Run `work` on the publishing thread, between transactions, and wait for it."""
@@ -352,9 +353,8 @@ class Publisher:
             is_dated |= {name: dated and is_dated.get(name, True) for name, dated in dating.items()}
         if self.deadlines.is_crowded:
             settings, profile_of = self._population.broker.settings, self._population.profile
-            parts = [
-                [with_tree_for_time(settings, document) for part in parts for document in as_objects(part, profile_of)]
-            ]
+            objects = (document for part in parts for document in as_objects(part, profile_of))
+            parts = [DocumentList(with_tree_for_time(settings, document) for document in objects)]
         prepared = list(map(self._transactions.prepare, parts))
         self.repair()
         self.timekeeper.pauses.note_documents(is_dated)
@@ -477,7 +477,7 @@ class Publisher:
             sizes = list(accumulate(len(document.payload or b"") for document in documents))
             documents = documents[: bisect_left(sizes, _JOINED_BYTES) + 1]
             join = self._tenant_joins.joiner(documents, self._suspender.withhold, joining.admit)
-        private = {stream for stream in streams_of(documents) if self._tenants.owner_of(stream).tenant_id}
+        private = {stream for stream in as_batch(documents).streams() if self._tenants.owner_of(stream).tenant_id}
         count = matched = size = 0  # `matched` documents have passed the shared index, and `count` the joins too
         if self._matched_ahead is not None:
             (matched, shared), self._matched_ahead = self._matched_ahead, None

@@ -8,7 +8,7 @@ from collections.abc import Sequence
 from sardonyx.model import Document
 from sardonyx.publishing.subscriptions import LiveSubscriptions
 from sardonyx.store import Store
-from sardonyx.store.columns import PublishedColumns, last_number, parts_of
+from sardonyx.store.columns import by_form, last_number
 from sardonyx.store.publishing import Transaction
 from sardonyx.store.reading import history
 from sardonyx.store.records import Published
@@ -37,13 +37,13 @@ class BypassDetector:
 
     def note(self, published: Sequence[Published]) -> None:
         """Count documents that the service has committed."""
-        for part in () if self._last_checked is None else parts_of(published):
-            if isinstance(part, PublishedColumns):
+        if self._last_checked is not None:
+            objects, columns = by_form(published)
+            self._published_counts.update(
+                outcome.stream or "" for outcome in objects if outcome.number and not outcome.is_duplicate
+            )
+            for part in columns:
                 self._published_counts[part.stream or ""] += len(part)
-            else:
-                self._published_counts.update(
-                    result.stream or "" for result in part if result.number and not result.is_duplicate
-                )
 
     def rest(self) -> None:
         """Ignore all documents until the next check. Any thread may call this, but not during a check."""

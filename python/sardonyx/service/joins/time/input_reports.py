@@ -13,10 +13,10 @@ from itertools import accumulate, chain, islice
 from types import MappingProxyType
 from typing import NamedTuple
 
-from sardonyx.inputs.columns import DocumentColumns, streams_of
+from sardonyx.inputs.batch import as_batch
 from sardonyx.joins.engine import JoinEngine, StreamSet
 from sardonyx.joins.progress import Backlog, Holds, InputProgress
-from sardonyx.model import Document, to_microseconds
+from sardonyx.model import Document
 from sardonyx.service.joins.time.outages import Input, SourceProgress
 from sardonyx.settings import JoinSettings, microseconds
 
@@ -58,13 +58,9 @@ class Arrivals(NamedTuple):
         """Summarise requests that are joined in the given order, without parsing any document."""
         streams, times, largest_us = set[str | None](), list[int](), dict[Input, int]()
         for documents, read in requests:
-            streams |= streams_of(documents)
-            if isinstance(documents, DocumentColumns):
-                stated_us = documents.times_us.drop_null().to_pylist()
-            else:
-                stated_us = [
-                    to_microseconds(document.timestamp) for document in documents if document.timestamp is not None
-                ]
+            batch = as_batch(documents)
+            streams |= batch.streams()
+            stated_us = batch.known_times_us()
             if read is not None:
                 times += read.declared_us
                 largest_us.update(read.largest_us)
