@@ -291,8 +291,8 @@ impl Attempt<'_> {
             doubts,
         };
         if let Some(watermark) = arrived.lateness.as_ref().map(|late| late.watermark)
-            && self.engine.absences.frontiers.is_used
-            && !self.engine.absences.pauses.is_dated(&derived.stream)
+            && self.engine.absences.waiting.frontiers.is_used
+            && !self.engine.absences.waiting.pauses.is_dated(&derived.stream)
         {
             // The watermark has moved on while the publishing deadline was held. Like an undated document, the result
             // takes the current time.

@@ -77,10 +77,10 @@ impl Engine {
     fn decided_until(&self, set: Option<StreamSetId>, watermark: i64) -> i64 {
         let State { timers, watermarks, .. } = &self.state;
         let fired_until = match set.and_then(|id| watermarks.set(id)) {
-            Some(set) => self.absences.fired_until_of(timers, watermarks, set, watermark),
-            None => self.absences.fired_until(timers, watermark),
+            Some(set) => self.absences.waiting.fired_until_of(timers, watermarks, set, watermark),
+            None => self.absences.waiting.fired_until(timers, watermark),
         };
-        fired_until.saturating_sub(self.absences.pauses.longest_delay(watermark))
+        fired_until.saturating_sub(self.absences.waiting.pauses.longest_delay(watermark))
     }
 
     /// Drops the replies that are kept only to mark absences as ties, before they can cause a document to be refused.

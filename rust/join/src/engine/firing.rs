@@ -251,9 +251,11 @@ impl Engine {
     /// Starts and ends pauses, and moves frontiers. Returns whether an answer may depend on the change.
     pub(super) fn apply_outages(&mut self, population: &Population, outages: &Outages) -> bool {
         self.sync_with(population);
-        let fired_until =
-            self.state.watermarks.lowest().map(|lowest| self.absences.fired_until(&self.state.timers, lowest));
-        self.absence_operator().apply_outages(population, outages, fired_until)
+        let flows = self.state.flows(population);
+        let (watermarks, timers) = (&self.state.watermarks, &mut self.state.timers);
+        let effect = self.absences.waiting.apply_report(population, &flows, watermarks, timers, outages);
+        self.absence_operator().update_kept_replies(population, effect);
+        effect.is_changed
     }
 
     /// Returns the number of a subscription's open deadlines, and the earliest `limit` of them.

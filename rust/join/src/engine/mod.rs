@@ -65,7 +65,10 @@ impl Engine {
     }
 
     fn operator_bytes(&self) -> usize {
-        self.absences.watches.memory_bytes() + self.totals.memory_bytes() + self.quiet.memory_bytes()
+        self.absences.watches.memory_bytes()
+            + self.absences.waiting.held_timers.memory_bytes()
+            + self.totals.memory_bytes()
+            + self.quiet.memory_bytes()
     }
 
     /// The size that counts towards `state_bytes`. The decision cache has a separate limit.

@@ -81,7 +81,7 @@ pub(crate) fn publish(
             outcome.add(move_time(population, engine, moved, (i64::MIN, number, now), output));
         }
         // With frontiers, a late reply still ends its absence.
-        if !engine.absences.frontiers.is_used && engine.state.watermarks.has_ended_hold() {
+        if !engine.absences.waiting.frontiers.is_used && engine.state.watermarks.has_ended_hold() {
             engine.state.record_ended_hold(population, clock);
         }
         let lateness = engine.state.lateness(population, slot, time, sources_of(population, &document.witnesses));

@@ -152,7 +152,7 @@ impl Statistics {
             ("join_expired_units", counters.expired),
             ("join_pairs", counters.pairs),
             ("join_proofs", counters.proofs),
-            ("join_deadlines", (engine.state.timers.count() + engine.absences.watches.held_timers.count()) as u64),
+            ("join_deadlines", (engine.state.timers.count() + engine.absences.waiting.held_timers.count()) as u64),
             ("join_state_documents", documents.count() as u64),
             ("join_state_units", tuples as u64),
             ("join_state_values", values.count() as u64),
@@ -169,7 +169,7 @@ impl Statistics {
         ];
         counts.extend(engine.totals.counts());
         let (watermark, clock) = (engine.state.watermarks.highest(), engine.state.watermarks.clock());
-        Statistics { watermark, clock, next_deadline: engine.absences.first_due(&engine.state.timers), counts }
+        Statistics { watermark, clock, next_deadline: engine.absences.waiting.first_due(&engine.state.timers), counts }
     }
 }
 
@@ -347,7 +347,7 @@ impl Session {
             streams: watermarks.origin_streams(set).map(|stream| stream.map(str::to_owned)).collect(),
             clock: set.clock(),
             watermark: Some(watermarks.watermark(set.id)).filter(|watermark| *watermark > i64::MIN),
-            next_deadline: engine.absences.first_due_of(&engine.state.timers, set.id),
+            next_deadline: engine.absences.waiting.first_due_of(&engine.state.timers, set.id),
             has_absences: population.stream_sets().has_absences(set.id),
         });
         all.collect()
@@ -377,7 +377,7 @@ impl Session {
     }
 
     pub fn with_pauses<T>(&self, read: impl FnOnce(&Pauses) -> T) -> T {
-        read(&self.lock().absences.pauses)
+        read(&self.lock().absences.waiting.pauses)
     }
 
     /// Returns the earliest due time, after postponing absences by the pauses so far.

@@ -15,7 +15,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 /// For 15 minutes after downtime, publishers are expected to repeat what they could not send.
-pub(crate) const RETRY_PERIOD_US: i64 = 900_000_000;
+pub(super) const RETRY_PERIOD_US: i64 = 900_000_000;
 
 /// How far the inputs of one stream have been read.
 #[derive(Debug)]
@@ -36,12 +36,12 @@ impl Frontier {
 }
 
 /// The frontiers of the streams that absences read, and the replies that are kept for requests which are still unread.
-/// `operators/absences/slow_inputs.rs` updates both from the runner's reports.
+/// `reports.rs` moves the frontiers, and `operators/absences/kept_replies.rs` pins and unpins the replies.
 #[derive(Debug, Default)]
 pub(crate) struct Frontiers {
     /// Whether there are absences, and the runner reports on its inputs.
     pub(crate) is_used: bool,
-    pub(crate) per_stream: Vec<Frontier>,
+    pub(super) per_stream: Vec<Frontier>,
     /// The pinned replies of each source, each with the timestamp from which requests no longer need it.
     pub(crate) replies: BTreeMap<SourceId, BTreeSet<(i64, TupleId)>>,
     /// The same replies, by value and timestamp.
@@ -52,9 +52,9 @@ pub(crate) struct Frontiers {
     /// All replies with a later timestamp are kept. `None` while no late request is expected.
     pub(crate) kept_since: Option<i64>,
     /// A later start than `kept_since` for the requests of single streams.
-    pub(crate) kept_since_by_stream: BTreeMap<StreamSelector, i64>,
+    pub(super) kept_since_by_stream: BTreeMap<StreamSelector, i64>,
     /// After downtime: until when publishers may repeat documents.
-    pub(crate) retried_until: Option<i64>,
+    pub(super) retried_until: Option<i64>,
 }
 
 impl Frontiers {

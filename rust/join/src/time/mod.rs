@@ -9,6 +9,8 @@
 //!   (`frontiers.rs`), even after a hold has ended.
 //! - A *pause* is an outage that does not count towards the window of an absence (`pauses.rs`).
 //!
+//! `reports.rs` updates frontiers and pauses from each report, and `waiting.rs` applies them to timers and gaps.
+//!
 //! # Why time works as it does
 //!
 //! - An advance counts from the largest timestamp. If it went to the wall-clock time, a replay of old documents or an
@@ -51,8 +53,10 @@ pub(crate) mod frontiers;
 pub mod holds;
 pub mod pauses;
 mod queues;
+pub(crate) mod reports;
 pub(crate) mod timers;
 pub(crate) mod timestamps;
+pub(crate) mod waiting;
 pub mod watermarks;
 
 pub(crate) use queues::StreamSetQueues;

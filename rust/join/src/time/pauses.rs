@@ -7,7 +7,7 @@
 use super::watermarks::Watermarks;
 use crate::plan::parts::{SourceId, SourceKind};
 use crate::plan::population::Population;
-use crate::plan::streams::flows::StreamSelector;
+use crate::plan::streams::flows::{StreamFlows, StreamSelector};
 use crate::plan::streams::stream_sets::StreamSetId;
 use sardonyx_index::bytes::{self, Reader, Writer};
 use std::collections::{BTreeMap, BTreeSet};
@@ -18,7 +18,7 @@ const LASTING: i64 = i64::MAX;
 /// Beyond this number of pauses for a stream, the oldest count as ordinary time.
 const MAX_SPANS: usize = 1_000;
 /// A pause is kept for one day after its last window, so that the runner can still list it in notifications.
-pub(crate) const PAUSE_RETENTION_US: i64 = 86_400_000_000;
+pub(super) const PAUSE_RETENTION_US: i64 = 86_400_000_000;
 
 /// The runner's report on everything that keeps documents from arriving. Times are microseconds.
 #[derive(Clone, Debug, Default)]
@@ -48,7 +48,7 @@ impl TimeSpans {
     }
 
     /// Adds a span, and merges it with those that it touches. Returns whether anything has changed.
-    pub(crate) fn add(&mut self, from: i64, to: i64) -> bool {
+    fn add(&mut self, from: i64, to: i64) -> bool {
         let (first, end) = (self.0.partition_point(|span| span.1 < from), self.0.partition_point(|span| span.0 <= to));
         if from >= to || self.0.get(first).is_some_and(|span| span.0 <= from && to <= span.1) {
             return false;
@@ -63,7 +63,7 @@ impl TimeSpans {
 
     /// Starts a lasting span at `since` or, without `since`, ends the lasting span at `now`. Returns whether anything
     /// has changed.
-    pub(crate) fn set_lasting(&mut self, since: Option<i64>, now: i64) -> bool {
+    fn set_lasting(&mut self, since: Option<i64>, now: i64) -> bool {
         if let Some(since) = since {
             return self.add(since, LASTING);
         }
@@ -106,23 +106,46 @@ impl TimeSpans {
     }
 }
 
-/// The past and lasting pauses of each stream. `operators/absences/outages.rs` updates them from the runner's reports.
+/// The past and lasting pauses of each stream. `reports.rs` updates them from the runner's reports.
 #[derive(Debug, Default)]
 pub struct Pauses {
-    pub(crate) down: TimeSpans,
+    down: TimeSpans,
     /// The pauses of the streams that have none of their own. They include `down`.
-    pub(crate) common: TimeSpans,
+    common: TimeSpans,
     /// The pauses of the blocks that read a stream. They include `common`.
-    pub(crate) by_stream: BTreeMap<StreamSelector, TimeSpans>,
+    by_stream: BTreeMap<StreamSelector, TimeSpans>,
     /// The streams whose documents state their own time.
-    pub(crate) dated: BTreeSet<Arc<str>>,
+    pub(super) dated: BTreeSet<Arc<str>>,
     /// The last [`Outages::now`]. It is not saved, since it serves only to show how far a lasting pause has come.
-    pub(crate) now: Option<i64>,
+    pub(super) now: Option<i64>,
 }
 
 impl Pauses {
     pub(crate) fn is_empty(&self) -> bool {
         self.common.0.is_empty() && self.by_stream.is_empty()
+    }
+
+    /// Starts and ends pauses as a report says. Returns whether any pause has changed.
+    pub(super) fn start_and_end(&mut self, flows: &StreamFlows, outages: &Outages) -> bool {
+        let mut is_changed = false;
+        let mut lasting: BTreeMap<StreamSelector, i64> = BTreeMap::new();
+        for (stream, since) in outages.lasting.iter().filter_map(|(stream, since)| Some((stream.as_ref()?, *since))) {
+            for read in flows.with_derived(stream).into_iter().map(Some).chain([None]) {
+                self.by_stream.entry(read.clone()).or_insert_with(|| self.common.clone());
+                lasting.entry(read).and_modify(|known| *known = since.min(*known)).or_insert(since);
+            }
+        }
+        let common = outages.lasting.iter().filter(|(stream, _)| stream.is_none()).map(|(_, since)| *since).min();
+        let of_streams = self.by_stream.iter_mut().map(|(read, spans)| (spans, lasting.get(read).copied()));
+        let all = of_streams
+            .chain([(&mut self.common, None)])
+            .map(|(spans, since)| (spans, since.into_iter().chain(common).min()));
+        for (spans, since) in all.chain([(&mut self.down, None)]) {
+            outages.down.iter().for_each(|(from, to)| is_changed |= spans.add(*from, *to));
+            is_changed |= spans.set_lasting(since, outages.now);
+        }
+        self.now = Some(outages.now);
+        is_changed
     }
 
     pub(crate) fn is_dated(&self, stream: &str) -> bool {
@@ -170,7 +193,7 @@ impl Pauses {
         self.all_spans().map(|spans| spans.overlap(i64::MIN, time)).max().unwrap_or(0)
     }
 
-    pub(crate) fn expire(&mut self, window: i64, watermark: i64) {
+    pub(super) fn expire(&mut self, window: i64, watermark: i64) {
         let all = self.by_stream.values_mut().chain([&mut self.common, &mut self.down]);
         all.for_each(|spans| spans.expire(window, watermark));
         self.by_stream.retain(|_, spans| !spans.0.is_empty());

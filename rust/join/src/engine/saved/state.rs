@@ -161,8 +161,8 @@ pub(crate) fn save(engine: &Engine, population: &Population) -> Vec<u8> {
     }
     let further = [
         (SINCE, since),
-        (PAUSES, engine.absences.pauses.save()),
-        (FRONTIERS, engine.absences.frontiers.save()),
+        (PAUSES, engine.absences.waiting.pauses.save()),
+        (FRONTIERS, engine.absences.waiting.frontiers.save()),
         (LATE_DOCUMENTS, late),
         (DEFERRED, deferred),
         (UNCERTAIN, uncertain),
@@ -455,8 +455,8 @@ pub(crate) fn restore(
             }
             REPORTED_ABSENCES => engine.absences.reported.restore(population, &engine.state, section)?,
             QUIET_PERIODS => engine.quiet.restore(section, |id| since.contains_key(id), &mut engine.state.timers)?,
-            PAUSES => engine.absences.pauses = Pauses::restore(section)?,
-            FRONTIERS => engine.absences.frontiers = Frontiers::restore(section)?,
+            PAUSES => engine.absences.waiting.pauses = Pauses::restore(section)?,
+            FRONTIERS => engine.absences.waiting.frontiers = Frontiers::restore(section)?,
             TOTALS => {
                 let legacy = if is_current { LegacySeries::default() } else { LegacySeries::of(population) };
                 engine.totals.restore(population, section, legacy, &mut engine.state.timers)?;

@@ -64,10 +64,10 @@ impl AbsenceOperator<'_> {
                 self.offer_to_watches(population, left, id);
             }
         }
-        if self.frontiers.keeps_replies() {
+        if self.waiting.frontiers.keeps_replies() {
             self.keep_reply(population, watch_plan, id);
         }
-        if self.frontiers.is_used && self.state.is_late(&self.state.tuples[id]) {
+        if self.waiting.frontiers.is_used && self.state.is_late(&self.state.tuples[id]) {
             self.watch_late(population, watch_plan, id);
             if self.state.tuples[id].cells.iter().all(|cell| cell.posting == NOT_POSTED) {
                 // The tuple is late for all joins, so only watches need it.
@@ -79,7 +79,7 @@ impl AbsenceOperator<'_> {
                 self.open_watch(id, *awaited, shapes);
             }
         }
-        if !self.frontiers.is_empty() && !watch_plan.shapes.is_empty() {
+        if !self.waiting.frontiers.is_empty() && !watch_plan.shapes.is_empty() {
             for right in self.record_waiting(population, watch_plan, id, &self.rarest_operands(watch_plan, id, true)) {
                 self.offer_to_watches(population, id, right);
             }
@@ -150,7 +150,7 @@ impl AbsenceOperator<'_> {
             let Some(id) = self.watches.find(left, Awaited { source, is_next }) else { continue };
             let watch = &self.watches.by_id[id];
             let is_late = self.state.is_late_for(&self.state.tuples[right], watch.stream_set);
-            let may_matter = if is_late && (is_next || !self.frontiers.is_used) {
+            let may_matter = if is_late && (is_next || !self.waiting.frontiers.is_used) {
                 false
             } else if is_next && time == self.state.tuples[left].time {
                 self.probe_tied_next(population, id, right);
@@ -160,7 +160,7 @@ impl AbsenceOperator<'_> {
             } else if time <= self.state.tuples[left].time {
                 self.has_overtaken(id, right) || self.is_within_look_back(population, id, right)
             } else {
-                time <= watch.end || !self.has_plain_gaps()
+                time <= watch.end || !self.waiting.has_plain_gaps()
             };
             if may_matter && watch.partners.iter().all(|partner| partner.tuple != right) {
                 self.add_partner(population, id, right);
@@ -220,7 +220,7 @@ impl AbsenceOperator<'_> {
         let Some(watch_plan) = population.watch_plan(tuple.source) else { return BTreeSet::new() };
         let operands = self.rarest_operands(watch_plan, right, false);
         let mut twins = self.state.posted_twins(source, tuple, &operands);
-        if self.frontiers.keeps_replies() {
+        if self.waiting.frontiers.keeps_replies() {
             let kept = self.kept_replies(right, &operands, tuple.time..=tuple.time).into_iter();
             twins.extend(kept.filter(|id| is_twin(&self.state.tuples[*id], source, tuple)));
         }

@@ -70,7 +70,10 @@ impl AbsenceOperator<'_> {
     /// Reports the due results of a watch, and resets its timer or removes the watch. A frontier or a pause may
     /// postpone the timer instead. `now` is the time up to which timers are being fired.
     pub(crate) fn fire_watch(&mut self, population: &Population, id: WatchId, now: i64) -> TimerOutput {
-        if self.hold_for_frontier(population, id) {
+        let watch = &self.watches.by_id[id];
+        if let Some(timer) = watch.timer(id)
+            && self.waiting.hold_for_frontier(population, watch.awaited.source, watch.stream_set, timer)
+        {
             return TimerOutput::default();
         }
         let left = self.unpack(population, id);
@@ -79,7 +82,7 @@ impl AbsenceOperator<'_> {
         let (source, time) = (self.state.tuples[left].source, self.state.tuples[left].time);
         let start = time + self.watches.delay(id);
         let elapsed = due.saturating_sub(start);
-        if !awaited.is_next && !self.pauses.is_empty() {
+        if !awaited.is_next && !self.waiting.pauses.is_empty() {
             let later = self.end_of_window(population, id, elapsed, now);
             if later > due {
                 self.watches.delays.insert(id, later - elapsed - time);
@@ -93,7 +96,7 @@ impl AbsenceOperator<'_> {
         let mut fired = TimerOutput { document_id: last, ..TimerOutput::default() };
         self.report_undecided(population, left, &undecided, &mut fired);
         self.report_unknown_partners(population, left, &results, &mut fired);
-        let is_dated = start > time && self.pauses.has_only_dated(&self.state.watermarks, stream_set);
+        let is_dated = start > time && self.waiting.pauses.has_only_dated(&self.state.watermarks, stream_set);
         let reported_due = if is_dated { time.saturating_add(elapsed) } else { due };
         results
             .into_iter()

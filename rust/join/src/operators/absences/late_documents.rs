@@ -59,7 +59,7 @@ impl AbsenceOperator<'_> {
         budget: &mut Budget,
         has_room: bool,
     ) -> LateUse {
-        if !self.frontiers.is_used {
+        if !self.waiting.frontiers.is_used {
             return LateUse::Replies;
         }
         let opens = self.may_open_late(population, arrived) && has_room;
@@ -85,23 +85,23 @@ impl AbsenceOperator<'_> {
         arrived: &ArrivedDocument<'_>,
         first: u64,
     ) -> bool {
-        let opens = self.frontiers.is_used && self.may_open_late(population, arrived);
+        let opens = self.waiting.frontiers.is_used && self.may_open_late(population, arrived);
         if opens {
             self.watches.late.opening = first..self.state.last_serial + 1;
         }
-        self.frontiers.is_used && self.serves_late(population, arrived, opens)
+        self.waiting.frontiers.is_used && self.serves_late(population, arrived, opens)
     }
 
     /// Whether a late document has a request, and the state has all replies that may have followed it.
     fn may_open_late(&self, population: &Population, arrived: &ArrivedDocument<'_>) -> bool {
         let mut watch_plans = arrived.witnesses.iter().filter_map(|witness| population.watch_plan(witness.source));
         watch_plans.any(WatchPlan::opens_absences)
-            && self.frontiers.has_replies_after(arrived.stream.as_deref(), arrived.time)
+            && self.waiting.frontiers.has_replies_after(arrived.stream.as_deref(), arrived.time)
     }
 
     /// Whether all joins for which a document is late are absences that can use the document all the same.
     fn serves_late(&self, population: &Population, arrived: &ArrivedDocument<'_>, opens: bool) -> bool {
-        let is_expected = self.frontiers.expects(arrived.stream.as_deref().unwrap_or_default(), arrived.time);
+        let is_expected = self.waiting.frontiers.expects(arrived.stream.as_deref().unwrap_or_default(), arrived.time);
         let late = arrived.lateness.as_ref().map_or(&[][..], |late| &late.sets);
         let is_served = |id: SourceId| {
             let Some(source) = population.parts().sources.get(id) else { return true };

@@ -62,7 +62,7 @@ impl AbsenceOperator<'_> {
         is_left: bool,
     ) {
         let (tuple, mut found) = (&self.state.tuples[id], SmallVec::<[(i64, TupleId); 4]>::new());
-        let longest = if self.has_plain_gaps() { watch_plan.max_window } else { i64::MAX };
+        let longest = if self.waiting.has_plain_gaps() { watch_plan.max_window } else { i64::MAX };
         // A request that has waited in an input may be later than its reply by any time.
         let shortest = if is_left || self.watches.waited.is_empty() { self.shortest_gap(watch_plan) } else { i64::MIN };
         let mut hot = Vec::new();

@@ -11,20 +11,22 @@ mod arrival;
 mod belated;
 mod cases;
 mod fire;
+mod kept_replies;
 pub(crate) mod late_documents;
 mod lookup;
-mod outages;
 mod packed;
 mod pending;
 mod rows;
 pub(crate) mod saved;
 pub(crate) mod silences;
-mod slow_inputs;
 mod watches;
+mod windows;
 
+use crate::plan::streams::stream_sets::StreamSetId;
 use crate::state::State;
-use crate::time::frontiers::Frontiers;
-use crate::time::pauses::Pauses;
+use crate::time::timers::Timers;
+use crate::time::waiting::Waiting;
+use crate::time::watermarks::Watermarks;
 use belated::ReportedAbsences;
 use watches::Watches;
 
@@ -33,8 +35,7 @@ use watches::Watches;
 #[derive(Debug, Default)]
 pub(crate) struct AbsenceState {
     pub(crate) watches: Watches,
-    pub(crate) pauses: Pauses,
-    pub(crate) frontiers: Frontiers,
+    pub(crate) waiting: Waiting,
     pub(crate) reported: ReportedAbsences,
 }
 
@@ -42,8 +43,7 @@ pub(crate) struct AbsenceState {
 pub(crate) struct AbsenceOperator<'s> {
     state: &'s mut State,
     watches: &'s mut Watches,
-    pauses: &'s mut Pauses,
-    frontiers: &'s mut Frontiers,
+    waiting: &'s mut Waiting,
     /// The memory of the other operators.
     other_bytes: usize,
 }
@@ -51,14 +51,22 @@ pub(crate) struct AbsenceOperator<'s> {
 impl AbsenceOperator<'_> {
     /// The memory of the whole engine.
     fn memory_bytes(&self) -> usize {
-        self.state.memory_bytes() + self.watches.memory_bytes() + self.other_bytes
+        self.state.memory_bytes()
+            + self.watches.memory_bytes()
+            + self.waiting.held_timers.memory_bytes()
+            + self.other_bytes
     }
 }
 
 impl AbsenceState {
+    /// [`Waiting::open_from`] with the delays of the watches.
+    pub(crate) fn open_from(&self, timers: &Timers, watermarks: &Watermarks, set: StreamSetId) -> Option<i64> {
+        self.waiting.open_from(timers, watermarks, set, |id| self.watches.delay(id))
+    }
+
     #[inline]
     pub(crate) fn operator<'s>(&'s mut self, state: &'s mut State, other_bytes: usize) -> AbsenceOperator<'s> {
-        let AbsenceState { watches, pauses, frontiers, .. } = self;
-        AbsenceOperator { state, watches, pauses, frontiers, other_bytes }
+        let AbsenceState { watches, waiting, .. } = self;
+        AbsenceOperator { state, watches, waiting, other_bytes }
     }
 }

@@ -84,7 +84,7 @@ impl AbsenceOperator<'_> {
             return waiting.map(|partner| self.state.tuples[partner.tuple].time).map(|due| (due, due - time)).collect();
         }
         let planned = (time + self.watches.delay(id)).saturating_add(window);
-        let due = self.end_of_window(population, id, window, self.now()).max(planned);
+        let due = self.end_of_window(population, id, window, self.waiting.now(&self.state.watermarks)).max(planned);
         (planned >= watch.due).then_some((due, window)).into_iter().collect()
     }
 }

@@ -14,7 +14,7 @@ use crate::plan::streams::stream_sets::StreamSetId;
 use crate::state::results::query_result::OutputNodes;
 use crate::state::tuples::tuple::DocumentId;
 use crate::time::StreamSetQueues;
-use crate::time::timers::{TIMER_BYTES, Timer, TimerTask, Timers};
+use crate::time::timers::{TIMER_BYTES, Timer, TimerTask};
 use foldhash::fast::FixedState;
 use hashbrown::HashMap;
 use smallvec::SmallVec;
@@ -98,8 +98,6 @@ pub(crate) struct Watches {
     /// For requests that may have waited in an input, the time since when.
     pub(super) waited: HashMap<WatchId, i64, FixedState>,
     pub(super) late: LateRequests,
-    /// The timers that are due, but wait for a frontier. They are not among the timers of the state.
-    pub(crate) held_timers: Timers,
     /// The `NEXT` watches without a timer, ordered by their `end`.
     idle: StreamSetQueues<(i64, WatchId)>,
     pins: HashMap<TupleId, TuplePin, FixedState>,
@@ -184,7 +182,6 @@ impl Watches {
         let watch_bytes =
             self.by_id.count() * size_of::<Watch>() + self.idle.count() * TIMER_BYTES + self.packed.memory_bytes();
         watch_bytes
-            + self.held_timers.memory_bytes()
             + self.silences.memory_bytes()
             + (self.ids.len() + self.late.len()) * ENTRY_BYTES
             + self.partner_count * (size_of::<Partner>() + size_of::<(TupleId, TuplePin)>())
@@ -252,7 +249,7 @@ impl AbsenceOperator<'_> {
         match watch.timer(id) {
             Some(timer) => {
                 self.state.timers.remove(watch.stream_set, timer);
-                self.watches.held_timers.remove(watch.stream_set, timer);
+                self.waiting.held_timers.remove(watch.stream_set, timer);
             }
             None => _ = self.watches.idle.remove(watch.stream_set, (watch.end, id)),
         }
@@ -271,7 +268,7 @@ impl AbsenceOperator<'_> {
         let is_gone = |set: &StreamSetId| self.state.watermarks.set(*set).is_none();
         let idle = self.watches.idle.iter().filter(|(set, _)| is_gone(set)).flat_map(|(_, queue)| queue);
         let mut orphans: Vec<WatchId> = idle.map(|(_, id)| *id).collect();
-        for timers in [&self.state.timers, &self.watches.held_timers] {
+        for timers in [&self.state.timers, &self.waiting.held_timers] {
             for timer in timers.heads().map(|(_, set)| set).filter(is_gone).flat_map(|set| timers.iter_set(set)) {
                 if let TimerTask::Next(id) | TimerTask::Absence(id) = timer.task() {
                     orphans.push(id);
@@ -282,7 +279,7 @@ impl AbsenceOperator<'_> {
         orphans.into_iter().for_each(|id| self.remove_watch(id));
         self.release_unpinned();
         self.watches.idle.shrink();
-        self.watches.held_timers.shrink();
+        self.waiting.held_timers.shrink();
     }
 
     /// Removes the pins in `unpinned`. An expired tuple is then removed if it has no pin left, and may be packed if

@@ -1,0 +1,45 @@
+//! Measures the window of a watch: the gap to a partner, and the end, both without pauses (`time/pauses.rs`).
+//!
+//! A timer is set as if no further pause came. If it then fires too early, it is set again, and its watch remembers the
+//! delay. So a pause may be announced late, and still no window is skipped or reported twice.
+
+use super::AbsenceOperator;
+use super::packed::FlatTuple;
+use super::watches::WatchId;
+use crate::plan::population::Population;
+use crate::state::tuples::tuple::Tuple;
+
+impl AbsenceOperator<'_> {
+    /// Returns the time from a left tuple to a later right tuple. For an absence with an undated reply, this excludes
+    /// pauses and the time that the reply may have waited in an input. Those are known only when the tuples first meet,
+    /// so the watch stores the difference as the partner's credit.
+    #[inline]
+    pub(super) fn gap(&self, population: &Population, is_next: bool, left: &Tuple, right: &Tuple) -> i64 {
+        if is_next || self.waiting.has_plain_gaps() {
+            return right.time - left.time;
+        }
+        self.waiting.reply_gap(population, right.source, self.stream_of(right), left.time, right.time)
+    }
+
+    fn left_time(&self, id: WatchId) -> i64 {
+        let watch = &self.watches.by_id[id];
+        self.state.tuples.get(watch.left).map_or_else(|| FlatTuple::from_packed(&watch.packed).time(), |left| left.time)
+    }
+
+    /// Returns the end of a watch's `window`, assuming that lasting pauses end at `now`.
+    pub(super) fn end_of_window(&self, population: &Population, id: WatchId, window: i64, now: i64) -> i64 {
+        self.waiting.pauses.of_source(population, self.watches.by_id[id].awaited.source).end_after(
+            self.left_time(id),
+            window,
+            now,
+        )
+    }
+
+    /// Returns the earliest due time, after postponing absences by the pauses so far.
+    pub(crate) fn next_due(&self, population: &Population) -> Option<i64> {
+        self.waiting.next_due(&self.state.timers, |id, due| {
+            let window = due.saturating_sub(self.left_time(id) + self.watches.delay(id));
+            self.end_of_window(population, id, window, self.waiting.now(&self.state.watermarks))
+        })
+    }
+}
