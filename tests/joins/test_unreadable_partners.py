@@ -125,6 +125,65 @@ def test_readers_of_a_derived_stream_inherit_the_mark(output, tmp_path):
     assert marks == {"join": MARK, "filter": MARK, "certain join": None, "certain filter": None}
 
 
+READERS = {
+    "absence": "lost//order[id->a] NOT FOLLOWED BY{a = b, 5 h} /refund[id->b]",
+    "pair": "lost//order[id->a] FOLLOWED BY{a = b, 2 d} /call[id->b]",
+    "next": "lost//order[id->a] NEXT{a = b, 2 d} /call[id->b]",
+    "chain": "/order[id->a] FOLLOWED BY{a = b, 2 h} lost//order[id->b] FOLLOWED BY{b = c, 2 d} /call[id->c]",
+    "count": "lost//order[id->a] GROUP{a, 5 h} HAVING count() > 0",
+    "average": "lost//order[id->a] GROUP{a, 5 h} HAVING avg(a) > 0",
+}
+
+
+@pytest.mark.parametrize("runner", ["restarts", "buckets"])
+@pytest.mark.parametrize("reader", READERS)
+def test_later_results_inherit_the_mark_of_their_derived_document(reader, runner, tmp_path):
+    subscriptions = [
+        Subscription("publisher", overdue("[xs:decimal(v) > 0]") + " PUBLISH lost", "xscl"),
+        Subscription("reader", READERS[reader], "xscl"),
+    ]
+    orders = [event("order", key, key) for key in (1, 2, 3)]
+    batches = [
+        [*orders, event("ship", 3, 3, "<v>1</v>"), event("ship", 1, 5, "<v>x</v>")],
+        [event("tick", 1, 90)],
+        [event("tick", 2, 1000)],
+        [event("call", key, 2000 + key) for key in (1, 2, 3)],
+        [event("tick", 3, 9000)],
+    ]
+    if runner == "buckets":
+        cluster = pytest.importorskip("tests.support.drivers.join_buckets").Cluster(tmp_path, JoinSettings(), 2)
+        cluster.change(subscriptions)
+    rows = []
+    for batch in batches:
+        if runner == "buckets":
+            cluster.publish(batch)
+            rows += cluster.rows
+        else:
+            broker = Broker()
+            broker.register_many(subscriptions)
+            if batch is not batches[0]:
+                broker.restore_state(tmp_path / "state")
+            rows += map(asdict, broker.publish_many(batch))
+            broker.save_state(tmp_path / "state")
+    assert [row["uncertainty"] for row in rows if row["subscription_id"] == "reader"] == [MARK, None, "tie"]
+
+
+def test_a_total_inherits_only_from_the_documents_that_it_counts():
+    total = "lost//order[id > {}] GROUP{{{} min}} HAVING count() >= {}"
+    publisher = overdue("[xs:decimal(v) > 0]") + " PUBLISH lost"
+    broker = joining(publisher, total.format(0, 60, 3), total.format(1, 60, 2), total.format(0, 5, 2))
+    orders = [event("order", 1, 0), event("order", 2, 20), event("order", 3, 21)]
+    found, _ = played(broker, [*orders, event("ship", 1, 5, "<v>x</v>")])
+    marks = {result.subscription_id: result.uncertainty for result in found if result.kind == "total"}
+    assert marks == {"1": MARK, "2": None, "3": None}
+
+
+def test_no_inherited_mark_is_lost_among_very_many():
+    broker, keys = joining(overdue() + " PUBLISH lost", READERS["absence"]), range(8300)
+    found, _ = played(broker, [event(name, key, key / 100) for key in keys for name in ("order", "ship")])
+    assert [result.uncertainty for result in found if result.subscription_id == "1"] == ["tie"] * len(keys)
+
+
 @pytest.mark.parametrize("is_asked", [False, True])
 def test_a_table_has_the_mark_if_asked_and_else_the_log_has_it(is_asked, caplog):
     broker = joining(overdue("[xs:decimal(v) > 0]"))

@@ -28,8 +28,9 @@ use crate::state::StateFull;
 use crate::state::admission::{Admission, ArrivedDocument, UNKNOWN_CONTENT};
 use crate::state::results::failure::{Failure, FailureReason};
 use crate::state::results::notification::Notification;
-use crate::state::results::query_result::{QueryResult, Uncertainty};
+use crate::state::results::query_result::QueryResult;
 use crate::state::settings::Settings;
+use crate::state::uncertainty::inherited::document_carrier;
 use crate::state::uncertainty::missed::KeyDigests;
 use crate::state::uncertainty::unreadable::Misreading;
 use foldhash::fast::FixedState;
@@ -185,7 +186,6 @@ fn run_attempts(
             shared_xml: HashMap::default(),
             outcome: Outcome::default(),
             derived: VecDeque::new(),
-            inherited_uncertainty: None,
             rows: Vec::new(),
             quiet_results: Vec::new(),
             may_defer,
@@ -252,8 +252,6 @@ pub(super) struct Attempt<'h> {
     pub(super) outcome: Outcome,
     /// The derived documents that have not been joined yet.
     pub(super) derived: VecDeque<DerivedDocument>,
-    /// The uncertainty of the derived document that is being joined. The results that it completes get it too.
-    pub(super) inherited_uncertainty: Option<Uncertainty>,
     /// The rows to add to totals on commit.
     rows: Vec<DocumentRows>,
     /// The results to add to quiet periods on commit.
@@ -299,8 +297,16 @@ impl Attempt<'_> {
             self.engine.absence_operator().store_late(population, &arrived, self.budget, false);
             (arrived.time, arrived.lateness) = (watermark, None);
         }
-        self.inherited_uncertainty = derived.uncertainty;
+        let Some(uncertainty) = derived.uncertainty else {
+            self.join_document(&arrived, true);
+            return;
+        };
+        let (carrier, first_rows) = (document_carrier(&derived.stream, &derived.id), self.rows.len());
+        self.engine.state.record_uncertain(population, &derived.stream, arrived.time, carrier, uncertainty);
         self.join_document(&arrived, true);
+        for carrier in self.rows[first_rows..].iter().flat_map(|rows| rows.carriers(population)) {
+            self.engine.state.record_uncertain(population, &derived.stream, arrived.time, carrier, uncertainty);
+        }
     }
 
     /// Joins one document, unless it is late or a duplicate. Returns whether any join has got the document.

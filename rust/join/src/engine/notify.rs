@@ -51,9 +51,10 @@ impl Attempt<'_> {
             return;
         }
         let (population, is_alone) = (self.population, found.len() == 1);
+        let results = self.engine.state.with_inherited_uncertainty(population, found);
         let mut deliveries = SmallVec::<[(Recipient, &QueryResult); 2]>::new();
         let mut known: HashMap<QueryId, Recipients, FixedState> = HashMap::default();
-        for found in found {
+        for found in results.iter() {
             if self.budget.cost.is_exhausted() {
                 return;
             }
@@ -216,7 +217,7 @@ impl Attempt<'_> {
             time: found.time(),
             kind: NotificationKind::of(found),
             key: notification_key(subscription, &self.population.queries()[found.query].key, found),
-            uncertainty: found.uncertainty.or(self.inherited_uncertainty),
+            uncertainty: found.uncertainty,
         })
     }
 

@@ -32,6 +32,7 @@ use tuples::deferred::DeferredTuples;
 use tuples::expiry::ExpiryQueues;
 use tuples::tuple::{DocumentEntry, DocumentId, Tuple, TupleHead};
 use tuples::values::Values;
+use uncertainty::inherited::ReaderHistories;
 use uncertainty::missed::MissedDocuments;
 use uncertainty::possible_losses::PossibleLosses;
 use uncertainty::ties::TieWarnings;
@@ -95,6 +96,7 @@ pub(crate) struct State {
     pub(crate) uncertain: HashSet<u64, FixedState>,
     /// The keys and times for which absences, `NEXT` and totals may lack a document, as after a limit.
     pub(crate) possible_losses: PossibleLosses,
+    reader_histories: ReaderHistories,
     /// The keys of late documents that could have changed a quiet period or a general `HAVING`.
     pub(crate) missed: MissedDocuments,
     /// Warnings about pairs that only equal timestamps have prevented.
@@ -150,6 +152,7 @@ impl State {
             deferred: DeferredTuples::default(),
             uncertain: HashSet::default(),
             possible_losses: PossibleLosses::default(),
+            reader_histories: ReaderHistories::default(),
             missed: MissedDocuments::default(),
             ties: TieWarnings::default(),
             unreadable: UnreadableValues::default(),

@@ -22,13 +22,14 @@ use crate::state::State;
 use crate::state::results::failure::{Failure, FailureReason};
 use crate::state::tuples::measures::measure_of;
 use crate::state::tuples::tuple::{Tuple, TupleCell};
+use crate::state::uncertainty::inherited::total_carrier;
 use foldhash::fast::FixedState;
 use hashbrown::HashMap;
 use sardonyx_document::NodeId;
 use sardonyx_query::syntax::xscl::ast::Aggregate;
 use sardonyx_transform::error::TransformError;
 use smallvec::SmallVec;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 const ROW_COST: u64 = 60;
@@ -60,6 +61,27 @@ impl DocumentRows {
 
     pub(crate) fn max_bytes(&self) -> usize {
         self.rows.iter().map(|(grouping, key, row)| max_row_bytes(grouping, key, row)).sum()
+    }
+
+    /// Returns the carriers (`state/uncertainty/inherited.rs`) of the totals and keys for which these rows count.
+    pub(crate) fn carriers(&self, population: &Population) -> BTreeSet<u64> {
+        let mut carriers = BTreeSet::new();
+        for run in self.rows.chunk_by(|a, b| Arc::ptr_eq(&a.0, &b.0)) {
+            let grouping = &run[0].0;
+            let series = grouping.stable_name(population);
+            let all_bounds: BTreeSet<BlockBounds> = if grouping.has_bounds() {
+                grouping.queries.iter().map(|id| block_bounds(population, &population.queries()[*id])).collect()
+            } else {
+                BTreeSet::from([NO_BOUNDS])
+            };
+            for (_, key, row) in run {
+                let passed = all_bounds
+                    .iter()
+                    .filter(|bounds| row.measures.as_ref().is_none_or(|measures| measures.passes(bounds)));
+                carriers.extend(passed.map(|bounds| total_carrier(&series, key, bounds)));
+            }
+        }
+        carriers
     }
 
     pub(crate) fn add_tuple(&mut self, population: &Population, state: &State, tuple: &Tuple, budget: &mut Budget) {

@@ -2,6 +2,7 @@
 //! becomes warnings, failures, and marks of uncertainty on notifications.
 
 mod doubts;
+pub(crate) mod inherited;
 pub(crate) mod missed;
 pub(crate) mod possible_losses;
 pub(super) mod ties;

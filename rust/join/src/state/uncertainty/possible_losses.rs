@@ -5,8 +5,8 @@
 //! absence or a total is reported, the operator looks up the subjects that could affect it. A hit makes an absence
 //! undecided, and a total incomplete.
 //!
-//! The same structure remembers late documents and doubts, which make results uncertain. The seeds 0 to 3 keep the
-//! kinds of subject apart, and are part of the stored format.
+//! The same structure remembers late documents, doubts and inherited marks, which make results uncertain. The seeds
+//! 0 to 3 keep the kinds of subject apart, and are part of the stored format.
 
 use crate::plan::budget::{Budget, ExceededLimit};
 use crate::plan::identity::stable_names::{StableName, StableNames};
