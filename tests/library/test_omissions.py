@@ -27,6 +27,14 @@ def test_groups_name_a_transformation_beyond_the_limits() -> None:
         assert list(broker.groups(f"<d><large>{'x' * 5000}</large><small/></d>")) == ["small"]
 
 
+def test_groups_keep_the_lists_of_an_empty_inner_loop() -> None:
+    inner = "for $j in $i/j return <y>{$j/a}{for $k in $j/k return <z>{$k/b}</z>}{$j/c}</y>"
+    broker = Broker()
+    broker.register("t", f"for $i in /r/i return <x>{{{inner}}}{{$i/d}}</x>", language="xquery")
+    groups = broker.groups("<r><i><d/></i><i><j><c/></j><j><a/><k><b/></k></j><d/></i></r>")
+    assert groups == {"t": [[[], [], [], ["<d/>"]], [["<a/>"], ["<b/>"], ["<c/>"], ["<d/>"]]]}
+
+
 def test_nodes_beyond_the_limit_are_counted() -> None:
     broker, limited = Broker(), Broker(BrokerSettings(node_limit=2))
     for each in (broker, limited):

@@ -1,8 +1,8 @@
 //! Produces results in the groupSequence-listSequence format of Diao and Franklin (section 2.2).
 //!
 //! A result has a group for each selected binding, and a group has a list of nodes for each path of the `return`
-//! clause. The tags of the template are left out. An inner loop without bindings adds no lists, so the groups of one
-//! result may differ in length.
+//! clause. The tags of the template are left out. An inner loop without bindings adds empty lists, so a path has
+//! the same position in every group of its loop.
 
 use super::Execution;
 use crate::construct::ContentBuilder;
@@ -176,16 +176,14 @@ impl<'a> Execution<'a> {
             }
             Template::Loop(for_loop) => {
                 let first = group.len();
+                group.resize(first + list_count(&for_loop.body), Vec::new());
                 let depth = self.loop_streams.len();
                 for binding in self.selected_bindings(for_loop)? {
                     self.enter_binding(for_loop.stream, binding, depth);
                     let mut inner = Group::new();
                     self.append_lists(&for_loop.body, &mut inner, bytes_left)?;
-                    for (offset, list) in inner.into_iter().enumerate() {
-                        match group.get_mut(first + offset) {
-                            Some(existing) => existing.extend(list),
-                            None => group.push(list),
-                        }
+                    for (list, nodes) in group[first..].iter_mut().zip(inner) {
+                        list.extend(nodes);
                     }
                 }
                 self.leave_loops(depth);
@@ -228,6 +226,14 @@ impl<'a> Execution<'a> {
         *bytes_left = bytes_left.checked_sub(needed).ok_or(TransformError::OutputLimit { limit })?;
         Ok(())
     }
+}
+
+/// Returns the number of lists that a template adds to a group.
+fn list_count(template: &Template) -> usize {
+    outermost_parts(template)
+        .into_iter()
+        .map(|part| if let Template::Loop(for_loop) = part { list_count(&for_loop.body) } else { 1 })
+        .sum()
 }
 
 /// Returns the loops, paths and residuals that are outside any loop, in order. Each is a source of groups.
