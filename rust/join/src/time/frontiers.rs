@@ -97,9 +97,11 @@ impl Frontiers {
     }
 
     /// Whether an unread input or a retrying publisher can explain a late document with this stream and timestamp.
+    /// Retries explain it only on a stream without inputs, since an input resumes at its frontier.
     pub(crate) fn expects(&self, stream: &str, time: i64) -> bool {
-        self.read_until(Some(stream)) <= time
-            || (self.retried_until.is_some() && self.has_replies_after(Some(stream), time))
+        let read_until = self.read_until(Some(stream));
+        read_until <= time
+            || (read_until == i64::MAX && self.retried_until.is_some() && self.has_replies_after(Some(stream), time))
     }
 
     /// The frontiers as a section of a saved state; empty unless they are used.
