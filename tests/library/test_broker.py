@@ -577,3 +577,19 @@ def test_first_nodes_are_those_that_match_finds() -> None:
     ]
     assert len(expected) == 11
     assert broker.index.first_nodes(document) == expected
+
+
+@pytest.mark.parametrize(
+    ("query", "notify_empty", "expected"),
+    [
+        ("<r>{count(//a)}</r>", [True], 1),
+        ("for $i in /r/i return $i", [True, True], 1),
+        ("for $i in /r/i return $i", [True, False], 0),
+    ],
+)
+def test_a_transformation_is_at_most_one_always_candidate(query, notify_empty, expected):
+    broker = Broker()
+    broker.register_many([Subscription("t", query, "xquery", notify_empty=flag) for flag in notify_empty])
+    assert broker.index.always_candidates == expected
+    assert len(broker.publish("<r/>")) == expected
+    assert len(broker.publish("<r><i/></r>")) == 1

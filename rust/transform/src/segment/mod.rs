@@ -104,7 +104,8 @@ pub struct Segment {
     /// The fingerprints of the filters that the index evaluates row by row, sorted by plan. Filters that differ only in
     /// constants share a signature, and a row is one list of constants for it.
     row_wise: Vec<(PlanId, Fingerprint)>,
-    /// The plans that run on every document, sorted by [`Self::finish`].
+    /// The plans that run on every document, because they have no filter or a subscription with `notify_empty`. They
+    /// are sorted and distinct after [`Self::finish`].
     unfiltered_plans: Vec<PlanId>,
     /// Indexed by stream id.
     selections: Vec<Option<Box<SharedSelection>>>,
@@ -296,12 +297,7 @@ impl Segment {
         };
         let plan_entry = &mut self.plans[plan as usize];
         plan_entry.subscriptions.push(number);
-        if notify_empty {
-            plan_entry.notify_empty_count += 1;
-            if plan_entry.notify_empty_count == 1 {
-                self.unfiltered_plans.push(plan);
-            }
-        }
+        plan_entry.notify_empty_count += u32::from(notify_empty);
     }
 
     /// Appends a subscription, or stores it in place of the subscription with the same id.
@@ -403,7 +399,13 @@ impl Segment {
             };
             debug_assert_eq!(previous, None, "a constant leads to one condition");
         }
+        for (id, plan) in self.plans.iter().enumerate() {
+            if plan.notifies_empty() {
+                self.unfiltered_plans.push(id as PlanId);
+            }
+        }
         self.unfiltered_plans.sort_unstable();
+        self.unfiltered_plans.dedup();
         self.automaton = PathAutomaton::new(&self.operators);
         self.filters = std::mem::take(&mut self.filter_builder).finish();
         self.row_wise = self.filters.row_wise();
