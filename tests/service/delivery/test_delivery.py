@@ -302,7 +302,8 @@ def test_refusals_block_nothing(opened: Open) -> None:
     asyncio.run(run())
 
 
-def test_the_order_holds_after_a_notification_that_was_refused_for_long(opened):
+@pytest.mark.parametrize("refused", ["x", "xy"])
+def test_the_order_holds_after_a_notification_that_was_refused_for_long(opened, refused):
     async def run():
         clock = SimulatedClock()
         async with opened(clock) as service, receiving() as receiver:
@@ -310,13 +311,13 @@ def test_the_order_holds_after_a_notification_that_was_refused_for_long(opened):
             async def pass_time_until(condition):
                 async with asyncio.timeout(60):
                     while not condition():
-                        clock.move(timedelta(minutes=1))
+                        clock.move(timedelta(minutes=5))
                         await asyncio.sleep(0.02)
 
             await subscribed(service, "e", receiver)
             receiver.behave = refuses_some
-            await service.publish_many([Document("x", "<a bad='x'/>", "s")])
-            await pass_time_until(lambda: len(receiver.requests) >= 7)
+            await service.publish_many([Document(name, f"<a bad='{name}'/>", "s") for name in refused])
+            await pass_time_until(lambda: len(receiver.requests) >= 10)
             names = await publish(service, 0, 9)
             await pass_time_until(lambda: len(receiver.documents()) == len(names))
             assert receiver.documents() == names

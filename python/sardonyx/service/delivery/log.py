@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Awaitable, Callable, Collection, Sequence
+from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
 from collections.abc import Set as AbstractSet
 from contextlib import suppress
 from datetime import datetime
@@ -232,18 +232,18 @@ class Follower:
         return _entries(page)
 
     async def another(
-        self, after: int, document: tuple[int | None, str] | None, known: Collection[int], turn: int
+        self, after: int, document: tuple[int | None, str] | None, known: Collection[int], refusals: Mapping[int, int]
     ) -> Entry | None:
         """The first notification of a document other than `document` (its number and id), out of order.
 
-        Among the documents after a notification's number, `turn` chooses one; notifications of the `known` numbers are
-        passed over. None if there is none, or the buffer has no room for it now.
+        It is the earliest after the number `after` among those with the fewest `refusals`, which are counted by number.
+        The `known` numbers are passed over. None if there is none, or the buffer has no room for it now.
         """
         firsts = await self._log.firsts_of_documents(after, self._key)
         numbers = [number for number, its in firsts if its != document and number not in known]
         if not numbers:
             return None
-        before = numbers[turn % len(numbers)] - 1
+        before = min(numbers, key=lambda number: refusals.get(number, 0)) - 1
         page = await self._page(before, 1, FREE_BYTES)
         if page.next_bytes:
             # Waiting for room while holding some could wait for ever.

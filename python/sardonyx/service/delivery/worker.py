@@ -67,8 +67,8 @@ class Worker:
         self._size = _MOST
         self._refused_up_to = 0
         """The last number of the message in which the cause of a refusal is being sought."""
-        self._refused_probes = 0
-        """How many later documents the endpoint has refused too, since it last accepted a message."""
+        self._refused_probes: dict[int, int] = {}
+        """By number, how often later notifications were refused while the current one was failing."""
         self._follower = log.follow(endpoint=progress.endpoint_id, after=max(progress.cursor, empty_up_to))
         self._follower.needs_documents = sender.sends_documents
 
@@ -200,7 +200,7 @@ class Worker:
             self._ahead.discard(progress.cursor)
             count -= 1
         self._size = min(2 * self._size, _MOST)
-        self._refused_probes = 0
+        self._refused_probes.clear()
         progress.attempts, progress.failing_since, progress.due_at = 0, None, None
         self._journal.note(progress)
 
@@ -228,7 +228,7 @@ class Worker:
         if attempt.is_taken:
             self._ahead.add(entry.number)
         elif attempt.outcome.verdict == "refused":
-            self._refused_probes += 1
+            self._refused_probes[entry.number] = self._refused_probes.get(entry.number, 0) + 1
         return attempt.is_taken
 
     async def _failed(self, attempt: Attempt) -> None:
