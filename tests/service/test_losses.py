@@ -45,7 +45,7 @@ def test_notifications_of_derived_streams_last_30_days(opened, has_archive, monk
                 clock.move(timedelta(days=days))
                 await service.tidy()
                 assert sum(each.document is None for each in service.notifications(subscription_id="reader")) == left
-                assert ("the endpoint e had not received" in caplog.text) == (not left)
+                assert any(line.startswith("e: Retention has deleted") for line in caplog.messages) == (not left)
             assert sum(each.stream == "archive" for each in service.notifications()) == has_archive
 
     asyncio.run(go())
