@@ -229,9 +229,8 @@ class Conditions:
                 elif condition.state == "over":
                     if now - condition.until >= _WEEK:
                         self._set(key, None)
-                elif (
-                    condition.events and condition.events == condition.told_events
-                ):  # the first notice covered all events
+                elif condition.events and condition.events == condition.told_events:
+                    # The first notice covered all events.
                     self._set(key, replace(condition, state="over"))
                 else:
                     groups[prefix_in(key.subject), key.kind, True][key] = condition
@@ -303,7 +302,7 @@ class Reporter:
         self.conditions.end(self.subject, self.stream, has_ended, remark)
 
     def event(self, kind: str, text: str, *, cause: str = "", count: int = 1, logs: bool = True) -> None:
-        """Report an event, such as a possible loss. The first causes a notice, and a later one counts the repeats."""
+        """Report an event, such as a possible loss. The first causes a notice; a later notice counts the repeats."""
         self.conditions.event(self._key(kind, cause), text, count, logs=logs)
 
     async def stored(self) -> None:

@@ -121,10 +121,8 @@ class Describer:
         elsewhere = self._outside_area(timed, described, letters)
         self.count += len(timed) - len(elsewhere)
         for notification in found:  # a derived document inherits the uncertainty of its notification
-            origin, details = (
-                described.get(notification.document_id),
-                described.get(notification.notification_id) or Details(notification.kind),
-            )
+            origin = described.get(notification.document_id)
+            details = described.get(notification.notification_id) or Details(notification.kind)
             if origin is not None and origin.is_uncertain:
                 outages, uncertainty = details.outages or origin.outages, details.uncertainty or origin.uncertainty
                 described[notification.notification_id] = replace(details, outages=outages, uncertainty=uncertainty)
@@ -427,7 +425,10 @@ class Describer:
     def _outside_area(
         self, timed: Sequence[Notification], described: Mapping[str, Details], letters: list[DeadLetter]
     ) -> list[str]:
-        """The ids of the notifications whose document is outside their area. A deleted document counts as inside."""
+        """The ids of the notifications whose document is outside their area.
+
+        A deleted document counts as inside, because it may have been about any place.
+        """
         if self._recipients is None:
             return []
         recipients, elsewhere = self._recipients(), list[str]()

@@ -190,7 +190,7 @@ class Deadlines:
         return [Advance(tenant_key(owner), 0, (), 0, datetime.now(UTC), 0, progress=inputs)]
 
     def note_joined(self, numbers: Mapping[str, Sequence[int]], now: datetime) -> list[Advance]:
-        """Return the advances that log which stored documents each owner's engine has joined."""
+        """Set `has_fired`, and return the advances that log which stored documents each owner's engine has joined."""
         self.has_fired |= bool(numbers)
         return [Advance(tenant_key(owner), 0, (), 0, now, 0, documents=joined) for owner, joined in numbers.items()]
 

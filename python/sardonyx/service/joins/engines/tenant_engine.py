@@ -140,10 +140,8 @@ class TenantEngine:
         notifications, letters = list(joined.notifications), list(joined.dead_letters)
         for shares, start, end in sharing(joined.budgets):
             documents = joined.derived[start:end]
-            report, names = (
-                broker.match_batch(documents, threads=1, shares=shares),
-                [document.document_id for document in documents],
-            )
+            report = broker.match_batch(documents, threads=1, shares=shares)
+            names = [document.document_id for document in documents]
             notifications += report.notifications(
                 names, [document.stream for document in documents], broker.notification_ids
             )

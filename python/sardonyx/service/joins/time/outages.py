@@ -44,7 +44,7 @@ class SourceProgress(NamedTuple):
     stream: str | None
     """None if the source may supply documents of any stream."""
     read_up_to: datetime | None
-    """All documents up to this time are published. None while the source fails, and until it has first caught up."""
+    """When the source last caught up, by the wall clock. None while it fails, and until it has first caught up."""
     outage: Outage | None = None
     """The current outage."""
     is_starting: bool = False
@@ -56,7 +56,7 @@ class SourceProgress(NamedTuple):
 
     @property
     def owner(self) -> str:
-        """The prefix of the tenant that owns this feed, or "" for the operator. Other owners do not wait for it."""
+        """The prefix of the source's tenant, or "" for the operator. A tenant's feed holds only that tenant's joins."""
         return prefix_in(self.source)
 
     @property

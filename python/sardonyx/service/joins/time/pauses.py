@@ -92,7 +92,10 @@ class Pauses:
         }
 
     def follow(self, progress: Sequence[SourceProgress], started_at: datetime) -> None:
-        """Record which sources delay their streams now. The time before `started_at` is already accounted for."""
+        """Record which sources delay their streams now.
+
+        An outage counts from `started_at` at the earliest: the time before was downtime, or part of an earlier run.
+        """
         self.note_reading(progress)
         self._outage_starts_us = {}
         for source in progress:
