@@ -101,7 +101,7 @@ def test_the_stub_and_the_core_name_the_same_things() -> None:
 
 
 def test_the_stub_has_the_signatures_of_the_core(repository: Path) -> None:
-    options = ["--mypy-config-file", "pyproject.toml", "--allowlist", "tests/library/stubtest-allowlist.txt"]
+    options = ["--mypy-config-file=tests/library/stubtest.ini", "--allowlist=tests/library/stubtest-allowlist.txt"]
     command = [sys.executable, "-m", "mypy.stubtest", "sardonyx._core", *options]
     done = subprocess.run(command, cwd=repository, capture_output=True, text=True, check=False)
     assert done.returncode == 0, done.stdout + done.stderr

@@ -1,6 +1,7 @@
 """The text of the results of joins and totals."""
 
 from collections.abc import Sequence
+from functools import lru_cache
 from typing import Any
 
 from lxml import etree
@@ -10,6 +11,7 @@ from tests.support.oracles.join_queries import Aggregate, Content, Element, Quer
 from tests.support.oracles.join_witnesses import Bindings, Node, Paths, Row, bindings, escaped
 
 
+@lru_cache(maxsize=20_000)  # many joins have the same result, and the engine's text is often the oracle's
 def canonical(xml: str) -> str:
     """XML text in the form in which two that mean the same are equal; namespaces that are not used do not count."""
     return str(etree.tostring(etree.fromstring(xml), method="c14n", exclusive=True).decode())

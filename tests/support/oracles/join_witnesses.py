@@ -2,7 +2,7 @@
 
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field, replace
-from functools import cache
+from functools import cache, cached_property
 from typing import Any
 
 from lxml import etree
@@ -32,7 +32,7 @@ class Node:
     value: str
     item: Any = field(compare=False, repr=False)
 
-    @property
+    @cached_property
     def xml(self) -> str:
         """A copy of it, as text."""
         if isinstance(self.item, str):

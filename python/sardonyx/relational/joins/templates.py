@@ -180,15 +180,17 @@ class _Search:
             self._compare(colours)
             return
         tried: list[int] = []
+        reached: set[int] = set()
         for node in (node for node, colour in enumerate(colours) if colour == open_colour):
-            if tried and (self._visits >= _MOST_VISITS or self._is_reached(node, tried, chosen)):
+            if tried and (self._visits >= _MOST_VISITS or node in reached):
                 continue
             tried.append(node)
             # The node comes before the others of its colour, and every colour keeps its place among the others.
             self._explore(tuple(2 * colour + (at != node) for at, colour in enumerate(colours)), [*chosen, node])
+            reached = self._reached(tried, chosen)
 
-    def _is_reached(self, node: int, tried: Iterable[int], chosen: Sequence[int]) -> bool:
-        """Whether symmetries that leave the chosen nodes where they are map one of the tried nodes to this one."""
+    def _reached(self, tried: Iterable[int], chosen: Sequence[int]) -> set[int]:
+        """The images of the tried nodes under the known symmetries that leave the chosen nodes where they are."""
         symmetries = [each for each in self._symmetries if all(each[fixed] == fixed for fixed in chosen)]
         reached = set(tried)
         rest = list(reached)
@@ -197,7 +199,7 @@ class _Search:
             new = {symmetry[at] for symmetry in symmetries} - reached
             reached |= new
             rest += new
-        return node in reached
+        return reached
 
     def _compare(self, colours: Colours) -> None:
         """Take the graph in the order of the colours, all of which differ, if it is the smallest so far."""
