@@ -1,4 +1,4 @@
-"""What all tests share: the profiles of Hypothesis, the place of the repository, PostgreSQL, and empty stores.
+"""What all tests share: the profiles of Hypothesis, the place of the repository, Kafka, PostgreSQL, and empty stores.
 
 Profiles: `quick` (`make test`), `ci` (the default, and the other tiers), `soak` (`make soak`) and `long`
 (`make endurance`).
@@ -32,6 +32,16 @@ settings.load_profile("ci")
 def repository() -> Path:
     """The root of the repository."""
     return Path(__file__).resolve().parents[1]
+
+
+@pytest.fixture(scope="session")
+def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[tuple[str, Any]]:
+    """The shared Kafka: the administrator's `bootstrap.servers`, and a `Line`, a second way to it that can be cut."""
+    from tests.support.servers import kafka  # imports PySpark
+
+    os.environ["FAR_PASSWORD"] = "s3cret"
+    with kafka.running_far(tmp_path_factory.mktemp("kafka")) as found:
+        yield found
 
 
 @pytest.fixture

@@ -1,4 +1,4 @@
-"""One Kafka for all tests here, started when the first test needs it, and stopped when tests elsewhere begin."""
+"""Checks and cleans up the shared Kafka, and ends the processes that tests leave behind."""
 
 from __future__ import annotations
 
@@ -14,15 +14,7 @@ from tests.support.kafka_admin import Administrator, Bystander
 from tests.support.servers import kafka
 
 
-@pytest.fixture(scope="package")
-def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[tuple[str, kafka.Line]]:
-    """The administrator's `bootstrap.servers`, and a second way to the same Kafka that can be cut."""
-    os.environ["FAR_PASSWORD"] = "s3cret"
-    with kafka.running_far(tmp_path_factory.mktemp("kafka")) as found:
-        yield found
-
-
-@pytest.fixture(scope="package")
+@pytest.fixture(scope="session")
 def bystander(cluster: tuple[str, kafka.Line]) -> Bystander:
     return Bystander(Administrator(cluster[0]))
 

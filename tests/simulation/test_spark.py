@@ -3,7 +3,8 @@
 import pytest
 
 from tests.simulation.cases import check_mixes, check_switch, check_together, each_switch
-from tests.support.simulator.runners import cluster
+from tests.support.simulator.runners.cluster import running as running_alone
+from tests.support.simulator.runners.cluster import running_with
 from tests.support.simulator.runners.grown import GrownRunner
 from tests.support.simulator.runners.matching_job import MatchingJobRunner
 from tests.support.simulator.runners.prefilter import PrefilterRunner
@@ -20,14 +21,14 @@ BACKLOGS = ("unequal_density", "tight_state", "open_transactions")
 
 
 @pytest.fixture(scope="module")
-def on_shared_session(spark_with_kafka):
-    with cluster.running_with(spark_with_kafka) as started:
+def on_shared_session(spark_with_kafka, cluster):
+    with running_with(spark_with_kafka, cluster[0]) as started:
         yield started
 
 
 @pytest.fixture(scope="module")
 def running():
-    with cluster.running() as started:
+    with running_alone() as started:
         yield started
 
 

@@ -13,7 +13,7 @@ from sardonyx import JoinSettings, Limits, spark
 from sardonyx.joins.progress import InputProgress
 from sardonyx.spark.streams.backlog import Backlog
 from sardonyx.spark.streams.state_advice import StateAdvice
-from tests.support.simulator.runners import cluster
+from tests.support.simulator.runners.cluster import running_with
 
 pytestmark = pytest.mark.timeout(900)
 
@@ -26,8 +26,8 @@ BATCH = 300
 
 
 @pytest.fixture(scope="module")
-def running(spark_with_kafka):
-    with cluster.running_with(spark_with_kafka) as started:
+def running(spark_with_kafka, cluster):
+    with running_with(spark_with_kafka, cluster[0]) as started:
         yield started
 
 

@@ -14,7 +14,7 @@ from sardonyx.spark.sites.sources import may_hide_documents
 from tests.spark.spark_support import configured
 from tests.support.kafka_admin import until
 from tests.support.kafka_transactions import Transactions
-from tests.support.simulator.runners import cluster
+from tests.support.simulator.runners.cluster import running_with
 
 pytestmark = pytest.mark.timeout(900)
 
@@ -22,8 +22,8 @@ UNANSWERED = "/request[@id->a] NOT FOLLOWED BY{a = b, 0 s TO 2 s} /reply[@to->b]
 
 
 @pytest.fixture(scope="module")
-def running(spark_with_kafka):
-    with cluster.running_with(spark_with_kafka) as started:
+def running(spark_with_kafka, cluster):
+    with running_with(spark_with_kafka, cluster[0]) as started:
         yield started
 
 

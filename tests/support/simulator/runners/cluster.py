@@ -37,9 +37,9 @@ def running():
 
 
 @contextmanager
-def running_with(spark):
-    """Kafka, and an existing Spark session of this process that has the Kafka connector."""
-    with _kafka() as servers, configured(spark, _SETTINGS), ThreadPoolExecutor(1) as thread:
+def running_with(spark, servers):
+    """An existing Kafka, and an existing Spark session of this process that has the Kafka connector."""
+    with configured(spark, _SETTINGS), ThreadPoolExecutor(1) as thread:
         yield Cluster(servers, thread)
 
 
