@@ -45,6 +45,8 @@ RECORDED = --durations 10 --junit-xml target/reports/$@.xml
 # A busy machine may take longer than Spark's 15 seconds to fetch a result.
 SHORT_JVM := -XX:TieredStopAtLevel=1 -XX:ReservedCodeCacheSize=512m -XX:+UseSerialGC -XX:MetaspaceSize=256m -Xlog:cds*=off \
 	-Dspark.python.authenticate.socketTimeout=120s
+# The tiers do not verify the bytecode of Spark and Kafka at every start. The demo and the soak do.
+UNVERIFIED := -XX:+UnlockDiagnosticVMOptions -XX:-BytecodeVerificationRemote
 SPARK_CLASSES := $(VENV)/spark-classes.jsa
 SPARK_WORKERS ?= 2
 
@@ -190,7 +192,7 @@ test-costly: ## test-servers, test-spark and test-long, one after the other
 
 BUDGETED = $(TESTING) $(PYTHON) tests/tiers/budget.py $(@:test-%=%)
 # tests/tiers/selection.py selects the tests, and scheduling.py beside it forms the groups and orders them.
-TIER = JDK_JAVA_OPTIONS='$(SHORT_JVM) $(CLASS_ARCHIVE)' $(BUDGETED) $(BIN)/python -m pytest --tier $(@:test-%=%) $(RECORDED)
+TIER = JDK_JAVA_OPTIONS='$(SHORT_JVM) $(UNVERIFIED) $(CLASS_ARCHIVE)' $(BUDGETED) $(BIN)/python -m pytest --tier $(@:test-%=%) $(RECORDED)
 workers = --numprocesses $(1) --dist loadgroup --no-loadscope-reorder
 
 test-everyday: install browser ## the tests of `make test`, without lints and types
