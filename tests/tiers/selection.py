@@ -47,18 +47,21 @@ def needs(item: pytest.Item) -> str | None:
 
 
 @cache
-def _has_sizes_of_profile(module: object) -> bool:
+def _imports_from_profile(module: object, *names: str) -> bool:
     from tests.property import profiles  # it reads the profile, which is chosen after the plugins are imported
 
-    sizes = ("PROFILE", "PAIRS", "few_or", "rounds", "shortened")
-    return any(getattr(module, name, None) is getattr(profiles, name) for name in sizes)
+    return any(getattr(module, name, None) is getattr(profiles, name) for name in names)
 
 
 def is_random(item: pytest.Item) -> bool:
     """Whether a test may do less under the profile `quick`."""
     if not isinstance(item, pytest.Function):
         return False
-    return getattr(item.obj, "is_hypothesis_test", False) or _has_sizes_of_profile(item.module)
+    return (
+        getattr(item.obj, "is_hypothesis_test", False)
+        or _imports_from_profile(item.module, "PROFILE", "PAIRS", "few_or")
+        or ("count" in item.fixturenames and _imports_from_profile(item.module, "rounds", "shortened"))
+    )
 
 
 def cost_name(item: pytest.Item, is_everyday: bool) -> str:
