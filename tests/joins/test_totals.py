@@ -385,7 +385,8 @@ def test_other_thresholds_have_their_own_series_and_a_warning(block: str) -> Non
 
 
 @pytest.mark.parametrize("aggregate", AGGREGATES)
-def test_shared_thresholds_on_a_busy_key_answer_as_each_alone(aggregate: str, tmp_path: Path) -> None:
+@pytest.mark.parametrize("step", [7, pytest.param(1, marks=pytest.mark.soak)], ids=["some", "all"])
+def test_shared_thresholds_on_a_busy_key_answer_as_each_alone(aggregate: str, step: int, tmp_path: Path) -> None:
     """Windows are long, so that totals slide; documents come after advances, so that totals slide back."""
     random, settings = Random(aggregate), BrokerSettings(joins=JoinSettings(lateness=timedelta(seconds=20)))
     least = {"count()": (10, 70), "count(distinct v)": (8, 28), "sum(v)": (-50, 400)}[aggregate]
@@ -404,14 +405,15 @@ def test_shared_thresholds_on_a_busy_key_answer_as_each_alone(aggregate: str, tm
         value = Decimal(random.randrange(-10, 25)) / random.choice((1, 1, 1, 4))
         xml = f"<e><k>K</k><n>{random.randrange(11)}</n><v>{value}</v></e>"
         document = Document(f"d{second}", xml, None, at(second - random.choice((0, 0, 0, 1, 7))))
-        for own, brokers in zip(found, ([shared], alone), strict=True):
+        for own, brokers in zip(found, ([shared], alone[::step]), strict=True):
             for broker in brokers:
                 own += [*broker.publish(document), *(broker.advance(at(second + 1)) if second % 3 == 0 else ())]
         if second % 170 == 169:
             shared.save_state(tmp_path / "state")
             shared.restore_state(tmp_path / "state")
-    together, apart = (sorted((one.notification_id, one.documents, one.result) for one in own) for own in found)
-    assert together == apart
+    compared = [one for one in found[0] if int(one.subscription_id[1:]) % step == 0], found[1]
+    together, apart = (sorted((one.notification_id, one.documents, one.result) for one in side) for side in compared)
+    assert together == apart != []
     assert len({one.subscription_id for one in found[0]}) > 10
     assert shared.stats()["join_state_series"] == 1
 

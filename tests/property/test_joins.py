@@ -83,10 +83,11 @@ def test_agrees_with_definition(way: str, tmp_path: Path, count: int) -> None:
     assert not failures, join_runs.smallest(failures, play)
 
 
-def test_ids_are_stable(tmp_path: Path) -> None:
+@shortened(SCENARIOS // 20)
+def test_ids_are_stable(tmp_path: Path, count: int) -> None:
     """The same notifications have the same ids in another order of arrival, after a restart and in another process."""
     compared = 0
-    for seed in range(SEED, SEED + SCENARIOS // 20):
+    for seed in range(SEED, SEED + count):
         made = scenario(seed)
         first = join_runs.played(made)
         assert join_runs.played(made).ids == first.ids, "also in the same order"
@@ -94,12 +95,13 @@ def test_ids_are_stable(tmp_path: Path) -> None:
             again = join_runs.played(made, restart, shuffled)
             assert sorted(again.ids) == sorted(first.ids), seed
         compared += len(first.ids)
-    assert compared > SCENARIOS // 20
+    assert compared > count
 
 
-def test_cuts_into_batches_change_nothing() -> None:
+@shortened(SCENARIOS // 20)
+def test_cuts_into_batches_change_nothing(count: int) -> None:
     """Where nothing is late, any cuts into batches give the same notifications."""
-    for seed in range(SEED, SEED + SCENARIOS // 20):
+    for seed in range(SEED, SEED + count):
         made = replace(scenario(seed), lateness_us=10**15)
         population = [action for action in made.actions if action.subscription is not None]
         publishing = [action for action in made.actions if action.messages]

@@ -52,6 +52,10 @@ SUPERSEDED = {
 }
 """Output for people that both releases show, differently: f61aa92's holds, as docs/upgrading.md says."""
 
+LARGE_SIZES = re.compile(r"\b(documents|subscriptions|count)=[\d_]{4,}")
+LARGE_PAGES = [frozen(release, "workloads.md") for release in ("3cc8c1a", "f61aa92")]
+"""These pages generate thousands of queries. Outside the soak, they run with smaller sizes."""
+
 
 @pytest.fixture(autouse=True)
 def empty_folder(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -60,8 +64,18 @@ def empty_folder(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
 
 @pytest.mark.parametrize("page", PAGES, ids=label)
 def test_examples(page: Path) -> None:
-    """Warnings are errors, so examples of f61aa92 use nothing deprecated."""
     text = page.read_text(encoding="utf-8")
+    check_examples(page, LARGE_SIZES.sub(r"\1=100", text) if page in LARGE_PAGES else text)
+
+
+@pytest.mark.soak
+@pytest.mark.parametrize("page", LARGE_PAGES, ids=label)
+def test_examples_in_their_full_sizes(page: Path) -> None:
+    check_examples(page, page.read_text(encoding="utf-8"))
+
+
+def check_examples(page: Path, text: str) -> None:
+    """Warnings are errors, so examples of f61aa92 use nothing deprecated."""
     # Docstrings count on the names of their module.
     names = {**vars(sardonyx), "datetime": datetime, "timedelta": timedelta} if page.name == "api.md" else {}
     names |= {"QuerySyntaxError": sardonyx.errors.QuerySyntaxError, "pa": pa} if names else {}

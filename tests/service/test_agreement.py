@@ -12,26 +12,25 @@ from tests.support.generators import documents, populations
 from tests.support.generators.expressions import NAMESPACES
 from tests.support.generators.pick import RandomPick
 
-DRAFTS = 100
-DOCUMENTS = 100
 SEED = 22
 
 
 @pytest.mark.filterwarnings("ignore:.*can never match")
-def test_drafts_match_as_they_will(opened: Open) -> None:
-    """10,000 pairs of a random draft and a random document: explained, tried on the store, and published."""
+@pytest.mark.parametrize("count", [35, pytest.param(100, marks=pytest.mark.soak)])
+def test_drafts_match_as_they_will(opened: Open, count: int) -> None:
+    """All pairs of `count` random drafts and as many documents: explained, tried on the store, and published."""
 
     async def run() -> None:
         pick = RandomPick(SEED)
-        drafts = [Subscription(f"q{at}", populations.query(pick).text(), namespaces=NAMESPACES) for at in range(DRAFTS)]
-        payloads = [documents.generate(pick, 15).payload for _ in range(DOCUMENTS)]
+        drafts = [Subscription(f"q{at}", populations.query(pick).text(), namespaces=NAMESPACES) for at in range(count)]
+        payloads = [documents.generate(pick, 15).payload for _ in range(count)]
         async with opened() as service:
             assert service.register_many(drafts).refused == ()
             given = [Document(str(at), payload, "s") for at, payload in enumerate(payloads)]
             published = await service.publish_many(given)
             assert all(each.refused is None and not each.undecided for each in published)
             found = {(each.document_id, name) for each in published for name in each.subscriptions}
-            assert DRAFTS * DOCUMENTS // 50 < len(found) < DRAFTS * DOCUMENTS
+            assert count**2 // 50 < len(found) < count**2
             for draft in drafts:
                 service.unregister(draft.subscription_id)
                 explained = {each.document_id for each in given if service.explain(draft, each).matched}

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.releases.pages import FIXTURES, has_changed
+from tests.releases.pages import FIXTURES, frozen, has_changed
 
 pytest.importorskip("pyspark")
 
@@ -20,7 +20,7 @@ SMALL = "--master local[2] --conf spark.ui.enabled=false --conf spark.sql.shuffl
 
 @pytest.mark.spark
 def test_examples_print_what_the_pages_say(tmp_path: Path) -> None:
-    """In one process, because each needs a JVM of its own otherwise. Those of releases run where they differ."""
+    """In one process, because each needs a JVM of its own otherwise. The main page of a release runs too."""
     pages = [
         str(page)
         for page in [ROOT / "README.md", *sorted((ROOT / "docs").rglob("*.md"))]
@@ -28,8 +28,15 @@ def test_examples_print_what_the_pages_say(tmp_path: Path) -> None:
     ]
     assert {"tutorial", "spark", "spark-streams", "spark-from-table"} <= {Path(page).stem for page in pages}
     assert str(ROOT / "README.md") in pages
+    run_pages([*pages, str(frozen("f61aa92", "spark.md"))], tmp_path, timeout=280)
+
+
+@pytest.mark.spark
+@pytest.mark.soak
+def test_examples_of_early_releases_run_unchanged(tmp_path: Path) -> None:
     released = sorted(FIXTURES.glob("*/pages/*.md"))
-    pages += [str(page) for page in released if "\nfrom pyspark.sql import" in page.read_text() and has_changed(page)]
+    pages = [str(page) for page in released if "\nfrom pyspark.sql import" in page.read_text() and has_changed(page)]
+    assert len(pages) >= 5
     run_pages(pages, tmp_path, timeout=280)
 
 

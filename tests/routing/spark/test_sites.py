@@ -128,8 +128,9 @@ def survives(
 
 
 @pytest.mark.usefixtures("spark_with_kafka")
-def test_from_kafka_to_notifications(cluster: tuple[str, kafka.Line], tmp_path: Path) -> None:
-    survives(cluster, tmp_path, [True, True], ends_in_shared_session=True)
+@pytest.mark.parametrize("deaths", [1, pytest.param(2, marks=pytest.mark.soak)])
+def test_from_kafka_to_notifications(cluster: tuple[str, kafka.Line], tmp_path: Path, deaths: int) -> None:
+    survives(cluster, tmp_path, [True] * deaths, ends_in_shared_session=True)
 
 
 @pytest.mark.spark

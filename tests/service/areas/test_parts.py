@@ -124,18 +124,19 @@ def test_a_national_alert_is_within_the_budget_of_a_tenant_with_thousands_of_que
     asyncio.run(run())
 
 
-def test_over_its_budget_a_tenant_is_undecided_and_can_retry_while_others_are_answered(opened, caplog):
+@pytest.mark.parametrize("count", [30, pytest.param(100, marks=pytest.mark.soak)])
+def test_over_its_budget_a_tenant_is_undecided_and_can_retry_while_others_are_answered(opened, caplog, count):
     async def run():
         async with opened(streams=STREAMS) as service:
             poor = await management.put(service, Tenant("poor", ("cap",), quotas={"cost_limit": 300_000}))
             other = await management.put(service, Tenant("other", ("cap",)))
             for account in (poor, other):
-                for n in range(100):
+                for n in range(count):
                     # Matching ends at the first block, but finding all nodes takes quadratic time.
                     query = f"//cap:info[cap:severity = 'Severe' or count(following::*[. = 'e{n}']) = 7]"
                     account.register(Subscription(str(n), query, stream="cap"), Delivery(area=district(n % 2)))
             published = await service.publish(Document("1", alert(["Severe"] + ["Minor"] * 59), "cap"))
-            even = {str(n) for n in range(0, 100, 2)}
+            even = {str(n) for n in range(0, count, 2)}
             assert {each.subscription_id for each in other.notifications(limit=1000)} == even
             assert not other.dead_letters()
             letters = poor.dead_letters(limit=1000)

@@ -104,10 +104,11 @@ VALUES = {
 """For each parameter of a path what may reach the victim's; any other parameter is "x"."""
 
 
-def variants():
-    """Fields for the query, a form or a JSON body: whichever of them the route takes."""
+def variants(positions):
+    """Fields for the query, a form or a JSON body, with the `IDS` and `STREAMS` at these positions."""
     yield {}
-    for at, (name, stream) in enumerate(zip(IDS, STREAMS, strict=True)):
+    for at in positions:
+        name, stream = IDS[at], STREAMS[at]
         yield {"subscription_id": name, "subscription": name, "changes": name, "document": at + 1}
         yield {"stream": stream, "query": "/*", "draft": {"query": "/*", "stream": stream}, "do": "save"}
         yield {"words": "K", "stream": stream, "to": f"endpoint:{name}", "name": name, "alert": name, "do": "save"}
@@ -122,17 +123,21 @@ def variants():
     yield {"paused": True, "display_name": "other"}
 
 
-def requests_of(route, schemas):
+def requests_of(route, schemas, is_exhaustive):
+    """Requests with every path and every variant. Unless `is_exhaustive`, the paths share out the variants' ids."""
     (method,) = route.methods - {"HEAD"}
     names = re.findall(r"{(\w+)(?::\w+)?}", route.path)
     operation = schemas["paths"].get(route.path_format, {}).get(method.lower(), {})
     body = re.search(r'"application/json": {.*?/schemas/([\w-]+)', json.dumps(operation.get("requestBody", {})))
-    for values in itertools.product(*(VALUES.get(name, ["x"]) for name in names)):
+    paths = list(itertools.product(*(VALUES.get(name, ["x"]) for name in names)))
+    step = 1 if is_exhaustive else min(len(paths), len(IDS))
+    # The offset pairs the tenant's own ids in a path with the victim's ids in the fields.
+    for number, values in enumerate(paths, IDS.index(f"@{VICTIM}:mine")):
         path = route.path_format.format(
             **{name: quote(str(each), safe="") for name, each in zip(names, values, strict=True)}
         )
         seen = set()
-        for fields in variants():
+        for fields in variants(range(number % step, len(IDS), step)):
             if body:
                 taken = schemas["components"]["schemas"][body[1]]["properties"]
             elif operation:
@@ -170,8 +175,12 @@ async def response_to(app, key, method, path, query, kind, body):
     return sent[0]["status"], str(sent[0]["headers"]) + b"".join(each.get("body", b"") for each in sent[1:]).decode()
 
 
-@pytest.mark.parametrize("site", ["sqlite", pytest.param("postgresql", marks=pytest.mark.soak)], indirect=True)
-def test_no_route_shows_or_changes_what_another_tenant_has(site):
+@pytest.mark.parametrize(
+    ("site", "is_exhaustive"),
+    [("sqlite", False), *(pytest.param(kind, True, marks=pytest.mark.soak) for kind in ("sqlite", "postgresql"))],
+    indirect=["site"],
+)
+def test_no_route_shows_or_changes_what_another_tenant_has(site, is_exhaustive):
     # On a slow machine, the failing feeds would outlast the default timeout, and cause notices.
     operator = site.start(streams={f"{SECRET}-stream": {"profile": "cap"}}, broker={"joins": {"hold_timeout": "1 d"}})
     furnish(site)
@@ -179,7 +188,7 @@ def test_no_route_shows_or_changes_what_another_tenant_has(site):
     before, schemas, statuses = holdings(operator), operator.get("/v1/openapi.json"), {}
     assert sum(SECRET in json.dumps(row) for row in before) > 20
     for route in site.client.app.router.routes:
-        for request in requests_of(route, schemas):
+        for request in requests_of(route, schemas, is_exhaustive):
             if not site.service.keys.find(other.key):  # it has revoked its own key
                 other = site.tenant("other", publish_streams=["own"], feeds=1)
             status, text = site.client.portal.call(response_to, site.client.app, other.key, *request)
