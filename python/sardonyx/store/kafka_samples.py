@@ -1,6 +1,6 @@
 """The state of `sardonyx run --service` about open Kafka transactions.
 
-Samples of a topic's high watermarks are for the next run, and the warning about a long transaction is for the service.
+Samples of a topic's high watermarks are for the next run, and the rest is for the service.
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ from sardonyx.store.db.database import Database
 from sardonyx.store.pipelines import Key
 from sardonyx.store.tables import source_item
 
-__all__ = ["load", "load_warning", "save", "save_warning"]
+__all__ = ["load", "load_overlap", "load_warning", "save", "save_overlap", "save_warning"]
 
 _Sample = tuple[int, Mapping[int, int]]
 """A time in microseconds, and the ends of the partitions."""
@@ -38,6 +38,24 @@ def save(database: Database, group: str, topic: str, topic_id: str, samples: Seq
         connection.execute(sa.delete(source_item).filter_by(**_key(group, topic)))
         if samples:
             connection.execute(sa.insert(source_item).values(**_key(group, topic), item=topic_id, mark=mark))
+
+
+def _overlap_key(source: Key) -> dict[str, str]:
+    return {"source_id": "kafka:overlap", "stream": source.stream, "item": source.source_id}
+
+
+def load_overlap(database: Database, source: Key) -> int | None:
+    """The `completed_until`, in microseconds, of the last batch that ended while a transaction hid newer records."""
+    with database.reading() as connection:
+        mark = connection.scalar(sa.select(source_item.c.mark).filter_by(**_overlap_key(source)))
+    return None if mark is None else int(mark)
+
+
+def save_overlap(database: Database, source: Key, completed_until_us: int) -> None:
+    """Replace the result of `load_overlap`. Call it before the end of that batch is reported."""
+    with database.writing(publishes=True) as connection:
+        connection.execute(sa.delete(source_item).filter_by(**_overlap_key(source)))
+        connection.execute(sa.insert(source_item).values(**_overlap_key(source), mark=str(completed_until_us)))
 
 
 def _warning_key(source: Key) -> dict[str, str]:

@@ -105,14 +105,22 @@ class PipelineSource(Source):
             self._shared.intake.note_new_inputs()
         by_arrival = self._shared.intake.references.streams.by_arrival
         has_dated = any(document.stream not in by_arrival for _, document in page.documents)
-        # A topic's batch is all that it had at one moment, so no earlier document is left. The last page waits for the
-        # next look at the topic, like the documents of a source that the service reads.
+        # The last page waits for the next look at the topic, like the documents of a source that the service reads.
         if self._start is not None and has_dated and page.has_more and state.completed_until is not None:
-            read_us = min(page.times_us[0], to_microseconds(state.completed_until))
-            self._input.largest_us = max(read_us, self._input.largest_us or read_us)
+            await self._raise_progress(page.times_us[0], to_microseconds(state.completed_until))
         # Of a job, only reports count as progress: if it never catches up, its hold must end.
         await self._shared.intake.join_stored(page, None if self._start is None else self._input)
         return Batch(marks=marks, is_caught_up=False)
+
+    async def _raise_progress(self, page_start_us: int, completed_until_us: int) -> None:
+        """Count a topic as read up to the start of a page, if the batch is all that the topic had at one moment.
+
+        Under overlapping transactions, a batch also has newer records, whose partners may still be hidden.
+        """
+        overlap_us = await asyncio.to_thread(kafka_samples.load_overlap, self._store, self._key)
+        if overlap_us is None or overlap_us < completed_until_us:
+            read_us = min(page_start_us, completed_until_us)
+            self._input.largest_us = max(read_us, self._input.largest_us or read_us)
 
     async def _transaction_warnings(self, state: Pipeline) -> list[str]:
         """The driver's warning about a long Kafka transaction, if joins wait for the records behind it."""

@@ -254,6 +254,8 @@ class _Loop:
         """The latest moment whose high watermarks are newly reached, after publishing the extent of a moment."""
         self._ends.add(to_microseconds(moment), extent.high_watermarks)
         reached_us = self._ends.reached(offsets)
+        if reached_us is not None and self._ends.samples:
+            kafka_samples.save_overlap(self._store, self._topic.key, reached_us)
         is_long = bool(self._ends.overdue(offsets, to_microseconds(moment)))
         warning = long_transaction_warning(self._topic.name) if is_long else None
         if is_long != self._has_long_transaction:
