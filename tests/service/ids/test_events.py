@@ -4,7 +4,7 @@ import asyncio
 import gzip
 import json
 import os
-from datetime import timedelta
+from datetime import UTC, datetime, timedelta
 from functools import partial
 
 import pytest
@@ -139,6 +139,12 @@ def test_equal_messages_of_a_source(tmp_path, way, events, outcome):
 def test_a_redelivery_is_no_lost_event(tmp_path, key, source):
     service = service_with(tmp_path)
     assert pushed(service, [records(service, key)[:2]] * 2, **source) == (2, [])
+
+
+@pytest.mark.parametrize(("places", "letters"), [("11", []), ("12", ["duplicate"])])
+def test_with_the_clock_arrival_a_redelivered_record_is_recognised_by_its_place(tmp_path, places, letters):
+    batches = [[Message(STATES[0], place, timestamp=datetime(2026, 5, 4, tzinfo=UTC))] for place in places]
+    assert pushed(service_with(tmp_path, clock="arrival"), batches, record="door") == (1, letters)
 
 
 @pytest.mark.parametrize(("doors", "letters"), [("012", []), ("01230", ["duplicate"])])

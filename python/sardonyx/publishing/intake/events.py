@@ -121,7 +121,7 @@ class Events:
         is_record = isinstance(document, Incoming) and document.repeat_key is not None
         names = [document.document_id, f"{document.document_id}#{fingerprint(document.payload or b'')}"]
         for number, _ in Lookup(self._store).by_ids(document.stream, names).values():
-            if document.timestamp is None:
+            if document.timestamp is None or document.stream in self._all_streams.by_arrival:
                 return is_record
             if (stored := Queries(self._store).document(number)) and stored.timestamp == document.timestamp:
                 return True

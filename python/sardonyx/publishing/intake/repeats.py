@@ -52,12 +52,14 @@ class Repeats:
     def unless_redelivered(self, message: Message, envelope: Document, contents: list[Document]) -> list[Document]:
         """The contents of a message; or, if that very message was stored whole, that document, which is a duplicate.
 
-        A publisher may send an envelope again under the same id, so then the times must agree too.
+        A publisher may send an envelope again under the same id, so then the times must agree too. A stream with
+        `clock: arrival` does not store the times of its messages, so there the id and the content decide.
         """
         name, payload = envelope.document_id, as_bytes(envelope.payload)
+        compares_times = message.document_id and envelope.stream not in self._streams.by_arrival
         for number, stored in self._lookup.by_ids(envelope.stream, [name, f"{name}#{fingerprint(payload)}"]).values():
             if stored.payload in forms(payload):
-                known = self._queries.document(number) if message.document_id else None
+                known = self._queries.document(number) if compares_times else None
                 if known is None or known.timestamp == envelope.timestamp:
                     return [replace(envelope, document_id=stored.document_id)]
                 self._warn_of_unwrapped(envelope)
