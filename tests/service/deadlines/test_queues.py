@@ -33,9 +33,9 @@ UNANSWERED = ["o0", "o10", "o20", "o30"]
 QUERIES = {"watch": UNSHIPPED, "shipped": SHIPPED}
 
 
-def set_up(rig, tenant=None, **settings):
+def set_up(rig, tenant=None, joins=None, **settings):
     shop, depot = Feed(rig, "shop"), Feed(rig, "depot")
-    broker = {"notification_ids": "without_stream", "joins": {} if tenant else {"state_bytes": LIMIT}}
+    broker = {"notification_ids": "without_stream", "joins": joins or ({} if tenant else {"state_bytes": LIMIT})}
     start(rig, shop, depot, broker=broker, **settings)
     rig.become(tenant, join_state_bytes=LIMIT)
     for name, query in QUERIES.items():
@@ -176,8 +176,39 @@ def running_joins(rig):
     return len(rig.service.stages.publishing.tenant_joins.extents("@acme:"))
 
 
+def test_requests_keep_waiting_beyond_the_hold_timeout_rather_than_fill_the_state(rig):
+    shop, depot = set_up(rig, "acme", joins={"hold_timeout": "5 s"})
+    rig.account.unregister("shipped")
+    depot.is_up = False
+    depot.poll()
+    shop.poll(*ORDERS[:30])
+    catch_up(rig, shop)
+    shop.poll(*ORDERS[30:])
+    assert (rig.absent(), kinds(rig)) == ([], [])
+    depot.is_up = True
+    depot.poll(*SHIPS)
+    catch_up(rig, shop, depot)
+    assert (rig.absent(), kinds(rig), queued_bytes(rig)) == (UNANSWERED, [], 0)
+
+
+def test_a_backlog_does_not_fill_the_memory_that_tenants_share(rig):
+    shop, depot = set_up(rig, "acme", joins={"state_bytes": LIMIT})
+    rig.become("large")
+    rig.subscribe()
+    depot.poll()
+    shop.poll()
+    rig.idle(0)
+    rig.publish(*ORDERS)
+    for _ in range(2):
+        assert rig.service.stages.publishing.tenant_joins.measure() == {}
+        rig.idle(0)
+    depot.poll(*SHIPS)
+    catch_up(rig, shop, depot)
+    assert (rig.absent(), kinds(rig), queued_bytes(rig)) == (UNANSWERED, [], 0)
+
+
 def test_an_outage_beyond_the_hold_timeout_suspends_no_join(rig):
-    shop, depot = set_up(rig, "acme")
+    shop, depot = set_up(rig, "acme", join_queue_bytes=50_000)
     depot.is_up = False
     depot.poll()
     shop.poll(*ORDERS)
@@ -213,6 +244,27 @@ def test_a_reply_that_comes_after_its_absence_in_a_backlog_is_a_dead_letter(rig)
     assert "o0" in rig.absent()
     depot.poll(ship(0, 5))
     assert kinds(rig) == ["late_document"]
+
+
+@pytest.mark.parametrize("down_seconds", [0, 60])
+def test_a_reply_after_its_absence_is_also_a_dead_letter_just_after_a_restart(rig, down_seconds):
+    shop, depot = set_up(rig)
+    rig.account.unregister("shipped")
+    shop.poll(*ORDERS)
+    depot.poll(*SHIPS[:15])
+    rig.idle(0)
+    rig.stop()
+    rig.clock.move(timedelta(seconds=down_seconds))
+    start(rig, shop, depot)
+    depot.poll(ship(0, 5))
+    rig.idle(0)
+    depot.poll(ship(10, 305))
+    shop.poll(order("next", 1300))
+    depot.poll(*SHIPS[15:25])
+    rig.idle(0)
+    assert rig.absent() == UNANSWERED[:3]
+    depot.poll(ship(20, 605))
+    assert kinds(rig) == ["late_document"] * 3
 
 
 def test_what_documents_have_made_due_behind_a_hold_does_not_wait_for_grace(rig):

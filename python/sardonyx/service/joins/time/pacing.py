@@ -75,8 +75,8 @@ class Pacing:
         self._store, self._settings, self._conditions = store, settings, conditions
         self._deadlines, self._timekeeper, self._queues = deadlines, timekeeper, timekeeper.queues
         self._usage: dict[str, _SizeSamples] = {}
-        self._are_tenants_crowded = False
-        """Whether the states of all tenants together are close to `state_bytes`."""
+        self._shares: dict[str, int] = {}
+        """For each tenant, the size up to which its state fits into the memory that all tenants share."""
         self._overflowed: set[str] = set()
         """The owners whose queue has exceeded its bound since it was last empty."""
         self._excused: dict[str, int] = {}
@@ -96,10 +96,17 @@ class Pacing:
         for owner, usage in self._usage.items():
             if self._timekeeper.has_read_past(owner, usage.sampled_at):
                 self._usage[owner] = _SizeSamples(min(usage.sampled_bytes, sizes[owner]), sizes[owner], now)
-        tenant_bytes = sum(size for owner, size in sizes.items() if owner)
-        self._are_tenants_crowded = tenant_bytes > self._settings.broker.joins.state_bytes * 3 // 4
+        self._divide_shared_memory()
         self._overflowed.intersection_update(self._queues.owners())
         self._excused = {owner: size for owner, size in self._excused.items() if sizes.get(owner, 0) > size}
+
+    def _divide_shared_memory(self) -> None:
+        """Give each tenant an equal part of the free room, so that one batch for all tenants cannot exceed it."""
+        sizes = {owner: _state_bytes(engine) for owner, engine in self._deadlines.engines() if owner}
+        free_bytes = self._settings.broker.joins.state_bytes * 3 // 4 - sum(sizes.values())
+        self._shares = {
+            owner: size + free_bytes // len(sizes) if free_bytes > 0 else 0 for owner, size in sizes.items()
+        }
 
     def is_overflowing(self, owner: str) -> bool:
         """Whether an owner's queue exceeds its bound."""
@@ -117,11 +124,12 @@ class Pacing:
 
     def _thresholds(self, owner: str, engine: JoinEngine) -> _QueueThresholds:
         """Documents that are ahead may take half of the room that is usually free; the input behind needs the rest."""
-        if owner and self._are_tenants_crowded:
-            return _QueueThresholds(0, 0)
+        if owner and owner not in self._shares:
+            self._divide_shared_memory()
         limit, usage = engine.settings["state_bytes"], self._usage.get(owner)
         settled_bytes = 0 if usage is None else usage.settled_bytes
-        return _QueueThresholds(min(limit // 8, _SMALL_BYTES), min((limit + settled_bytes) // 2, limit * 3 // 4))
+        for_all = min((limit + settled_bytes) // 2, limit * 3 // 4, self._shares.get(owner, limit))
+        return _QueueThresholds(min(limit // 8, _SMALL_BYTES, for_all), for_all)
 
     def must_wait(
         self, owner: str, documents: Sequence[Document], arrivals: Arrivals, queued: Sequence[InputProgress]
@@ -147,6 +155,8 @@ class Pacing:
         holds_of = cache(lambda stream: [_hold_us(stream, stream_sets, report) for report in reports])
         waiting = {}
         for position, time_us in self._event_times(documents) if any(reports) else ():
+            if timekeeper.was_late_at_start(owner, documents[position].stream or "", time_us):
+                continue
             queue_us, backlog_us, source_us = holds_of(documents[position].stream or "")
             if (
                 time_us >= queue_us
@@ -182,7 +192,8 @@ class Pacing:
             self._conditions.about(owner).event("join-queue-full", _OVERFLOW.format(self._settings.join_queue_bytes))
         if not (until_us := self._releasable(owner, engine)):
             return []
-        page_bytes = min(engine.settings["state_bytes"] // 8, _PAGE_BYTES)
+        shared_bytes = self._settings.broker.joins.state_bytes // (len(self._queues.owners()) if owner else 1)
+        page_bytes = min(engine.settings["state_bytes"] // 8, shared_bytes // 2, _PAGE_BYTES)
         with self._store.reading() as connection:
             entries = join_queue.earliest(connection, tenant_key(owner), until_us, _PAGE_ROWS)
             totals = list(accumulate(_estimated_bytes(entry.payload_bytes) for entry in entries))
@@ -218,9 +229,17 @@ def _estimated_bytes(payload_bytes: int) -> int:
 
 
 def _hold_us(stream: str, stream_sets: Iterable[StreamSet], report: Collection[InputProgress]) -> int:
-    """The least progress of the inputs that hold a join which reads a stream."""
+    """The least progress of the inputs that hold a join which reads a stream.
+
+    An input whose hold has ended still counts for absences, whose state keeps growing until that input returns.
+    """
     readers = (stream_set for stream_set in stream_sets if stream_set.reads(stream))
-    holds = (hold for reader in readers for hold in report if hold.holds and reader.reads(hold.stream))
+    holds = (
+        hold
+        for reader in readers
+        for hold in report
+        if (hold.holds or reader.has_absences) and reader.reads(hold.stream)
+    )
     return min((_NEVER_US if hold.read_up_to_us is None else hold.read_up_to_us for hold in holds), default=_FOREVER_US)
 
 

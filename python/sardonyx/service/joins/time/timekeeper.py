@@ -81,6 +81,7 @@ class Timekeeper:
         """Follows only the sources that read a backlog."""
         self._catching_up: dict[str, dict[str | None, int]] = {}
         """The owners in the mode of `follow_backlog`, each with its raised frontiers by stream."""
+        self._sets_at_start: dict[str, Sequence[StreamSet]] = {}
         self._started_at = clock.now()
         self._longest_gap = max(settings.grace, _MIN_DOWNTIME)
         self._uptime, self._saved_us = Uptime(microseconds(self._longest_gap)), 0
@@ -105,6 +106,7 @@ class Timekeeper:
         self._idle, self._saved_idle, self._running_at = dict(beat.idle), dict(beat.idle), now
         self._deadlines.measure([owner for owner, _ in self._deadlines.brokers()])
         self._started_at = self._joined_at = now
+        self._sets_at_start = {owner: engine.stream_sets() for owner, engine in self._deadlines.engines()}
         self.queues.invalidate()
         self.queues.repair()
         self.outages.resume(beat.outages, now)
@@ -196,9 +198,23 @@ class Timekeeper:
             margin_us = max(lateness_us, 2 * max((source.disorder_us for source in inputs), default=0))
             if read_us is not None and not self.pauses.is_stamped(stream):
                 raised_us[stream] = max(read_us - margin_us, raised_us.get(stream, read_us - margin_us))
-                known_us.append(min(raised_us[stream], read_us - lateness_us))
+                progress_us = min(raised_us[stream], read_us - lateness_us)
+                if known_us or not self.was_late_at_start(owner, stream, progress_us):
+                    known_us.append(progress_us)
             most_us = _LAST_US if first_us is None else first_us - lateness_us
             yield stream, min(max(known_us), most_us) if known_us else None
+
+    def was_late_at_start(self, owner: str, stream: str | None, time_us: int) -> bool:
+        """Whether a time is before the restored watermark of an owner's absences that read a stream.
+
+        Inputs forget their progress in a restart, but a late document must not move the saved frontier back, whether
+        as the progress of its input or by waiting in the queue.
+        """
+        return any(
+            stream_set.watermark_us is not None and time_us < stream_set.watermark_us
+            for stream_set in self._sets_at_start.get(owner, ())
+            if stream_set.has_absences and (stream is None or stream_set.reads(stream))
+        )
 
     def mark_reported(self, streams: Collection[str], reports: Mapping[str, Pause]) -> None:
         """Record that the reports from `pauses_for` are committed."""
@@ -223,8 +239,8 @@ class Timekeeper:
         return self._report(self._inputs, owner, arrivals, until_us)
 
     def backlog_progress(self, owner: str, arrivals: Arrivals) -> list[InputProgress]:
-        """As `source_progress`, for the sources that read a backlog."""
-        return self._report(self._backlogs, owner, arrivals, None)
+        """As `source_progress`, for the sources that read a backlog and still hold the watermarks."""
+        return [progress for progress in self._report(self._backlogs, owner, arrivals, None) if progress.holds]
 
     def _report(
         self, inputs: InputReports, owner: str, arrivals: Arrivals, until_us: int | None
