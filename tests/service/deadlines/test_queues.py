@@ -191,6 +191,17 @@ def test_requests_keep_waiting_beyond_the_hold_timeout_rather_than_fill_the_stat
     assert (rig.absent(), kinds(rig), queued_bytes(rig)) == (UNANSWERED, [], 0)
 
 
+def test_an_absence_without_open_deadlines_delays_no_pair_beyond_the_hold_timeout(rig):
+    shop, depot = set_up(rig, "acme", joins={"hold_timeout": "5 s"})
+    rig.subscribe(UNSHIPPED.replace("order[", "quote["))
+    rig.subscribe(SHIPPED.replace("1 min", "1 h"), "shipped")
+    depot.is_up = False
+    depot.poll()
+    rig.publish(*ORDERS[:16], SHIPS[13])
+    catch_up(rig, shop)
+    assert (len(rig.told("shipped")), kinds(rig), queued_bytes(rig)) == (1, [], 0)
+
+
 def test_a_backlog_does_not_fill_the_memory_that_tenants_share(rig):
     shop, depot = set_up(rig, "acme", joins={"state_bytes": LIMIT})
     rig.become("large")

@@ -215,7 +215,12 @@ class Pacing:
         else:
             report = self._timekeeper.source_progress(owner, arrivals)
         first_us = {stream: summary.first_us for stream, summary in queue.items()}
-        until_us = _with_blocked_streams(first_us, engine.stream_sets(), report)
+        # Absences without an open deadline await nothing, so they must not delay other joins after a hold has ended.
+        stream_sets = [
+            stream_set._replace(has_absences=False) if stream_set.next_deadline_us is None else stream_set
+            for stream_set in engine.stream_sets()
+        ]
+        until_us = _with_blocked_streams(first_us, stream_sets, report)
         return {stream: time_us for stream, time_us in until_us.items() if first_us[stream] <= time_us}
 
 
