@@ -25,7 +25,7 @@ _HELD_FOR = timedelta(minutes=15)
 """For so long a deadline may be overdue, or documents may wait for joins, before their owner is told."""
 _JOINS_WAITING = (
     "Documents are ahead of a source that is behind, failing or seldom polled, and wait in the store so that they do "
-    "not fill the join state. Their joins notify when that source has caught up or is removed. Filters are not delayed"
+    "not fill the join state. Their joins notify when that source has caught up. Filters are not delayed"
 )
 _WARNING_BYTES = (3 * ROOM_BYTES, 2 * 2**30)
 """The disk is filling when a tenth of it is left, but within these bounds."""

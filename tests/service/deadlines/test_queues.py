@@ -176,8 +176,8 @@ def running_joins(rig):
     return len(rig.service.stages.publishing.tenant_joins.extents("@acme:"))
 
 
-def test_requests_keep_waiting_beyond_the_hold_timeout_rather_than_fill_the_state(rig):
-    shop, depot = set_up(rig, "acme", joins={"hold_timeout": "5 s"})
+def test_requests_wait_for_a_failing_source_within_the_hold_timeout(rig):
+    shop, depot = set_up(rig, "acme", joins={"hold_timeout": "1 h"})
     rig.account.unregister("shipped")
     depot.is_up = False
     depot.poll()
@@ -189,6 +189,19 @@ def test_requests_keep_waiting_beyond_the_hold_timeout_rather_than_fill_the_stat
     depot.poll(*SHIPS)
     catch_up(rig, shop, depot)
     assert (rig.absent(), kinds(rig), queued_bytes(rig)) == (UNANSWERED, [], 0)
+
+
+def test_a_dead_source_of_requests_stops_no_join_beyond_the_hold_timeout(rig):
+    shop, depot = set_up(rig, "acme", joins={"hold_timeout": "40 s"})
+    rig.subscribe(SHIPPED.replace("1 min", "450 s"), "shipped")
+    catch_up(rig, shop, depot)
+    shop.is_up = False
+    shop.poll()
+    rig.idle(10, depot.poll)
+    rig.publish(*sorted(ORDERS + SHIPS, key=lambda document: document.timestamp))
+    catch_up(rig, depot)
+    catch_up(rig, depot)
+    assert (rig.absent(), len(rig.told("shipped")), queued_bytes(rig)) == (UNANSWERED, 36, 0)
 
 
 def test_an_absence_without_open_deadlines_delays_no_pair_beyond_the_hold_timeout(rig):
@@ -219,7 +232,7 @@ def test_a_backlog_does_not_fill_the_memory_that_tenants_share(rig):
 
 
 def test_an_outage_beyond_the_hold_timeout_suspends_no_join(rig):
-    shop, depot = set_up(rig, "acme", join_queue_bytes=50_000)
+    shop, depot = set_up(rig, "acme")
     depot.is_up = False
     depot.poll()
     shop.poll(*ORDERS)

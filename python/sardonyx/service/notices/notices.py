@@ -146,8 +146,7 @@ class Notices:
             text = (
                 f"{replace(outage, source=name)} It has made no progress for joins.hold_timeout, so totals and NEXT "
                 "no longer wait for it and are marked as uncertain, and its backlog may be late. Absences that await "
-                "its documents keep waiting, until it has caught up or is removed. If the join state is half full, "
-                "the documents of absences that read its stream may wait in the store, which delays other joins too."
+                "its documents keep waiting, until it has caught up or is removed."
             )
             await self._publish_once(owner, {"kind": "source-stalled", "source": name}, outage.since, text, [])
             _log.warning("%s", _printable(text))

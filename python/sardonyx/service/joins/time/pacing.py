@@ -215,12 +215,7 @@ class Pacing:
         else:
             report = self._timekeeper.source_progress(owner, arrivals)
         first_us = {stream: summary.first_us for stream, summary in queue.items()}
-        # Absences without an open deadline await nothing, so they must not delay other joins after a hold has ended.
-        stream_sets = [
-            stream_set._replace(has_absences=False) if stream_set.next_deadline_us is None else stream_set
-            for stream_set in engine.stream_sets()
-        ]
-        until_us = _with_blocked_streams(first_us, stream_sets, report)
+        until_us = _with_blocked_streams(first_us, engine.stream_sets(), report)
         return {stream: time_us for stream, time_us in until_us.items() if first_us[stream] <= time_us}
 
 
@@ -234,17 +229,9 @@ def _estimated_bytes(payload_bytes: int) -> int:
 
 
 def _hold_us(stream: str, stream_sets: Iterable[StreamSet], report: Collection[InputProgress]) -> int:
-    """The least progress of the inputs that hold a join which reads a stream.
-
-    An input whose hold has ended still counts for absences, whose state keeps growing until that input returns.
-    """
+    """The least progress of the inputs that hold a join which reads a stream."""
     readers = (stream_set for stream_set in stream_sets if stream_set.reads(stream))
-    holds = (
-        hold
-        for reader in readers
-        for hold in report
-        if (hold.holds or reader.has_absences) and reader.reads(hold.stream)
-    )
+    holds = (hold for reader in readers for hold in report if hold.holds and reader.reads(hold.stream))
     return min((_NEVER_US if hold.read_up_to_us is None else hold.read_up_to_us for hold in holds), default=_FOREVER_US)
 
 

@@ -239,8 +239,8 @@ class Timekeeper:
         return self._report(self._inputs, owner, arrivals, until_us)
 
     def backlog_progress(self, owner: str, arrivals: Arrivals) -> list[InputProgress]:
-        """As `source_progress`, for the sources that read a backlog and still hold the watermarks."""
-        return [progress for progress in self._report(self._backlogs, owner, arrivals, None) if progress.holds]
+        """As `source_progress`, for the sources that read a backlog."""
+        return self._report(self._backlogs, owner, arrivals, None)
 
     def _report(
         self, inputs: InputReports, owner: str, arrivals: Arrivals, until_us: int | None
