@@ -161,6 +161,9 @@ class MessageReader:
         """
         name, stream, ignored = headers.get(NAME, name), headers.get("stream"), list[DeadLetter]()
         stated, arrival = _time(headers, "timestamp", ignored), _time(headers, "arrival-time", ignored)
+        is_by_arrival = ((stream if self.obeys_stream else None) or self.stream) in self.arrival_streams
+        if is_by_arrival:  # the stream uses neither time, so an unreadable one does no harm
+            ignored.clear()
         fault = None
         if FAULT in headers:
             kind, _, text = headers[FAULT].partition(": ")
@@ -179,7 +182,7 @@ class MessageReader:
         is_of_transport = stated is None if arrival is None else timestamp == arrival
         if is_of_transport and (stream or self.stream) in self.dated_streams:
             timestamp = None
-        if (stream or self.stream) in self.arrival_streams:
+        if is_by_arrival:
             timestamp = None
 
         document_id, is_by_key = headers.get("document-id"), False

@@ -4,10 +4,92 @@ from dataclasses import replace
 
 import pytest
 
+from sardonyx import Subscription
+from sardonyx.inputs.messages import MessageReader
 from sardonyx.service.delivery import timed
+from sardonyx.service.joins.details import overtaking
 from tests.service.deadlines.conftest import GRACE, UNSHIPPED, order, ship
+from tests.service.deadlines.inputs import Feed
+from tests.service.scripted_sources import Given
 
 FIRST = "shop/order[id->a] NOT PRECEDED BY{a = b, 1 h} shop/order[id->b]"
+UNORDERED = "depot/ship[order->a] NOT PRECEDED BY{a = b, 1 h} shop/order[id->b]"
+ADVISED = "NOT FOLLOWED BY{a = b, -1 h TO 1 s}"
+
+
+def start_by_arrival(rig):
+    feeds = {name: Feed(rig, name) for name in ("shop", "depot")}
+    streams = {
+        name: {"clock": "arrival", "sources": [Given(label=name, make=lambda _, feed=feed: feed, interval=300)]}
+        for name, feed in feeds.items()
+    }
+    for runner in rig.start(streams=streams).stages.supervisor.runners:
+        rig.run(runner.open())
+        feeds[runner.name].runner = runner
+    return feeds.values()
+
+
+def causes(rig, name):
+    return {absence.document_id: [outage.cause for outage in absence.details.outages] for absence in rig.told(name)}
+
+
+@pytest.mark.parametrize(
+    ("tenant", "disturbance"), [(None, None), ("acme", None), (None, "restart"), (None, "failure"), (None, "too much")]
+)
+def test_a_predecessor_that_waits_in_a_source_gives_a_mark_or_counts(past, monkeypatch, tenant, disturbance):
+    if disturbance == "too much":
+        monkeypatch.setattr(overtaking, "_DOCUMENTS", 1)
+    shop, depot = start_by_arrival(past)
+    past.become(tenant)
+    past.subscribe(UNORDERED)
+    past.subscribe(UNORDERED.replace("NOT PRECEDED BY{a = b, 1 h}", ADVISED), "advised")
+    past.subscribe(FIRST, "first")
+    shop.poll(order(1))
+    past.idle(9)
+    depot.poll(ship(1, 0), ship(2, 0), ship(3, 0))
+    if disturbance == "restart":
+        past.stop()
+        shop, depot = start_by_arrival(past)
+    elif disturbance == "failure":
+        shop.is_up = False
+        shop.poll()
+        shop.is_up = True
+    past.idle(27, depot.poll)
+    shop.poll(order(2), replace(order(2, 1), document_id="again"))
+    past.idle(18 + GRACE, lambda: (shop.poll(), depot.poll()))
+    marked = causes(past, "watch")
+    assert (sorted(marked), marked["s2"][0]) == (["s2", "s3"], "backlog")
+    assert (past.absent("advised"), sorted(past.absent("first"))) == (["s3"], ["o1", "o2"])
+    if disturbance in (None, "too much"):
+        assert marked["s3"] == (["backlog"] if disturbance else [])
+        assert causes(past, "first") == {"o1": [], "o2": []}
+
+
+@pytest.mark.parametrize("tenant", [None, "acme"])
+def test_registration_warns_of_joins_that_depend_on_the_order_of_sources(rig, tenant):
+    start_by_arrival(rig)
+    rig.become(tenant)
+
+    def warning(query):
+        warnings = rig.account.register(Subscription("watch", query, "xscl"), None).warnings
+        return "".join(text for text in warnings if "clock: arrival" in text)
+
+    assert ADVISED in warning(UNORDERED)
+    for operator, stream in (("PRECEDED", "shop"), ("FOLLOWED", "depot")):
+        text = warning(UNORDERED.replace("NOT PRECEDED", operator))
+        assert (repr(stream) in text, "JOIN" in text) == (True, True)
+    for operator in (ADVISED, "JOIN{a = b, 1 h}", "FOLLOWED BY{a = b, -1 h TO 1 h}"):
+        assert not warning(UNORDERED.replace("NOT PRECEDED BY{a = b, 1 h}", operator))
+    assert not warning(FIRST)
+    if tenant is None:  # a tenant cannot name an unknown stream
+        assert not warning(UNORDERED.replace("shop/", "other/"))
+
+
+def test_a_malformed_time_header_is_ignored_only_under_the_arrival_clock():
+    reader, headers = MessageReader("shop", arrival_streams={"shop"}), {"timestamp": "04/05/2026"}
+    reading = reader.read(b"<a/>", headers, "m")
+    assert (reading.message.fault, reading.message.timestamp, reading.ignored) == (None, None, ())
+    assert reader.read(b"<a/>", headers | {"stream": "depot"}, "m").message.fault.kind == "timestamp"
 
 
 def test_a_predecessor_counts_after_a_crash(rig):

@@ -46,6 +46,7 @@ from sardonyx.service.accounts.registration_warnings import (
     absence_warnings,
     area_warning,
     interruption_warnings,
+    order_warnings,
     stream_warning,
 )
 from sardonyx.service.accounts.suppression import suppression
@@ -309,6 +310,7 @@ class Account(Queries):
                     self._publishing.timekeeper.pauses.dated,
                 )
                 warnings += absence_warnings(self.settings, found[2], readable, dated)
+            warnings += self._order_warnings(subscription)
         else:
             warnings += backtesting.warnings(self, self.settings.limits, subscription, area, self.references)
             if wishes is not None and wishes.once_per is not None:
@@ -320,6 +322,14 @@ class Account(Queries):
         ):
             warnings += deferred_warnings(self._publishing.population.streams, subscription, self.streams)
         return Registered(name, report.generation, known is None, tuple(warnings))
+
+    def _order_warnings(self, join: Subscription) -> list[str]:
+        publishing, owner = self._publishing, self.scope.prefix
+        fed = {source.stream for source in publishing.timekeeper.outages.progress() if source.owner in ("", owner)}
+        delayed = publishing.population.streams.by_arrival & fed
+        if (readable := publishing.deadlines.readable(owner)) is not None:
+            delayed.intersection_update(readable)
+        return order_warnings(backtesting.alone(self, join).index, join.subscription_id, delayed) if delayed else []
 
     def _has_key(self, subscription_id: str) -> Callable[[Document], bool]:
         name, references = self.scope.stored(subscription_id), self.references

@@ -5,7 +5,8 @@ from __future__ import annotations
 from collections.abc import Collection
 from difflib import get_close_matches
 
-from sardonyx.joins.outline import JoinOutline
+from sardonyx import _core
+from sardonyx.joins.outline import JoinOutline, outline_of
 from sardonyx.model import Subscription
 from sardonyx.publishing.references import Streams
 from sardonyx.service.settings import ServiceSettings
@@ -13,7 +14,7 @@ from sardonyx.store.reading.queries import Queries
 from sardonyx.store.records import StoredSubscription
 from sardonyx.store.scope import NOTICES
 
-__all__ = ["absence_warnings", "area_warning", "interruption_warnings", "stream_warning"]
+__all__ = ["absence_warnings", "area_warning", "interruption_warnings", "order_warnings", "stream_warning"]
 
 
 def interruption_warnings(known: StoredSubscription, subscription: Subscription, paused: bool | None) -> list[str]:
@@ -48,6 +49,37 @@ def area_warning(streams: Streams, stream: str | None) -> str | None:
         return None
     cause = f"the stream {stream!r} has no" if stream else "no stream has a"
     return f"the area is ignored: {cause} profile with areas, such as cap"
+
+
+def order_warnings(index: _core.Index, subscription_id: str, delayed: Collection[str]) -> list[str]:
+    """A warning for a join whose last operator depends on the order in which sources are read.
+
+    `delayed` are the streams that have both a source and `clock: arrival`. An absence whose window ends after 0 needs
+    no warning, because it makes up for the delays of sources.
+    """
+    outline = outline_of(index, subscription_id)
+    if outline is None or not outline.operators or outline.blocks[-2] == outline.blocks[-1]:
+        return []
+    left, right = outline.streams[-2:]
+    if outline.is_absence and outline.look_back_us:
+        advice = (
+            "causes a false alarm; let the window end after 0, so that such a document counts: instead of "
+            "NOT PRECEDED BY{a = b, 1 h}, write NOT FOLLOWED BY{a = b, -1 h TO 1 s}"
+        )
+    elif outline.operators[-1] == "followed_by" and (left != right or left is None):
+        lines = index.explain_join(subscription_id, [])["lines"]  # an outline has no lower bound
+        if any(line["text"].startswith("FOLLOWED BY within -") for line in lines):
+            return []  # the window admits both orders
+        advice = "may lose its pair; JOIN finds a pair in either order, if its window also covers the longest backlog"
+    else:
+        return []
+    earlier = right if outline.look_back_us else left
+    return [
+        f"the stream {name!r} has `clock: arrival`, so a document that waits in a source can seem later than its "
+        f"successor from another source or partition, and then {advice}"
+        for name in sorted(delayed)
+        if earlier in (None, name)
+    ][:1]
 
 
 def absence_warnings(

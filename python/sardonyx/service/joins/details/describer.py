@@ -17,7 +17,7 @@ from sardonyx.joins.outline import JoinOutline
 from sardonyx.model import DeadLetter, Notification
 from sardonyx.publishing.recipients import Recipients
 from sardonyx.service.clock import Clock
-from sardonyx.service.joins.details.overtaking import OvertakingSearch, downtime_before, overtaken
+from sardonyx.service.joins.details.overtaking import OvertakingSearch, downtime_before, overtaken, unjoined_since
 from sardonyx.service.joins.details.uncertain_totals import may_affect, may_depend_on_absence
 from sardonyx.service.joins.details.wording import Key, Wording
 from sardonyx.service.joins.engines.deadlines import Deadlines
@@ -247,9 +247,8 @@ class Describer:
         missed = self._missed(min(since for *_, since in opened), letters) if opened else []
         orphans = {letter.subscription_id: [letter] for letter in missed if letter.kind == NO_PUBLISHER}
         missed = [letter for letter in missed if letter.kind != NO_PUBLISHER]
-        retried = self._overtaking_outages(
-            [(absence, join, arrival) for absence, join, arrival, _ in opened if absence.kind == "absence"], described
-        )
+        requests = [(absence, join, arrival) for absence, join, arrival, _ in opened if absence.kind == "absence"]
+        retried = self._overtaking_outages(requests, described) | self._delayed_predecessors(requests, described)
         resumed = self._lookup.resumed({absence.subscription_id for absence, *_ in opened}) if opened else {}
         inherited = (
             self._inherited_requests(absences, described) if arrivals and self._lookup.has_queued(arrivals) else {}
@@ -352,6 +351,45 @@ class Describer:
                     self._lookup, running[1], name, requests, facts.awaited, downtime, is_dated=is_dated
                 )
             found |= {absence_id: [downtime] for number in numbers for absence_id in requests[number]}
+        return found
+
+    def _delayed_predecessors(
+        self, absences: Sequence[tuple[Notification, _JoinFacts, datetime | None]], described: Mapping[str, Details]
+    ) -> dict[str, list[Outage]]:
+        """By notification id, a backlog for each look-back whose undated predecessor may have waited in a source.
+
+        The deadline has waited for that source, so such a predecessor is stored by now. Chains and derived documents
+        are not replayed, so their absences are always marked.
+        """
+        pauses, now, found = self._timekeeper.pauses, self._clock.now(), dict[str, list[Outage]]()
+        look_backs: dict[str, list[tuple[Notification, int | None, datetime | None]]] = {}
+        for absence, facts, arrival in absences:
+            # With equal blocks, as for a first login, the order decides only which of two documents notifies.
+            if facts.outline.look_back_us and len(set(facts.outline.blocks)) > 1:
+                request = (absence, described[absence.notification_id].document, arrival)
+                look_backs.setdefault(absence.subscription_id, []).append(request)
+        for name, requests in look_backs.items():
+            join, running = self._joins[name], self._deadlines.find(name)
+            if not (join and running):
+                continue
+            fed: Collection[str | None] = pauses.read_up_to(join.owner, join.awaited)
+            if None in fed and join.awaited is not None:  # a source that may feed any stream
+                fed = join.awaited
+            if not (stamped := list(filter(pauses.is_stamped, fed))):
+                continue
+            arrivals, certain = {number: arrival for _, number, arrival in requests if number and arrival}, set[int]()
+            if arrivals and len(join.outline.operators) == 1 and not join.outline.reads_derived:
+                first = min(arrivals.values())
+                since = max(unjoined_since(join.outages, first), join.look_back_start(first))
+                certain = self._overtaking.without_predecessor(
+                    self._lookup, running[1], name, arrivals, join.awaited, since
+                )
+            stream = stamped[0] if len(stamped) == 1 else None
+            found |= {
+                absence.notification_id: [Outage("backlog", min(absence.due or now, now), now, stream=stream)]
+                for absence, number, _ in requests
+                if number not in certain
+            }
         return found
 
     def _reads_undated(self, owner: str) -> bool:

@@ -2,6 +2,8 @@
 
 Such a request is stamped with its arrival, and looks exactly like a new request that follows an old reply with the
 same key. Leaving its absence out could lose a notification, so the absence is reported, as uncertain.
+
+A look-back has the opposite problem: its request can overtake a predecessor that still waits in a source.
 """
 
 from __future__ import annotations
@@ -25,10 +27,12 @@ from sardonyx.store.details import Outage
 from sardonyx.store.lookup import Found, Lookup
 from sardonyx.store.scope import prefix_in
 
-__all__ = ["OvertakingSearch", "downtime_before", "overtaken"]
+__all__ = ["OvertakingSearch", "downtime_before", "overtaken", "unjoined_since"]
 
 _RETRY_PERIOD = timedelta(minutes=15)
 """How long after downtime publishers may retry their failed documents. The join state assumes the same."""
+_JOIN_DELAY = timedelta(minutes=1)
+"""How long a document that Spark has stored is assumed to wait for the joins, unless there is an outage."""
 _DOCUMENTS, _BYTES = 2000, 4 * 2**20
 """The most documents and bytes that are read to rule out a reply."""
 _REPLAY_START = datetime(2000, 1, 1, tzinfo=UTC)
@@ -74,7 +78,7 @@ class OvertakingSearch:
         The subscription is an absence that reads `streams`. If it has more than two blocks, `chains` are the documents
         that precede the requests. Its owner gets a warning if the search is incomplete.
         """
-        allowance = self._allowances.setdefault(prefix_in(subscription_id), Bucket(_now, _CPU_SHARE, _BURST_SECONDS))
+        allowance = self._allowance(subscription_id)
         found, is_complete, started = set[int](), False, time.thread_time()
         if (seconds := _BURST_SECONDS - allowance.used) > 0:
             since = min(requests.values()) - _RETRY_PERIOD
@@ -99,6 +103,49 @@ class OvertakingSearch:
         if not is_complete:
             self._streams.warn(Document("", None), "overtaking", _UNCHECKED, _ADVICE, subscription_id)
         return found
+
+    def without_predecessor(
+        self, lookup: Lookup, broker: Broker, subscription_id: str, requests: Collection[int],
+        awaited: Collection[str] | None, since: datetime,
+    ) -> set[int]:  # fmt: skip
+        """The numbers of the `requests` that would notify even if all documents stored since a time preceded them.
+
+        The subscription is a look-back of two blocks, and `awaited` are the streams of its predecessors. Returns no
+        request if there is too much to read, or if the owner's allowance is used up.
+        """
+        allowance, started = self._allowance(subscription_id), time.thread_time()
+        if (seconds := _BURST_SECONDS - allowance.used) <= 0:
+            return set()
+        try:
+            candidates = lookup.around(awaited, min(requests), since, _END_OF_TIME, _DOCUMENTS)
+            if candidates == []:
+                return set(requests)
+            if candidates is None or (stored := lookup.documents(list({*requests, *candidates}), _BYTES)) is None:
+                return set()
+            asked = _stamped((row for row in stored if row.number in requests), _REPLAY_START)
+            earlier = _stamped(
+                (row for row in stored if row.number not in requests), _REPLAY_START - timedelta(microseconds=1)
+            )
+            alone = _absences(broker, subscription_id, asked, started + seconds)
+            ended = alone - _absences(broker, subscription_id, earlier + asked, started + seconds)
+            return {int(number) for _, number in alone} - {int(number) for _, number in ended}
+        except (SardonyxError, TimeoutError):  # `SardonyxError` if the join has just been suspended
+            return set()
+        finally:
+            allowance.take(time.thread_time() - started, may_owe=True)
+
+    def _allowance(self, subscription_id: str) -> Bucket:
+        return self._allowances.setdefault(prefix_in(subscription_id), Bucket(_now, _CPU_SHARE, _BURST_SECONDS))
+
+
+def unjoined_since(outages: Sequence[Outage], arrival: datetime) -> datetime:
+    """The earliest time at which a document may have been stored that was joined after one stored at `arrival`.
+
+    Spark stores documents before the service joins them, so the two orders can differ.
+    """
+    recent = arrival - _JOIN_DELAY
+    starts = (outage.since for outage in outages if outage.until is None or outage.until >= recent)
+    return min([arrival, *starts]) - _JOIN_DELAY
 
 
 def _backwards(stored: Sequence[Found], arrivals: Mapping[int, datetime], window_us: int) -> list[Document]:
