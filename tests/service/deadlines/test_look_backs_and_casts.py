@@ -74,9 +74,10 @@ def test_registration_warns_of_joins_that_depend_on_the_order_of_sources(rig, te
         warnings = rig.account.register(Subscription("watch", query, "xscl"), None).warnings
         return "".join(text for text in warnings if "clock: arrival" in text)
 
-    assert ADVISED in warning(UNORDERED)
-    for operator, stream in (("PRECEDED", "shop"), ("FOLLOWED", "depot")):
-        text = warning(UNORDERED.replace("NOT PRECEDED", operator))
+    assert warning(UNORDERED).endswith(ADVISED)
+    assert "keep the look-back" in warning(FIRST.replace("[id->a]", "[id > 0][id->a]"))
+    for operator, stream in (("PRECEDED BY", "shop"), ("FOLLOWED BY", "depot"), ("NEXT", "depot")):
+        text = warning(UNORDERED.replace("NOT PRECEDED BY", operator))
         assert (repr(stream) in text, "JOIN" in text) == (True, True)
     for operator in (ADVISED, "JOIN{a = b, 1 h}", "FOLLOWED BY{a = b, -1 h TO 1 h}"):
         assert not warning(UNORDERED.replace("NOT PRECEDED BY{a = b, 1 h}", operator))

@@ -66,7 +66,9 @@ def order_warnings(index: _core.Index, subscription_id: str, delayed: Collection
             "causes a false alarm; let the window end after 0, so that such a document counts: instead of "
             "NOT PRECEDED BY{a = b, 1 h}, write NOT FOLLOWED BY{a = b, -1 h TO 1 s}"
         )
-    elif outline.operators[-1] == "followed_by" and (left != right or left is None):
+        if left == right or None in (left, right):
+            advice += "; but keep the look-back if a predecessor can match both blocks, since only a look-back sees it"
+    elif outline.operators[-1] in ("followed_by", "next") and (left != right or left is None):
         lines = index.explain_join(subscription_id, [])["lines"]  # an outline has no lower bound
         if any(line["text"].startswith("FOLLOWED BY within -") for line in lines):
             return []  # the window admits both orders
