@@ -87,11 +87,11 @@ class NotificationIds:
         """The id of a row of the log, whose own is null, a join's, or made by either rule."""
         return _of_stored(self.rule, stored, notification_id(document_id, subscription_id), self.rule and stream)
 
-    def issued(self, row: Any, stream: str | None) -> str:
+    def issued(self, row: Any, stream: str | None, *, is_reordered: bool = False) -> str:
         """The id of a row of the log in the service: by the rule of the time when it was logged."""
         history = [(0, self.rule)] if self.history is None else self.history
         rule = next((each for after, each in reversed(history) if row.number > after), None)
-        if rule is None and row.document is None:
+        if rule is None and row.document is None and not is_reordered:
             stream = None  # by default that of a derived document does not count
         return _of_stored(rule, row.notification_id, notification_id(row.document_id, row.subscription_id), stream)
 

@@ -112,13 +112,14 @@ def as_notifications(connection: sa.Connection, ids: NotificationIds, rows: Sequ
     streams = _streams(connection, rows) if has_streams else {}
     found = []
     for row, result in zip(rows, _results(connection, rows), strict=True):
-        stream = streams.get(row.document or row.document_id)
+        details = Details.of(text) if (text := getattr(row, "details", None)) else None
+        stream = details.stream if details and details.is_reordered else streams.get(row.document or row.document_id)
         own = ids.of_stored(row.notification_id, row.document_id, row.subscription_id, stream)
         if row.document is not None and row.notification_id is None:  # else whoever made the id has observed it
             ids.observe([(row.document_id, stream)])
         notification = Notification(row.document_id, row.subscription_id, own, result)
-        if text := getattr(row, "details", None):
-            notification = replace(notification, **join_fields(Details.of(text)))
+        if details is not None:
+            notification = replace(notification, **join_fields(details))
         found.append(notification)
     return found
 

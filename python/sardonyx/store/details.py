@@ -91,6 +91,9 @@ class Details:
     """The stream of that document, as it is stored."""
     uncertainty: str | None = None
     """As `Notification.uncertainty`."""
+    is_reordered: bool = False
+    """Whether this is an ordinary match whose document was joined before its partner. Readers get such a match as if
+    the documents had come in order."""
 
     @property
     def is_uncertain(self) -> bool:
@@ -111,7 +114,7 @@ _DETAILS = TypeAdapter(Details)
 
 
 def plain_details(
-    found: Sequence[Notification], _new: Collection[str], _letters: list[DeadLetter]
+    found: Sequence[Notification], _new: Collection[str], _letters: list[DeadLetter], _earlier: Collection[str]
 ) -> Mapping[str, Details | None]:
     """By notification id, the details that absences, totals and uncertain notifications state themselves."""
     timed = (each for each in found if each.kind != "match" or each.uncertainty)

@@ -47,6 +47,7 @@ UNREADABLE = {
 
 _ByCause = dict[str | None, list[Notification]]
 _Timed = Mapping[str, Details | None]
+_Describe = Callable[[Sequence[Notification], Collection[str], list[DeadLetter], Collection[str]], _Timed]
 _Selected = tuple[Document, int, list[Row], Sequence[str]]
 """A document, its number, the complete rows that it has caused, and its other recipients."""
 
@@ -68,9 +69,9 @@ class PublishPolicy(NamedTuple):
     """A larger document is refused before it is written, which would take several copies of it."""
     allowance: Allowance | None = None
     """Decides what is written for each owner, and shares results in place of `result_copies_bytes`."""
-    describe: Callable[[Sequence[Notification], Collection[str], list[DeadLetter]], _Timed] = plain_details
+    describe: _Describe = plain_details
     """By id, the details of those notifications that were made because time passed; None for one that is not to be
-    written. It also gets the ids of the new documents, and may add dead letters."""
+    written. It also gets the ids of the new documents, dead letters to add to, and `Matches.earlier`."""
     keys_of: KeysOf | None = None
     """Without it, `once_per` suppresses nothing."""
     has_rule: Callable[[pa.Array], bool] = lambda _subscription_ids: True
@@ -288,7 +289,9 @@ class Transaction(NamedTuple):
         Those that time or a derived document has caused come last. Those that the allowance refuses are added to
         `letters`.
         """
-        timed = self.policy.describe(found.notifications, numbers, letters) if found.notifications else {}
+        timed = (
+            self.policy.describe(found.notifications, numbers, letters, found.earlier) if found.notifications else {}
+        )
         caused = _by_cause(found.notifications, numbers, timed) if found.notifications else {}
         notified: dict[str, tuple[str, ...]] = {}
         rows: list[Row] = []
@@ -402,14 +405,14 @@ class Transaction(NamedTuple):
 def _by_cause(found: Sequence[Notification], numbers: Mapping[str, int], timed: _Timed) -> _ByCause:
     """Notifications by the new document that caused them; under None those of time and of derived documents.
 
-    A match whose details name no document is only marked as uncertain, and stays with its cause.
+    A match stays with its cause if it is reordered, or if its details name no document and only mark it as uncertain.
     """
     caused: _ByCause = {}
     for each in found:
         name: str | None = each.document_id
         if (details := timed.get(each.notification_id)) is None and each.notification_id in timed:
             continue
-        if details is not None and (details.kind != "match" or details.document is not None):
+        if details and not details.is_reordered and (details.kind != "match" or details.document is not None):
             name = None
         elif name not in numbers:
             # The last block of a join may have found an earlier document.

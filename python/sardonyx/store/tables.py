@@ -246,6 +246,7 @@ follows from the two other ids (`sardonyx.notification_ids`). `endpoint` is wher
 when this one was made. `result` is null for filters, and where it is in `shared_result`.
 `details` is a JSON object for a notification that was made because time passed, such as an absence. Its `document`
 is null, so that it is kept even if its document is already old. An uncertain pair of `NEXT` may have both.
+The service also uses `details` to name the document of a last block that came in an earlier batch.
 
 In PostgreSQL a transaction may commit after one with greater numbers: use `sardonyx.relational.listen` there.
 """

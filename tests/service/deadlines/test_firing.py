@@ -181,6 +181,18 @@ def test_an_absence_keeps_to_the_area_of_its_subscription(rig):
     assert rig.absent() == ["here"]
 
 
+def test_a_pair_keeps_to_the_area_if_its_last_block_came_first(rig):
+    rig.start(streams={"alerts": {"profile": "cap"}})
+    query = "depot/ship[order->b] JOIN{a = b, 1 min} alerts/cap:alert[cap:identifier->a]"
+    square = {"type": "Polygon", "coordinates": [[[9, 47], [10, 47], [10, 48], [9, 48], [9, 47]]]}
+    rig.account.register(Subscription("watch", query, "xscl", stream="alerts"), Delivery(area=json.dumps(square)))
+    alert = "<alert xmlns='urn:oasis:names:tc:emergency:cap:1.2'><identifier>{}</identifier><info><area><circle>{} 5"
+    for name, centre in (("here", "47.5,9.5"), ("far", "10,10")):
+        rig.publish(Document(name, alert.format(name, centre) + "</circle></area></info></alert>", "alerts", at(0)))
+        rig.publish(Document(f"ship-{name}", f"<ship><order>{name}</order></ship>", "depot", at(0)))
+    assert [notification.document_id for notification in rig.service.notifications()] == ["here"]
+
+
 def lose_snapshots(rig):
     execute(rig, "DELETE FROM sardonyx_join_snapshot")
     rig.crash()

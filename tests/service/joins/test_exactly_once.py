@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from dataclasses import replace
+from datetime import UTC, datetime, timedelta
 from pathlib import Path
 
 import pytest
@@ -49,6 +50,27 @@ def test_the_last_block_may_have_come_first(tmp_path: Path) -> None:
         await service.close()
 
     asyncio.run(run())
+
+
+@pytest.mark.parametrize("rule", [None, "with_stream"])
+def test_a_notification_does_not_depend_on_the_order_of_arrival(tmp_path: Path, rule: str | None) -> None:
+    now = datetime.now(UTC)
+    ordered = replace(order("o1", "A"), stream="shop", timestamp=now - timedelta(seconds=1))
+    shipped = replace(ship("s1", "A"), stream="depot", timestamp=now)
+
+    async def notified(folder: Path, *documents: Document) -> tuple[object, ...]:
+        folder.mkdir()
+        service = make(folder, broker={"notification_ids": rule, "joins": {"lateness": 60}})
+        service.register(Subscription("shipped", SHIPPED, "xscl"))
+        numbers = {document.document_id: (await service.publish(document)).number for document in documents}
+        (found,) = service.notifications()
+        in_store = service.store.notifications()
+        await service.close()
+        assert (found.document, found.stream) == (numbers["s1"], "depot")
+        return replace(found, document=None, notified_at=now), in_store
+
+    in_order = asyncio.run(notified(tmp_path / "in-order", ordered, shipped))
+    assert asyncio.run(notified(tmp_path / "reordered", shipped, ordered)) == in_order
 
 
 def test_joins_in_a_circle(tmp_path: Path) -> None:

@@ -144,7 +144,10 @@ def read_page(
     for row, stream, result, payload in chosen:
         said = details.get(row.number)
         number = said.document if said is not None and said.document in documents else row.document
-        about = (row.number, ids.issued(row, stream), number, row.document_id, stream, row.subscription_id)
+        issued_id = ids.issued(row, stream, is_reordered=said is not None and said.is_reordered)
+        if said is not None and said.is_reordered and not said.is_uncertain:
+            said = None  # the details only name the document
+        about = (row.number, issued_id, number, row.document_id, stream, row.subscription_id)
         text, data = result.value if result else None, payload.value if payload else None
         page.notifications.append(StoredNotification(*about, row.endpoint, text, row.notified_at, data, said))
         if is_substitute(row.notified_at):

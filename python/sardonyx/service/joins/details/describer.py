@@ -92,7 +92,7 @@ class Describer:
         """How many notifications have been described."""
 
     def __call__(
-        self, found: Sequence[Notification], new: Collection[str], letters: list[DeadLetter]
+        self, found: Sequence[Notification], new: Collection[str], letters: list[DeadLetter], earlier: Collection[str]
     ) -> dict[str, Details | None]:
         """By notification id, the details; None for a notification that is left out."""
         timed = [
@@ -105,6 +105,7 @@ class Describer:
             for notification in found
             if notification.uncertainty
         }
+        reordered = self._locate_reordered(found, timed, earlier, described) if earlier else []
         if not timed and not described:
             return {}
         stored = self._lookup.numbers({notification.document_id for notification in timed}, self._streams(timed))
@@ -120,6 +121,7 @@ class Describer:
         self._summarise(timed, described)
         elsewhere = self._outside_area(timed, described, letters)
         self.count += len(timed) - len(elsewhere)
+        elsewhere += self._outside_area(reordered, described, letters)
         for notification in found:  # a derived document inherits the uncertainty of its notification
             origin = described.get(notification.document_id)
             details = described.get(notification.notification_id) or Details(notification.kind)
@@ -127,6 +129,32 @@ class Describer:
                 outages, uncertainty = details.outages or origin.outages, details.uncertainty or origin.uncertainty
                 described[notification.notification_id] = replace(details, outages=outages, uncertainty=uncertainty)
         return {**described, **dict.fromkeys((*elsewhere, *withheld))}
+
+    def _locate_reordered(
+        self, found: Sequence[Notification], timed: Sequence[Notification], earlier: Collection[str],
+        described: dict[str, Details],
+    ) -> list[Notification]:  # fmt: skip
+        """Add the stored document to each match whose last block came in an earlier batch; returns those matches.
+
+        A match gets no document if none or several of the streams that its last block reads have the document's id.
+        """
+        wanted = set(earlier).difference(notification.notification_id for notification in timed)
+        matches = [notification for notification in found if notification.notification_id in wanted]
+        streams_of = cache(self._deadlines.last_block_streams)
+        by_streams: dict[frozenset[str] | None, list[Notification]] = {}
+        for match in matches:
+            streams = streams_of(match.subscription_id)
+            by_streams.setdefault(None if streams is None else frozenset(streams), []).append(match)
+        located = []
+        for streams, group in by_streams.items():
+            stored = self._lookup.numbers({match.document_id for match in group}, streams)
+            for match in group:
+                if len(numbers := stored.get(match.document_id, {})) == 1:
+                    ((stream, number),) = numbers.items()
+                    details = Details("match", document=number, stream=stream or None, is_reordered=True)
+                    described[match.notification_id] = self._with_uncertainty(match, details)
+                    located.append(match)
+        return located
 
     def _depends_on_absence(self, notification: Notification) -> bool:
         """Whether a missing document can cause the notification: an absence, or a total such as "fewer than"."""

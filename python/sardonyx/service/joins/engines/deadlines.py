@@ -122,6 +122,18 @@ class Deadlines:
                 return (owner, broker, outline) if outline.needs_time else None
         return None
 
+    def last_block_streams(self, subscription_id: str) -> Collection[str] | None:
+        """The streams that may store the document of a join's last block, with or without timers; None for all."""
+        for owner in dict.fromkeys((prefix_in(subscription_id), OPERATOR)):
+            if (broker := self._memory(owner).broker(owner)) is not None and subscription_id in broker:
+                if owner != prefix_in(subscription_id) and outline_of(broker.index, subscription_id) is None:
+                    break  # the operator's broker also has the filters of tenants
+                stream, readable = broker.index.last_block_stream(subscription_id), self.readable(owner)
+                if stream is None:
+                    return readable
+                return [stream] if readable is None or stream in readable else []
+        return []
+
     def is_quiet(self, subscription_id: str) -> bool:
         """Whether a stored id is that of a join with a quiet period. Faster than `find`. Thread-safe."""
         brokers = filter(None, map(self.broker, (prefix_in(subscription_id), OPERATOR)))
