@@ -23,6 +23,7 @@ jobs:
           - sql
           - spark
           - spark-kills
+          - spark-lost-stage
           - spark-3.5
           - spark-4.0
           - spark-newest

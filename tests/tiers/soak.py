@@ -14,6 +14,8 @@ PARTS = {
     "sql": ["tests/relational/"],
     "spark": ["tests/spark/", "tests/releases/test_page_commands.py::test_command_on_spark"],
     "spark-kills": ["tests/spark/streams/test_exactly_once.py"],
+    # A lost shuffle file makes Spark drop its local executor, which ends the shared JVM ten minutes later.
+    "spark-lost-stage": ["tests/spark/publishing/test_repeated_stage.py"],
     "spark-3.5": [f"{_VERSIONS}[3.5]"],
     "spark-4.0": [f"{_VERSIONS}[4.0]"],
     "spark-newest": [f"{_VERSIONS}[newest]"],
