@@ -13,7 +13,6 @@ from confluent_kafka import (
     OFFSET_BEGINNING,
     OFFSET_END,
     Consumer,
-    ConsumerGroupTopicPartitions,
     KafkaError,
     Message,
     Producer,
@@ -132,8 +131,12 @@ class Administrator:
 
     def offsets(self, group: str) -> dict[tuple[str, int], tuple[int, str]]:
         """Committed offsets with their metadata, by topic and partition."""
-        (found,) = _results(self.client.list_consumer_group_offsets([ConsumerGroupTopicPartitions(group)]))
-        return {(one.topic, one.partition): (one.offset, one.metadata or "") for one in found.topic_partitions}
+        topics = self.client.list_topics(timeout=60).topics
+        places = [TopicPartition(topic, number) for topic in topics for number in topics[topic].partitions]
+        with closing(Consumer({**self.cluster, "group.id": group, "isolation.level": "read_uncommitted"})) as reader:
+            committed(reader, places[0].topic, [0])  # waits for the coordinator
+            found = [place for place in reader.committed(places, PATIENCE_S) if place.offset >= 0]
+        return {(place.topic, place.partition): (place.offset, place.metadata or "") for place in found}
 
     def commit(self, group: str, places: list[TopicPartition]) -> None:
         with closing(Consumer({**self.cluster, "group.id": group})) as member:
