@@ -36,6 +36,7 @@ BENCHMARKS = {
     "totals": "GROUP … HAVING on a key with a million documents, and with thresholds among the totals of 1,000 windows",
     "shapes": "many subscriptions of one shape, of which few match: over 100 shapes, each against the bare parse",
     "plan_shapes": "10,000 transformations or joins that differ in their thresholds, against the bare parse",
+    "composed": "10,000 subscriptions of each of 200 generated shapes in each language, against the bare parse",
     "records": "queries that relate records, such as joins, ranks and running totals, against the bare parse",
     "parsing": "bare parsing, beside expat and libxml2",
     "command_line": "CPU time of `sardonyx match`: a dump to Parquet beside xml2arrow; files, dumps beside match_batch",

@@ -9,7 +9,6 @@ import re
 import statistics
 import time
 from collections.abc import Iterator
-from dataclasses import replace
 from functools import cache
 
 import click
@@ -25,13 +24,13 @@ __all__ = ["run"]
 
 MOST_PARSES = 30
 PATIENCE_S = 0.1
-"""A shape whose document takes longer than this gets no further document."""
+"""A shape whose document takes longer than this gets at most two more, and beyond three times as long none."""
 _COST_WARNING = re.compile("one by one")
 
 
 @cache
 def _orders() -> list[Document]:
-    return [Document(str(number), document(number)) for number in range(1, 13)]
+    return [Document(str(number), document(number)) for number in range(10, 22)]
 
 
 def _parse_seconds() -> float:
@@ -47,11 +46,10 @@ def _parse_seconds() -> float:
 def _measure(population: Population) -> tuple[Cost, float]:
     """The cost, and its time in parses. The first document fills caches, so new documents are timed if affordable."""
     cost = population.cost(patience_s=PATIENCE_S)
-    if not population.is_join:
-        for orders, patience_s in ((_orders()[:1], 3 * PATIENCE_S), (_orders()[1:], PATIENCE_S / 20)):
-            if cost.seconds < patience_s and not cost.errors["cost_limit"]:
-                later = population.measure(orders)
-                cost = replace(cost, seconds=later.seconds, errors=cost.errors | later.errors)
+    if not population.is_join and cost.seconds < 3 * PATIENCE_S and not cost.errors["cost_limit"]:
+        later = population.measure(_orders()[: None if cost.seconds < PATIENCE_S / 10 else 2])
+        notifications = cost.notifications + later.notifications
+        cost = Cost(cost.counters, later.seconds, notifications, cost.errors + later.errors)
     return cost, cost.seconds / _parse_seconds()
 
 

@@ -11,7 +11,7 @@ from typing import Any
 import pyarrow as pa
 
 from sardonyx import Broker, BrokerSettings, Document, Limits
-from tests.support.generators.composed.documents import LINES, NOW, document, events
+from tests.support.generators.composed.documents import LINES, NOW, events, order_of_each_country
 from tests.support.generators.composed.slots import Shape
 
 BUDGET = Limits().cost_limit
@@ -71,12 +71,18 @@ class Population:
         return Cost(counters, seconds / len(documents), notifications, Counter(kinds))
 
     def cost(self, lines: int = LINES, patience_s: float = math.inf) -> Cost:
-        """The cost of one order, or for joins of six documents that have earlier partners.
+        """The highest cost of an order from any country, or for joins of six documents that have earlier partners.
 
-        If an earlier document exceeds the budget, or takes over `patience_s` to notify nobody, its cost is returned.
+        If an earlier document exceeds the budget, or takes over `patience_s`, its cost is returned.
+        A join may take longer while it notifies, as it does when quiet periods begin.
         """
         if not self.is_join:
-            return self.measure([Document("order", document(0, lines))])
+            costs = []
+            for order in order_of_each_country(lines):
+                costs.append(cost := self.measure([Document("order", order)]))
+                if cost.errors["cost_limit"] or cost.seconds > patience_s:
+                    return cost
+            return max(costs, key=lambda cost: (cost.errors.total(), cost.notifications, sum(cost.counters.values())))
         documents = events(20, lines, keys=2, gap=timedelta(minutes=1))
         for earlier in documents[:14]:
             cost = self.measure([earlier])

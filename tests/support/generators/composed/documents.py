@@ -40,6 +40,11 @@ def document(number: int, lines: int = LINES, kind: str = "order", key: int = 0)
     return _record(random, kind, key * 100, header + body).replace(" ", ' xml:lang="en" ', 1)
 
 
+def order_of_each_country(lines: int) -> list[str]:
+    """Orders of which at least one passes a condition on the country."""
+    return [re.sub("(?<=<country>)..", country, document(number, lines)) for number, country in enumerate(COUNTRIES)]
+
+
 def events(count: int, lines: int, keys: int, gap: timedelta) -> list[Document]:
     """An order, a shipment and a payment for each key in turn."""
     return [
