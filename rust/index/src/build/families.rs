@@ -5,8 +5,6 @@
 //! each. Such a family is merged into one signature, in which the factor is an ordinary column.
 
 use super::builder::{PendingSignature, SegmentBuilder};
-use crate::segment::table::Shape;
-use sardonyx_query::ir::cells::Query;
 
 /// A family of at most this size is not merged.
 const MAX_SEPARATE_SIGNATURES: usize = 4;
@@ -17,8 +15,7 @@ fn slots_of(bits: u64) -> impl Iterator<Item = usize> {
 }
 
 impl SegmentBuilder {
-    /// Moves the rows of each large family into one of its signatures. Signatures stay apart if they differ in a
-    /// constant that columnar evaluation cannot handle, such as the pattern of `replace`.
+    /// Moves the rows of each large family into one of its signatures.
     pub(super) fn merge_families(&mut self) {
         let family = |number: &u32| self.signatures[*number as usize].family();
         let has_computed_constants = |number: &u32| !self.signatures[*number as usize].computed_constants.is_empty();
@@ -28,23 +25,7 @@ impl SegmentBuilder {
         for members in
             members.chunk_by(|a, b| family(a) == family(b)).filter(|members| members.len() > MAX_SEPARATE_SIGNATURES)
         {
-            let first = &self.signatures[members[0] as usize];
-            let mut differs = vec![true; first.slots as usize];
-            slots_of(first.computed_slots & !self.differing_slots(members)).for_each(|slot| differs[slot] = false);
-            let opaque = Shape::of_form(Query { cells: &self.cells, root: first.root }, &differs).opaque_slots;
-            let opaque_constants = |number: &u32| {
-                let computed_constants =
-                    slots_of(first.computed_slots).zip(&self.signatures[*number as usize].computed_constants);
-                computed_constants
-                    .filter(|(slot, _)| opaque.contains(&(*slot as u32)))
-                    .map(|(_, value)| bytemuck::cast::<_, u64>(*value))
-            };
-            let mut members = members.to_vec();
-            members.sort_by(|a, b| opaque_constants(a).cmp(opaque_constants(b)));
-            let large = members
-                .chunk_by(|a, b| opaque_constants(a).eq(opaque_constants(b)))
-                .filter(|members| members.len() > MAX_SEPARATE_SIGNATURES);
-            merged.extend(large.map(|members| (members.to_vec(), self.differing_slots(members))));
+            merged.push((members.to_vec(), self.differing_slots(members)));
         }
         if merged.is_empty() {
             return;

@@ -6,6 +6,8 @@
 
 use super::lanes;
 use crate::segment::zones::ZONE_ROWS;
+use foldhash::fast::FixedState;
+use hashbrown::HashMap;
 use sardonyx_query::eval::compare_numbers;
 use sardonyx_query::ir::cells::{ArithmeticOp, CompareOp};
 use smallvec::SmallVec;
@@ -14,6 +16,10 @@ use std::ops::Range;
 /// Deeper or larger formulas are not evaluated, which bounds the stack and the memory.
 const MAX_DEPTH: u8 = 160;
 const MAX_NODES: usize = 1 << 20;
+const MAX_ROW_WORDS: usize = 1 << 25;
+/// Limits on the number of shared conditions, and on the operands of one.
+const MAX_SHARED: usize = 1 << 12;
+const MAX_SHARED_OPERANDS: usize = 64;
 
 /// A truth value for each row, as an index into [`Formula::tests`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -43,7 +49,7 @@ pub(super) enum Term {
 }
 
 /// A column of the signature's table, read as numbers.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(super) struct ColumnRef {
     pub(super) column: u32,
     /// For a string column: whether to read dictionary codes instead of the segment's string numbers.
@@ -61,7 +67,21 @@ pub(super) enum ConditionNode {
     Compare(CompareOp, Term, Term),
     /// Holds for the rows in a sorted range of [`Formula::rows`].
     Rows(Range<u32>),
+    /// Holds for the rows whose bits are set in a range of [`Formula::rows`], which has one mask for each block.
+    Masks(Range<u32>),
 }
+
+/// The operator of a *shared* condition, which is built and scanned only once however many nodes give rise to it.
+/// Strings repeat in documents, so the tests of strings and their combinations are shared.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub(super) enum SharedOperator {
+    /// The column has one of the operands as its value.
+    OneOf(ColumnRef),
+    Not,
+    Junction(bool),
+}
+
+type SharedKey = (SharedOperator, SmallVec<[u32; 6]>);
 
 /// A function of one double. The `Near` functions widen a value to an interval, which makes the term inexact.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -110,13 +130,14 @@ pub(super) enum Operation {
 struct NodeTraits {
     depth: u8,
     is_exact: bool,
+    is_shared: bool,
 }
 
 impl NodeTraits {
-    const LEAF: NodeTraits = NodeTraits { depth: 0, is_exact: true };
+    const LEAF: NodeTraits = NodeTraits { depth: 0, is_exact: true, is_shared: false };
 
     fn and(self, other: NodeTraits) -> NodeTraits {
-        NodeTraits { depth: self.depth.max(other.depth), is_exact: self.is_exact && other.is_exact }
+        NodeTraits { depth: self.depth.max(other.depth), is_exact: self.is_exact && other.is_exact, is_shared: false }
     }
 }
 
@@ -133,6 +154,8 @@ pub(super) struct Formula {
     pub(super) rows: Vec<u32>,
     test_traits: Vec<NodeTraits>,
     operation_traits: Vec<NodeTraits>,
+    shared: HashMap<SharedKey, Condition, FixedState>,
+    bounds: Vec<Option<(f64, f64)>>,
     depth: u8,
 }
 
@@ -153,8 +176,11 @@ pub(super) fn calculate(op: ArithmeticOp, a: f64, b: f64) -> f64 {
 }
 
 impl Formula {
-    /// Resets the arena to the three constant conditions.
-    pub(super) fn clear(&mut self) {
+    /// Resets the arena to the three constant conditions. `bounds` has the least and the greatest value of each
+    /// numeric column.
+    pub(super) fn clear(&mut self, bounds: &[Option<(f64, f64)>]) {
+        bounds.clone_into(&mut self.bounds);
+        self.shared.clear();
         self.tests.clear();
         self.tests.resize(3, ConditionNode::Constant);
         self.test_traits.clear();
@@ -173,13 +199,16 @@ impl Formula {
 
     #[inline]
     pub(super) fn is_too_large(&self) -> bool {
-        self.depth > MAX_DEPTH || self.tests.len() + self.operations.len() + self.guarded.len() > MAX_NODES
+        self.depth > MAX_DEPTH
+            || self.tests.len() + self.operations.len() + self.guarded.len() > MAX_NODES
+            || self.rows.len() > MAX_ROW_WORDS
     }
 
     pub(super) fn memory_bytes(&self) -> usize {
         self.tests.capacity() * size_of::<ConditionNode>()
             + self.operations.capacity() * size_of::<Operation>()
             + self.guarded.capacity() * size_of::<(Condition, Term)>()
+            + self.shared.capacity() * size_of::<(SharedKey, Condition)>()
             + (self.members.capacity() + self.rows.capacity()) * size_of::<u32>()
     }
 
@@ -197,7 +226,7 @@ impl Formula {
     fn parent_traits(&mut self, operands: NodeTraits) -> NodeTraits {
         let depth = operands.depth.saturating_add(1);
         self.depth = self.depth.max(depth);
-        NodeTraits { depth, ..operands }
+        NodeTraits { depth, is_shared: false, ..operands }
     }
 
     fn push_condition(&mut self, test: ConditionNode, operands: NodeTraits) -> Condition {
@@ -205,6 +234,28 @@ impl Formula {
         self.tests.push(test);
         self.test_traits.push(traits);
         Condition(self.tests.len() as u32 - 1)
+    }
+
+    /// Finds the shared condition with this operator and these operands, or builds it.
+    pub(super) fn shared(
+        &mut self,
+        operator: SharedOperator,
+        operands: &[u32],
+        build: impl FnOnce(&mut Formula) -> Condition,
+    ) -> Condition {
+        if operands.len() > MAX_SHARED_OPERANDS {
+            return build(self);
+        }
+        let key = (operator, SmallVec::from_slice(operands));
+        if let Some(known) = self.shared.get(&key) {
+            return *known;
+        }
+        let condition = build(self);
+        if self.shared.len() < MAX_SHARED {
+            self.shared.insert(key, condition);
+            self.test_traits[condition.0 as usize].is_shared = true;
+        }
+        condition
     }
 
     fn push_operation(&mut self, operation: Operation, operands: NodeTraits) -> Term {
@@ -221,7 +272,11 @@ impl Formula {
             (ALWAYS, _) => NEVER,
             (OPAQUE, _) => OPAQUE,
             (_, ConditionNode::Not(negated)) => *negated,
-            _ => self.push_condition(ConditionNode::Not(condition), self.test_traits[condition.0 as usize]),
+            _ => {
+                let traits = self.test_traits[condition.0 as usize];
+                let build = |formula: &mut Formula| formula.push_condition(ConditionNode::Not(condition), traits);
+                if traits.is_shared { self.shared(SharedOperator::Not, &[condition.0], build) } else { build(self) }
+            }
         }
     }
 
@@ -248,6 +303,18 @@ impl Formula {
         match self.members.len() - start {
             0 => neutral,
             1 => self.members.pop().unwrap_or(neutral),
+            _ if self.members[start..].iter().all(|member| self.test_traits[member.0 as usize].is_shared) => {
+                let mut distinct: SmallVec<[u32; 16]> = self.members.drain(start..).map(|member| member.0).collect();
+                distinct.sort_unstable();
+                distinct.dedup();
+                self.shared(SharedOperator::Junction(is_any), &distinct, |formula| {
+                    formula.members.extend(distinct.iter().copied().map(Condition));
+                    formula.push_condition(
+                        ConditionNode::Junction(is_any, start as u32..formula.members.len() as u32),
+                        traits,
+                    )
+                })
+            }
             _ => self.push_condition(ConditionNode::Junction(is_any, start as u32..self.members.len() as u32), traits),
         }
     }
@@ -280,8 +347,31 @@ impl Formula {
             (Term::Known(a), Term::Known(b)) => compare_numbers(op, a, b).into(),
             (Term::Known(known), _) | (_, Term::Known(known)) if known.is_nan() => (op == CompareOp::NotEqual).into(),
             (Term::Known(_), _) => self.compare(op.mirrored(), b, a),
-            _ => self.push_condition(ConditionNode::Compare(op, a, b), self.traits(a).and(self.traits(b))),
+            _ => self.compare_bounds(op, a, b).map_or_else(
+                || self.push_condition(ConditionNode::Compare(op, a, b), self.traits(a).and(self.traits(b))),
+                Condition::from,
+            ),
         }
+    }
+
+    /// The result of comparing a column with a known number, if the column's bounds show it to be the same for all rows.
+    #[inline]
+    fn compare_bounds(&self, op: CompareOp, a: Term, b: Term) -> Option<bool> {
+        let (Term::Column(source), Term::Known(known)) = (a, b) else { return None };
+        let (low, high) = (*self.bounds.get(source.column as usize)?)?;
+        let holds = compare_numbers(op, low, known);
+        let is_order = !matches!(op, CompareOp::Equal | CompareOp::NotEqual);
+        (if is_order { holds == compare_numbers(op, high, known) } else { known < low || known > high })
+            .then_some(holds)
+    }
+
+    /// Like [`Self::one_of_rows`], as a bit set over a table of `table_rows` rows.
+    pub(super) fn one_of_many_rows(&mut self, rows: impl Iterator<Item = u32>, table_rows: usize) -> Condition {
+        let start = self.rows.len();
+        self.rows.resize(start + table_rows.div_ceil(ZONE_ROWS), 0);
+        let masks = &mut self.rows[start..];
+        rows.for_each(|row| masks[row as usize / ZONE_ROWS] |= 1 << (row as usize % ZONE_ROWS));
+        self.push_condition(ConditionNode::Masks(start as u32..self.rows.len() as u32), NodeTraits::LEAF)
     }
 
     /// A condition that holds for exactly these rows, which must be distinct.
@@ -298,7 +388,10 @@ impl Formula {
         if let (Term::Known(known), true) = (term, is_exact) {
             return Term::Known(lanes::unary(function, &[known; ZONE_ROWS])[0]);
         }
-        self.push_operation(Operation::Unary(function, term), self.traits(term).and(NodeTraits { depth: 0, is_exact }))
+        self.push_operation(
+            Operation::Unary(function, term),
+            self.traits(term).and(NodeTraits { is_exact, ..NodeTraits::LEAF }),
+        )
     }
 
     pub(super) fn binary(&mut self, op: ArithmeticOp, a: Term, b: Term) -> Term {
@@ -332,7 +425,7 @@ impl Formula {
     pub(super) fn fold(&mut self, fold: Fold, terms: impl IntoIterator<Item = (Condition, Term)>) -> Term {
         let start = self.guarded.len();
         self.guarded.extend(terms);
-        let mut traits = NodeTraits { depth: 0, is_exact: !matches!(fold, Fold::EnclosedSum(_)) };
+        let mut traits = NodeTraits { is_exact: !matches!(fold, Fold::EnclosedSum(_)), ..NodeTraits::LEAF };
         for (condition, term) in &self.guarded[start..] {
             traits = traits.and(self.test_traits[condition.0 as usize]).and(self.traits(*term));
         }

@@ -6,7 +6,11 @@
 //! `lanes` has the vectorised arithmetic for both. Solving a comparison such as `b * ? > 7` for its constant was
 //! rejected, because it changes how doubles round.
 //!
-//! A formula may leave a row undecided, but never disagrees with the evaluator. To support another operation, accept it
+//! An operation that columns cannot evaluate is *opaque*, and the evaluator computes it for each distinct set of its
+//! constants. That is dear, so the rows are decided in *passes*. A pass treats the opaque operations with many sets as
+//! unknown, and only the rows that it leaves undecided enter the next pass, which allows more sets.
+//!
+//! A formula may leave a row undecided, but never disagrees with the evaluator. To vectorise another operation, accept it
 //! in `segment/table/shape.rs`, mirror the evaluator's case in `specialise/`, and add it to the grammar of
 //! `tests/property/test_column_formulas.py`.
 
@@ -15,11 +19,13 @@ mod lanes;
 mod scan;
 mod specialise;
 
+use super::results::append;
 use crate::budget::Budget;
-use crate::segment::table::{MIN_TABLE_ROWS, Table};
+use crate::segment::table::{ConstantSets, MIN_TABLE_ROWS, SignatureConstants, Table};
 use crate::segment::{SegmentView, Signature};
 use formula::Formula;
 use sardonyx_query::eval::Evaluator;
+use sardonyx_query::library::Meter;
 use scan::{ScanBuffers, ZoneScan};
 use specialise::{Specialiser, Window};
 use std::ops::Range;
@@ -30,6 +36,28 @@ const MIN_PLAIN_CANDIDATES: usize = 2 * MIN_TABLE_ROWS;
 const MIN_ORDERED_CANDIDATES: usize = 64;
 /// Larger buffers are freed after use.
 const MAX_KEPT_BYTES: usize = 4 << 20;
+/// The most constant sets of an opaque subexpression in the first pass.
+const FIRST_PASS_SETS: usize = 8;
+/// Later passes take the rows of this many sets at a time. That bounds the formula, and the compiled regular
+/// expressions that are in use at once.
+const BATCH_SETS: usize = 512;
+
+/// The opaque subexpressions that a pass has treated as unknown.
+#[derive(Clone, Copy)]
+struct Skipped<'a> {
+    /// The sets of the subexpression that has the fewest.
+    sets: &'a ConstantSets,
+    /// An upper bound on the runs of the evaluator that were put off.
+    evaluations: u64,
+}
+
+impl<'a> Skipped<'a> {
+    fn add_to(self, total: &mut Option<Skipped<'a>>) {
+        let total = total.get_or_insert(Skipped { evaluations: 0, ..self });
+        total.sets = std::cmp::min_by_key(total.sets, self.sets, |sets| sets.count());
+        total.evaluations += self.evaluations;
+    }
+}
 
 /// One worker's entry point to columnar evaluation. It holds only buffers, which are reused across signatures and
 /// documents.
@@ -50,15 +78,15 @@ impl ColumnarEvaluator {
     pub(super) fn table_for<'a>(view: &SegmentView<'a>, signature: &Signature, count: usize) -> Option<&'a Table> {
         let min_candidates = if signature.plain { MIN_PLAIN_CANDIDATES } else { MIN_TABLE_ROWS };
         let table = (count >= min_candidates).then(|| view.table(signature)).flatten()?;
-        let are_few =
-            count < table.variants.len() * min_candidates || table.needs_dictionary() && count < MIN_ORDERED_CANDIDATES;
+        let are_few = table.needs_dictionary() && count < MIN_ORDERED_CANDIDATES;
         (!are_few).then_some(table)
     }
 
     /// Evaluates candidates of one signature, given as ascending disjoint ranges, and charges the budget.
     ///
     /// `report` receives the satisfied rows with true, and the rows that need verification with false. Rejected rows
-    /// are not reported. Returns false, having done nothing, if there are too few candidates.
+    /// are not reported. Returns how many of the decided rows the evaluator had to try one by one, or `None`, having
+    /// done nothing, if there are too few candidates.
     pub(super) fn evaluate<'a>(
         &mut self,
         (view, signature): (&SegmentView<'a>, &Signature),
@@ -66,48 +94,144 @@ impl ColumnarEvaluator {
         evaluator: &mut Evaluator<'a>,
         budget: &mut Budget,
         mut report: impl FnMut(Range<u32>, bool),
-    ) -> bool {
+    ) -> Option<usize> {
         let count: usize = rows.clone().map(|rows| rows.len()).sum();
-        let Some(table) = ColumnarEvaluator::table_for(view, signature, count) else { return false };
+        let table = ColumnarEvaluator::table_for(view, signature, count)?;
         // The rows pool their allowances, but leave half of the remaining budget to other signatures.
-        let mut allowance = budget.allowance().saturating_mul(count as u64).min(budget.left() / 2);
-        let (constants, first) = (view.table_constants(signature), signature.rows.start);
+        let allowance = budget.allowance().saturating_mul(count as u64).min(budget.left() / 2);
+        let (first, mut decided) = (signature.rows.start, count);
         self.candidates.clear();
         self.candidates.extend(rows.map(|rows| rows.start - first..rows.end - first));
+        let mut passes = Passes {
+            formula: &mut self.formula,
+            scratch: &mut self.scratch,
+            table,
+            constants: view.table_constants(signature),
+            evaluator,
+            budget,
+            report: |rows: Range<u32>, is_satisfied: bool| {
+                decided -= if is_satisfied { 0 } else { rows.len() };
+                report(first + rows.start..first + rows.end, is_satisfied);
+            },
+            is_spent: false,
+        };
+        let tried_singly = passes.decide(&self.candidates, FIRST_PASS_SETS, allowance);
+        if self.memory_bytes() > MAX_KEPT_BYTES {
+            *self = ColumnarEvaluator::default();
+        }
+        Some(tried_singly.min(decided))
+    }
+}
+
+/// The columnar evaluation of one signature on one document. Rows are numbered from 0.
+struct Passes<'p, 'a, R> {
+    formula: &'p mut Formula,
+    scratch: &'p mut ScanBuffers,
+    table: &'a Table,
+    constants: SignatureConstants<'a>,
+    evaluator: &'p mut Evaluator<'a>,
+    budget: &'p mut Budget,
+    report: R,
+    /// Whether a pass has exceeded its allowance. Further batches would only waste theirs too.
+    is_spent: bool,
+}
+
+/// The result of a pass, besides the rows that it has reported.
+#[derive(Default)]
+struct PassOutcome<'a> {
+    skipped: Option<Skipped<'a>>,
+    /// The rows that a skipped subexpression may decide.
+    undecided: Vec<Range<u32>>,
+    tried_singly: usize,
+}
+
+impl<'a, R: FnMut(Range<u32>, bool)> Passes<'_, 'a, R> {
+    /// Runs a pass, and then the later passes on the rows that remain. Returns how many rows were tried one by one.
+    fn decide(&mut self, candidates: &[Range<u32>], max_sets: usize, allowance: u64) -> usize {
+        let reserve = self.budget.left().saturating_sub(allowance);
+        let PassOutcome { skipped, mut undecided, tried_singly } = self.run_pass(candidates, max_sets, allowance);
+        let Some(Skipped { sets, .. }) = skipped.filter(|_| !undecided.is_empty()) else { return tried_singly };
+        undecided.sort_unstable_by_key(|rows| rows.start);
+        let (batches, mut tried_later) = (self.batches(sets, undecided), 0);
+        for (done, batch) in batches.iter().enumerate() {
+            if self.is_spent {
+                batch.iter().for_each(|rows| (self.report)(rows.clone(), false));
+                continue;
+            }
+            if done > 0 {
+                // A meter pays only once for a limited number of regular expressions, and this batch has new ones.
+                let meter = self.evaluator.meter();
+                let cost = meter.cost;
+                *meter = Meter::new(meter.limit);
+                meter.cost = cost;
+            }
+            // Batches differ in cost, so each may take several even shares.
+            let share = self.budget.left().saturating_sub(reserve) / (batches.len() - done).div_ceil(4) as u64;
+            tried_later += self.decide(batch, 2 * sets.count(), share);
+        }
+        tried_singly.max(tried_later)
+    }
+
+    /// Divides rows into batches of at most [`BATCH_SETS`] sets. The rows of a set stay together.
+    fn batches(&mut self, sets: &ConstantSets, rows: Vec<Range<u32>>) -> Vec<Vec<Range<u32>>> {
+        let count: usize = rows.iter().map(Range::len).sum();
+        if sets.count().min(count) <= BATCH_SETS {
+            return vec![rows];
+        }
+        self.budget.charge(count as u64);
+        let occurring = sets.coded.codes_among(&self.constants, &rows, count);
+        let first_sets: Vec<u32> = occurring.into_iter().step_by(BATCH_SETS).collect();
+        let mut batches = vec![Vec::new(); first_sets.len()];
+        for row in rows.into_iter().flatten() {
+            let set = sets.coded.code(&self.constants, row);
+            append(&mut batches[first_sets.partition_point(|first| *first <= set) - 1], row..row + 1);
+        }
+        batches
+    }
+
+    /// Builds and scans a formula for each window of the document.
+    fn run_pass(&mut self, candidates: &[Range<u32>], max_sets: usize, mut allowance: u64) -> PassOutcome<'a> {
+        let (count, mut outcome) = (candidates.iter().map(Range::len).sum(), PassOutcome::default());
         // After the first window, `remaining` has the candidates not yet reported. Each formula is still built for all
         // candidates, so that every window divides the same step.
         let (mut remaining, mut window): (Option<Vec<Range<u32>>>, _) = (None, Window::FIRST);
         loop {
-            let candidates = (&self.candidates[..], count);
-            let specialiser =
-                Specialiser::new(&mut self.formula, (table, &constants), candidates, evaluator, allowance);
-            let (root, cost, next) = specialiser.run(window);
+            let (buffers, table) = ((&mut *self.formula, &mut *self.scratch), (self.table, &self.constants));
+            let built =
+                Specialiser::new(buffers, table, (candidates, count), self.evaluator, allowance).run(window, max_sets);
+            outcome.tried_singly = outcome.tried_singly.max(built.tried_singly);
+            let mut steps_left = scan::steps(allowance.saturating_sub(built.cost));
+            if let Some(skipped) = built.skipped {
+                steps_left = steps_left.min(scan::steps_to_avoid(skipped.evaluations));
+                skipped.add_to(&mut outcome.skipped);
+            }
             let mut reported = Vec::new();
             let scan = ZoneScan {
-                formula: &self.formula,
-                table,
-                constants: &constants,
-                scratch: &mut self.scratch,
+                formula: self.formula,
+                table: self.table,
+                constants: &self.constants,
+                scratch: self.scratch,
                 report: &mut |rows, is_satisfied| {
-                    reported.extend(next.map(|_| rows.clone()));
-                    report(first + rows.start..first + rows.end, is_satisfied);
+                    reported.extend(built.next.map(|_| rows.clone()));
+                    if is_satisfied || built.skipped.is_none() {
+                        (self.report)(rows, is_satisfied);
+                    } else {
+                        append(&mut outcome.undecided, rows);
+                    }
                 },
-                steps_left: scan::steps(allowance.saturating_sub(cost)),
+                steps_left,
             };
-            let rows = remaining.as_deref().unwrap_or(&self.candidates);
-            let cost = cost + scan.run(root, rows);
-            budget.charge(cost);
+            let rows = remaining.as_deref().unwrap_or(candidates);
+            let cost = built.cost + scan.run(built.root, rows);
+            self.budget.charge(cost);
+            self.is_spent |= cost >= allowance;
             let Some((next, rows)) =
-                next.map(|next| (next, subtract_ranges(rows, &reported))).filter(|(_, rows)| !rows.is_empty())
+                built.next.map(|next| (next, subtract_ranges(rows, &reported))).filter(|(_, rows)| !rows.is_empty())
             else {
-                break;
+                return outcome;
             };
             (remaining, window, allowance) = (Some(rows), next, allowance.saturating_sub(cost));
         }
-        if self.memory_bytes() > MAX_KEPT_BYTES {
-            *self = ColumnarEvaluator::default();
-        }
-        true
     }
 }
 

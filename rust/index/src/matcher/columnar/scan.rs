@@ -8,7 +8,7 @@ use super::formula::{ALWAYS, ColumnRef, Condition, ConditionNode, Formula, NEVER
 use super::lanes::{self, Intervals, LaneTruth, Lanes, Mask};
 use crate::matcher::bit_set::set_bits;
 use crate::segment::constants::{ConstantSlice, EncodedConstant};
-use crate::segment::table::{Column, Series, SignatureConstants, Table};
+use crate::segment::table::{Series, SignatureConstants, Table};
 use crate::segment::zones::ZONE_ROWS;
 use sardonyx_query::ir::cells::{ArithmeticOp, CompareOp};
 use std::hint::black_box;
@@ -93,6 +93,11 @@ pub(super) fn steps(units: u64) -> u64 {
     units.saturating_mul(STEPS_PER_UNIT)
 }
 
+/// The steps that are worth spending on a scan that may save so many runs of the evaluator.
+pub(super) fn steps_to_avoid(evaluations: u64) -> u64 {
+    evaluations.saturating_add(2).saturating_mul(6 * BLOCK_STEPS)
+}
+
 /// The mask of the lanes `first..=last`.
 fn lane_span(first: usize, last: usize) -> Mask {
     (Mask::MAX << first) & (Mask::MAX >> (ZONE_ROWS - 1 - last))
@@ -152,7 +157,7 @@ impl<'a> ZoneScan<'_, 'a> {
         if prefetches {
             self.prefetch_zones(first_lane);
         }
-        let truth = if is_evaluated { self.truth(root, &visit) } else { unknown };
+        let truth = if is_evaluated && self.steps_left > 0 { self.truth(root, &visit) } else { unknown };
         let is_spent = self.steps_left == 0;
         let truth = if is_spent { unknown } else { truth };
         if prefetches && !is_spent {
@@ -162,14 +167,17 @@ impl<'a> ZoneScan<'_, 'a> {
         while pending_lanes != 0 {
             let lane = pending_lanes.trailing_zeros();
             let is_sure = truth.sure >> lane & 1 == 1;
-            // Adjacent satisfied lanes are reported as one range.
-            let count = if is_sure { ((pending_lanes & truth.sure) >> lane).trailing_ones() } else { 1 };
+            // Adjacent lanes with the same outcome are reported as one range.
+            let is_final = is_sure || is_spent || level == 0;
+            let alike = pending_lanes & if is_sure { truth.sure } else { !truth.sure };
+            let count = if is_final { (alike >> lane).trailing_ones() } else { 1 };
             pending_lanes &= !lane_span(lane as usize, (lane + count) as usize - 1);
             let first = first_lane + lane as usize;
             let (start, end) = (first << shift, (first + count as usize) << shift);
             candidates = &candidates[candidates.partition_point(|rows| rows.end as usize <= start)..];
             let within = &candidates[..candidates.partition_point(|rows| (rows.start as usize) < end)];
-            if is_sure || is_spent || level == 0 {
+            if is_final {
+                self.spend(4);
                 for rows in within {
                     (self.report)(rows.start.max(start as u32)..(rows.end as usize).min(end) as u32, is_sure);
                 }
@@ -269,6 +277,9 @@ impl<'a> ZoneScan<'_, 'a> {
                 self.compare_column(*op, *source, *b, visit)
             }
             ConditionNode::Compare(op, a, b) => self.compare(*op, *a, *b, visit),
+            ConditionNode::Masks(masks) => {
+                self.test_masks(&formula.rows[masks.start as usize..masks.end as usize], visit)
+            }
             ConditionNode::Rows(rows) => {
                 self.test_row_list(&formula.rows[rows.start as usize..rows.end as usize], visit)
             }
@@ -299,6 +310,20 @@ impl<'a> ZoneScan<'_, 'a> {
         }
     }
 
+    /// Tests membership in a bit set of rows, which has one mask for each block of level 0.
+    fn test_masks(&mut self, masks: &[Mask], visit: &BlockVisit) -> LaneTruth {
+        if visit.level == 0 {
+            return LaneTruth::exactly(masks[visit.first_lane / ZONE_ROWS]);
+        }
+        self.spend(2 * BLOCK_STEPS);
+        let (shift, mut truth) = (shift(visit.level - 1), LaneTruth::exactly(0));
+        for (lane, masks) in masks[visit.first_lane << shift..].chunks(1 << shift).take(ZONE_ROWS).enumerate() {
+            truth.possible |= Mask::from(masks.iter().any(|mask| *mask != 0)) << lane;
+            truth.sure |= Mask::from(masks.iter().all(|mask| *mask == Mask::MAX)) << lane;
+        }
+        truth
+    }
+
     /// Tests membership in a sorted list of rows. A lane is possible if the list has some of its rows, and sure if the
     /// list has all.
     fn test_row_list(&mut self, rows: &[u32], visit: &BlockVisit) -> LaneTruth {
@@ -318,13 +343,7 @@ impl<'a> ZoneScan<'_, 'a> {
 
     #[inline]
     fn series(&self, source: ColumnRef) -> &'a Series {
-        match &self.table.columns[source.column as usize] {
-            Column::Numbers(series, _) => series,
-            Column::Texts(texts) => match &texts.numbers {
-                Some(numbers) if !source.is_coded => numbers,
-                _ => &texts.dictionary(self.constants).codes,
-            },
-        }
+        self.table.series(self.constants, source.column, source.is_coded)
     }
 
     #[inline]

@@ -114,13 +114,11 @@ impl<'a> Decider<'a> {
         deferred.append(&mut remaining);
     }
 
-    /// Sets `column_cost` for each group that columnar evaluation can take: it has enough candidates, and no operation
-    /// that would force verification row by row.
+    /// Sets `column_cost` for each group that has enough candidates for columnar evaluation.
     fn estimate_columnar_costs(&mut self, groups: &mut [CircuitGroup<'_, 'a>]) {
         let (view, hit_lookup) = (self.view, &mut self.buffers.hit_lookup);
         let has_columns = |group: &&mut CircuitGroup<'_, 'a>| {
             ColumnarEvaluator::table_for(view, &group.signature, group.count as usize).is_some()
-                && !view.is_row_wise(&group.signature)
         };
         let groups: Vec<&mut CircuitGroup<'_, 'a>> = groups.iter_mut().filter(has_columns).collect();
         if groups.is_empty() {

@@ -58,7 +58,7 @@ pub struct RowCounts {
     pub decided: u64,
     /// Candidates decided by columnar evaluation.
     pub columnar: u64,
-    /// Candidates evaluated one by one.
+    /// Candidates evaluated one by one, as a whole or in an opaque subexpression with many sets of constants.
     pub verified: u64,
 }
 
@@ -568,16 +568,16 @@ impl<'a> Decider<'a> {
                 *columnar -= rows.len() as u64;
                 to_verify.extend(rows.map(|row| (number, row)));
             };
-            if count < MIN_TABLE_ROWS
-                || !self.buffers.columnar_evaluator.evaluate(
-                    (view, &view.signature(number)),
-                    rows.clone(),
-                    evaluator,
-                    self.budget,
-                    &mut report,
-                )
-            {
-                rows.for_each(|rows| report(rows, false));
+            let tried_singly = (count >= MIN_TABLE_ROWS).then(|| {
+                let signature = (view, &view.signature(number));
+                self.buffers.columnar_evaluator.evaluate(signature, rows.clone(), evaluator, self.budget, &mut report)
+            });
+            match tried_singly.flatten() {
+                Some(tried_singly) => {
+                    self.decisions.rows.columnar -= tried_singly as u64;
+                    self.decisions.rows.verified += tried_singly as u64;
+                }
+                None => rows.for_each(|rows| report(rows, false)),
             }
             if self.to_verify.len() >= VERIFY_BATCH {
                 self.verify_rows();

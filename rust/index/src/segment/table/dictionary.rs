@@ -6,9 +6,11 @@
 
 use super::SignatureConstants;
 use super::series::Series;
+use crate::segment::constants::EncodedConstant;
 use crate::segment::predicates::{Strings, SubstringSearcher, hash_slots};
 use foldhash::fast::FixedState;
 use std::hash::BuildHasher;
+use std::ops::Range;
 use std::sync::OnceLock;
 
 /// The n-gram lengths by which strings are indexed. A search uses the longest one that fits into its text.
@@ -51,6 +53,61 @@ impl PackedLists {
     }
 }
 
+/// A code for each row of a table, and the rows of each code.
+#[derive(Debug)]
+pub(crate) struct CodedRows {
+    pub(crate) codes: Series,
+    rows: PackedLists,
+}
+
+impl CodedRows {
+    /// `codes` has a number below `count` for each row.
+    pub(super) fn new(constants: &SignatureConstants<'_>, codes: &[u32], count: usize) -> CodedRows {
+        CodedRows {
+            codes: Series::derived(constants, codes.iter().map(|code| f64::from(*code))),
+            rows: PackedLists::new(count, codes.iter().zip(0..).map(|(code, row)| (*code as usize, row))),
+        }
+    }
+
+    pub(crate) fn code_count(&self) -> usize {
+        self.rows.len()
+    }
+
+    #[inline]
+    pub(crate) fn code(&self, constants: &SignatureConstants<'_>, row: u32) -> u32 {
+        self.codes.values(constants).get(row as usize).as_number() as u32
+    }
+
+    /// The rows that have a code, ascending.
+    #[inline]
+    pub(crate) fn rows(&self, code: u32) -> &[u32] {
+        self.rows.get(code as usize)
+    }
+
+    /// The distinct codes of `rows`, ascending. `count` is the number of those rows.
+    pub(crate) fn codes_among(
+        &self,
+        constants: &SignatureConstants<'_>,
+        rows: &[Range<u32>],
+        count: usize,
+    ) -> Vec<u32> {
+        let all = rows.iter().cloned().flatten().map(|row| self.code(constants, row));
+        let mut codes: Vec<u32> = if count * 64 < self.code_count() {
+            all.collect()
+        } else {
+            let mut is_seen = vec![false; self.code_count()];
+            all.filter(|code| !std::mem::replace(&mut is_seen[*code as usize], true)).take(self.code_count()).collect()
+        };
+        codes.sort_unstable();
+        codes.dedup();
+        codes
+    }
+
+    pub(super) fn memory_bytes(&self) -> usize {
+        self.codes.memory_bytes() + self.rows.memory_bytes()
+    }
+}
+
 /// The sorted distinct strings of a column, with mappings from rows to codes and back. The indexes for substring
 /// searches are built on first use.
 #[derive(Debug)]
@@ -60,9 +117,7 @@ pub(crate) struct Dictionary {
     slots: Vec<u32>,
     /// The distinct string lengths, ascending.
     lengths: Vec<usize>,
-    /// The code of each row.
-    pub(crate) codes: Series,
-    rows: PackedLists,
+    pub(crate) coded: CodedRows,
     searcher: OnceLock<SubstringSearcher>,
     /// For each of [`GRAM_BYTES`], an inverted index from the hash of an n-gram to the codes of the strings that
     /// contain it.
@@ -91,8 +146,7 @@ impl Dictionary {
         Dictionary {
             slots: hash_slots(&bytes, &offsets),
             lengths,
-            codes: Series::derived(constants, codes.iter().map(|code| f64::from(*code))),
-            rows: PackedLists::new(offsets.len() - 1, codes.iter().zip(0..).map(|(code, row)| (*code as usize, row))),
+            coded: CodedRows::new(constants, &codes, offsets.len() - 1),
             bytes,
             offsets,
             searcher: OnceLock::new(),
@@ -105,14 +159,9 @@ impl Dictionary {
         Strings { bytes: &self.bytes, offsets: &self.offsets, slots: &self.slots }
     }
 
-    /// The rows that have the string of a code, ascending.
-    pub(crate) fn rows(&self, code: u32) -> &[u32] {
-        self.rows.get(code as usize)
-    }
-
     /// The first code whose string fails `is_before`, found by binary search.
     pub(crate) fn partition_point(&self, is_before: impl Fn(&str) -> bool) -> u32 {
-        let (strings, mut codes) = (self.strings(), 0..self.rows.len() as u32);
+        let (strings, mut codes) = (self.strings(), 0..self.coded.code_count() as u32);
         while !codes.is_empty() {
             let middle = codes.start + codes.len() as u32 / 2;
             codes = if is_before(strings.get(middle)) { middle + 1..codes.end } else { codes.start..middle };
@@ -166,10 +215,10 @@ impl Dictionary {
     }
 
     pub(super) fn memory_bytes(&self) -> usize {
-        let lists = self.grams.iter().filter_map(OnceLock::get).chain([&self.rows]).map(PackedLists::memory_bytes);
+        let lists = self.grams.iter().filter_map(OnceLock::get).map(PackedLists::memory_bytes);
         let string_bytes = self.bytes.len() + size_of_val(&self.offsets[..]) + size_of_val(&self.slots[..]);
         string_bytes
-            + self.codes.memory_bytes()
+            + self.coded.memory_bytes()
             + lists.sum::<usize>()
             + self.searcher.get().map_or(0, SubstringSearcher::memory_bytes)
     }

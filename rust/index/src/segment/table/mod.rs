@@ -3,15 +3,17 @@
 //! A slot that has the same value in all rows needs no column. A subexpression that reads only constants, such as
 //! `1 - ? div 100` or `xs:date(?)`, is evaluated once for each row and becomes a *derived column*.
 //!
-//! Some slots, such as a regular expression, cannot be evaluated as a column. If those slots have few combinations of
-//! values, the rows of each combination form a *variant*, within which the slots are uniform.
+//! Some operations, such as matching a regular expression, cannot be applied to a column. For each of those, the table
+//! groups the rows by the [constants that it reads](ConstantSets).
 
+mod constant_sets;
 mod dictionary;
 mod row_wise_types;
 mod series;
 mod shape;
 
-pub(crate) use dictionary::Dictionary;
+pub(crate) use constant_sets::ConstantSets;
+pub(crate) use dictionary::{CodedRows, Dictionary};
 pub(crate) use series::{EXACT_INTEGERS, EXACT_KEYS, NumericType, Series};
 pub(crate) use shape::{EvaluationMode, ItemClass, Shape, Subexpr, is_search};
 
@@ -19,9 +21,9 @@ use super::constants::{ConstantSlice, EncodedConstant, StoredConstant};
 use super::predicates::Strings;
 use super::zones::{Dimension, ZONE_ROWS};
 use super::{SegmentView, Signature};
+use constant_sets::MIN_SHARING_ROWS;
 use foldhash::fast::FixedState;
 use hashbrown::{HashMap, HashSet};
-use row_wise_types::has_row_wise_types;
 use sardonyx_query::eval::Evaluator;
 use sardonyx_query::ir::cells::{ConstantRef, Expr, ExprId, Query};
 use sardonyx_query::library::{Atomic, Item};
@@ -31,9 +33,8 @@ use std::sync::OnceLock;
 
 /// Signatures with fewer rows have no table.
 pub(crate) const MIN_TABLE_ROWS: usize = 4;
-/// A table has at most this many variants, with at least `MIN_VARIANT_ROWS` rows each on average.
-const MAX_VARIANTS: usize = 64;
-const MIN_VARIANT_ROWS: usize = 8;
+/// Rows are ordered by their constant sets if this many rows share each set on average.
+pub(crate) const CLUSTERED_ROWS: usize = ZONE_ROWS * ZONE_ROWS;
 /// A derived column is abandoned if more than one row in this many has no usable value.
 const ROWS_PER_EXCEPTION: usize = 16;
 /// The evaluator's cost limit for one value of a derived column.
@@ -69,11 +70,16 @@ impl<'a> SignatureConstants<'a> {
 
     /// The constants of a row, by slot.
     pub(crate) fn of_row(&self, row: usize) -> SmallVec<[ConstantRef<'a>; 8]> {
-        let constant = |value: StoredConstant| match value.as_string() {
+        (0..self.slots).map(|slot| self.constant(row, slot)).collect()
+    }
+
+    #[inline]
+    pub(crate) fn constant(&self, row: usize, slot: u32) -> ConstantRef<'a> {
+        let value = self.value(row, slot);
+        match value.as_string() {
             Some(string) => ConstantRef::String(self.strings.get(string)),
             None => ConstantRef::Number(value.as_number()),
-        };
-        (0..self.slots).map(|slot| constant(self.value(row, slot))).collect()
+        }
     }
 
     /// The number of levels of zones. The highest level has at most [`ZONE_ROWS`] zones.
@@ -113,7 +119,7 @@ impl TextColumn {
     pub(crate) fn get<'a>(&'a self, constants: &SignatureConstants<'a>, row: usize) -> &'a str {
         let Some(numbers) = &self.numbers else {
             let dictionary = self.dictionary(constants);
-            return dictionary.strings().get(dictionary.codes.values(constants).get(row).as_number() as u32);
+            return dictionary.strings().get(dictionary.coded.code(constants, row as u32));
         };
         constants.strings.get(numbers.values(constants).get(row).as_string().expect("string slots hold strings"))
     }
@@ -132,13 +138,17 @@ impl TextColumn {
 /// Tables are not stored. A segment derives one when a document first needs it, and all threads then share it.
 #[derive(Debug)]
 pub(crate) struct Table {
-    shape: Shape,
+    root: Subexpr,
+    text_uses: Vec<(u32, TextUse)>,
+    /// By slot, whether any two rows differ.
+    differs: Vec<bool>,
     /// Indexed by [`EvaluationMode::Column`].
     pub(crate) columns: Vec<Column>,
-    /// The first row of each variant.
-    pub(crate) variants: Vec<u32>,
-    /// The column with each row's variant number, if the rows were divided into variants.
-    pub(crate) variant_column: Option<u32>,
+    /// The least and the greatest value of each numeric column.
+    pub(crate) bounds: Vec<Option<(f64, f64)>>,
+    /// Indexed by [`Subexpr::standalone`], and built on first use.
+    sets: Vec<OnceLock<Box<ConstantSets>>>,
+    pub(crate) has_opaque_parts: bool,
     /// The rows that lack a value in a derived column, ascending. They must be verified one by one.
     pub(crate) exceptions: Vec<u32>,
 }
@@ -147,53 +157,83 @@ impl Table {
     /// Analyses a signature that has at least one row.
     pub(crate) fn new(constants: &SignatureConstants<'_>) -> Table {
         let differs_in = |slot| (1..constants.rows).any(|row| constants.value(row, slot) != constants.value(0, slot));
-        let mut differs: Vec<bool> = (0..constants.slots).map(differs_in).collect();
+        let differs: Vec<bool> = (0..constants.slots).map(differs_in).collect();
         let mut builder =
             ColumnBuilder { constants, columns: Vec::new(), by_expression: HashMap::default(), exceptions: Vec::new() };
-        let mut shape = Shape::new(constants.query, &differs, &mut |expr| builder.column(expr));
-        let (mut variants, mut variant_column) = (vec![0], None);
-        if let Some((first_rows, numbers)) = find_variants(constants, &shape.opaque_slots) {
-            shape.opaque_slots.iter().for_each(|slot| differs[*slot as usize] = false);
-            shape = Shape::new(constants.query, &differs, &mut |expr| builder.column(expr));
-            (variants, variant_column) = (first_rows, Some(builder.columns.len() as u32));
-            builder
-                .columns
-                .push(Column::Numbers(Series::derived(constants, numbers.into_iter()), NumericType::Integer));
-        }
+        let Shape { mut root, standalone, text_uses } =
+            Shape::new(constants.query, &differs, &mut |expr| builder.column(expr));
         let ColumnBuilder { columns, mut exceptions, .. } = builder;
         exceptions.sort_unstable();
         exceptions.dedup();
-        Table { shape, columns, variants, variant_column, exceptions }
+        let sets: Vec<OnceLock<Box<ConstantSets>>> = standalone.iter().map(|_| OnceLock::new()).collect();
+        order_by_cost(constants.query, &mut root, &|opaque| {
+            let new_sets = || Box::new(ConstantSets::new(constants, &differs, opaque.expr));
+            opaque.standalone.map_or(constants.rows, |number| sets[number as usize].get_or_init(new_sets).count())
+        });
+        let bounds_of = |column: &Column| match column {
+            Column::Numbers(series, _) => Some(series.bounds(constants)),
+            Column::Texts(_) => None,
+        };
+        let bounds = columns.iter().map(bounds_of).collect();
+        Table { has_opaque_parts: !root.is_complete(), root, text_uses, differs, columns, bounds, sets, exceptions }
     }
 
     pub(crate) fn root(&self) -> &Subexpr {
-        &self.shape.root
+        &self.root
+    }
+
+    /// The constant sets of a subexpression, or `None` unless it is standalone.
+    pub(crate) fn sets_of(&self, constants: &SignatureConstants<'_>, subexpr: &Subexpr) -> Option<&ConstantSets> {
+        let new_sets = || Box::new(ConstantSets::new(constants, &self.differs, subexpr.expr));
+        Some(self.sets[subexpr.standalone? as usize].get_or_init(new_sets))
+    }
+
+    /// The number under which [`Self::series`] has the codes of the sets that [`Self::sets_of`] has returned.
+    pub(crate) fn column_of_sets(&self, subexpr: &Subexpr) -> u32 {
+        self.columns.len() as u32 + subexpr.standalone.expect("only standalone subexpressions have sets")
+    }
+
+    /// A column as numbers. For strings, `is_coded` asks for dictionary codes instead of the segment's string numbers.
+    #[inline]
+    pub(crate) fn series(&self, constants: &SignatureConstants<'_>, column: u32, is_coded: bool) -> &Series {
+        match self.columns.get(column as usize) {
+            Some(Column::Numbers(series, _)) => series,
+            Some(Column::Texts(texts)) => match &texts.numbers {
+                Some(numbers) if !is_coded => numbers,
+                _ => &texts.dictionary(constants).coded.codes,
+            },
+            None => &self.sets[column as usize - self.columns.len()].get().expect("the sets were built").coded.codes,
+        }
     }
 
     /// Whether the expression compares a string column by order, which only a dictionary can answer.
     pub(crate) fn needs_dictionary(&self) -> bool {
-        self.shape.text_uses.iter().any(|(_, text_use)| *text_use == TextUse::Ordered)
+        self.text_uses.iter().any(|(_, text_use)| *text_use == TextUse::Ordered)
     }
 
     /// The columns by which `freeze` should order the rows, so that zones decide as many blocks as possible.
     pub(crate) fn dimensions(&self, constants: &SignatureConstants<'_>) -> Vec<Dimension> {
+        let values_of = |series: &Series| -> Vec<f64> {
+            let values = series.values(constants);
+            (0..constants.rows).map(|row| values.get(row).as_coordinate()).collect()
+        };
         let mut dimensions = Vec::new();
         for (column, number) in self.columns.iter().zip(0..) {
-            let is_used = |text_use| self.shape.text_uses.contains(&(number, text_use));
-            let (series, is_category) = match column {
-                Column::Numbers(series, _) => (series, self.variant_column == Some(number)),
-                Column::Texts(texts) if is_used(TextUse::Ordered) => (&texts.dictionary(constants).codes, false),
-                Column::Texts(texts) if is_used(TextUse::Equated) => {
-                    (texts.numbers.as_ref().unwrap_or_else(|| &texts.dictionary(constants).codes), true)
-                }
+            let is_used = |text_use| self.text_uses.contains(&(number, text_use));
+            let is_category = match column {
+                Column::Numbers(..) => false,
+                Column::Texts(_) if is_used(TextUse::Ordered) => false,
+                Column::Texts(_) if is_used(TextUse::Equated) => true,
                 Column::Texts(_) => continue,
             };
-            let values = series.values(constants);
-            let values: Vec<f64> = (0..constants.rows).map(|row| values.get(row).as_coordinate()).collect();
-            if !is_category || self.variant_column == Some(number) || are_categories(&values) {
+            let values = values_of(self.series(constants, number, !is_category));
+            if !is_category || are_categories(&values) {
                 dimensions.push(Dimension { values, is_category });
             }
         }
+        let clustered =
+            self.sets.iter().filter_map(OnceLock::get).filter(|sets| sets.count() * CLUSTERED_ROWS <= constants.rows);
+        dimensions.extend(clustered.map(|sets| Dimension { values: values_of(&sets.coded.codes), is_category: true }));
         dimensions
     }
 
@@ -205,7 +245,8 @@ impl Table {
                 numbers + texts.dictionary.get().map_or(0, Dictionary::memory_bytes)
             }
         };
-        self.columns.iter().map(column_bytes).sum()
+        let set_bytes = self.sets.iter().filter_map(OnceLock::get).map(|sets| sets.coded.memory_bytes());
+        self.columns.iter().map(column_bytes).chain(set_bytes).sum()
     }
 }
 
@@ -217,21 +258,19 @@ fn are_categories(values: &[f64]) -> bool {
     })
 }
 
-/// Groups the rows by their values in `slots`. Returns the first row of each variant and the variant of each row, or
-/// `None` if there are no slots or too many variants.
-fn find_variants(constants: &SignatureConstants<'_>, slots: &[u32]) -> Option<(Vec<u32>, Vec<f64>)> {
-    let max_variants = if slots.is_empty() { return None } else { MAX_VARIANTS.min(constants.rows / MIN_VARIANT_ROWS) };
-    let mut known = HashMap::<SmallVec<[StoredConstant; 4]>, usize, FixedState>::default();
-    let (mut first_rows, mut numbers) = (Vec::new(), Vec::new());
-    for row in 0..constants.rows {
-        let values = slots.iter().map(|slot| constants.value(row, *slot)).collect();
-        let number = *known.entry(values).or_insert_with(|| {
-            first_rows.push(row as u32);
-            first_rows.len() - 1
-        });
-        numbers.push((number < max_variants).then_some(number as f64)?);
+/// Sets [`Subexpr::cost`] bottom-up, and sorts the members of each `and` and `or` by it. The cost is that of the dearest
+/// operation: 0 on columns, 1 for a substring search, and the number of constant sets for an opaque operation.
+fn order_by_cost(query: Query<'_>, subexpr: &mut Subexpr, count_sets: &dyn Fn(&Subexpr) -> usize) {
+    subexpr.operands.iter_mut().for_each(|operand| order_by_cost(query, operand, count_sets));
+    let operation_cost = match (subexpr.mode, query.expr(subexpr.expr)) {
+        (EvaluationMode::Opaque, _) => count_sets(subexpr),
+        (EvaluationMode::Varying, Expr::Call(function, _) | Expr::Apply(function, _)) => is_search(function).into(),
+        _ => 0,
+    };
+    subexpr.cost = subexpr.operands.iter().map(|operand| operand.cost).fold(operation_cost, usize::max);
+    if matches!(query.expr(subexpr.expr), Expr::And(..) | Expr::Or(..)) {
+        subexpr.operands.sort_by_key(|member| member.cost);
     }
-    Some((first_rows, numbers))
 }
 
 /// Creates the columns that the analysis of a [`Shape`] requests, once for each expression.
@@ -344,15 +383,14 @@ impl<'a> SegmentView<'a> {
         Some(tables[at].1.get_or_init(|| Box::new(Table::new(&self.table_constants(signature)))))
     }
 
-    /// Whether a signature's candidates are verified one by one however many there are, because its rows differ in
-    /// constants that columnar evaluation cannot handle. A small signature is judged by its expression alone, as if
-    /// later rows differed in every constant.
+    /// Whether the evaluator's work can grow with a signature's candidates, because an opaque subexpression has many
+    /// sets of constants. A small signature is judged by its expression alone, as if later rows differed in every
+    /// constant.
     pub(crate) fn is_row_wise(&self, signature: &Signature) -> bool {
-        let query = self.query(signature);
-        let is_row_wise = |root: &Subexpr| !root.is_complete() || has_row_wise_types(query, root);
-        match (signature.rows.len() >= 2 * MIN_VARIANT_ROWS).then(|| self.table(signature)).flatten() {
-            Some(table) => is_row_wise(table.root()),
-            None => is_row_wise(&Shape::of_form(query, &vec![true; signature.slots as usize]).root),
+        let rows = signature.rows.len();
+        match (rows >= 2 * MIN_SHARING_ROWS).then(|| self.table(signature)).flatten() {
+            Some(table) => !constant_sets::are_few(table.root.cost, rows),
+            None => !Shape::of_form(self.query(signature), &vec![true; signature.slots as usize]).root.is_complete(),
         }
     }
 }

@@ -1,10 +1,9 @@
-//! Predicts which operations fall back to row-by-row verification because of their operand types, such as a sum of
-//! durations. A [`Shape`](super::Shape) accepts these operations, since it does not know the types.
+//! Predicts which operations columns cannot evaluate because of their operand types, such as a sum of durations, so that
+//! a [`Shape`](super::Shape) can make them opaque.
 //!
 //! Documents have only untyped values, so the query alone determines the types. They are inferred by applying each
-//! operation to a sample value of each possible operand type. The result serves the warning about slow filters and the
-//! choice between circuits and columns, and never changes an answer. Keep this file in step with
-//! `matcher/columnar/specialise/`.
+//! operation to a sample value of each possible operand type. The result never changes an answer. Keep this file in
+//! step with `matcher/columnar/specialise/`.
 
 use super::shape::{EvaluationMode, ItemClass, Subexpr};
 use sardonyx_query::ir::cells::{Expr, ExprId, Function, PathStart, Query};
@@ -20,9 +19,11 @@ const CONTEXT_SLOT: u32 = u32::MAX;
 /// One value of each type that the atomised items of an expression are known to have in some document.
 type Samples = Vec<Atomic<'static>>;
 
-/// Whether operand types force any operation below `root` to be verified row by row.
-pub(super) fn has_row_wise_types(query: Query<'_>, root: &Subexpr) -> bool {
-    TypeInference { query, variables: Vec::new(), visits_left: 0 }.contains_row_wise(root)
+/// The operations below `root` whose operand types columns cannot handle.
+pub(super) fn row_wise_operations(query: Query<'_>, root: &Subexpr) -> Vec<ExprId> {
+    let mut inference = TypeInference { query, variables: Vec::new(), visits_left: 0, row_wise: Vec::new() };
+    inference.visit(root);
+    inference.row_wise
 }
 
 fn node_samples() -> Samples {
@@ -48,33 +49,36 @@ struct TypeInference<'a> {
     /// The slots and samples of the variables in scope, innermost last.
     variables: Vec<(u32, Samples)>,
     visits_left: usize,
+    row_wise: Vec<ExprId>,
 }
 
 impl TypeInference<'_> {
-    fn contains_row_wise(&mut self, subexpr: &Subexpr) -> bool {
+    fn visit(&mut self, subexpr: &Subexpr) {
         match (self.query.expr(subexpr.expr), &subexpr.operands[..]) {
-            _ if subexpr.mode != EvaluationMode::Varying => false,
+            _ if subexpr.mode != EvaluationMode::Varying => {}
             (Expr::Bind(_, slot, ..), [value, body]) => {
                 let samples = self.samples_of(value);
-                self.contains_row_wise(value) || self.with_variable(slot, samples, |this| this.contains_row_wise(body))
+                self.visit(value);
+                self.with_variable(slot, samples, |this| this.visit(body));
             }
             (Expr::Each(..) | Expr::Map(..) | Expr::Filter(..), [items, bodies @ ..]) => {
                 let samples = self.samples_of(items);
-                self.contains_row_wise(items) || self.any_row_wise_for(samples, bodies)
+                self.visit(items);
+                self.visit_in_context(samples, bodies);
             }
             (Expr::Path(PathStart::Expr(_), _), [start, predicates @ ..]) => {
-                self.contains_row_wise(start) || self.any_row_wise_for(node_samples(), predicates)
+                self.visit(start);
+                self.visit_in_context(node_samples(), predicates);
             }
-            (Expr::Path(..), predicates) => self.any_row_wise_for(node_samples(), predicates),
-            (_, operands) => {
-                self.is_row_wise(subexpr) || operands.iter().any(|operand| self.contains_row_wise(operand))
-            }
+            (Expr::Path(..), predicates) => self.visit_in_context(node_samples(), predicates),
+            _ if self.is_row_wise(subexpr) => self.row_wise.push(subexpr.expr),
+            (_, operands) => operands.iter().for_each(|operand| self.visit(operand)),
         }
     }
 
-    /// Applies [`Self::contains_row_wise`] to subexpressions whose context item has the types of `context`.
-    fn any_row_wise_for(&mut self, context: Samples, subexprs: &[Subexpr]) -> bool {
-        self.with_variable(CONTEXT_SLOT, context, |this| subexprs.iter().any(|subexpr| this.contains_row_wise(subexpr)))
+    /// Visits subexpressions whose context item has the types of `context`.
+    fn visit_in_context(&mut self, context: Samples, subexprs: &[Subexpr]) {
+        self.with_variable(CONTEXT_SLOT, context, |this| subexprs.iter().for_each(|subexpr| this.visit(subexpr)));
     }
 
     /// Whether the operation itself is unsupported for its operand types. Nested operations are not examined.

@@ -5,7 +5,7 @@
 //! which count half milliseconds.
 
 use super::SignatureConstants;
-use crate::segment::constants::{ConstantSlice, StoredConstant};
+use crate::segment::constants::{ConstantSlice, EncodedConstant, StoredConstant};
 use crate::segment::zones::{self, ZONE_ROWS, Zones};
 use sardonyx_query::library::Atomic;
 use sardonyx_query::library::key::{self, KeyKind};
@@ -116,6 +116,13 @@ impl Series {
                 Zones { lows, highs }
             }
         }
+    }
+
+    /// The least and the greatest value of a series of numbers.
+    pub(super) fn bounds(&self, constants: &SignatureConstants<'_>) -> (f64, f64) {
+        let values = self.values(constants);
+        let numbers = (0..constants.rows).map(|row| values.get(row).as_number());
+        numbers.fold((f64::INFINITY, f64::NEG_INFINITY), |(low, high), number| (low.min(number), high.max(number)))
     }
 
     pub(super) fn memory_bytes(&self) -> usize {

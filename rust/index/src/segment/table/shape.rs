@@ -5,8 +5,9 @@
 //! *opaque*. This is the binding-time analysis for the partial evaluator in `matcher/columnar/specialise/`.
 //!
 //! Keep the two in step. An operation that is accepted here but not implemented there still gets the right answer, but
-//! row by row, and without a warning unless `row_wise_types.rs` lists it.
+//! from the evaluator, and without a warning unless `row_wise_types.rs` lists it.
 
+use super::row_wise_types::row_wise_operations;
 use foldhash::fast::FixedState;
 use hashbrown::HashMap;
 use sardonyx_query::ir::cells::{
@@ -30,7 +31,7 @@ pub(crate) enum EvaluationMode {
     Column(u32),
     /// The value differs between rows, and is computed from the operands.
     Varying,
-    /// The value differs between rows, and can only be evaluated row by row.
+    /// The value differs between rows, and the evaluator computes it for each distinct set of its constants.
     Opaque,
 }
 
@@ -62,8 +63,13 @@ pub(crate) struct Subexpr {
     pub(crate) expr: ExprId,
     pub(crate) mode: EvaluationMode,
     pub(crate) class: ItemClass,
-    /// In source order. A chain of `and` or `or` is flattened. A path has its start, if that is an expression, followed
-    /// by the predicates of all its steps.
+    /// The node's number in [`Shape::standalone`], if the evaluator can compute it from a row's constants: it reads no
+    /// variable or position that differs between rows. The root has none, since evaluating it is verification.
+    pub(crate) standalone: Option<u32>,
+    /// The rank by which conditions are ordered, cheapest first. A table sets it.
+    pub(crate) cost: usize,
+    /// In source order, except that a chain of `and` or `or` is flattened and a table sorts it by cost. A path has its
+    /// start, if that is an expression, followed by the predicates of all its steps. A hint follows its condition.
     pub(crate) operands: Vec<Subexpr>,
 }
 
@@ -76,14 +82,21 @@ impl Subexpr {
     pub(crate) fn is_complete(&self) -> bool {
         self.mode != EvaluationMode::Opaque && self.operands.iter().all(Subexpr::is_complete)
     }
+
+    /// Whether the items may come from an opaque subexpression, so that there are some for each set of its constants.
+    fn has_opaque_items(&self, query: Query<'_>) -> bool {
+        query.facts(self.expr).kind() != Type::Boolean
+            && (self.mode == EvaluationMode::Opaque
+                || self.operands.iter().any(|operand| operand.has_opaque_items(query)))
+    }
 }
 
 /// The analysed expression of a signature. It is valid for rows that differ only in the slots given to [`Shape::new`].
 #[derive(Debug)]
 pub(crate) struct Shape {
     pub(crate) root: Subexpr,
-    /// The differing slots inside opaque subexpressions, ascending.
-    pub(crate) opaque_slots: Vec<u32>,
+    /// The number of each expression that has a [standalone](Subexpr::standalone) node.
+    pub(crate) standalone: HashMap<ExprId, u32, FixedState>,
     /// Pairs of a string column's number and one of its uses.
     pub(crate) text_uses: Vec<(u32, TextUse)>,
 }
@@ -102,19 +115,22 @@ impl Shape {
             reads: HashMap::default(),
             variables: [None; u64::BITS as usize],
             texts: Vec::new(),
-            opaque_slots: Vec::new(),
+            standalone: HashMap::default(),
             text_uses: Vec::new(),
-            subexprs_left: 4 * MAX_CELLS,
+            subexprs_left: 0,
+            row_wise: Vec::new(),
         };
-        let root = match analysis.find_dependencies() {
-            Some(()) => analysis.condition(query.root, Scope { depth: 0, position_varies: false }),
-            None => None,
-        };
+        let mut root = analysis.find_dependencies().and_then(|()| analysis.root());
+        analysis.row_wise = root.as_ref().map(|root| row_wise_operations(query, root)).unwrap_or_default();
+        if !analysis.row_wise.is_empty() {
+            root = analysis.root();
+        }
         let root = root.unwrap_or_else(|| leaf(query.root, EvaluationMode::Opaque, ItemClass::Known));
-        let ShapeAnalysis { mut opaque_slots, text_uses, .. } = analysis;
-        opaque_slots.sort_unstable();
-        opaque_slots.dedup();
-        Shape { root, opaque_slots, text_uses }
+        Shape {
+            root: Subexpr { standalone: None, ..root },
+            standalone: analysis.standalone,
+            text_uses: analysis.text_uses,
+        }
     }
 
     /// Like [`Self::new`], but without any rows: every requested column is assumed to be possible.
@@ -129,7 +145,7 @@ impl Shape {
 }
 
 /// Whether a function reads only its arguments, each of which has at most one item.
-fn takes_single_items(function: Function) -> bool {
+pub(super) fn takes_single_items(function: Function) -> bool {
     use Function as F;
     let is_date_function = (F::DateTime as u8..=F::ParseDateTime as u8).contains(&(function as u8));
     is_date_function
@@ -152,7 +168,38 @@ pub(crate) fn is_search(function: Function) -> bool {
 }
 
 fn leaf(expr: ExprId, mode: EvaluationMode, class: ItemClass) -> Subexpr {
-    Subexpr { expr, mode, class, operands: Vec::new() }
+    Subexpr { expr, mode, class, standalone: None, cost: 0, operands: Vec::new() }
+}
+
+/// The distinct cells of an expression, parents first. Returns `None` beyond [`MAX_CELLS`].
+pub(super) fn cells_of(query: Query<'_>, root: ExprId) -> Option<Vec<u32>> {
+    let (mut pending, mut ids) = (BinaryHeap::from([root]), Vec::new());
+    while let Some(id) = pending.pop().filter(|_| ids.len() <= MAX_CELLS) {
+        if ids.last() != Some(&id) {
+            ids.push(id);
+            query.cells[id as usize].map_references(|child| {
+                pending.push(child);
+                child
+            });
+        }
+    }
+    (ids.len() <= MAX_CELLS).then_some(ids)
+}
+
+/// Whether an operation on opaque operands is cheaper for the evaluator as a whole. That is so if it reads no further
+/// constants, or would have to combine the items of all sets of one operand with those of another.
+fn extends_opaque(query: Query<'_>, expr: ExprId, operands: &[Subexpr]) -> bool {
+    use Expr as E;
+    let operation = query.expr(expr);
+    let combines_items =
+        matches!(operation, E::Compare(..) | E::General(..) | E::Value(..) | E::Call(..) | E::Apply(..))
+            || matches!(operation, E::Arithmetic(..) | E::Calculate(..) | E::Cast(..) | E::Key(..));
+    combines_items
+        && match operands.iter().filter(|operand| operand.has_opaque_items(query)).count() {
+            0 => false,
+            1 => operands.iter().all(|operand| operand.is_uniform() || operand.mode == EvaluationMode::Opaque),
+            _ => true,
+        }
 }
 
 /// The inputs that a cell and its descendants read.
@@ -180,31 +227,24 @@ struct ShapeAnalysis<'a, 'm> {
     variables: [Option<ItemClass>; u64::BITS as usize],
     /// The string columns whose use has not been recorded yet, in order of appearance.
     texts: Vec<u32>,
-    opaque_slots: Vec<u32>,
+    standalone: HashMap<ExprId, u32, FixedState>,
     text_uses: Vec<(u32, TextUse)>,
     subexprs_left: usize,
+    /// The operations that are opaque because of their operand types.
+    row_wise: Vec<ExprId>,
 }
 
 impl ShapeAnalysis<'_, '_> {
-    /// The distinct cells of an expression, parents first. Returns `None` beyond [`MAX_CELLS`].
-    fn cells(&self, root: ExprId) -> Option<Vec<u32>> {
-        let (mut pending, mut ids) = (BinaryHeap::from([root]), Vec::new());
-        while let Some(id) = pending.pop().filter(|_| ids.len() <= MAX_CELLS) {
-            if ids.last() != Some(&id) {
-                ids.push(id);
-                self.query.cells[id as usize].map_references(|child| {
-                    pending.push(child);
-                    child
-                });
-            }
-        }
-        (ids.len() <= MAX_CELLS).then_some(ids)
+    fn root(&mut self) -> Option<Subexpr> {
+        self.subexprs_left = 4 * MAX_CELLS;
+        self.texts.clear();
+        self.condition(self.query.root, Scope { depth: 0, position_varies: false })
     }
 
     /// Fills `reads` bottom-up. Returns `None` if the expression cannot be analysed.
     fn find_dependencies(&mut self) -> Option<()> {
         let query = self.query;
-        for id in self.cells(query.root)?.into_iter().rev() {
+        for id in cells_of(query, query.root)?.into_iter().rev() {
             let cell = query.cells[id as usize];
             let differing_slots = cell.slot().is_some_and(|slot| self.differs[slot as usize]);
             let mut reads = Dependencies { differing_slots, ..Dependencies::default() };
@@ -235,7 +275,8 @@ impl ShapeAnalysis<'_, '_> {
         let (facts, reads) = (self.query.facts(expr), self.reads[&expr]);
         let is_read = |slot: usize| reads.variables >> slot & 1 == 1 && self.variables[slot].is_some();
         let has_varying_variables = reads.variables != 0 && (0..self.variables.len()).any(is_read);
-        if !(reads.differing_slots || has_varying_variables || scope.position_varies && facts.uses_position()) {
+        let is_standalone = !(has_varying_variables || scope.position_varies && facts.uses_position());
+        if is_standalone && !reads.differing_slots {
             return leaf(
                 expr,
                 if self.is_steps(expr) { EvaluationMode::Steps } else { EvaluationMode::Uniform },
@@ -249,17 +290,15 @@ impl ShapeAnalysis<'_, '_> {
                 self.texts.extend((class == ItemClass::Text).then_some(column));
                 leaf(expr, EvaluationMode::Column(column), class)
             })
-        } else if scope.depth < MAX_DEPTH && self.subexprs_left > 0 {
+        } else if scope.depth < MAX_DEPTH && self.subexprs_left > 0 && !self.row_wise.contains(&expr) {
             self.varying(expr, Scope { depth: scope.depth + 1, ..scope })
         } else {
             None
         };
-        subexpr.unwrap_or_else(|| {
-            let cells = self.cells(expr).unwrap_or_default();
-            let slots = cells.iter().filter_map(|id| self.query.cells[*id as usize].slot());
-            self.opaque_slots.extend(slots.filter(|slot| self.differs[*slot as usize]));
-            leaf(expr, EvaluationMode::Opaque, ItemClass::Known)
-        })
+        let subexpr = subexpr.unwrap_or_else(|| leaf(expr, EvaluationMode::Opaque, ItemClass::Known));
+        let next_number = self.standalone.len() as u32;
+        let standalone = is_standalone.then(|| *self.standalone.entry(subexpr.expr).or_insert(next_number));
+        Subexpr { standalone, ..subexpr }
     }
 
     fn is_steps(&self, expr: ExprId) -> bool {
@@ -287,10 +326,16 @@ impl ShapeAnalysis<'_, '_> {
             |subexprs: &[Subexpr]| subexprs.iter().map(|subexpr| subexpr.class).max().unwrap_or(ItemClass::Known);
         let with_widest_class = |subexprs: Vec<Subexpr>| (widest(&subexprs), subexprs);
         let (class, operands) = match query.expr(expr) {
-            Expr::Hinted(_, condition) if query.facts(condition).kind() == Type::Boolean => {
-                return Some(self.analyse(condition, scope));
+            Expr::Hinted(hint, condition) => {
+                let condition = self.condition(condition, scope)?;
+                // A hint is worth testing only if it saves evaluations.
+                let hint = if condition.is_complete() { None } else { self.condition(hint, scope) };
+                match hint.filter(Subexpr::is_complete) {
+                    Some(hint) => (ItemClass::Known, vec![condition, hint]),
+                    None if query.facts(condition.expr).kind() == Type::Boolean => return Some(condition),
+                    None => (ItemClass::Known, vec![condition]),
+                }
             }
-            Expr::Hinted(_, condition) => (ItemClass::Known, vec![self.condition(condition, scope)?]),
             Expr::Fails(operand) => (ItemClass::Known, vec![self.analyse(operand, scope)]),
             Expr::And(..) | Expr::Or(..) => (ItemClass::Known, self.junction(expr, scope)?),
             Expr::Compare(op, a, b) | Expr::General(op, a, b) | Expr::Value(op, a, b) => {
@@ -374,7 +419,8 @@ impl ShapeAnalysis<'_, '_> {
             }
             _ => return None,
         };
-        Some(Subexpr { expr, mode: EvaluationMode::Varying, class, operands })
+        (!extends_opaque(query, expr, &operands))
+            .then(|| Subexpr { operands, ..leaf(expr, EvaluationMode::Varying, class) })
     }
 
     /// The class of a call's result, or `None` if the call is opaque. `is_xpath1` selects the conversions of XPath 1.0.

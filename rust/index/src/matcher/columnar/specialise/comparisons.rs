@@ -8,8 +8,8 @@ use super::numbers::TypedTerm;
 use super::paths::NodeBuffer;
 use super::sequences::{RowItem, RowSequence};
 use super::{NoFormula, RowFocus, Specialised, Specialiser, catch_dynamic_error};
-use crate::matcher::columnar::formula::{ColumnRef, Condition, Conditions, NEVER, Term};
-use crate::segment::table::{Column, Dictionary, EvaluationMode, NumericType, Subexpr, TextColumn};
+use crate::matcher::columnar::formula::{ColumnRef, Condition, Conditions, Formula, NEVER, SharedOperator, Term};
+use crate::segment::table::{CLUSTERED_ROWS, CodedRows, Column, EvaluationMode, NumericType, Subexpr, TextColumn};
 use crate::segment::zones::ZONE_ROWS;
 use memchr::memmem::Finder;
 use sardonyx_document::NodeId;
@@ -18,8 +18,14 @@ use sardonyx_query::library::xpath1_number::to_number;
 use sardonyx_query::library::{self, Atomic, AtomicType, compare};
 use smallvec::SmallVec;
 
-/// A string that occurs in more rows is found through the zones of its code, instead of a list of its rows.
+/// A code that more rows have is found through its zones, instead of a list of its rows. Among more than
+/// `MAX_COMPARED_CODES` codes, each of which the scan would have to compare, the limit is [`CLUSTERED_ROWS`].
 const MAX_LISTED_ROWS: usize = 4 * ZONE_ROWS;
+const MAX_COMPARED_CODES: usize = 2;
+/// A list with at least one in this many rows of the table becomes a bit set.
+const DENSE_LIST_DIVISOR: usize = 4 * ZONE_ROWS;
+/// The fewest candidates that justify sharing the comparisons with equal strings.
+const MIN_SHARING_CANDIDATES: usize = 128;
 /// The fewest candidates that justify a dictionary for a substring test.
 const MIN_SEARCHED_CANDIDATES: usize = 256;
 /// The fewest candidates that justify a dictionary for an equality.
@@ -226,30 +232,46 @@ impl<'d> Specialiser<'_, 'd> {
             let op = if is_less { CompareOp::Less } else { CompareOp::GreaterEqual };
             return Ok(self.formula.compare(op, codes, Term::Known(before.into())));
         }
-        let is_equal = if texts.numbers.is_some()
-            && (texts.is_clustered || self.candidates.1 < MIN_LOOKED_UP_CANDIDATES)
-        {
-            let numbers = Term::Column(ColumnRef { column, is_coded: false });
-            let number = self.constants.strings.find(text);
-            number.map_or(NEVER, |number| self.formula.compare(CompareOp::Equal, numbers, Term::Known(number.into())))
-        } else {
-            let dictionary = texts.dictionary(self.constants);
-            self.one_of_codes(column, dictionary, dictionary.strings().find(text).as_slice())?
-        };
+        let is_equal =
+            if texts.numbers.is_some() && (texts.is_clustered || self.candidates.1 < MIN_LOOKED_UP_CANDIDATES) {
+                let source = ColumnRef { column, is_coded: false };
+                self.constants.strings.find(text).map_or(NEVER, |number| {
+                    let build = |formula: &mut Formula| {
+                        formula.compare(CompareOp::Equal, Term::Column(source), Term::Known(number.into()))
+                    };
+                    match self.candidates.1 < MIN_SHARING_CANDIDATES {
+                        true => build(self.formula),
+                        false => self.formula.shared(SharedOperator::OneOf(source), &[number], build),
+                    }
+                })
+            } else {
+                let dictionary = texts.dictionary(self.constants);
+                self.one_of_codes(column, &dictionary.coded, dictionary.strings().find(text).as_slice())?
+            };
         Ok(self.formula.has_value(op == CompareOp::Equal, is_equal))
     }
 
-    /// The condition that a row's string has one of the distinct `codes`.
-    fn one_of_codes(&mut self, column: u32, dictionary: &Dictionary, codes: &[u32]) -> Specialised<Condition> {
-        let is_rare = |code: &&u32| dictionary.rows(**code).len() <= MAX_LISTED_ROWS;
-        let rows = codes.iter().filter(is_rare).flat_map(|code| dictionary.rows(*code)).copied();
-        self.charge((codes.len() + rows.clone().count()) as u64)?;
-        let mut conditions = Conditions::from_slice(&[self.formula.one_of_rows(rows)]);
-        let column = Term::Column(ColumnRef { column, is_coded: true });
-        for code in codes.iter().filter(|code| !is_rare(code)) {
-            conditions.push(self.formula.compare(CompareOp::Equal, column, Term::Known((*code).into())));
+    /// The condition that a row has one of the distinct `codes` in a column.
+    pub(super) fn one_of_codes(&mut self, column: u32, coded: &CodedRows, codes: &[u32]) -> Specialised<Condition> {
+        if codes.is_empty() || codes.len() == coded.code_count() {
+            return Ok((!codes.is_empty()).into());
         }
-        Ok(self.formula.junction(true, conditions))
+        let (source, table_rows, mut cost) = (ColumnRef { column, is_coded: true }, self.constants.rows, codes.len());
+        let condition = self.formula.shared(SharedOperator::OneOf(source), codes, |formula| {
+            let max_listed = if codes.len() <= MAX_COMPARED_CODES { MAX_LISTED_ROWS } else { CLUSTERED_ROWS };
+            let lists = codes.iter().map(|code| coded.rows(*code)).filter(|rows| rows.len() <= max_listed);
+            let (count, rows) = (lists.clone().map(<[u32]>::len).sum::<usize>(), lists.flatten().copied());
+            let is_dense = count * DENSE_LIST_DIVISOR >= table_rows;
+            cost += if is_dense { (count + table_rows / ZONE_ROWS) / 8 } else { count };
+            let listed = if is_dense { formula.one_of_many_rows(rows, table_rows) } else { formula.one_of_rows(rows) };
+            let mut conditions = Conditions::from_slice(&[listed]);
+            for code in codes.iter().filter(|code| coded.rows(**code).len() > max_listed) {
+                conditions.push(formula.compare(CompareOp::Equal, Term::Column(source), Term::Known((*code).into())));
+            }
+            formula.junction(true, conditions)
+        });
+        self.charge(cost as u64)?;
+        Ok(condition)
     }
 
     /// The condition for `contains`, `starts-with` or `ends-with` between a column and a text. `is_subject` means that
@@ -289,7 +311,7 @@ impl<'d> Specialiser<'_, 'd> {
             (_, false) => dictionary.affixes(text, function == Function::EndsWith, &mut codes),
         };
         self.charge_text(bytes_read)?;
-        self.one_of_codes(column, dictionary, &codes)
+        self.one_of_codes(column, &dictionary.coded, &codes)
     }
 
     /// Like [`Self::search`] without a dictionary, for few candidates.

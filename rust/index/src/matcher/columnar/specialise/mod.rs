@@ -9,23 +9,32 @@
 //! Methods therefore take `wanted`, and return the condition under which the expression has that value.
 
 mod aggregates;
+mod answers;
 mod calls;
 mod comparisons;
 mod failures;
 mod numbers;
+mod opaque;
 mod paths;
+mod selection;
 mod sequences;
 mod times;
 mod windows;
 
 pub(super) use windows::Window;
 
+use super::Skipped;
 use super::formula::{ALWAYS, ColumnRef, Condition, Conditions, Formula, NEVER, OPAQUE, Term};
+use super::scan::ScanBuffers;
 use crate::segment::table::{Column, EvaluationMode, ItemClass, NumericType, SignatureConstants, Subexpr, Table};
+use answers::Question;
+use opaque::OpaqueState;
+use paths::PathUse;
 use sardonyx_document::Document;
 use sardonyx_query::eval::{EvaluateError, Evaluator, Focus};
 use sardonyx_query::ir::cells::{Binder, CompareOp, ConstantRef, Expr, Function, PathStart, Query, Type};
 use sardonyx_query::library::{self, Atomic, Environment, Failure, Item, Meter, Outcome, Sequence, effective_boolean};
+use selection::Selection;
 use sequences::{RowItem, RowSequence};
 use smallvec::SmallVec;
 use std::ops::Range;
@@ -36,8 +45,10 @@ const SUBEXPR_COST: u64 = 2;
 /// The reason why a subexpression could not be specialised.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum NoFormula {
-    /// The operation is unsupported. The nearest enclosing condition becomes [`OPAQUE`].
+    /// The operation is unsupported. The evaluator computes the nearest enclosing condition that is standalone.
     Opaque,
+    /// An opaque operation is left to a later pass. The nearest enclosing condition becomes [`OPAQUE`].
+    Skipped,
     /// The cost limit or an overflow ends the whole attempt. Verification then reports the cause for each row.
     Abandoned,
 }
@@ -80,6 +91,18 @@ impl<'d> RowFocus<'d> {
     }
 }
 
+/// The result of a [`Specialiser`].
+pub(super) struct BuiltFormula<'d> {
+    /// The condition under which the window satisfies a row.
+    pub(super) root: Condition,
+    pub(super) cost: u64,
+    /// The next window to try for the other rows.
+    pub(super) next: Option<Window>,
+    pub(super) skipped: Option<Skipped<'d>>,
+    /// The number of rows for which the evaluator ran separately.
+    pub(super) tried_singly: usize,
+}
+
 /// Builds the formula of one signature for one window of a document. Each file of this folder adds the methods for one
 /// kind of expression.
 ///
@@ -87,6 +110,7 @@ impl<'d> RowFocus<'d> {
 /// verification.
 pub(super) struct Specialiser<'s, 'd> {
     formula: &'s mut Formula,
+    scratch: &'s mut ScanBuffers,
     table: &'d Table,
     constants: &'s SignatureConstants<'d>,
     query: Query<'d>,
@@ -95,7 +119,7 @@ pub(super) struct Specialiser<'s, 'd> {
     meter: Meter,
     /// The rows for which the formula must be correct, and their count.
     candidates: (&'s [Range<u32>], usize),
-    /// The constants of the current variant's first row, with which uniform subexpressions are evaluated.
+    /// The constants for the evaluator. An opaque subexpression overwrites those in which rows differ.
     row: SmallVec<[ConstantRef<'d>; 8]>,
     /// The variables in scope whose values differ between rows, innermost last. The evaluator holds the uniform
     /// variables.
@@ -103,6 +127,10 @@ pub(super) struct Specialiser<'s, 'd> {
     /// Inside [`Expr::Fails`], the conditions under which any subexpression raises an error, even one that a filter
     /// ignores.
     errors: Option<Conditions>,
+    /// The number of premises that lie outside of the innermost [`Expr::Fails`].
+    strict_depth: usize,
+    selection: Selection,
+    opaque: OpaqueState<'d>,
     window: Window,
     /// Whether the next condition or path may be divided into [`windows`]. Reading the flag clears it.
     is_divisible: bool,
@@ -110,15 +138,16 @@ pub(super) struct Specialiser<'s, 'd> {
 
 impl<'s, 'd> Specialiser<'s, 'd> {
     pub(super) fn new(
-        formula: &'s mut Formula,
+        (formula, scratch): (&'s mut Formula, &'s mut ScanBuffers),
         (table, constants): (&'d Table, &'s SignatureConstants<'d>),
         candidates: (&'s [Range<u32>], usize),
         evaluator: &'s mut Evaluator<'d>,
         cost_limit: u64,
     ) -> Self {
-        formula.clear();
+        formula.clear(&table.bounds);
         Specialiser {
             formula,
+            scratch,
             table,
             constants,
             query: constants.query,
@@ -126,18 +155,20 @@ impl<'s, 'd> Specialiser<'s, 'd> {
             evaluator,
             meter: Meter::new(cost_limit),
             candidates,
-            row: SmallVec::new(),
+            row: constants.of_row(0),
             variables: Vec::new(),
             errors: None,
+            strict_depth: 0,
+            selection: Selection::default(),
+            opaque: OpaqueState::default(),
             window: Window::FIRST,
             is_divisible: false,
         }
     }
 
-    /// Returns the condition under which this window satisfies a row, the cost of building it, and the next window to
-    /// try for the other rows, if any.
-    pub(super) fn run(mut self, window: Window) -> (Condition, u64, Option<Window>) {
-        self.window = window;
+    /// Builds the formula of a window, skipping the opaque subexpressions with more than `max_sets` sets of constants.
+    pub(super) fn run(mut self, window: Window, max_sets: usize) -> BuiltFormula<'d> {
+        (self.window, self.opaque.max_sets) = (window, max_sets);
         let (root, next) = match self.root() {
             _ if self.formula.is_too_large() => {
                 self.window.smaller().map_or((OPAQUE, None), |next| (NEVER, Some(next)))
@@ -145,25 +176,15 @@ impl<'s, 'd> Specialiser<'s, 'd> {
             Ok(root) => (root, self.window.next()),
             Err(_) => (OPAQUE, None),
         };
-        (root, self.meter.cost, next)
+        let tried_singly = self.opaque.rows_tried_singly(self.constants.rows);
+        BuiltFormula { root, cost: self.meter.cost, next, skipped: self.opaque.skipped, tried_singly }
     }
 
-    /// Specialises each variant of the table, and leaves the table's exception rows to verification.
+    /// Specialises the whole expression, and leaves the table's exception rows to verification.
     fn root(&mut self) -> Specialised<Condition> {
         let table = self.table;
-        let mut variants = Conditions::new();
-        for (number, row) in table.variants.iter().enumerate() {
-            self.row = self.constants.of_row(*row as usize);
-            self.window.begin_variant();
-            self.is_divisible = true;
-            let holds = self.condition(table.root(), &RowFocus::of(Item::Node(0)), true)?;
-            let is_variant = table.variant_column.map_or(ALWAYS, |column| {
-                let column = Term::Column(ColumnRef { column, is_coded: false });
-                self.formula.compare(CompareOp::Equal, column, Term::Known(number as f64))
-            });
-            variants.push(self.formula.and(is_variant, holds));
-        }
-        let holds = self.formula.junction(true, variants.iter().copied());
+        self.is_divisible = true;
+        let holds = self.condition(table.root(), &RowFocus::of(Item::Node(0)), true)?;
         self.charge(table.exceptions.len() as u64)?;
         if table.exceptions.is_empty() {
             return Ok(holds);
@@ -223,10 +244,42 @@ impl<'s, 'd> Specialiser<'s, 'd> {
 
     /// The condition under which the effective boolean value of a subexpression is `wanted`.
     fn condition(&mut self, subexpr: &Subexpr, context: &RowFocus<'d>, wanted: bool) -> Specialised<Condition> {
-        match self.try_condition(subexpr, context, wanted) {
-            Err(NoFormula::Opaque) if self.errors.is_none() => Ok(OPAQUE),
-            Ok(holds) if self.errors.is_some() => self.note_unknown(subexpr, context, (holds, wanted)).map(|()| holds),
-            other => other,
+        let (depth, unresolved) = (self.selection.depth(), self.opaque.unresolved);
+        let outcome = self.try_condition(subexpr, context, wanted);
+        self.selection.restore(depth);
+        let holds = match outcome {
+            Ok(holds) if self.opaque.unresolved == unresolved => holds,
+            _ => self.resolve(subexpr, context, wanted, (outcome, unresolved))?,
+        };
+        if self.errors.is_some() {
+            self.note_unknown(subexpr, context, (holds, wanted))?;
+        }
+        Ok(holds)
+    }
+
+    /// Hands a condition to the evaluator, after columns could express it only in part or not at all. `unresolved` is
+    /// the value of [`OpaqueState::unresolved`] before that attempt.
+    #[inline(never)]
+    fn resolve(
+        &mut self,
+        subexpr: &Subexpr,
+        context: &RowFocus<'d>,
+        wanted: bool,
+        (partial, unresolved): (Specialised<Condition>, usize),
+    ) -> Specialised<Condition> {
+        let outcome = match partial {
+            Ok(NEVER | ALWAYS) | Err(NoFormula::Abandoned | NoFormula::Skipped) => partial,
+            _ => self
+                .note_opaque_errors(subexpr, context)
+                .and_then(|()| self.opaque_condition(subexpr, Question::Truth, context, wanted)),
+        };
+        self.opaque.unresolved = unresolved + usize::from(outcome == Err(NoFormula::Opaque));
+        match outcome {
+            Err(NoFormula::Opaque | NoFormula::Skipped) => Ok(partial.unwrap_or_else(|_| {
+                self.note_error(OPAQUE);
+                OPAQUE
+            })),
+            _ => outcome,
         }
     }
 
@@ -240,6 +293,7 @@ impl<'s, 'd> Specialiser<'s, 'd> {
             return Ok((holds == Some(wanted)).into());
         }
         match (self.query.expr(subexpr.expr), &subexpr.operands[..]) {
+            _ if subexpr.mode == EvaluationMode::Opaque => return Err(NoFormula::Opaque),
             _ if subexpr.mode != EvaluationMode::Varying => {}
             (junction @ (Expr::And(..) | Expr::Or(..)), members) => {
                 let is_any = matches!(junction, Expr::Or(..)) == wanted;
@@ -251,19 +305,34 @@ impl<'s, 'd> Specialiser<'s, 'd> {
                         return Ok(condition);
                     }
                     conditions.push(condition);
+                    self.assume(condition, !is_any);
                 }
                 return Ok(self.formula.junction(is_any, conditions.iter().copied()));
             }
             (Expr::Call(Function::Not, _) | Expr::Apply(Function::Not, _), [operand]) => {
                 return self.condition(operand, context, !wanted);
             }
-            (Expr::Hinted(..) | Expr::Call(Function::Boolean, _) | Expr::Apply(Function::Boolean, _), [operand]) => {
+            (Expr::Hinted(..), [operand, hint]) if wanted && self.errors.is_none() => {
+                let may_hold = self.condition(hint, context, true)?;
+                if may_hold == NEVER {
+                    return Ok(NEVER);
+                }
+                let holds = self.assuming(may_hold, |this| this.condition(operand, context, true))?;
+                return Ok(self.formula.and(may_hold, holds));
+            }
+            (
+                Expr::Hinted(..) | Expr::Call(Function::Boolean, _) | Expr::Apply(Function::Boolean, _),
+                [operand, ..],
+            ) => {
                 self.is_divisible = is_divisible;
                 return self.condition(operand, context, wanted);
             }
-            (Expr::Path(start @ (PathStart::Root | PathStart::Context), first), predicates) if is_divisible => {
+            (Expr::Path(start @ (PathStart::Root | PathStart::Context), first), predicates)
+                if self.errors.is_none() =>
+            {
                 self.charge(SUBEXPR_COST)?;
-                let nodes = self.path((start, first), predicates, context, true)?;
+                let nodes =
+                    self.path((start, first), predicates, context, PathUse { is_divisible, tests_existence: true })?;
                 return self.effective_boolean_is(nodes, wanted);
             }
             (Expr::Fails(_), [operand]) => return self.fails(operand, context, wanted),
@@ -273,8 +342,13 @@ impl<'s, 'd> Specialiser<'s, 'd> {
                 let is_any = (binder == Binder::Some) == wanted;
                 let (items, mut conditions) = (self.values(value, context)?, Conditions::new());
                 for (has_item, operand) in items.items {
-                    let holds = self.with_item(slot, value, operand, |this| this.condition(body, context, wanted))?;
-                    conditions.push(self.for_item(is_any, has_item, holds));
+                    let holds =
+                        self.with_item(slot, value, (has_item, operand), |this| this.condition(body, context, wanted))?;
+                    let condition = self.for_item(is_any, has_item, holds);
+                    conditions.push(condition);
+                    if self.errors.is_none() {
+                        self.assume(condition, !is_any);
+                    }
                 }
                 let holds = self.formula.junction(is_any, conditions);
                 return Ok(self.formula.and_not(holds, items.fails));
@@ -351,7 +425,7 @@ impl<'s, 'd> Specialiser<'s, 'd> {
     fn lenient_values(&mut self, subexpr: &Subexpr, context: &RowFocus<'d>) -> Specialised<RowSequence<'d>> {
         self.charge(SUBEXPR_COST)?;
         match subexpr.mode {
-            EvaluationMode::Opaque => Err(NoFormula::Opaque),
+            EvaluationMode::Opaque => self.opaque_values(subexpr, context),
             EvaluationMode::Column(column) => Ok(RowSequence::single(
                 match self.table.columns[column as usize] {
                     Column::Numbers(_, numeric_type) => {
@@ -382,10 +456,12 @@ impl<'s, 'd> Specialiser<'s, 'd> {
     fn computed_values(&mut self, subexpr: &Subexpr, context: &RowFocus<'d>) -> Specialised<RowSequence<'d>> {
         let mut fails = Conditions::new();
         let mut values = match (self.query.expr(subexpr.expr), &subexpr.operands[..]) {
-            (Expr::Path(start, first), operands) => return self.path((start, first), operands, context, false),
+            (Expr::Path(start, first), operands) => {
+                return self.path((start, first), operands, context, PathUse::default());
+            }
             (Expr::Filter(..), [primary, predicates @ ..]) => {
                 let mut values = self.values(primary, context)?;
-                self.filter(&mut values.items, predicates, false)?;
+                self.filter(&mut values.items, predicates, PathUse::default())?;
                 return Ok(values);
             }
             (Expr::Union(..), [a, b]) => {
@@ -414,7 +490,8 @@ impl<'s, 'd> Specialiser<'s, 'd> {
                 let mut values = RowSequence::alternatives(choice.fails);
                 for (is_taken, holds) in choice.items {
                     let is_yes = matches!(holds, RowItem::Known(Item::Atomic(Atomic::Boolean(true))));
-                    let appended = self.values(if is_yes { yes } else { no }, context)?;
+                    let appended =
+                        self.assuming(is_taken, |this| this.values(if is_yes { yes } else { no }, context))?;
                     values.are_alternatives &= appended.is_single();
                     values.append(self.formula, is_taken, appended, &mut fails);
                 }
@@ -439,7 +516,8 @@ impl<'s, 'd> Specialiser<'s, 'd> {
                 let items = self.values(value, context)?;
                 let mut values = RowSequence::sequence(items.fails);
                 for (has_item, operand) in items.items {
-                    let appended = self.with_item(slot, value, operand, |this| this.values(body, context))?;
+                    let appended =
+                        self.with_item(slot, value, (has_item, operand), |this| this.values(body, context))?;
                     values.append(self.formula, has_item, appended, &mut fails);
                 }
                 values
@@ -466,9 +544,10 @@ impl<'s, 'd> Specialiser<'s, 'd> {
         &mut self,
         slot: u32,
         value: &Subexpr,
-        operand: RowItem<'d>,
+        (has_item, operand): (Condition, RowItem<'d>),
         body: impl FnOnce(&mut Self) -> Specialised<T>,
     ) -> Specialised<T> {
+        let body = |this: &mut Self| this.assuming(has_item, body);
         match (value.class, operand) {
             (ItemClass::Known, RowItem::Known(item)) => {
                 self.evaluator.bind(slot, Ok(Sequence::from_buf([item])));

@@ -11,7 +11,7 @@ use crate::segment::table::{NumericType, Subexpr};
 use sardonyx_document::NodeId;
 use sardonyx_query::eval::NodeRef;
 use sardonyx_query::eval::tree_axes::{Spent, Visits, passes, walk, walk_children};
-use sardonyx_query::ir::cells::{Axis, CompareOp, Expr, NodeTest, PathStart, Step, StepId, Type};
+use sardonyx_query::ir::cells::{Axis, CompareOp, Expr, NONE, NodeTest, PathStart, Step, StepId, Type};
 use sardonyx_query::library::Item;
 use smallvec::SmallVec;
 
@@ -19,6 +19,15 @@ use smallvec::SmallVec;
 const VISITS_PER_UNIT: u64 = 4;
 
 pub(super) type NodeBuffer = SmallVec<[NodeId; 8]>;
+
+/// How the caller uses the items of a path, a step or a filter.
+#[derive(Clone, Copy, Default)]
+pub(super) struct PathUse {
+    /// The result may be limited to the current window.
+    pub(super) is_divisible: bool,
+    /// Only the existence of an item matters, so the items after a row's first may be wrong.
+    pub(super) tests_existence: bool,
+}
 
 fn node_of(operand: &RowItem<'_>) -> Specialised<NodeId> {
     if let RowItem::Known(Item::Node(node)) = operand { Ok(*node) } else { Err(NoFormula::Opaque) }
@@ -30,13 +39,12 @@ fn item_of<'d>(operand: &RowItem<'d>) -> Specialised<Item<'d>> {
 
 impl<'d> Specialiser<'_, 'd> {
     /// Specialises a path. `operands` has the start, if that is an expression, and then the predicates of all steps.
-    /// With `is_divisible`, the result may be limited to the current window.
     pub(super) fn path(
         &mut self,
         (start, first): (PathStart, StepId),
         mut operands: &[Subexpr],
         context: &RowFocus<'d>,
-        is_divisible: bool,
+        path_use: PathUse,
     ) -> Specialised<RowSequence<'d>> {
         let mut values = match start {
             PathStart::Root => RowSequence::single(RowItem::Known(Item::Node(0)), NEVER),
@@ -48,7 +56,8 @@ impl<'d> Specialiser<'_, 'd> {
         for step in self.query.steps(first) {
             let predicates;
             (predicates, operands) = operands.split_at(self.query.list(step.predicates).count());
-            values.items = self.step(&values.items, step, predicates, is_divisible)?;
+            let step_use = PathUse { tests_existence: path_use.tests_existence && step.next == NONE, ..path_use };
+            values.items = self.step(&values.items, step, predicates, step_use)?;
         }
         Ok(values)
     }
@@ -84,14 +93,14 @@ impl<'d> Specialiser<'_, 'd> {
         from: &ConditionalItems<'d>,
         step: Step,
         predicates: &[Subexpr],
-        is_divisible: bool,
+        path_use: PathUse,
     ) -> Specialised<ConditionalItems<'d>> {
         let mut reached = ConditionalItems::new();
         if predicates.iter().any(|predicate| self.query.facts(predicate.expr).is_positional()) {
             for (has_node, node) in from {
                 let mut selected = ConditionalItems::new();
                 self.follow(node_of(node)?, step, |id| selected.push((ALWAYS, RowItem::Known(Item::Node(id)))))?;
-                self.filter(&mut selected, predicates, false)?;
+                self.assuming(*has_node, |this| this.filter(&mut selected, predicates, PathUse::default()))?;
                 reached.extend(selected.into_iter().map(|(holds, node)| (self.formula.and(*has_node, holds), node)));
             }
             self.sort_nodes(&mut reached)?;
@@ -110,10 +119,10 @@ impl<'d> Specialiser<'_, 'd> {
             }
             self.sort_nodes(&mut reached)?;
         }
-        if is_divisible && !predicates.is_empty() {
+        if path_use.is_divisible && !predicates.is_empty() {
             self.window.narrow(&mut reached);
         }
-        self.filter(&mut reached, predicates, is_divisible)?;
+        self.filter(&mut reached, predicates, path_use)?;
         Ok(reached)
     }
 
@@ -208,27 +217,57 @@ impl<'d> Specialiser<'_, 'd> {
         &mut self,
         items: &mut ConditionalItems<'d>,
         predicates: &[Subexpr],
-        are_divisible: bool,
+        path_use: PathUse,
     ) -> Specialised<()> {
-        for predicate in predicates {
+        if predicates.is_empty() {
+            return Ok(());
+        }
+        let mut ordered: SmallVec<[&Subexpr; 4]> = predicates.iter().collect();
+        // Positions and the errors of strict evaluation depend on the order of predicates.
+        if self.errors.is_none() && !predicates.iter().any(|predicate| self.query.facts(predicate.expr).is_positional())
+        {
+            ordered.sort_by_key(|predicate| predicate.cost);
+        }
+        let depth = self.selection.depth();
+        for (at, predicate) in ordered.into_iter().enumerate() {
             let contexts = self.contexts(items, self.query.facts(predicate.expr).is_positional())?;
+            let (stops_at_first, mut is_found) = (path_use.tests_existence && at + 1 == predicates.len(), false);
             for ((has_item, _), context) in items.iter_mut().zip(&contexts) {
-                let holds = match self.kind(predicate) {
-                    Type::Any if self.errors.is_some() => return Err(NoFormula::Opaque),
-                    Type::Number | Type::Any => match self.numeric_predicate(predicate, context) {
-                        Err(NoFormula::Opaque) if self.errors.is_none() => OPAQUE,
-                        holds => holds?,
-                    },
-                    _ => {
-                        self.is_divisible = are_divisible;
-                        self.condition(predicate, context, true)?
-                    }
-                };
+                if is_found {
+                    *has_item = NEVER;
+                    continue;
+                }
+                let holds =
+                    self.assuming(*has_item, |this| this.predicate(predicate, context, path_use.is_divisible))?;
                 *has_item = self.formula.and(*has_item, holds);
+                if stops_at_first {
+                    is_found = *has_item == ALWAYS;
+                    self.assume(*has_item, false);
+                }
             }
             items.retain(|(has_item, _)| *has_item != NEVER);
         }
+        self.selection.restore(depth);
         Ok(())
+    }
+
+    /// The condition under which the context item passes a predicate.
+    #[inline]
+    fn predicate(&mut self, predicate: &Subexpr, context: &RowFocus<'d>, is_divisible: bool) -> Specialised<Condition> {
+        match self.kind(predicate) {
+            Type::Any if self.errors.is_some() => Err(NoFormula::Opaque),
+            Type::Number | Type::Any => match self.numeric_predicate(predicate, context) {
+                Err(cause @ (NoFormula::Opaque | NoFormula::Skipped)) if self.errors.is_none() => {
+                    self.opaque.unresolved += usize::from(cause == NoFormula::Opaque);
+                    Ok(OPAQUE)
+                }
+                holds => holds,
+            },
+            _ => {
+                self.is_divisible = is_divisible;
+                self.condition(predicate, context, true)
+            }
+        }
     }
 
     /// The condition for a predicate whose value may be a number, which XPath compares with the context position.
@@ -268,7 +307,7 @@ impl<'d> Specialiser<'_, 'd> {
         let mut fails = Conditions::from_slice(&[from.fails]);
         let contexts = self.contexts(&from.items, self.query.facts(b.expr).uses_position())?;
         for (has_item, context) in from.conditions().zip(&contexts) {
-            let mapped = self.values(b, context)?;
+            let mapped = self.assuming(has_item, |this| this.values(b, context))?;
             values.are_alternatives &= mapped.is_single();
             values.append(self.formula, has_item, mapped, &mut fails);
         }

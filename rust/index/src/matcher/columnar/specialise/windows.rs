@@ -18,7 +18,6 @@ const MIN_SIZE: usize = 1 << 9;
 pub(crate) struct Window {
     start: usize,
     size: usize,
-    /// Reset for each variant of the table.
     has_divided_step: bool,
     /// The greatest node count of any divisible step. `divided_step` is the same for the steps that were divided.
     largest_step: usize,
@@ -30,11 +29,6 @@ impl Window {
 
     const fn at(start: usize, size: usize) -> Window {
         Window { start, size, has_divided_step: false, largest_step: 0, divided_step: 0 }
-    }
-
-    /// Allows another step to be divided. This is valid because each row belongs to only one variant.
-    pub(super) fn begin_variant(&mut self) {
-        self.has_divided_step = false;
     }
 
     /// Restricts the nodes of a step to the window, if this is the first step that exceeds the window's size.
