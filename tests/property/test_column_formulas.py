@@ -21,6 +21,11 @@ _FRACTIONS = ["0.0", "0.05", "0.1", "0.25", "0.3", "0.299999999999999999999", "-
 _WORDS = ["", "a", "b", "ab", "ba", "abc", "é", "aé", "bca b", "abcabcab", "b abcabcabc", "10", "9", "zz"]
 _DAYS = [f"2026-05-{day:02}" for day in range(1, 12)]
 
+
+def _repeat(pick: random.Random) -> str:
+    return pick.choice(("", "$", f"{{{pick.randint(1, 3)},{pick.randint(3, 60)}}}"))
+
+
 CONSTANTS: dict[str, Callable[[random.Random], object]] = {
     "n": lambda pick: pick.choice((pick.randint(-6, 12), pick.randint(-60, 120) / 10, pick.randint(0, 3))),
     "x": lambda pick: (
@@ -34,6 +39,7 @@ CONSTANTS: dict[str, Callable[[random.Random], object]] = {
     "f": lambda pick: pick.choice(_FRACTIONS),
     "w": lambda pick: repr(pick.choice(_WORDS[1:]) + pick.choice(("", "", "a", "b", "c"))),
     "k": lambda pick: repr(pick.choice(_WORDS[:4])),
+    "r": lambda pick: repr(pick.choice(("^", "", "a", "[ab]")) + pick.choice(("b", ".", "[^a]", "c|0")) + _repeat(pick)),
     "t": lambda pick: repr(pick.choice(_DAYS)),
     "m": lambda pick: repr(f"{pick.choice(_DAYS)}T0{pick.randint(0, 2)}:00:00Z"),
     "h": lambda pick: repr(f"{pick.choice(('', '', '-'))}PT{pick.randint(0, 20) * 12}H"),
@@ -151,6 +157,33 @@ GRAMMARS: dict[str, Grammar] = {
     "xpath": _COMMON,
     "xpath3": {name: _COMMON.get(name, []) + _MODERN.get(name, []) for name in _COMMON | _MODERN},
 }
+_OPAQUE: Grammar = {
+    "filter": ["/r/s[{test}][{test}]", "/r/s[{test} and {test} and {test}]", "/r[s[{test}] or s[{test}]]"],
+    "text": ["substring({text}, #i, #i)", "concat({text}, #w)", "translate(k, #k, #w)", "substring-after(@w, #k)"] * 2,
+    "number": ["string-length({text})", "number(substring(@v, #i))"] * 3,
+    "test": ["matches({text}, #r)", "{text} = {text}", "{text} = #w", "{test} and {test}", "({test} or {test})"] * 4,
+}
+_MODERN_OPAQUE: Grammar = {
+    "text": ["replace({text}, #r, #k)", "string-join(k, #k)", "name(subsequence(*, #i, 1))", "string({number})"],
+    "node": ["subsequence(*, #i, 1)", "remove((p, q), #i)"],
+    "nodes": ["subsequence(s, #i)", "reverse(s[{test}])", "s[index-of(k, #k)]"],
+    "test": [
+        "tokenize(@w, #r) = #w",
+        "@v = (#i to #z)",
+        "subsequence(k, #i mod 2, 2)/../@v {op} #n",
+        "matches(string(position()), #r)",
+        "round(xs:decimal(@v), #i - 2) {op} #d",
+        "({quantifier} $v in (#r, #r) satisfies matches(@w, $v) and {test})",
+        "({quantifier} $v in tokenize(@w, #r) satisfies concat($v, #k) {op} #w)",
+        "(let $v := k[. != #k] return matches($v[1], #r) and $v[last()] = #k)",
+    ]
+    * 2,
+}
+OPAQUE_GRAMMARS: dict[str, Grammar] = {
+    language: {name: rules + _OPAQUE.get(name, []) + added.get(name, []) for name, rules in GRAMMARS[language].items()}
+    for language, added in (("xpath", {}), ("xpath3", _MODERN_OPAQUE))
+}
+"""These add operations that columns cannot evaluate, with few or many sets of constants."""
 
 
 def _form(pick: random.Random, grammar: Grammar) -> str:
@@ -201,14 +234,15 @@ def _undecided(report: MatchReport, document: int) -> set[str]:
     return {error["subscription_id"] for error in report.errors.to_pylist() if error["document"] == document}
 
 
-@pytest.mark.parametrize("language", GRAMMARS)
-@rounds(usual=60, soak=3_000)
-def test_formulas_judge_as_the_exact_evaluator(language: str, count: int) -> None:
-    """Without zones and with two levels of them, in one segment, in two and merged, and with rows unregistered."""
+def _compare_with_naive(language: str, grammar: Grammar, count: int) -> tuple[int, int]:
+    """Compare `count` forms, and return how many rows were decided by columns and how many one by one.
+
+    Tables have no zones or two levels of them, lie in one segment, in two or merged, and have rows unregistered.
+    """
     columnar = verified = divided = 0
     for round_ in range(count):
         pick = random.Random(f"{SEED} {language} {round_}")
-        form = _form(pick, GRAMMARS[language])
+        form = _form(pick, grammar)
         queries = [_row(pick, form) for _ in range(pick.choice((40, 300, 300, 300, 1_500)))]
         rows = [{"id": str(number), "query": query, "language": language} for number, query in enumerate(queries)]
         fast, naive = Broker(matcher="inverted"), Broker(matcher="naive")
@@ -234,7 +268,40 @@ def test_formulas_judge_as_the_exact_evaluator(language: str, count: int) -> Non
         columnar += fast.stats()["columnar_rows"]
         verified += fast.stats()["verified_rows"]
     assert divided > count, "too few documents tell the rows of a form apart"
+    return columnar, verified
+
+
+@pytest.mark.parametrize("language", GRAMMARS)
+@rounds(usual=60, soak=3_000)
+def test_formulas_judge_as_the_exact_evaluator(language: str, count: int) -> None:
+    columnar, verified = _compare_with_naive(language, GRAMMARS[language], count)
     assert columnar > 2 * verified
+
+
+@pytest.mark.parametrize("language", GRAMMARS)
+@rounds(usual=30, soak=2_000)
+def test_opaque_operations_judge_as_the_exact_evaluator(language: str, count: int) -> None:
+    columnar, verified = _compare_with_naive(language, OPAQUE_GRAMMARS[language], count)
+    assert columnar > verified
+
+
+@rounds(usual=20, soak=1_000)
+def test_opaque_operations_hide_no_error_of_a_transformation(count: int) -> None:
+    """The filter that selects the candidates of a transformation also has to select those that raise an error."""
+    failed = 0
+    for round_ in range(count):
+        pick = random.Random(f"{SEED} xquery {round_}")
+        form = f"for $found in {_form(pick, OPAQUE_GRAMMARS['xpath3'])} return <hit/>"
+        rows = [(str(number), _row(pick, form), "xquery") for number in range(pick.choice((40, 200)))]
+        documents, outcomes = [_document(pick) for _ in range(6)], []
+        for matcher in ("inverted", "naive"):
+            broker = Broker(matcher=matcher)
+            assert not broker.register_many(rows).refused, form
+            report = broker.match_batch(documents, threads=1)
+            outcomes.append([(set(ids), _undecided(report, number)) for number, ids in enumerate(report.ids())])
+            failed += report.errors.num_rows
+        assert outcomes[0] == outcomes[1], f"round {round_}: {form}"
+    assert failed
 
 
 @pytest.mark.parametrize(

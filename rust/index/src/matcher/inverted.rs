@@ -298,6 +298,9 @@ impl Inverted {
             postponed_rows.extend(postponed.into_iter().map(|row| (number, row)));
         }
         *budget_left = postponed::decide(postponed_rows, budget, snapshot, document, stream, &mut matches);
+        if let Some((_, first)) = worker.segment_caches.first_mut() {
+            first.rows.work += budget.limit() - *budget_left;
+        }
         if let (Some(recent), Some((_, first))) = (self.pool.recent.get(), worker.segment_caches.first()) {
             recent.offer(first.walker.document_number, document);
         }

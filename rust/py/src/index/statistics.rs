@@ -49,6 +49,7 @@ pub(super) fn counters<'py>(index: &Index, py: Python<'py>) -> PyResult<Bound<'p
     dict.set_item("path_states", caches.path_states)?;
     dict.set_item("path_cache_clears", caches.path_cache_clears)?;
     dict.set_item("candidate_rows", caches.rows.candidates)?;
+    dict.set_item("filter_work", caches.rows.work)?;
     dict.set_item("guarded_runs", caches.rows.guarded)?;
     dict.set_item("decided_rows", caches.rows.decided)?;
     dict.set_item("columnar_rows", caches.rows.columnar)?;

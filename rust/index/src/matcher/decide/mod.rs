@@ -60,6 +60,8 @@ pub struct RowCounts {
     pub columnar: u64,
     /// Candidates evaluated one by one, as a whole or in an opaque subexpression with many sets of constants.
     pub verified: u64,
+    /// The units of the budget that matching has spent. Routing is not counted.
+    pub work: u64,
 }
 
 impl std::ops::AddAssign for RowCounts {
@@ -69,6 +71,7 @@ impl std::ops::AddAssign for RowCounts {
         self.decided += other.decided;
         self.columnar += other.columnar;
         self.verified += other.verified;
+        self.work += other.work;
     }
 }
 
