@@ -58,7 +58,7 @@ _EVERYDAY = {
         xs:decimal(~price); (xs:decimal(~price) * xs:integer(~qty)); (~qty cast as xs:integer); xs:double(<number>)
         count(<strings>); sum(<numbers>); avg(<numbers>); min(<numbers>); max(<numbers>); ~../limit
         (<number> div ~ancestor::*/limit); count(~preceding-sibling::line); (~price div sum(~../line/price))
-        (if (<boolean>) then <number> * #rate else ~list); (if (~qty > 0) then ~price div ~qty else error())
+        (if (<boolean>) then <number> * #rate else number(~list)); (if (~qty > 0) then ~price div ~qty else error())
         (let $net := <number> return $net + $net * #rate); (<duration> div xs:dayTimeDuration('PT1H'))
         count(index-of(<strings>, #tag)); (number(~price) treat as xs:double); root(~title)/*/limit""",
     "numbers": """
