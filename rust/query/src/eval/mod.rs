@@ -27,7 +27,7 @@ mod value;
 mod value_index;
 
 pub use compare::compare_numbers;
-pub use program::{Focus, Host, Program};
+pub use program::{Focus, Host, HostMemo, Program, Tuples, VariableValues};
 pub use sequence_index::{Let, Places, Subject};
 pub use value::{Computed, Items, NodeRef, Value};
 
@@ -109,6 +109,7 @@ pub struct Evaluator<'d> {
     /// What the evaluations of filters before the last one have cost.
     spent: u64,
     memo: SharedMemo<'d>,
+    host_memo: HostMemo<'d>,
     searched: SearchedNodes,
     /// The first dynamic error that made a condition unknown.
     ignored: Option<Rc<DynamicError>>,
@@ -130,6 +131,7 @@ impl<'d> Evaluator<'d> {
             identities: 0,
             spent: 0,
             memo: SharedMemo::default(),
+            host_memo: HostMemo::default(),
             searched: SearchedNodes::default(),
             ignored: None,
             quotes_values: false,

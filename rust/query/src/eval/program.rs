@@ -33,6 +33,20 @@ pub trait Host: std::fmt::Debug {
     fn evaluate<'d>(&'d self, number: u32, evaluator: &mut Evaluator<'d>, focus: &Focus<'d>) -> Outcome<Sequence<'d>>;
 }
 
+/// The slots and values of the variables of a tuple. A value may be a deferred error.
+pub type VariableValues<'d> = Vec<(u32, Outcome<Sequence<'d>>)>;
+/// A stream of tuples.
+pub type Tuples<'d> = Vec<VariableValues<'d>>;
+
+/// What the hosts of all programs remember of one document. They choose the keys, and bound the size.
+#[derive(Debug, Default)]
+pub struct HostMemo<'d> {
+    /// The outcome of each computation, and the cost units that were available to it.
+    pub entries: super::Map<Box<[u64]>, (Outcome<Tuples<'d>>, u64)>,
+    /// The size of the entries.
+    pub bytes: usize,
+}
+
 /// An expression with all that evaluating it takes.
 #[derive(Clone, Copy, Debug)]
 pub struct Program<'d> {
@@ -51,6 +65,12 @@ impl<'d> Evaluator<'d> {
     #[inline]
     pub fn meter(&mut self) -> &mut Meter {
         &mut self.meter
+    }
+
+    /// The values that hosts share.
+    #[inline]
+    pub fn host_memo(&mut self) -> &mut HostMemo<'d> {
+        &mut self.host_memo
     }
 
     /// Goes on with programs whose name tests are numbered in another table.
@@ -86,7 +106,7 @@ impl<'d> Evaluator<'d> {
 
     /// The same without a copy of a long value.
     #[inline]
-    pub(super) fn bound(&self, slot: u32) -> Outcome<Items<'d>> {
+    pub fn bound(&self, slot: u32) -> Outcome<Items<'d>> {
         self.variables.get(slot as usize).cloned().unwrap_or_else(|| Ok(Items::Own(Sequence::new())))
     }
 

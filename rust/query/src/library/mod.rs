@@ -23,6 +23,7 @@ pub mod search;
 #[cfg(test)]
 mod tests;
 pub mod text;
+pub mod tuples;
 mod types;
 mod value;
 mod words;

@@ -7,6 +7,9 @@
 use super::selecting::is_selecting_expr;
 use sardonyx_query::syntax::xquery::ast::{Comparison, ElementConstructor, Expr, Function, Literal, Part, Step};
 
+/// Stands in a skeleton for content that cannot fail.
+pub(crate) const SKELETON_TEXT: &str = ".";
+
 /// The type of an infallible expression. A general comparison of equal types is infallible too.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum StaticType {
@@ -92,14 +95,18 @@ fn strip_to_skeleton(expr: &Expr, may_fail: &mut bool) -> Option<Expr> {
             });
             let attributes = attributes.collect();
             let content = element.content.iter().filter_map(|part| match part {
-                Part::Text(_) => Some(Part::Text(".".into())),
+                Part::Text(_) => Some(Part::Text(SKELETON_TEXT.into())),
                 Part::Expr(expr) => strip_to_skeleton(expr, &mut fails).map(Part::Expr),
             });
             let (name, content) = (element.name.clone(), content.collect());
             // The parser has resolved all names, and the skeleton's output is discarded, so it needs no declarations.
             let reduced = ElementConstructor { name, namespaces: Vec::new(), attributes, content };
             *may_fail |= fails;
-            Some(if fails { Expr::Element(Box::new(reduced)) } else { Expr::Literal(Literal::String(".".into())) })
+            Some(if fails {
+                Expr::Element(Box::new(reduced))
+            } else {
+                Expr::Literal(Literal::String(SKELETON_TEXT.into()))
+            })
         }
         _ => {
             *may_fail |= !is_infallible(expr);

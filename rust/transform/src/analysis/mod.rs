@@ -6,3 +6,4 @@
 pub(crate) mod canonical;
 pub(crate) mod fallibility;
 pub(crate) mod selecting;
+pub(crate) mod tree;

@@ -8,25 +8,14 @@ use super::cardinality_error;
 use super::grouping::group_tuples;
 use super::interpreter::Interpreter;
 use super::program::{BlockingStage, Clause, Flwor, Operation, StageKeys};
-use sardonyx_query::eval::{Focus, Items, Places, Subject};
+use sardonyx_query::eval::{Focus, Items, Places, Subject, VariableValues};
 use sardonyx_query::ir::cells::ExprId;
-use sardonyx_query::library::{Atomic, Failure, Item, KEEPING, Meter, Outcome, Sequence, compare, single};
+use sardonyx_query::library::tuples::{Direction, KeyedTuple, sort_tuples};
+use sardonyx_query::library::{Atomic, Failure, Item, KEEPING, Outcome, Sequence, single};
 use sardonyx_query::syntax::xquery::ast::{OrderKey, Slot};
-use std::cmp::Ordering;
 
 /// A callback that runs while the variables of a tuple are bound.
 type TupleConsumer<'e, 'a> = dyn FnMut(&mut Interpreter<'_, 'a>) -> Outcome<()> + 'e;
-
-/// A tuple with the keys by which it is sorted or grouped.
-#[derive(Clone, Debug)]
-pub(crate) struct KeyedTuple<'a, T> {
-    /// `None` stands for the empty sequence.
-    pub(crate) keys: Vec<Option<Atomic<'a>>>,
-    pub(crate) payload: T,
-}
-
-/// The saved variables of a tuple. A value may be a deferred error.
-pub(super) type VariableValues<'a> = Vec<(Slot, Outcome<Sequence<'a>>)>;
 
 /// The name of a sort key in error messages.
 pub(super) const ORDER_KEY: &str = "a key of order by";
@@ -41,11 +30,36 @@ impl<'a> Interpreter<'_, 'a> {
         if flwor.stages.is_empty() {
             return self.run_clauses(&flwor.clauses, 0, focus, None, consume);
         }
-        let mut tuples = vec![VariableValues::new()];
-        for stage in &flwor.stages {
+        let shared_count = flwor.stages.iter().take_while(|stage| stage.identity.is_some()).count();
+        let mut tuples = self.run_shared_stages(&flwor.stages[..shared_count], focus)?;
+        for stage in &flwor.stages[shared_count..] {
             tuples = self.run_stage(stage, tuples, focus)?;
         }
         self.resume(tuples, &flwor.clauses, focus, consume)
+    }
+
+    /// Returns the tuples after the first stages of a FLWOR expression, reusing the stages that other plans have run.
+    fn run_shared_stages(
+        &mut self,
+        stages: &'a [BlockingStage],
+        focus: &Focus<'a>,
+    ) -> Outcome<Vec<VariableValues<'a>>> {
+        let Some((last @ BlockingStage { identity: Some(identity), .. }, earlier)) = stages.split_last() else {
+            return Ok(vec![VariableValues::new()]);
+        };
+        let mut has_run = false;
+        let tuples = self.shared(identity, |interpreter| {
+            has_run = true;
+            let before = interpreter.run_shared_stages(earlier, focus)?;
+            interpreter.run_stage(last, before, focus)
+        })?;
+        if !has_run && !tuples.is_empty() {
+            // Sorted tuples do not store the variables from before the first `for`.
+            let clauses = &stages[0].clauses;
+            let leading = clauses.iter().take_while(|clause| !matches!(clause, Clause::For { .. })).count();
+            self.run_clauses(&clauses[..leading], 0, focus, None, &mut |_| Ok(()))?;
+        }
+        Ok(tuples)
     }
 
     /// Restores the variables of each materialised tuple, and runs `clauses` on it.
@@ -195,7 +209,7 @@ impl<'a> Interpreter<'_, 'a> {
             Ok(())
         })?;
         match &stage.keys {
-            StageKeys::Order(keys) => sort_tuples(keys, &mut tuples, self.evaluator.meter())?,
+            StageKeys::Order(keys) => sort_tuples(&directions(keys), &mut tuples, self.evaluator.meter())?,
             StageKeys::Group(keys) => {
                 tuples = group_tuples(tuples, self.evaluator.meter())?;
                 for KeyedTuple { keys: values, payload } in &mut tuples {
@@ -223,51 +237,6 @@ impl<'a> Interpreter<'_, 'a> {
     }
 }
 
-/// Sorts tuples stably by their keys.
-pub(super) fn sort_tuples<K, T>(
-    keys: &[OrderKey<K>],
-    tuples: &mut [KeyedTuple<'_, T>],
-    meter: &mut Meter,
-) -> Outcome<()> {
-    let values = tuples.iter().flat_map(|tuple| &tuple.keys).flatten();
-    let text_units: usize = values.filter_map(Atomic::as_text).map(|text| text.len() / 16).sum();
-    let rounds = 1 + u64::from(tuples.len().max(1).ilog2());
-    meter.charge((tuples.len() + text_units) as u64 * rounds)?;
-    // Values that are comparable with the first are comparable with each other, so the sort itself cannot fail.
-    for index in 0..keys.len() {
-        let mut values = tuples.iter().filter_map(|tuple| tuple.keys[index].as_ref());
-        if let Some(first) = values.next() {
-            for value in values {
-                compare::order(first, value)?;
-            }
-        }
-    }
-    tuples.sort_by(|a, b| key_order(keys, &a.keys, &b.keys));
-    Ok(())
-}
-
-/// Compares the keys of two tuples. The empty sequence sorts before NaN, and NaN before all other values.
-/// `empty greatest` reverses these three ranks.
-fn key_order<K>(keys: &[OrderKey<K>], a: &[Option<Atomic<'_>>], b: &[Option<Atomic<'_>>]) -> Ordering {
-    for ((key, a), b) in keys.iter().zip(a).zip(b) {
-        let rank = |value: &Option<Atomic<'_>>| match value {
-            None => 0,
-            Some(value) if value.is_nan() => 1,
-            Some(_) => 2,
-        };
-        let (rank_a, rank_b) = (rank(a), rank(b));
-        let order = if rank_a < 2 || rank_b < 2 {
-            if key.empty_greatest { rank_b.cmp(&rank_a) } else { rank_a.cmp(&rank_b) }
-        } else {
-            match (a, b) {
-                (Some(a), Some(b)) => compare::order(a, b).ok().flatten().unwrap_or(Ordering::Equal),
-                _ => Ordering::Equal,
-            }
-        };
-        let order = if key.descending { order.reverse() } else { order };
-        if order != Ordering::Equal {
-            return order;
-        }
-    }
-    Ordering::Equal
+pub(super) fn directions<K>(keys: &[OrderKey<K>]) -> Vec<Direction> {
+    keys.iter().map(OrderKey::direction).collect()
 }

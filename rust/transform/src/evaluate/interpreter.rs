@@ -4,11 +4,11 @@
 //! [`Interpreter::emit`] appends to the output, which avoids building constructed nodes only to copy them. `program.rs`
 //! defines the operations, and `mod.rs` explains the costs.
 
-use super::grouping::keys_equal;
 use super::program::{Element, Operation, Part, Program, Switch};
 use crate::construct::{ContentBuilder, constructed_item};
 use sardonyx_query::eval::{self as cells, Evaluator, Focus, Host};
 use sardonyx_query::ir::cells::ExprId;
+use sardonyx_query::library::tuples::keys_equal;
 use sardonyx_query::library::{
     self, Atomic, AttributeName, ElementName, Environment, ExactName, Failure, Item, KEEPING, Outcome, Sequence, Text,
 };
@@ -57,6 +57,7 @@ impl<'a> Interpreter<'_, 'a> {
         let mut items = Sequence::new();
         match operation {
             Operation::Cells(root, _) => return self.sequence(*root, focus),
+            Operation::SharedCall(call) => return self.shared_call(call, focus),
             Operation::Sequence(members) => {
                 self.charge(1)?;
                 members.iter().try_for_each(|member| self.append(member, focus, &mut items))?;
@@ -156,7 +157,7 @@ impl<'a> Interpreter<'_, 'a> {
                 builder.processing_instruction(&instruction.0, &instruction.1);
                 self.charge(KEEPING)?;
             }
-            Operation::Cells(..) | Operation::Path(..) => {
+            Operation::Cells(..) | Operation::SharedCall(_) | Operation::Path(..) => {
                 let value = self.value(operation, focus)?;
                 self.charge(KEEPING * value.len() as u64)?;
                 value.iter().try_for_each(|item| builder.item(item))?;

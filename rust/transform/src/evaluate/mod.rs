@@ -1,4 +1,4 @@
-//! The evaluator, which runs one program on one document without sharing work between queries.
+//! The evaluator, which runs one program on one document. Only the residuals of plans share work (`sharing.rs`).
 //!
 //! It adds constructors and FLWOR expressions to the XPath evaluator of the crate `query`. Plans use it for residuals,
 //! and it is their oracle. All work is charged to a meter, which bounds the time and memory of a query. Memory costs
@@ -9,21 +9,23 @@
 //! evaluator always suppresses such errors. Plans can therefore compute operands in any order, or skip them, and still
 //! agree with it.
 
-pub(crate) mod flwor;
+mod flwor;
 mod grouping;
 mod interpreter;
 mod program;
+mod sharing;
 
 pub use program::{Program, StandaloneProgram};
 
 use crate::construct::{ContentBuilder, write};
 use crate::error::TransformError;
-use flwor::{KeyedTuple, ORDER_KEY, sort_tuples};
+use flwor::{ORDER_KEY, directions};
 use interpreter::{Interpreter, atomize};
 use program::Operation;
 use sardonyx_document::{Document, NodeId, Serializer};
 use sardonyx_query::eval::{self as cells, Focus};
 use sardonyx_query::ir::symbols::DocumentSymbols;
+use sardonyx_query::library::tuples::{KeyedTuple, sort_tuples};
 use sardonyx_query::library::{self, Atomic, Event, Failure, Item, Meter, Sequence, effective_boolean};
 use sardonyx_query::syntax::xquery::ast::{Module, OrderKey};
 
@@ -164,7 +166,7 @@ impl<'a> Evaluator<'a> {
 
     /// Sorts tuples stably. Fails with `XPTY0004` if their keys are not comparable.
     pub(crate) fn sort<K, T>(&mut self, keys: &[OrderKey<K>], tuples: &mut [KeyedTuple<'a, T>]) -> Outcome<()> {
-        let sorted = sort_tuples(keys, tuples, self.cells.meter());
+        let sorted = sort_tuples(&directions(keys), tuples, self.cells.meter());
         self.convert_error(sorted)
     }
 

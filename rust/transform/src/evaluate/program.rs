@@ -4,7 +4,9 @@
 //! program is a tree of [`Operation`]s for those constructs, with cells at its leaves. If cells contain such a
 //! construct in turn, as in `count(<a/>)`, they call back a *hosted* operation.
 
+use super::sharing::{Identity, SharedCall, collect_shared_calls, stage_identity};
 use crate::analysis::selecting::{binding_predicates, is_selecting_expr};
+use crate::analysis::tree::{contains, is_constructor};
 use sardonyx_query::ir::cells::{self, Cell, Constant, ExprId, PathStart, Query, QueryBuilder};
 use sardonyx_query::ir::symbols::Symbols;
 use sardonyx_query::syntax::xquery::ast::{self, ExactName, Expr, Module, NodeName, OrderKey, Path, Slot, Step};
@@ -52,6 +54,7 @@ impl Hash for HashableConstants {
 pub(super) enum Operation {
     /// An XPath expression, and whether it [is selecting](is_selecting_expr).
     Cells(ExprId, bool),
+    SharedCall(Box<SharedCall>),
     Sequence(Box<[Operation]>),
     /// The condition, and the `then` and `else` branches.
     If(ExprId, Box<[Operation; 2]>),
@@ -93,6 +96,8 @@ pub(super) struct BlockingStage {
     /// The variables that each tuple must store because they are read later, with their slots before and after the
     /// stage.
     pub(super) live_variables: Box<[(Slot, Slot)]>,
+    /// Set if plans may share the tuples after this stage.
+    pub(super) identity: Option<Identity>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -138,14 +143,22 @@ pub(super) type Parts<T> = Box<[Part<T>]>;
 impl Program {
     /// Compiles an expression whose context item is a node, and whose variables have slots below `slots`.
     pub(crate) fn new(expr: &Expr, slots: Slot, symbols: &mut Symbols) -> Program {
-        Program::compile(expr, slots, false, symbols)
+        Program::compile(expr, slots, false, false, symbols)
     }
 
-    /// Like [`Self::new`]. `in_loop` says that the program will run once for each binding of some variable.
-    pub(crate) fn compile(expr: &Expr, slots: Slot, in_loop: bool, symbols: &mut Symbols) -> Program {
+    /// Like [`Self::new`], for a canonical expression of a plan, which shares work with other plans. `in_loop` says that
+    /// the program will run once for each binding of some variable.
+    pub(crate) fn residual(expr: &Expr, slots: Slot, in_loop: bool, symbols: &mut Symbols) -> Program {
+        Program::compile(expr, slots, in_loop, true, symbols)
+    }
+
+    fn compile(expr: &Expr, slots: Slot, in_loop: bool, is_shared: bool, symbols: &mut Symbols) -> Program {
         let mut builder = QueryBuilder::default();
         let mut compiler =
-            ProgramCompiler { lowering: Lowering::new(&mut builder, symbols), spare_slot: slots, in_loop };
+            ProgramCompiler { lowering: Lowering::new(&mut builder, symbols), spare_slot: slots, in_loop, is_shared };
+        if is_shared {
+            collect_shared_calls(expr, in_loop, &mut compiler.lowering.hosted_calls);
+        }
         let body = compiler.compile_operation(expr);
         let mut hosted = Vec::new();
         while let Some(&Hosted { expr, is_at_node }) = compiler.lowering.hosted.get(hosted.len()) {
@@ -169,6 +182,10 @@ impl Program {
             Operation::Cells(root, is_selecting_expr) => match self.query(root).expr(root) {
                 cells::Expr::Path(..) | cells::Expr::Each(..) if is_selecting_expr => "a path",
                 cells::Expr::Call(function, _) | cells::Expr::Apply(function, _) => function.name(),
+                cells::Expr::Host(call) => match &self.hosted[call.number as usize] {
+                    Operation::SharedCall(call) => call.function.name(),
+                    _ => "an expression",
+                },
                 cells::Expr::Cast(to, ..) => to.qualified_name(),
                 _ => "an expression",
             },
@@ -191,18 +208,13 @@ impl StandaloneProgram {
     }
 }
 
-fn has_constructor(expr: &Expr) -> bool {
-    use Expr::{Comment, ComputedAttribute, ComputedText, Element, ProcessingInstruction};
-    matches!(expr, Element(_) | ComputedAttribute(..) | ComputedText(_) | Comment(_) | ProcessingInstruction(..))
-        || expr.operands_ref().into_iter().any(|(operand, _)| has_constructor(operand))
-}
-
 struct ProgramCompiler<'l, 'e> {
     lowering: Lowering<'l, 'e>,
     /// A slot that no variable uses, for the intermediate values of long paths.
     spare_slot: Slot,
     /// Whether the current expression may be evaluated many times.
     in_loop: bool,
+    is_shared: bool,
 }
 
 impl<'e> ProgramCompiler<'_, 'e> {
@@ -211,6 +223,9 @@ impl<'e> ProgramCompiler<'_, 'e> {
         self.in_loop = true;
         if let Expr::Flwor(flwor) = expr {
             Operation::Flwor(Box::new(self.compile_flwor(flwor)))
+        } else if let Expr::Call(function, _) = expr {
+            self.lowering.hosted_calls.retain(|call| !std::ptr::eq(*call, expr));
+            Operation::SharedCall(Box::new(SharedCall::new(*function, expr, self.lowering.expr(expr))))
         } else {
             self.compile_operation(expr)
         }
@@ -228,7 +243,7 @@ impl<'e> ProgramCompiler<'_, 'e> {
             Expr::Switch(switch) => Operation::Switch(Box::new(self.compile_switch(switch))),
             // As cells, a loop-invariant expression is computed only once. Constructors are excluded, since their nodes
             // would be built and copied instead of written directly.
-            Expr::Flwor(_) if self.in_loop && expr.is_closed() && !has_constructor(expr) => {
+            Expr::Flwor(_) if self.in_loop && expr.is_closed() && !contains(expr, &is_constructor) => {
                 Operation::Cells(self.lowering.expr(expr), true)
             }
             Expr::Flwor(flwor) => Operation::Flwor(Box::new(self.compile_flwor(flwor))),
@@ -319,7 +334,9 @@ impl<'e> ProgramCompiler<'_, 'e> {
             let later = flwor.clauses[index + 1..].iter().flat_map(ast::Clause::operands);
             later.chain([&flwor.result]).for_each(|expr| expr.add_variables(&mut read_later));
             live_variables.retain(|(_, slot)| read_later.contains(slot));
+            let identity = self.is_shared.then(|| stage_identity(&flwor.clauses[..=index], &live_variables)).flatten();
             stages.push(BlockingStage {
+                identity,
                 clauses: std::mem::take(&mut clauses).into(),
                 keys,
                 live_variables: live_variables.into(),

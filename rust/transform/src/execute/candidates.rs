@@ -8,6 +8,7 @@ use crate::plan::conditions::{ConditionId, ConditionKind};
 use crate::segment::PlanId;
 use sardonyx_query::library::Meter;
 
+/// The cost that checking a skeleton may take for each plan that it can save.
 const SKELETON_COST_LIMIT: u64 = 1_000;
 
 impl Execution<'_> {
@@ -23,7 +24,7 @@ impl Execution<'_> {
         let segment = self.segment;
         let before = candidates.len();
         for (condition, plans) in &segment.skeleton_checks {
-            if self.skeleton_fails(*condition) {
+            if self.skeleton_fails(*condition, plans.len() as u64) {
                 candidates.extend_from_slice(plans);
             }
         }
@@ -33,11 +34,12 @@ impl Execution<'_> {
         }
     }
 
-    fn skeleton_fails(&mut self, condition: ConditionId) -> bool {
+    fn skeleton_fails(&mut self, condition: ConditionId, plan_count: u64) -> bool {
         let ConditionKind::Fails(residual) = &self.operators.condition(condition).kind else { return false };
         self.settled_cost += self.evaluator.take_cost();
         // A skeleton that exceeds this small limit counts as failing, so its plans run and find out.
-        let plan_meter = self.evaluator.replace_meter(Meter::new(SKELETON_COST_LIMIT));
+        let limit = (SKELETON_COST_LIMIT * plan_count).min(self.cost_limit / 16).max(SKELETON_COST_LIMIT);
+        let plan_meter = self.evaluator.replace_meter(Meter::new(limit));
         let fails = self.evaluator.result(residual, false).is_err();
         self.settled_cost += self.evaluator.replace_meter(plan_meter).cost;
         fails

@@ -11,10 +11,11 @@
 
 use super::conditions::Approximation;
 use super::paths::{FilterPath, PathOrigin, is_position};
+use super::total::{may_be_empty, same_emptiness};
 use super::{MAX_CELLS, Scope, Translator, collect_conjuncts};
 use crate::analysis::fallibility::is_infallible;
 use sardonyx_query::ir::cells::{Expr as Filter, ExprId, PathStart};
-use sardonyx_query::syntax::xquery::ast::{Clause, Expr, Flwor, Function, Slot, Step};
+use sardonyx_query::syntax::xquery::ast::{Clause, Expr, Flwor, Function, SetOp, Slot, Step};
 
 /// The conditions on the document, or on one node of a pattern.
 #[derive(Clone, Default)]
@@ -41,14 +42,12 @@ struct PatternNode {
 
 /// A tree of paths and conditions that a document must contain to get past the stages translated so far.
 #[derive(Clone, Default)]
-struct TreePattern<'e> {
+struct TreePattern {
     nodes: Vec<PatternNode>,
     document: Requirements,
-    /// The `for` and `let` clauses in scope, for lowering conditions that do not fit into the tree.
-    clauses: Vec<&'e Clause>,
 }
 
-impl TreePattern<'_> {
+impl TreePattern {
     fn is_unconstrained(&self) -> bool {
         self.nodes.is_empty() && self.document.conditions.is_empty()
     }
@@ -75,8 +74,8 @@ fn is_empty_sequence(expr: &Expr) -> bool {
     matches!(expr, Expr::Sequence(members) if members.is_empty())
 }
 
-fn has_literals(expr: &Expr) -> bool {
-    matches!(expr, Expr::Literal(_)) || expr.operands_ref().into_iter().any(|(operand, _)| has_literals(operand))
+fn restricts(clause: &Clause) -> bool {
+    matches!(clause, Clause::Where(_) | Clause::For { .. })
 }
 
 fn has_predicates(expr: &Expr) -> bool {
@@ -96,9 +95,14 @@ impl<'e> Translator<'e, '_> {
     }
 
     /// Adds the stages of `expr` to the pattern, emitting the errors of each, and finally emits the filter for results.
-    fn translate_stages(&mut self, mut expr: &'e Expr, mut pattern: TreePattern<'e>) -> Option<()> {
+    fn translate_stages(&mut self, mut expr: &'e Expr, mut pattern: TreePattern) -> Option<()> {
         loop {
-            let next = match self.underlying_sequence(expr) {
+            while let Some(operand) = same_emptiness(self.resolve_lets(expr)) {
+                expr = operand;
+            }
+            let source = self.underlying_sequence(expr);
+            self.is_approximate |= !std::ptr::eq(source, self.resolve_lets(expr)) && self.may_be_empty(expr);
+            let next = match source {
                 Expr::Flwor(flwor) => self.translate_clauses(flwor, &mut pattern),
                 Expr::If(condition, then_branch, else_branch)
                     if is_empty_sequence(then_branch) || is_empty_sequence(else_branch) =>
@@ -128,18 +132,23 @@ impl<'e> Translator<'e, '_> {
                         .iter()
                         .try_for_each(|member| self.descend(|this| this.translate_stages(member, pattern.clone())));
                 }
-                Expr::Combine(_, a, b) if pattern.is_unconstrained() => {
+                Expr::Combine(op, a, b) if pattern.is_unconstrained() => {
+                    self.is_approximate |= *op != SetOp::Union;
                     return self.derive_for_items(a).and_then(|()| self.derive_for_items(b));
                 }
                 nodes if pattern.is_unconstrained() || has_predicates(nodes) => {
                     let is_required = self.require_path(None, nodes, &mut pattern).is_some();
+                    self.is_approximate |= !is_required;
                     match nodes {
                         Expr::Filter(primary, _) if !is_required => NextStage::Result(primary),
                         Expr::Path(path) if !is_required => NextStage::Result(&path.start),
                         _ => NextStage::End,
                     }
                 }
-                _ => NextStage::End,
+                result => {
+                    self.is_approximate |= self.may_be_empty(result);
+                    NextStage::End
+                }
             };
             self.flush_error_filters(&mut pattern)?;
             match next {
@@ -151,9 +160,15 @@ impl<'e> Translator<'e, '_> {
         self.add_filter(&pattern)
     }
 
+    fn may_be_empty(&self, result: &Expr) -> bool {
+        let is_let = |slot| self.lets.contains_key(&slot);
+        may_be_empty(result, &|slot| self.lets.get(&slot).is_some_and(|value| may_be_empty(value, &is_let)))
+    }
+
     /// Emits the complete pattern as a filter.
-    fn add_filter(&mut self, pattern: &TreePattern<'e>) -> Option<()> {
+    fn add_filter(&mut self, pattern: &TreePattern) -> Option<()> {
         let filter = self.emit_pattern(pattern, None)?;
+        self.result_roots.push(filter);
         self.filter_roots.push(filter);
         Some(())
     }
@@ -164,7 +179,7 @@ impl<'e> Translator<'e, '_> {
         condition: &'e Expr,
         is_negated: bool,
         result: &'e Expr,
-        outer: &TreePattern<'e>,
+        outer: &TreePattern,
     ) -> Option<()> {
         let mut pattern = outer.clone();
         let covers_errors = self.require_conjuncts(condition, is_negated, &mut pattern);
@@ -205,16 +220,13 @@ impl<'e> Translator<'e, '_> {
     }
 
     /// Adds the clauses of a FLWOR expression to the pattern, up to the first clause whose errors cannot be covered.
-    fn translate_clauses(&mut self, flwor: &'e Flwor, pattern: &mut TreePattern<'e>) -> NextStage<'e> {
+    fn translate_clauses(&mut self, flwor: &'e Flwor, pattern: &mut TreePattern) -> NextStage<'e> {
         for (index, clause) in flwor.clauses.iter().enumerate() {
             let covers_errors = match clause {
                 Clause::For { slot, sequence, .. } => {
-                    pattern.clauses.push(clause);
                     let is_bound = self.require_path(Some(*slot), sequence, pattern);
-                    if is_bound.is_none() && pattern.is_unconstrained() && self.is_selective_source(sequence) {
-                        return NextStage::Instead(sequence);
-                    }
-                    let covers_errors = is_bound == Some(true) || self.record_loop_errors(sequence, pattern);
+                    let covers_errors = is_bound == Some(true);
+                    self.is_approximate |= !covers_errors;
                     if !covers_errors && pattern.is_unconstrained() {
                         return NextStage::Instead(sequence);
                     }
@@ -222,7 +234,6 @@ impl<'e> Translator<'e, '_> {
                 }
                 // A `let` fails only where its variable is used.
                 Clause::Let { slot, value } => {
-                    pattern.clauses.push(clause);
                     self.lets.insert(*slot, value);
                     true
                 }
@@ -233,25 +244,17 @@ impl<'e> Translator<'e, '_> {
                 }
             };
             if !covers_errors {
+                self.is_approximate |= flwor.clauses[index..].iter().any(restricts) || self.may_be_empty(&flwor.result);
                 return NextStage::End;
             }
         }
         NextStage::Result(&flwor.result)
     }
 
-    /// Guesses whether the sequence of a `for` clause gives more selective filters than the later clauses would. A
-    /// literal in the sequence suggests a predicate with the subscriber's constant.
-    fn is_selective_source(&mut self, sequence: &'e Expr) -> bool {
-        let source = self.underlying_sequence(sequence);
-        let has_filters = !matches!(source, Expr::Call(..) | Expr::Range(..))
-            && !matches!(source, Expr::Sequence(members) if members.iter().any(|item| matches!(item, Expr::Literal(_))));
-        has_filters && has_literals(source)
-    }
-
     /// Adds a path to the pattern, and returns whether `slot` is bound to its nodes. That is false if the path was
     /// truncated at an untranslatable step. Returns `None` if the expression is not a path, starts at a variable
     /// outside the pattern or requires nothing, or if a limit is reached.
-    fn require_path(&mut self, slot: Option<Slot>, nodes: &'e Expr, pattern: &mut TreePattern<'e>) -> Option<bool> {
+    fn require_path(&mut self, slot: Option<Slot>, nodes: &'e Expr, pattern: &mut TreePattern) -> Option<bool> {
         let filter_path = self.translate_path(nodes)?;
         let parent = match filter_path.start {
             PathOrigin::Variable(variable) => Some(pattern.node_of(variable)?),
@@ -266,18 +269,11 @@ impl<'e> Translator<'e, '_> {
             pattern.requirements(parent).error_filters.push(error_filter);
         }
         self.flush_error_filters(pattern)?;
+        self.is_approximate |= !filter_path.is_exact;
         let slot = slot.filter(|_| !filter_path.is_truncated);
         self.atomized_variables.extend(slot.filter(|_| filter_path.is_atomized));
         pattern.nodes.push(PatternNode { slot, parent, filter_path, requirements: Requirements::default() });
         Some(slot.is_some())
-    }
-
-    /// Emits the errors of the latest `for` clause, whose sequence is not a path. Returns `false` if they cannot be
-    /// expressed.
-    fn record_loop_errors(&mut self, sequence: &'e Expr, pattern: &mut TreePattern<'e>) -> bool {
-        let Some(error_filters) = self.lower_sequence_errors(&pattern.clauses, sequence) else { return false };
-        pattern.document.error_filters.extend(error_filters);
-        self.flush_error_filters(pattern).is_some()
     }
 
     /// Emits the errors of the keys of clause number `index`. Returns `false`, which ends the translation, if they
@@ -287,9 +283,8 @@ impl<'e> Translator<'e, '_> {
         mut keys: impl Iterator<Item = &'e Expr>,
         flwor: &'e Flwor,
         index: usize,
-        pattern: &mut TreePattern<'e>,
+        pattern: &mut TreePattern,
     ) -> bool {
-        let restricts = |clause: &Clause| matches!(clause, Clause::Where(_) | Clause::For { .. });
         // The clause consumes all tuples, so later conditions suppress neither its errors nor earlier errors.
         (flwor.clauses[index..].iter().any(restricts) || self.has_conditions(&flwor.result))
             && keys.all(|key| self.attach_key_errors(key, pattern))
@@ -297,7 +292,7 @@ impl<'e> Translator<'e, '_> {
     }
 
     /// Attaches the errors of a key to the pattern node of its variable. Returns `false` if they cannot be expressed.
-    fn attach_key_errors(&mut self, key: &'e Expr, pattern: &mut TreePattern<'e>) -> bool {
+    fn attach_key_errors(&mut self, key: &'e Expr, pattern: &mut TreePattern) -> bool {
         let variable = self.variable_of(key);
         let Some(node_index) = variable.map_or(Some(None), |slot| pattern.node_of(slot).map(Some)) else {
             return false;
@@ -311,7 +306,7 @@ impl<'e> Translator<'e, '_> {
     }
 
     /// Adds a condition or its negation to the pattern. Returns whether error filters cover all its errors.
-    fn require_conjuncts(&mut self, condition: &'e Expr, is_negated: bool, pattern: &mut TreePattern<'e>) -> bool {
+    fn require_conjuncts(&mut self, condition: &'e Expr, is_negated: bool, pattern: &mut TreePattern) -> bool {
         let mut conditions = vec![condition];
         if !is_negated {
             conditions.clear();
@@ -323,29 +318,20 @@ impl<'e> Translator<'e, '_> {
         uncovered.count() == 0
     }
 
-    /// Attaches one conjunct to the pattern node of its variable, or else lowers it as a condition on the document.
+    /// Attaches one conjunct to the pattern node of its variable, or to the document.
     /// Returns whether its errors are covered.
-    fn require_condition(&mut self, condition: &'e Expr, is_negated: bool, pattern: &mut TreePattern<'e>) -> bool {
+    fn require_condition(&mut self, condition: &'e Expr, is_negated: bool, pattern: &mut TreePattern) -> bool {
         let variable = self.variable_of(condition);
-        let mut node_index = variable.and_then(|slot| pattern.node_of(slot));
+        let node_index = variable.and_then(|slot| pattern.node_of(slot));
         let coarse_errors_before = self.coarse_error_count;
-        let (mut approximation, mut error_filters) = match (variable, node_index) {
+        let (approximation, error_filters) = match (variable, node_index) {
             (Some(_), None) => (Approximation::UNKNOWN, Vec::new()),
             _ => self.in_scope(variable.map_or(Scope::Document, Scope::Variable), |this| {
                 if is_negated { this.translate_negation(condition) } else { this.translate_condition(condition) }
             }),
         };
-        // A coarse error filter assumes that an untranslatable predicate fails at every node that it tests. Lowering
-        // the whole condition gives a more selective filter.
-        let has_coarse_error = self.coarse_error_count > coarse_errors_before;
-        if (has_coarse_error || !approximation.covers_errors)
-            && !is_negated
-            && let (Some(lowered), lowered_errors) = self.in_scope(Scope::Document, |this| {
-                this.lower_over_tuples(&pattern.clauses, condition, approximation.filter.is_none())
-            })
-        {
-            (approximation, error_filters, node_index) = (lowered, lowered_errors, None);
-        } else if has_coarse_error && node_index.is_none() && !pattern.is_unconstrained() {
+        self.is_approximate |= !approximation.is_exact || approximation.filter.is_none();
+        if self.coarse_error_count > coarse_errors_before && node_index.is_none() && !pattern.is_unconstrained() {
             // The error filter would match nearly every document.
             return false;
         }
@@ -355,11 +341,13 @@ impl<'e> Translator<'e, '_> {
             requirements.infallible.extend(approximation.filter);
         }
         requirements.error_filters.extend(error_filters);
-        approximation.covers_errors || is_infallible(condition)
+        let covers_errors = approximation.covers_errors || is_infallible(condition);
+        self.is_approximate |= !covers_errors;
+        covers_errors
     }
 
     /// Emits a complete filter for each pending error in the pattern.
-    fn flush_error_filters(&mut self, pattern: &mut TreePattern<'e>) -> Option<()> {
+    fn flush_error_filters(&mut self, pattern: &mut TreePattern) -> Option<()> {
         for node_index in [None].into_iter().chain((0..pattern.nodes.len()).map(Some)) {
             for error_filter in std::mem::take(&mut pattern.requirements(node_index).error_filters) {
                 let filter = self.emit_pattern(pattern, Some((node_index, error_filter)))?;
@@ -371,11 +359,7 @@ impl<'e> Translator<'e, '_> {
 
     /// Builds the pattern as nested predicates. Given an error filter and its pattern node, builds the filter for that
     /// error instead, using only the infallible conditions. Returns `None` if the pattern is empty or too large.
-    fn emit_pattern(
-        &mut self,
-        pattern: &TreePattern<'e>,
-        error_filter: Option<(Option<usize>, ExprId)>,
-    ) -> Option<ExprId> {
+    fn emit_pattern(&mut self, pattern: &TreePattern, error_filter: Option<(Option<usize>, ExprId)>) -> Option<ExprId> {
         if self.builder.cells.len() > MAX_CELLS {
             return None;
         }

@@ -4,12 +4,14 @@
 //! operands, and only an exact translation can be negated. XPath 1.0 raises no dynamic errors, so the cases in which
 //! XQuery would fail are recorded as error filters.
 
+use super::constants::is_sample;
 use super::paths::FilterPath;
 use super::{FilterTarget, Scope, Translator};
 use crate::plan::conditions::Constant;
 use sardonyx_query::eval::compare_numbers;
 use sardonyx_query::ir::cells::{CompareOp, Expr as Filter, ExprId};
 use sardonyx_query::syntax::xquery::ast::{Comparison, Expr, Function, Literal, Slot};
+use std::collections::BTreeSet;
 
 /// A necessary condition for a boolean expression, with its precision.
 #[derive(Clone, Copy, Debug)]
@@ -45,11 +47,11 @@ impl<'e> Translator<'e, '_> {
                 approximation.covers_errors || approximation.filter.is_some()
             }
         };
-        if is_good_enough || !matches!(expr, Expr::Compare(..) | Expr::Call(..)) {
+        if is_good_enough || !matches!(expr, Expr::Compare(..) | Expr::Call(..) | Expr::Typed(..)) {
             return approximation;
         }
         let error_filters = self.error_filters.split_off(errors_before);
-        if let Some(lowered) = self.lower_condition(expr, approximation.filter.is_none()) {
+        if let Some(lowered) = self.lower_condition(expr) {
             self.coarse_error_count = coarse_errors_before;
             return lowered;
         }
@@ -145,25 +147,30 @@ impl<'e> Translator<'e, '_> {
         }
     }
 
-    /// Adds `guards` to an error filter that says that a whole test fails. Such a filter may contain the constants of
-    /// one subscription, so the index should find it through the guards. Other error filters stay unchanged, since
-    /// subscriptions share them.
+    /// Adds `guards` to an error filter that evaluates a test with the constants of one subscription, so that the index
+    /// finds it through the guards. Other error filters stay unchanged, since subscriptions share them.
     pub(super) fn guard_error_filter(&mut self, error_filter: ExprId, guards: &[ExprId]) -> ExprId {
-        if self.target != FilterTarget::Index || !self.is_failing_test(error_filter) {
+        if self.target != FilterTarget::Index || !self.is_unshared(error_filter) {
             return error_filter;
         }
         guards.iter().fold(error_filter, |error_filter, guard| self.builder.expr(Filter::And(*guard, error_filter)))
     }
 
-    fn is_failing_test(&self, error_filter: ExprId) -> bool {
-        let query = self.builder.query(error_filter);
-        match query.expr(error_filter) {
-            Filter::And(_, inner) => self.is_failing_test(inner),
-            Filter::Fails(test) => {
-                matches!(query.expr(test), Filter::General(..) | Filter::Value(..) | Filter::Apply(..))
+    /// Whether `sx:fails` is applied to other constants than samples.
+    fn is_unshared(&self, error_filter: ExprId) -> bool {
+        let (mut pending, mut visited) = (vec![(error_filter, false)], BTreeSet::new());
+        while let Some((id, is_tested)) = pending.pop() {
+            let cell = self.builder.cells[id as usize];
+            if is_tested && cell.slot().is_some_and(|slot| !is_sample(&self.builder.constants[slot as usize])) {
+                return true;
             }
-            _ => false,
+            let is_tested = is_tested || matches!(self.builder.query(id).as_expr(id), Some(Filter::Fails(_)));
+            cell.map_references(|child| {
+                pending.extend(visited.insert(child).then_some((child, is_tested)));
+                child
+            });
         }
+        false
     }
 
     /// Translates `if (c) then a else b` as `c and a or not(c) and b`, which requires an exact `c`.

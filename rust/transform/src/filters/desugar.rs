@@ -2,6 +2,7 @@
 //!
 //! The rewritten query is only analysed, and never run, so it may fail on more documents than the original.
 
+use crate::analysis::tree::node_count;
 use sardonyx_query::library::Returns;
 use sardonyx_query::syntax::xquery::ast::{Clause, CompareOp, Comparison, Expr, Function, Module, Switch, TypeOp};
 use std::borrow::Cow;
@@ -27,10 +28,6 @@ pub(super) fn desugar(module: &Module) -> Cow<'_, Expr> {
         _ => {}
     });
     Cow::Owned(query)
-}
-
-fn node_count(expr: &Expr) -> usize {
-    1 + expr.operands_ref().into_iter().map(|(operand, _)| node_count(operand)).sum::<usize>()
 }
 
 /// Turns a `switch` over literals into a chain of `if`. The `eq` in the chain fails for values of different types,

@@ -4,61 +4,50 @@
 //! index can look up. Whether that test fails depends only on the value and on the type of the constants. Its error
 //! filter therefore uses a fixed sample of the type, and is the same for all subscriptions that test the value.
 //!
-//! Any other test is a last resort. Its error filter says that the test itself fails, which the index must evaluate
-//! with the constants of each subscription. Filters for other sites and databases therefore omit such tests.
+//! Only the index takes other tests. `total/errors.rs` builds their error filters, which may need the constants of each
+//! subscription.
 
 use super::conditions::Approximation;
-use super::{FilterTarget, MAX_CELLS, Scope, Translator};
+use super::constants::{ConstantType, ONE_STRING, constant_type, sample_text};
+use super::{FilterTarget, MAX_CELLS, Scope, Translator, total};
 use crate::analysis::canonical::{Canonicalizer, Substitutions};
 use crate::analysis::selecting::is_non_positional;
-use sardonyx_document::{Document, Limits, parse_str};
-use sardonyx_query::eval::{Evaluator, Focus, Program};
-use sardonyx_query::ir::cells::{
-    Binder, CompareOp, Constant, Expr as Filter, ExprId, Function, NumberType, Query, Type,
-};
-use sardonyx_query::ir::symbols::{DocumentSymbols, Symbols};
-use sardonyx_query::library::{ArithmeticOp, AtomicType, Item, ItemType, Returns, regex};
-use sardonyx_query::syntax::xquery::ast::{Clause, Expr, Flwor, Literal, Slot, TypeOp};
+use sardonyx_query::ir::cells::{CompareOp, Constant, Expr as Filter, ExprId, Function, NumberType, Query, Type};
+use sardonyx_query::library::{AtomicType, ItemType, Returns, regex};
+use sardonyx_query::syntax::xquery::ast::{Clause, Expr, Slot, TypeOp};
 use sardonyx_query::syntax::xquery::lower::{Lowering, is_long};
-use std::collections::BTreeSet;
-use std::sync::LazyLock;
 
 /// With more `let` variables than this, none is inlined.
 const MAX_LETS: usize = 16;
-/// Bounds the cost of evaluating a constant expression at registration, to learn its type.
-const CONSTANT_COST_LIMIT: u64 = 100_000;
-
-/// Documents whose current times are the start of the year 1 and the end of the year 9999.
-static EXTREME_TIMES: LazyLock<[Document; 2]> = LazyLock::new(|| {
-    [-62_135_596_800, 253_402_300_799].map(|seconds: i64| {
-        let mut document = parse_str("<a/>", &Limits::default()).expect("well-formed");
-        document.set_now(seconds * 1_000_000);
-        document
-    })
-});
-
-/// The type of a non-empty sequence that does not depend on the document's content.
-#[derive(Clone, Copy, PartialEq, Eq)]
-struct ConstantType {
-    /// `xs:integer` stands for all numeric types.
-    kind: AtomicType,
-    is_single: bool,
-}
-
-const ONE_STRING: ConstantType = ConstantType { kind: AtomicType::String, is_single: true };
-
-/// Lowered `for` and `let` clauses, outermost first: the kind, variable and value of each.
-type Binders = Vec<(Binder, Slot, ExprId)>;
 
 impl<'e> Translator<'e, '_> {
-    /// Lowers a test against constants, and records its errors. Other tests give `None`, unless `allow_any_test` is
-    /// set.
-    pub(super) fn lower_condition(&mut self, condition: &Expr, allow_any_test: bool) -> Option<Approximation> {
+    /// Lowers a test, and records its errors.
+    pub(super) fn lower_condition(&mut self, condition: &Expr) -> Option<Approximation> {
         if self.scope == Scope::Predicate && !is_non_positional(condition) {
             return None;
         }
         let test = self.with_rollback(|this| {
-            this.lower(condition).filter(|test| this.record_test_errors(*test, allow_any_test).is_some())
+            let (canonical, slots) = this.canonicalize(condition)?;
+            let (test, errors_before) = (this.lower_canonical(canonical.clone())?, this.error_filters.len());
+            let is_recorded = this.record_constant_test_errors(test).is_some();
+            let needs_evaluation = |id: &ExprId| matches!(this.query().expr(*id), Filter::Fails(_));
+            if this.target != FilterTarget::Index
+                || is_recorded && !this.error_filters[errors_before..].iter().any(needs_evaluation)
+            {
+                return is_recorded.then_some(test);
+            }
+            this.error_filters.truncate(errors_before);
+            let errors = total::test_errors(&canonical, slots)?;
+            if !matches!(errors, Expr::Call(Function::False, _)) {
+                let error_filter = this.lower_canonical(errors)?;
+                this.error_filters.push(error_filter);
+            }
+            // In a predicate, a number would be a position.
+            Some(if this.query().facts(test).is_positional() {
+                this.builder.call(Function::Boolean, &[test])
+            } else {
+                test
+            })
         })?;
         // The filter is the test itself, and so is exact.
         Some(Approximation::with_known_errors(test, true))
@@ -89,41 +78,6 @@ impl<'e> Translator<'e, '_> {
         Some(())
     }
 
-    /// Lowers a test into a filter on the whole document: some tuple of `clauses` satisfies the test. This handles
-    /// tests of several variables, and of a variable that is not bound to the nodes of a path.
-    pub(super) fn lower_over_tuples(
-        &mut self,
-        clauses: &[&Clause],
-        condition: &Expr,
-        allow_any_test: bool,
-    ) -> Option<Approximation> {
-        let filter = self.with_rollback(|this| {
-            let (binders, test) = this.lower_loops(clauses, condition)?;
-            let before = this.error_filters.len();
-            this.record_test_errors(test, allow_any_test)?;
-            // Only `Fails` filters can mention the variables, and need the loops around them.
-            for index in before..this.error_filters.len() {
-                if let Filter::Fails(value) = this.query().expr(this.error_filters[index]) {
-                    let values = this.wrap_in_binders(&binders, Binder::For, value);
-                    this.error_filters[index] = this.builder.expr(Filter::Fails(values));
-                }
-            }
-            Some(this.wrap_in_binders(&binders, Binder::Some, test))
-        })?;
-        // Inexact, since the tuple that passes this test need not pass the other conditions.
-        Some(Approximation::with_known_errors(filter, false))
-    }
-
-    /// Returns the error filter for `sequence` failing on some tuple of `clauses`. `Some(None)` means that the sequence
-    /// cannot fail, and `None` that it cannot be lowered.
-    pub(super) fn lower_sequence_errors(&mut self, clauses: &[&Clause], sequence: &Expr) -> Option<Option<ExprId>> {
-        self.with_rollback(|this| {
-            let (binders, items) = this.lower_loops(clauses, sequence)?;
-            let items = this.wrap_in_binders(&binders, Binder::For, items);
-            Some(this.query().facts(items).can_fail().then(|| this.builder.expr(Filter::Fails(items))))
-        })
-    }
-
     /// Spends one attempt at lowering. If the attempt fails, its cells, constants and error filters are removed.
     fn with_rollback<T>(&mut self, lower: impl FnOnce(&mut Self) -> Option<T>) -> Option<T> {
         self.lowerings_left = self.lowerings_left.checked_sub(1)?;
@@ -135,55 +89,6 @@ impl<'e> Translator<'e, '_> {
             self.error_filters.truncate(before.2);
         }
         lowered
-    }
-
-    /// Lowers an expression, together with the clauses on which it depends.
-    fn lower_loops(&mut self, clauses: &[&Clause], expr: &Expr) -> Option<(Binders, ExprId)> {
-        if self.target != FilterTarget::Index {
-            return None;
-        }
-        let (mut used, mut needed) = (BTreeSet::new(), Vec::new());
-        expr.add_variables(&mut used);
-        for clause in clauses.iter().rev() {
-            let (needed_clause, value) = match clause {
-                // Rewrite `for $x at $i in S` as `for $i in 1 to count(S) let $x := S[$i]`. Only a sequence without
-                // variables is computed once for all positions. For other sequences the position stays unbound, so
-                // lowering fails.
-                Clause::For { slot, position: Some(position), sequence }
-                    if used.contains(position) && !has_variables(sequence) =>
-                {
-                    let item = Expr::Filter(Box::new(sequence.clone()), vec![Expr::Variable(*position)]);
-                    needed.splice(..0, used.contains(slot).then_some(Clause::Let { slot: *slot, value: item }));
-                    let (one, count) = (Literal::Integer(1), Expr::Call(Function::Count, vec![sequence.clone()]));
-                    let positions = Expr::Range(Box::new(Expr::Literal(one)), Box::new(count));
-                    (Clause::For { slot: *position, position: None, sequence: positions }, sequence)
-                }
-                Clause::For { slot, sequence, .. } if used.contains(slot) => {
-                    (Clause::For { slot: *slot, position: None, sequence: sequence.clone() }, sequence)
-                }
-                Clause::Let { slot, value } if used.contains(slot) => ((*clause).clone(), value),
-                _ => continue,
-            };
-            value.add_variables(&mut used);
-            needed.insert(0, needed_clause);
-        }
-        let count = needed.len();
-        let loops = Expr::Flwor(Box::new(Flwor { clauses: needed, result: expr.clone() }));
-        let (canonical, _) = Canonicalizer::new(&Substitutions::default(), 1, Expr::Root).rewrite(&loops)?;
-        let (mut binders, mut body) = (Vec::new(), self.lower_canonical(canonical)?);
-        for _ in 0..count {
-            let Filter::Bind(binder, slot, value, inner) = self.query().expr(body) else { return None };
-            binders.push((binder, slot, value));
-            body = inner;
-        }
-        Some((binders, body))
-    }
-
-    /// Nests `body` in the lowered clauses, with `loop_binder` in place of each `for`.
-    fn wrap_in_binders(&mut self, binders: &[(Binder, Slot, ExprId)], loop_binder: Binder, body: ExprId) -> ExprId {
-        binders.iter().rev().fold(body, |body, &(binder, slot, value)| {
-            self.builder.expr(Filter::Bind(if binder == Binder::For { loop_binder } else { binder }, slot, value, body))
-        })
     }
 
     /// Lowers a canonical expression whose only free variable is 0, which becomes the context node. Returns `None` if
@@ -213,6 +118,10 @@ impl<'e> Translator<'e, '_> {
 
     /// Lowers an expression relative to the current scope, after inlining its `let` variables.
     fn lower(&mut self, expr: &Expr) -> Option<ExprId> {
+        self.lower_canonical(self.canonicalize(expr)?.0)
+    }
+
+    fn canonicalize(&self, expr: &Expr) -> Option<(Expr, Slot)> {
         let mut substitutions = Substitutions::default();
         let context = match self.scope {
             Scope::VariableInPredicate(_) => return None,
@@ -238,25 +147,12 @@ impl<'e> Translator<'e, '_> {
                     .extend(substitute.filter(|(_, slots)| *slots == 1).map(|(substitute, _)| (*slot, substitute)));
             }
         }
-        let (canonical, _) = Canonicalizer::new(&substitutions, 1, context).rewrite(expr)?;
-        self.lower_canonical(canonical)
+        Canonicalizer::new(&substitutions, 1, context).rewrite(expr)
     }
 
     /// A view for reading any cell of the builder. Its root is arbitrary.
     fn query(&self) -> Query<'_> {
         self.builder.query(0)
-    }
-
-    /// Records the errors of a test against constants or, with `allow_any_test`, of any comparison or boolean function.
-    fn record_test_errors(&mut self, test: ExprId, allow_any_test: bool) -> Option<()> {
-        self.record_constant_test_errors(test).or_else(|| {
-            let expr = self.query().expr(test);
-            let is_test = match expr {
-                Filter::Apply(function, _) => function.returns() == Returns::Boolean,
-                _ => matches!(expr, Filter::General(..) | Filter::Value(..)),
-            };
-            (allow_any_test && is_test && self.target == FilterTarget::Index).then(|| self.record_failure_of(expr))
-        })
     }
 
     /// Records error filters that omit the constants of a test. Returns `None` if the test is not against constants.
@@ -321,13 +217,7 @@ impl<'e> Translator<'e, '_> {
         let sample = self.sample_value(constants.kind)?;
         // Equality and order fail differently, since some durations can be equal but have no order.
         let op = if matches!(op, CompareOp::Equal | CompareOp::NotEqual) { CompareOp::Equal } else { CompareOp::Less };
-        if is_general && self.target == FilterTarget::Index {
-            // Like the next branch, but as a loop, which the index can evaluate for many subscriptions at once even
-            // over computed numbers. Slot 0 is free, since lowering has replaced that variable with the context node.
-            let item = self.builder.expr(Filter::Variable(0));
-            let comparison = self.builder.expr(Filter::General(op, item, sample));
-            self.record_failure_of(Filter::Bind(Binder::For, 0, value, comparison));
-        } else if is_general {
+        if is_general {
             // Compare item by item, since a satisfying item would hide the errors of the others.
             let item = self.builder.expr(Filter::ContextItem);
             let comparison = self.builder.expr(Filter::General(op, item, sample));
@@ -376,13 +266,7 @@ impl<'e> Translator<'e, '_> {
         let text = match kind {
             AtomicType::String => return Some(self.builder.string("")),
             AtomicType::Integer => return Some(self.builder.literal(NumberType::Integer, "0")),
-            AtomicType::Boolean => "false",
-            AtomicType::Date => "1970-01-01",
-            AtomicType::Time => "00:00:00",
-            AtomicType::DateTime => "1970-01-01T00:00:00",
-            AtomicType::Duration | AtomicType::DayTimeDuration => "P0D",
-            AtomicType::YearMonthDuration => "P0M",
-            _ => return None,
+            _ => sample_text(kind)?,
         };
         let text = self.builder.string(text);
         Some(self.builder.expr(Filter::Cast(kind, true, text)))
@@ -393,50 +277,7 @@ impl<'e> Translator<'e, '_> {
         if let Constant::String(text) = &self.builder.constants[slot as usize] { Some(text) } else { None }
     }
 
-    /// Returns the type of an expression that reads no nodes, never fails, and returns values of a single type.
     fn constant_type(&self, id: ExprId) -> Option<ConstantType> {
-        let query = self.builder.query(id);
-        if self.string_literal(id).is_some() {
-            return Some(ONE_STRING);
-        }
-        if !query.facts(id).is_closed() {
-            return None;
-        }
-        let is_now = |query: Query<'_>, id| query.call(id).is_some_and(Function::uses_now);
-        let mut cells = Vec::new();
-        let root = query.extract(&mut cells);
-        let subquery = Query { cells: &cells, root };
-        if (0..=root).any(|id| matches!(subquery.as_expr(id), Some(Filter::Path(..)))) {
-            return None;
-        }
-        // If the current time plus or minus a constant succeeds at both extremes, it succeeds at all times between.
-        let documents = match ((0..=root).filter(|id| is_now(subquery, *id)).count(), subquery.expr(root)) {
-            (0, _) => &EXTREME_TIMES[..1],
-            (1, _) if is_now(subquery, root) => &EXTREME_TIMES[..1],
-            (1, Filter::Calculate(ArithmeticOp::Add | ArithmeticOp::Subtract, a, _)) if is_now(subquery, a) => {
-                &EXTREME_TIMES[..]
-            }
-            _ => return None,
-        };
-        let program = Program { query: subquery, constants: &self.builder.constants, host: None, is_repeated: false };
-        documents.iter().try_fold(None, |_, document| evaluate_type(program, document).map(Some))?
+        self.string_literal(id).map_or_else(|| constant_type(&self.builder, id), |_| Some(ONE_STRING))
     }
-}
-
-fn has_variables(expr: &Expr) -> bool {
-    let mut variables = BTreeSet::new();
-    expr.add_variables(&mut variables);
-    !variables.is_empty()
-}
-
-fn evaluate_type(program: Program<'_>, document: &Document) -> Option<ConstantType> {
-    let symbols = DocumentSymbols::new(document, &Symbols::default());
-    let values = Evaluator::new(document, &symbols, CONSTANT_COST_LIMIT).sequence(program, &Focus::node(0)).ok()?;
-    let mut kinds = values.iter().map(|item| match item {
-        Item::Atomic(value) if value.is_numeric() => Some(AtomicType::Integer),
-        Item::Atomic(value) => Some(value.atomic_type()),
-        _ => None,
-    });
-    let kind = kinds.next()??;
-    kinds.all(|other| other == Some(kind)).then_some(ConstantType { kind, is_single: values.len() == 1 })
 }

@@ -8,17 +8,21 @@
 //! `and` suppresses the error, so an error filter also requires the neighbouring conditions that cannot fail.
 //!
 //! `clauses.rs` drives the translation. `paths.rs`, `conditions.rs` and `numbers.rs` translate into XPath 1.0, which
-//! every site understands. `lowering.rs` copies the tests that XPath 1.0 cannot express.
+//! every site understands. `lowering.rs` copies the tests that XPath 1.0 cannot express. Where that leaves conditions
+//! out, the index also gets the query's *total filter* (`total/`), which covers every clause.
 
 mod clauses;
 mod conditions;
+mod constants;
 mod desugar;
 mod lowering;
 mod numbers;
 mod paths;
+mod total;
 
-use crate::analysis::fallibility::is_infallible;
+use crate::analysis::fallibility::{SKELETON_TEXT, fallible_skeleton, is_infallible};
 use crate::analysis::selecting::{is_selecting, is_selecting_expr};
+use crate::analysis::tree::contains;
 use crate::plan::Operators;
 use crate::plan::compile::{SkeletonErrors, compile};
 use desugar::desugar;
@@ -26,7 +30,9 @@ use foldhash::fast::FixedState;
 use hashbrown::HashMap;
 use sardonyx_query::ir::cells::{Cell, Constant, Expr as Filter, ExprId, Query, QueryBuilder};
 use sardonyx_query::ir::symbols::Symbols;
-use sardonyx_query::syntax::xquery::ast::{Clause, Expr, Module, Part, Slot, Step};
+use sardonyx_query::syntax::xquery::ast::{Clause, Expr, Literal, Module, Part, Slot, Step};
+use sardonyx_query::syntax::xquery::lower::Lowering;
+use std::cell::LazyCell;
 
 /// A query that needs more filters or cells than this runs on every document.
 const MAX_FILTERS: usize = 16;
@@ -78,24 +84,55 @@ pub(crate) fn derive_filters(
     symbols: &mut Symbols,
 ) -> Option<Vec<DerivedFilter>> {
     let query = &*desugar(module);
+    let total_filter = LazyCell::new(|| (target == FilterTarget::Index).then(|| total::total_filter(&module.body))?);
     // Each fork and each lowering may add a filter. If there are too many, retry with a coarser translation.
-    [(true, MAX_LOWERINGS), (false, MAX_LOWERINGS), (false, 0)].into_iter().find_map(|(may_fork, lowerings_left)| {
-        try_derive(query, Translator { lowerings_left, may_fork, ..Translator::new(target, symbols) })
-    })
+    [(true, MAX_LOWERINGS), (false, MAX_LOWERINGS), (false, 0)]
+        .into_iter()
+        .find_map(|(may_fork, lowerings_left)| {
+            let translator = Translator { lowerings_left, may_fork, ..Translator::new(target, symbols) };
+            try_derive(query, translator, || total_filter.as_ref())
+        })
+        .or_else(|| Some(vec![lower_filter(total_filter.as_ref()?, symbols)]))
 }
 
-fn try_derive<'e>(query: &'e Expr, mut translator: Translator<'e, '_>) -> Option<Vec<DerivedFilter>> {
+/// Returns an error filter for the skeleton of a query, if the skeleton has constants. Checking such skeletons one by
+/// one would cost an evaluation for each subscription.
+pub(crate) fn skeleton_filter(module: &Module, symbols: &mut Symbols) -> Option<DerivedFilter> {
+    let is_constant = |expr: &Expr| match expr {
+        Expr::Literal(Literal::String(text)) => &**text != SKELETON_TEXT,
+        _ => matches!(expr, Expr::Literal(_)),
+    };
+    let skeleton = fallible_skeleton(&module.body).filter(|skeleton| contains(skeleton, &is_constant))?;
+    Some(lower_filter(&total::skeleton_errors(&skeleton)?, symbols))
+}
+
+fn lower_filter(condition: &Expr, symbols: &mut Symbols) -> DerivedFilter {
+    let mut builder = QueryBuilder::default();
+    let root = Lowering::of_filter(&mut builder, symbols, false).expr(condition);
+    extract_filter(&builder, root)
+}
+
+fn try_derive<'e, 't>(
+    query: &'e Expr,
+    mut translator: Translator<'e, '_>,
+    total_filter: impl FnOnce() -> Option<&'t Expr>,
+) -> Option<Vec<DerivedFilter>> {
     if is_selecting(query) {
         translator.derive_for_selecting_query(query)
     } else {
         translator.derive_for_items(query)
     }?;
+    if translator.builder.cells.len() > MAX_CELLS {
+        return None;
+    }
+    if (translator.is_approximate || translator.coarse_error_count > 0)
+        && let Some(total_filter) = total_filter()
+    {
+        translator.narrow(total_filter);
+    }
     let Translator { builder, mut filter_roots, .. } = translator;
     // List the filter for results before its error filters.
     filter_roots.reverse();
-    if builder.cells.len() > MAX_CELLS {
-        return None;
-    }
     let mut filters: Vec<DerivedFilter> = Vec::with_capacity(filter_roots.len());
     for filter in filter_roots.into_iter().map(|root| extract_filter(&builder, root)) {
         if !filters.contains(&filter) {
@@ -209,6 +246,10 @@ struct Translator<'e, 's> {
     /// The conditions under which the current expression fails, relative to `scope`.
     error_filters: Vec<ExprId>,
     filter_roots: Vec<ExprId>,
+    /// The members of `filter_roots` that are not error filters.
+    result_roots: Vec<ExprId>,
+    /// Whether the filters lack a condition of the query.
+    is_approximate: bool,
     lowerings_left: usize,
     /// Whether the branches of an `if` and the members of a sequence may get separate filters. Only the first attempt
     /// allows that.
@@ -231,12 +272,25 @@ impl<'e, 's> Translator<'e, 's> {
             scope: Scope::Document,
             error_filters: Vec::new(),
             filter_roots: Vec::new(),
+            result_roots: Vec::new(),
+            is_approximate: false,
             lowerings_left: 0,
             may_fork: false,
             target,
             coarse_error_count: 0,
             visits: 0,
             depth: 0,
+        }
+    }
+
+    /// Adds the total filter to the filters that match too often. They still give the index something to look up.
+    fn narrow(&mut self, total_filter: &Expr) {
+        let is_wide = |root: &mut ExprId| self.coarse_error_count > 0 || self.result_roots.contains(root);
+        let wide: Vec<ExprId> = self.filter_roots.extract_if(.., is_wide).collect();
+        if !wide.is_empty() {
+            let any_wide = self.builder.chain(&wide, Filter::Or);
+            let total = Lowering::of_filter(&mut self.builder, self.symbols, false).expr(total_filter);
+            self.filter_roots.push(self.builder.expr(Filter::And(any_wide, total)));
         }
     }
 

@@ -219,8 +219,7 @@ impl<'e> Translator<'e, '_> {
         step.predicates.extend(approximation.filter);
         if !approximation.covers_errors && !is_infallible(condition) {
             filter_path.last_step().error_filters.push(NONE);
-            // This error filter matches every node of the step. When the count rises, `require_condition` tries to
-            // lower the whole condition, for a more selective filter.
+            // This error filter matches every node of the step, so the total filter must narrow it.
             self.coarse_error_count += 1;
         }
         filter_path.is_exact &= approximation.is_exact;

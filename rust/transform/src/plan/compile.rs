@@ -83,7 +83,7 @@ impl PlanCompiler<'_> {
     }
 
     fn compile_program(&mut self, canonical: &Expr, slots: Slot) -> Arc<Program> {
-        Arc::new(Program::compile(canonical, slots, !self.loop_streams.is_empty(), &mut self.operators.symbols))
+        Arc::new(Program::residual(canonical, slots, !self.loop_streams.is_empty(), &mut self.operators.symbols))
     }
 
     fn compile_residual(&mut self, expr: &Expr) -> Option<Arc<Program>> {

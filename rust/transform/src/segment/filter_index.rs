@@ -14,8 +14,11 @@ use sardonyx_query::ir::display::query_text;
 use sardonyx_query::ir::symbols::Symbols;
 use std::sync::Arc;
 
-/// The budget for finding the candidates of one document. A plan whose filter remains undecided is a candidate.
-const COST_LIMIT: u64 = 1_000_000;
+/// The budget for finding the candidates of one document grows with the number of filters, within these bounds. A plan
+/// whose filter remains undecided is a candidate.
+const COST_PER_FILTER: u64 = 2_000;
+const MIN_COST_LIMIT: u64 = 1_000_000;
+const MAX_COST_LIMIT: u64 = 20_000_000;
 
 #[derive(Debug, Default)]
 pub(super) struct FilterIndexBuilder {
@@ -41,7 +44,9 @@ impl FilterIndexBuilder {
         let plan_of =
             |id: &str| id.split(' ').next().and_then(|plan| plan.parse().ok()).expect("ids begin with a plan");
         let plans = (0..segment.subscription_count()).map(|number| plan_of(segment.id(number))).collect();
-        let matcher = Inverted::new(Settings { cost_limit: COST_LIMIT, ..Settings::default() });
+        let cost_limit =
+            (COST_PER_FILTER * u64::from(segment.subscription_count())).clamp(MIN_COST_LIMIT, MAX_COST_LIMIT);
+        let matcher = Inverted::new(Settings { cost_limit, ..Settings::default() });
         FilterIndex { plans, filters: sardonyx_index::Population::of(segment).snapshot(), matcher }
     }
 }
@@ -57,16 +62,19 @@ pub(super) struct FilterIndex {
 
 impl FilterIndex {
     /// Appends the plans whose filters match the document or are undecided. A plan may be appended several times.
-    pub(super) fn find(&self, document: &Document, candidates: &mut Vec<PlanId>) {
+    /// Returns the cost.
+    pub(super) fn find(&self, document: &Document, candidates: &mut Vec<PlanId>) -> u64 {
         if self.plans.is_empty() {
-            return;
+            return 0;
         }
         let mut worker = self.matcher.worker(&self.filters);
-        let matches = self.matcher.match_document(&mut worker, &self.filters, document, None);
+        let mut cost_left = self.matcher.settings().cost_limit;
+        let matches = self.matcher.match_within(&mut worker, &self.filters, document, None, &mut cost_left);
         self.matcher.give_back(worker);
         let undecided = matches.failures.iter().map(|failure| failure.subscription);
         let numbers = matches.iter().map(|(_, number)| number).chain(undecided);
         candidates.extend(numbers.map(|number| self.plans[number as usize]));
+        self.matcher.settings().cost_limit - cost_left
     }
 
     /// Returns the plan and fingerprint of each filter that the index must evaluate row by row, sorted.

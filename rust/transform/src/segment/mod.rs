@@ -17,7 +17,7 @@ pub use options::{CompileOptions, Strategy};
 pub use subscription::{Namespaces, Registration, Subscription, SubscriptionNumber};
 
 use crate::evaluate::Program;
-use crate::filters::{FilterTarget, derive_filters};
+use crate::filters::{FilterTarget, derive_filters, skeleton_filter};
 use crate::plan::Operators;
 use crate::plan::compile::{CompiledQuery, SkeletonErrors, compile};
 use crate::plan::conditions::{ConditionId, ConditionKind, Constant};
@@ -81,7 +81,7 @@ static NEXT_SEGMENT_NUMBER: AtomicU64 = AtomicU64::new(0);
 
 /// Transformations that were compiled together: their subscriptions, their distinct plans, and the shared operators.
 ///
-/// After construction, only the pool of workers and the `OnceLock` fields change, so threads can share a segment.
+/// After construction, only the pool of workers, `work` and the `OnceLock` fields change, so threads can share a segment.
 /// Removed subscriptions stay in the segment, and the snapshot's tombstones hide them until a merge.
 #[derive(Debug)]
 pub struct Segment {
@@ -113,6 +113,8 @@ pub struct Segment {
     pub(crate) skeleton_checks: BTreeMap<ConditionId, Vec<PlanId>>,
     text_constants: HashMap<Box<str>, u32, FixedState>,
     automaton: PathAutomaton,
+    /// The cost units that derived filters and plans have spent on all documents.
+    work: AtomicU64,
     without_schema: OnceLock<Arc<Segment>>,
     unselective_groups: OnceLock<UnselectiveGroups>,
 }
@@ -163,6 +165,7 @@ impl Segment {
             skeleton_checks: BTreeMap::new(),
             text_constants: HashMap::default(),
             automaton: PathAutomaton::default(),
+            work: AtomicU64::new(0),
             without_schema: OnceLock::new(),
             unselective_groups: OnceLock::new(),
         };
@@ -252,10 +255,21 @@ impl Segment {
             return (0..self.plans.len() as PlanId).collect();
         }
         let mut candidates = self.unfiltered_plans.clone();
-        self.filters.find(document, &mut candidates);
+        self.add_work(self.filters.find(document, &mut candidates));
         candidates.sort_unstable();
         candidates.dedup();
         candidates
+    }
+
+    pub(crate) fn add_work(&self, cost: u64) {
+        if cost > 0 {
+            self.work.fetch_add(cost, Ordering::Relaxed);
+        }
+    }
+
+    /// The cost units that the segment has spent on all documents.
+    pub fn work(&self) -> u64 {
+        self.work.load(Ordering::Relaxed)
     }
 
     /// The number of plans that run on every document.
@@ -339,7 +353,7 @@ impl Segment {
 
     /// Returns the plan with the query's template. For a new template, adds a plan and derives its filters.
     fn intern_plan(&mut self, compiled: CompiledQuery, module: &Module) -> PlanId {
-        let CompiledQuery { template, is_selecting, skeleton_errors } = compiled;
+        let CompiledQuery { template, is_selecting, mut skeleton_errors } = compiled;
         let hash = self.hasher.hash_one(&template);
         if let Some(plan) = self.plans_by_template.find(hash, |plan| self.plans[*plan as usize].template == template) {
             return *plan;
@@ -347,11 +361,18 @@ impl Segment {
         let id = self.plans.len() as PlanId;
         let returned = return_streams(&template);
         let symbols = self.filter_builder.symbols();
-        let filters = (skeleton_errors != SkeletonErrors::Unknown)
+        let mut filters = (skeleton_errors != SkeletonErrors::Unknown)
             .then(|| derive_filters(module, FilterTarget::Index, symbols))
             .flatten();
+        if let (Some(filters), SkeletonErrors::When(_)) = (&mut filters, skeleton_errors)
+            && let Some(error_filter) = skeleton_filter(module, symbols)
+        {
+            filters.push(error_filter);
+            skeleton_errors = SkeletonErrors::Impossible;
+        }
+        let has_checked_skeleton = skeleton_errors != SkeletonErrors::Impossible;
         let fingerprint = match &filters {
-            Some(filters) => Fingerprint::of_filtered_query(&module.body, filters, symbols),
+            Some(filters) => Fingerprint::of_filtered_query(&module.body, has_checked_skeleton, filters, symbols),
             None => Fingerprint::of_unfiltered_query(&module.body),
         };
         if !filters.is_some_and(|filters| self.filter_builder.add(id, &filters)) {

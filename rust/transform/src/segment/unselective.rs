@@ -4,7 +4,6 @@
 //! Registration uses the fingerprints computed here to warn about large groups. They never affect results.
 
 use crate::analysis::fallibility::fallible_skeleton;
-use crate::analysis::selecting::is_selecting;
 use crate::filters::DerivedFilter;
 use foldhash::fast::FixedState;
 use sardonyx_query::ir::cells::ConstantRef;
@@ -50,11 +49,16 @@ impl Fingerprint {
 
     /// For a query with derived filters. Queries with equal filters form a group.
     ///
-    /// Each distinct fallible skeleton is checked on every document, whatever the filters say. Queries whose fallible
+    /// Each distinct fallible skeleton without an error filter is checked on every document. Queries whose fallible
     /// skeletons contain numbers are therefore grouped by shape, with a variant for each skeleton. The test for numbers
     /// is only a heuristic for skeletons that vary between subscriptions: the others are checked too.
-    pub(super) fn of_filtered_query(query: &Expr, filters: &[DerivedFilter], symbols: &Symbols) -> Fingerprint {
-        match is_selecting(query).then(|| fallible_skeleton(query)).flatten().filter(has_numbers) {
+    pub(super) fn of_filtered_query(
+        query: &Expr,
+        has_checked_skeleton: bool,
+        filters: &[DerivedFilter],
+        symbols: &Symbols,
+    ) -> Fingerprint {
+        match has_checked_skeleton.then(|| fallible_skeleton(query)).flatten().filter(has_numbers) {
             Some(skeleton) => {
                 Fingerprint { group: hash_shape(query), variant: FixedState::default().hash_one(&skeleton) }
             }

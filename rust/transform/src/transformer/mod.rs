@@ -64,6 +64,7 @@ fn transform_segment(
         }
     }
     budgets.cost.charge(execution.cost() - charged);
+    segment.add_work(execution.cost());
     transformed
 }
 

@@ -11,6 +11,7 @@ mod numbers;
 mod patterns;
 mod sequences;
 mod strings;
+mod tuples;
 
 use super::failure::{Failure, Outcome};
 use super::function::Function;
@@ -66,6 +67,8 @@ pub fn call<'a>(
         }
         F::True | F::False => Ok(boolean(function == F::True)),
         F::Boolean | F::Not => Ok(boolean(effective_boolean(call.items(0))? == (function == F::Boolean))),
+        // Lowering turns this call into a cell that catches errors. An argument that arrives here has not failed.
+        F::Fails => Ok(boolean(false)),
         F::Error => Err(call.error()?),
 
         F::String => call.string().map(string),
@@ -122,6 +125,8 @@ pub fn call<'a>(
         F::Subsequence => call.subsequence(),
         F::Unordered => Ok(call.take(0)),
         F::ZeroOrOne | F::OneOrMore | F::ExactlyOne => call.counted(),
+        F::GroupLeaders => call.group_leaders(),
+        F::SortedPositions => call.sorted_positions(),
 
         F::Name | F::LocalName | F::NamespaceUri => call.name().map(string),
         F::Root => call.root(),

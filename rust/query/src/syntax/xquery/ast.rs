@@ -8,6 +8,7 @@
 
 pub use crate::ir::cells::{Axis, CompareOp};
 use crate::library::number::{parse_decimal, parse_integer};
+use crate::library::tuples::Direction;
 pub use crate::library::{ArithmeticOp, ExactName, Function, Name, SequenceType};
 use crate::library::{Atomic, Text};
 use rust_decimal::Decimal;
@@ -202,6 +203,13 @@ pub struct OrderKey<K = Expr> {
     pub descending: bool,
     /// `empty greatest` (the default is least).
     pub empty_greatest: bool,
+}
+
+impl<K> OrderKey<K> {
+    /// Its modifiers.
+    pub fn direction(&self) -> Direction {
+        Direction { descending: self.descending, empty_greatest: self.empty_greatest }
+    }
 }
 
 impl OrderKey {

@@ -39,6 +39,8 @@ pub struct Lowering<'l, 'e> {
     is_xquery: bool,
     /// What the cells `Host(0)`, `Host(1)`, ... stand for; nothing in `xpath3`.
     pub hosted: Vec<Hosted<'e>>,
+    /// Calls that are left to the host although they have cells. Each is identified by its address.
+    pub hosted_calls: Vec<&'e Expr>,
 }
 
 /// A step whose cell is not built yet.
@@ -65,6 +67,7 @@ impl<'l, 'e> Lowering<'l, 'e> {
             context_variable: None,
             is_xquery: false,
             hosted: Vec::new(),
+            hosted_calls: Vec::new(),
         }
     }
 
@@ -120,8 +123,12 @@ impl<'l, 'e> Lowering<'l, 'e> {
                 let predicates = self.predicates(self.gives_nodes(primary), predicates);
                 Cell::Filter(primary, self.builder.list(&predicates))
             }
-            Expr::Call(function, arguments) => self.call(*function, arguments),
-            Expr::Flwor(_)
+            Expr::Call(Function::Fails, arguments) => Cell::Fails(self.expr(&arguments[0])),
+            Expr::Call(function, arguments) if !self.hosted_calls.iter().any(|call| std::ptr::eq(*call, expr)) => {
+                self.call(*function, arguments)
+            }
+            Expr::Call(..)
+            | Expr::Flwor(_)
             | Expr::Switch(_)
             | Expr::Path(_)
             | Expr::Element(_)
@@ -130,7 +137,7 @@ impl<'l, 'e> Lowering<'l, 'e> {
             | Expr::Comment(_)
             | Expr::ProcessingInstruction(..) => {
                 self.hosted.push(Hosted { expr, is_at_node: self.is_at_node });
-                let is_closed = matches!(expr, Expr::Flwor(_) | Expr::Path(_)) && expr.is_closed();
+                let is_closed = matches!(expr, Expr::Flwor(_) | Expr::Path(_) | Expr::Call(..)) && expr.is_closed();
                 Cell::Host(HostCall { number: self.hosted.len() as u32 - 1, is_closed })
             }
         };

@@ -1,0 +1,282 @@
+//! Builds the condition under which an XPath expression may fail.
+//!
+//! `sx:fails(E)` would always do, but the index would have to evaluate it with the constants of each subscription. Most
+//! operations fail only because of the types and counts of their operands. There, a fixed *sample* replaces each
+//! operand of known type, so `contains(name, 'bolt')` gives `sx:fails(contains(name, ''))` for all subscriptions.
+//!
+//! A filter ignores the errors inside predicates. Its values are therefore those of the query only where nothing fails,
+//! and whoever binds or filters a value also tests the errors of that value.
+
+use super::Rewriter;
+use super::syntax::{
+    and, any_of, bind, call, compare, has_value, is_error, or, some_item, string, take, truth, truth_of,
+};
+use super::types::{Class, Count, STRING};
+use crate::analysis::selecting::is_non_positional;
+use crate::analysis::tree::{any_operand, contains, has_literals, is_constant};
+use crate::filters::constants::evaluate_constant;
+use sardonyx_query::library::regex;
+use sardonyx_query::syntax::xquery::ast::{CompareOp, Comparison, Expr, Function, Literal, Path, Slot, Step, TypeOp};
+
+impl Rewriter {
+    /// Returns a boolean that is true wherever `expr` fails, provided that the values of its variables did not.
+    pub(super) fn fails(&mut self, expr: &Expr) -> Expr {
+        let condition = self.fails_by_parts(expr);
+        // Without constants there is nothing to avoid, and one test is cheaper and more precise than several.
+        if truth_of(&condition).is_none()
+            && !contains(expr, &|inner| matches!(inner, Expr::Literal(_)) || is_error(inner))
+        {
+            return call(Function::Fails, [self.copy(expr)]);
+        }
+        condition
+    }
+
+    /// Like [`Self::fails`], for an expression whose effective boolean value is taken.
+    pub(super) fn condition_fails(&mut self, condition: &Expr) -> Expr {
+        if self.type_of(condition).has_truth() {
+            return self.fails(condition);
+        }
+        let test = call(Function::Boolean, [self.copy(condition)]);
+        self.operation_fails(test)
+    }
+
+    fn fails_by_parts(&mut self, expr: &Expr) -> Expr {
+        match expr {
+            Expr::Literal(_) | Expr::Variable(_) | Expr::Root | Expr::Context => truth(false),
+            Expr::Call(Function::Error, _) => truth(true),
+            Expr::Call(Function::Not | Function::Boolean, arguments) => self.condition_fails(&arguments[0]),
+            Expr::Call(function, arguments) if !function.can_fail() => self.any_fails(arguments),
+            Expr::Call(function, arguments) => self.call_fails(*function, arguments),
+            Expr::Sequence(members) => self.any_fails(members),
+            Expr::Typed(TypeOp::InstanceOf, operand, _) => self.fails(operand),
+            Expr::And(a, b) | Expr::Or(a, b) => {
+                let (first, second) = (self.condition_fails(a), self.condition_fails(b));
+                let second = self.guard((a, &first), matches!(expr, Expr::And(..)), (b, second));
+                or(first, second)
+            }
+            Expr::If(condition, then_branch, else_branch) => {
+                let first = self.condition_fails(condition);
+                let [if_true, if_false] = [(true, then_branch), (false, else_branch)].map(|(wanted, branch)| {
+                    let fails = self.fails(branch);
+                    self.guard((condition, &first), wanted, (branch, fails))
+                });
+                if first == if_false { or(first, if_true) } else { or(first, or(if_true, if_false)) }
+            }
+            Expr::Flwor(flwor) => self.ask_in_clause(flwor, &Rewriter::fails),
+            Expr::Quantified { bindings, satisfies, .. } => {
+                self.ask_in_loop(bindings[0].0, &bindings[0].1, satisfies, &Rewriter::condition_fails)
+            }
+            Expr::Map(items, mapping) => self.ask_at_items(items, mapping, &Rewriter::fails),
+            Expr::Filter(primary, predicates) => self.filter_fails(primary, predicates),
+            Expr::Path(path) => self.path_fails(path),
+            Expr::Combine(_, a, b) if [a, b].iter().all(|operand| self.type_of(operand).class == Class::Node) => {
+                or(self.fails(a), self.fails(b))
+            }
+            Expr::Compare(Comparison::General(op), a, b) => self.comparison_fails(*op, a, b),
+            _ => {
+                let depends_on_types = matches!(expr, Expr::Compare(Comparison::Value(_), ..))
+                    || matches!(expr, Expr::Arithmetic(..)) && self.type_of(expr).class == Class::Double;
+                let operation = self.copy(expr);
+                self.sampled_operation_fails(operation, &|_| depends_on_types.then_some(Count::Optional))
+            }
+        }
+    }
+
+    fn any_fails(&mut self, members: &[Expr]) -> Expr {
+        any_of(members.iter().map(|member| self.fails(member)).collect())
+    }
+
+    /// Restricts the errors of an expression that is evaluated only if `condition` is `wanted`. Each comes with its
+    /// errors. A fallible condition with constants is left out: it is costly, and rarely meant to prevent an error.
+    fn guard(
+        &mut self,
+        (condition, condition_fails): (&Expr, &Expr),
+        wanted: bool,
+        (guarded, fails): (&Expr, Expr),
+    ) -> Expr {
+        let is_useful = truth_of(&fails) != Some(false)
+            && (truth_of(condition_fails) == Some(false) || !has_literals(condition) || contains(guarded, &is_error));
+        if is_useful { and(fails, has_value(self.copy(condition), wanted)) } else { fails }
+    }
+
+    fn filter_fails(&mut self, primary: &Expr, predicates: &[Expr]) -> Expr {
+        let (class, mut errors) = (self.type_of(primary).class, vec![self.fails(primary)]);
+        for (index, predicate) in predicates.iter().enumerate() {
+            let fails = self.in_focus(class, |this| this.condition_fails(predicate));
+            if truth_of(&fails) != Some(false) {
+                let tests = self.reaching(&predicates[..index], fails);
+                errors.push(call(Function::Exists, [Expr::Filter(Box::new(self.copy(primary)), tests)]));
+            }
+        }
+        any_of(errors)
+    }
+
+    /// Returns the predicates for the items that pass the `earlier` predicates, and at which `fails` is true.
+    fn reaching(&mut self, earlier: &[Expr], fails: Expr) -> Vec<Expr> {
+        let mut tests: Vec<Expr> = earlier.iter().map(|predicate| self.copy(predicate)).collect();
+        // Errors are rare, so testing them first saves the other tests.
+        let reads_position =
+            contains(&fails, &|inner| matches!(inner, Expr::Call(Function::Position | Function::Last, _)));
+        tests.insert(if reads_position || !earlier.iter().all(is_non_positional) { earlier.len() } else { 0 }, fails);
+        tests
+    }
+
+    fn path_fails(&mut self, path: &Path) -> Expr {
+        let prefix = |length: usize| Path { start: path.start.clone(), steps: path.steps[..length].to_vec() };
+        let (mut class, mut errors) = (self.type_of(&path.start).class, vec![self.fails(&path.start)]);
+        for (number, step) in path.steps.iter().enumerate() {
+            let are_nodes = class == Class::Node;
+            if let Step::Expr(expr) = step {
+                class = self.in_focus(Class::Node, |this| this.type_of(expr).class);
+            }
+            // The step may start from an atomic value, or mix such values with nodes.
+            if !are_nodes || class == Class::Unknown {
+                return call(Function::Fails, [self.copy(&Expr::Path(Box::new(path.clone())))]);
+            }
+            match step {
+                Step::Expr(expr) => {
+                    let fails = self.in_focus(Class::Node, |this| this.fails(expr));
+                    let nodes = if number == 0 { path.start.clone() } else { Expr::Path(Box::new(prefix(number))) };
+                    errors.push(some_item(self.copy(&nodes), fails));
+                }
+                Step::Axis { axis, test, predicates } => {
+                    for (index, predicate) in predicates.iter().enumerate() {
+                        let fails = self.in_focus(Class::Node, |this| this.condition_fails(predicate));
+                        if truth_of(&fails) != Some(false) {
+                            let (mut failing, predicates) =
+                                (prefix(number), self.reaching(&predicates[..index], fails));
+                            failing.steps.push(Step::Axis { axis: *axis, test: test.clone(), predicates });
+                            errors.push(call(Function::Exists, [self.copy(&Expr::Path(Box::new(failing)))]));
+                        }
+                    }
+                }
+            }
+        }
+        any_of(errors)
+    }
+
+    fn comparison_fails(&mut self, op: CompareOp, a: &Expr, b: &Expr) -> Expr {
+        let (left, right) = (self.type_of(a).class, self.type_of(b).class);
+        if left.is_text() && right.is_text() || left.is_numeric() && right.is_numeric() {
+            return or(self.fails(a), self.fails(b));
+        }
+        let (value, replaced, class, sample) = match (left.sample(), right.sample()) {
+            (None, Some(sample)) => (self.copy(a), b, right, sample),
+            (Some(sample), None) => (self.copy(b), a, left, sample),
+            _ => {
+                let comparison = compare(Comparison::General(op), self.copy(a), self.copy(b));
+                return self.sampled_operation_fails(comparison, &|_| Some(Count::Many));
+            }
+        };
+        // An item that satisfies the comparison with the sample would hide the errors of the other items.
+        let comparison = if class.is_numeric() || class == STRING {
+            compare(Comparison::General(CompareOp::Less), value, sample)
+        } else {
+            Expr::Map(Box::new(value), Box::new(compare(Comparison::General(op), Expr::Context, sample)))
+        };
+        or(self.operation_fails(comparison), self.fails(replaced))
+    }
+
+    fn call_fails(&mut self, function: Function, arguments: &[Expr]) -> Expr {
+        use Function as F;
+        let (function, arguments) = match without_pattern(function, arguments) {
+            Some(simpler) => (simpler, vec![self.copy(&arguments[0]), string("")]),
+            None => (function, arguments.iter().map(|argument| self.copy(argument)).collect()),
+        };
+        // For the functions that fail only because of types, the most items that the first and the other arguments take.
+        let counts = match function {
+            F::Contains
+            | F::StartsWith
+            | F::EndsWith
+            | F::SubstringBefore
+            | F::SubstringAfter
+            | F::Compare
+            | F::CodepointEqual
+            | F::Concat
+            | F::String
+            | F::Number
+            | F::Abs
+            | F::StringLength
+            | F::NormalizeSpace
+            | F::LowerCase
+            | F::UpperCase
+            | F::EncodeForUri
+            | F::IriToUri
+            | F::EscapeHtmlUri
+            | F::StringToCodepoints => Some([Count::Optional, Count::Optional]),
+            F::Substring | F::Translate => Some([Count::Optional, Count::One]),
+            F::ContainsToken | F::StringJoin | F::IndexOf | F::Subsequence => Some([Count::Many, Count::One]),
+            F::ContainsWords | F::Min | F::Max => Some([Count::Many, Count::Many]),
+            F::Sum | F::Avg if arguments.len() == 1 && self.type_of(&arguments[0]).class == Class::Double => {
+                Some([Count::Many, Count::Many])
+            }
+            _ => None,
+        };
+        let most_items = |index: usize| counts.map(|counts| counts[index.min(1)]);
+        self.sampled_operation_fails(Expr::Call(function, arguments), &most_items)
+    }
+
+    /// Replaces operands with samples. `most_items` says how many items the operand with a given number may have, or
+    /// gives `None` if its value matters.
+    fn sampled_operation_fails(&mut self, mut operation: Expr, most_items: &dyn Fn(usize) -> Option<Count>) -> Expr {
+        let mut errors = Vec::new();
+        for (index, (operand, _)) in operation.operands().into_iter().enumerate() {
+            let Some(most) = most_items(index) else { continue };
+            let value_type = self.type_of(operand);
+            if let Some(sample) = value_type.class.sample().filter(|_| value_type.count <= most) {
+                errors.push(self.fails(&std::mem::replace(operand, sample)));
+            }
+        }
+        errors.push(self.operation_fails(operation));
+        any_of(errors)
+    }
+
+    /// Tests an operation with `sx:fails`. Operands that select by constants are computed outside that call.
+    fn operation_fails(&mut self, mut operation: Expr) -> Expr {
+        if is_constant(&operation) && evaluate_constant(&operation, &mut self.cost_left).is_some() {
+            return truth(false);
+        }
+        let mut selections = Vec::new();
+        self.extract_selections(&mut operation, &mut selections);
+        let errors = selections.iter().map(|(_, selection)| self.fails(selection)).collect();
+        let fails = call(Function::Fails, [operation]);
+        or(any_of(errors), selections.into_iter().fold(fails, |body, (slot, selection)| bind(slot, selection, body)))
+    }
+
+    fn extract_selections(&mut self, operation: &mut Expr, selections: &mut Vec<(Slot, Expr)>) {
+        use Expr::{And, Filter, Flwor, If, Map, Or, Path, Quantified};
+        for (operand, _) in operation.operands().into_iter().filter(|(_, is_focused)| !is_focused) {
+            if !matches!(
+                operand,
+                Path(_) | Filter(..) | Map(..) | Flwor(_) | Quantified { .. } | If(..) | And(..) | Or(..)
+            ) {
+                self.extract_selections(operand, selections);
+            } else if any_operand(operand, &mut |inner, _| !matches!(inner, Expr::Literal(_)) && has_literals(inner)) {
+                let slot = self.new_slot();
+                selections.push((slot, take(operand)));
+                *operand = Expr::Variable(slot);
+            }
+        }
+    }
+}
+
+/// For a call with a valid literal pattern, which can fail only because of its first argument, returns a function of
+/// two arguments that fails for the same first arguments.
+fn without_pattern(function: Function, arguments: &[Expr]) -> Option<Function> {
+    let texts = arguments.get(1..)?.iter().map(|argument| match argument {
+        Expr::Literal(Literal::String(text)) => Some(&**text),
+        _ => None,
+    });
+    let texts: Vec<&str> = texts.collect::<Option<_>>()?;
+    let text = |index: usize| texts.get(index).copied().unwrap_or_default();
+    let checked = match function {
+        // The parser has checked the search.
+        Function::Search => return Some(Function::ContainsWords),
+        Function::Matches => regex::check(text(0), text(1)),
+        Function::Replace => regex::check_replacement(text(0), text(2), text(1)),
+        Function::Tokenize if texts.is_empty() => Ok(()),
+        Function::Tokenize => regex::check_separator(text(0), text(1)),
+        _ => return None,
+    };
+    checked.ok().map(|()| Function::Contains)
+}

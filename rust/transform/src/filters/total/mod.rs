@@ -1,0 +1,145 @@
+//! Translates a whole query into one XPath 3.1 condition, its *total filter*, which is true wherever the query has a
+//! result or fails.
+//!
+//! Queries that differ only in constants get total filters that differ only in constants. The index therefore computes
+//! their common clauses once for a document, and runs the remaining comparisons over its table of constants.
+//!
+//! 1. `simplify.rs` removes the parts that only shape a result.
+//! 2. `to_xpath.rs` and `tuples.rs` express the other clauses, `switch` and constructors in XPath.
+//! 3. `outcomes.rs` builds the condition, with the help of `errors.rs` and `types.rs`.
+//!
+//! The first two steps keep one invariant: **the new expression fails wherever the old one fails, and wherever it
+//! succeeds, it gives the same answer.** So `error()` is a valid translation of anything, and means "run the plan".
+
+mod errors;
+mod outcomes;
+mod simplify;
+mod syntax;
+mod to_xpath;
+mod tuples;
+mod types;
+
+pub(super) use simplify::{may_be_empty, same_emptiness};
+
+use super::constants::CONSTANT_COST_LIMIT;
+use crate::analysis::canonical::{Canonicalizer, Substitutions};
+use crate::analysis::selecting::{is_selecting, is_selecting_expr};
+use crate::analysis::tree::{has_literals, height, node_count};
+use foldhash::fast::FixedState;
+use hashbrown::{HashMap, HashSet};
+use sardonyx_query::syntax::xquery::ast::{Expr, Part, Slot};
+use syntax::{error, truth_of};
+use to_xpath::Usage;
+use types::ValueType;
+
+/// Bounds the syntax nodes that one translation copies.
+const MAX_COPIED_NODES: usize = 20_000;
+/// Bounds the clauses, cases and predicates of a query, each of which nests the translation more deeply.
+const MAX_CLAUSES: usize = 64;
+/// Bounds the recursion of each step, and of the index.
+const MAX_HEIGHT: usize = 64;
+
+/// The state of one translation. Each file of this folder adds methods.
+struct Rewriter {
+    next_slot: Slot,
+    copied_nodes: usize,
+    /// The cost units that remain for evaluating constants.
+    cost_left: u64,
+    /// The variables that normally have an item, so that returning them is no further condition.
+    nonempty_variables: HashSet<Slot, FixedState>,
+    variable_types: HashMap<Slot, ValueType, FixedState>,
+    context_type: ValueType,
+}
+
+impl Rewriter {
+    /// Returns `None` if `expr`, whose variables are below `slots`, is too large to be translated.
+    fn new(expr: &Expr, slots: Slot) -> Option<Rewriter> {
+        (height(expr) <= MAX_HEIGHT && syntax::clause_count(expr) <= MAX_CLAUSES).then(|| Rewriter {
+            next_slot: slots,
+            copied_nodes: 0,
+            cost_left: CONSTANT_COST_LIMIT,
+            nonempty_variables: HashSet::default(),
+            variable_types: HashMap::default(),
+            context_type: ValueType::NODE,
+        })
+    }
+
+    fn new_slot(&mut self) -> Slot {
+        self.next_slot += 1;
+        self.next_slot - 1
+    }
+
+    /// Copies an expression. Beyond the limit it returns a placeholder, and the whole translation is discarded.
+    fn copy(&mut self, expr: &Expr) -> Expr {
+        if self.copied_nodes > MAX_COPIED_NODES {
+            return error();
+        }
+        self.copied_nodes += node_count(expr);
+        expr.clone()
+    }
+
+    fn is_within_limits(&self, expr: &Expr) -> bool {
+        self.copied_nodes <= MAX_COPIED_NODES && height(expr) <= MAX_HEIGHT
+    }
+
+    /// Runs the steps after the removal of results.
+    fn translate(mut self, mut expr: Expr, build: fn(&mut Rewriter, &Expr) -> Expr) -> Option<Expr> {
+        self.simplify_clauses(&mut expr);
+        self.express_in_xpath(&mut expr, Usage::Counted);
+        let condition = self.is_within_limits(&expr).then(|| build(&mut self, &expr))?;
+        self.finish(&condition).filter(|condition| truth_of(condition) != Some(true))
+    }
+
+    fn finish(&self, condition: &Expr) -> Option<Expr> {
+        let context_node = Substitutions::from_iter([(0, Expr::Variable(0))]);
+        // Copies of an expression bind the same slots, whereas the index expects each slot to be bound once.
+        self.is_within_limits(condition)
+            .then(|| Canonicalizer::new(&context_node, 1, Expr::Root).rewrite(condition))?
+            .map(|(condition, _)| condition)
+    }
+}
+
+/// Slot 0 stays free, since lowering reserves it for the context node.
+fn canonicalize(expr: &Expr) -> Option<(Expr, Slot)> {
+    Canonicalizer::new(&Substitutions::default(), 1, Expr::Root).rewrite(expr)
+}
+
+/// Returns the total filter of a query, which does not cover the errors of its skeleton. Returns `None` if the query
+/// is too large, or if the filter would not tell it from other queries of its form.
+pub(super) fn total_filter(query: &Expr) -> Option<Expr> {
+    let (mut expr, slots) = canonicalize(query)?;
+    if is_selecting(query) {
+        expr = selecting_parts(expr);
+    }
+    let mut rewriter = Rewriter::new(&expr, slots)?;
+    rewriter.remove_results(&mut expr);
+    has_literals(&expr).then(|| rewriter.translate(expr, Rewriter::yields_or_fails))?
+}
+
+/// Returns a condition that is true wherever a skeleton fails, or `None` if there is no useful one.
+pub(super) fn skeleton_errors(skeleton: &Expr) -> Option<Expr> {
+    let (expr, slots) = canonicalize(skeleton).filter(|_| matches!(skeleton, Expr::Element(_)))?;
+    Rewriter::new(&expr, slots)?.translate(expr, Rewriter::fails)
+}
+
+/// Returns a condition that is true wherever a canonical XPath test fails. In both, variable 0 is the context node.
+pub(super) fn test_errors(test: &Expr, slots: Slot) -> Option<Expr> {
+    let mut rewriter = Rewriter::new(test, slots)?;
+    rewriter.variable_types.insert(0, ValueType::NODE);
+    let mut test = test.clone();
+    rewriter.express_in_xpath(&mut test, Usage::Value);
+    let condition = rewriter.condition_fails(&test);
+    rewriter.finish(&condition)
+}
+
+fn selecting_parts(expr: Expr) -> Expr {
+    match expr {
+        Expr::Element(element) => {
+            let enclosed = |part| if let Part::Expr(expr) = part { Some(selecting_parts(expr)) } else { None };
+            Expr::Sequence(element.content.into_iter().filter_map(enclosed).collect())
+        }
+        Expr::Sequence(members) => Expr::Sequence(members.into_iter().map(selecting_parts).collect()),
+        _ if is_selecting_expr(&expr) => expr,
+        _ => syntax::empty(),
+    }
+}

@@ -1,0 +1,201 @@
+//! Reduces a query to the parts that decide whether it has a result.
+
+use super::syntax::{error, is_error, substitute, take};
+use super::{MAX_HEIGHT, Rewriter};
+use crate::analysis::selecting::binding_predicates;
+use crate::analysis::tree::{for_each_operand, height, is_constant, is_constructor, node_count, reads_variable};
+use sardonyx_query::library::Returns;
+use sardonyx_query::syntax::xquery::ast::{Clause, CompareOp, Comparison, Expr, Flwor, Function, Literal, Slot, Step};
+use sardonyx_query::syntax::xquery::calls::reads_focus;
+
+/// The syntax nodes of a `let` value that is copied to several uses.
+const MAX_INLINED_NODES: usize = 8;
+
+/// Guesses whether a returned expression is a further condition. A wrong guess only costs time. `is_optional` answers
+/// for a variable.
+pub(in crate::filters) fn may_be_empty(expr: &Expr, is_optional: &dyn Fn(Slot) -> bool) -> bool {
+    let recurse = |operand| may_be_empty(operand, is_optional);
+    match expr {
+        Expr::Literal(_) | Expr::Root | Expr::Context | Expr::Call(Function::Count | Function::Sum, _) => false,
+        Expr::Variable(slot) => is_optional(*slot),
+        Expr::Sequence(members) => members.iter().all(recurse),
+        Expr::Call(function, arguments) => match (function.returns(), &arguments[..]) {
+            (Returns::Boolean | Returns::String | Returns::Double, _) => false,
+            (_, [argument]) if *function != Function::Tail => recurse(argument),
+            _ => true,
+        },
+        Expr::If(_, a, b) | Expr::Arithmetic(_, a, b) => recurse(a) || recurse(b),
+        Expr::Typed(_, operand, _) | Expr::Negate(operand) | Expr::ComputedText(operand) => recurse(operand),
+        Expr::Path(path) => {
+            path.start == Expr::Root
+                || recurse(&path.start)
+                || path.steps.iter().any(|step| match step {
+                    Step::Axis { predicates, .. } => !predicates.iter().all(keeps_an_item),
+                    Step::Expr(expr) => recurse(expr),
+                })
+        }
+        _ => !is_constructor(expr),
+    }
+}
+
+/// For an operation that cannot fail, and normally returns an item if and only if its operand does, returns the operand.
+pub(in crate::filters) fn same_emptiness(expr: &Expr) -> Option<&Expr> {
+    use Function::{Data, DistinctValues, Head, Reverse, Subsequence, Unordered};
+    match expr {
+        Expr::Call(Data | DistinctValues | Head | Reverse | Unordered, arguments) => arguments.first(),
+        Expr::Call(Subsequence, arguments) => match &arguments[..] {
+            [items, Expr::Literal(Literal::Integer(1)), Expr::Literal(Literal::Integer(_))] => Some(items),
+            _ => None,
+        },
+        Expr::Filter(primary, predicates) if predicates.iter().all(keeps_an_item) => Some(primary),
+        _ => None,
+    }
+}
+
+fn keeps_an_item(predicate: &Expr) -> bool {
+    match predicate {
+        Expr::Compare(Comparison::General(op) | Comparison::Value(op), a, b) => {
+            matches!(op, CompareOp::Less | CompareOp::LessEqual)
+                && matches!((&**a, &**b), (Expr::Call(Function::Position, _), Expr::Literal(Literal::Integer(_))))
+        }
+        _ => matches!(predicate, Expr::Literal(Literal::Integer(1)) | Expr::Call(Function::Last, _)),
+    }
+}
+
+impl Rewriter {
+    /// Replaces the results of an expression with `error()`, and drops the clauses that only prepare those results.
+    pub(super) fn remove_results(&mut self, expr: &mut Expr) {
+        while let Some(operand) = same_emptiness(expr) {
+            *expr = operand.clone();
+        }
+        if !may_be_empty(expr, &|slot| !self.nonempty_variables.contains(&slot)) {
+            *expr = error();
+        }
+        match expr {
+            Expr::Sequence(members) => members.iter_mut().for_each(|member| self.remove_results(member)),
+            Expr::If(_, then_branch, else_branch) => {
+                self.remove_results(then_branch);
+                self.remove_results(else_branch);
+            }
+            Expr::Switch(switch) => {
+                switch.cases.iter_mut().for_each(|(_, result)| self.remove_results(result));
+                self.remove_results(&mut switch.default);
+            }
+            Expr::Flwor(flwor) => {
+                flwor.clauses.iter().for_each(|clause| self.note_nonempty_variables(clause));
+                self.remove_results(&mut flwor.result);
+                if is_error(&flwor.result) {
+                    let restricts = |clause: &Clause| matches!(clause, Clause::For { .. } | Clause::Where(_));
+                    flwor.clauses.truncate(flwor.clauses.iter().rposition(restricts).map_or(0, |last| last + 1));
+                }
+            }
+            _ => {}
+        }
+    }
+
+    fn note_nonempty_variables(&mut self, clause: &Clause) {
+        let is_optional = |slot| !self.nonempty_variables.contains(&slot);
+        if !matches!(clause, Clause::Let { value, .. } if may_be_empty(value, &is_optional)) {
+            self.nonempty_variables.extend(clause.slots());
+        }
+    }
+
+    /// Gathers the conditions of each FLWOR expression, and inlines its `let` clauses where that costs nothing. The
+    /// later steps do not defer the errors of clauses, so this keeps `and` able to suppress them.
+    pub(super) fn simplify_clauses(&mut self, expr: &mut Expr) {
+        expr.visit(&mut |inner| {
+            if let Expr::Flwor(flwor) = inner {
+                // This comes first, since the predicates that inlining brings to a `for` do not act like `where`.
+                move_predicates_to_where(&mut flwor.clauses);
+                self.inline_lets(flwor);
+                flwor.clauses.dedup_by(|next, previous| {
+                    let (Clause::Where(first), Clause::Where(second)) = (previous, next) else { return false };
+                    *first = Expr::And(Box::new(take(first)), Box::new(take(second)));
+                    true
+                });
+            }
+        });
+    }
+
+    fn inline_lets(&mut self, flwor: &mut Flwor) {
+        let mut rest = Expr::Flwor(Box::new(Flwor { clauses: Vec::new(), result: take(&mut flwor.result) }));
+        while let Some(mut clause) = flwor.clauses.pop() {
+            match &mut clause {
+                Clause::Let { slot, value } if should_inline(*slot, value, &rest) => {
+                    substitute(&mut rest, *slot, &mut || self.copy(value));
+                    continue;
+                }
+                Clause::GroupBy(grouping) => grouping.others.retain(|(slot, _)| reads_variable(&rest, *slot)),
+                _ => {}
+            }
+            if let Expr::Flwor(rest) = &mut rest {
+                rest.clauses.insert(0, clause);
+            }
+        }
+        if let Expr::Flwor(rest) = rest {
+            *flwor = *rest;
+        }
+    }
+}
+
+fn should_inline(slot: Slot, value: &Expr, body: &Expr) -> bool {
+    let is_cheap = match evaluation_count(body, slot) {
+        Some(0) => return true,
+        Some(1) => true,
+        Some(_) if node_count(value) <= MAX_INLINED_NODES => true,
+        _ => is_constant(value),
+    };
+    is_cheap && !value.uses_focus() && height(value) + height(body) <= MAX_HEIGHT
+}
+
+/// How often one evaluation of `expr` reads a variable at most, or `None` if it does so in a loop.
+fn evaluation_count(expr: &Expr, slot: Slot) -> Option<usize> {
+    let mut total = Some(usize::from(*expr == Expr::Variable(slot)));
+    let mut add = |operand: &Expr, is_in_loop: bool| {
+        let count = evaluation_count(operand, slot).filter(|count| *count == 0 || !is_in_loop);
+        total = total.zip(count).map(|(total, count)| total + count);
+    };
+    if let Expr::Flwor(flwor) = expr {
+        let mut is_in_loop = false;
+        for clause in &flwor.clauses {
+            clause.operands().into_iter().for_each(|operand| add(operand, is_in_loop));
+            is_in_loop |= matches!(clause, Clause::For { .. });
+        }
+        add(&flwor.result, is_in_loop);
+    } else {
+        for_each_operand(expr, |operand, is_focused| {
+            add(operand, is_focused || matches!(expr, Expr::Quantified { .. }))
+        });
+    }
+    total
+}
+
+fn move_predicates_to_where(clauses: &mut Vec<Clause>) {
+    for index in (0..clauses.len()).rev() {
+        if let Clause::For { slot, position: None, sequence } = &mut clauses[index]
+            && !binding_predicates(sequence).is_empty()
+            && let Expr::Path(path) = sequence
+            && let Some(Step::Axis { predicates, .. }) = path.steps.last_mut()
+        {
+            let mut conditions = std::mem::take(predicates);
+            conditions.iter_mut().for_each(|condition| context_to_variable(condition, *slot));
+            clauses.splice(index + 1..index + 1, conditions.into_iter().map(Clause::Where));
+        }
+    }
+}
+
+/// Rewrites a predicate that reads no position, and whose context item is the node in `slot`.
+fn context_to_variable(expr: &mut Expr, slot: Slot) {
+    for (operand, is_focused) in expr.operands() {
+        if !is_focused {
+            context_to_variable(operand, slot);
+        }
+    }
+    match expr {
+        Expr::Context => *expr = Expr::Variable(slot),
+        Expr::Call(function, arguments) if reads_focus(*function, arguments.len()) => {
+            *expr = Expr::Map(Box::new(Expr::Variable(slot)), Box::new(take(expr)));
+        }
+        _ => {}
+    }
+}

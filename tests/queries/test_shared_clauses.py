@@ -1,0 +1,101 @@
+"""Transformations that differ only in constants compute their common clauses once, and keep their own answers."""
+
+from random import Random
+
+import pytest
+
+from sardonyx import _core
+from tests.property.answers import answers
+from tests.property.profiles import SEED
+from tests.support.drivers import engine
+
+BY_CATEGORY = "for $l in //l group by $c := $l/c"
+RANKED = "for $l in //l where $l/q != # order by number($l/p) descending empty greatest, $l/c return $l"
+# Each `#` is a digit of the subscriber's.
+FORMS = [
+    f"{BY_CATEGORY} where sum($l/(p * q)) > #0 return <over c='{{$c}}'>{{sum($l/p)}}</over>",
+    f"{BY_CATEGORY}, $q := $l/q let $n := count($l) where $n > 1 and $q > # order by $n return $c",
+    f"{BY_CATEGORY} let $t := sum($l/p) where $t > # group by $n := count($l) where max($t) > 1# return $n",
+    f"{BY_CATEGORY} where avg($l/p) > # for $m in $l group by $q := $m/q where count($m) > 1 return $q",
+    "for $l in //l[q > #] group by $c := $l/c where sum($l/p) > 1# return $c",
+    "for $l at $i in //l where $l/p > # for $q in $l/q group by $k := $i mod 2 where sum($q) > 1# return $k",
+    "let $most := 1# for $l in //l group by $c := $l/c where sum($l/p) > $most return $c",
+    "let $o := /o for $l in $o/l order by $l/c where $l/p > count($o/l[q > #]) + # return ($l/p, name($o))",
+    "for $l in //l group by $k := $l/p idiv (# + 1) where count($l) > # return $k",
+    "(for $l in //l[p > #] group by $c := $l/c return sum($l/q))[2][. > #]",
+    f"for $l in subsequence({RANKED}, 1, #) where $l/q > # return $l",
+    f"for $l at $i in ({RANKED}) where $i = # and $l/q > # return $i",
+    f"({RANKED})[#][q > #]",
+    "for $c in distinct-values(//c) let $l := //l[c = $c] where sum($l/(p * q)) > #0 return $c",
+    "for $l in //l let $most := switch ($l/c) case 'c#' return # default return 1# where $l/p > $most return $l",
+    "for $l in //l return switch ($l/p) case $l/q case '#' return $l[q > #] default return ()",
+    "declare variable $c := ('c#', 'c#'); for $l in //l where $l/c = $c and xs:int($l/q) > # return $l",
+    "for $a in //l, $b in //l where $a/c = $b/c and ($a/p - $b/p > # or $a/q * $b/q > 7#) return 1",
+    "let $hits := for $l in //l[p > #] return <hit>{$l/q * 2}</hit> where count($hits) > # return <all>{$hits}</all>",
+    "let $all := //l[matches(c, '[#1]')] where $all and (every $l in $all satisfies $l/p > #) return count($all)",
+    "<r n='{sum(//l[q > #]/p)}'>{//l[p > #][q > #]}</r>",
+]
+
+
+def document(random: Random, lines: int, damage: float = 0) -> bytes:
+    """Lines with a category, a price and a quantity, of which a share is missing, repeated or malformed."""
+
+    def field(name: str, text: str) -> str:
+        texts = random.choice([[], [text, "1"], ["x"], ["NaN"], ["1e0"]]) if random.random() < damage else [text]
+        return "".join(f"<{name}>{value}</{name}>" for value in texts)
+
+    def line() -> str:
+        return field("c", f"c{random.randrange(4)}") + "".join(field(name, str(random.randrange(10))) for name in "pq")
+
+    return f"<o>{''.join(f'<l>{line()}</l>' for _ in range(lines))}</o>".encode()
+
+
+def rows_of(form: str, random: Random, count: int) -> list[dict[str, str]]:
+    queries = ("".join(str(random.randrange(10)) if sign == "#" else sign for sign in form) for _ in range(count))
+    return [{"subscription_id": str(number), "query": query} for number, query in enumerate(queries)]
+
+
+@pytest.mark.parametrize("form", FORMS)
+def test_exactly_the_plans_with_a_result_run(form: str) -> None:
+    random = Random(1)
+    index = engine.transformations(rows_of(form, random, 30))
+    profile = index.profile_transformations([_core.Document.parse(document(random, 8)) for _ in range(5)], "text")
+    assert 0 < profile["results"] == profile["candidates"] < 5 * index.stats()["plans"]
+
+
+@pytest.mark.parametrize(
+    "form",
+    [
+        *FORMS,
+        "for $l in //l[p > #] group by $k := (1, 1e0)[$l/q mod 2 + 1] where $k instance of xs:double return 1",
+        "for $l in //l[p > #] order by $l/c for $x in $l/x group by $c := $l/c where count($x) > # return 1",
+        "let $all := //l[p > #] for $l in $all where $l/c = 'none' group by $c := $l/c where $l/q > # return 1",
+        "if (count(for $l in //l[p > #] return <a>x{attribute b {1}}</a>) > 9#) then 1 else ()",
+    ],
+)
+def test_answers_and_errors_are_those_of_the_evaluator(form: str) -> None:
+    random = Random(f"{SEED}{form}")
+    rows = rows_of(form, random, 40)
+    payloads = [document(random, lines, damage) for lines in (0, 1, 3, 8, 8) for damage in (0, 0.05, 0.15)]
+    expected = answers(engine.transformations(rows, strategy="naive"), payloads)
+    assert expected
+    assert answers(engine.transformations(rows), payloads) == expected
+
+
+def test_plans_with_a_result_share_their_groups_and_totals() -> None:
+    """Grouping and adding for each plan would cost over 4 million units."""
+    query = BY_CATEGORY + " where sum($l/(p * q)) > {} return sum($l/p)"
+    rows = [{"subscription_id": str(limit), "query": query.format(limit)} for limit in range(300)]
+    index = engine.transformations(rows, cost_limit=300_000)
+    assert len(index.transform(document(Random(1), 200))) == len(rows)
+
+
+@pytest.mark.parametrize("prolog", ["declare variable $list := LIST;", "let $list := LIST", ""])
+@pytest.mark.parametrize("length", [500, 2001])
+def test_a_long_list_is_not_scanned_for_each_line(prolog: str, length: int) -> None:
+    codes = "(" + "".join(f"'z{number}', " for number in range(length - 1)) + "'k7')"
+    query = f"{prolog} for $l in //l where $l/c = {'$list' if prolog else 'LIST'} return $l/c".replace("LIST", codes)
+    index = engine.transformations([{"subscription_id": "q", "query": query}])
+    payload = "<o>" + "".join(f"<l><c>k{number}</c></l>" for number in range(3000)) + "</o>"
+    assert index.transform(payload) == [("q", "<c>k7</c>")]
+    assert index.stats()["transformation_work"] < 100 * (3000 + length)
