@@ -499,7 +499,8 @@ class Index:
         the `part_..._bytes`, one for each section of the images and `part_layout_bytes` for headers and padding;
         `tombstone_bytes`, `cache_bytes`. Matching so far: `documents`, `path_states`, `path_cache_clears`,
         `candidate_rows`, `guarded_runs`, `decided_rows`, `columnar_rows`, `verified_rows`.
-        Of transformations: `transformations`, `plans`, `plan_streams`, `plan_conditions`, `plan_paths`.
+        Of transformations: `transformations`, `plans`, `plan_streams`, `plan_conditions`, `plan_paths`,
+        `transformation_work`.
         Of the matcher `xpush`: `xpush_states`, `xpush_lookups`, `xpush_hits`, ...; see docs/internals/how-it-works.md.
         """
     def groups(self, limit: int) -> list[Group]:

@@ -27,11 +27,11 @@ CHEAP_TRANSFORMATIONS = [
     "for $l in /o/l return if ($l/p > 9{n}) then <a/> else if ($l/q > 8{n}) then <b/> else ()",
     "for $l at $i in /o/l where $i = 9{n} return $l",
     "for $o in /o return ($o/l[p > 9{n}], $o/l[q > 8{n}])",
+    "for $o in /o, $l at $i in $o/l where $i = 9{n} return $l",
 ]
 LINEAR = [
     ("xquery", "<n>{{count(/o/l[s = 'k{n}'])}}</n>"),
     ("xquery", "for $l in /o/l where $l/@c = 'a' and substring-after($l/s, 'w{n}') = $l/p return $l"),
-    ("xquery", "for $o in /o, $l at $i in $o/l where $i = 9{n} return $l"),
     ("xquery", "let $t := sum(/o/l[q > 0.{n}]/xs:float(p)) where $t > 99 return $t"),
     ("xscl", "/o[k != 'k{n}'][k->a]" + PARTNER),
     ("xscl", "/o[t * 1.{n} > 3][k->a]" + PARTNER),

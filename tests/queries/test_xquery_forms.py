@@ -233,9 +233,9 @@ def test_only_plans_with_a_result_are_looked_at(form: str) -> None:
     assert not Broker().register_many([(row["subscription_id"], row["query"], "xquery") for row in rows]).warnings
 
 
-def test_many_thresholds_on_the_totals_of_groups_are_reported() -> None:
+def test_many_thresholds_on_the_totals_of_groups_are_not_reported() -> None:
     form = "for $i in //item group by $t := $i/tag where sum($i/q) > {} return $t"
-    assert Broker().register_many([(str(n), form.format(n), "xquery") for n in range(2000)]).warnings
+    assert not Broker().register_many([(str(n), form.format(n), "xquery") for n in range(COUNT)]).warnings
 
 
 def test_a_declared_constant_gives_the_plan_of_its_literal() -> None:

@@ -31,6 +31,8 @@ pub(super) fn counters<'py>(index: &Index, py: Python<'py>) -> PyResult<Bound<'p
     dict.set_item("plan_streams", operators.streams)?;
     dict.set_item("plan_conditions", operators.conditions)?;
     dict.set_item("plan_paths", operators.paths)?;
+    let transformation_work: u64 = view.transformations.segments.iter().map(|part| part.segment.work()).sum();
+    dict.set_item("transformation_work", transformation_work)?;
     let schema = index.subscriptions.schema();
     dict.set_item("dtd_elements", schema.map_or(0, |schema| schema.elements.len()))?;
     dict.set_item("rows", sum(&|part| part.segment.view().row_count() as usize))?;

@@ -49,6 +49,10 @@ pub(crate) fn is_constructor(expr: &Expr) -> bool {
     matches!(expr, Element(_) | ComputedAttribute(..) | ComputedText(_) | Comment(_) | ProcessingInstruction(..))
 }
 
+pub(crate) fn has_constructor(expr: &Expr) -> bool {
+    contains(expr, &is_constructor)
+}
+
 /// Whether an expression reads only literals and the current time.
 pub(crate) fn is_constant(expr: &Expr) -> bool {
     !contains(expr, &|inner| match inner {

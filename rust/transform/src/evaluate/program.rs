@@ -6,7 +6,7 @@
 
 use super::sharing::{Identity, SharedCall, collect_shared_calls, stage_identity};
 use crate::analysis::selecting::{binding_predicates, is_selecting_expr};
-use crate::analysis::tree::{contains, is_constructor};
+use crate::analysis::tree::has_constructor;
 use sardonyx_query::ir::cells::{self, Cell, Constant, ExprId, PathStart, Query, QueryBuilder};
 use sardonyx_query::ir::symbols::Symbols;
 use sardonyx_query::syntax::xquery::ast::{self, ExactName, Expr, Module, NodeName, OrderKey, Path, Slot, Step};
@@ -143,16 +143,20 @@ pub(super) type Parts<T> = Box<[Part<T>]>;
 impl Program {
     /// Compiles an expression whose context item is a node, and whose variables have slots below `slots`.
     pub(crate) fn new(expr: &Expr, slots: Slot, symbols: &mut Symbols) -> Program {
-        Program::compile(expr, slots, false, false, symbols)
+        Program::compile(expr, slots, false, symbols)
     }
 
-    /// Like [`Self::new`], for a canonical expression of a plan, which shares work with other plans. `in_loop` says that
-    /// the program will run once for each binding of some variable.
+    /// Like [`Self::new`]. `in_loop` says that the program will run once for each binding of some variable.
+    pub(crate) fn compile(expr: &Expr, slots: Slot, in_loop: bool, symbols: &mut Symbols) -> Program {
+        Program::build(expr, slots, in_loop, false, symbols)
+    }
+
+    /// Like [`Self::compile`], for a canonical expression of a plan, which shares work with other plans.
     pub(crate) fn residual(expr: &Expr, slots: Slot, in_loop: bool, symbols: &mut Symbols) -> Program {
-        Program::compile(expr, slots, in_loop, true, symbols)
+        Program::build(expr, slots, in_loop, true, symbols)
     }
 
-    fn compile(expr: &Expr, slots: Slot, in_loop: bool, is_shared: bool, symbols: &mut Symbols) -> Program {
+    fn build(expr: &Expr, slots: Slot, in_loop: bool, is_shared: bool, symbols: &mut Symbols) -> Program {
         let mut builder = QueryBuilder::default();
         let mut compiler =
             ProgramCompiler { lowering: Lowering::new(&mut builder, symbols), spare_slot: slots, in_loop, is_shared };
@@ -243,7 +247,7 @@ impl<'e> ProgramCompiler<'_, 'e> {
             Expr::Switch(switch) => Operation::Switch(Box::new(self.compile_switch(switch))),
             // As cells, a loop-invariant expression is computed only once. Constructors are excluded, since their nodes
             // would be built and copied instead of written directly.
-            Expr::Flwor(_) if self.in_loop && expr.is_closed() && !contains(expr, &is_constructor) => {
+            Expr::Flwor(_) if self.in_loop && expr.is_closed() && !has_constructor(expr) => {
                 Operation::Cells(self.lowering.expr(expr), true)
             }
             Expr::Flwor(flwor) => Operation::Flwor(Box::new(self.compile_flwor(flwor))),

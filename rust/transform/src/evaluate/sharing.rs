@@ -5,7 +5,7 @@
 //! The first plan that needs it pays for it.
 
 use super::interpreter::Interpreter;
-use crate::analysis::tree::{contains, for_each_operand, is_constructor};
+use crate::analysis::tree::{for_each_operand, has_constructor};
 use sardonyx_query::eval::{Focus, Tuples, VariableValues};
 use sardonyx_query::ir::cells::ExprId;
 use sardonyx_query::library::{Atomic, Failure, Item, Outcome, Sequence};
@@ -36,7 +36,7 @@ fn identity_of(tree: impl Hash) -> Identity {
 pub(super) fn stage_identity(clauses: &[Clause], live_variables: &[(Slot, Slot)]) -> Option<Identity> {
     let clauses = (clauses.len() <= MAX_PARTS).then(|| clauses.to_vec())?;
     let prefix = Expr::Flwor(Box::new(Flwor { clauses, result: Expr::Root }));
-    (prefix.is_closed() && !contains(&prefix, &is_constructor)).then(|| identity_of((&prefix, live_variables)))
+    (prefix.is_closed() && !has_constructor(&prefix)).then(|| identity_of((&prefix, live_variables)))
 }
 
 /// A call of an aggregate function.
