@@ -9,6 +9,9 @@ use std::sync::Arc;
 
 const BLOCK_SIZE: usize = 256;
 
+/// The smallest and the largest coordinates of some points.
+pub(crate) type Corners<'c> = (&'c [i64], &'c [i64]);
+
 /// A set of items, each at a point. A leaf has at most `LEAF` items, and every node knows its exact bounding box.
 ///
 /// A tree consists either of two `halves`, or of one *block* in `items` and `points`. A block is an implicit tree: node

@@ -5,7 +5,7 @@
 //! `engine/attempts.rs` undoes the document and joins it again without the most expensive payers. A subscription thus
 //! gets either all of its notifications, or none and an error that calls it *undecided*.
 
-use super::conditions::FormId;
+use super::conditions::{Condition, FormId};
 use super::parts::{EdgeId, PatternNodeId, QueryId, SourceId, SourceKind};
 use super::population::Population;
 use super::query::SubscriptionId;
@@ -23,7 +23,7 @@ pub(crate) enum Payer {
     Chain(SourceId),
     /// The queries whose edges are a subset of these edges.
     Edges(Arc<[EdgeId]>),
-    /// Queries whose conditions have this form.
+    /// Queries whose conditions have this form, family or variant.
     Condition(FormId),
     /// The totals that share their series with this query.
     Totals(QueryId),
@@ -359,7 +359,8 @@ fn exclude_dependent_queries(population: &Population, excluded: &mut HashMap<Pay
             );
         }
         let nodes = query.left.nodes.iter().chain(&query.right.nodes).map(|node| Payer::PatternNode(*node));
-        let mut needed = nodes.chain(query.key.left.map(Payer::Chain)).chain(query.form.map(Payer::Condition));
+        let forms = query.form.into_iter().chain(query.key.condition.iter().flat_map(Condition::variants));
+        let mut needed = nodes.chain(query.key.left.map(Payer::Chain)).chain(forms.map(Payer::Condition));
         if let Some(excess) = needed.find_map(|payer| excluded.get(&payer).copied()) {
             excluded.entry(Payer::Query(id)).or_insert(excess);
         }

@@ -4,7 +4,7 @@
 
 use super::conditions::{Condition, FormId};
 use super::parts::{EdgeId, OperandId, Parts, PatternNodeId, Reading, SourceId};
-use super::patterns::bounds::Bound;
+use super::patterns::bounds::{Bound, Dimension};
 use super::streams::stream_sets::StreamSetId;
 use super::totals::having::Having;
 use crate::collections::persistent::IdList;
@@ -141,6 +141,13 @@ impl QueryKey {
         self.is_reflexive && self.condition.is_none()
     }
 
+    /// The two ends of a window with a lower bound, as bounds on the gap of a pair. A plain window has none.
+    pub(crate) fn gap_bounds(&self) -> impl Iterator<Item = Bound> + use<> {
+        let ends = [(Dimension::GAP, self.min_gap), (Dimension::COMPLEMENTED_GAP, !self.window)];
+        let bounds = ends.map(|(dimension, min)| Bound { dimension, min });
+        (self.min_gap != STRICTLY_LATER).then_some(bounds).into_iter().flatten()
+    }
+
     pub(crate) fn bounds_of(&self, is_left: bool) -> &[Bound] {
         let (right, left) = self.bounds.split_at(self.bounds.partition_point(|bound| !bound.dimension.is_left));
         if is_left { left } else { right }
@@ -173,6 +180,7 @@ pub struct Query {
     pub key: QueryKey,
     pub left: QuerySide,
     pub right: QuerySide,
+    /// The family of the condition or, if it has none, its form.
     pub(crate) form: Option<FormId>,
     /// Whether different pairs of tuples can have the same outputs, so that results must be deduplicated.
     pub(crate) may_repeat: bool,

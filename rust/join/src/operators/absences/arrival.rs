@@ -199,7 +199,7 @@ impl AbsenceOperator<'_> {
         if self.state.ties.has_probes() {
             self.visit_cases(shapes, true, (left, None), &later, |case| {
                 for satisfied in
-                    case.matches.iter().filter_map(|row_match| row_match.row.and(row_match.condition_point.as_ref()))
+                    case.matches.iter().filter_map(|row_match| row_match.row.and(row_match.satisfied.as_ref()))
                 {
                     case.visit_open(0, Some(satisfied), |_| false, |member, _, _| note(member))?;
                 }
@@ -254,10 +254,10 @@ impl AbsenceOperator<'_> {
         let mut effect = PartnerEffect::default();
         self.visit_cases(shapes, is_next, (left, self.watches.waited_since(id)), &partners, |case| {
             for row_match in case.matches.iter().filter(|row_match| row_match.partner >= known) {
-                let satisfied = row_match.condition_point.as_ref();
+                let satisfied = row_match.satisfied.as_ref();
                 if is_next {
                     effect.is_useful =
-                        effect.is_useful || case.has_open(0, Some(&row_match.block_point), |other| other.gap < gap)?;
+                        effect.is_useful || case.has_open(0, Some(&row_match.block_point.clone().into()), |other| other.gap < gap)?;
                     effect.is_waiting = effect.is_waiting
                         || (satisfied.is_some() && case.has_open(0, satisfied, |other| other.gap < gap)?);
                 } else if satisfied.is_some() && !effect.is_useful {

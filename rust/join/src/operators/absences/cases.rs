@@ -6,15 +6,20 @@
 //! it. Any right row in the window settles a `NEXT`, whereas an absence also needs its `WHERE` to hold.
 
 use super::AbsenceOperator;
+use super::regions::Region;
 use super::rows::{Allowance, TupleRow};
 use super::watches::Partner;
+use crate::collections::kd_tree::Corners;
 use crate::ids::ValueId;
-use crate::plan::absences::member_tree::{FIRST_BOUND_AXIS, MIN_GAP_AXIS, Point, VERSION_AXIS, WINDOW_AXIS, reaches};
+use crate::plan::absences::member_tree::{
+    FIRST_BOUND_AXIS, MIN_GAP_AXIS, Point, VERSION_AXIS, WINDOW_AXIS, covers, reaches,
+};
 use crate::plan::absences::shapes::{Shape, ShapeMember};
 use crate::plan::query::STRICTLY_LATER;
 use crate::state::tuples::tuple::Tuple;
 use crate::state::tuples::twins::is_twin;
 use smallvec::{SmallVec, smallvec};
+use std::rc::Rc;
 use std::sync::Arc;
 
 const MATCH_COST: u64 = 10;
@@ -32,15 +37,16 @@ pub(super) struct RowMatch<'c> {
     pub(super) row: Option<&'c TupleRow>,
     /// Reaches the queries whose window and right block this row satisfies.
     pub(super) block_point: Point,
-    /// Reaches the queries whose `WHERE` it satisfies as well. `None` if there are none.
-    pub(super) condition_point: Option<Point>,
+    /// The queries whose `WHERE` it satisfies as well. `None` if there are none.
+    pub(super) satisfied: Option<Region<'c>>,
     /// Each point reaches the queries whose left block the same document matches with this key. For those, the row is
     /// no partner.
     twins: Vec<Point>,
     /// Whether this is a *near miss*, which came at most `grace` too early or has an `error`. It settles no query, but
     /// makes an absence uncertain.
     pub(super) is_near_miss: bool,
-    /// An error in `WHERE`. `condition_point` then reaches the queries whose condition is not definitely false.
+    /// An error in `WHERE`. `satisfied` then has the queries whose condition is not definitely false. In a family,
+    /// the text is empty, because each query may have an error of its own.
     pub(super) error: Option<Arc<str>>,
 }
 
@@ -65,13 +71,13 @@ pub(super) struct Case<'c> {
 }
 
 impl Case<'_> {
-    /// Visits the open queries that have a window of at least `from`, and that `limits` reaches. Only the matches that
+    /// Visits the open queries that have a window of at least `from`, and are within `limits`. Only the matches that
     /// pass `is_counted` settle queries. `visit` gets a member, its window and its version, and returns the maximum
     /// window for the rest of the search.
     pub(super) fn visit_open(
         &mut self,
         from: i64,
-        limits: Option<&Point>,
+        limits: Option<&Region<'_>>,
         is_counted: impl Fn(&RowMatch<'_>) -> bool,
         mut visit: impl FnMut(ShapeMember, i64, u64) -> i64,
     ) -> Option<()> {
@@ -79,49 +85,83 @@ impl Case<'_> {
         wanted[WINDOW_AXIS] = !from;
         wanted
             .iter_mut()
-            .zip(limits.into_iter().flatten())
+            .zip(limits.into_iter().flat_map(|region| &region.point))
             .for_each(|(coordinate, limit)| *coordinate = *limit.min(coordinate));
-        let (mut settled, mut twinned) = (SmallVec::<[&[i64]; 4]>::new(), Vec::new());
+        let (mut settled, mut partly_settled) = (SmallVec::<[&[i64]; 4]>::new(), Vec::new());
         for row_match in self.matches.iter().filter(|row_match| row_match.row.is_some() && is_counted(row_match)) {
-            match if self.is_next { Some(&row_match.block_point) } else { row_match.condition_point.as_ref() } {
-                Some(point) if row_match.twins.is_empty() => settled.push(point),
-                Some(point) => twinned.push((point, &row_match.twins)),
+            let region = row_match.satisfied.as_ref().filter(|_| !self.is_next);
+            let with_terms = region.filter(|region| region.terms.is_some());
+            match if self.is_next { Some(&row_match.block_point) } else { region.map(|region| &region.point) } {
+                Some(point) if row_match.twins.is_empty() && with_terms.is_none() => settled.push(point),
+                Some(point) => partly_settled.push((point, &row_match.twins, with_terms)),
                 None => {}
             }
         }
-        let mut longest = i64::MAX;
-        let visit = |member, point: &[i64]| {
-            let is_twin = |twins: &[Point]| twins.iter().any(|twin| reaches(twin, point));
-            if !twinned.iter().any(|(match_point, twins)| reaches(match_point, point) && !is_twin(twins)) {
-                longest = visit(member, !point[WINDOW_AXIS], point[VERSION_AXIS].cast_unsigned());
-            }
-            longest
+        let may_be_open = |corners: Corners<'_>| {
+            limits.is_none_or(|region| region.decide_terms(corners, self.allowance) != Some(false))
+                && !partly_settled.iter().any(|(point, twins, with_terms)| {
+                    covers(point, corners.1, &wanted)
+                        && !twins.iter().any(|twin| reaches(twin, corners.0))
+                        && with_terms.is_none_or(|region| region.decide_terms(corners, self.allowance) == Some(true))
+                })
         };
-        self.allowance.charge(self.shape.members.search(&wanted, &settled, visit))
+        let visit = |member, point: &[i64]| visit(member, !point[WINDOW_AXIS], point[VERSION_AXIS].cast_unsigned());
+        let cost = self.shape.members.search_where(&wanted, &settled, may_be_open, visit);
+        self.allowance.charge(cost)
     }
 
-    /// Visits the queries with exactly this `window` that a match satisfies, each with its version.
-    pub(super) fn visit_satisfied(
+    /// Visits the queries with exactly this `window` whose `WHERE` is unknown for a match, each with its version and error.
+    pub(super) fn visit_unknown(
         &mut self,
         row_match: &RowMatch<'_>,
         window: i64,
-        mut visit: impl FnMut(ShapeMember, u64),
+        mut visit: impl FnMut(ShapeMember, u64, Arc<str>),
     ) -> Option<()> {
-        let Some(mut wanted) = row_match.condition_point.clone() else { return Some(()) };
+        let Some((region, error)) = row_match.satisfied.as_ref().zip(row_match.error.as_ref()) else { return Some(()) };
+        let (mut wanted, mut found) = (region.point.clone(), Vec::new());
         wanted[WINDOW_AXIS] = wanted[WINDOW_AXIS].min(!window);
-        self.allowance.charge(self.shape.members.search(&wanted, &[], |member, point: &[i64]| {
+        let may_hold = |corners: Corners<'_>| {
+            corners.1[WINDOW_AXIS] >= !window && region.decide_terms(corners, self.allowance) != Some(false)
+        };
+        let cost = self.shape.members.search_where(&wanted, &[], may_hold, |member, point: &[i64]| {
             if point[WINDOW_AXIS] == !window && !row_match.twins.iter().any(|twin| reaches(twin, point)) {
-                visit(member, point[VERSION_AXIS].cast_unsigned());
+                found.push((member, Point::from_slice(point)));
             }
             window
-        }))
+        });
+        for (member, point) in found {
+            let error =
+                if region.terms.is_some() { region.term_error(&point, self.allowance) } else { Some(error.clone()) };
+            error.into_iter().for_each(|error| visit(member, point[VERSION_AXIS].cast_unsigned(), error));
+        }
+        self.allowance.charge(cost)
+    }
+
+    /// Lowers `lowest` to the smallest lower bound of an open query with a window of at least `from`, by bisection. Bounds
+    /// that are not positive count as [`STRICTLY_LATER`].
+    pub(super) fn lower_to_first_open_gap(&mut self, from: i64, lowest: &mut i64) -> Option<()> {
+        let (min, max) = self.shape.members.corners();
+        let mut limits = Region::from(self.left_point.clone());
+        let (mut low, mut high) =
+            (min[MIN_GAP_AXIS].max(STRICTLY_LATER), max[MIN_GAP_AXIS].max(STRICTLY_LATER).min(*lowest - 1));
+        let mut gap = low;
+        while low <= high {
+            limits.point[MIN_GAP_AXIS] = gap;
+            if self.has_open(from, Some(&limits), |row_match| !row_match.is_near_miss)? {
+                (*lowest, high) = (gap, gap - 1);
+            } else {
+                low = gap.checked_add(1)?;
+            }
+            gap = low.midpoint(high);
+        }
+        Some(())
     }
 
     /// Whether [`Self::visit_open`] would visit any query. The window -1 ends that search at the first hit.
     pub(super) fn has_open(
         &mut self,
         from: i64,
-        limits: Option<&Point>,
+        limits: Option<&Region<'_>>,
         is_counted: impl Fn(&RowMatch<'_>) -> bool,
     ) -> Option<bool> {
         let mut is_found = false;
@@ -164,12 +204,12 @@ impl AbsenceOperator<'_> {
                     let (right, credit) = (&self.state.tuples[right.tuple], right.credit);
                     let gap = right.time - left.time - credit;
                     let block_point = unrestricted_point(shape, gap, right.version);
-                    let condition_point = Some(block_point.clone());
+                    let satisfied = Some(block_point.clone().into());
                     RowMatch {
                         partner,
                         gap,
                         row: None,
-                        condition_point,
+                        satisfied,
                         block_point,
                         twins: Vec::new(),
                         is_near_miss: false,
@@ -243,7 +283,7 @@ impl AbsenceOperator<'_> {
                 block_point[MIN_GAP_AXIS] =
                     gap.max(tuple.time.saturating_sub(self.earliest_request_time(left, waited, tuple)));
                 write_measures(&mut block_point[first_right..], shape.right.measures(right, &self.state.values));
-                let (mut condition_point, mut unknown) = (Some(block_point.clone()), None);
+                let (mut satisfied, mut unknown) = (Some(Region::from(block_point.clone())), None);
                 if let Some(form) = &shape.form {
                     let texts = form.inputs.iter().map(|input| {
                         let (layout, row) = if input.is_left { (&shape.left, row) } else { (&shape.right, right) };
@@ -253,25 +293,36 @@ impl AbsenceOperator<'_> {
                     let point = |measures| {
                         let mut point = block_point.clone();
                         write_measures(&mut point[first_constant..], measures);
-                        point
+                        Region::from(point)
                     };
-                    let evaluated = form.evaluate(&texts, &mut allowance.0)?;
-                    condition_point = evaluated.measures.map(point);
-                    unknown = evaluated.unknown.filter(|_| !is_next).map(|(measures, error)| (point(measures), error));
+                    if let Some(terms) = &shape.terms {
+                        let test = Rc::new(terms.test(&texts));
+                        let region = |admits_unknown| Region {
+                            point: block_point.clone(),
+                            terms: Some((test.clone(), admits_unknown)),
+                        };
+                        satisfied = Some(region(false));
+                        unknown = (!is_next).then(|| (region(true), Arc::default()));
+                    } else {
+                        let evaluated = form.evaluate(&texts, &mut allowance.0)?;
+                        satisfied = evaluated.measures.map(point);
+                        unknown =
+                            evaluated.unknown.filter(|_| !is_next).map(|(measures, error)| (point(measures), error));
+                    }
                 }
                 let row_match = RowMatch {
                     partner: *partner,
                     gap,
                     row: Some(right),
                     block_point,
-                    condition_point,
+                    satisfied,
                     twins,
                     is_near_miss: false,
                     error: None,
                 };
                 if let Some((point, error)) = unknown {
                     matches.push(RowMatch {
-                        condition_point: Some(point),
+                        satisfied: Some(point),
                         is_near_miss: true,
                         error: Some(error),
                         ..row_match.clone()
@@ -279,7 +330,7 @@ impl AbsenceOperator<'_> {
                 }
                 if (-self.state.settings.grace_us..=0).contains(&gap) && !shape.is_reflexive {
                     let mut near = RowMatch { is_near_miss: true, ..row_match.clone() };
-                    near.condition_point.iter_mut().for_each(|point| point[MIN_GAP_AXIS] = STRICTLY_LATER);
+                    near.satisfied.iter_mut().for_each(|region| region.point[MIN_GAP_AXIS] = STRICTLY_LATER);
                     matches.push(near);
                 }
                 matches.push(row_match);

@@ -166,13 +166,13 @@ impl AbsenceOperator<'_> {
                 return self.add_results(population, case, watch, None, elapsed, &mut members, None, &mut verdict);
             }
             for row_match in
-                case.matches.iter().filter(|row_match| row_match.gap == elapsed && row_match.condition_point.is_some())
+                case.matches.iter().filter(|row_match| row_match.gap == elapsed && row_match.satisfied.is_some())
             {
                 if watch.partners[row_match.partner].is_waiting {
                     members.clear();
                     case.visit_open(
                         0,
-                        row_match.condition_point.as_ref(),
+                        row_match.satisfied.as_ref(),
                         |other| other.gap < elapsed,
                         |member, _, since| {
                             members.push((member, since));
@@ -274,12 +274,11 @@ impl AbsenceOperator<'_> {
         elapsed: i64,
     ) -> Option<BTreeMap<(ShapeMember, u64), UnknownPartner>> {
         let mut partners = BTreeMap::new();
-        for row_match in case.matches {
-            let Some(error) = &row_match.error else { continue };
+        for row_match in case.matches.iter().filter(|row_match| row_match.error.is_some()) {
             let document = self.state.tuples[watch.partners[row_match.partner].tuple].roots[0].document;
             let id = &self.state.documents[document].id;
-            case.visit_satisfied(row_match, elapsed, |member, since| {
-                partners.entry((member, since)).or_insert_with(|| (id.clone(), error.clone()));
+            case.visit_unknown(row_match, elapsed, |member, since, error| {
+                partners.entry((member, since)).or_insert_with(|| (id.clone(), error));
             })?;
         }
         Some(partners)
@@ -344,7 +343,7 @@ impl AbsenceOperator<'_> {
         );
         case.visit_open(
             from,
-            row_match.and_then(|row_match| row_match.condition_point.as_ref()),
+            row_match.and_then(|row_match| row_match.satisfied.as_ref()),
             counts,
             |member, _, since| {
                 certain.push((member, since));

@@ -9,12 +9,12 @@ use super::arrival::shapes_of;
 use super::rows::Allowance;
 use super::watches::Partner;
 use crate::ids::{TupleId, ValueId};
-use crate::plan::absences::member_tree::reaches;
+use crate::plan::absences::member_tree::{MIN_GAP_AXIS, reaches};
 use crate::plan::absences::shapes::{Awaited, Shape, WatchPlan};
 use crate::plan::parts::{OperandId, SourceId};
 use crate::plan::population::Population;
 use crate::plan::query::STRICTLY_LATER;
-use crate::state::hot_keys::key_index::{IndexPurpose, TupleSummary};
+use crate::state::hot_keys::key_index::{IndexPurpose, SummaryPair, TupleSummary};
 use crate::state::tuples::tuple::Tuple;
 use smallvec::SmallVec;
 use std::sync::Arc;
@@ -36,14 +36,14 @@ impl<'p> QueriesBetween<'p> {
     }
 
     /// Returns false only if no pair from the two summaries, with a gap in the given range, matters to these queries.
-    fn may_match(&self, left: &TupleSummary, right: &TupleSummary, (shortest, longest): (i64, i64)) -> bool {
-        let (min_gap, max_gap) = left.gaps_to(right);
+    fn may_match(&self, pairs: SummaryPair<'_>, (shortest, longest): (i64, i64)) -> bool {
+        let (min_gap, max_gap) = pairs.left.gaps_to(pairs.right);
         let may_satisfy = |shape: &Arc<Shape>| {
             if shape.is_look_back && shape.is_reflexive && min_gap >= 0 {
                 return false;
             }
             let bounds = &shape.members.corners().0[shape.first_condition_axis()..];
-            shape.form.as_ref().is_none_or(|form| left.may_satisfy(right, form, bounds, true))
+            shape.form.as_ref().is_none_or(|form| pairs.may_satisfy(form, shape.terms.as_ref(), bounds, true).0)
         };
         // Any right tuple settles a `NEXT`, whatever its condition says.
         shortest <= max_gap && min_gap <= longest && (self.has_next || self.absences.iter().any(may_satisfy))
@@ -139,14 +139,16 @@ impl AbsenceOperator<'_> {
             |id| [queries.absence, queries.next].iter().any(|awaited| self.watches.find(id, *awaited).is_some());
         let is_needed = |id, left: &Tuple| !is_watched(left) || has_watch(id);
         let mut index = self.state.take_index(population, key, IndexPurpose::Awaiting(queries.next.source), is_needed);
-        let test = |left: &TupleSummary| {
-            (left.relevant_times.0..=left.relevant_times.1).contains(&time) && queries.may_match(left, &summary, gaps)
-        };
-        while let Some((position, left)) = index.next_match(self.state, from, test) {
+        while let Some((position, left)) = index.next_match(self.state, from, |left| {
+            (left.relevant_times.0..=left.relevant_times.1).contains(&time)
+                && queries.may_match(SummaryPair { left, right: &summary, values: &self.state.values }, gaps)
+        }) {
             if self.state.is_committed(left) {
                 self.offer_to_watches(population, left, right);
                 if is_watched(&self.state.tuples[left]) {
-                    index.narrow(position, self.waits_until(left, &queries).map(|until| (i64::MIN, until)));
+                    let (start, first_gap) = (self.state.tuples[left].time, self.first_open_gap(left, &queries));
+                    let first = first_gap.map_or(i64::MIN, |gap| start.saturating_add(gap));
+                    index.narrow(position, self.waits_until(left, &queries).map(|until| (first, until)));
                 } else if let Some(gap) =
                     self.min_relevant_gap(left, &queries).filter(|_| self.watches.waited.is_empty())
                 {
@@ -179,12 +181,16 @@ impl AbsenceOperator<'_> {
             let test = |right: &TupleSummary| {
                 right.earliest <= until
                     && time <= right.relevant_times.1
-                    && queries.may_match(&summary, right, (shortest, longest))
+                    && queries.may_match(
+                        SummaryPair { left: &summary, right, values: &self.state.values },
+                        (shortest, longest),
+                    )
             };
             let Some((position, right)) = index.next_match(self.state, from, test) else { break };
             if self.state.is_committed(right) {
                 self.offer_to_watches(population, left, right);
                 let other = self.state.tuples[right].time;
+                shortest = self.first_open_gap(left, &queries).map_or(shortest, |gap| gap.max(shortest));
                 if let Some(gap) = (other <= time).then(|| self.min_relevant_gap(left, &queries)).flatten() {
                     shortest = shortest.max(gap);
                 }
@@ -195,6 +201,22 @@ impl AbsenceOperator<'_> {
             from = position + 1;
         }
         self.state.return_index(key.0, index);
+    }
+
+    /// If all open queries of a left tuple have a positive lower bound, returns the smallest. No earlier reply matters,
+    /// because pauses only shorten gaps. A request that may have waited in an input can have longer gaps, and is left out.
+    fn first_open_gap(&self, left: TupleId, queries: &QueriesBetween<'_>) -> Option<i64> {
+        queries.absences.iter().find(|shape| shape.members.corners().1[MIN_GAP_AXIS] > STRICTLY_LATER)?;
+        let id = self.watches.find(left, queries.absence)?;
+        if self.watches.waited_since(id).is_some() || self.watches.find(left, queries.next).is_some() {
+            return None;
+        }
+        let (watch, tuple, mut lowest) = (&self.watches.by_id[id], &self.state.tuples[left], i64::MAX);
+        let from = watch.due.saturating_sub(tuple.time + self.watches.delay(id));
+        self.visit_cases(queries.absences, false, (tuple, None), &watch.partners, |case| {
+            case.lower_to_first_open_gap(from, &mut lowest)
+        });
+        (lowest > STRICTLY_LATER).then_some(lowest)
     }
 
     /// Returns the smallest gap that still matters to a watched left tuple. Returns `None` while a reply just before

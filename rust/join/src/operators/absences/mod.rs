@@ -16,6 +16,7 @@ pub(crate) mod late_documents;
 mod lookup;
 mod packed;
 mod pending;
+mod regions;
 mod rows;
 pub(crate) mod saved;
 pub(crate) mod silences;

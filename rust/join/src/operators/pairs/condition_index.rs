@@ -2,19 +2,20 @@
 //!
 //! Queries are grouped by form. Each form is evaluated once for the pair, which gives measures. One search of a
 //! `BoundIndex` then compares those with the constants of all queries, together with their windows and the thresholds
-//! of their blocks.
+//! of their blocks. A family is one group too, whose terms are evaluated as the search needs them.
 
 use super::decisions::CandidateQuery;
+use crate::collections::kd_tree::Corners;
 use crate::ids::ValueId;
 use crate::operators::proof::{Proof, ProofChecks, ProofGoal};
 use crate::plan::budget::{Payer, ResourceBudget};
-use crate::plan::conditions::{Condition, ConditionInput, Coordinates, Form, FormId};
+use crate::plan::conditions::{Condition, ConditionInput, Coordinates, Form, FormId, TermTable};
 use crate::plan::parts::QueryId;
 use crate::plan::patterns::bounds::{Bound, BoundIndex, Dimension, Measures};
 use crate::plan::population::Population;
 use crate::plan::query::{Query, QueryKey, QueryOutput};
 use crate::plan::registration::change_log::QueryChange;
-use crate::state::hot_keys::key_index::TupleSummary;
+use crate::state::hot_keys::key_index::SummaryPair;
 use crate::state::tuples::tuple::Tuple;
 use crate::state::tuples::values::Values;
 use foldhash::fast::FixedState;
@@ -44,12 +45,13 @@ pub(super) struct ConditionIndex {
     groups: Vec<FormGroup>,
 }
 
-/// Queries with the same form, edges and pattern nodes, which therefore have the same choices of nodes in a pair. A
+/// Queries with the same form or family, edges and pattern nodes, which therefore have the same choices of nodes in a pair. A
 /// group is never empty.
 #[derive(Clone, Debug)]
 struct FormGroup {
     form: FormId,
     any_query: QueryId,
+    terms: Option<TermTable>,
     /// Lower limits of the bounds of all conditions. They are not raised when a query is removed.
     min_bounds: Coordinates,
     count: usize,
@@ -59,10 +61,10 @@ struct FormGroup {
 /// Returns the bounds of a query's blocks and condition. A dummy bound of 0, which always passes, lies between them,
 /// because the index needs at least one bound.
 fn all_bounds(key: &QueryKey) -> impl Iterator<Item = Bound> {
-    let minimums = [0].into_iter().chain(key.condition.iter().flat_map(Condition::bounds));
+    let minimums = [0].into_iter().chain(key.condition.iter().flat_map(Condition::coordinates));
     let condition_bounds =
         minimums.zip(0..).map(|(min, number)| Bound { dimension: Dimension::of_condition(number), min });
-    key.bounds.iter().copied().chain(condition_bounds)
+    key.bounds.iter().copied().chain(key.gap_bounds()).chain(condition_bounds)
 }
 
 fn group_key(query: &Query) -> impl Eq + std::hash::Hash + use<'_> {
@@ -75,7 +77,8 @@ impl FormGroup {
         let mut group = FormGroup {
             form: population.queries()[first].form.unwrap_or_default(),
             any_query: first,
-            min_bounds: key(&members[0]).condition.as_ref().map(Condition::bounds).unwrap_or_default(),
+            terms: key(&members[0]).condition.as_ref().and_then(TermTable::for_family_of),
+            min_bounds: key(&members[0]).condition.as_ref().map(Condition::coordinates).unwrap_or_default(),
             count: 0,
             members: BoundIndex::new(members.iter().map(|member| (*member, member.window, all_bounds(key(member))))),
         };
@@ -83,9 +86,16 @@ impl FormGroup {
         group
     }
 
+    fn count_terms(&mut self, key: &QueryKey, is_added: bool) {
+        if let Some((terms, condition)) = self.terms.as_mut().zip(key.condition.as_ref()) {
+            terms.count(condition, is_added);
+        }
+    }
+
     fn add_bounds(&mut self, key: &QueryKey) {
+        self.count_terms(key, true);
         self.count += 1;
-        let bounds = key.condition.iter().flat_map(Condition::bounds);
+        let bounds = key.condition.iter().flat_map(Condition::coordinates);
         self.min_bounds.iter_mut().zip(bounds).for_each(|(min, bound)| *min = bound.min(*min));
     }
 }
@@ -125,6 +135,7 @@ impl ConditionIndex {
         };
         let Some(position) = self.groups.iter_mut().position(remove) else { return false };
         let group = &mut self.groups[position];
+        group.count_terms(key, false);
         match group.members.any_item() {
             Some(other) => (group.any_query, group.count) = (other.query, group.count - 1),
             None => _ = self.groups.remove(position),
@@ -141,25 +152,36 @@ impl ConditionIndex {
     }
 
     pub(super) fn memory_bytes(&self) -> usize {
-        self.groups.iter().map(|group| size_of_val(group) + group.members.memory_bytes()).sum()
-    }
-
-    /// The number of groups.
-    pub(super) fn len(&self) -> usize {
-        self.groups.len()
+        self.groups
+            .iter()
+            .map(|group| {
+                size_of_val(group)
+                    + group.members.memory_bytes()
+                    + group.terms.as_ref().map_or(0, TermTable::memory_bytes)
+            })
+            .sum()
     }
 
     /// Returns false only if no query with a window of at least `gap` holds for any pair from the two summaries.
     pub(super) fn may_hold(
         &self,
         population: &Population,
-        left: &TupleSummary,
-        right: &TupleSummary,
+        pairs: SummaryPair<'_>,
         gap: i64,
+        budget: &mut ResourceBudget,
     ) -> bool {
         self.groups.iter().filter(|group| group.members.max_window >= gap).any(|group| {
-            let condition = population.queries()[group.any_query].key.condition.as_ref();
-            condition.is_none_or(|condition| left.may_satisfy(right, &condition.form, &group.min_bounds, false))
+            let Some(condition) = &population.queries()[group.any_query].key.condition else { return true };
+            let passes_blocks = pairs.left.measures_with(pairs.right).is_none_or(|mut measures| {
+                measures.set_condition(std::iter::repeat_n(i64::MAX, 1 + group.min_bounds.len()));
+                group.members.has_any(&measures, gap)
+            });
+            let (may_hold, cost) = if passes_blocks && !budget.is_exhausted() {
+                pairs.may_satisfy(&condition.form, group.terms.as_ref(), &group.min_bounds, false)
+            } else {
+                (false, 1)
+            };
+            budget.spend(Payer::Condition(group.form), cost) && may_hold
         })
     }
 
@@ -265,8 +287,32 @@ impl ConditionSearch<'_> {
         Some(())
     }
 
+    /// Like [`Self::search_values`], for a family. Each variant pays for its own evaluation.
+    fn search_terms(&mut self, group: &FormGroup, terms: &TermTable, values: &[&str]) -> Option<()> {
+        let (test, mut steps) = (terms.test(values), 0_u64);
+        let mut evaluate = |variant, form: &Form, values: &[&str]| {
+            let allowance = self.budget.available_to(&Payer::Condition(variant));
+            let mut rest = allowance;
+            let result = form.evaluate(values, &mut rest);
+            self.budget
+                .spend(Payer::Condition(variant), (allowance - rest).saturating_add(FORM_COST))
+                .then_some(result)?
+        };
+        let may_hold = |corners: Corners<'_>| {
+            steps += 1;
+            test.decide(corners, false, &mut evaluate) != Some(false)
+        };
+        self.measures.set_condition(std::iter::repeat_n(i64::MAX, 1 + terms.width()));
+        let visited = group.members.find_where(&self.measures, self.gap, may_hold, &mut self.found);
+        let cost = visited.max(steps).saturating_sub(self.found.len() as u64);
+        self.budget.spend(Payer::Condition(group.form), cost).then_some(())
+    }
+
     /// Evaluates the form on `values`, and appends the satisfied queries. Returns `None` if the budget runs out.
     fn search_values(&mut self, group: &FormGroup, form: &Form, values: &[&str]) -> Option<()> {
+        if let Some(terms) = &group.terms {
+            return self.search_terms(group, terms, values);
+        }
         let payer = Payer::Condition(group.form);
         let allowance = self.budget.available_to(&payer);
         let mut rest = allowance;

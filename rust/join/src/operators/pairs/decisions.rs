@@ -7,12 +7,13 @@
 //! serves all templates.
 
 use super::condition_index::ConditionIndex;
+use crate::plan::budget::ResourceBudget;
 use crate::plan::parts::{EdgeId, QueryId};
-use crate::plan::patterns::bounds::BoundIndex;
+use crate::plan::patterns::bounds::{Bound, BoundIndex};
 use crate::plan::population::Population;
 use crate::plan::query::{Query, QueryKey, STRICTLY_LATER};
 use crate::plan::registration::change_log::{LogPosition, QueryChange};
-use crate::state::hot_keys::key_index::TupleSummary;
+use crate::state::hot_keys::key_index::SummaryPair;
 use crate::state::tuples::classes::{ClassId, Classes, EdgeSetId, REGULAR_BIT};
 use foldhash::fast::FixedState;
 use hashbrown::HashMap;
@@ -67,7 +68,7 @@ pub(super) struct Decision {
     pub(super) forward: SmallVec<[CandidateQuery; 1]>,
     /// The queries whose right tuple may also be earlier or simultaneous, such as `JOIN`.
     pub(super) two_way: Vec<CandidateQuery>,
-    /// The queries with thresholds and no `WHERE`: forward at 0, and two-way at 1.
+    /// The queries with thresholds or a lower bound, and no `WHERE`: forward at 0, and two-way at 1.
     pub(super) bounded: [BoundIndex<CandidateQuery>; 2],
     /// The queries with a `WHERE`, divided in the same way.
     pub(super) conditioned: [ConditionIndex; 2],
@@ -77,6 +78,10 @@ pub(super) struct Decision {
     pub(super) is_countable: bool,
     count: usize,
     log_position: LogPosition,
+}
+
+fn pair_bounds(key: &QueryKey) -> impl Iterator<Item = Bound> {
+    key.bounds.iter().copied().chain(key.gap_bounds())
 }
 
 fn longest_first(candidate: &CandidateQuery) -> (std::cmp::Reverse<i64>, QueryId) {
@@ -95,8 +100,8 @@ impl Decision {
             let looks_back = key.look_back().is_some();
             if key.condition.is_some() {
                 conditioned[usize::from(looks_back)].push(candidate);
-            } else if !key.bounds.is_empty() {
-                bounded[usize::from(looks_back)].push((candidate, candidate.window, key.bounds.iter().copied()));
+            } else if pair_bounds(key).next().is_some() {
+                bounded[usize::from(looks_back)].push((candidate, candidate.window, pair_bounds(key)));
             } else if looks_back {
                 decision.two_way.push(candidate);
             } else {
@@ -133,8 +138,8 @@ impl Decision {
             |list: &[CandidateQuery]| list.partition_point(|other| longest_first(other) < longest_first(&candidate));
         if key.condition.is_some() {
             self.conditioned[usize::from(looks_back)].insert(candidate, population);
-        } else if !key.bounds.is_empty() {
-            self.bounded[usize::from(looks_back)].insert(candidate, candidate.window, key.bounds.iter().copied());
+        } else if pair_bounds(key).next().is_some() {
+            self.bounded[usize::from(looks_back)].insert(candidate, candidate.window, pair_bounds(key));
         } else if looks_back {
             self.two_way.insert(position(&self.two_way), candidate);
         } else {
@@ -150,9 +155,9 @@ impl Decision {
         };
         let was_there = if key.condition.is_some() {
             self.conditioned[usize::from(looks_back)].remove(changed)
-        } else if !key.bounds.is_empty() {
+        } else if pair_bounds(key).next().is_some() {
             let is_target = |candidate: &CandidateQuery| candidate.query == *query;
-            self.bounded[usize::from(looks_back)].remove(is_target, key.max_distance(), key.bounds.iter().copied())
+            self.bounded[usize::from(looks_back)].remove(is_target, key.max_distance(), pair_bounds(key))
         } else if looks_back {
             position(&self.two_way).map(|at| self.two_way.remove(at)).is_some()
         } else {
@@ -212,14 +217,24 @@ impl Decision {
     }
 
     /// Returns false only if no pair from the two summaries satisfies a query, or would do so but for equal timestamps.
-    pub(super) fn may_hold(&self, population: &Population, left: &TupleSummary, right: &TupleSummary) -> bool {
+    pub(super) fn may_hold(
+        &self,
+        population: &Population,
+        pairs: SummaryPair<'_>,
+        budget: &mut ResourceBudget,
+    ) -> bool {
+        let SummaryPair { left, right, .. } = pairs;
         let (min_gap, max_gap) = left.gaps_to(right);
         let distance = min_gap.max(max_gap.saturating_neg()).max(0);
+        let passes_bounds = |index: &BoundIndex<_>| {
+            index.max_window >= distance
+                && left.measures_with(right).is_none_or(|measures| index.has_any(&measures, distance))
+        };
         [(0, &self.forward[..]), (1, &self.two_way[..])].into_iter().any(|(looks_back, plain)| {
             (looks_back == 1 || max_gap >= 0)
                 && (plain.first().is_some_and(|longest| longest.window >= distance)
-                    || self.bounded[looks_back].max_window >= distance
-                    || self.conditioned[looks_back].may_hold(population, left, right, distance))
+                    || passes_bounds(&self.bounded[looks_back])
+                    || self.conditioned[looks_back].may_hold(population, pairs, distance, budget))
         })
     }
 

@@ -261,7 +261,7 @@ impl PairOperator<'_> {
         }
     }
 
-    /// Checks the queries of a decision that have thresholds.
+    /// Checks the queries of a decision that have thresholds or a lower bound.
     fn bounded_pairs(
         &mut self,
         run: &mut JoinRun<'_>,
@@ -371,7 +371,7 @@ impl PairOperator<'_> {
         tuple.roots.iter().any(|root| others.iter().any(|other| named(root.document) == named(other.document)))
     }
 
-    /// Makes the remaining checks on a candidate (lateness, the lower bound, twins, the bucket and the proof), and
+    /// Makes the remaining checks on a candidate (lateness, twins, the bucket and the proof), and
     /// emits its results.
     fn check_candidate(
         &mut self,
@@ -390,7 +390,7 @@ impl PairOperator<'_> {
         }
         if query.key.min_gap != STRICTLY_LATER {
             let gap = right.time.saturating_sub(left.time);
-            if !(query.key.min_gap..=query.key.window).contains(&gap) || (gap == 0 && query.key.is_reflexive) {
+            if gap == 0 && query.key.is_reflexive {
                 return;
             }
             if query.key.excludes_twins_at(gap)

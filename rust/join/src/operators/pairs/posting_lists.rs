@@ -4,15 +4,15 @@
 //!   the list of the id is walked, and the tuples on it are then checked for the country.
 //! - It is *counted* if the caller wants only the number of results, and all its tuples of one class have the same
 //!   number. At most one list is counted.
-//! - Its *index* is searched (`state/hot_keys/key_index.rs`) if conditions decide, or if the list spans much more time
-//!   than the windows.
+//! - Its *index* is searched (`state/hot_keys/key_index.rs`) if conditions or bounds decide, or if the list spans much
+//!   more time than the windows.
 
 use super::decisions::{NO_EDGES, gap_between};
 use super::{JoinRun, PairOperator};
 use crate::ids::{TupleId, ValueId};
 use crate::plan::budget::Payer;
 use crate::plan::parts::{EdgeId, OperandId};
-use crate::state::hot_keys::key_index::{IndexPurpose, TupleSummary};
+use crate::state::hot_keys::key_index::{IndexPurpose, SummaryPair, TupleSummary};
 use crate::state::hot_keys::statistics::HOT_KEY_POSTINGS;
 use crate::state::tuples::classes::{ClassId, EdgeSetId};
 use crate::state::tuples::tuple::{NOT_POSTED, Tuple};
@@ -179,18 +179,18 @@ impl PairOperator<'_> {
                 [hot_key.earliest, hot_key.latest].map(|time| time.saturating_sub(tuple.time).saturating_abs());
             distances[0].max(distances[1]) / 2 > decision.longest_window()
         };
-        if !decision.has_conditions() && !searched.iter().any(outlasts_windows) {
+        if !decision.has_conditions() && !decision.has_bounds() && !searched.iter().any(outlasts_windows) {
             return;
         }
-        let (summary, forms) =
-            (self.state.summary(population, tuple), decision.conditioned[0].len() + decision.conditioned[1].len());
+        let summary = self.state.summary(population, tuple);
         for (position, operand) in searched.iter().copied() {
             let PostingList { value, payer, .. } = &lists.walked[position];
             let (mut index, mut from) =
                 (self.state.take_index(population, (*value, operand), IndexPurpose::Pairs, |_, _| true), 0);
             let mut test = |other: &TupleSummary| {
                 let (left, right) = if is_left { (&summary, other) } else { (other, &summary) };
-                run.budget.cost.charge(payer.clone(), forms.max(1) as u64) && decision.may_hold(population, left, right)
+                let (pairs, budget) = (SummaryPair { left, right, values: &self.state.values }, &mut run.budget.cost);
+                budget.charge(payer.clone(), 1) && decision.may_hold(population, pairs, budget)
             };
             while let Some((position, id)) = index.next_match(self.state, from, &mut test) {
                 lists.indexed.push(id);

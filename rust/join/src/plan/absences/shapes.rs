@@ -7,12 +7,12 @@
 use super::member_tree::{FIRST_BOUND_AXIS, MIN_GAP_AXIS, MemberTree, Point, VERSION_AXIS, WINDOW_AXIS};
 use super::row_layout::RowLayout;
 use crate::collections::persistent::Durations;
-use crate::plan::conditions::Form;
+use crate::plan::conditions::{Form, TermTable};
 use crate::plan::identity::stable_names::{StableName, StableNames};
 use crate::plan::parts::{OperandId, QueryId, Source, SourceId};
 use crate::plan::patterns::bounds::Dimension;
 use crate::plan::population::Population;
-use crate::plan::query::{QueryKey, STRICTLY_LATER};
+use crate::plan::query::{Query, QueryKey, STRICTLY_LATER};
 use crate::plan::streams::flows::{StreamSelector, streams_of};
 use crate::plan::streams::stream_sets::{StreamSetId, update_count};
 use foldhash::fast::FixedState;
@@ -31,13 +31,15 @@ pub(crate) struct ShapeMember {
     pub(crate) is_intermediate: bool,
 }
 
-/// Queries with the same sources, operator, edges, outputs and form. A shape is never empty. Registration updates a
-/// copy.
+/// Queries with the same sources, operator, edges, outputs, and form or family. A shape is never empty. Registration
+/// updates a copy.
 #[derive(Clone, Debug)]
 pub(crate) struct Shape {
     pub(crate) left: RowLayout,
     pub(crate) right: RowLayout,
+    /// With `terms`, this is the form of any member, and only its inputs count.
     pub(crate) form: Option<Arc<Form>>,
+    pub(crate) terms: Option<TermTable>,
     /// Equal for all shapes with the same two sources.
     pub(crate) stream_set: StreamSetId,
     /// See [`QueryKey::is_reflexive`].
@@ -73,7 +75,28 @@ impl Shape {
         let (left, right, stream_set, is_reflexive) =
             (layout(true), layout(false), query.stream_set, query.key.is_reflexive);
         let is_look_back = query.key.is_look_back();
-        Shape { left, right, form, stream_set, is_reflexive, is_look_back, members, stable_names: OnceLock::new() }
+        let terms = query.key.condition.as_ref().and_then(TermTable::for_family_of);
+        let mut shape = Shape {
+            left,
+            right,
+            form,
+            terms,
+            stream_set,
+            is_reflexive,
+            is_look_back,
+            members,
+            stable_names: OnceLock::new(),
+        };
+        items.into_iter().for_each(|member| shape.count_terms(population, member, true));
+        shape
+    }
+
+    fn count_terms(&mut self, population: &Population, member: ShapeMember, is_added: bool) {
+        if let Some(terms) = &mut self.terms
+            && let Some(condition) = &population.queries()[member.query].key.condition
+        {
+            terms.count(condition, is_added);
+        }
     }
 
     pub(crate) fn max_window(&self) -> i64 {
@@ -113,14 +136,14 @@ fn point_of(population: &Population, member: ShapeMember, since: u64) -> Point {
     let key = &population.queries()[member.query].key;
     let mut point = Point::from_slice(&[!key.window, since.cast_signed(), key.min_gap]);
     point.extend([true, false].iter().flat_map(|is_left| key.bounds_of(*is_left)).map(|bound| bound.min));
-    point.extend(key.condition.iter().flat_map(|condition| condition.bounds()));
+    point.extend(key.condition.iter().flat_map(|condition| condition.coordinates()));
     point
 }
 
 /// What the queries of a shape have in common, besides their left source.
-fn shape_key(key: &QueryKey) -> impl Eq + Hash + use<'_> {
+fn shape_key(Query { key, form, .. }: &Query) -> impl Eq + Hash + use<'_> {
     let dimensions: SmallVec<[Dimension; 4]> = key.bounds.iter().map(|bound| bound.dimension).collect();
-    let form = key.condition.as_ref().map(|condition| &condition.form);
+
     (Awaited::by(key), &key.edges, &key.outputs, dimensions, form, key.is_reflexive, key.is_look_back())
 }
 
@@ -167,7 +190,7 @@ impl WatchPlan {
             let query = &population.queries()[id];
             watch_plan.count_query(population, source, &query.key, true);
             if query.key.left == Some(source) {
-                let number = *group_positions.entry(shape_key(&query.key)).or_insert_with(|| {
+                let number = *group_positions.entry(shape_key(query)).or_insert_with(|| {
                     groups.push(Vec::new());
                     groups.len() - 1
                 });
@@ -209,13 +232,24 @@ impl WatchPlan {
 
     /// Adds a member to its shape, or removes it. The queries of all members must be in the population.
     pub(crate) fn count_member(&mut self, population: &Population, member: ShapeMember, since: u64, is_added: bool) {
-        let key_of = |member: ShapeMember| &population.queries()[member.query].key;
-        let (awaited, member_key) = (Awaited::by(key_of(member)), shape_key(key_of(member)));
+        let query_of = |member: ShapeMember| &population.queries()[member.query];
+        let (awaited, member_key) = (Awaited::by(&query_of(member).key), shape_key(query_of(member)));
         let shapes = self.shapes.entry(awaited).or_default();
         let point = point_of(population, member, since);
-        match shapes.iter_mut().find(|shape| shape_key(key_of(shape.members.any_item())) == member_key) {
-            Some(shape) if is_added => Arc::make_mut(shape).members.insert(member, &point),
-            Some(shape) => _ = Arc::make_mut(shape).members.remove(&|other| *other == member, &point),
+        match shapes
+            .iter_mut()
+            .find(|shape| shape_key(query_of(shape.members.any_item())) == member_key)
+            .map(Arc::make_mut)
+        {
+            Some(shape) if is_added => {
+                shape.members.insert(member, &point);
+                shape.count_terms(population, member, true);
+            }
+            Some(shape) => {
+                if shape.members.remove(&|other| *other == member, &point) {
+                    shape.count_terms(population, member, false);
+                }
+            }
             None => shapes.extend(is_added.then(|| Arc::new(Shape::new(population, &[(member, since)])))),
         }
         shapes.retain(|shape| !shape.members.is_empty());

@@ -369,12 +369,12 @@ pub(super) fn compile_pair(
     let read: Vec<QueryOutput> =
         condition.iter().flat_map(|(_, readings)| readings).map(|(at, _)| output(at)).collect();
     searched_nodes.extend(read.iter().map(|node| node.pattern_node));
-    let condition = condition.map(|(expression, readings)| {
+    let condition = condition.zip(operator.condition.as_ref()).map(|((expression, readings), parsed)| {
         let inputs = read.iter().zip(readings).map(|(node, (_, reading))| ConditionInput {
             is_left: node.is_left,
             operand: acquire_operand(node.pattern_node, reading, parts, outputs_of, &mut references),
         });
-        Condition::new(expression, inputs.collect())
+        Condition::new(parsed, expression, inputs.collect())
     });
     let mut edges = references.edges.clone();
     edges.sort_unstable();

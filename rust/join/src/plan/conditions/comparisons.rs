@@ -17,6 +17,7 @@ use std::ops::RangeInclusive;
 /// A conjunct `value op comparand`, where the comparand contains an indexed constant.
 #[derive(Debug)]
 pub(super) struct IndexedComparison {
+    pub(super) conjunct: ExprId,
     value: ExprId,
     op: CompareOp,
     comparand: Comparand,
@@ -60,14 +61,23 @@ impl IndexedComparison {
     pub(super) fn from_conjunct(expression: &Expression, conjunct: ExprId) -> Option<IndexedComparison> {
         let Expr::Compare(op, a, b) = expression.query().expr(conjunct) else { return None };
         let orientations = [(a, op, b), (b, op.mirrored(), a)];
-        let plain =
-            orientations.iter().find_map(|&(value, op, other)| IndexedComparison::plain(expression, value, op, other));
+        let plain = orientations
+            .iter()
+            .find_map(|&(value, op, other)| IndexedComparison::plain(expression, conjunct, value, op, other));
         plain.or_else(|| {
-            orientations.iter().find_map(|&(value, op, other)| IndexedComparison::scaled(expression, value, op, other))
+            orientations
+                .iter()
+                .find_map(|&(value, op, other)| IndexedComparison::scaled(expression, conjunct, value, op, other))
         })
     }
 
-    fn plain(expression: &Expression, value: ExprId, op: CompareOp, other: ExprId) -> Option<IndexedComparison> {
+    fn plain(
+        expression: &Expression,
+        conjunct: ExprId,
+        value: ExprId,
+        op: CompareOp,
+        other: ExprId,
+    ) -> Option<IndexedComparison> {
         let (slot, constant) = expression.literal(other)?;
         let other = match (expression.query().facts(value).kind(), op, constant) {
             (Type::Boolean, ..) | (_, CompareOp::NotEqual, _) => return None,
@@ -75,10 +85,16 @@ impl IndexedComparison {
             (Type::String, CompareOp::Equal, Constant::String(_)) => Comparand::String,
             _ => return None,
         };
-        Some(IndexedComparison { value, op, comparand: other, slot })
+        Some(IndexedComparison { conjunct, value, op, comparand: other, slot })
     }
 
-    fn scaled(expression: &Expression, value: ExprId, op: CompareOp, other: ExprId) -> Option<IndexedComparison> {
+    fn scaled(
+        expression: &Expression,
+        conjunct: ExprId,
+        value: ExprId,
+        op: CompareOp,
+        other: ExprId,
+    ) -> Option<IndexedComparison> {
         let Expr::Arithmetic(scaling, a, b) = expression.query().expr(other) else { return None };
         let finite = |id: ExprId| match expression.literal(id)? {
             (slot, Constant::Number(number)) if number.is_finite() && *number != 0.0 => Some(slot),
@@ -90,7 +106,13 @@ impl IndexedComparison {
             _ => return None,
         };
         let is_order = !matches!(op, CompareOp::Equal | CompareOp::NotEqual);
-        is_order.then_some(IndexedComparison { value, op, comparand: Comparand::Scaled(scaling, operand), slot })
+        is_order.then_some(IndexedComparison {
+            conjunct,
+            value,
+            op,
+            comparand: Comparand::Scaled(scaling, operand),
+            slot,
+        })
     }
 
     pub(super) fn is_number(&self) -> bool {
@@ -107,7 +129,7 @@ impl IndexedComparison {
             }
             Comparand::String => {
                 measures.extend(coordinates_of(&run.string(self.value)?));
-                return Some(true);
+                return Some(run.error.is_none());
             }
         };
         measures.extend(ranks.iter().flat_map(|ranks| [*ranks.end(), !*ranks.start()]));

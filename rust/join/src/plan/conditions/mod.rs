@@ -3,32 +3,45 @@
 //! `new - old > 5` and `new - old > 9` have the same *form*, and differ in an *indexed constant*. Evaluating the form
 //! on a pair gives integer measures, and each query's constants give integer bounds. A condition holds exactly if every
 //! measure is at least its bound, so an index finds the satisfied queries. `comparisons.rs` explains the encoding.
+//! A condition with any other constants is split into terms, which share their forms in the same way (`terms.rs`).
 //!
 //! The values that a condition reads from the two documents are its *inputs*, which tuples store verbatim
 //! (`expression/`). The paper has only equalities between blocks.
 
 mod comparisons;
+mod estimates;
 mod expression;
+mod forms;
 mod intervals;
+mod pruning;
+mod term_table;
+mod terms;
 mod typed_comparisons;
 
 pub(crate) use expression::{Conversion, ExpectedTexts, Expression, InputSpec};
-pub(crate) use intervals::Interval;
+pub(crate) use forms::Forms;
+pub(crate) use pruning::{InputSummaries, ValueSummary};
+pub(crate) use term_table::{PairTest, TermTable, VariantEvaluator};
 
-use crate::collections::persistent::SharedMap;
 use crate::plan::parts::OperandId;
 use comparisons::IndexedComparison;
 use expression::Evaluation;
 use sardonyx_query::ir::cells::{Cell, Constant, ExprId};
+use sardonyx_query::syntax::xscl::ast;
 use smallvec::SmallVec;
 use std::hash::{Hash, Hasher};
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
+use terms::{SplitCondition, Term};
 use typed_comparisons::TypedComparison;
 
 pub(crate) type FormId = u32;
 
 /// The bounds of a condition, or the corresponding measures of a pair.
 pub(crate) type Coordinates = SmallVec<[i64; 4]>;
+
+fn reach(measures: &[i64], bounds: &[i64]) -> bool {
+    measures.iter().zip(bounds).all(|(measure, bound)| measure >= bound)
+}
 
 /// Where an input is stored: in the left or right tuple, under an operand.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -47,6 +60,8 @@ pub(crate) struct Form {
     /// The XPath 1.0 conjuncts with an indexed constant. The expression lists those of XPath 3.1.
     comparisons: Box<[IndexedComparison]>,
     other_conjuncts: Box<[ExprId]>,
+    /// The inputs that each conjunct reads. Only hot keys need them.
+    conjunct_inputs: OnceLock<Box<[Vec<usize>]>>,
 }
 
 /// An operand of the outermost `and` of a form.
@@ -65,6 +80,14 @@ impl Conjunct<'_> {
             Conjunct::Other(id) => evaluation.truth(*id),
             Conjunct::Indexed(comparison) => comparison.add_measures(evaluation, measures),
             Conjunct::Typed(comparison) => comparison.add_measures(evaluation, measures),
+        }
+    }
+
+    fn root(&self) -> ExprId {
+        match self {
+            Conjunct::Other(id) => *id,
+            Conjunct::Indexed(comparison) => comparison.conjunct,
+            Conjunct::Typed(comparison) => comparison.conjunct,
         }
     }
 
@@ -109,6 +132,7 @@ impl Form {
         let mut evaluation = self.expression.start_evaluation(values, remaining)?;
         let mut measures = Coordinates::new();
         for conjunct in self.conjuncts() {
+            evaluation.error = None;
             if !conjunct.add_measures(&mut evaluation, &mut measures)? {
                 return Some(None);
             }
@@ -149,53 +173,13 @@ impl Form {
         self.expression.conversions().into_iter().map(|(input, conversion)| (self.inputs[input].operand, conversion))
     }
 
-    pub(super) fn has_unindexed_constants(&self) -> bool {
-        self.expression.literal_count() > self.comparisons.len() + self.expression.typed_comparisons.len()
+    fn has_unindexed_constants(&self) -> bool {
+        self.expression.literal_count() > self.comparisons.len()
     }
 
     /// The structure of the expression, which is equal for forms that differ only in constants.
     pub(super) fn signature(&self) -> &[Cell] {
         self.expression.cells()
-    }
-}
-
-/// Interns the forms of a population. Each form has an id, and a count of the queries that use it.
-#[derive(Clone, Debug, Default)]
-pub(crate) struct Forms {
-    by_form: SharedMap<Arc<Form>, (FormId, u32)>,
-    last_id: FormId,
-}
-
-impl Forms {
-    pub(crate) fn len(&self) -> usize {
-        self.by_form.size()
-    }
-
-    pub(crate) fn iter(&self) -> impl Iterator<Item = &Form> {
-        self.by_form.keys().map(|form| &**form)
-    }
-
-    /// Adds a reference to the condition's form, points the condition at the shared copy, and returns the form's id.
-    pub(super) fn acquire(&mut self, condition: &mut Condition) -> FormId {
-        let (id, users) = match self.by_form.get_key_value(&condition.form) {
-            Some((form, counted)) => {
-                condition.form = form.clone();
-                *counted
-            }
-            None => {
-                self.last_id = self.last_id.wrapping_add(1);
-                (self.last_id, 0)
-            }
-        };
-        self.by_form.insert_mut(condition.form.clone(), (id, users + 1));
-        id
-    }
-
-    pub(super) fn release(&mut self, condition: &Condition) {
-        match self.by_form.get(&condition.form).copied() {
-            Some((id, users)) if users > 1 => self.by_form.insert_mut(condition.form.clone(), (id, users - 1)),
-            _ => _ = self.by_form.remove_mut(&condition.form),
-        }
     }
 }
 
@@ -209,17 +193,41 @@ pub(super) enum IndexedConstant {
 }
 
 /// The `WHERE` of one query: a shared form, and this query's constants.
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, Debug)]
 pub struct Condition {
     pub(crate) form: Arc<Form>,
     /// One constant for each XPath 1.0 comparison of the form, followed by one for each typed comparison.
     pub(super) constants: Box<[IndexedConstant]>,
+    /// Set if the form has constants of its own. Searches then use the terms, whereas proofs and stable names use the form.
+    split: Option<Arc<SplitCondition>>,
+}
+
+impl PartialEq for Condition {
+    fn eq(&self, other: &Condition) -> bool {
+        (&self.form, &self.constants) == (&other.form, &other.constants)
+    }
+}
+
+impl Eq for Condition {}
+
+impl Hash for Condition {
+    fn hash<H: Hasher>(&self, state: &mut H) {
+        (&self.form, &self.constants).hash(state);
+    }
 }
 
 impl Condition {
-    /// Splits an expression into its form and its indexed constants. `inputs` corresponds to the expression's input
-    /// specifications.
-    pub(super) fn new(mut expression: Expression, inputs: Box<[ConditionInput]>) -> Condition {
+    /// `expression` is the lowered `parsed`, and `inputs` corresponds to its input specifications.
+    pub(super) fn new(parsed: &ast::Condition, expression: Expression, inputs: Box<[ConditionInput]>) -> Condition {
+        let mut condition = Condition::of_form(expression, inputs);
+        if condition.form.has_unindexed_constants() {
+            condition.split = SplitCondition::new(parsed, &condition.form.inputs).map(Arc::new);
+        }
+        condition
+    }
+
+    /// Separates the form of an expression from its indexed constants.
+    fn of_form(mut expression: Expression, inputs: Box<[ConditionInput]>) -> Condition {
         let (mut comparisons, mut others, mut constants) = (Vec::new(), Vec::new(), Vec::new());
         for conjunct in expression.conjuncts() {
             let Some(comparison) = IndexedComparison::from_conjunct(&expression, conjunct) else {
@@ -241,11 +249,39 @@ impl Condition {
             expression,
             comparisons: comparisons.into(),
             other_conjuncts: others.into(),
+            conjunct_inputs: OnceLock::new(),
         };
-        Condition { form: Arc::new(form), constants: constants.into() }
+        Condition { form: Arc::new(form), constants: constants.into(), split: None }
     }
 
-    pub(crate) fn bounds(&self) -> Coordinates {
+    fn terms(&self) -> &[Term] {
+        self.split.as_ref().map_or(&[], |split| &split.terms)
+    }
+
+    /// The ids of the forms of its terms.
+    pub(super) fn variants(&self) -> impl Iterator<Item = FormId> {
+        self.terms().iter().map(|term| term.variant)
+    }
+
+    /// Whether the condition has constants for which a pair may need a separate evaluation.
+    pub(super) fn has_unindexed_constants(&self) -> bool {
+        self.split.as_ref().map_or_else(|| self.form.has_unindexed_constants(), |split| split.has_variants())
+    }
+
+    /// Hashes everything but the indexed constants.
+    pub(super) fn hash_unindexed(&self, state: &mut impl Hasher) {
+        match self.terms() {
+            [] => self.form.hash(state),
+            terms => terms.iter().for_each(|term| term.condition.form.hash(state)),
+        }
+    }
+
+    /// The position of the condition in the k-d tree of its family or form.
+    pub(crate) fn coordinates(&self) -> Coordinates {
+        self.split.as_ref().map_or_else(|| self.bounds(), |split| split.coordinates())
+    }
+
+    fn bounds(&self) -> Coordinates {
         let mut bounds = Coordinates::new();
         self.constants.iter().for_each(|constant| constant.add_bounds(&mut bounds));
         bounds
@@ -253,8 +289,6 @@ impl Condition {
 
     /// Evaluates this condition alone. The arguments and the cost are those of [`Form::measures`].
     pub(crate) fn holds(&self, values: &[&str], remaining: &mut u64) -> Option<bool> {
-        let reach =
-            |measures: Coordinates| measures.iter().zip(self.bounds()).all(|(measure, bound)| *measure >= bound);
-        Some(self.form.measures(values, remaining)?.is_some_and(reach))
+        Some(self.form.measures(values, remaining)?.is_some_and(|measures| reach(&measures, &self.bounds())))
     }
 }

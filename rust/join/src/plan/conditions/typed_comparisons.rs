@@ -17,6 +17,7 @@ use std::ops::RangeInclusive;
 pub(super) const MILLION: i64 = 1_000_000;
 /// The largest magnitude of an indexed constant.
 const MAX_MILLIONTHS: i64 = 1 << 61;
+const MAX_MONTHS: i128 = 1 << 20;
 /// The range around the guess grows by this factor until it contains the end of the interval.
 const GROWTH: i64 = 256;
 const CONSTANT_COST_LIMIT: u64 = 1_000;
@@ -32,9 +33,30 @@ pub(super) enum ConstantType {
     Date,
     /// An `xs:dateTime`.
     DateTime,
+    /// An `xs:time`.
+    Time,
+    /// An `xs:yearMonthDuration`, of which a month counts as one millionth.
+    Months,
 }
 
 impl ConstantType {
+    /// `Double` stands for all numbers.
+    pub(super) fn atomic_type(self) -> AtomicType {
+        match self {
+            ConstantType::Number => AtomicType::Double,
+            ConstantType::Duration => AtomicType::DayTimeDuration,
+            ConstantType::Date => AtomicType::Date,
+            ConstantType::DateTime => AtomicType::DateTime,
+            ConstantType::Time => AtomicType::Time,
+            ConstantType::Months => AtomicType::YearMonthDuration,
+        }
+    }
+
+    /// Whether only terms index such constants. Indexing them in whole conditions would change stable names.
+    pub(super) fn is_only_for_terms(self) -> bool {
+        matches!(self, ConstantType::Time | ConstantType::Months)
+    }
+
     /// Returns the type and millionths of a literal, or of a cast of a literal. Returns `None` if that would not be
     /// exact.
     pub(super) fn of_constant(query: Query<'_>, constants: &[Constant]) -> Option<(ConstantType, i64)> {
@@ -56,6 +78,10 @@ impl ConstantType {
             Atomic::DayTimeDuration(duration) => (ConstantType::Duration, duration.nanoseconds()),
             Atomic::Date(moment) => (ConstantType::Date, moment.instant()),
             Atomic::DateTime(moment) => (ConstantType::DateTime, moment.instant()),
+            Atomic::Time(moment) => (ConstantType::Time, moment.instant()),
+            Atomic::YearMonthDuration(duration) if duration.months().abs() < MAX_MONTHS => {
+                (ConstantType::Months, duration.months() * 1000)
+            }
             _ => return None,
         };
         let millionths = i64::try_from(billionths / 1000).ok()?;
@@ -71,6 +97,10 @@ impl ConstantType {
             ConstantType::Duration => Atomic::DayTimeDuration(Duration::new(0, i128::from(millionths) * 1000).ok()?),
             ConstantType::Date => Atomic::Date(Moment::from_microseconds(millionths)),
             ConstantType::DateTime => Atomic::DateTime(Moment::from_microseconds(millionths)),
+            ConstantType::Time => Atomic::Time(Moment::from_microseconds(millionths)),
+            ConstantType::Months => {
+                Atomic::YearMonthDuration(Duration::new(i128::from(millionths).clamp(-MAX_MONTHS, MAX_MONTHS), 0).ok()?)
+            }
         })
     }
 }
@@ -105,6 +135,7 @@ impl TypedComparison {
                 return Some(false);
             };
             guess = match scaling {
+                _ if self.constant_type == ConstantType::Months => 0.0,
                 ArithmeticOp::Add => guess - approximate(&operand),
                 ArithmeticOp::Subtract => approximate(&operand) - guess,
                 _ => guess / approximate(&operand),
@@ -133,7 +164,9 @@ impl TypedComparison {
 fn approximate(items: &Sequence<'_>) -> f64 {
     match items.first() {
         Some(Item::Atomic(Atomic::DayTimeDuration(duration))) => duration.nanoseconds() as f64 / 1e9,
-        Some(Item::Atomic(Atomic::Date(moment) | Atomic::DateTime(moment))) => moment.instant() as f64 / 1e9,
+        Some(Item::Atomic(Atomic::Date(moment) | Atomic::DateTime(moment) | Atomic::Time(moment))) => {
+            moment.instant() as f64 / 1e9
+        }
         Some(Item::Atomic(value)) => match cast(value, AtomicType::Double) {
             Ok(Atomic::Double(number)) => number,
             _ => f64::NAN,

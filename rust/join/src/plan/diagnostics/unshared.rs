@@ -4,7 +4,7 @@
 //! The cost of a document is then *linear* in the number of such joins. Joins that differ only in such constants form
 //! an *unselective group*, and each distinct choice of constants is a *variant*.
 
-use crate::plan::conditions::Form;
+use crate::plan::conditions::{Condition, Form};
 use crate::plan::parts::{PatternNode, PatternNodeId, Reading, SourceKind};
 use crate::plan::patterns::paths::CompiledPath;
 use crate::plan::population::Population;
@@ -40,11 +40,12 @@ impl Population {
             stream.hash(&mut group);
             id.hash(&mut variant);
         }
-        for (query, form) in self.linear_conditions(subscription) {
+        for (query, condition) in self.linear_conditions(subscription) {
+            let form = &condition.form;
             is_linear = true;
             (&query.edges, form.signature()).hash(&mut group);
             self.expressions(form).for_each(|expression| expression.parts().0.hash(&mut group));
-            form.hash(&mut variant);
+            condition.hash_unindexed(&mut variant);
         }
         let last = &self.queries()[subscription.last_step()].key;
         if let Some((total, having)) = last.total.as_ref().zip(last.having()) {
@@ -70,11 +71,11 @@ impl Population {
     fn linear_conditions<'p>(
         &'p self,
         subscription: &'p Subscription,
-    ) -> impl Iterator<Item = (&'p QueryKey, &'p Form)> {
+    ) -> impl Iterator<Item = (&'p QueryKey, &'p Condition)> {
         let keys = subscription.steps.iter().map(|step| &self.queries()[*step].key);
-        let forms = keys.filter_map(|key| Some((key, &*key.condition.as_ref()?.form)));
-        forms.filter(|(_, form)| {
-            form.has_unindexed_constants() || self.expressions(form).any(CompiledPath::has_unindexed_constants)
+        keys.filter_map(|key| Some((key, key.condition.as_ref()?))).filter(|(_, condition)| {
+            condition.has_unindexed_constants()
+                || self.expressions(&condition.form).any(CompiledPath::has_unindexed_constants)
         })
     }
 

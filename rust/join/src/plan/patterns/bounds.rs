@@ -5,11 +5,12 @@
 //! tree answers without visiting the other queries. Totals have their own index, and use only the fixed-size
 //! `BlockBounds` at the end of this file.
 
-use crate::collections::kd_tree::{KdNode, KdTree};
+use crate::collections::kd_tree::{Corners, KdNode, KdTree};
 use crate::plan::parts::OperandId;
 use foldhash::fast::FixedState;
 use hashbrown::HashMap;
 use smallvec::SmallVec;
+use std::cell::Cell;
 use std::sync::Arc;
 
 const LEAF_SIZE: usize = 16;
@@ -22,6 +23,10 @@ pub(crate) struct Dimension {
 }
 
 impl Dimension {
+    /// The gap of a pair and its bitwise complement. They sort between the operands and the conditions.
+    pub(crate) const GAP: Dimension = Dimension { is_left: true, operand: (1 << 31) - 2 };
+    pub(crate) const COMPLEMENTED_GAP: Dimension = Dimension { is_left: true, operand: (1 << 31) - 1 };
+
     /// A `WHERE` computes its measures from both tuples, so they have a `number` instead of a side and an operand.
     /// `is_left` and bit 31 only make them sort after the dimensions of all real operands.
     pub(crate) fn of_condition(number: u32) -> Dimension {
@@ -43,9 +48,14 @@ pub(crate) fn measure_text(measure: i64) -> String {
 
 /// The measures of a tuple or pair, sorted by dimension. If a variable binds several nodes, the largest measure counts.
 #[derive(Debug, Default)]
-pub(crate) struct Measures(pub(crate) SmallVec<[(Dimension, i64); 4]>);
+pub(crate) struct Measures(pub(crate) SmallVec<[(Dimension, i64); 8]>);
 
 impl Measures {
+    /// Adds the measures for a range of gaps, after those of the blocks.
+    pub(crate) fn add_gaps(&mut self, min_gap: i64, max_gap: i64) {
+        self.0.extend([(Dimension::GAP, max_gap), (Dimension::COMPLEMENTED_GAP, !min_gap)]);
+    }
+
     /// Replaces the measures of a `WHERE` condition, and keeps those of the blocks.
     pub(crate) fn set_condition(&mut self, measures: impl Iterator<Item = i64>) {
         self.0.truncate(self.0.partition_point(|(dimension, _)| *dimension < Dimension::of_condition(0)));
@@ -183,16 +193,37 @@ impl<T: Copy> BoundIndex<T> {
     /// Appends the items whose bounds `measures` reach, and whose window is at least `gap`. Returns the number of tree
     /// nodes visited, for the budget.
     pub(crate) fn find(&self, measures: &Measures, gap: i64, found: &mut Vec<T>) -> u64 {
-        self.search(measures, gap, &mut |item, _| {
+        self.find_where(measures, gap, |_| true, found)
+    }
+
+    /// Like [`Self::find`], but skips the nodes and items whose corners fail `may_hold`.
+    pub(crate) fn find_where(
+        &self,
+        measures: &Measures,
+        gap: i64,
+        mut may_hold: impl FnMut(Corners<'_>) -> bool,
+        found: &mut Vec<T>,
+    ) -> u64 {
+        self.search(measures, gap, &mut may_hold, &mut |item, _| {
             found.push(item);
             gap
         })
     }
 
+    /// Whether [`Self::find`] would find an item.
+    pub(crate) fn has_any(&self, measures: &Measures, gap: i64) -> bool {
+        let is_found = Cell::new(false);
+        self.search(measures, gap, &mut |_| !is_found.get(), &mut |_, _| {
+            is_found.set(true);
+            gap
+        });
+        is_found.get()
+    }
+
     /// Returns the longest window among the items whose bounds `measures` reach.
     pub(crate) fn longest_window(&self, measures: &Measures) -> Option<i64> {
         let mut longest = None;
-        self.search(measures, i64::MIN, &mut |_, window| {
+        self.search(measures, i64::MIN, &mut |_| true, &mut |_, window| {
             longest = Some(window);
             window.saturating_add(1)
         });
@@ -201,13 +232,19 @@ impl<T: Copy> BoundIndex<T> {
 
     /// Calls `visit` with each satisfied item and its window. `visit` returns the minimum window for the rest of the
     /// search.
-    fn search(&self, measures: &Measures, gap: i64, visit: &mut impl FnMut(T, i64) -> i64) -> u64 {
+    fn search(
+        &self,
+        measures: &Measures,
+        gap: i64,
+        may_hold: &mut impl FnMut(Corners<'_>) -> bool,
+        visit: &mut impl FnMut(T, i64) -> i64,
+    ) -> u64 {
         let (mut limits, mut visited) = (SmallVec::<[i64; 8]>::from_elem(!gap, 1), 0);
         for tree in measures.0.iter().filter_map(|(dimension, _)| self.trees.get(dimension)).flatten() {
             limits.truncate(1);
             limits.extend(tree.dimensions.iter().map_while(|dimension| measures.get(*dimension)));
             if limits.len() > tree.dimensions.len() {
-                visited += descend(&tree.points.root(), &mut limits, visit);
+                visited += descend(&tree.points.root(), &mut limits, may_hold, visit);
             }
         }
         visited
@@ -215,17 +252,22 @@ impl<T: Copy> BoundIndex<T> {
 }
 
 /// Visits the items below `node` that exceed `limits` on no axis. Returns the number of nodes visited.
-fn descend<T: Copy>(node: &KdNode<'_, T, LEAF_SIZE>, limits: &mut [i64], visit: &mut impl FnMut(T, i64) -> i64) -> u64 {
+fn descend<T: Copy>(
+    node: &KdNode<'_, T, LEAF_SIZE>,
+    limits: &mut [i64],
+    may_hold: &mut impl FnMut(Corners<'_>) -> bool,
+    visit: &mut impl FnMut(T, i64) -> i64,
+) -> u64 {
     let is_within =
         |point: &[i64], limits: &[i64]| point.iter().zip(limits).all(|(coordinate, limit)| coordinate <= limit);
-    if !is_within(node.corners().0, limits) {
+    if !is_within(node.corners().0, limits) || !may_hold(node.corners()) {
         return 1;
     }
     if let Some([low, high]) = node.children() {
-        return 1 + descend(&low, limits, visit) + descend(&high, limits, visit);
+        return 1 + descend(&low, limits, may_hold, visit) + descend(&high, limits, may_hold, visit);
     }
     for (item, point) in node.entries() {
-        if is_within(point, limits) {
+        if is_within(point, limits) && may_hold((point, point)) {
             limits[0] = !visit(item, !point[0]);
         }
     }

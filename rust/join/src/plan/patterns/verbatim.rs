@@ -38,7 +38,7 @@ pub(crate) fn typed_text(value: &Atomic<'_>) -> String {
 /// Splits a [`typed_text`] into its type and canonical form. Returns `None` for an error.
 pub(crate) fn typed_parts(text: &str) -> Option<(AtomicType, &str)> {
     let number = text.as_bytes().first()?.checked_sub(b'A')?;
-    Some((AtomicType::from_u8(number), &text[1..]))
+    Some((*AtomicType::ALL.get(usize::from(number))?, &text[1..]))
 }
 
 fn unknown_message(text: &str) -> &str {

@@ -5,11 +5,13 @@
 //! partner. An index is built on its first search, and dropped when the key's statistics are rebuilt.
 
 use crate::ids::{TupleId, ValueId};
-use crate::plan::conditions::{Form, Interval};
+use crate::plan::conditions::{Form, InputSummaries, TermTable, ValueSummary};
 use crate::plan::parts::{OperandId, Reading, SourceId};
+use crate::plan::patterns::bounds::{Dimension, Measures};
 use crate::plan::population::Population;
 use crate::state::State;
 use crate::state::tuples::tuple::Tuple;
+use crate::state::tuples::values::Values;
 use smallvec::SmallVec;
 
 const FAN_OUT: usize = 8;
@@ -20,11 +22,14 @@ const MAX_CELLS: usize = 64;
 #[derive(Clone, Debug)]
 pub(crate) struct TupleSummary {
     pub(crate) earliest: i64,
-    latest: i64,
+    pub(crate) latest: i64,
+    count: u32,
+    /// The largest measure of each threshold, sorted by operand.
+    measures: SmallVec<[(OperandId, i64); 1]>,
     /// The first and last timestamp at which a tuple of the other side can matter to these tuples.
     pub(crate) relevant_times: (i64, i64),
     /// The verbatim values, which conditions may read, sorted by operand.
-    intervals: SmallVec<[(OperandId, Interval); 1]>,
+    values: SmallVec<[(OperandId, ValueSummary); 1]>,
     /// Whether a tuple has more than [`MAX_CELLS`] values, and so may satisfy any condition.
     has_unsummarised: bool,
 }
@@ -35,15 +40,17 @@ impl TupleSummary {
             earliest: i64::MAX,
             latest: i64::MIN,
             relevant_times: (i64::MAX, i64::MIN),
-            intervals: SmallVec::new(),
+            count: 0,
+            measures: SmallVec::new(),
+            values: SmallVec::new(),
             has_unsummarised: false,
         }
     }
 
-    fn add_interval(&mut self, operand: OperandId, interval: Interval) {
-        match self.intervals.binary_search_by_key(&operand, |(stored, _)| *stored) {
-            Ok(at) => self.intervals[at].1 = self.intervals[at].1.union(interval),
-            Err(at) => self.intervals.insert(at, (operand, interval)),
+    fn add_values(&mut self, operand: OperandId, values: &ValueSummary) {
+        match self.values.binary_search_by_key(&operand, |(stored, _)| *stored) {
+            Ok(at) => self.values[at].1.add(values),
+            Err(at) => self.values.insert(at, (operand, values.clone())),
         }
     }
 
@@ -52,7 +59,14 @@ impl TupleSummary {
         self.relevant_times =
             (self.relevant_times.0.min(other.relevant_times.0), self.relevant_times.1.max(other.relevant_times.1));
         self.has_unsummarised |= other.has_unsummarised;
-        other.intervals.iter().for_each(|(operand, interval)| self.add_interval(*operand, *interval));
+        self.count += other.count;
+        other.values.iter().for_each(|(operand, values)| self.add_values(*operand, values));
+        for (operand, measure) in other.measures.iter().copied() {
+            match self.measures.binary_search_by_key(&operand, |(stored, _)| *stored) {
+                Ok(at) => self.measures[at].1 = measure.max(self.measures[at].1),
+                Err(at) => self.measures.insert(at, (operand, measure)),
+            }
+        }
     }
 
     /// Returns the minimum and maximum time from one of these tuples to a tuple of `right`.
@@ -60,18 +74,53 @@ impl TupleSummary {
         (right.earliest.saturating_sub(self.latest), right.latest.saturating_sub(self.earliest))
     }
 
-    /// Returns false only if the form fails for every pair of these tuples with those of `right`; see
-    /// [`Form::may_hold`].
-    pub(crate) fn may_satisfy(&self, right: &TupleSummary, form: &Form, bounds: &[i64], admits_unknown: bool) -> bool {
-        let inputs = form.inputs.iter().map(|input| {
-            let intervals = if input.is_left { &self.intervals } else { &right.intervals };
-            intervals
-                .binary_search_by_key(&input.operand, |(operand, _)| *operand)
-                .map_or(Interval::EMPTY, |at| intervals[at].1)
+    /// Returns the largest measures of the pairs of these tuples with those of `right`, or `None` if they are unknown.
+    pub(crate) fn measures_with(&self, right: &TupleSummary) -> Option<Measures> {
+        let (mut measures, (min_gap, max_gap)) = (Measures::default(), self.gaps_to(right));
+        for (is_left, side) in [(false, right), (true, self)] {
+            measures
+                .0
+                .extend(side.measures.iter().map(|&(operand, measure)| (Dimension { is_left, operand }, measure)));
+        }
+        measures.add_gaps(min_gap, max_gap);
+        (!self.has_unsummarised && !right.has_unsummarised).then_some(measures)
+    }
+}
+
+/// All pairs of some left tuples with some right tuples.
+#[derive(Clone, Copy)]
+pub(crate) struct SummaryPair<'s> {
+    pub(crate) left: &'s TupleSummary,
+    pub(crate) right: &'s TupleSummary,
+    pub(crate) values: &'s Values,
+}
+
+impl SummaryPair<'_> {
+    /// Returns false only if all conditions of a form, or of its family's `terms`, fail for every pair; see
+    /// [`Form::may_hold`]. The number is the cost of the test.
+    pub(crate) fn may_satisfy(
+        self,
+        form: &Form,
+        terms: Option<&TermTable>,
+        bounds: &[i64],
+        admits_unknown: bool,
+    ) -> (bool, u64) {
+        if self.left.has_unsummarised || self.right.has_unsummarised {
+            return (true, 0);
+        }
+        let summaries = form.inputs.iter().map(|input| {
+            let values = if input.is_left { &self.left.values } else { &self.right.values };
+            values.binary_search_by_key(&input.operand, |(operand, _)| *operand).ok().map(|at| &values[at].1)
         });
-        self.has_unsummarised
-            || right.has_unsummarised
-            || form.may_hold(&inputs.collect::<SmallVec<[Interval; 4]>>(), bounds, admits_unknown)
+        let Some(summaries) = summaries.collect() else { return (false, 0) };
+        let (verbatim, pair_count) =
+            (&|id| self.values.try_verbatim(id), self.left.count.max(self.right.count) as usize);
+        let mut inputs = InputSummaries { summaries, verbatim, pair_count, admits_unknown, cost: 0 };
+        let may_hold = match terms {
+            Some(terms) => terms.may_hold(&mut inputs, bounds),
+            None => form.may_hold(&mut inputs, bounds),
+        };
+        (may_hold, inputs.cost)
     }
 }
 
@@ -180,20 +229,23 @@ impl State {
         let mut summary = TupleSummary {
             earliest: tuple.time,
             latest: tuple.time,
+            count: 1,
             relevant_times: (i64::MIN, i64::MAX),
             ..TupleSummary::empty()
         };
         summary.has_unsummarised = tuple.cells.len() > MAX_CELLS;
-        for cell in if summary.has_unsummarised { &[] } else { &tuple.cells[..] } {
-            if population
-                .parts()
-                .operands
-                .get(cell.operand)
-                .is_some_and(|operand| matches!(operand.reading, Reading::Verbatim(_)))
-            {
-                summary.add_interval(cell.operand, Interval::of_verbatim(self.values.verbatim(cell.value), cell.value));
+        if summary.has_unsummarised {
+            return summary;
+        }
+        for cell in &tuple.cells {
+            let reading = population.parts().operands.get(cell.operand).map(|operand| operand.reading);
+            if let Some(Reading::Verbatim(path)) = reading {
+                let (value, is_typed) = (self.values.verbatim(cell.value), population.paths().get(path).is_typed());
+                summary.add_values(cell.operand, &ValueSummary::of(cell.value, value, is_typed));
             }
         }
+        let measures = Measures::of(tuple, None, population.parts(), &self.values).0;
+        summary.measures.extend(measures.into_iter().map(|(dimension, measure)| (dimension.operand, measure)));
         summary
     }
 

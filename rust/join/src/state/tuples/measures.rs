@@ -15,7 +15,7 @@ pub(crate) fn measure_of(cell: &TupleCell, values: &Values) -> i64 {
 }
 
 impl Measures {
-    /// Collects the largest measure of each operand in a pair. A single tuple counts as the right side.
+    /// Collects the largest measure of each operand in a pair, and its gap. A single tuple counts as the right side.
     pub(crate) fn of(right: &Tuple, left: Option<&Tuple>, parts: &Parts, values: &Values) -> Measures {
         let mut measures = Measures::default();
         for (is_left, tuple) in [(false, right)].into_iter().chain(left.map(|left| (true, left))) {
@@ -30,6 +30,9 @@ impl Measures {
                     measures.0.push((Dimension { is_left, operand }, largest));
                 }
             }
+        }
+        if let Some(gap) = left.map(|left| right.time.saturating_sub(left.time)) {
+            measures.add_gaps(gap, gap);
         }
         measures
     }

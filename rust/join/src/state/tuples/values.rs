@@ -79,6 +79,11 @@ impl Values {
         &self.entries[id].key
     }
 
+    /// Like [`Self::verbatim`], for a value that may have been freed.
+    pub(crate) fn try_verbatim(&self, id: ValueId) -> Option<&str> {
+        self.entries.get(id).map(|_| self.verbatim(id))
+    }
+
     pub(crate) fn verbatim(&self, id: ValueId) -> &str {
         key_text(self.key(id)).unwrap_or_default()
     }

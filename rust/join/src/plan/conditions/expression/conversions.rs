@@ -6,7 +6,7 @@
 //! answer.
 
 use super::{Expression, InputOrigin};
-use crate::plan::conditions::typed_comparisons::ConstantType;
+
 use sardonyx_query::ir::cells::{CompareOp, Constant, Expr, ExprId, Function, Type};
 use sardonyx_query::library::{AtomicType, Returns};
 use sardonyx_query::lint::converter::Converter;
@@ -125,12 +125,7 @@ impl Expression {
             Expr::Cast(to, ..) => cast(to),
             Expr::Literal(..) | Expr::Minus(_) => cast(AtomicType::Double),
             Expr::Variable(slot) => {
-                cast(match self.typed_comparisons.iter().find(|test| test.slots[2] == slot)?.constant_type {
-                    ConstantType::Number => AtomicType::Double,
-                    ConstantType::Duration => AtomicType::DayTimeDuration,
-                    ConstantType::Date => AtomicType::Date,
-                    ConstantType::DateTime => AtomicType::DateTime,
-                })
+                cast(self.typed_comparisons.iter().find(|test| test.slots[2] == slot)?.constant_type.atomic_type())
             }
             Expr::Apply(Function::ParseDateTime | Function::ParseIetfDate, _) => cast(AtomicType::DateTime),
             Expr::Apply(function, _) if matches!(function.returns(), Returns::Numeric | Returns::Double) => {
@@ -255,7 +250,7 @@ impl Expression {
 
     fn as_input(&self, id: ExprId) -> Option<usize> {
         match self.query().expr(id) {
-            Expr::StringConstant(slot) | Expr::NumberConstant(slot) => self.input_at(slot).map(|(input, _)| input),
+            Expr::StringConstant(slot) | Expr::NumberConstant(slot) => self.input_at(slot),
             Expr::Variable(slot) => {
                 self.variables.iter().find(|variable| variable.slot == slot).map(|variable| variable.input)
             }

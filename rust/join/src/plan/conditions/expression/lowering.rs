@@ -35,6 +35,8 @@ pub(super) struct Lowering<'l> {
     pub(super) first_local_slot: u32,
     pub(super) typed_comparisons: Vec<TypedComparison>,
     pub(super) millionths: Vec<i64>,
+    /// Whether one term is lowered (`terms.rs`), whose text is not part of stable names.
+    pub(super) is_term: bool,
 }
 
 impl<'l> Lowering<'l> {
@@ -77,7 +79,7 @@ impl<'l> Lowering<'l> {
         })
     }
 
-    /// Lowers the whole condition. Only the operands of its outermost `and` can have indexed constants.
+    /// Lowers the whole condition. A form indexes the constants of the operands of its outermost `and`.
     pub(super) fn lower_conjuncts(&mut self, id: ExprId) -> ExprId {
         if let Expr::And(a, b) = self.query.expr(id) {
             let both = Expr::And(self.lower_conjuncts(a), self.lower_conjuncts(b));
@@ -109,7 +111,7 @@ impl<'l> Lowering<'l> {
     }
 
     /// Lowers a subexpression in which a node-set means "has any node".
-    fn lower_truth(&mut self, id: ExprId) -> ExprId {
+    pub(super) fn lower_truth(&mut self, id: ExprId) -> ExprId {
         if is_xpath3(self.query.expr(id)) {
             return self.lower_typed_truth(id);
         }

@@ -9,29 +9,30 @@
 
 mod conversions;
 mod lowering;
+mod source;
 mod xpath3;
 
 pub(crate) use conversions::{Conversion, ExpectedTexts};
+pub(super) use source::TermSource;
 
 use crate::plan::conditions::typed_comparisons::TypedComparison;
 use crate::plan::patterns::verbatim::{verbatim_items, verbatim_texts};
-use hashbrown::HashMap;
-use lowering::Lowering;
+
 use sardonyx_query::eval::{Evaluator, NodeRef, Value};
-use sardonyx_query::ir::cells::{Cell, Constant, ConstantRef, Expr, ExprId, Query, QueryBuilder};
+use sardonyx_query::ir::cells::{Cell, Constant, ConstantRef, Expr, ExprId, Query};
 use sardonyx_query::ir::display::query_text;
 use sardonyx_query::ir::symbols::Symbols;
 use sardonyx_query::library::xpath1_number::to_number;
 use sardonyx_query::library::{Item, Outcome, Sequence};
-use sardonyx_query::syntax::xpath::parser::{Parser, QueryLimits, StaticContext};
-use sardonyx_query::syntax::xscl::ast::{self, NodeAt};
+
+use sardonyx_query::syntax::xscl::ast::NodeAt;
 use smallvec::SmallVec;
 use std::sync::Arc;
 
 const VARIABLE_BYTES_PER_UNIT: usize = 2;
 
 /// Tells extraction how to compute an input: evaluate the XPath `path` at the pattern node `at`.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct InputSpec {
     pub(crate) at: NodeAt,
     pub(crate) path: String,
@@ -95,43 +96,6 @@ pub(crate) struct Expression {
 }
 
 impl Expression {
-    /// Lowers a parsed condition. Returns the expression and the specification of each input.
-    pub(crate) fn new(condition: &ast::Condition) -> (Expression, Vec<InputSpec>) {
-        let (mut parser, mut symbols) = (Parser::for_joins(), Symbols::default());
-        let context = StaticContext { limits: QueryLimits::STORED, ..StaticContext::default() };
-        let parsed = parser.parse(&condition.expression, &context, &mut symbols).expect("a condition that was checked");
-        let mut lowering = Lowering {
-            query: parsed.query(),
-            symbols: &symbols,
-            references: &condition.references,
-            builder: QueryBuilder { cells: Vec::new(), constants: parsed.constants().to_vec() },
-            specs: Vec::new(),
-            origins: Vec::new(),
-            inputs: HashMap::default(),
-            scalars: Vec::new(),
-            existentials: Vec::new(),
-            variables: Vec::new(),
-            next_variable: 0,
-            first_local_slot: 2 * parsed.cells().len() as u32,
-            typed_comparisons: Vec::new(),
-            millionths: Vec::new(),
-        };
-        let root = lowering.lower_conjuncts(parsed.root);
-        let expression = Expression {
-            cells: lowering.builder.cells.into(),
-            root,
-            constants: lowering.builder.constants.into(),
-            literal_count: parsed.constants().len(),
-            scalars: lowering.scalars.into(),
-            existentials: lowering.existentials.into(),
-            variables: lowering.variables.into(),
-            origins: lowering.origins.into(),
-            typed_comparisons: lowering.typed_comparisons.into(),
-            millionths: lowering.millionths,
-        };
-        (expression, lowering.specs)
-    }
-
     pub(super) fn cells(&self) -> &[Cell] {
         &self.cells
     }
@@ -140,8 +104,28 @@ impl Expression {
         Query { cells: &self.cells, root: self.root }
     }
 
+    /// The number of literals in the cells. It excludes the constants of typed comparisons, which have become variables.
     pub(super) fn literal_count(&self) -> usize {
-        self.literal_count
+        (0..self.cells.len() as ExprId).filter(|id| self.literal(*id).is_some()).count()
+    }
+
+    /// Returns the positions of the inputs that a subexpression reads, sorted.
+    pub(super) fn inputs_below(&self, root: ExprId) -> Vec<usize> {
+        let (mut cells, mut inputs) = (Vec::new(), Vec::new());
+        let root = Query { root, ..self.query() }.extract(&mut cells);
+        for expr in (0..=root).filter_map(|id| Query { cells: &cells, root }.as_expr(id)) {
+            match expr {
+                Expr::Variable(slot) => inputs.extend(self.variable_input(slot)),
+                Expr::NumberConstant(slot) | Expr::StringConstant(slot) => {
+                    inputs.extend(self.input_at(slot));
+                    inputs.extend(self.existential_at(slot).into_iter().flat_map(|id| self.inputs_below(id)));
+                }
+                _ => {}
+            }
+        }
+        inputs.sort_unstable();
+        inputs.dedup();
+        inputs
     }
 
     /// The slot and value of a subexpression that is a literal.
@@ -150,20 +134,15 @@ impl Expression {
         Some((slot, &self.constants[slot as usize]))
     }
 
-    /// Returns the input that fills a slot, and whether the slot takes only the input's first text.
-    pub(super) fn input_at(&self, slot: u32) -> Option<(usize, bool)> {
-        let sets =
-            self.existentials.iter().flat_map(|existential| &existential.sets).map(|input_slot| (input_slot, false));
-        let mut all = self.scalars.iter().map(|input_slot| (input_slot, true)).chain(sets);
-        all.find(|(input_slot, _)| input_slot.slot == slot).map(|(input_slot, is_scalar)| (input_slot.input, is_scalar))
+    /// Returns the input that fills the slot of a constant.
+    pub(super) fn input_at(&self, slot: u32) -> Option<usize> {
+        let sets = self.existentials.iter().flat_map(|existential| &existential.sets);
+        self.scalars.iter().chain(sets).find(|input_slot| input_slot.slot == slot).map(|input_slot| input_slot.input)
     }
 
-    /// The input whose untyped values a variable takes.
-    pub(super) fn untyped_input(&self, slot: u32) -> Option<usize> {
-        self.variables
-            .iter()
-            .find(|variable| variable.slot == slot && !variable.is_typed)
-            .map(|variable| variable.input)
+    /// Returns the input whose values a variable takes.
+    pub(super) fn variable_input(&self, slot: u32) -> Option<usize> {
+        self.variables.iter().find(|variable| variable.slot == slot).map(|variable| variable.input)
     }
 
     /// The comparison of node-sets whose result fills a slot.

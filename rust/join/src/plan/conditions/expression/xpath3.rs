@@ -113,8 +113,9 @@ impl Lowering<'_> {
     /// wraps at midnight, and months are added to a date in its own time zone.
     fn is_monotonic(&self, scaling: ArithmeticOp, operand: ExprId, unit: ConstantType) -> bool {
         match (unit, self.query.expr(operand)) {
-            (ConstantType::Date | ConstantType::DateTime, _) => false,
+            (ConstantType::Date | ConstantType::DateTime | ConstantType::Time, _) => false,
             (ConstantType::Number, _) => true,
+            (ConstantType::Months, _) => scaling != ArithmeticOp::Multiply,
             (ConstantType::Duration, Expr::Cast(to, ..)) => to != AtomicType::Time,
             (ConstantType::Duration, Expr::Apply(Function::ParseDateTime | Function::ParseIetfDate, _)) => true,
             (ConstantType::Duration, _) => scaling == ArithmeticOp::Multiply,
@@ -129,8 +130,10 @@ impl Lowering<'_> {
             Expr::Value(op, a, b) => (Expr::Value, op, a, b),
             _ => return None,
         };
-        let constant =
-            |id: ExprId| ConstantType::of_constant(Query { root: id, ..self.query }, &self.builder.constants);
+        let constant = |id: ExprId| {
+            ConstantType::of_constant(Query { root: id, ..self.query }, &self.builder.constants)
+                .filter(|(unit, _)| self.is_term || !unit.is_only_for_terms())
+        };
         let is_single = |id: ExprId| matches!(self.query.expr(id), Expr::Cast(..) | Expr::Calculate(..));
         let is_order = !matches!(op, CompareOp::Equal | CompareOp::NotEqual);
         let plain = |(value, op, other): (ExprId, CompareOp, ExprId)| {

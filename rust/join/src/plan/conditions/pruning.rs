@@ -1,0 +1,118 @@
+//! Rules out a `WHERE` for many tuples of a hot key at once (`state/hot_keys/key_index.rs`).
+//!
+//! Two tests complement each other. Interval arithmetic handles any number of numbers, dates and durations
+//! (`estimates.rs`). A conjunct whose inputs have only a few distinct values is evaluated for each of them, whatever
+//! functions it calls.
+
+use super::estimates::IntervalEvaluator;
+use super::intervals::Interval;
+use super::{Conjunct, Coordinates, Form, reach};
+use crate::ids::ValueId;
+use smallvec::{SmallVec, smallvec};
+
+const MAX_LISTED_VALUES: usize = 8;
+/// An evaluation that costs more rules nothing out.
+const EVALUATION_COST_LIMIT: u64 = 5_000;
+
+/// Describes the verbatim values that a set of tuples has under one operand.
+#[derive(Clone, Debug)]
+pub(crate) struct ValueSummary {
+    pub(super) interval: Interval,
+    /// The distinct values, or nothing if there are too many. Those of expired tuples may have been freed or reused.
+    listed: SmallVec<[ValueId; 4]>,
+}
+
+impl ValueSummary {
+    pub(crate) fn of(id: ValueId, value: &str, is_typed: bool) -> ValueSummary {
+        ValueSummary { interval: Interval::of_verbatim(value, is_typed), listed: smallvec![id] }
+    }
+
+    pub(crate) fn add(&mut self, other: &ValueSummary) {
+        self.interval = self.interval.union(other.interval);
+        for id in &other.listed {
+            if !self.listed.is_empty() && !self.listed.contains(id) {
+                self.listed.push(*id);
+            }
+        }
+        if other.listed.is_empty() || self.listed.len() > MAX_LISTED_VALUES {
+            self.listed = SmallVec::new();
+        }
+    }
+}
+
+/// The inputs of a condition for a set of pairs.
+pub(crate) struct InputSummaries<'s> {
+    pub(crate) summaries: SmallVec<[&'s ValueSummary; 4]>,
+    /// Returns a verbatim value, or `None` if it has been freed.
+    pub(crate) verbatim: &'s dyn Fn(ValueId) -> Option<&'s str>,
+    /// The number of pairs. A test must take fewer evaluations to be worthwhile.
+    pub(crate) pair_count: usize,
+    /// Whether a possible error prevents ruling a pair out.
+    pub(crate) admits_unknown: bool,
+    /// The budget units that the tests have taken.
+    pub(crate) cost: u64,
+}
+
+impl Form {
+    /// Returns false only if the form fails for all pairs. `bounds` has the minimum of each bound over the conditions
+    /// in question: two for a number, and four for a string (`comparisons.rs`).
+    pub(crate) fn may_hold(&self, inputs: &mut InputSummaries<'_>, bounds: &[i64]) -> bool {
+        self.may_be(true, inputs, bounds)
+    }
+
+    /// Returns false only if the form never has the value `truth`. Only a form of one conjunct can be asked for false.
+    pub(super) fn may_be(&self, truth: bool, inputs: &mut InputSummaries<'_>, mut bounds: &[i64]) -> bool {
+        inputs.cost += 1;
+        if !IntervalEvaluator::new(self, inputs, bounds).may_be(self.expression.query().root, truth) {
+            return false;
+        }
+        let read = |conjunct: Conjunct<'_>| self.expression.inputs_below(conjunct.root());
+        let positions = self.conjunct_inputs.get_or_init(|| self.conjuncts().map(read).collect());
+        self.conjuncts().zip(positions).all(|(conjunct, positions)| {
+            let bounds = bounds.split_off(..conjunct.measure_count()).unwrap_or_default();
+            let count = |position: &usize| inputs.summaries[*position].listed.len();
+            let choices = positions.iter().map(count).fold(1, usize::saturating_mul);
+            !(1..inputs.pair_count.min(MAX_LISTED_VALUES + 1)).contains(&choices)
+                || (0..choices).any(|choice| {
+                    inputs
+                        .choose(positions, choice)
+                        .is_some_and(|values| self.conjunct_may_be(truth, &conjunct, &values, bounds, inputs))
+                })
+        })
+    }
+
+    fn conjunct_may_be(
+        &self,
+        truth: bool,
+        conjunct: &Conjunct<'_>,
+        values: &[&str],
+        bounds: &[i64],
+        inputs: &mut InputSummaries<'_>,
+    ) -> bool {
+        let (mut remaining, mut measures) = (EVALUATION_COST_LIMIT, Coordinates::new());
+        let outcome = self.expression.start_evaluation(values, &mut remaining).and_then(|mut evaluation| {
+            Some((conjunct.add_measures(&mut evaluation, &mut measures)?, evaluation.error.is_some()))
+        });
+        inputs.cost += EVALUATION_COST_LIMIT - remaining;
+        let Some((passes, has_error)) = outcome else { return true };
+        if truth {
+            return (has_error && inputs.admits_unknown) || (passes && reach(&measures, bounds));
+        }
+        // The bounds come in pairs of a rank and its complement, so the minimum of one gives the maximum of the other.
+        let largest: Coordinates = (0..bounds.len()).map(|axis| !bounds[axis ^ 1]).collect();
+        !passes || !reach(&measures, &largest)
+    }
+}
+
+impl<'s> InputSummaries<'s> {
+    /// Returns the combination number `choice` of the listed values at `positions`. The other inputs are empty.
+    fn choose(&self, positions: &[usize], mut choice: usize) -> Option<SmallVec<[&'s str; 4]>> {
+        let mut values: SmallVec<[&str; 4]> = smallvec![""; self.summaries.len()];
+        for position in positions {
+            let listed = &self.summaries[*position].listed;
+            values[*position] = (self.verbatim)(listed[choice % listed.len()])?;
+            choice /= listed.len();
+        }
+        Some(values)
+    }
+}

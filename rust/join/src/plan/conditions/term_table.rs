@@ -1,0 +1,136 @@
+//! Decides the conditions of a family (`terms.rs`) for whole nodes of a k-d tree.
+//!
+//! Each condition is a point, whose last coordinates are the variants and bounds of its terms. Within a bounding box, a
+//! term is true for all conditions, for none, or undecided, and the formula combines these answers. A variant is
+//! evaluated at most once for a pair, and only if the search reaches a condition that the other terms leave undecided.
+
+use super::pruning::InputSummaries;
+use super::terms::Family;
+use super::{Condition, Coordinates, Form, FormId, FormResult, reach};
+use crate::collections::kd_tree::Corners;
+use crate::collections::persistent::SharedMap;
+use foldhash::fast::FixedState;
+use hashbrown::HashMap;
+
+use std::cell::RefCell;
+use std::sync::Arc;
+
+/// The variants that the conditions in one tree use. The owner of the tree counts each condition here.
+#[derive(Clone, Debug)]
+pub(crate) struct TermTable {
+    family: Arc<Family>,
+    /// For each term, its variants with their numbers of conditions.
+    variants: Vec<SharedMap<FormId, (Arc<Form>, u32)>>,
+}
+
+impl TermTable {
+    /// Returns an empty table for the family of a condition, or `None` if the condition is not split.
+    pub(crate) fn for_family_of(condition: &Condition) -> Option<TermTable> {
+        let family = condition.split.as_ref()?.family.clone();
+        Some(TermTable { variants: vec![SharedMap::default(); family.layouts.len()], family })
+    }
+
+    pub(crate) fn count(&mut self, condition: &Condition, is_added: bool) {
+        for (variants, term) in self.variants.iter_mut().zip(condition.terms()) {
+            match variants.get_mut(&term.variant) {
+                Some((_, count)) if is_added => *count += 1,
+                Some((_, count)) if *count > 1 => *count -= 1,
+                Some(_) => _ = variants.remove_mut(&term.variant),
+                None => variants.insert_mut(term.variant, (term.condition.form.clone(), 1)),
+            }
+        }
+    }
+
+    /// The number of coordinates of a condition.
+    pub(crate) fn width(&self) -> usize {
+        self.family.layouts.last().map_or(0, |layout| layout.axes.end)
+    }
+
+    pub(crate) fn memory_bytes(&self) -> usize {
+        self.variants.iter().map(|variants| 96 * variants.size()).sum()
+    }
+
+    /// Like [`Form::may_hold`], for all conditions of the table.
+    pub(crate) fn may_hold(&self, inputs: &mut InputSummaries<'_>, bounds: &[i64]) -> bool {
+        let mut may_hold = |position: usize| {
+            let layout = &self.family.layouts[position];
+            let bounds = &bounds[layout.axes.clone()][1..];
+            Some(self.variants[position].values().any(|(form, _)| form.may_be(!layout.is_complement, inputs, bounds)))
+        };
+        self.family.formula.evaluate(&mut may_hold) == Some(true)
+    }
+
+    /// Prepares the search for a pair with these verbatim inputs.
+    pub(crate) fn test<'t>(&'t self, values: &[&'t str]) -> PairTest<'t> {
+        PairTest { table: self, values: values.into(), outcomes: RefCell::default() }
+    }
+}
+
+/// Evaluates a variant on the inputs of a pair, and charges the work. Returns `None` if the budget runs out, and the
+/// caller must then discard the result of its search.
+pub(crate) trait VariantEvaluator: FnMut(FormId, &Form, &[&str]) -> Option<FormResult> {}
+
+impl<F: FnMut(FormId, &Form, &[&str]) -> Option<FormResult>> VariantEvaluator for F {}
+
+struct VariantOutcome {
+    measures: Option<Coordinates>,
+    error: Option<Arc<str>>,
+}
+
+/// The conditions of a table for one pair.
+pub(crate) struct PairTest<'t> {
+    table: &'t TermTable,
+    values: Vec<&'t str>,
+    outcomes: RefCell<HashMap<FormId, VariantOutcome, FixedState>>,
+}
+
+impl PairTest<'_> {
+    /// Returns whether all conditions in a box hold or none does, or `None` if that is undecided. A single point is
+    /// always decided. With `admits_unknown`, a term that raises an error counts as true.
+    pub(crate) fn decide(
+        &self,
+        corners: Corners<'_>,
+        admits_unknown: bool,
+        evaluate: &mut impl VariantEvaluator,
+    ) -> Option<bool> {
+        let mut decide = |position| self.decide_term(position, corners, evaluate, |_| admits_unknown);
+        self.table.family.formula.evaluate(&mut decide)
+    }
+
+    /// Returns the first error of the condition at a point.
+    pub(crate) fn error_at(&self, point: &[i64], evaluate: &mut impl VariantEvaluator) -> Option<Arc<str>> {
+        let mut first = None;
+        self.table.family.formula.evaluate(&mut |position| {
+            self.decide_term(position, (point, point), evaluate, |error| {
+                first.get_or_insert_with(|| error.clone());
+                true
+            })
+        });
+        first
+    }
+
+    fn decide_term(
+        &self,
+        position: usize,
+        (min, max): Corners<'_>,
+        evaluate: &mut impl VariantEvaluator,
+        truth_of_error: impl FnOnce(&Arc<str>) -> bool,
+    ) -> Option<bool> {
+        let layout = &self.table.family.layouts[position];
+        let [min, max] = [min, max].map(|corner| &corner[corner.len() - self.table.width()..][layout.axes.clone()]);
+        let variant = (min[0] == max[0]).then_some(min[0] as FormId)?;
+        let mut outcomes = self.outcomes.borrow_mut();
+        let outcome = outcomes.entry(variant).or_insert_with(|| {
+            let form = &*self.table.variants[position][&variant].0;
+            let FormResult { measures, unknown } = evaluate(variant, form, &self.values).unwrap_or_default();
+            VariantOutcome { measures, error: unknown.map(|(_, error)| error) }
+        });
+        let reaches = |corner: &[i64]| outcome.measures.as_ref().is_some_and(|measures| reach(measures, &corner[1..]));
+        let if_reached = !layout.is_complement;
+        if reaches(max) {
+            return Some(if_reached);
+        }
+        let otherwise = outcome.error.as_ref().map_or(layout.is_complement, truth_of_error);
+        (otherwise == if_reached || !reaches(min)).then_some(otherwise)
+    }
+}
