@@ -18,6 +18,7 @@ use crate::operators::absences::late_documents::LateUse;
 use crate::operators::pairs::JoinOutput;
 use crate::operators::partial_match::PartialMatch;
 use crate::operators::quiet::burst::NewQuietResult;
+use crate::operators::quiet::log::LoggedResult;
 use crate::operators::timer_output::TimerOutput;
 use crate::operators::totals::rows::DocumentRows;
 use crate::plan::budget::{Budget, BudgetLimits};
@@ -188,6 +189,7 @@ fn run_attempts(
             derived: VecDeque::new(),
             rows: Vec::new(),
             quiet_results: Vec::new(),
+            logged_results: Vec::new(),
             may_defer,
             unpaired: Vec::new(),
         };
@@ -199,7 +201,8 @@ fn run_attempts(
                 .derived
                 .push((number, DerivedDocument { is_first: attempt.outcome.derived.is_empty(), ..next }));
         }
-        let Attempt { mut outcome, rows, quiet_results, unpaired, .. } = attempt;
+        let Attempt { mut outcome, rows, quiet_results, logged_results, unpaired, .. } = attempt;
+        engine.state.add_work(budget.cost.spent());
         if !unpaired.is_empty() {
             let serials = engine.state.deferred_with(population, unpaired);
             engine.state.undo(savepoint);
@@ -231,6 +234,9 @@ fn run_attempts(
             rows.into_iter()
                 .for_each(|rows| outcome.failures.extend(engine.total_operator().add_rows(population, rows, number)));
             quiet_results.into_iter().for_each(|result| engine.add_quiet_result(population, result));
+            for result in logged_results {
+                engine.quiet.add_to_log(population, result, &mut engine.state.timers);
+            }
             return Ok(outcome);
         }
         engine.state.undo(savepoint);
@@ -256,6 +262,7 @@ pub(super) struct Attempt<'h> {
     rows: Vec<DocumentRows>,
     /// The results to add to quiet periods on commit.
     pub(super) quiet_results: Vec<NewQuietResult>,
+    pub(super) logged_results: Vec<LoggedResult>,
     may_defer: bool,
     /// The values of the deferred tuples whose pairs the documents need. If there are any, the attempt is undone.
     unpaired: Vec<ValueId>,

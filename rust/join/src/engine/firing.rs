@@ -94,7 +94,7 @@ fn release_quiet_results(
     outcome: &mut Outcome,
 ) {
     let is_unread = engine.state.watermarks.is_unread(due.set, due.timer.due);
-    for (mut notification, keys) in engine.quiet.release(due.set, due.timer.due, &mut engine.state.timers) {
+    for (mut notification, keys) in engine.quiet.release(population, due.set, due.timer.due, &mut engine.state.timers) {
         if is_unread {
             notification.uncertainty = Some(Uncertainty::UnreadInput);
         }
@@ -280,7 +280,7 @@ impl Engine {
             self.absence_operator().pending_results(population, subscription, limit)
         };
         let shown = pending.len();
-        pending.extend(self.quiet.pending(subscription));
+        pending.extend(self.quiet.pending(population, subscription));
         let count = count + pending.len() - shown;
         pending.sort_by_key(|result| result.due);
         pending.truncate(limit);

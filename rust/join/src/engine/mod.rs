@@ -51,7 +51,7 @@ impl Engine {
 
     #[inline]
     fn pair_operator(&mut self) -> PairOperator<'_> {
-        self.pairs.operator(&mut self.state)
+        self.pairs.operator(&mut self.state, &self.quiet.log)
     }
 
     #[inline]

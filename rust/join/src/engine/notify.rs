@@ -6,13 +6,13 @@
 use super::attempts::Attempt;
 use super::outcome::{DerivedDocument, Warning};
 use super::render::PARSED_BYTES_PER_UNIT;
-use crate::operators::quiet::burst::{Burst, QuietSubscription, quiet_key};
+use crate::operators::quiet::burst::Burst;
 use crate::plan::budget::Payer;
 use crate::plan::parts::QueryId;
 use crate::plan::query::SubscriptionId;
 use crate::plan::subscription::{ResultTemplate, Subscription};
 use crate::state::results::failure::Failure;
-use crate::state::results::notification::{Notification, NotificationKind, hexadecimal, notification_key};
+use crate::state::results::notification::{Notification, hexadecimal};
 use crate::state::results::query_result::{QueryResult, Uncertainty, notification_id};
 use crate::state::uncertainty::missed::{KeyDigests, key_digests};
 use foldhash::fast::FixedState;
@@ -22,10 +22,10 @@ use smallvec::SmallVec;
 use std::sync::Arc;
 
 /// Costs in budget units. A notification also pays for each of its documents.
-const NOTIFICATION_COST: u64 = 120;
+pub(super) const NOTIFICATION_COST: u64 = 120;
 const BLOCK_COST: u64 = 10;
 /// The size of a notification without its XML, and the overhead of each document id in it.
-const NOTIFICATION_BYTES: usize = 128;
+pub(super) const NOTIFICATION_BYTES: usize = 128;
 const NAME_BYTES: usize = 32;
 /// A subscription's first notification costs no work, and this many of its bytes are free. As with filters, one
 /// notification for each subscriber does no harm, so the budget must not limit the number of subscribers.
@@ -50,8 +50,10 @@ impl Attempt<'_> {
         if found.is_empty() {
             return;
         }
-        let (population, is_alone) = (self.population, found.len() == 1);
+        let population = self.population;
         let results = self.engine.state.with_inherited_uncertainty(population, found);
+        let results = self.log_quiet_results(results);
+        let is_alone = results.len() == 1;
         let mut deliveries = SmallVec::<[(Recipient, &QueryResult); 2]>::new();
         let mut known: HashMap<QueryId, Recipients, FixedState> = HashMap::default();
         for found in results.iter() {
@@ -175,16 +177,12 @@ impl Attempt<'_> {
         {
             return;
         }
-        let (key, time) = (quiet_key(subscription, values), result.time());
+
         // A result whose constructor fails must not start a quiet period. So even suppressed results are built, or the
         // answer would depend on their order.
         let Some(notification) = self.notification(recipient, result, id) else { return };
-        let (digests, held) = (key_digests(values), Some(Box::new(notification)));
-        let (owner, documents) = (
-            QuietSubscription::of(self.population, subscription),
-            result.documents.iter().map(|document| document.id.clone()),
-        );
-        self.quiet_results.push((Burst { owner, key, digests, start: time, end: time, id, held }, documents.collect()));
+        let documents = result.documents.iter().map(|document| document.id.clone()).collect();
+        self.quiet_results.push((Burst::of(self.population, subscription, values, notification), documents));
     }
 
     /// Builds a notification, with XML if that is wanted or published. Returns `None` if the constructor fails or the
@@ -208,17 +206,7 @@ impl Attempt<'_> {
         } else {
             None
         };
-        Some(Notification {
-            subscription_id: subscription.id.clone(),
-            documents: found.named_documents().iter().map(|document| document.id.clone()).collect(),
-            notification_id,
-            nodes: found.nodes.clone(),
-            result,
-            time: found.time(),
-            kind: NotificationKind::of(found),
-            key: notification_key(subscription, &self.population.queries()[found.query].key, found),
-            uncertainty: found.uncertainty,
-        })
+        Some(Notification::of(self.population, subscription, found, notification_id, result))
     }
 
     /// Adds a notification to the outcome, and publishes its result if its subscription asks for that.

@@ -2,9 +2,134 @@
 //! loaded from the segments, and the new result is queued for storing.
 
 use super::Engine;
+use super::attempts::Attempt;
+use super::notify::{NOTIFICATION_BYTES, NOTIFICATION_COST};
 use crate::operators::quiet::burst::{Burst, NewQuietResult, RELEASED};
+use crate::operators::quiet::timeline::{HeldResult, TimelineEntry};
+use crate::plan::budget::Payer;
 use crate::plan::population::Population;
+use crate::plan::quiet::groups::{QuietGroup, QuietGroupId};
+use crate::state::results::notification::Notification;
+use crate::state::results::query_result::{QueryResult, write_id_suffix};
 use sardonyx_index::bytes::Reader;
+use std::borrow::Cow;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+/// The costs of logging a result, and of computing the id that decides a tie for one subscription.
+const ENTRY_COST: u64 = 30;
+const TIE_COST: u64 = 20;
+
+/// The keys and times of the results that one document or timer has had held, by group.
+type HeldKeys = BTreeMap<QuietGroupId, BTreeSet<(Arc<str>, i64)>>;
+
+impl Attempt<'_> {
+    /// Queues the results of quiet groups for the log. Returns those that each subscription must handle for itself.
+    pub(super) fn log_quiet_results<'r>(&mut self, results: Cow<'r, [QueryResult]>) -> Cow<'r, [QueryResult]> {
+        let population = self.population;
+        let keys_of = |result: &QueryResult| population.queries()[result.query].key.quiet.as_deref();
+        if !population.has_deadlines() || results.iter().all(|result| keys_of(result).is_none()) {
+            return results;
+        }
+        let (mut individual, mut holding, mut expanded) = (Vec::new(), HeldKeys::new(), BTreeSet::new());
+        for result in results.iter() {
+            let is_shared =
+                result.for_group.is_some() || (result.only_for.is_none() && self.engine.state.partition.is_none());
+            let Some(keys) = keys_of(result).filter(|_| is_shared && !self.budget.cost.is_exhausted()) else {
+                individual.push(result.clone());
+                continue;
+            };
+            let (ids, measures) = match result.for_group.as_deref() {
+                Some((id, measures)) => (std::slice::from_ref(id), Some(measures)),
+                None => (population.quiet_groups.of_query(result.query), None),
+            };
+            let (values, mut by_query) = (result.quiet_values(keys).into(), BTreeMap::<_, BTreeSet<_>>::new());
+            for (id, group) in ids.iter().filter_map(|id| Some((*id, population.quiet_groups.get(*id)?))) {
+                let Some(point) = group.result_point(population, result.since..=result.version, measures) else {
+                    continue;
+                };
+                if self.log_result((id, group), &values, result, &point, &mut holding) {
+                    continue;
+                }
+                group.tree(population).search(&point, &[], |member, _| {
+                    // Two roots of a document can give the same outputs.
+                    if self.budget.cost.charge(self.payer(member), ENTRY_COST)
+                        && (measures.is_none() || expanded.insert((member, &result.nodes)))
+                    {
+                        by_query.entry(population.subscriptions()[member].last_step()).or_default().insert(member);
+                    }
+                    i64::MAX
+                });
+            }
+            individual.extend(by_query.into_iter().map(|(query, members)| QueryResult {
+                query,
+                only_for: Some(members.into_iter().collect()),
+                for_group: None,
+                ..result.clone()
+            }));
+        }
+        individual.into()
+    }
+
+    /// Queues a result for the timeline of its group and key. Returns false if the members must handle it one by one: in a
+    /// bucket, if some are undecided, or if the constructor fails.
+    fn log_result(
+        &mut self,
+        (id, group): (QuietGroupId, &QuietGroup),
+        values: &Arc<str>,
+        result: &QueryResult,
+        point: &[i64],
+        holding: &mut HeldKeys,
+    ) -> bool {
+        let (population, payer, time) = (self.population, Payer::QuietGroup(id), result.time());
+        if self.budget.is_excluded(&payer) {
+            return true;
+        }
+        let is_undecided = |member| self.budget.is_excluded(&Payer::Subscription(member));
+        if self.engine.state.partition.is_some() || (self.budget.has_exclusions() && group.members().any(is_undecided))
+        {
+            return false;
+        }
+        let (notified, mut cost) = self.engine.quiet.log.count_notified(population, (id, group), values, (time, point));
+        if notified > 0 {
+            let keys = holding.entry(id).or_default();
+            if !keys.insert((values.clone(), time)) {
+                cost += NOTIFICATION_COST + TIE_COST * notified;
+            } else if keys.len() > 1 {
+                // As without `QUIET`, only the first notification of a subscription is free.
+                cost += NOTIFICATION_COST * notified;
+                self.budget.output.charge(payer.clone(), NOTIFICATION_BYTES as u64 * notified);
+            }
+        }
+        if !self.budget.cost.charge(payer.clone(), ENTRY_COST + cost) {
+            return true;
+        }
+        let (member, has_results) =
+            (&population.subscriptions()[group.tree(population).any_item()], self.engine.state.settings.results);
+        let (mut xml, mut held) = (None, Vec::new());
+        if group.may_fail(has_results) || (notified > 0 && (has_results || member.publish.is_some())) {
+            match self.renderer.render(member, result, self.budget, &payer) {
+                Ok(Some(text)) => xml = Some(text.into()),
+                Ok(None) => return true,
+                Err(_) => return false,
+            }
+        }
+        if notified > 0 {
+            let mut id_suffix = Vec::new();
+            write_id_suffix(result, |bytes| id_suffix.extend_from_slice(bytes));
+            held = vec![HeldResult {
+                notification: Notification::of(population, member, result, [0; 16], xml),
+                id_suffix: id_suffix.into(),
+            }];
+        }
+        self.logged_results.push((
+            id,
+            values.clone(),
+            TimelineEntry { time, point: point.into(), is_released: false, held },
+        ));
+        true
+    }
+}
 
 impl Engine {
     /// Adds the result of a successful attempt to its quiet period.

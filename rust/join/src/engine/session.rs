@@ -152,6 +152,7 @@ impl Statistics {
             ("join_expired_units", counters.expired),
             ("join_pairs", counters.pairs),
             ("join_proofs", counters.proofs),
+            ("join_work", engine.state.work.load(std::sync::atomic::Ordering::Relaxed)),
             ("join_deadlines", (engine.state.timers.count() + engine.absences.waiting.held_timers.count()) as u64),
             ("join_state_documents", documents.count() as u64),
             ("join_state_units", tuples as u64),

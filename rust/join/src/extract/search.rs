@@ -351,7 +351,7 @@ impl<'s> DocumentSearch<'s> {
             }
             first += source_targets.len();
         }
-        Witnesses { tuples, unsearched, doubts: Vec::new() }
+        Witnesses { tuples, unsearched, doubts: Vec::new(), cost: 0 }
     }
 
     /// Builds the witness of one root. `targets` are those of its source, and begin at position `first` among all

@@ -125,6 +125,8 @@ pub struct Witnesses<'d> {
     pub(crate) unsearched: Vec<PatternNodeId>,
     /// Possible replies that errors have hidden, grouped by block.
     pub(crate) doubts: Vec<Doubt>,
+    /// The budget units that extraction has spent, for the statistics.
+    pub(crate) cost: u64,
 }
 
 impl Witnesses<'_> {
@@ -133,6 +135,7 @@ impl Witnesses<'_> {
             tuples: self.tuples.into_iter().map(Witness::into_owned).collect(),
             unsearched: self.unsearched,
             doubts: self.doubts,
+            cost: self.cost,
         }
     }
 }
@@ -164,19 +167,23 @@ pub(super) fn extract_with_texts<'d>(
     published: PublishedDocument<'d>,
     texts: Option<&mut RootTexts>,
 ) -> Witnesses<'d> {
-    search(population, worker, published, texts, &mut population.cost_limit(), |search| {
+    let (mut remaining, mut cost) = (population.cost_limit(), 0_u64);
+    let found = search(population, worker, published, texts, &mut remaining, |search| {
         let mut budget = Budget::new(population.cost_limit(), search.len());
         loop {
             for at in 0..search.len() {
                 if search.is_ready(at) {
-                    budget.charge(search.search_target(at, budget.allowance()));
+                    let spent = search.search_target(at, budget.allowance());
+                    cost = cost.saturating_add(spent);
+                    budget.charge(spent);
                 }
             }
             if search.is_done() || !budget.next_round() {
                 return;
             }
         }
-    })
+    });
+    Witnesses { cost: cost.saturating_add(population.cost_limit() - remaining), ..found }
 }
 
 const FILTER_BUDGET_DIVISOR: u64 = 16;

@@ -9,6 +9,7 @@ use super::conditions::{Condition, FormId};
 use super::parts::{EdgeId, PatternNodeId, QueryId, SourceId, SourceKind};
 use super::population::Population;
 use super::query::SubscriptionId;
+use super::quiet::groups::QuietGroupId;
 use super::totals::groupings::Groupings;
 use foldhash::fast::FixedState;
 use hashbrown::HashMap;
@@ -29,6 +30,8 @@ pub(crate) enum Payer {
     Totals(QueryId),
     Query(QueryId),
     Subscription(SubscriptionId),
+    /// The members of a quiet group.
+    QuietGroup(QuietGroupId),
 }
 
 impl Payer {
@@ -317,6 +320,10 @@ impl Budget {
         }
     }
 
+    pub(crate) fn has_exclusions(&self) -> bool {
+        !self.excluded.is_empty()
+    }
+
     pub(crate) fn is_excluded(&self, payer: &Payer) -> bool {
         !self.excluded.is_empty() && self.excluded.contains_key(payer)
     }
@@ -375,8 +382,12 @@ fn exclude_dependent_subscriptions(population: &Population, excluded: &mut HashM
         let before = streams.len();
         for (number, subscription) in population.subscriptions().iter() {
             let subscription_payer = Payer::Subscription(number);
-            let mut parts =
-                subscription.steps.iter().map(|step| Payer::Query(*step)).chain([subscription_payer.clone()]);
+            let mut parts = subscription
+                .steps
+                .iter()
+                .map(|step| Payer::Query(*step))
+                .chain(subscription.quiet_group.map(Payer::QuietGroup))
+                .chain([subscription_payer.clone()]);
             let step = parts.find_map(|payer| excluded.get(&payer).copied());
             let read = || subscription.reads.iter().find_map(|stream| streams.get(&**stream).copied());
             if let Some(excess) = step.or_else(read) {

@@ -16,6 +16,7 @@ pub mod parts;
 pub mod patterns;
 pub(crate) mod population;
 pub mod query;
+pub(crate) mod quiet;
 pub(crate) mod registration;
 pub(crate) mod streams;
 pub(crate) mod subscription;

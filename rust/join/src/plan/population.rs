@@ -10,6 +10,7 @@ use super::parts::{NO_PATH, Parts, PatternNodeId, QueryId, SourceKind};
 use super::patterns::paths::{Paths, SharedThresholds};
 use super::patterns::scratch::Scratch;
 use super::query::{Query, QueryKey, SubscriptionId};
+use super::quiet::groups::QuietGroups;
 use super::registration::change_log::{ChangeLog, LogPosition, QueryChange};
 use super::registration::late_readers::LateReaders;
 use super::streams::stream_sets::StreamSets;
@@ -51,6 +52,7 @@ pub struct Population {
     /// The `JOIN` and `FOLLOWED BY` queries, by their sets of edges.
     pub(super) trie: SetTrie,
     pub(super) forms: Forms,
+    pub(crate) quiet_groups: QuietGroups,
     /// The number of pair queries whose right tuple need not be later than the left tuple.
     pub(super) look_back_query_count: usize,
     pub(super) timer_query_count: usize,
@@ -120,6 +122,7 @@ impl Population {
             query_ids: SharedMap::default(),
             trie: SetTrie::default(),
             forms: Forms::default(),
+            quiet_groups: QuietGroups::default(),
             look_back_query_count: 0,
             timer_query_count: 0,
             max_deadline_window: 0,

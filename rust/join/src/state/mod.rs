@@ -27,6 +27,7 @@ use partition::Partition;
 use settings::Settings;
 use smallvec::SmallVec;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use tuples::classes::Classes;
 use tuples::deferred::DeferredTuples;
 use tuples::expiry::ExpiryQueues;
@@ -88,6 +89,8 @@ pub(crate) struct State {
     /// expire before that time is not stored. `i64::MIN` between documents, and if any query has deadlines.
     pub(crate) horizon: i64,
     pub(crate) counters: Counters,
+    /// The budget units spent so far, also in attempts that were undone.
+    pub(crate) work: AtomicU64,
     pub(crate) timers: Timers,
     flows: Arc<StreamFlows>,
     /// The tuples whose pairs have not been passed on to chains yet.
@@ -147,6 +150,7 @@ impl State {
             max_tuple_time: i64::MIN,
             horizon: i64::MIN,
             counters: Counters::default(),
+            work: AtomicU64::new(0),
             timers: Timers::default(),
             flows: Arc::default(),
             deferred: DeferredTuples::default(),
@@ -176,6 +180,12 @@ impl State {
             self.flows = Arc::new(StreamFlows::new(population));
         }
         self.flows.clone()
+    }
+
+    /// One thread uses the state, so this needs no atomic addition.
+    #[inline]
+    pub(crate) fn add_work(&self, units: u64) {
+        self.work.store(self.work.load(Relaxed).saturating_add(units), Relaxed);
     }
 
     pub(crate) fn counters(&self) -> Counters {

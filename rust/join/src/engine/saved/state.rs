@@ -69,6 +69,7 @@ const QUIET_PERIODS: u32 = 12;
 const MISSED: u32 = 13;
 /// The streams whose inputs carry no other stream.
 const SEPARATE_STREAMS: u32 = 14;
+const QUIET_LOG: u32 = 15;
 
 /// Assigns consecutive numbers to ids, in the order of their first use.
 struct IdTable<K> {
@@ -174,6 +175,7 @@ pub(crate) fn save(engine: &Engine, population: &Population) -> Vec<u8> {
         (REPORTED_SILENCES, engine.absences.watches.silences.save()),
         (REPORTED_ABSENCES, engine.absences.reported.save(population)),
         (QUIET_PERIODS, engine.quiet.save(population)),
+        (QUIET_LOG, engine.quiet.save_log(population)),
     ];
     for (tag, section) in sections.into_iter().chain(further).filter(|(_, section)| !section.bytes.is_empty()) {
         body.write_u32(tag);
@@ -459,6 +461,9 @@ pub(crate) fn restore(
             }
             REPORTED_ABSENCES => engine.absences.reported.restore(population, &engine.state, section)?,
             QUIET_PERIODS => engine.quiet.restore(section, |id| since.contains_key(id), &mut engine.state.timers)?,
+            QUIET_LOG => {
+                engine.quiet.restore_log(population, section, |id| since.contains_key(id), &mut engine.state.timers)?
+            }
             PAUSES => engine.absences.waiting.pauses = Pauses::restore(section)?,
             FRONTIERS => engine.absences.waiting.frontiers = Frontiers::restore(section)?,
             SEPARATE_STREAMS => engine.absences.waiting.frontiers.restore_separate(section)?,

@@ -256,8 +256,8 @@ impl AbsenceOperator<'_> {
             for row_match in case.matches.iter().filter(|row_match| row_match.partner >= known) {
                 let satisfied = row_match.satisfied.as_ref();
                 if is_next {
-                    effect.is_useful =
-                        effect.is_useful || case.has_open(0, Some(&row_match.block_point.clone().into()), |other| other.gap < gap)?;
+                    effect.is_useful = effect.is_useful
+                        || case.has_open(0, Some(&row_match.block_point.clone().into()), |other| other.gap < gap)?;
                     effect.is_waiting = effect.is_waiting
                         || (satisfied.is_some() && case.has_open(0, satisfied, |other| other.gap < gap)?);
                 } else if satisfied.is_some() && !effect.is_useful {

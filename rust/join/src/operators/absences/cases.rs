@@ -198,7 +198,11 @@ impl AbsenceOperator<'_> {
         let mut allowance = Allowance(self.state.settings.cost_limit);
         for shape in shapes.iter().filter(|shape| shape.existed_at(left.version)) {
             allowance.0 = allowance.0.max(MIN_ALLOWANCE);
-            if self.visit_shape_cases(shape, is_next, (left, waited), partners, &mut allowance, &mut visit).is_none() {
+            let before = allowance.0;
+            let is_finished =
+                self.visit_shape_cases(shape, is_next, (left, waited), partners, &mut allowance, &mut visit).is_some();
+            self.state.add_work(before - allowance.0);
+            if !is_finished {
                 let left_point = unrestricted_point(shape, 0, left.version);
                 let unknown = |(partner, right): (usize, &Partner)| {
                     let (right, credit) = (&self.state.tuples[right.tuple], right.credit);

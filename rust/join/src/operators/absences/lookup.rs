@@ -14,6 +14,7 @@ use crate::plan::absences::shapes::{Awaited, Shape, WatchPlan};
 use crate::plan::parts::{OperandId, SourceId};
 use crate::plan::population::Population;
 use crate::plan::query::STRICTLY_LATER;
+use crate::state::State;
 use crate::state::hot_keys::key_index::{IndexPurpose, SummaryPair, TupleSummary};
 use crate::state::tuples::tuple::Tuple;
 use smallvec::SmallVec;
@@ -36,14 +37,26 @@ impl<'p> QueriesBetween<'p> {
     }
 
     /// Returns false only if no pair from the two summaries, with a gap in the given range, matters to these queries.
-    fn may_match(&self, pairs: SummaryPair<'_>, (shortest, longest): (i64, i64)) -> bool {
+    fn may_match(
+        &self,
+        state: &State,
+        left: &TupleSummary,
+        right: &TupleSummary,
+        (shortest, longest): (i64, i64),
+    ) -> bool {
+        let pairs = SummaryPair { left, right, values: &state.values };
+        state.add_work(1);
         let (min_gap, max_gap) = pairs.left.gaps_to(pairs.right);
         let may_satisfy = |shape: &Arc<Shape>| {
             if shape.is_look_back && shape.is_reflexive && min_gap >= 0 {
                 return false;
             }
             let bounds = &shape.members.corners().0[shape.first_condition_axis()..];
-            shape.form.as_ref().is_none_or(|form| pairs.may_satisfy(form, shape.terms.as_ref(), bounds, true).0)
+            shape.form.as_ref().is_none_or(|form| {
+                let (may_hold, cost) = pairs.may_satisfy(form, shape.terms.as_ref(), bounds, true);
+                state.add_work(cost);
+                may_hold
+            })
         };
         // Any right tuple settles a `NEXT`, whatever its condition says.
         shortest <= max_gap && min_gap <= longest && (self.has_next || self.absences.iter().any(may_satisfy))
@@ -141,7 +154,7 @@ impl AbsenceOperator<'_> {
         let mut index = self.state.take_index(population, key, IndexPurpose::Awaiting(queries.next.source), is_needed);
         while let Some((position, left)) = index.next_match(self.state, from, |left| {
             (left.relevant_times.0..=left.relevant_times.1).contains(&time)
-                && queries.may_match(SummaryPair { left, right: &summary, values: &self.state.values }, gaps)
+                && queries.may_match(self.state, left, &summary, gaps)
         }) {
             if self.state.is_committed(left) {
                 self.offer_to_watches(population, left, right);
@@ -181,10 +194,7 @@ impl AbsenceOperator<'_> {
             let test = |right: &TupleSummary| {
                 right.earliest <= until
                     && time <= right.relevant_times.1
-                    && queries.may_match(
-                        SummaryPair { left: &summary, right, values: &self.state.values },
-                        (shortest, longest),
-                    )
+                    && queries.may_match(self.state, &summary, right, (shortest, longest))
             };
             let Some((position, right)) = index.next_match(self.state, from, test) else { break };
             if self.state.is_committed(right) {

@@ -76,7 +76,8 @@ pub(super) struct Decision {
     /// If set, each query has exactly one result for any pair in its window, and no chain or stream needs that result.
     /// Results can then be counted without being built.
     pub(super) is_countable: bool,
-    count: usize,
+    pub(super) has_quiet: bool,
+    pub(super) count: usize,
     log_position: LogPosition,
 }
 
@@ -127,6 +128,8 @@ impl Decision {
         self.is_countable &=
             query.key.min_gap == STRICTLY_LATER && query.key.condition.is_none() && query.key.bounds.is_empty();
         self.is_countable &= !(population.publishes() && publishes());
+        self.has_quiet |= query.key.quiet.is_some();
+        self.is_countable &= !self.has_quiet;
         (self.max_since, self.count) = (self.max_since.max(query.since), self.count + 1);
         CandidateQuery { window: query.key.max_distance(), query: id, since: query.since, needs_proof }
     }
@@ -423,6 +426,18 @@ impl DecisionCache {
         self.bytes += decision.memory_bytes();
         self.by_key.insert(key, decision.clone());
         decision
+    }
+
+    /// Builds a decision for [`Decision::may_hold`] without some queries. It is not cached.
+    pub(super) fn decide_without(
+        &mut self,
+        population: &Population,
+        set: EdgeSetId,
+        is_left_out: impl Fn(&QueryId) -> bool,
+    ) -> Decision {
+        let mut queries = self.queries(population, set);
+        queries.retain(|query| !is_left_out(query));
+        Decision::new(population, &queries, [&[]; 2])
     }
 
     /// Returns the numbers of cached sets and decisions.

@@ -12,13 +12,17 @@
 mod condition_index;
 mod decisions;
 mod deferral;
+mod hot_search;
 mod posting_lists;
+mod saturation;
 mod ties;
 mod twins;
 
 use crate::ids::TupleId;
 use crate::operators::partial_match::PartialMatch;
-use crate::operators::proof::Proof;
+use crate::operators::proof::{Proof, ProofChecks, ProofGoal};
+use crate::operators::quiet::log::QuietLog;
+use crate::plan::absences::member_tree::VERSION_AXIS;
 use crate::plan::budget::{Budget, Payer};
 use crate::plan::parts::{EdgeId, QueryId, Source, SourceId};
 use crate::plan::patterns::bounds::Measures;
@@ -34,6 +38,7 @@ use foldhash::fast::FixedState;
 use hashbrown::HashMap;
 use hashbrown::hash_map::Entry;
 use posting_lists::ListPlan;
+use saturation::Saturation;
 use smallvec::SmallVec;
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -51,6 +56,7 @@ pub(crate) struct PairState {
 /// Borrows the [`PairState`] and the shared state for one call.
 pub(crate) struct PairOperator<'s> {
     state: &'s mut State,
+    quiet: &'s QuietLog,
     decisions: &'s mut DecisionCache,
     search_stamp: &'s mut u32,
     credits: &'s mut HashMap<SourceId, u64, FixedState>,
@@ -58,9 +64,10 @@ pub(crate) struct PairOperator<'s> {
 
 impl PairState {
     #[inline]
-    pub(crate) fn operator<'s>(&'s mut self, state: &'s mut State) -> PairOperator<'s> {
+    pub(crate) fn operator<'s>(&'s mut self, state: &'s mut State, quiet: &'s QuietLog) -> PairOperator<'s> {
         PairOperator {
             state,
+            quiet,
             decisions: &mut self.decisions,
             search_stamp: &mut self.search_stamp,
             credits: &mut self.credits,
@@ -86,6 +93,7 @@ pub(crate) struct JoinRun<'p> {
     pub(crate) is_rebuilding: bool,
     /// Whether pairs are only counted, to see if deferring pays off.
     is_sample: bool,
+    saturation: Saturation,
     /// For each source, the queries of one block that the budget has not excluded.
     single_block_queries: HashMap<SourceId, Arc<[QueryId]>, FixedState>,
     /// The results so far of the queries that may repeat results, each with whether subscriptions have got it.
@@ -104,6 +112,7 @@ impl<'p> JoinRun<'p> {
             deferred,
             is_rebuilding: false,
             is_sample: false,
+            saturation: Saturation::default(),
             single_block_queries: singles,
             emitted,
         }
@@ -161,6 +170,9 @@ impl PairOperator<'_> {
     fn match_single_blocks(&mut self, run: &mut JoinRun<'_>, tuple: &Tuple) {
         let population = run.population;
         let Some(source) = population.parts().sources.get(tuple.source) else { return };
+        if population.has_deadlines() && !source.bounded_queries.is_empty() {
+            self.match_quiet_groups(run, tuple);
+        }
         let mut bounded = Vec::new();
         if let Some(readers) =
             population.bounded_readers(tuple.source).filter(|readers| !readers.single_block.is_empty())
@@ -189,6 +201,33 @@ impl PairOperator<'_> {
         }
     }
 
+    /// Finds the results of one block once for each quiet group, whatever thresholds its members have.
+    fn match_quiet_groups(&self, run: &mut JoinRun<'_>, tuple: &Tuple) {
+        let (population, values) = (run.population, &self.state.values);
+        let Some(readers) = population.quiet_readers(tuple.source) else { return };
+        let (measures, mut ids) = (Measures::of(tuple, None, population.parts(), values), Vec::new());
+        readers.find(&measures, 0, &mut ids);
+        for (id, group) in ids.into_iter().filter_map(|id| Some((id, population.quiet_groups.get(id)?))) {
+            let (members, payer) = (group.tree(population), Payer::QuietGroup(id));
+            if members.corners().0[VERSION_AXIS].cast_unsigned() > tuple.version
+                || self.state.is_late_for(tuple, group.stream_set)
+            {
+                continue;
+            }
+            let step = population.subscriptions()[members.any_item()].last_step();
+            let (query, sides, budget) = (&population.queries()[step], [None, Some(tuple)], &mut run.budget.cost);
+            let goal = ProofGoal { query, outputs: &query.key.outputs, checks: ProofChecks::Equalities };
+            let choices = Proof::solve(goal, population.parts(), values, None, tuple, budget, payer.clone());
+            let for_group = Arc::new((id, measures.clone()));
+            for nodes in
+                choices.into_iter().flatten().take_while(|_| budget.charge(payer.clone(), RESULT_COST + BLOCK_COST))
+            {
+                let (key, for_group) = (self.state.quiet_keys(&query.key, sides, &nodes), Some(for_group.clone()));
+                run.output.results.push(QueryResult { key, for_group, ..self.state.query_result(step, sides, nodes) });
+            }
+        }
+    }
+
     /// Joins the new tuple, on one side, with all stored tuples.
     fn find_pairs(&mut self, run: &mut JoinRun<'_>, tuple: &Tuple, is_left: bool) {
         let payer = Payer::for_source(run.population, tuple.source);
@@ -197,16 +236,32 @@ impl PairOperator<'_> {
             self.state.heads.iter_mut().for_each(|head| head.search_stamp = 0);
             *self.search_stamp = 1;
         }
-        let lists = self.plan_lists(run, tuple, is_left, &payer);
+        let mut lists = self.plan_lists(run, tuple, is_left, &payer);
         if lists.is_empty() {
             return;
         }
         let touched = self.collect_edges(run, &lists, &payer);
-        self.add_skipped_edges(run, lists, &touched, &payer);
+        self.state.ties.begin(run.population);
+        run.saturation = Saturation::default();
+        self.add_skipped_edges(run, &mut lists, &touched, &payer);
+        self.pair_with(run, tuple, is_left, &touched, &payer);
+        let Some(mut search) = lists.search.take() else { return };
+        while let Some(mut partners) = self.next_round(run, &mut search, tuple, is_left) {
+            partners.retain(|id| {
+                let head = &mut self.state.heads[*id as usize];
+                head.edges = NO_EDGES;
+                std::mem::replace(&mut head.search_stamp, *self.search_stamp) != *self.search_stamp
+            });
+            self.add_skipped_edges(run, &mut lists, &partners, &payer);
+            self.pair_with(run, tuple, is_left, &partners, &payer);
+        }
+    }
+
+    /// Joins the new tuple with stored tuples, whose heads have the edges that hold.
+    fn pair_with(&mut self, run: &mut JoinRun<'_>, tuple: &Tuple, is_left: bool, touched: &[TupleId], payer: &Payer) {
         self.state.counters.pairs += touched.len() as u64;
         let mut last: Option<((EdgeSetId, u32), Arc<Decision>)> = None;
         let mut probed = None;
-        self.state.ties.begin(run.population);
         for other in touched.iter().copied() {
             if run.budget.cost.is_exhausted() {
                 return;
@@ -221,7 +276,7 @@ impl PairOperator<'_> {
             if last.as_ref().is_none_or(|(known, _)| *known != key) {
                 let (left, right) = if is_left { (tuple.class, head.class) } else { (head.class, tuple.class) };
                 let decision = self.decisions.decide(run.population, &self.state.classes, head.edges, left, right);
-                if !self.pay_for_decisions(run, &payer) {
+                if !self.pay_for_decisions(run, payer) {
                     return;
                 }
                 last = Some((key, decision));
@@ -317,17 +372,10 @@ impl PairOperator<'_> {
         work == 0 || run.budget.cost.charge(payer.clone(), work)
     }
 
-    /// Walks the chosen lists, and accumulates the edges of each stored tuple in its head. Returns those tuples, and
-    /// the tuples from index searches.
+    /// Walks the chosen lists, and accumulates the edges of each stored tuple in its head. Returns those tuples.
     fn collect_edges(&mut self, run: &mut JoinRun<'_>, lists: &ListPlan<'_>, payer: &Payer) -> SmallVec<[TupleId; 8]> {
         let mut touched = SmallVec::new();
-        for id in lists.indexed.iter().copied() {
-            let head = &mut self.state.heads[id as usize];
-            if std::mem::replace(&mut head.search_stamp, *self.search_stamp) != *self.search_stamp {
-                head.edges = NO_EDGES;
-                touched.push(id);
-            }
-        }
+
         for list in &lists.walked {
             let is_paid = run.budget.cost.charge(list.payer.clone(), POSTING_COST * list.length as u64);
             if !is_paid || !self.pay_for_decisions(run, payer) {
@@ -382,8 +430,11 @@ impl PairOperator<'_> {
         is_left: bool,
     ) {
         let population = run.population;
-        let query = &population.queries()[candidate.query];
         let stored = &self.state.tuples[other];
+        if run.saturation.covers(candidate.query, tuple, stored) {
+            return;
+        }
+        let query = &population.queries()[candidate.query];
         let (left, right) = if is_left { (tuple, stored) } else { (stored, tuple) };
         if self.state.is_late_for(left, query.stream_set) || self.state.is_late_for(right, query.stream_set) {
             return;
@@ -474,6 +525,7 @@ impl PairOperator<'_> {
                 let mut found = self.state.query_result(id, sides, nodes.clone());
                 if query.key.quiet.is_some() {
                     found.key = self.state.quiet_keys(&query.key, sides, &nodes);
+                    other.into_iter().for_each(|(_, is_left)| self.saturate(run, &found, tuple, is_left));
                 }
                 run.output.results.push(found);
             }

@@ -4,15 +4,15 @@
 //!   the list of the id is walked, and the tuples on it are then checked for the country.
 //! - It is *counted* if the caller wants only the number of results, and all its tuples of one class have the same
 //!   number. At most one list is counted.
-//! - Its *index* is searched (`state/hot_keys/key_index.rs`) if conditions or bounds decide, or if the list spans much
+//! - Its *index* is searched (`hot_search.rs`) if conditions, bounds or quiet periods decide, or if the list spans much
 //!   more time than the windows.
 
 use super::decisions::{NO_EDGES, gap_between};
+use super::hot_search::HotSearch;
 use super::{JoinRun, PairOperator};
 use crate::ids::{TupleId, ValueId};
 use crate::plan::budget::Payer;
 use crate::plan::parts::{EdgeId, OperandId};
-use crate::state::hot_keys::key_index::{IndexPurpose, SummaryPair, TupleSummary};
 use crate::state::hot_keys::statistics::HOT_KEY_POSTINGS;
 use crate::state::tuples::classes::{ClassId, EdgeSetId};
 use crate::state::tuples::tuple::{NOT_POSTED, Tuple};
@@ -42,8 +42,7 @@ struct CountedGroup {
 #[derive(Default)]
 pub(super) struct ListPlan<'p> {
     pub(super) walked: SmallVec<[PostingList<'p>; 2]>,
-    /// The tuples that index searches have found.
-    pub(super) indexed: Vec<TupleId>,
+    pub(super) search: Option<Box<HotSearch>>,
     /// All lists that are not walked, including the counted and the searched lists.
     skipped: Vec<PostingList<'p>>,
     /// The position of the counted list in `skipped`, and its groups.
@@ -145,7 +144,7 @@ impl PairOperator<'_> {
         if length(&chosen.skipped) <= length(&chosen.walked) {
             // Checking the walked tuples for the skipped values would take as long as walking all lists.
             chosen.walked.extend(chosen.skipped.drain(..));
-            chosen.counted = None;
+            (chosen.counted, chosen.search) = (None, None);
         }
         chosen
     }
@@ -179,25 +178,18 @@ impl PairOperator<'_> {
                 [hot_key.earliest, hot_key.latest].map(|time| time.saturating_sub(tuple.time).saturating_abs());
             distances[0].max(distances[1]) / 2 > decision.longest_window()
         };
-        if !decision.has_conditions() && !decision.has_bounds() && !searched.iter().any(outlasts_windows) {
+        if !decision.has_conditions()
+            && !decision.has_bounds()
+            && !decision.has_quiet
+            && !searched.iter().any(outlasts_windows)
+        {
             return;
         }
-        let summary = self.state.summary(population, tuple);
-        for (position, operand) in searched.iter().copied() {
-            let PostingList { value, payer, .. } = &lists.walked[position];
-            let (mut index, mut from) =
-                (self.state.take_index(population, (*value, operand), IndexPurpose::Pairs, |_, _| true), 0);
-            let mut test = |other: &TupleSummary| {
-                let (left, right) = if is_left { (&summary, other) } else { (other, &summary) };
-                let (pairs, budget) = (SummaryPair { left, right, values: &self.state.values }, &mut run.budget.cost);
-                budget.charge(payer.clone(), 1) && decision.may_hold(population, pairs, budget)
-            };
-            while let Some((position, id)) = index.next_match(self.state, from, &mut test) {
-                lists.indexed.push(id);
-                from = position + 1;
-            }
-            self.state.return_index(*value, index);
-        }
+        let keys = searched.iter().map(|(position, operand)| {
+            let list = &lists.walked[*position];
+            ((list.value, *operand), list.payer.clone())
+        });
+        lists.search = Some(Box::new(HotSearch::new(keys, edges, decision)));
         searched.dedup_by_key(|(position, _)| *position);
         lists.skipped.extend(searched.into_iter().rev().map(|(position, _)| lists.walked.remove(position)));
     }
@@ -245,7 +237,7 @@ impl PairOperator<'_> {
     pub(super) fn add_skipped_edges(
         &mut self,
         run: &mut JoinRun<'_>,
-        lists: ListPlan<'_>,
+        lists: &mut ListPlan<'_>,
         touched: &[TupleId],
         payer: &Payer,
     ) {
@@ -253,7 +245,8 @@ impl PairOperator<'_> {
         if skipped.is_empty() {
             return;
         }
-        let (counted, mut groups) = counted.map_or((None, Vec::new()), |(position, groups)| (Some(position), groups));
+        let (counted, mut groups) =
+            counted.take().map_or((None, Vec::new()), |(position, groups)| (Some(position), groups));
         let available = run.budget.cost.available_to(payer);
         let mut cost = 0;
         for other in touched {

@@ -6,7 +6,7 @@ use crate::plan::streams::stream_sets::StreamSetId;
 use crate::plan::subscription::Subscription;
 use crate::state::results::notification::{Notification, NotificationKind};
 use crate::state::results::query_result::Uncertainty;
-use crate::state::uncertainty::missed::KeyDigests;
+use crate::state::uncertainty::missed::{KeyDigests, key_digests};
 use sardonyx_index::bytes::{Malformed, Read, Reader, Writer};
 use smallvec::SmallVec;
 use std::sync::Arc;
@@ -76,23 +76,37 @@ pub(crate) struct Burst {
 }
 
 impl Burst {
+    /// A burst of one result. `values` has the keys of the quiet period, as one verbatim value.
+    pub(crate) fn of(
+        population: &Population,
+        subscription: &Subscription,
+        values: &str,
+        notification: Notification,
+    ) -> Burst {
+        Burst {
+            owner: QuietSubscription::of(population, subscription),
+            key: quiet_key(subscription, values),
+            digests: key_digests(values),
+            start: notification.time,
+            end: notification.time,
+            id: notification.notification_id,
+            held: Some(Box::new(notification)),
+        }
+    }
+
     /// The last timestamp at which the burst suppresses a result.
     pub(crate) fn until(&self) -> i64 {
         self.end.saturating_add(self.owner.period)
     }
 
     pub(super) fn memory_bytes(&self) -> usize {
-        let held = self.held.as_deref().map_or(0, |held| {
-            let texts = held.documents.iter().chain(held.key.iter().flatten()).chain(&held.result);
-            size_of::<Notification>() + texts.map(|text| text.len() + 32).sum::<usize>()
-        });
+        let held = self.held.as_deref().map_or(0, notification_bytes);
         BURST_BYTES + held + if self.digests.spilled() { size_of_val(&self.digests[..]) } else { 0 }
     }
 
     /// Encodes the burst, including its notification if `is_held`.
     pub(crate) fn write(&self, writer: &mut Writer, is_held: bool) {
-        let text = |writer: &mut Writer, text: &Arc<str>| writer.block(text.as_bytes());
-        text(writer, &self.owner.id);
+        writer.block(self.owner.id.as_bytes());
         writer.write_u64(self.owner.since);
         writer.write_i64(self.owner.period);
         writer.write_u64(self.owner.set);
@@ -100,25 +114,10 @@ impl Burst {
         writer.length(self.digests.len());
         self.digests.iter().for_each(|digest| writer.write_u64(*digest));
         [self.start, self.end].into_iter().for_each(|time| writer.write_i64(time));
-        writer.option(self.held.as_deref().filter(|_| is_held), |writer, held| {
-            let kind = KINDS.iter().position(|kind| *kind == held.kind);
-            let uncertainty = UNCERTAINTIES.iter().position(|uncertainty| *uncertainty == held.uncertainty);
-            writer.bytes.extend([kind, uncertainty].map(|tag| tag.unwrap_or_default() as u8));
-            writer.length(held.documents.len());
-            held.documents.iter().for_each(|id| text(writer, id));
-            writer.length(held.nodes.len());
-            held.nodes.iter().for_each(|node| writer.write_u32(*node));
-            writer.length(held.key.len());
-            held.key.iter().for_each(|value| writer.option(value.as_ref(), text));
-            writer.option(held.result.as_ref(), text);
-        });
+        writer.option(self.held.as_deref().filter(|_| is_held), write_notification);
     }
 
     pub(crate) fn read(reader: &mut Reader<'_>) -> Read<Burst> {
-        const DAMAGED: Malformed = Malformed("a quiet period is out of range");
-        fn text(reader: &mut Reader<'_>) -> Read<Arc<str>> {
-            reader.text().map(Arc::from)
-        }
         let (name, since, period, set) = (text(reader)?, reader.read_u64()?, reader.read_i64()?, reader.read_u64()?);
         let mut hash = || <[u8; 16]>::try_from(reader.take(16)?).map_err(|_| DAMAGED);
         let (key, id) = (QuietKey::from_le_bytes(hash()?), hash()?);
@@ -126,22 +125,55 @@ impl Burst {
         if end < start || period < 0 {
             return Err(DAMAGED);
         }
-        let held = reader.option(|reader| {
-            let tags = reader.take(2)?;
-            Ok(Box::new(Notification {
-                subscription_id: name.clone(),
-                notification_id: id,
-                time: start,
-                kind: *KINDS.get(usize::from(tags[0])).ok_or(DAMAGED)?,
-                uncertainty: *UNCERTAINTIES.get(usize::from(tags[1])).ok_or(DAMAGED)?,
-                documents: reader.list(text)?.into(),
-                nodes: reader.list(Reader::read_u32)?.into(),
-                key: reader.list(|reader| reader.option(text))?.into(),
-                result: reader.option(text)?,
-            }))
-        })?;
+        let held = reader.option(|reader| read_notification(reader, name.clone(), id, start).map(Box::new))?;
         Ok(Burst { owner: QuietSubscription { id: name, since, period, set }, key, digests, start, end, id, held })
     }
+}
+
+const DAMAGED: Malformed = Malformed("a quiet period is out of range");
+
+fn text(reader: &mut Reader<'_>) -> Read<Arc<str>> {
+    reader.text().map(Arc::from)
+}
+
+pub(super) fn notification_bytes(held: &Notification) -> usize {
+    let texts = held.documents.iter().chain(held.key.iter().flatten()).chain(&held.result);
+    size_of::<Notification>() + texts.map(|text| text.len() + 32).sum::<usize>()
+}
+
+/// Encodes a notification without its ids and its time.
+pub(super) fn write_notification(writer: &mut Writer, held: &Notification) {
+    let text = |writer: &mut Writer, text: &Arc<str>| writer.block(text.as_bytes());
+    let kind = KINDS.iter().position(|kind| *kind == held.kind);
+    let uncertainty = UNCERTAINTIES.iter().position(|uncertainty| *uncertainty == held.uncertainty);
+    writer.bytes.extend([kind, uncertainty].map(|tag| tag.unwrap_or_default() as u8));
+    writer.length(held.documents.len());
+    held.documents.iter().for_each(|id| text(writer, id));
+    writer.length(held.nodes.len());
+    held.nodes.iter().for_each(|node| writer.write_u32(*node));
+    writer.length(held.key.len());
+    held.key.iter().for_each(|value| writer.option(value.as_ref(), text));
+    writer.option(held.result.as_ref(), text);
+}
+
+pub(super) fn read_notification(
+    reader: &mut Reader<'_>,
+    subscription_id: Arc<str>,
+    notification_id: [u8; 16],
+    time: i64,
+) -> Read<Notification> {
+    let tags = reader.take(2)?;
+    Ok(Notification {
+        subscription_id,
+        notification_id,
+        time,
+        kind: *KINDS.get(usize::from(tags[0])).ok_or(DAMAGED)?,
+        uncertainty: *UNCERTAINTIES.get(usize::from(tags[1])).ok_or(DAMAGED)?,
+        documents: reader.list(text)?.into(),
+        nodes: reader.list(Reader::read_u32)?.into(),
+        key: reader.list(|reader| reader.option(text))?.into(),
+        result: reader.option(text)?,
+    })
 }
 
 /// A new result as a burst of its own, with the ids of its documents.

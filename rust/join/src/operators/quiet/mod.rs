@@ -5,6 +5,10 @@
 //! held until time has passed it, because an earlier result may still arrive. Notifying at once would let the order of
 //! arrival choose the result.
 //!
+//! Results are normally recorded once for a whole quiet group (`log.rs`). A subscription has bursts of its own
+//! (`burst.rs`) in a bucket, from a state that release 0.4.0 has saved, and for a result that only some members of its
+//! group get. A notification is released only if neither kind of record suppresses it.
+//!
 //! # Why a suppressed result restarts the period
 //!
 //! A further result can only extend or merge bursts, so an answer depends only on the results of one period, in any
@@ -13,24 +17,29 @@
 //! missing document would shift them all. The price is that an endless burst gives no reminder.
 
 pub(crate) mod burst;
+pub(crate) mod log;
+mod saved;
+pub(crate) mod timeline;
 
 use crate::plan::population::Population;
 use crate::plan::streams::stream_sets::{StreamSetId, update_count};
 use crate::plan::subscription::Subscription;
 use crate::state::results::notification::Notification;
 use crate::state::results::query_result::PendingResult;
-use crate::state::uncertainty::missed::KeyDigests;
+use crate::state::uncertainty::missed::{KeyDigests, key_digests};
 use crate::time::StreamSetQueues;
 use crate::time::timers::{Timer, TimerTask, Timers};
-use burst::{Burst, NewQuietResult, QuietKey, QuietSubscription, RELEASED, is_registered};
+use burst::{Burst, NewQuietResult, QuietKey, QuietSubscription, RELEASED, is_registered, quiet_key};
+use log::{LoggedResult, QuietLog};
 use sardonyx_index::bytes::{Read, Reader, Writer};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// The bursts of all subscriptions. The bursts of one key are always more than a period apart. The engine merges
+/// The log and all bursts. The bursts of one key are always more than a period apart. The engine merges
 /// results in after each successful attempt, and releases them when their timer fires.
 #[derive(Debug, Default)]
 pub(crate) struct QuietPeriods {
+    pub(crate) log: QuietLog,
     /// By key and start.
     bursts: BTreeMap<(QuietKey, i64), Burst>,
     /// The start and the key of each burst that holds a notification. Each of these times has a timer.
@@ -53,12 +62,12 @@ fn timer(due: i64) -> Timer {
 impl QuietPeriods {
     #[inline]
     pub(crate) fn len(&self) -> usize {
-        self.bursts.len()
+        self.bursts.len() + self.log.timelines.len()
     }
 
     #[inline]
     pub(crate) fn memory_bytes(&self) -> usize {
-        self.bytes
+        self.bytes + self.log.bytes
     }
 
     /// The last burst of a key that starts no later than a time.
@@ -68,6 +77,31 @@ impl QuietPeriods {
 
     fn first_held(&self, set: StreamSetId, time: i64) -> Option<QuietKey> {
         self.held.queue(set)?.range((time, 0)..=(time, QuietKey::MAX)).next().map(|(_, key)| *key)
+    }
+
+    /// Sets or removes the timer of a time, depending on whether a result is held there.
+    fn update_timer(&self, set: StreamSetId, time: i64, timers: &mut Timers) {
+        if self.first_held(set, time).is_some() || self.log.held_at(set, time).next().is_some() {
+            timers.insert(set, timer(time));
+        } else {
+            timers.remove(set, timer(time));
+        }
+    }
+
+    pub(crate) fn add_to_log(&mut self, population: &Population, result: LoggedResult, timers: &mut Timers) {
+        self.sync_with(population, timers);
+        let (id, _, entry) = &result;
+        let Some(group) = population.quiet_groups.get(*id) else { return };
+        if !entry.held.is_empty() {
+            timers.insert(group.stream_set, timer(entry.time));
+        }
+        self.log.add(population, group, result);
+    }
+
+    /// Whether a burst of the subscription extends to a result with this key and time.
+    fn is_in_burst(&self, subscription: &Subscription, values: &str, time: i64) -> bool {
+        !self.bursts.is_empty()
+            && self.latest(quiet_key(subscription, values), time).is_some_and(|burst| time <= burst.until())
     }
 
     fn insert(&mut self, burst: Burst, timers: &mut Timers) {
@@ -85,8 +119,8 @@ impl QuietPeriods {
     fn remove(&mut self, key: QuietKey, start: i64, timers: &mut Timers) -> Option<Burst> {
         let burst = self.bursts.remove(&(key, start))?;
         let set = burst.owner.set;
-        if self.held.remove(set, (start, key)) && self.first_held(set, start).is_none() {
-            timers.remove(set, timer(start));
+        if self.held.remove(set, (start, key)) {
+            self.update_timer(set, start, timers);
         }
         self.expiry.remove(set, (burst.until(), key, start));
         update_count(&mut self.owners, &(burst.owner.id.clone(), burst.owner.since), false);
@@ -113,15 +147,27 @@ impl QuietPeriods {
     /// later results.
     pub(crate) fn release(
         &mut self,
+        population: &Population,
         set: StreamSetId,
         time: i64,
         timers: &mut Timers,
     ) -> Vec<(Notification, KeyDigests)> {
-        let mut released = Vec::new();
+        let (mut released, mut merged) = (Vec::new(), Vec::new());
+        self.log.visit_due(population, (set, time), |subscription, notification, values| {
+            if self.is_in_burst(subscription, values, time) {
+                merged.push(Burst::of(population, subscription, values, notification));
+            } else {
+                released.push((notification, key_digests(values)));
+            }
+        });
+        merged.into_iter().for_each(|burst| self.merge(burst, timers));
         while let Some(mut burst) = self.first_held(set, time).and_then(|key| self.remove(key, time, timers)) {
-            released.extend(burst.held.take().map(|held| (*held, burst.digests.clone())));
+            let held = burst.held.take().filter(|_| !self.log.suppresses(population, &burst));
+            released.extend(held.map(|held| (*held, burst.digests.clone())));
             self.insert(Burst { id: RELEASED, ..burst }, timers);
         }
+        self.log.release(set, time);
+        self.update_timer(set, time, timers);
         released.sort_by(|(a, _), (b, _)| {
             (&a.subscription_id, a.notification_id).cmp(&(&b.subscription_id, b.notification_id))
         });
@@ -131,6 +177,9 @@ impl QuietPeriods {
     /// Drops the bursts that can suppress no result from `time` on, nor the result of an unfired timer.
     pub(crate) fn expire(&mut self, set: StreamSetId, time: i64, timers: &mut Timers) {
         let floor = timers.first_of(set).map_or(time, |timer| timer.due.min(time));
+        let mut unheld = Vec::new();
+        self.log.expire(set, floor, &mut unheld);
+        unheld.into_iter().for_each(|(set, time)| self.update_timer(set, time, timers));
         while let Some((_, key, start)) = self.expiry.first(set).filter(|(until, ..)| *until < floor) {
             self.remove(key, start, timers);
         }
@@ -145,6 +194,9 @@ impl QuietPeriods {
     }
 
     fn drop_orphans(&mut self, population: &Population, timers: &mut Timers) {
+        let mut unheld = Vec::new();
+        self.log.sync_with(population, &mut unheld);
+        unheld.into_iter().for_each(|(set, time)| self.update_timer(set, time, timers));
         if self.owners.keys().all(|(id, since)| is_registered(population, id, *since)) {
             return;
         }
@@ -162,12 +214,14 @@ impl QuietPeriods {
         self.held.iter().flat_map(|(_, all)| all).map(|(start, key)| &self.bursts[&(*key, *start)])
     }
 
-    /// The notifications that are held for a subscription, earliest first.
-    pub(crate) fn pending<'q>(&'q self, subscription: &'q Subscription) -> impl Iterator<Item = PendingResult> {
-        let bursts = self.waiting().filter(|burst| burst.owner.id == subscription.id);
-        bursts.filter_map(|burst| {
-            Some(PendingResult { due: burst.start, documents: burst.held.as_ref()?.documents.to_vec() })
-        })
+    /// The notifications that are held for a subscription.
+    pub(crate) fn pending(&self, population: &Population, subscription: &Subscription) -> Vec<PendingResult> {
+        let bursts =
+            self.waiting().filter(|burst| burst.owner.id == subscription.id && !self.log.suppresses(population, burst));
+        let mut logged = self.log.pending(population, subscription);
+        logged.retain(|(held, values)| !self.is_in_burst(subscription, values, held.time));
+        let held = bursts.filter_map(|burst| burst.held.as_deref()).chain(logged.into_iter().map(|(held, _)| held));
+        held.map(|held| PendingResult { due: held.time, documents: held.documents.to_vec() }).collect()
     }
 
     /// The bursts of a population's subscriptions, as a section of a saved state.

@@ -22,6 +22,10 @@ use hashbrown::HashMap;
 use smallvec::SmallVec;
 use std::sync::Arc;
 
+/// The work of a moment, and of each node or summary of its search, for the statistics.
+const MOMENT_COST: u64 = 50;
+const SEARCH_COST: u64 = 5;
+
 /// Builds the results for the crossed conditions. Equal crossings and lists of documents are shared.
 fn crossing_results(arrival: &Arrival<'_>, key: &str, crossed: &[CrossedCondition]) -> Vec<QueryResult> {
     let key: Arc<str> = key.into();
@@ -74,11 +78,13 @@ impl TotalOperator<'_> {
             .partition
             .as_ref()
             .is_none_or(|partition| partition.evaluates_total(grouping.stream_set, key, time));
+        let searches = self.totals.searches;
         let results = if grouping.having_index.is_some() {
             self.fire_general((id, time), moment, until, is_evaluated, is_final)
         } else {
             self.fire_rising(id, time, moment, is_evaluated, is_final)
         };
+        self.state.add_work(MOMENT_COST + SEARCH_COST * (self.totals.searches - searches));
         let document_id =
             results.first().and_then(|result| result.named_documents().last()).map(|last| last.id.clone());
         TimerOutput {

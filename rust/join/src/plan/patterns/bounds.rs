@@ -47,7 +47,7 @@ pub(crate) fn measure_text(measure: i64) -> String {
 }
 
 /// The measures of a tuple or pair, sorted by dimension. If a variable binds several nodes, the largest measure counts.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct Measures(pub(crate) SmallVec<[(Dimension, i64); 8]>);
 
 impl Measures {
@@ -66,7 +66,7 @@ impl Measures {
         bounds.iter().all(|bound| self.get(bound.dimension).is_some_and(|measure| measure >= bound.min))
     }
 
-    fn get(&self, dimension: Dimension) -> Option<i64> {
+    pub(crate) fn get(&self, dimension: Dimension) -> Option<i64> {
         self.0.binary_search_by_key(&dimension, |(stored, _)| *stored).ok().map(|at| self.0[at].1)
     }
 }

@@ -139,12 +139,13 @@ impl Population {
         let mut note_edges = |references: &PartReferences| equalities = IdList::from_slice(&references.edges);
         let steps = self.compile_steps(&parsed, stream.as_ref(), &namespaces, &mut note_edges)?;
         self.remove(&id);
-        let shape = match parsed.select {
-            Select::Roots => ResultTemplate::Roots,
-            Select::Construct { module, variables } => ResultTemplate::Constructed {
-                constructor: Arc::new(StandaloneProgram::new(&module)),
-                blocks: variables.iter().map(|at| at.block).collect(),
-            },
+        let (shape, body) = match parsed.select {
+            Select::Roots => (ResultTemplate::Roots, None),
+            Select::Construct { module, variables } => {
+                let (constructor, blocks) =
+                    (Arc::new(StandaloneProgram::new(&module)), variables.iter().map(|at| at.block).collect());
+                (ResultTemplate::Constructed { constructor, blocks }, Some(module.body))
+            }
         };
         let total = parsed.total.map(|total| TotalNames {
             keys: total.keys.into_iter().map(|key| key.name).collect(),
@@ -165,7 +166,7 @@ impl Population {
             parsed.operators.last().is_some_and(|operator| operator.equalities[0].left.normal != Normal::Constant);
         let absent = equalities.iter().filter(|_| has_key && key.kind == OperatorKind::Absence);
         let key_positions = absent.map(|edge| key.edges.partition_point(|other| other < edge) as u32).collect();
-        let subscription = Subscription {
+        let mut subscription = Subscription {
             id: id.clone(),
             query,
             namespaces,
@@ -174,16 +175,19 @@ impl Population {
             key_positions,
             template: shape,
             total,
-            quiet_period: parsed.quiet.map_or(0, |quiet| quiet.period_us.unwrap_or(i64::MAX)),
+            quiet_period: parsed.quiet.as_ref().map_or(0, |quiet| quiet.period_us.unwrap_or(i64::MAX)),
+            quiet_group: None,
             publish,
             since: self.version,
             reads: reads.into(),
             warning: None,
         };
+        subscription.quiet_group = parsed.quiet.map(|_| self.find_quiet_group(&subscription, body));
         self.count_late_readers(&subscription, true);
         let number = self.subscriptions.insert(subscription);
         add_sorted(&mut self.queries[last].subscriptions, number);
         self.count_subscription(&steps, self.version, true);
+        self.count_quiet_member(number, true);
         if has_condition || self.has_own_series(&self.subscriptions[number]) || self.paths.has_unindexed_constants() {
             self.unclassified.push(number);
         }
@@ -355,6 +359,7 @@ impl Population {
         let Some(number) = self.ids.get(id).copied() else { return false };
         self.ids.remove_mut(id);
         self.unselective.remove(number);
+        self.count_quiet_member(number, false);
         let Some(subscription) = self.subscriptions.remove(number) else { return false };
         if let Some(publish) = &subscription.publish {
             self.count_publisher(&subscription.reads, publish, -1);

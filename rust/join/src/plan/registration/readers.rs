@@ -47,7 +47,9 @@ impl BoundedReaders {
     fn new(population: &Population, source: SourceId) -> BoundedReaders {
         let keys =
             || population.parts.sources[source].bounded_queries.iter().map(|id| (*id, &population.queries[*id].key));
-        let singles = keys().filter(|(_, key)| key.left.is_none()).map(|(id, key)| (id, 0, key.bounds.iter().copied()));
+        let singles = keys()
+            .filter(|(_, key)| key.left.is_none() && !key.is_matched_by_group(&population.parts))
+            .map(|(id, key)| (id, 0, key.bounds.iter().copied()));
         let pairs =
             keys().flat_map(|(id, key)| pair_entries(key, source).map(move |(window, bounds)| (id, window, bounds)));
         BoundedReaders { single_block: BoundIndex::new(singles), pairs: BoundIndex::new(pairs) }
@@ -81,7 +83,7 @@ impl Population {
     }
 
     /// The number of edits in one version from which rebuilding is cheaper than updating.
-    fn update_limit(&self) -> usize {
+    pub(crate) fn update_limit(&self) -> usize {
         UPDATE_COST + self.subscriptions.count() / UPDATE_COST
     }
 
@@ -137,6 +139,7 @@ impl Population {
     /// Recomputes `Query::versions` after `adopt_versions`, and discards the indexes that contain versions.
     pub(super) fn recount_versions(&mut self) {
         self.changes = ChangeLog::default();
+        self.quiet_groups.forget_versions();
         let timed: Vec<QueryId> =
             self.queries.iter().filter(|(_, query)| query.key.has_deadlines()).map(|(id, _)| id).collect();
         for id in timed {
@@ -221,7 +224,7 @@ impl Population {
                     |source| &mut source.by_shapes,
                     |readers, population| readers.count_query(population, source, key, is_added),
                 );
-            } else if !key.bounds.is_empty() && key.total.is_none() {
+            } else if !key.bounds.is_empty() && key.total.is_none() && !key.is_matched_by_group(&self.parts) {
                 self.update_index(
                     source,
                     |source| &mut source.by_bounds,

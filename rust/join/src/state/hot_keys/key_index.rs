@@ -24,6 +24,7 @@ pub(crate) struct TupleSummary {
     pub(crate) earliest: i64,
     pub(crate) latest: i64,
     count: u32,
+    pub(crate) max_version: u64,
     /// The largest measure of each threshold, sorted by operand.
     measures: SmallVec<[(OperandId, i64); 1]>,
     /// The first and last timestamp at which a tuple of the other side can matter to these tuples.
@@ -41,6 +42,7 @@ impl TupleSummary {
             latest: i64::MIN,
             relevant_times: (i64::MAX, i64::MIN),
             count: 0,
+            max_version: 0,
             measures: SmallVec::new(),
             values: SmallVec::new(),
             has_unsummarised: false,
@@ -59,7 +61,7 @@ impl TupleSummary {
         self.relevant_times =
             (self.relevant_times.0.min(other.relevant_times.0), self.relevant_times.1.max(other.relevant_times.1));
         self.has_unsummarised |= other.has_unsummarised;
-        self.count += other.count;
+        (self.count, self.max_version) = (self.count + other.count, self.max_version.max(other.max_version));
         other.values.iter().for_each(|(operand, values)| self.add_values(*operand, values));
         for (operand, measure) in other.measures.iter().copied() {
             match self.measures.binary_search_by_key(&operand, |(stored, _)| *stored) {
@@ -195,13 +197,49 @@ impl KeyIndex {
     ) -> Option<(usize, TupleId)> {
         loop {
             let position = self.find(self.levels.len() - 1, 0, from, &mut test)?;
-            let (id, serial) = self.tuples[position];
-            if state.tuples.get(id).is_some_and(|tuple| tuple.serial == serial) {
+            if let Some(id) = self.live_tuple(state, position) {
                 return Some((position, id));
             }
-            self.narrow(position, None);
             from = position + 1;
         }
+    }
+
+    /// Returns the last `limit` tuples before the position `end` whose summaries pass `test`, last first, and the position
+    /// at which to continue if the limit was reached.
+    pub(crate) fn last_matches(
+        &mut self,
+        state: &State,
+        end: usize,
+        limit: usize,
+        mut test: impl FnMut(&TupleSummary) -> bool,
+    ) -> (Vec<TupleId>, Option<usize>) {
+        let (mut found, mut open) =
+            (Vec::new(), SmallVec::<[(usize, usize); 32]>::from_elem((self.levels.len() - 1, 0), 1));
+        while let Some((level, position)) = open.pop() {
+            let summary = self.levels[level].get(position).filter(|_| position * FAN_OUT.pow(level as u32) < end);
+            if !summary.is_some_and(|summary| summary.count > 0 && test(summary)) {
+                continue;
+            }
+            if let Some(below) = level.checked_sub(1) {
+                open.extend((position * FAN_OUT..(position + 1) * FAN_OUT).map(|child| (below, child)));
+            } else if let Some(id) = self.live_tuple(state, position) {
+                found.push(id);
+                if found.len() == limit {
+                    return (found, Some(position));
+                }
+            }
+        }
+        (found, None)
+    }
+
+    /// Returns the tuple at a position, or clears the position if the tuple has expired.
+    fn live_tuple(&mut self, state: &State, position: usize) -> Option<TupleId> {
+        let (id, serial) = self.tuples[position];
+        if state.tuples.get(id).is_some_and(|tuple| tuple.serial == serial) {
+            return Some(id);
+        }
+        self.narrow(position, None);
+        None
     }
 
     fn find(
@@ -230,6 +268,7 @@ impl State {
             earliest: tuple.time,
             latest: tuple.time,
             count: 1,
+            max_version: tuple.version,
             relevant_times: (i64::MIN, i64::MAX),
             ..TupleSummary::empty()
         };

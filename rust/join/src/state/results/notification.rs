@@ -2,6 +2,7 @@
 //! and quiet periods may hold them in the state.
 
 use super::query_result::{OutputNodes, QueryResult, Uncertainty};
+use crate::plan::population::Population;
 use crate::plan::query::QueryKey;
 use crate::plan::subscription::Subscription;
 use smallvec::SmallVec;
@@ -56,13 +57,31 @@ pub struct Notification {
     pub uncertainty: Option<Uncertainty>,
 }
 
+impl Notification {
+    pub(crate) fn of(
+        population: &Population,
+        subscription: &Subscription,
+        found: &QueryResult,
+        notification_id: [u8; 16],
+        result: Option<Arc<str>>,
+    ) -> Notification {
+        Notification {
+            subscription_id: subscription.id.clone(),
+            documents: found.named_documents().iter().map(|document| document.id.clone()).collect(),
+            notification_id,
+            nodes: found.nodes.clone(),
+            result,
+            time: found.time(),
+            kind: NotificationKind::of(found),
+            key: notification_key(subscription, &population.queries()[found.query].key, found),
+            uncertainty: found.uncertainty,
+        }
+    }
+}
+
 /// Computes [`Notification::key`]. The order is that of the subscription's text, which may differ from that of the
 /// shared query.
-pub(crate) fn notification_key(
-    subscription: &Subscription,
-    query: &QueryKey,
-    result: &QueryResult,
-) -> Box<[Option<Arc<str>>]> {
+fn notification_key(subscription: &Subscription, query: &QueryKey, result: &QueryResult) -> Box<[Option<Arc<str>>]> {
     match (result.crossing.as_ref().zip(subscription.total.as_ref()), &query.quiet) {
         (Some((crossing, names)), _) => crossing.keys().take(names.keys.len()).map(|key| Some(key.into())).collect(),
         (None, Some(keys)) if result.due.is_none() => result.key[result.key.len() - keys.len()..].into(),

@@ -3,9 +3,11 @@
 
 use super::crossing::Crossing;
 use crate::plan::parts::QueryId;
+use crate::plan::patterns::bounds::Measures;
 use crate::plan::patterns::scratch::RootText;
 use crate::plan::patterns::verbatim::{encode_verbatim, verbatim_texts};
 use crate::plan::query::{QueryKey, QuietOperand, SubscriptionId};
+use crate::plan::quiet::groups::QuietGroupId;
 use crate::state::State;
 use crate::state::tuples::tuple::Tuple;
 use blake2::digest::consts::U16;
@@ -46,6 +48,9 @@ pub(crate) struct QueryResult {
     pub(crate) uncertainty: Option<Uncertainty>,
     /// If several tuples begin the same silence: the sorted subscriptions for which this result reports it.
     pub(crate) only_for: Option<Box<[SubscriptionId]>>,
+    /// Set if the result is for all queries of a quiet group whose thresholds these measures reach. `query` is any of the
+    /// group's queries.
+    pub(crate) for_group: Option<Arc<(QuietGroupId, Measures)>>,
 }
 
 impl QueryResult {
@@ -66,6 +71,7 @@ impl QueryResult {
             key: Box::default(),
             uncertainty: None,
             only_for: None,
+            for_group: None,
         }
     }
 
@@ -118,26 +124,39 @@ impl Uncertainty {
 /// then the output nodes. A text follows its length in bytes, and a missing stream has the length 2⁶⁴ − 1. Numbers take
 /// 8 bytes, little endian. A total has its key values and its timestamp in place of blocks and nodes.
 pub(crate) fn notification_id(subscription_id: &str, result: &QueryResult) -> [u8; 16] {
-    let mut digest = Blake2b::<U16>::new();
-    let text = |digest: &mut Blake2b<U16>, text: &str| {
-        digest.update((text.len() as u64).to_le_bytes());
-        digest.update(text.as_bytes());
+    let mut digest = id_digest(subscription_id);
+    write_id_suffix(result, |bytes| digest.update(bytes));
+    digest.finalize().into()
+}
+
+/// Like [`notification_id`], given the bytes of [`write_id_suffix`].
+pub(crate) fn notification_id_of(subscription_id: &str, suffix: &[u8]) -> [u8; 16] {
+    id_digest(subscription_id).chain_update(suffix).finalize().into()
+}
+
+fn id_digest(subscription_id: &str) -> Blake2b<U16> {
+    Blake2b::new().chain_update((subscription_id.len() as u64).to_le_bytes()).chain_update(subscription_id)
+}
+
+/// Writes the part of a notification id's input that follows the subscription's id.
+pub(crate) fn write_id_suffix<W: FnMut(&[u8])>(result: &QueryResult, mut write: W) {
+    let text = |write: &mut W, text: &str| {
+        write(&(text.len() as u64).to_le_bytes());
+        write(text.as_bytes());
     };
-    text(&mut digest, subscription_id);
     if let Some((crossing, time)) = result.crossing.as_ref().zip(result.due) {
-        crossing.keys().for_each(|key| text(&mut digest, key));
-        digest.update(time.to_le_bytes());
+        crossing.keys().for_each(|key| text(&mut write, key));
+        write(&time.to_le_bytes());
     }
     for document in &result.documents {
         match &document.stream {
-            Some(stream) => text(&mut digest, stream),
-            None => digest.update(u64::MAX.to_le_bytes()),
+            Some(stream) => text(&mut write, stream),
+            None => write(&u64::MAX.to_le_bytes()),
         }
-        text(&mut digest, &document.id);
-        digest.update(document.time.to_le_bytes());
+        text(&mut write, &document.id);
+        write(&document.time.to_le_bytes());
     }
-    result.nodes.iter().for_each(|node| digest.update(u64::from(*node).to_le_bytes()));
-    digest.finalize().into()
+    result.nodes.iter().for_each(|node| write(&u64::from(*node).to_le_bytes()));
 }
 
 /// An open deadline of a subscription with the ids of its documents, for showing to the user.
@@ -192,6 +211,7 @@ impl State {
             key,
             uncertainty: tuples().any(|tuple| self.is_uncertain(tuple)).then_some(Uncertainty::UnreadInput),
             only_for: None,
+            for_group: None,
         }
     }
 }

@@ -1,0 +1,240 @@
+//! The *log* of quiet periods: one timeline for each quiet group and key, however many subscriptions the group has.
+//!
+//! A result that is suppressed for all members leaves only its time. Any other is held once for the whole group, and
+//! becomes the notifications of its members when time has passed it.
+
+use super::burst::Burst;
+use super::timeline::{HeldResult, Timeline, TimelineEntry};
+use crate::plan::absences::member_tree::{VERSION_AXIS, reaches};
+
+use crate::plan::population::Population;
+use crate::plan::query::SubscriptionId;
+use crate::plan::quiet::groups::{QuietGroup, QuietGroupId};
+use crate::plan::streams::stream_sets::StreamSetId;
+use crate::plan::subscription::Subscription;
+use crate::state::results::notification::Notification;
+use crate::state::results::query_result::notification_id_of;
+use crate::state::uncertainty::missed::key_digests;
+use crate::time::StreamSetQueues;
+use std::collections::BTreeMap;
+use std::ops::RangeInclusive;
+use std::sync::Arc;
+use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
+
+/// A group, a hash of the digests of a key, and a hash of its values. A burst knows only the digests.
+pub(super) type TimelineKey = (QuietGroupId, u64, u64);
+
+fn hash_of(digests: impl Iterator<Item = u64>) -> u64 {
+    digests.fold(0, |hash, digest| xxh3_64_with_seed(&digest.to_le_bytes(), hash))
+}
+
+/// `values` has the keys of the quiet period, as one verbatim value.
+fn timeline_key(group: QuietGroupId, values: &str) -> TimelineKey {
+    (group, hash_of(key_digests(values).into_iter()), xxh3_64(values.as_bytes()))
+}
+
+pub(super) fn keys_of(group: QuietGroupId) -> RangeInclusive<TimelineKey> {
+    (group, 0, 0)..=(group, u64::MAX, u64::MAX)
+}
+
+/// A result of a successful attempt, with its group and its verbatim key.
+pub(crate) type LoggedResult = (QuietGroupId, Arc<str>, TimelineEntry);
+
+/// What decides how long the timelines of a group are needed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct GroupLimits {
+    set: StreamSetId,
+    first_version: i64,
+    shortest_period: i64,
+    longest_period: i64,
+}
+
+impl GroupLimits {
+    fn of(population: &Population, group: &QuietGroup) -> GroupLimits {
+        let (shortest_period, longest_period) = group.periods(population);
+        let first_version = group.tree(population).corners().0[VERSION_AXIS];
+        GroupLimits { set: group.stream_set, first_version, shortest_period, longest_period }
+    }
+
+    /// Limits that keep everything until the next `sync_with`.
+    pub(super) fn unknown(set: StreamSetId) -> GroupLimits {
+        GroupLimits { set, first_version: -1, shortest_period: 0, longest_period: i64::MAX }
+    }
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct QuietLog {
+    pub(super) timelines: BTreeMap<TimelineKey, Timeline>,
+    /// The groups that have timelines.
+    pub(super) groups: BTreeMap<QuietGroupId, GroupLimits>,
+    /// The time and the timeline of all held results.
+    held: StreamSetQueues<(i64, TimelineKey)>,
+    /// Each timeline, under a time no later than the end of its last period.
+    expiry: StreamSetQueues<(i64, TimelineKey)>,
+    /// For each stream set, the time before which no further result is expected.
+    floors: BTreeMap<StreamSetId, i64>,
+    pub(super) bytes: usize,
+}
+
+impl QuietLog {
+    /// Returns how many members a result would notify if no earlier result came, and the cost of the search.
+    pub(crate) fn count_notified(
+        &self,
+        population: &Population,
+        (id, group): (QuietGroupId, &QuietGroup),
+        values: &str,
+        result: (i64, &[i64]),
+    ) -> (u64, u64) {
+        let (empty, mut count) = (Timeline::default(), 0);
+        let timeline = self.timelines.get(&timeline_key(id, values)).unwrap_or(&empty);
+        let cost = timeline.visit_notified(group.tree(population), result, |_| count += 1);
+        (count, cost)
+    }
+
+    pub(super) fn add(&mut self, population: &Population, group: &QuietGroup, result: LoggedResult) {
+        self.insert(GroupLimits::of(population, group), result);
+    }
+
+    pub(super) fn insert(&mut self, limits: GroupLimits, (group, values, entry): LoggedResult) {
+        let key = timeline_key(group, &values);
+        if !entry.held.is_empty() {
+            self.held.insert(limits.set, (entry.time, key));
+        }
+        let timeline = self.timelines.entry(key).or_insert_with(|| {
+            let timeline = Timeline::new(values, entry.time.saturating_add(limits.longest_period));
+            self.groups.entry(group).or_insert(limits);
+            self.expiry.insert(limits.set, (timeline.expiry, key));
+            self.bytes += timeline.memory_bytes();
+            timeline
+        });
+        self.bytes -= timeline.memory_bytes();
+        timeline.prune(self.floors.get(&limits.set).copied().unwrap_or(i64::MIN), limits.longest_period);
+        timeline.insert(entry, limits.shortest_period);
+        self.bytes += timeline.memory_bytes();
+    }
+
+    /// Removes a timeline, and appends the stream set and time of its held results to `unheld`.
+    fn remove(&mut self, set: StreamSetId, key: TimelineKey, unheld: &mut Vec<(StreamSetId, i64)>) {
+        let Some(timeline) = self.timelines.remove(&key) else { return };
+        self.expiry.remove(set, (timeline.expiry, key));
+        let held = timeline.entries.iter().filter(|entry| self.held.remove(set, (entry.time, key)));
+        unheld.extend(held.map(|entry| (set, entry.time)));
+        self.bytes -= timeline.memory_bytes();
+        if self.timelines.range(keys_of(key.0)).next().is_none() {
+            self.groups.remove(&key.0);
+        }
+    }
+
+    pub(super) fn held_at(&self, set: StreamSetId, time: i64) -> impl Iterator<Item = TimelineKey> {
+        let from = self.held.queue(set).into_iter().flat_map(move |queue| queue.range((time, (0, 0, 0))..));
+        from.map_while(move |(due, key)| (*due == time).then_some(*key))
+    }
+
+    /// Calls `visit` with each subscription that a result held at `time` notifies, its notification and its key.
+    pub(super) fn visit_due(
+        &self,
+        population: &Population,
+        (set, time): (StreamSetId, i64),
+        mut visit: impl FnMut(&Subscription, Notification, &str),
+    ) {
+        for key in self.held_at(set, time) {
+            let (Some(group), timeline) = (population.quiet_groups.get(key.0), &self.timelines[&key]) else { continue };
+            let mut winners: BTreeMap<SubscriptionId, ([u8; 16], &HeldResult)> = BTreeMap::new();
+            for entry in timeline.entries[timeline.positions_at(time)].iter().filter(|entry| !entry.held.is_empty()) {
+                timeline.visit_notified(group.tree(population), (time, &entry.point), |member| {
+                    let candidates = with_ids(&population.subscriptions()[member], entry);
+                    let first = winners.remove(&member).into_iter().chain(candidates).min_by_key(|(id, _)| *id);
+                    winners.extend(first.map(|first| (member, first)));
+                });
+            }
+            for (member, (notification_id, held)) in winners {
+                let subscription = &population.subscriptions()[member];
+                let subscription_id = subscription.id.clone();
+                let notification = Notification { subscription_id, notification_id, ..held.notification.clone() };
+                visit(subscription, notification, &timeline.values);
+            }
+        }
+    }
+
+    /// Drops the results that are held at `time`. Their times stay, to suppress later results.
+    pub(super) fn release(&mut self, set: StreamSetId, time: i64) {
+        for key in self.held_at(set, time).collect::<Vec<_>>() {
+            self.held.remove(set, (time, key));
+            let Some(timeline) = self.timelines.get_mut(&key) else { continue };
+            self.bytes -= timeline.memory_bytes();
+            timeline.release(time);
+            self.bytes += timeline.memory_bytes();
+        }
+    }
+
+    /// Whether a logged result suppresses the first result of a burst.
+    pub(super) fn suppresses(&self, population: &Population, burst: &Burst) -> bool {
+        let suppresses = || {
+            let subscription = population.find(&burst.owner.id)?;
+            let (id, hash) = (subscription.quiet_group?, hash_of(burst.digests.iter().copied()));
+            let (_, timeline) = self.timelines.range((id, hash, 0)..=(id, hash, u64::MAX)).next()?;
+            Some(timeline.suppresses(burst.start, &population.quiet_groups.get(id)?.point_of(population, subscription)))
+        };
+        !self.timelines.is_empty() && suppresses() == Some(true)
+    }
+
+    /// The held results that would notify a subscription, each with its key.
+    pub(super) fn pending(&self, population: &Population, member: &Subscription) -> Vec<(&Notification, &str)> {
+        let Some(group) = member.quiet_group.and_then(|id| population.quiet_groups.get(id)) else { return Vec::new() };
+        let (point, held) =
+            (group.point_of(population, member), self.held.queue(group.stream_set).into_iter().flatten());
+        let winners = held.filter(|(_, key)| Some(key.0) == member.quiet_group).filter_map(|(time, key)| {
+            let timeline = Some(&self.timelines[key]).filter(|timeline| !timeline.suppresses(*time, &point))?;
+            let entries = timeline.entries[timeline.positions_at(*time)].iter();
+            let results =
+                entries.filter(|entry| reaches(&entry.point, &point)).flat_map(|entry| with_ids(member, entry));
+            Some((&results.min_by_key(|(id, _)| *id)?.1.notification, &*timeline.values))
+        });
+        winners.collect()
+    }
+
+    /// Queues a timeline for the end of its last period, and returns that time.
+    fn requeue(&mut self, key: TimelineKey, limits: GroupLimits) -> Option<i64> {
+        let timeline = self.timelines.get_mut(&key)?;
+        let last = timeline.entries.iter().rfind(|entry| entry.point[VERSION_AXIS] >= limits.first_version)?;
+        let end = last.time.saturating_add(limits.longest_period);
+        self.expiry.remove(limits.set, (std::mem::replace(&mut timeline.expiry, end), key));
+        self.expiry.insert(limits.set, (end, key));
+        Some(end)
+    }
+
+    /// Drops the timelines that can suppress no result from `floor` on. See [`Self::remove`] for `unheld`.
+    pub(super) fn expire(&mut self, set: StreamSetId, floor: i64, unheld: &mut Vec<(StreamSetId, i64)>) {
+        self.floors.insert(set, floor);
+        while let Some((_, key)) = self.expiry.first(set).filter(|(expiry, _)| *expiry < floor) {
+            if self.requeue(key, self.groups[&key.0]).is_none_or(|end| end < floor) {
+                self.remove(set, key, unheld);
+            }
+        }
+    }
+
+    /// Adopts the members of a new version, and drops the timelines that none of them sees.
+    pub(super) fn sync_with(&mut self, population: &Population, unheld: &mut Vec<(StreamSetId, i64)>) {
+        for (id, former) in self.groups.clone() {
+            let limits = population.quiet_groups.get(id).map(|group| GroupLimits::of(population, group));
+            self.groups.extend(limits.map(|limits| (id, limits)));
+            if limits.is_some_and(|now| {
+                now.first_version <= former.first_version && now.longest_period >= former.longest_period
+            }) {
+                continue;
+            }
+            for key in self.timelines.range(keys_of(id)).map(|(key, _)| *key).collect::<Vec<_>>() {
+                if limits.and_then(|limits| self.requeue(key, limits)).is_none() {
+                    self.remove(former.set, key, unheld);
+                }
+            }
+        }
+        self.held.shrink();
+        self.expiry.shrink();
+        self.floors.retain(|set, _| self.expiry.queue(*set).is_some());
+    }
+}
+
+fn with_ids<'e>(member: &Subscription, entry: &'e TimelineEntry) -> impl Iterator<Item = ([u8; 16], &'e HeldResult)> {
+    entry.held.iter().map(|held| (notification_id_of(&member.id, &held.id_suffix), held))
+}

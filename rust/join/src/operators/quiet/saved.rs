@@ -1,0 +1,84 @@
+//! Encodes the log of quiet periods as a section of a saved state.
+//!
+//! A group has no stable name. It is saved with the ids of its members, and restored for the groups that those have.
+
+use super::QuietPeriods;
+use super::burst::{read_notification, write_notification};
+use super::log::{GroupLimits, keys_of};
+use super::timeline::{HeldResult, TimelineEntry};
+use crate::plan::population::Population;
+use crate::time::timers::Timers;
+use sardonyx_index::bytes::{Malformed, Read, Reader, Writer};
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+fn write_entry(writer: &mut Writer, entry: &TimelineEntry) {
+    writer.write_i64(entry.time);
+    writer.bytes.push(entry.is_released.into());
+    writer.length(entry.point.len());
+    entry.point.iter().for_each(|coordinate| writer.write_i64(*coordinate));
+    writer.length(entry.held.len());
+    for held in &entry.held {
+        write_notification(writer, &held.notification);
+        writer.block(&held.id_suffix);
+    }
+}
+
+fn read_entry(reader: &mut Reader<'_>) -> Read<TimelineEntry> {
+    let (time, is_released, point) = (reader.read_i64()?, reader.take(1)?[0] != 0, reader.list(Reader::read_i64)?);
+    let held = reader.list(|reader| {
+        let notification = read_notification(reader, Arc::default(), [0; 16], time)?;
+        Ok(HeldResult { notification, id_suffix: reader.block()?.into() })
+    })?;
+    Ok(TimelineEntry { time, point: point[..].into(), is_released, held })
+}
+
+impl QuietPeriods {
+    /// Everything is sorted, so equal states give equal bytes.
+    pub(crate) fn save_log(&self, population: &Population) -> Writer {
+        let groups = self.log.groups.keys().filter_map(|id| {
+            let members = population.quiet_groups.get(*id)?.members();
+            Some((members.map(|number| &*population.subscriptions()[number].id).collect::<BTreeSet<_>>(), *id))
+        });
+        let mut writer = Writer::default();
+        for (members, id) in groups.collect::<BTreeMap<_, _>>() {
+            writer.length(members.len());
+            members.iter().for_each(|member| writer.block(member.as_bytes()));
+            let timelines = self.log.timelines.range(keys_of(id));
+            writer.length(timelines.clone().count());
+            for (_, timeline) in timelines {
+                writer.block(timeline.values.as_bytes());
+                writer.length(timeline.entries.len());
+                timeline.entries.iter().for_each(|entry| write_entry(&mut writer, entry));
+            }
+        }
+        writer
+    }
+
+    /// Decodes [`Self::save_log`], for the subscription ids for which `continues` holds.
+    pub(crate) fn restore_log(
+        &mut self,
+        population: &Population,
+        reader: &mut Reader<'_>,
+        continues: impl Fn(&str) -> bool,
+        timers: &mut Timers,
+    ) -> Read<()> {
+        while !reader.is_empty() {
+            let members = reader.list(Reader::text)?.into_iter().filter(|id| continues(id));
+            let ids: BTreeSet<_> = members.filter_map(|id| population.find(id)?.quiet_group).collect();
+            let timelines = reader.list(|reader| Ok((Arc::<str>::from(reader.text()?), reader.list(read_entry)?)))?;
+            for (id, group) in ids.into_iter().filter_map(|id| Some((id, population.quiet_groups.get(id)?))) {
+                for (values, entries) in &timelines {
+                    for entry in entries {
+                        if entry.point.len() != group.width() {
+                            return Err(Malformed("a quiet period has other thresholds than its subscription"));
+                        }
+                        self.log.insert(GroupLimits::unknown(group.stream_set), (id, values.clone(), entry.clone()));
+                        self.update_timer(group.stream_set, entry.time, timers);
+                    }
+                }
+            }
+        }
+        Ok(())
+    }
+}
