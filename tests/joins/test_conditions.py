@@ -174,7 +174,9 @@ def test_constants_windows_and_thresholds_are_searched(more: str) -> None:
     assert broker.stats()["join_pairs"] == 2
 
 
-@pytest.mark.parametrize("condition", ["p != {}", "s > {} or p > 1", "contains(s, 'w{}')", "count(x/v[. > {}]) > p"])
+@pytest.mark.parametrize(
+    "condition", ["p mod {} = 1", "s > p * {} + 1 or p > 1", "contains(s, 'w{}')", "count(x/v[. > {}]) > p"]
+)
 def test_constants_that_are_not_searched_are_reported(condition: str) -> None:
     report = Broker().register_many((str(n), query(condition.format(n)), "xscl") for n in range(100))
     (warning,) = report.warnings

@@ -20,12 +20,23 @@ CONDITIONS = (
     "q = p + 50 or q * q < #", "q > # * p and p != q", "not(p != q) and p < #", "p = q and q > 120", "not(q >= 0)",
     "q/../* > p + #", "count(q/../*) + # < count(p/../*) * 1.5", "q != p and p > 140", "number(q) = 150", "q = 'x'",
 )  # fmt: skip
+MOMENTS = {
+    "date": lambda n: f"2026-{1 + n // 28:02}-{1 + n % 28:02}",
+    "dateTime": lambda n: f"2026-01-{1 + n // 6:02}T{n % 6 * 4:02}:00:00{'.0000001' * (n % 7 == 0)}",
+    "time": lambda n: f"{n // 5:02}:{n % 5}0:00",
+    "dayTimeDuration": lambda n: f"PT{n}H",
+    "yearMonthDuration": lambda n: f"P{n}M",
+}
+OFFSETS = (
+    *(f"xs:dayTimeDuration('{length}')" for length in ("PT4H", "PT19H", "P3D", "P14DT1H", "P70D")),
+    *(f"xs:yearMonthDuration('{length}')" for length in ("P1M", "P3M", "P80M")),
+)
 ODD_VALUES = ("0", "-40", "1", "50", "150", "150.0", "400", "x", "")
 
 
 def query(random):
     kind = random.choice(("JOIN", "FOLLOWED BY", "NEXT", "NOT FOLLOWED BY", "NOT FOLLOWED BY"))
-    lower = random.choice(("", "", "0 s TO ", "-20 s TO ")) if "FOLLOWED" in kind else ""
+    lower = random.choice(("", "", "0 s TO ", "-20 s TO ", "25 s TO ")) if "FOLLOWED" in kind else ""
     has_condition = kind in ("JOIN", "FOLLOWED BY") or random.random() < 0.7
     where = f" WHERE {random.choice(CONDITIONS)}" * has_condition
     left, right = (random.choice(("m", "n", "*")) for _ in range(2))
@@ -49,6 +60,7 @@ def message(random, number, lateness):
 def scenario(seed):
     random, texts = Random(seed), []
     for template in (query(random), query(random)):
+        texts += [template.replace("25 s TO", "9 s TO").replace("#", "3")] * ("25 s TO" in template)
         texts += {template.replace("#", constant) for constant in random.sample(("1.5", "3", "20"), 2)}
     lateness = random.choice((0, 3, 80))
     messages = [message(random, number, lateness) for number in range(200)]
@@ -94,3 +106,30 @@ def test_a_document_of_a_hot_key_is_compared_with_few_others(operator, lateness)
 
     publish(range(100))
     assert publish(range(100, 3000)) <= 2900
+
+
+@rounds(5, 400)
+def test_intervals_of_dates_and_durations_rule_out_no_partner(count):
+    """`head()` hides the values from interval arithmetic."""
+    for seed in range(SEED, SEED + count):
+        random, kind = Random(seed), list(MOMENTS)[seed % len(MOMENTS)]
+        comparison, offset = random.choice(("<", "<=", "=", ">=", ">")), random.choice(OFFSETS)
+        sides = random.choice(("Q ? P", "Q ? P + D", "Q - D ? P", "Q - P ? D", "P ? Q - D * 1.5", "(Q - P) div D ? 1"))
+        condition = random.choice(("{}", "not({})")).format(sides.translate(
+            {ord("Q"): f"xs:{kind}(#(q))", ord("P"): f"xs:{kind}(#(p))", ord("D"): offset, ord("?"): comparison}
+        ))  # fmt: skip
+        suffixes = ["", *random.sample(("", "", "", "+13:00", "-05:00", "?"), 2)]
+        values = (MOMENTS[kind](n + random.randrange(9)) + random.choices(suffixes, (20, 1, 1))[0] for n in range(100))
+        documents = [
+            Document(f"d{n}", f"<m k='A' v='{value}'/>", None, join_runs.timestamp(n * SECOND_US))
+            for n, value in enumerate(values)
+        ]
+        outcomes = []
+        for function in ("", "head"):
+            broker, where = Broker(), condition.replace("#", function)
+            for operator in ("FOLLOWED BY", "NOT FOLLOWED BY"):
+                text = f"/m[@k->a][@v->p] {operator}{{a = b WHERE {where}, 60 s TO 1 h}} /m[@k->b][@v->q]"
+                broker.register(operator, text, language="xscl")
+            found = [*broker.publish_many(documents), *broker.advance(join_runs.timestamp(10**12))]
+            outcomes.append({result.notification_id: result.uncertainty for result in found})
+        assert outcomes[0] == outcomes[1] != {}, (seed, condition)

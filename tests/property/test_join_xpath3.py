@@ -16,11 +16,13 @@ SETTINGS = JoinSettings(lateness=timedelta(0))
 WINDOW_S = 200
 QUERY = "/m[k->a][v->p][day->d] {}{{a = b WHERE {}, {} s}} /m->r[k->b][v->q][day->e]"
 NUMBERS = ["0", "0.1", "0.3", "0.2", "1", "1.5", "-2", "3", "2.25", " +3 ", "0.30000000000000001", "1e1", "INF", "n/a"]
-DATES = ["2026-05-01", "2026-05-02", "2026-05-02+02:00", "2026-05-04Z", "2026-05-07", "soon"]
+DATES = ["2026-05-01", "2026-05-02", "2026-05-02+02:00", "2026-05-04Z", "2026-05-07", "2026-06-01", "soon"]
 CONSTANTS = {
     "N": ["0", "0.1", "0.2", "0.3", "1", "1.5", "2", "-2", "3", "0.0000001", "0.30000000000000001", "1e0"],
     "T": [f"xs:dayTimeDuration('{each}')" for each in ("PT0S", "P1D", "PT22H", "PT36H", "P3D", "-P1D")],
     "Y": [f"xs:date('{each}')" for each in DATES[:-1]],
+    "M": [f"xs:yearMonthDuration('{months}')" for months in ("P0M", "P1M", "-P1M", "P2M")],
+    "S": ["'1'", "'inf'", "'0.3'", "'3'"],
 }
 XPATH3 = [
     *(f"xs:decimal(q) {{op}} xs:decimal(p) {sign} {{N}}" for sign in ("+", "-", "*", "div")),
@@ -35,8 +37,12 @@ XPATH3 = [
     "xs:date(e) - xs:date(d) {op} {T}",
     "xs:date(e) {op} {Y}",
     "e {op} xs:date(d)",
+    "xs:date(r/day) {op} xs:date(d) - {T} * {N}",
+    "xs:date(e) {op} xs:date(d) + {M}",
+    "days-from-duration(xs:date(e) - xs:date(d)) {op} {N}",
+    "lower-case(q) {op} {S}",
 ]
-XPATH = ["p {op} q", "q {op} 1"]
+XPATH = ["p {op} q", "q {op} 1", "q {op} p * 2 - 1", "p {op} {S}", "contains(q, {S})"]
 FORMULAS = ["{0}", "{0}", "{0} and {1}", "{0} or {1}", "not({0})", "not({0} and {1})"]
 
 
@@ -48,7 +54,7 @@ def conditions(random):
         random.choice([(random.choice(XPATH3), "xpath3"), (random.choice(XPATH), "xpath")]),
     ]
     operators = [random.choice(("<", "<=", ">", ">=", "=", "!=")) for _ in templates]
-    for _ in range(6):
+    for _ in range(random.choice((4, 4, 4, 20))):
         constants = {name: random.choice(values) for name, values in CONSTANTS.items()}
         yield (
             formula,
@@ -71,7 +77,7 @@ def expected(all_conditions, events):
     matches = {}
     for (left, (p, d)), (right, (q, e)) in product(enumerate(events), repeat=2):
         if 0 < right - left <= WINDOW_S:
-            xml = f"<w><p>{p}</p><d>{d}</d><q>{q}</q><e>{e}</e><r><v>{q}</v></r></w>"
+            xml = f"<w><p>{p}</p><d>{d}</d><q>{q}</q><e>{e}</e><r><v>{q}</v><day>{e}</day></r></w>"
             if xml not in matches:
                 matches[xml] = set(filters.match(xml))
             for number, (formula, _) in enumerate(all_conditions):

@@ -1,0 +1,130 @@
+"""The work for a document grows neither with the documents of its key nor with the number of subscriptions."""
+
+from collections.abc import Callable, Iterator
+from functools import cache
+from itertools import product
+
+import pyarrow as pa
+import pytest
+
+from sardonyx import Broker
+from tests.joins.readings import at, broker_with
+
+VALUES: dict[str, Callable[[int], object]] = {
+    "number": lambda n: n,
+    "decimal": lambda n: n / 4,
+    "date": lambda n: at(n // 3 * 86_400).date(),
+    "dateTime": lambda n: at(n).isoformat(),
+    "time": lambda n: at(n).time(),
+    "duration": lambda n: f"PT{n}M",
+    "months": lambda n: f"P{n}M",
+    "text": lambda n: ("open", "held", "sent")[n % 3],
+}
+NEVER = {
+    "number": "new < old - # or not(new <= old + 9#000)",
+    "decimal": "xs:decimal(new) < xs:decimal(old) - 0.# or abs(new - old) > 9#000",
+    "date": "xs:date(new) < xs:date(old) or xs:date(new) < xs:date(old) - xs:yearMonthDuration('P#M')",
+    "dateTime": "xs:dateTime(new/../@v) < xs:dateTime(old) - xs:dayTimeDuration('PT#H')",
+    "time": "xs:time(old) - xs:time(new) > xs:dayTimeDuration('PT#S') or xs:time(new) > xs:time('23:00:00.#')",
+    "duration": "xs:dayTimeDuration(new) < xs:dayTimeDuration(old) * 0.#",
+    "months": "xs:yearMonthDuration(old) - xs:yearMonthDuration(new) > xs:yearMonthDuration('P#M')",
+    "text": "lower-case(old) = 'lost#' or new = 'void#' and contains(old, 'e#')",
+}
+"""For each type, a condition that no earlier and later value satisfy. `#` stands for a subscriber's own constant."""
+WINDOWS = ("1 h", "0 s TO 1 h", "40 s TO 1 h")
+OPERATORS = {"FOLLOWED BY": WINDOWS, "NOT FOLLOWED BY": WINDOWS} | dict.fromkeys(
+    ("JOIN", "NEXT", "PRECEDED BY", "NOT PRECEDED BY"), ("1 h",)
+)
+QUIET = " QUIET{a, 1 h}"
+
+
+@cache
+def readings(kind: str, start: int, stop: int) -> pa.Table:
+    """One reading a second, from the sides `l` and `r` in turn."""
+    seconds = range(start, stop)
+    payloads = [f"<{'lr'[n % 2]} k='A' v='{VALUES[kind](n)}'/>" for n in seconds]
+    return pa.table({"document_id": list(map(str, seconds)), "payload": payloads, "timestamp": list(map(at, seconds))})
+
+
+def work(broker: Broker, kind: str, start: int, stop: int) -> float:
+    """Publishes readings, and returns the mean work for one."""
+    before = broker.stats()["join_work"]
+    assert not len(broker.publish_batch(readings(kind, start, stop)).dead_letters)
+    return (broker.stats()["join_work"] - before) / (stop - start)
+
+
+def join(operator: str, condition: str, window: str) -> str:
+    left, right = ("new", "old") if "PRECEDED" in operator else ("old", "new")
+    where = f" WHERE {condition}" if condition else ""
+    return f"/l[@k->a][@v->{left}] {operator}{{a = b{where}, {window}}} /r[@k->b][@v->{right}]"
+
+
+def assert_flat(kind: str, *queries: str) -> None:
+    broker = broker_with(*queries)
+    _, early, _, late = (work(broker, kind, *span) for span in ((0, 130), (130, 162), (162, 450), (450, 482)))
+    assert late < 1.5 * early, queries
+
+
+def rules(operator: str, kind: str) -> Iterator[str]:
+    """Rules whose number of notifications does not grow with the key."""
+    never = NEVER[kind]
+    for window, quiet in product(OPERATORS[operator], ("", QUIET)):
+        # `JOIN` also pairs the values the other way round, so the condition holds for half of its pairs.
+        if operator != "JOIN" or quiet or kind == "text":
+            yield join(operator, never, window) + quiet
+        if quiet:
+            yield join(operator, f"not({never})", window) + quiet
+
+
+def combinations(*operators: str) -> pytest.MarkDecorator:
+    """Every operator with every type. Outside the soak, each type has one operator."""
+    cases = [
+        pytest.param(operator, kind, marks=() if operator == operators[position % len(operators)] else pytest.mark.soak)
+        for (position, kind), operator in product(enumerate(VALUES), operators)
+    ]
+    return pytest.mark.parametrize(("operator", "kind"), cases)
+
+
+@combinations(*OPERATORS)
+def test_no_operator_is_quadratic_on_a_busy_key(operator: str, kind: str) -> None:
+    for rule in rules(operator, kind):
+        assert_flat(kind, rule.replace("#", "1"))
+
+
+@pytest.mark.parametrize("operator", ["FOLLOWED BY", "NOT FOLLOWED BY"])
+def test_a_partner_before_the_lower_bound_is_not_visited(operator: str) -> None:
+    assert_flat("number", *(join(operator, "", window) for window in ("3 s", "30 min TO 1 h", "20 min TO 2 h")))
+
+
+def test_suppressed_pairs_are_skipped_beside_other_rules() -> None:
+    pair = join("FOLLOWED BY", "new > old + #", "1 h")
+    selected = f'SELECT <up from="{{$old}}">to {{string($new)}}</up> FROM {pair}'
+    assert_flat("number", *(rule.replace("#", step) + QUIET for rule in (pair, selected) for step in ("2", "9999")))
+
+
+def costs(rule: str, kind: str, count: int) -> tuple[float, int]:
+    """The work for a reading, and the size of the state."""
+    broker = broker_with(*(rule.replace("#", str(n + 1)) for n in range(count)))
+    work(broker, kind, 0, 12)
+    return work(broker, kind, 12, 20), broker.stats()["join_state_bytes"]
+
+
+@combinations("FOLLOWED BY", "NEXT", "NOT FOLLOWED BY")
+def test_conditions_with_any_constants_are_shared(operator: str, kind: str) -> None:
+    rule = join(operator, NEVER[kind], "1 h")
+    assert costs(rule, kind, 200)[0] < 3 * costs(rule, kind, 20)[0]
+
+
+@pytest.mark.parametrize(
+    "rule",
+    [
+        "/l[@k->a] QUIET{a, # h}",
+        "/l[@v > -#][@k->a] QUIET{a, 1 h}",
+        "SELECT <v>{xs:integer($v)}</v> FROM /l[@v > -#][@v < 99#][@v->v] QUIET{# h}",
+        join("FOLLOWED BY", "", "1 h") + " QUIET{a, # h}",
+        join("NOT FOLLOWED BY", "new < old", "2 s") + " QUIET{a, # h}",
+        "/l[@k->a] GROUP{a, 1 s} HAVING count() > 0 QUIET{a, # h}",
+    ],
+)
+def test_a_suppressed_result_costs_the_same_for_any_number_of_subscribers(rule: str) -> None:
+    assert costs(rule, "number", 200) == costs(rule, "number", 2)
