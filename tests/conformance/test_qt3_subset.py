@@ -40,7 +40,7 @@ UNSUPPORTED = {
     "collations": "collations",
     "namespace nodes": "namespace nodes|the namespace axis",
     "own functions and external variables": "user-defined functions|external variables",
-    "other declarations": "a default function namespace|copy-namespaces|options|declare decimal-format",
+    "other declarations": "a default function namespace|copy-namespaces|options",
     "other constructors": r"(document|namespace|processing-instruction|comment) \{",
     "paths into constructed nodes": "paths into constructed nodes",
     "other expressions": "typeswitch|types of variables|extension expressions|allowing empty|the count clause",

@@ -313,7 +313,7 @@ def test_namespaces(options: dict[str, Any]) -> None:
 @pytest.mark.parametrize(
     ("limits", "path", "setting"),
     [
-        (Limits(cost_limit=20_000), "//a[preceding::a[position() = last()]]", "cost_limit"),
+        (Limits(cost_limit=20_000), "//a[preceding::a[last() - position() = 0]]", "cost_limit"),
         (Limits(output_bytes=2_000), "//a", "output_bytes"),
     ],
 )

@@ -196,7 +196,10 @@ def test_a_costly_condition_is_undecided_and_harms_no_other() -> None:
 
 
 def test_a_costly_path_in_a_condition_harms_no_other_join_of_its_block() -> None:
-    queries = {"costly": query("count(x/v[following-sibling::v[last()] = 2]) > 0"), "cheap": query("count(x/v) > p")}
+    queries = {
+        "costly": query("count(x/v[following-sibling::v[last() - position() = 0] = 2]) > 0"),
+        "cheap": query("count(x/v) > p"),
+    }
     broker = broker_of(queries, BrokerSettings(limits=Limits(cost_limit=100_000)))
     letters = broker.publish(at(0, "a", left(9, "<v>1</v>" * 1000))).dead_letters
     assert [(each.subscription_id, each.kind) for each in letters] == [("costly", "cost_limit")]

@@ -28,7 +28,6 @@ REFUSED = (
     "node-name($x)",
     "string(trace($x, ''))",
     "substring-before($x || 'A', 'a', 'http://www.w3.org/2005/xpath-functions/collation/html-ascii-case-insensitive')",
-    f"declare decimal-format d decimal-separator=',' grouping-separator='.'; {SCOPE}format-number($x, '#.##0,00', 'd')",
     "xs:int($x) instance of xs:int",
     "xs:anyURI($x)",
     "xs:token($x)",

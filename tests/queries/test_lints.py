@@ -299,6 +299,8 @@ def test_other_sums_get_none():
         ("dateTime", "mm:ss", "[m01]:[s01]", "2026-03-04T15:06:07", "06:07"),
         ("time", "HH:MM", "[H01]:[m01]", "15:06:07", "15:06"),
         ("dateTime", "MM/dd HH:mm:ss", "[M01]/[D01] [H01]:[m01]:[s01]", "2026-03-04T15:06:07", "03/04 15:06:07"),
+        ("dateTime", "[H01]:[M01]", "[H01]:[m01]", "2026-03-04T15:06:07", "15:06"),
+        ("dateTime", "[Y]-[m01]-[D01] [H]:[m]", "[Y]-[M01]-[D01] [H]:[m]", "2026-03-04T15:06:07", "2026-03-04 15:06"),
         ("number", "%.2f", "0.00", "12.5", "12.50"),
         ("number", "EUR %06.1f", "EUR 0000.0", "12.5", "EUR 0012.5"),
         ("number", "%03d", "000", "12", "012"),
@@ -315,6 +317,55 @@ def test_a_picture_of_another_language_gets_a_warning(place, function, written, 
 @pytest.mark.parametrize("picture", ["0.0%", "%0.0", "0% off", "#,##0.00"])
 def test_a_picture_of_a_percentage_gets_none(picture):
     assert warnings_of(f"/e[format-number(v, '{picture}') = '1']", "xpath3") == []
+
+
+@pytest.mark.parametrize("place", [place for place in ALL if place not in {"xpath", "field"}])
+@pytest.mark.parametrize(("picture", "text"), [("0,00", "1234,50"), ("#.###,## EUR", "1.234,5 EUR")])
+def test_the_advice_for_a_decimal_comma_works_in_its_place(place, picture, text):
+    (warning,), holds = outcome(place, f"format-number(v, '{picture}') = '{text}'", ["1234.5"])
+    assert holds == [False]
+    assert outcome(place, f"{warning.split('`')[1]} = '{text}'", ["1234.5"]) == ([], [True])
+
+
+def test_a_transformation_is_shown_the_declaration_of_a_decimal_comma():
+    query, broker = "format-number(/e, '0,00')", Broker()
+    (warning,) = warnings_of(query, "xquery")
+    declaration = warning.split("`")[3]
+    assert not broker.register_many([("q", declaration + query, "xquery")]).warnings
+    assert broker.transform("<e>1234.5</e>") == {"q": "1234,50"}
+    (warning,) = warnings_of(declaration + query.replace("0,00", "0.00"), "xquery")
+    assert 'write "0,00"' in warning
+
+
+@pytest.mark.parametrize(
+    ("query", "value"),
+    [
+        ("switch (/e/v) case 404", "404"),
+        ("switch (string(/e/v)) case -1", "-1"),
+        ("switch (/e/v) case true()", "true"),
+        ("for $v in /e/v return switch ($v) case 1 case 2.5", "2.50"),
+        ("for $e in /e group by $e := $e/v return switch ($e) case 404", "404"),
+    ],
+)
+def test_a_case_of_another_type_gets_a_warning(query, value):
+    query, broker = f"{query} return 'taken' default return 'missed'", Broker()
+    (warning,) = broker.register_many([("written", query, "xquery")]).warnings
+    meant = re.sub(r"switch \S+", warning.split("`")[-2], query)
+    assert not broker.register_many([("meant", meant, "xquery")]).warnings
+    assert broker.transform(f"<e><v>{value}</v></e>") == {"written": "missed", "meant": "taken"}
+
+
+@pytest.mark.parametrize(
+    "query",
+    [
+        *(f"format-number(/e, '{picture}')" for picture in ("#,##0", "#,##,##0", "00,00,00", "#,#0.0")),
+        *(f"format-dateTime(/e, '{picture}')" for picture in ("[Y][M01][D01][H01][m01]", "[H]-[M]-[D]", "[H]:[[M]]")),
+        "switch (/e) case '404' case /f case () return 1 default return 2",
+        "for $e at $i in /e return switch ($i) case 1 return 1 default return 2",
+    ],
+)
+def test_sound_pictures_and_cases_get_no_warning(query):
+    assert warnings_of(query, "xquery") == []
 
 
 def test_a_fault_behind_many_operands_in_xpath3_has_its_place():

@@ -69,6 +69,18 @@ def test_results_and_errors_are_the_same(query: str) -> None:
     assert journey.steps("london") and journey.steps("oslo")
 
 
+@pytest.mark.parametrize("aggregate", [False, True])
+@pytest.mark.parametrize("name", ["'d'", "if ($o/line) then 'd' else ()"])
+def test_steps_and_conditions_keep_their_decimal_formats(name: str, aggregate: bool) -> None:
+    call = f"format-number(-count($o/line), '0', {name})"
+    prologs = [f"declare decimal-format d minus-sign='{sign}'; " for sign in "~_"]
+    journey = compared({"oslo": [prolog + of(2, f"<r>{{{call}}}</r>") for prolog in prologs]}, aggregate=aggregate)
+    assert journey.steps("oslo") or name != "'d'"  # With a computed name, the document may be projected instead.
+    query = f"for $o in /orders/order where {call} = '~32' return $o/name"
+    journey = compared({"oslo": [prologs[0] + query], "rome": [prologs[1] + query]}, aggregate=aggregate)
+    assert journey.subscribers() == ["oslo0"]
+
+
 def test_notify_empty() -> None:
     journey = compared({"oslo": [f"<all>{{{of(1)}}}</all>", f"<all>{{{of(9)}}}</all>"]}, notify_empty=True)
     assert journey.steps("oslo") == 2

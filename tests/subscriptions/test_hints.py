@@ -122,7 +122,7 @@ def test_nothing_is_said_of_steps_that_were_not_reached() -> None:
 def test_an_explanation_costs_no_more_than_a_document() -> None:
     """What is left when the budget is spent says so, and the verdict is right all the same."""
     payload = "<r>" + "<a k='y'/>" * 300 + "</r>"
-    query = "//a[following-sibling::a[position() = last()]/@k = 'x'] or //a[@k = 'z']"
+    query = "//a[following-sibling::a[last() - position() = 0]/@k = 'x'] or //a[@k = 'z']"
     said = []
     for cost_limit in (10**exponent for exponent in range(3, 9)):
         for limit in (cost_limit, 2 * cost_limit, 5 * cost_limit):

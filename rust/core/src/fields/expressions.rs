@@ -133,7 +133,7 @@ impl Context {
     pub(super) const ROOT: Context = Context { node: 0, position: 1, size: 1 };
 }
 
-/// One expression on one document. What does not depend on the context is computed once for all contexts.
+/// One expression on one document. Its evaluator remembers the values that several contexts share.
 pub(super) struct Evaluation<'d> {
     pub(super) evaluator: Evaluator<'d>,
     query: Query<'d>,

@@ -157,15 +157,19 @@ impl<'d> Reading<'d> {
         }
         let mut evaluation = (self.kept.get_mut(number).and_then(|kept| kept.evaluation.take()))
             .unwrap_or_else(|| Box::new(Evaluation::new(&fields.snapshot, expression.place, document, names)));
+        if number >= fields.columns {
+            evaluation.evaluator.repeat_one_query();
+        }
+        let first = self.items.len();
         let outcome = evaluation.select(context, self.allowance.saturating_sub(self.cost), &mut self.items);
         self.cost += evaluation.evaluator.cost();
         outcome.map_err(Stop::Evaluation)?;
         let error = evaluation.evaluator.ignored_error().cloned();
-        // After an error, the evaluator remembers values that lack something, and would not report the error again.
-        if error.is_none() && number >= fields.columns {
+        if number >= fields.columns {
             self.kept(number).evaluation = Some(evaluation);
         }
-        self.charge(0).map(|()| error)
+        // The evaluator does not charge for copies of the nodes that it remembers.
+        self.charge((self.items.len() - first) as u64).map(|()| error)
     }
 
     fn kept(&mut self, number: usize) -> &mut Kept<'d> {

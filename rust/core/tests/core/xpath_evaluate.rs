@@ -326,7 +326,7 @@ fn hard_expressions_are_cheap() {
 #[test]
 fn the_cost_limit_stops_evaluation() {
     let document = read(format!("<r>{}</r>", "<a/>".repeat(1_000)).as_bytes());
-    let (result, _) = with_limit(&document, "//a[following-sibling::a[position() > last()]]", 10_000);
+    let (result, _) = with_limit(&document, "//a[following-sibling::a[last() - position() < 0]]", 10_000);
     assert_eq!(result, Err(EvaluateError::CostLimit { limit: 10_000 }));
     let text = "concat(//t, //t, //t, //t, //t, //t, //t, //t)";
     let long = read(format!("<t>{}</t>", "x".repeat(1 << 20)).as_bytes());

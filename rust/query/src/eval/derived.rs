@@ -19,7 +19,7 @@ use std::ops::Range;
 use std::rc::Rc;
 
 /// Steps among fewer nodes are followed anew.
-const WIDE: usize = 256;
+pub(super) const WIDE: usize = 256;
 /// What a value may cost for each node or item that it is derived from.
 const ALLOWANCE: u64 = 128;
 /// No more steps are taken at once.
@@ -86,32 +86,31 @@ impl<'d> Evaluation<'_, 'd> {
         self.charge(0).map(|()| value.ok().filter(|_| is_clean))
     }
 
-    /// The key of what some expressions derive from a sequence; `None` if they cannot be spelled.
+    /// The key of what some expressions derive from a sequence.
     pub(super) fn key_of(
         &mut self,
         derivation: Derivation,
         whole: Whole<'_, 'd>,
         exprs: impl IntoIterator<Item = ExprId>,
-    ) -> Option<Key> {
+    ) -> Key {
         let identity = whole.identity();
         if identity.get() == 0 {
-            self.evaluator.identities += 1;
-            identity.set(self.evaluator.identities);
+            identity.set(self.evaluator.new_identity());
         }
         let mut key = self.key(derivation as u8, NodeRef::ROOT);
         key.push(identity.get());
-        exprs.into_iter().all(|expr| self.spell(expr, &mut key)).then_some(key)
+        exprs.into_iter().for_each(|expr| self.spell(expr, &mut key));
+        key
     }
 
     /// The value of a key, which is derived from so many nodes or items; `None` if the caller has to do without.
     /// `is_due`: doing without costs as much as deriving, even once.
     pub(super) fn derived<T: Memoised<'d>>(
         &mut self,
-        key: Option<Key>,
+        key: &Key,
         (size, is_due): (usize, bool),
         compute: impl FnOnce(&mut Self) -> Outcome<T>,
     ) -> Outcome<Option<T>> {
-        let Some(key) = key else { return Ok(None) };
         self.charge(ASKING + key.len() as u64 / 8)?;
         let now = self.evaluator.work();
         let state = match self.evaluator.memo.derived.values.get(&key[..]) {
@@ -148,7 +147,7 @@ impl<'d> Evaluation<'_, 'd> {
             return Ok(None);
         }
         let key = self.key_of(derivation, whole, expr);
-        self.derived(key, (whole.len(), matches!(derivation, Derivation::Items)), compute)
+        self.derived(&key, (whole.len(), matches!(derivation, Derivation::Items)), compute)
     }
 
     /// Nodes as items.
@@ -200,8 +199,8 @@ impl<'d> Evaluation<'_, 'd> {
     pub(super) fn running(&mut self, function: Function, long: Long<'_, 'd>) -> Outcome<Option<Item<'d>>> {
         let Long { whole, range: Range { start: 0, end } } = long else { return Ok(None) };
         let mut key = self.key_of(Derivation::Running, whole, None);
-        key.iter_mut().for_each(|key| key.push(function as u64));
-        let running = self.derived(key, (whole.len(), false), |run| {
+        key.push(function as u64);
+        let running = self.derived(&key, (whole.len(), false), |run| {
             let (mut running, kind) = (Sequence::new(), run.atom(&whole.item(0))?.atomic_type());
             for item in (0..whole.len()).map(|place| whole.item(place)) {
                 // An extreme is promoted only at the end.
@@ -254,13 +253,13 @@ impl<'d> Evaluation<'_, 'd> {
         }
     }
 
-    fn size_of(&self, node: NodeId) -> usize {
+    pub(super) fn size_of(&self, node: NodeId) -> usize {
         (self.document.node(node).last - node) as usize
     }
 
     /// The node below which an axis finds its nodes.
     #[inline]
-    fn anchor(&self, node: NodeRef, axis: Axis) -> Option<NodeId> {
+    pub(super) fn anchor(&self, node: NodeRef, axis: Axis) -> Option<NodeId> {
         let (id, entry) = (node.id(), self.document.node(node.id()));
         match axis {
             _ if !node.is_in_tree() => None,
@@ -304,13 +303,12 @@ impl<'d> Evaluation<'_, 'd> {
             (Some(anchor), _) => {
                 let mut key = self.key(Derivation::Steps as u8, NodeRef::tree(anchor));
                 key.push(0);
-                (Some(key), self.size_of(anchor))
+                (key, self.size_of(anchor))
             }
             (None, Some(long)) => (self.key_of(Derivation::Steps, long.whole, None), sources.len()),
             (None, None) => return Ok(None),
         };
-        let Some(Head { key, last, predicates }) = key.and_then(|key| self.head(key, first, one.is_some(), is_part))
-        else {
+        let Some(Head { key, last, predicates }) = self.head(key, first, one.is_some(), is_part) else {
             return Ok(None);
         };
         if let (Some(node), Axis::Descendant) = (beside, first_axis)
@@ -318,7 +316,7 @@ impl<'d> Evaluation<'_, 'd> {
         {
             return Ok(None);
         }
-        let found = self.derived(Some(key), (size, false), |run| {
+        let found = self.derived(&key, (size, false), |run| {
             let mut found = anchor.map_or_else(|| sources.into(), |id| NodeList::from_slice(&[NodeRef::tree(id)]));
             let (mut at, mut step) = (first, Step { axis: first_axis, ..query.step(first) });
             while at != last {
@@ -379,7 +377,7 @@ impl<'d> Evaluation<'_, 'd> {
     }
 
     /// The head of the steps from `first` on, which start from one node, a part or a whole; its key goes on from `key`.
-    fn head(&self, mut key: Key, first: StepId, is_from_one: bool, is_from_part: bool) -> Option<Head> {
+    fn head(&mut self, mut key: Key, first: StepId, is_from_one: bool, is_from_part: bool) -> Option<Head> {
         let query = self.query;
         let is_beside = is_from_one && is_sideways(query.step(first).axis);
         let (mut at, mut end, mut left) = (first, None, MOST_STEPS);
@@ -395,12 +393,11 @@ impl<'d> Evaluation<'_, 'd> {
                 _ if step.axis == Axis::Child => !facts().nth(count).is_some_and(|facts| facts.is_positional()),
                 _ => !facts().skip(count).any(|facts| facts.is_positional()),
             };
-            let before = key.len();
-            key.push(query.cells[at as usize].node_test());
-            if !fits || !query.list(step.predicates).take(count).all(|predicate| self.spell(predicate, &mut key)) {
-                key.truncate(before);
+            if !fits {
                 break;
             }
+            key.push(step.node_test());
+            query.list(step.predicates).take(count).for_each(|predicate| self.spell(predicate, &mut key));
             (end, left) = (Some((at, count)), left - 1);
             at = if count == facts().count() { step.next } else { NONE };
         }

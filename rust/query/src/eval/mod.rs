@@ -3,8 +3,8 @@
 //! It is the oracle of every matcher, so it follows the recommendations step by step on node-sets in document order.
 //! Each of the four types of XPath 1.0 has an entry of its own (`typed`), and there is one for the sequences of 3.1
 //! (`sequences`). What keeps it fast: axes run from whole sets and visit nothing twice; only steps with positional
-//! predicates run node by node; values that can be asked for again are memoised (`memo`, `derived`); equalities that are
-//! asked again and again are looked up (`sequence_index`, `value_index`).
+//! predicates run node by node; values that can be asked for again are memoised (`memo`, `repeated`, `derived`);
+//! equalities that are asked again and again are looked up (`sequence_index`, `value_index`).
 //!
 //! Filters are evaluated *leniently*: a dynamic error makes a condition unknown, which `and`, `or`, `not` and quantifiers
 //! treat by Kleene's logic, and for which a predicate drops the item. So the answer does not depend on the order in which
@@ -18,7 +18,9 @@ mod lists;
 mod memo;
 mod operators;
 mod paths;
+mod positions;
 mod program;
+mod repeated;
 mod sequence_index;
 mod sequences;
 pub mod tree_axes;
@@ -102,9 +104,9 @@ pub struct Evaluator<'d> {
     /// Made once steps have visited as many nodes as making them does.
     lists: OnceCell<ElementLists>,
     visited: u64,
-    /// By slot. That a `let` failed matters only where its variable is used.
-    variables: Vec<Outcome<Items<'d>>>,
-    /// How many shared sequences have been given an identity.
+    /// By slot.
+    variables: Vec<Binding<'d>>,
+    /// How many shared sequences, bindings and lists of constants have been given an identity.
     identities: u64,
     /// What the evaluations of filters before the last one have cost.
     spent: u64,
@@ -114,6 +116,17 @@ pub struct Evaluator<'d> {
     /// The first dynamic error that made a condition unknown.
     ignored: Option<Rc<DynamicError>>,
     quotes_values: bool,
+    /// See [`Self::repeat_one_query`].
+    has_one_query: bool,
+}
+
+/// The current value of a variable.
+#[derive(Clone, Debug)]
+struct Binding<'d> {
+    /// That a `let` failed matters only where its variable is used.
+    value: Outcome<Items<'d>>,
+    /// Changes whenever the variable is bound.
+    identity: u64,
 }
 
 impl<'d> Evaluator<'d> {
@@ -135,6 +148,7 @@ impl<'d> Evaluator<'d> {
             searched: SearchedNodes::default(),
             ignored: None,
             quotes_values: false,
+            has_one_query: false,
         }
     }
 
@@ -203,6 +217,18 @@ impl<'d> Evaluator<'d> {
     #[inline]
     pub fn quote_values(&mut self) {
         self.quotes_values = true;
+    }
+
+    /// Promises that all evaluations are of one query with the same constants, at one node after another.
+    #[inline]
+    pub fn repeat_one_query(&mut self) {
+        self.has_one_query = true;
+    }
+
+    #[inline]
+    fn new_identity(&mut self) -> u64 {
+        self.identities += 1;
+        self.identities
     }
 
     /// Runs a lenient evaluation; gives none if it ends in a dynamic error.
@@ -506,7 +532,7 @@ impl<'r, 'd> Evaluation<'r, 'd> {
         is_strict: bool,
     ) -> Self {
         let (document, items, memo) = (evaluator.document, Vec::new(), LocalMemo::default());
-        let (nesting, is_inner, repeats) = (0, false, 0);
+        let (nesting, is_inner, repeats) = (usize::from(evaluator.has_one_query), false, 0);
         Evaluation { evaluator, document, query, constants, host, is_strict, nesting, is_inner, repeats, items, memo }
     }
 

@@ -1,7 +1,7 @@
 //! Location paths and predicates (§2).
 
 use super::derived::Derivation;
-use super::memo::{Key, Known};
+use super::memo::Key;
 use super::value::{Long, NodeList, NodeRef, Nodes};
 use super::{Context, Evaluation, Places, Subject, axes};
 use crate::ir::cells::{Axis, ConstantRef, Expr, ExprId, NONE, NumberType, PathStart, Step, StepId, Type};
@@ -31,7 +31,7 @@ struct Prefix {
     /// The step of that predicate, and how many predicates come before it there.
     last: StepId,
     predicates: usize,
-    /// Whether that predicate [picks](Evaluation::picked) a child by its position.
+    /// Whether that predicate [picks](Evaluation::picked_children) a child by its position.
     picks: bool,
 }
 
@@ -94,7 +94,7 @@ impl<'d> Evaluation<'_, 'd> {
 
     /// The beginning of an absolute path, if it is worth sharing. Rules are written as `context[condition]`, and many
     /// have one context.
-    fn prefix(&self, first: StepId) -> Option<Prefix> {
+    fn prefix(&mut self, first: StepId) -> Option<Prefix> {
         let query = self.query;
         let (mut last, mut at, mut count) = (None, first, 0);
         while at != NONE {
@@ -120,11 +120,12 @@ impl<'d> Evaluation<'_, 'd> {
         let mut at = first;
         loop {
             let step = query.step(at);
-            key.push(query.cells[at as usize].node_test());
+            key.push(step.node_test());
             for predicate in query.list(step.predicates).take(if at == last { predicates } else { usize::MAX }) {
-                if query.facts(predicate).has_variables() || !self.spell(predicate, &mut key) {
+                if query.facts(predicate).has_variables() {
                     return None;
                 }
+                self.spell(predicate, &mut key);
             }
             if at == last {
                 return Some(Prefix { key, last, predicates, picks });
@@ -142,13 +143,12 @@ impl<'d> Evaluation<'_, 'd> {
                 let count = if at == prefix.last { prefix.predicates } else { usize::MAX };
                 nodes = run.step(&nodes, step, count, usize::MAX)?;
                 if at == prefix.last || nodes.is_empty() {
-                    return Ok(Known::Nodes(Nodes::Own(nodes).into_shared()));
+                    return Ok(Nodes::Own(nodes));
                 }
                 at = step.next;
             }
         })?;
-        let Known::Nodes(nodes) = known else { unreachable!("keys say the type") };
-        Ok(Nodes::Shared(nodes))
+        self.replay(&known)
     }
 
     /// The nodes of a beginning such as `//line[$i - 1]`; `None` if the predicate gives no integer.
@@ -157,9 +157,9 @@ impl<'d> Evaluation<'_, 'd> {
         if all.nodes.is_empty() {
             return Ok(Some(NodeList::new()));
         }
-        let Some(place) = self.picked(self.argument(self.query.step(prefix.last).predicates, 0))? else {
-            return Ok(None);
-        };
+        let predicate = self.argument(self.query.step(prefix.last).predicates, 0);
+        let Some(mut places) = self.selected_range(predicate, all.nodes.len().max(2))? else { return Ok(None) };
+        let Some(place) = places.next() else { return Ok(Some(NodeList::new())) };
         if all.siblings.get().is_none() {
             self.charge(2 * all.nodes.len() as u64)?;
         }
@@ -221,7 +221,7 @@ impl<'d> Evaluation<'_, 'd> {
                 Some(found) => found,
                 None => self.axis_from_set(nodes, step.axis, step.test, usize::MAX)?,
             };
-            let again = !exclusive && self.nesting > 0;
+            let again = !exclusive && self.nesting > 0 && self.is_inner;
             let mut list = list().peekable();
             while let Some(predicate) = list.next() {
                 self.retain(&mut found, predicate, again, if list.peek().is_none() { most } else { usize::MAX })?;
@@ -230,10 +230,15 @@ impl<'d> Evaluation<'_, 'd> {
         }
         let needed = list().next().map_or(usize::MAX, |first| self.most_needed(first));
         let again = !exclusive && (self.nesting > 0 || nodes.len() > 1);
+        let may_bisect = again && axes::is_sideways(step.axis);
         let mut found = NodeList::new();
         for &node in nodes {
-            let mut selected = self.axis_from_node(node, step.axis, step.test, needed)?;
-            for predicate in list() {
+            let known = if may_bisect { self.sideways_by_position(node, step)? } else { None };
+            let (mut selected, applied) = match known {
+                Some(known) => known,
+                None => (self.axis_from_node(node, step.axis, step.test, needed)?, 0),
+            };
+            for predicate in list().skip(applied) {
                 self.retain(&mut selected, predicate, again, usize::MAX)?;
             }
             found.extend_from_slice(&selected);
@@ -244,28 +249,13 @@ impl<'d> Evaluation<'_, 'd> {
     }
 
     /// How many nodes of an axis are enough: a first predicate `[3]` needs three.
-    fn most_needed(&self, predicate: ExprId) -> usize {
+    pub(super) fn most_needed(&self, predicate: ExprId) -> usize {
         let (Expr::NumberConstant(slot) | Expr::Literal(NumberType::Integer, slot)) = self.query.expr(predicate) else {
             return usize::MAX;
         };
         match self.constant(slot) {
             ConstantRef::Number(value) => (value as usize).max(1), // saturates
             ConstantRef::String(digits) => digits.parse().unwrap_or(1).max(1),
-        }
-    }
-
-    /// If a predicate is an integer that a variable gives, as in `$lines[$i - 1]`: the place of the one item that passes
-    /// it, counted from 0. There is an item to which it applies.
-    pub(super) fn picked(&mut self, predicate: ExprId) -> Outcome<Option<usize>> {
-        if !self.is_picking(predicate) {
-            return Ok(None);
-        }
-        match self.items(predicate, Context::of(NodeRef::ROOT)).as_deref() {
-            Ok([Item::Atomic(Atomic::Integer(position))]) => {
-                Ok(Some(usize::try_from(position.saturating_sub(1)).unwrap_or(usize::MAX)))
-            }
-            Err(Failure::CostLimit) => Err(Failure::CostLimit),
-            _ => Ok(None),
         }
     }
 
@@ -280,10 +270,8 @@ impl<'d> Evaluation<'_, 'd> {
         let scan = |run: &mut Self, mut nodes: NodeList, most| {
             run.retain(&mut nodes, predicate, again, most).map(|()| Nodes::Own(nodes))
         };
-        if nodes.len() > 1
-            && let Some(place) = self.picked(predicate)?
-        {
-            return Ok(Nodes::Own(nodes.get(place).copied().into_iter().collect()));
+        if let Some(places) = self.part_by_position(predicate, nodes.len(), nodes.whole().is_some())? {
+            return Ok(nodes.part(places));
         }
         if let Some(kept) = self.indexed_nodes(&nodes, predicate, again, most)? {
             return Ok(kept);

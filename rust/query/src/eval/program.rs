@@ -1,6 +1,6 @@
 //! Strict evaluation, for transformations: dynamic errors are raised, and the caller does the counting.
 
-use super::{Constants, Context, Evaluation, Evaluator, Items, Let, Places, SharedMemo, Subject};
+use super::{Binding, Constants, Context, Evaluation, Evaluator, Items, Let, Places, SharedMemo, Subject};
 use crate::ir::cells::{Constant, ExprId, Query};
 use crate::ir::symbols::DocumentSymbols;
 use crate::library::{Item, Meter, Outcome, Sequence};
@@ -90,9 +90,9 @@ impl<'d> Evaluator<'d> {
     #[inline]
     pub fn bind_items(&mut self, slot: u32, value: Outcome<Items<'d>>) {
         if self.variables.len() <= slot as usize {
-            self.variables.resize(slot as usize + 1, Ok(Items::Own(Sequence::new())));
+            self.variables.resize(slot as usize + 1, Binding { value: Ok(Items::Own(Sequence::new())), identity: 0 });
         }
-        self.variables[slot as usize] = value.map(Items::bound);
+        self.variables[slot as usize] = Binding { value: value.map(Items::bound), identity: self.new_identity() };
     }
 
     /// What a variable was bound to last; the empty sequence if it never was.
@@ -107,7 +107,9 @@ impl<'d> Evaluator<'d> {
     /// The same without a copy of a long value.
     #[inline]
     pub fn bound(&self, slot: u32) -> Outcome<Items<'d>> {
-        self.variables.get(slot as usize).cloned().unwrap_or_else(|| Ok(Items::Own(Sequence::new())))
+        self.variables
+            .get(slot as usize)
+            .map_or_else(|| Ok(Items::Own(Sequence::new())), |binding| binding.value.clone())
     }
 
     /// The value of a program.

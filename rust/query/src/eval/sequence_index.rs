@@ -400,8 +400,8 @@ impl<'d> Evaluation<'_, 'd> {
         let lets = key.map_or(&[][..], |(.., lets)| lets);
         let exprs = key.map(|(key, ..)| key).into_iter().chain(lets.iter().map(|(_, value)| *value));
         let mut name = self.key_of(derivation, whole, exprs);
-        name.iter_mut().for_each(|name| name.extend(lets.iter().map(|(slot, _)| u64::from(*slot))));
-        self.derived(name, (whole.len(), is_due), |run| {
+        name.extend(lets.iter().map(|(slot, _)| u64::from(*slot)));
+        self.derived(&name, (whole.len(), is_due), |run| {
             let mut keys = Keys::default();
             run.nested(whole.len(), false, |run| {
                 (0..whole.len()).try_for_each(|place| run.add_key(&mut keys, whole, place, key, is_general))

@@ -46,7 +46,7 @@ impl<'d> Evaluation<'_, 'd> {
             Type::Number => single(Atomic::Double(self.number(expr, context)?)),
             Type::Boolean => single(Atomic::Boolean(self.boolean(expr, context)?)),
             _ if self.is_invariant(expr) => return self.closed(expr, Self::computed_sequence),
-            _ => return self.computed_sequence(expr, context),
+            _ => return self.unless_repeated(expr, context, Self::computed_sequence),
         }))
     }
 
@@ -220,10 +220,8 @@ impl<'d> Evaluation<'_, 'd> {
     /// The items that pass a predicate.
     fn passing_items(&mut self, items: &Items<'d>, predicate: ExprId) -> Outcome<Items<'d>> {
         let (size, again) = (items.len(), self.nesting > 0);
-        if size > 1
-            && let Some(place) = self.picked(predicate)?
-        {
-            return Ok(Items::Own(items.get(place).cloned().into_iter().collect()));
+        if let Some(places) = self.part_by_position(predicate, size, items.whole().is_some())? {
+            return Ok(items.part(places));
         }
         let scan = |run: &mut Self| {
             run.nested(size, again, |run| {
@@ -374,8 +372,8 @@ impl<'d> Evaluation<'_, 'd> {
             && others().all(|other| query.facts(other).is_closed())
         {
             let mut key = self.key_of(Derivation::Call, whole, others());
-            key.iter_mut().for_each(|key| key.push(function as u64));
-            if let Some(value) = self.derived(key, (items.len(), false), |run| call(run, values.clone()))? {
+            key.push(function as u64);
+            if let Some(value) = self.derived(&key, (items.len(), false), |run| call(run, values.clone()))? {
                 return Ok(value);
             }
         }

@@ -15,10 +15,10 @@ impl<'d> Evaluation<'_, 'd> {
             return self.closed(expr, Self::fresh_boolean);
         }
         if self.comes_again(expr, context) {
-            let compute = |run: &mut Self| run.fresh_boolean(expr, context).map(f64::from);
+            let compute = |run: &mut Self| run.unless_repeated(expr, context, Self::fresh_boolean).map(f64::from);
             return Ok(self.at_node((expr, bool::ENTRY), context, compute)? != 0.0);
         }
-        self.fresh_boolean(expr, context)
+        self.unless_repeated(expr, context, Self::fresh_boolean)
     }
 
     fn fresh_boolean(&mut self, expr: ExprId, context: Context) -> Outcome<bool> {
@@ -95,9 +95,10 @@ impl<'d> Evaluation<'_, 'd> {
             return self.closed(expr, Self::fresh_number);
         }
         if self.comes_again(expr, context) {
-            return self.at_node((expr, f64::ENTRY), context, |run| run.fresh_number(expr, context));
+            return self
+                .at_node((expr, f64::ENTRY), context, |run| run.unless_repeated(expr, context, Self::fresh_number));
         }
-        self.fresh_number(expr, context)
+        self.unless_repeated(expr, context, Self::fresh_number)
     }
 
     fn fresh_number(&mut self, expr: ExprId, context: Context) -> Outcome<f64> {
@@ -140,7 +141,7 @@ impl<'d> Evaluation<'_, 'd> {
         match self.query.call(expr) {
             None => self.fresh_string(expr, context),
             Some(_) if self.is_invariant(expr) => self.closed(expr, Self::fresh_string),
-            Some(_) => self.costly_string(expr, context),
+            Some(_) => self.unless_repeated(expr, context, Self::costly_string),
         }
     }
 
@@ -168,7 +169,11 @@ impl<'d> Evaluation<'_, 'd> {
     /// The nodes of an expression, in document order.
     #[inline]
     pub(super) fn nodes(&mut self, expr: ExprId, context: Context) -> Outcome<Nodes<'d>> {
-        if self.is_invariant(expr) { self.closed(expr, Self::fresh_nodes) } else { self.fresh_nodes(expr, context) }
+        if self.is_invariant(expr) {
+            self.closed(expr, Self::fresh_nodes)
+        } else {
+            self.unless_repeated(expr, context, Self::fresh_nodes)
+        }
     }
 
     fn fresh_nodes(&mut self, expr: ExprId, context: Context) -> Outcome<Nodes<'d>> {

@@ -76,7 +76,8 @@ impl Cell {
             }
         };
         match self.tag {
-            TAG_STRING | TAG_NUMBER | TAG_LITERAL | TAG_CONTEXT_ITEM | TAG_VARIABLE | TAG_HOST => {}
+            TAG_STRING | TAG_NUMBER | TAG_LITERAL | TAG_CONTEXT_ITEM | TAG_VARIABLE => {}
+            TAG_HOST => map(&mut self.y),
             TAG_NEGATE | TAG_CALL | TAG_SEQUENCE | TAG_MINUS | TAG_CAST | TAG_CASTABLE | TAG_INSTANCE_OF
             | TAG_TREAT | TAG_APPLY | TAG_FAILS | TAG_KEY => map(&mut self.x),
             TAG_IF => {
@@ -123,12 +124,6 @@ impl Cell {
     #[inline]
     pub(crate) fn is_host(self) -> bool {
         self.tag == TAG_HOST
-    }
-
-    /// Axis and node test of a step, as one word with the two highest bits set.
-    #[inline]
-    pub(crate) fn node_test(self) -> u64 {
-        3 << 62 | u64::from(self.extra) << 40 | u64::from(self.detail) << 32 | u64::from(self.x)
     }
 
     /// Everything that it says apart from its references and its slot, as one word with the highest bit set.
@@ -268,6 +263,15 @@ pub struct Step {
     pub next: StepId,
 }
 
+impl Step {
+    /// Its axis and node test, as one word with the two highest bits set.
+    #[inline]
+    pub(crate) fn node_test(self) -> u64 {
+        let (test, symbol) = self.test.encoded();
+        3 << 62 | u64::from(test) << 40 | (self.axis as u64) << 32 | u64::from(symbol)
+    }
+}
+
 /// An expression that is left to the [`Host`](crate::eval::Host).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct HostCall {
@@ -275,6 +279,9 @@ pub struct HostCall {
     pub number: u32,
     /// Whether it reads no focus and no variable from outside, so that its value may be remembered.
     pub is_closed: bool,
+    /// Expressions such as `$rate` and `$line/..` whose values decide its value; [`NONE`] if they are not known. They are
+    /// never evaluated.
+    pub inputs: ListId,
 }
 
 /// An expression cell, decoded.
@@ -501,7 +508,7 @@ impl<'a> Query<'a> {
             TAG_TREAT => Expr::Treat(SequenceType::from_u8(cell.detail), cell.x),
             TAG_APPLY => Expr::Apply(Function::from_u8(cell.detail), cell.x),
             TAG_FAILS => Expr::Fails(cell.x),
-            TAG_HOST => Expr::Host(HostCall { number: cell.x, is_closed: cell.detail == 1 }),
+            TAG_HOST => Expr::Host(HostCall { number: cell.x, is_closed: cell.detail == 1, inputs: cell.y }),
             TAG_HINTED => Expr::Hinted(cell.x, cell.y),
             TAG_KEY => Expr::Key(KeyKind::from_u8(cell.detail), cell.y == 1, cell.x),
             tag => panic!("cell {id} has tag {tag}, not an expression"),

@@ -163,7 +163,7 @@ functions! {
     ParseDateTime = "sx:parse-dateTime", 1..=1, NotNumeric;
     Search = "sx:search", 2..=3, Boolean;
     SearchedWords = "sx:searched-words", 1..=1, String, INTERNAL;
-    FormatNumber = "format-number", 2..=2, String;
+    FormatNumber = "format-number", 2..=3, String;
     FormatDate = "format-date", 2..=2, NotNumeric;
     FormatTime = "format-time", 2..=2, NotNumeric;
     FormatDateTime = "format-dateTime", 2..=2, NotNumeric;

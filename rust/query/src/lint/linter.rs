@@ -4,6 +4,7 @@ use super::join_conditions::contradicted_key;
 use super::misleading::{Subject, Usage, pitfalls};
 use super::never::Judge;
 use super::plain::is_plain;
+use super::switches::Switches;
 use crate::ir::cells::{self, Constant, ConstantRef, ExprId, NONE, QueryBuilder};
 use crate::ir::display::Printer;
 use crate::ir::symbols::Symbols;
@@ -95,13 +96,23 @@ impl Linter {
         self.roots.clear();
         let mut lowering = Lowering::new(&mut self.builder, &mut self.symbols);
         let mut open: SmallVec<[(&Expr, bool); 16]> = smallvec![(&module.body, true)];
+        let mut switches = module.has_switch_or_grouping.then(Switches::default);
         while let Some((expr, is_at_node)) = open.pop() {
             match expr {
                 // Lowering would also find out whether it is closed.
                 Expr::Flwor(_) => lowering.hosted.push(Hosted { expr, is_at_node }),
-                _ => self.roots.push(lowering.focused(is_at_node, expr)),
+                _ => {
+                    let root = lowering.focused(is_at_node, expr);
+                    self.roots.push(root);
+                    if let Some(switches) = &mut switches {
+                        switches.add_cell(expr, root);
+                    }
+                }
             }
             for Hosted { expr, is_at_node } in lowering.hosted.drain(..).rev() {
+                if let Some(switches) = &mut switches {
+                    switches.add_hosted(expr);
+                }
                 let operands = expr.operands_ref().into_iter().rev();
                 open.extend(operands.map(|(operand, has_focus)| (operand, is_at_node || has_focus)));
             }
@@ -109,7 +120,17 @@ impl Linter {
         // The root, which comes last, only says in which language the cells are printed.
         let root = self.builder.expr(cells::Expr::Sequence(NONE));
         let parsed = ParsedQuery { root: self.builder.mark_xpath3(root), builder: &self.builder };
-        first_warning(parsed, &self.roots, &self.symbols, Usage::Result, written, prefixes)
+        first_warning(parsed, &self.roots, &self.symbols, Usage::Result, written, prefixes).or_else(|| {
+            let switches = switches?;
+            let constants: Vec<ConstantRef<'_>> = parsed.constants().iter().map(Constant::as_ref).collect();
+            let printer = Printer {
+                query: parsed.query(),
+                constants: &constants,
+                symbols: &self.symbols,
+                prefixes: Some(prefixes),
+            };
+            switches.warning(printer).map(|warning| Subject { printer, usage: Usage::Result, written }.named(warning))
+        })
     }
 }
 

@@ -14,7 +14,7 @@ use super::mistyped::type_error;
 use super::never::Judge;
 use super::searches;
 use super::suggestions::no_number;
-use crate::ir::cells::{CompareOp, ConstantRef, Expr, ExprId, Function, Query, Type};
+use crate::ir::cells::{CompareOp, ConstantRef, Expr, ExprId, Function, ListId, Query, Type};
 use crate::ir::display::Printer;
 use crate::ir::symbols::SymbolTable;
 use crate::library::ArithmeticOp;
@@ -48,8 +48,8 @@ pub enum Pitfall {
     CheckDigits(ExprId, ExprId),
     /// Where a sum of doubles meets a decimal, and the argument of that sum.
     RoundedSum(ExprId, ExprId),
-    /// A formatting function, and its literal picture.
-    Picture(Function, ExprId),
+    /// A formatting function, and its arguments, of which the picture is a literal.
+    Picture(Function, ListId),
     /// The first argument of `sx:contains-words`, and a phrase.
     Phrase(ExprId, ExprId),
     /// A call of `sx:search`.
@@ -112,8 +112,8 @@ pub fn pitfalls(query: Query<'_>, symbols: &dyn SymbolTable, id: u32, each: &mut
                 each(Pitfall::CheckDigits(a, b));
             }
         }
-        Expr::Call(function, arguments) | Expr::Apply(function, arguments) => {
-            let mut arguments = query.list(arguments);
+        Expr::Call(function, argument_list) | Expr::Apply(function, argument_list) => {
+            let mut arguments = query.list(argument_list);
             let Some((text, sought)) = arguments.next().zip(arguments.next()) else { return };
             match (function, query.expr(sought)) {
                 (Function::ContainsWords, Expr::Sequence(list)) => {
@@ -123,7 +123,7 @@ pub fn pitfalls(query: Query<'_>, symbols: &dyn SymbolTable, id: u32, each: &mut
                 (
                     Function::FormatNumber | Function::FormatDate | Function::FormatTime | Function::FormatDateTime,
                     Expr::StringConstant(_),
-                ) => each(Pitfall::Picture(function, sought)),
+                ) => each(Pitfall::Picture(function, argument_list)),
                 (Function::Search, _) => each(Pitfall::Search(id)),
                 (Function::Contains | Function::StartsWith | Function::EndsWith, Expr::StringConstant(_))
                     if changes_case(query, text) =>
@@ -184,7 +184,7 @@ impl Subject<'_> {
             // Elsewhere, the values that are rounded are reported when they occur.
             Pitfall::CheckDigits(a, b) if self.usage == Usage::Result => check_digits(printer, a, b),
             Pitfall::RoundedSum(id, summands) if self.usage == Usage::Join => sums::warning(printer, id, summands),
-            Pitfall::Picture(function, picture) => pictures::warning(function, printer.string(picture)?),
+            Pitfall::Picture(function, arguments) => pictures::warning(self, function, arguments),
             Pitfall::Phrase(text, phrase) => searches::phrase_warning(printer, text, printer.string(phrase)?),
             Pitfall::Search(call) => searches::warning(printer, call),
             Pitfall::Always if self.usage == Usage::Filter => always(printer),

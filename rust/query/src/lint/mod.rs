@@ -15,5 +15,6 @@ pub mod never;
 mod plain;
 pub mod searches;
 pub(crate) mod suggestions;
+mod switches;
 
 pub use linter::Linter;

@@ -169,7 +169,7 @@ impl Program {
             compiler.lowering.is_at_node = is_at_node;
             hosted.push(compiler.compile_hosted(expr));
         }
-        let is_repeated = slots > 0 || !hosted.is_empty();
+        let is_repeated = in_loop || slots > 0 || !hosted.is_empty();
         let constants = HashableConstants(builder.constants.into());
         Program { cells: builder.cells.into(), constants, body, hosted: hosted.into(), is_repeated }
     }
@@ -376,6 +376,10 @@ impl<'e> ProgramCompiler<'_, 'e> {
             Expr::Path(path) if position.is_none() => {
                 let conditions = binding_predicates(sequence);
                 (self.compile_path(path, conditions.len()), conditions)
+            }
+            // As cells, a constant list is built once, and can be indexed.
+            Expr::Sequence(_) if self.in_loop && sequence.is_closed() && !has_constructor(sequence) => {
+                (Operation::Cells(self.lowering.expr(sequence), is_selecting_expr(sequence)), &[][..])
             }
             _ => (self.compile_operation(sequence), &[][..]),
         };

@@ -269,6 +269,8 @@ impl<'a> Execution<'a> {
             | ConditionKind::LowerCaseContains(stream, needle)
             | ConditionKind::StartsWith(stream, needle) => {
                 let finder = Finder::new(needle.as_bytes());
+                // Consecutive bindings may reach the same text, such as that of their parent.
+                let mut previous: Option<((*const u8, usize), bool)> = None;
                 self.for_each_parent_binding(*stream, count, |execution, binding, nodes| {
                     if nodes.len() > 1 {
                         errors.get_or_insert_with(|| BindingSet::empty(count)).insert(binding);
@@ -279,11 +281,15 @@ impl<'a> Execution<'a> {
                         (Some(offset), ConditionKind::LowerCaseContains(..)) => execution.lower_case_at(offset)?,
                         (Some(offset), _) => Text::Borrowed(execution.text_at(offset)),
                     };
-                    execution.evaluator.charge(text.len() as u64 / 16)?;
-                    let has_match = match kind {
-                        ConditionKind::StartsWith(..) => text.starts_with(&**needle),
-                        _ => finder.find(text.as_bytes()).is_some(),
+                    let identity = (text.as_ptr(), text.len());
+                    let known = previous.filter(|(other, _)| *other == identity);
+                    execution.evaluator.charge(if known.is_some() { 0 } else { text.len() as u64 / 16 })?;
+                    let has_match = match (known, kind) {
+                        (Some((_, has_match)), _) => has_match,
+                        (None, ConditionKind::StartsWith(..)) => text.starts_with(&**needle),
+                        (None, _) => finder.find(text.as_bytes()).is_some(),
                     };
+                    previous = Some((identity, has_match));
                     if has_match {
                         holds.insert(binding);
                     }

@@ -137,7 +137,7 @@ impl Operators {
         self.streams.push(Stream {
             parent,
             level: parent.map_or(0, |parent| self.streams[parent as usize].level + 1),
-            program: Program::new(&expr, 0, &mut self.symbols),
+            program: Program::compile(&expr, 0, parent.is_some(), &mut self.symbols),
             expr: Arc::new(expr),
             access,
             linear: absolute.filter(|_| is_exact),

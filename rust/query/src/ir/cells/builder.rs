@@ -12,6 +12,22 @@ pub struct QueryBuilder {
     pub constants: Vec<Constant>,
 }
 
+impl NodeTest {
+    /// The kind of test and its symbol, as a cell stores them.
+    #[inline]
+    pub(super) fn encoded(self) -> (u16, u32) {
+        match self {
+            NodeTest::Node => (TEST_NODE, 0),
+            NodeTest::Any => (TEST_ANY, 0),
+            NodeTest::Name(symbol) => (TEST_NAME, symbol),
+            NodeTest::Text => (TEST_TEXT, 0),
+            NodeTest::Comment => (TEST_COMMENT, 0),
+            NodeTest::ProcessingInstruction => (TEST_INSTRUCTION, 0),
+            NodeTest::ProcessingInstructionNamed(symbol) => (TEST_TARGET, symbol),
+        }
+    }
+}
+
 impl QueryBuilder {
     fn push(&mut self, cell: Cell) -> u32 {
         self.cells.push(cell);
@@ -62,7 +78,7 @@ impl QueryBuilder {
             Expr::Treat(kind, a) => (TAG_TREAT, kind.to_u8(), a, 0, 0),
             Expr::Apply(function, arguments) => (TAG_APPLY, function as u8, arguments, 0, 0),
             Expr::Fails(a) => (TAG_FAILS, 0, a, 0, 0),
-            Expr::Host(call) => (TAG_HOST, u8::from(call.is_closed), call.number, 0, 0),
+            Expr::Host(call) => (TAG_HOST, u8::from(call.is_closed), call.number, call.inputs, 0),
             Expr::Hinted(hint, a) => (TAG_HINTED, 0, hint, a, 0),
             Expr::Key(kind, is_general, a) => (TAG_KEY, kind as u8, a, u32::from(is_general), 0),
         };
@@ -106,15 +122,7 @@ impl QueryBuilder {
 
     /// Adds a step; chains are built from their last step backwards.
     pub fn step(&mut self, step: Step) -> StepId {
-        let (extra, x) = match step.test {
-            NodeTest::Node => (TEST_NODE, 0),
-            NodeTest::Any => (TEST_ANY, 0),
-            NodeTest::Name(symbol) => (TEST_NAME, symbol),
-            NodeTest::Text => (TEST_TEXT, 0),
-            NodeTest::Comment => (TEST_COMMENT, 0),
-            NodeTest::ProcessingInstruction => (TEST_INSTRUCTION, 0),
-            NodeTest::ProcessingInstructionNamed(symbol) => (TEST_TARGET, symbol),
-        };
+        let (extra, x) = step.test.encoded();
         self.push(Cell { tag: TAG_STEP, detail: step.axis as u8, extra, x, y: step.predicates, z: step.next })
     }
 

@@ -1,11 +1,14 @@
 //! `format-number` (§4.7).
 
+use super::DecimalFormat;
 use super::numerals::Grouping;
 use crate::library::failure::quoted;
 use crate::library::{Atomic, Failure, Outcome};
+use std::borrow::Cow;
 
 /// A picture of `format-number`.
 pub(in crate::library) struct NumberPicture<'p> {
+    format: &'p DecimalFormat,
     positive: SubPicture<'p>,
     negative: Option<SubPicture<'p>>,
 }
@@ -31,37 +34,69 @@ struct SubPicture<'p> {
 impl<'p> NumberPicture<'p> {
     /// # Errors
     /// `FODF1310` if the picture is invalid.
-    pub fn parse(picture: &'p str) -> Outcome<NumberPicture<'p>> {
-        let read = || {
-            Ok(match picture.split_once(';') {
-                None => NumberPicture { positive: SubPicture::parse(picture)?, negative: None },
-                Some((_, rest)) if rest.contains(';') => return Err("has more than one ;"),
-                Some((positive, negative)) => NumberPicture {
-                    positive: SubPicture::parse(positive)?,
-                    negative: Some(SubPicture::parse(negative)?),
-                },
-            })
+    pub fn parse(picture: &'p str, format: &'p DecimalFormat) -> Outcome<NumberPicture<'p>> {
+        NumberPicture::read(picture, format).map_err(|fault| {
+            let advice = match exchange_separators(picture, format) {
+                _ if !format.has_default_signs() => {
+                    let [point, comma] = ['.', ','].map(|sign| format.local_sign(sign));
+                    format!("; its decimal format has {point:?} as the point and {comma:?} as the comma")
+                }
+                Some(meant) if picture.contains(',') => {
+                    format!(
+                        "; for a decimal comma, write translate(format-number(…, {}), \".,\", \",.\")",
+                        quoted(&meant)
+                    )
+                }
+                _ => String::new(),
+            };
+            Failure::dynamic("FODF1310", format!("the picture {} {fault}{advice}", quoted(picture)))
+        })
+    }
+
+    fn read(picture: &'p str, format: &'p DecimalFormat) -> Result<NumberPicture<'p>, &'static str> {
+        let separator = format.local_sign(';');
+        let (positive, negative) = match picture.split_once(separator) {
+            None => (picture, None),
+            Some((_, rest)) if rest.contains(separator) => return Err("has more than one ;"),
+            Some((positive, negative)) => (positive, Some(negative)),
         };
-        read().map_err(|fault| Failure::dynamic("FODF1310", format!("the picture {} {fault}", quoted(picture))))
+        let parse = |part| SubPicture::parse(part, format);
+        Ok(NumberPicture { format, positive: parse(positive)?, negative: negative.map(parse).transpose()? })
     }
 
     /// The text of a number.
     pub fn format(&self, number: &Atomic<'_>) -> String {
         if number.is_nan() {
-            return "NaN".to_owned();
+            return self.format.not_a_number().to_owned();
         }
         let is_negative = match number {
             Atomic::BigInteger(value) | Atomic::BigDecimal(value) => value.is_negative(),
             Atomic::Double(_) | Atomic::Float(_) => number.to_number().is_sign_negative(),
             _ => number.to_number() < 0.0,
         };
+        let mut buffer = [0; 4];
+        let minus = &*self.format.local_sign('-').encode_utf8(&mut buffer);
         let (sign, picture) = match &self.negative {
             Some(negative) if is_negative => ("", negative),
-            _ => (if is_negative { "-" } else { "" }, &self.positive),
+            _ => (if is_negative { minus } else { "" }, &self.positive),
         };
-        let digits = Digits::of(number, picture.power).map_or_else(|| "Infinity".to_owned(), |own| picture.digits(own));
+        let digits = match Digits::of(number, picture.power).map(|digits| picture.digits(digits)) {
+            None => self.format.infinity().to_owned(),
+            Some(digits) if self.format.has_default_signs() => digits,
+            Some(digits) => digits.chars().map(|sign| self.format.local_sign(sign)).collect(),
+        };
         [sign, picture.prefix, &digits, picture.suffix].concat()
     }
+}
+
+/// A picture with its points and commas exchanged, if that is valid.
+pub(crate) fn exchange_separators(picture: &str, format: &DecimalFormat) -> Option<String> {
+    let exchange = |sign| match sign {
+        '.' => ',',
+        ',' => '.',
+        other => other,
+    };
+    Some(picture.chars().map(exchange).collect::<String>()).filter(|other| NumberPicture::read(other, format).is_ok())
 }
 
 fn is_digit_sign(sign: &u8) -> bool {
@@ -76,15 +111,21 @@ fn separators<'s>(signs: impl Iterator<Item = &'s u8>) -> Vec<usize> {
 
 impl<'p> SubPicture<'p> {
     /// The error is the predicate of a sentence about the picture.
-    fn parse(picture: &'p str) -> Result<SubPicture<'p>, &'static str> {
+    fn parse(picture: &'p str, format: &DecimalFormat) -> Result<SubPicture<'p>, &'static str> {
         const NO_DIGIT: &str = "needs a digit or a #, as in \"#,##0.00\"";
         let is_active = |sign: char| sign.is_ascii_digit() || matches!(sign, '#' | '.' | ',');
-        let (first, last) = picture.find(is_active).zip(picture.rfind(is_active)).ok_or(NO_DIGIT)?;
-        let (prefix, active, suffix) = (&picture[..first], &picture[first..=last], &picture[last + 1..]);
-        let (mantissa, exponent) = active.split_once('e').unwrap_or((active, ""));
+        let is_passive = |sign: char| !is_active(format.standard_sign(sign));
+        let (prefix, rest) = picture.split_at(picture.find(|sign| !is_passive(sign)).ok_or(NO_DIGIT)?);
+        let (active, suffix) = rest.split_at(rest.trim_end_matches(is_passive).len());
+        let active: Cow<'_, str> = match format.has_default_signs() {
+            true => active.into(),
+            false => active.chars().map(|sign| format.standard_sign(sign)).collect(),
+        };
+        let (mantissa, exponent) = active.split_once('e').unwrap_or((&active, ""));
         let (whole, fraction) = mantissa.split_once('.').unwrap_or((mantissa, ""));
-        let mut multipliers = picture.matches(['%', '‰']);
-        let power = multipliers.next().map_or(0, |sign| if sign == "%" { 2 } else { 3 });
+        let [percent, per_mille] = ['%', '‰'].map(|sign| format.local_sign(sign));
+        let mut multipliers = picture.matches([percent, per_mille]);
+        let power = multipliers.next().map_or(0, |sign| if sign.starts_with(percent) { 2 } else { 3 });
         let (whole_signs, fraction_signs) = (whole.as_bytes(), fraction.as_bytes());
         let faults = [
             (!mantissa.chars().all(is_active), "has text between its digits, points and commas"),
@@ -98,10 +139,7 @@ impl<'p> SubPicture<'p> {
                 "has a comma beside another one, beside the point or at its end",
             ),
             (whole.trim_start_matches(['#', ',']).contains('#'), "has a # behind a digit before the point"),
-            (
-                fraction.trim_end_matches(['#', ',']).contains('#'),
-                "has a digit behind a # after the point; a picture writes the point as . and groups digits by ,",
-            ),
+            (fraction.trim_end_matches(['#', ',']).contains('#'), "has a digit behind a # after the point"),
         ];
         if let Some((_, fault)) = faults.into_iter().find(|(is_there, _)| *is_there) {
             return Err(fault);

@@ -39,7 +39,7 @@ pub(super) fn is_digit(sign: char) -> bool {
 }
 
 /// The zero of a digit's script. Unicode has each script's ten digits in a row, and some rows are adjacent.
-fn zero_of(digit: char) -> u32 {
+pub(super) fn zero_of(digit: char) -> u32 {
     let before = (0..u32::from(digit)).rev().take_while(|code| char::from_u32(*code).is_some_and(is_digit)).count();
     u32::from(digit) - before as u32 % 10
 }

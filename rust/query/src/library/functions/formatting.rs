@@ -1,7 +1,7 @@
 //! Functions that write numbers, dates and times by a picture (§4.7 and §9.8).
 
 use super::arguments::{Call, type_error};
-use crate::library::format::{MomentPicture, NumberPicture};
+use crate::library::format::{DecimalFormat, MomentPicture, NumberPicture};
 use crate::library::{Atomic, Outcome, Text};
 
 /// Cost of reading one byte of a picture, and of writing what it stands for.
@@ -20,7 +20,11 @@ impl<'a> Call<'a, '_, '_> {
             Some(number) if number.is_numeric() => number,
             Some(other) => return Err(type_error(format!("a number is needed, not {}", other.type_name()))),
         };
-        let text = NumberPicture::parse(&self.picture()?)?.format(&number);
+        let format = match self.optional_text(2)? {
+            Some(name) => self.meter().charge(name.len() as u64 / 4).and_then(|()| DecimalFormat::named(&name))?,
+            None => DecimalFormat::default(),
+        };
+        let text = NumberPicture::parse(&self.picture()?, &format)?.format(&number);
         self.meter().charge_made(text.len()).map(|()| text)
     }
 

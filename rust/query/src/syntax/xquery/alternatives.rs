@@ -23,8 +23,9 @@ const IN_BOTH: &[(&str, &str)] = &[
     ("the function trace()", "leave the call out, and look at the result with explain"),
     ("collations,collations other than the codepoint collation", "to ignore case, compare `lower-case($x)`"),
     (
-        "declare decimal-format,named decimal formats",
-        "exchange the signs afterwards: `translate(format-number($x, '#,##0.00'), ',.', '.,')`",
+        "undeclared decimal formats",
+        "declare the format in the prolog of a transformation, or exchange the signs afterwards: \
+         `translate(format-number($x, '#,##0.00'), ',.', '.,')`",
     ),
     (
         "dates in another language than English",

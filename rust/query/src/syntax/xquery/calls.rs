@@ -5,7 +5,7 @@ use super::error::XQueryErrorKind;
 use super::parser::{Dialect, FN_URI, Parsed, Parser, XS_URI};
 use super::patterns::{first_invalid, has_pattern, text_of};
 use super::types::is_other_type;
-use crate::library::format::{check_picture, formatted_moment};
+use crate::library::format::{DecimalFormat, check_picture, formatted_moment};
 use crate::library::search::Search;
 use crate::library::{AtomicType, CODEPOINT_COLLATION, ItemType, Occurrence};
 use crate::syntax::xpath::error::respelling;
@@ -253,23 +253,30 @@ impl<'t> Parser<'t> {
             .or_else(|(argument, failure)| self.refuse_pattern(function, failure, arguments[argument].1))
     }
 
-    /// Refuses a literal picture that is invalid. Takes away the arguments behind the picture, which may only ask for the
-    /// defaults.
-    fn check_format(&self, function: Function, arguments: &mut Vec<Argument>) -> Parsed<()> {
+    /// Refuses a literal picture that is invalid. Resolves the decimal format of a number, and takes away the options of a
+    /// date, which may only ask for the defaults.
+    fn check_format(&mut self, function: Function, arguments: &mut Vec<Argument>) -> Parsed<()> {
         const ELSEWHERE: (&str, Option<&str>) = ("dates in another calendar or place", None);
-        let options: &[(&str, Option<&str>)] = match function {
-            Function::FormatNumber => &[("named decimal formats", None)],
-            _ => &[("dates in another language than English", Some("en")), ELSEWHERE, ELSEWHERE],
-        };
-        if arguments.len() == 2 + options.len() {
+        let options = [("dates in another language than English", Some("en")), ELSEWHERE, ELSEWHERE];
+        if function == Function::FormatNumber {
+            if let [_, (_, offset)] | [_, _, (_, offset)] = arguments[..] {
+                let written = arguments.drain(2..).next().map(|(name, _)| name);
+                arguments.extend(self.format_argument(written, offset)?.map(|name| (name, offset)));
+            }
+        } else if arguments.len() == 2 + options.len() {
             for ((argument, offset), (feature, default)) in arguments.drain(2..).zip(options) {
-                if argument != Expr::Sequence(Vec::new()) && (default.is_none() || text_of(&argument) != *default) {
+                if argument != Expr::Sequence(Vec::new()) && (default.is_none() || text_of(&argument) != default) {
                     return Err(self.unsupported(feature, offset));
                 }
             }
         }
-        let [_, (picture, offset)] = &arguments[..] else { return Ok(()) };
-        let checked = text_of(picture).map_or(Ok(()), |picture| check_picture(function, picture));
+        let format = match &arguments[..] {
+            [_, _] => Some(DecimalFormat::default()),
+            [_, _, (name, _)] => text_of(name).and_then(|name| DecimalFormat::named(name).ok()),
+            _ => None,
+        };
+        let Some((format, (picture, offset))) = format.zip(arguments.get(1)) else { return Ok(()) };
+        let checked = text_of(picture).map_or(Ok(()), |picture| check_picture(function, picture, &format));
         checked.or_else(|failure| self.refuse_pattern(function, failure, *offset))
     }
 

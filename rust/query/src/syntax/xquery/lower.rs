@@ -10,10 +10,13 @@ use crate::ir::cells::{
 use crate::ir::symbols::{NameTest, SymbolTable};
 use crate::library::{ItemType, Occurrence, SequenceType};
 use smallvec::SmallVec;
+use std::collections::BTreeSet;
 
 /// Each step that is an expression nests the cells of all steps before it, while XQuery allows any number of steps. So a
 /// path with more of them is left to the host.
 const MOST_EXPRESSION_STEPS: usize = 2;
+/// A hosted expression with more uses of free variables has no [`HostCall::inputs`].
+const MOST_INPUTS: usize = 16;
 
 type Ids = SmallVec<[ExprId; 4]>;
 
@@ -137,11 +140,46 @@ impl<'l, 'e> Lowering<'l, 'e> {
             | Expr::Comment(_)
             | Expr::ProcessingInstruction(..) => {
                 self.hosted.push(Hosted { expr, is_at_node: self.is_at_node });
-                let is_closed = matches!(expr, Expr::Flwor(_) | Expr::Path(_) | Expr::Call(..)) && expr.is_closed();
-                Cell::Host(HostCall { number: self.hosted.len() as u32 - 1, is_closed })
+                let may_remember = matches!(expr, Expr::Flwor(_) | Expr::Path(_) | Expr::Call(..));
+                let is_closed = may_remember && expr.is_closed();
+                let has_inputs = may_remember && !is_closed && !expr.uses_focus();
+                let mut inputs = Ids::new();
+                if has_inputs {
+                    self.add_inputs(expr, &mut BTreeSet::new(), &mut inputs);
+                }
+                let inputs = if inputs.len() > MOST_INPUTS { NONE } else { self.builder.list(&inputs) };
+                Cell::Host(HostCall { number: self.hosted.len() as u32 - 1, is_closed, inputs })
             }
         };
         self.builder.expr(cell)
+    }
+
+    /// Adds a cell for each use of a variable that is not `bound`, with the steps that lead up from it.
+    fn add_inputs(&mut self, expr: &'e Expr, bound: &mut BTreeSet<Slot>, inputs: &mut Ids) {
+        let mut added_start = None;
+        match expr {
+            _ if inputs.len() > MOST_INPUTS => return,
+            Expr::Variable(slot) if !bound.contains(slot) => inputs.push(self.expr(expr)),
+            Expr::Path(path) if matches!(path.start, Expr::Variable(slot) if !bound.contains(&slot)) => {
+                let (mut count, mut last_predicates) = (0, 0);
+                while last_predicates == 0
+                    && let Some(Step::Axis { axis, predicates, .. }) = path.steps.get(count)
+                    && matches!(axis, Axis::Parent | Axis::Ancestor | Axis::AncestorOrSelf)
+                {
+                    (count, last_predicates) = (count + 1, predicates.len());
+                }
+                inputs.push(self.path(&path.start, &path.steps[..count], last_predicates));
+                added_start = Some(&path.start);
+            }
+            Expr::Quantified { bindings, .. } => bound.extend(bindings.iter().map(|(slot, _)| *slot)),
+            Expr::Flwor(flwor) => bound.extend(flwor.clauses.iter().flat_map(Clause::slots)),
+            _ => {}
+        }
+        for (operand, _) in expr.operands_ref() {
+            if !added_start.is_some_and(|start| std::ptr::eq(start, operand)) {
+                self.add_inputs(operand, bound, inputs);
+            }
+        }
     }
 
     fn all(&mut self, members: &'e [Expr]) -> Ids {

@@ -5,6 +5,7 @@ mod alternatives;
 pub mod ast;
 pub mod calls;
 mod constructors;
+mod decimal_formats;
 mod declared;
 pub mod display;
 pub mod error;

@@ -6,6 +6,7 @@
 use super::alternatives::alternative;
 use super::ast::{Expr, Module, Name, Slot, Step, TypeOp};
 use super::calls::passes_on;
+use super::decimal_formats::DeclaredFormat;
 use super::declared::Declared;
 use super::error::{XQueryError, XQueryErrorKind};
 use super::joined::primes;
@@ -95,7 +96,8 @@ pub(super) struct Parser<'t> {
     pub(super) variables: Vec<(Name, Slot)>,
     /// The variables of the prolog.
     pub(super) declared: Vec<Declared>,
-    /// How many bytes of their values have been read in the places of these variables.
+    pub(super) decimal_formats: Vec<DeclaredFormat>,
+    /// How many bytes have been put in the places of declared variables and decimal formats.
     pub(super) substituted_bytes: usize,
     /// For each slot, whether the variable may hold constructed nodes.
     pub(super) constructed: Vec<bool>,
@@ -142,6 +144,7 @@ impl<'t> Parser<'t> {
             namespaces: given.map(|(prefix, uri)| (Cow::Borrowed(*prefix), Cow::Borrowed(*uri))).collect(),
             variables: Vec::new(),
             declared: Vec::new(),
+            decimal_formats: Vec::new(),
             substituted_bytes: 0,
             constructed: Vec::new(),
             in_constructed: false,
@@ -197,6 +200,7 @@ impl<'t> Parser<'t> {
             namespaces: Vec::new(),
             variables: Vec::new(),
             declared: Vec::new(),
+            decimal_formats: Vec::new(),
             constructed: Vec::new(),
             document_uri: None,
             free: Vec::new(),

@@ -1,4 +1,4 @@
-//! The prolog (XQuery 1.0 §4): names, white space and variables.
+//! The prolog (XQuery 1.0 §4): names, white space, decimal formats and variables.
 
 use super::error::XQueryErrorKind;
 use super::parser::{Parsed, Parser};
@@ -53,7 +53,7 @@ impl Parser<'_> {
                 "declare" if DECLARED.contains(&self.peek_name()) => {
                     let what = self.peek_name();
                     self.only_in_xquery(&format!("declare {what}"), start)?;
-                    let first = self.namespaces.len();
+                    let (first, formats) = (self.namespaces.len(), self.decimal_formats.len());
                     self.declaration(start)?;
                     if what == "variable" {
                         has_variables = true;
@@ -62,6 +62,9 @@ impl Parser<'_> {
                     if has_variables {
                         let message = format!("declare {what} has to come before the variables");
                         return Err(self.error_at(XQueryErrorKind::Syntax, message, start));
+                    }
+                    if self.decimal_formats.len() > formats {
+                        continue;
                     }
                     let key = match self.namespaces.get(first) {
                         Some((prefix, _)) => (what, prefix.clone()),
@@ -124,6 +127,12 @@ impl Parser<'_> {
                 return Err(self.unsupported("a default function namespace", start));
             }
             "default" if self.keyword("collation") => return Err(self.unsupported("collations", start)),
+            "default" if self.keyword("decimal-format") => self.declare_decimal_format(None, start)?,
+            "decimal-format" => {
+                self.skip();
+                let name = self.expanded_name("the name of a decimal format", false)?;
+                self.declare_decimal_format(Some(name), start)?;
+            }
             "boundary-space" => {
                 self.preserve_space = self.keyword("preserve");
                 if !self.preserve_space {
@@ -138,7 +147,7 @@ impl Parser<'_> {
             "option" => return Err(self.unsupported("options", start)),
             "copy-namespaces" => return Err(self.unsupported("copy-namespaces", start)),
             "base-uri" => return Err(self.unsupported("base URIs", start)),
-            "context" | "updating" | "decimal-format" => {
+            "context" | "updating" => {
                 return Err(self.unsupported(&format!("declare {what}"), start));
             }
             _ => return Err(self.unexpected("something that can be declared")),
