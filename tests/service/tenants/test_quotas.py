@@ -11,6 +11,7 @@ from tests.service.tenants.conftest import COSTLY, JOIN, on_both, order
 SMALL = {"broker": {"limits": {"cost_limit": 2_000_000}}, "quotas": {"cost_limit": 200_000}}
 DUPLICATE = "/order/item[sku = preceding-sibling::item/sku]"
 MIDDLING = "/order/item[count(preceding-sibling::item[substring-after(sku, 'x{}') = ''][position() != 1]) = 999]"
+TRIPLES = "for $a in //*, $b in //*, $c in //* where count($a | $b | $c) > 3 return $a"
 ORDER = order(60)
 
 
@@ -72,7 +73,7 @@ def test_the_cause_is_suspended_and_nobody_else_loses_a_notification(site, way):
     delay = {"delay_seconds": 0.001} if way == "delayed" else {}
     hog.ok("PUT", "/v1/endpoints/hook", {"url": "http://127.0.0.1:9/"})
     hog.load([{"id": str(n), "query": MIDDLING.format(n), **delay} for n in range(300)], "?endpoint=hook")
-    hog.subscribe("made", f"<a>{{{COSTLY}}}</a>", language="xquery", endpoint="hook", **delay)
+    hog.subscribe("made", f"<a>{{{TRIPLES}}}</a>", language="xquery", endpoint="hook", **delay)
     hog.subscribe("cheap", "/order", **delay)
     for n, user in enumerate(victims):
         user.subscribe("twice", f"{DUPLICATE}[sku != 'x{n}']", stream="shop", **delay)
@@ -135,7 +136,7 @@ def test_strikes_expire_and_the_operators_subscriptions_are_never_suspended(site
 def test_an_undecided_pair_can_be_retried(site):
     operator = site.start(**SMALL)
     a = site.tenant("a", cost_limit=1000)
-    a.load([{"id": name, "query": f"<r>{{count({COSTLY[:-4]}> 0])}}</r>", "language": "xquery"} for name in "st"])
+    a.load([{"id": name, "query": f"<r>{{count({TRIPLES})}}</r>", "language": "xquery"} for name in "st"])
     operator.publish("shop", "1", order(12))
     first, second = (f"/v1/dead-letters/{each['number']}" for each in a.get("/v1/dead-letters") if each["can_retry"])
     assert {(each["document_id"], each["stream"]) for each in a.get("/v1/dead-letters")} == {("1", "shop")}
