@@ -39,7 +39,9 @@ CONSTANTS: dict[str, Callable[[random.Random], object]] = {
     "f": lambda pick: pick.choice(_FRACTIONS),
     "w": lambda pick: repr(pick.choice(_WORDS[1:]) + pick.choice(("", "", "a", "b", "c"))),
     "k": lambda pick: repr(pick.choice(_WORDS[:4])),
-    "r": lambda pick: repr(pick.choice(("^", "", "a", "[ab]")) + pick.choice(("b", ".", "[^a]", "c|0")) + _repeat(pick)),
+    "r": lambda pick: repr(
+        pick.choice(("^", "", "a", "[ab]")) + pick.choice(("b", ".", "[^a]", "c|0")) + _repeat(pick)
+    ),
     "t": lambda pick: repr(pick.choice(_DAYS)),
     "m": lambda pick: repr(f"{pick.choice(_DAYS)}T0{pick.randint(0, 2)}:00:00Z"),
     "h": lambda pick: repr(f"{pick.choice(('', '', '-'))}PT{pick.randint(0, 20) * 12}H"),

@@ -33,6 +33,8 @@ const MIN_SAMPLE: usize = 8;
 const MAX_CHECKED_RUN: usize = 4;
 /// From this size on, treating half of the rows as single candidates costs more than a columnar scan of all rows.
 const MANY_ROWS: usize = 1024;
+/// If this many sampled rows share an access constant on average, columnar evaluation is faster than exclusions.
+const MIN_LONG_RUN: usize = 256;
 /// With this many constants, even a single row repays searching a computed text for all of them at once.
 const MANY_CONSTANTS: u32 = 16;
 const SIGNATURES_PER_TASK: usize = 2048;
@@ -166,7 +168,8 @@ impl SegmentBuilder {
                 return plan;
             }
             ([access], [conjunction])
-                if can_join_decide(conjunction, access, is_guard, || self.has_short_runs(access, rows)) =>
+                if can_join_decide(conjunction, access, is_guard, || self.has_short_runs(access, rows))
+                    && !self.exclusions_split_long_runs(conjunction, access, rows) =>
             {
                 let (guards, join) = plan_join(conjunction, access);
                 (plan.guards, plan.join) = (guards, Some(join));
@@ -204,6 +207,15 @@ impl SegmentBuilder {
         let rows_with_same_constant = 2 * repeats * rows.len() / (sample * sample);
         let is_probe = access.test.is_posting() && access.test.is_looked_up();
         is_probe && 2 * repeats <= sample && rows_with_same_constant < MAX_CHECKED_RUN
+    }
+
+    /// Whether one hit of `access` selects many rows that exclude many different constants. Each would be a separate
+    /// run, with a guard list to read for every document.
+    fn exclusions_split_long_runs(&self, conjunction: &Conjunction, access: &Atom, rows: &[u32]) -> bool {
+        let excluded = conjunction.exclusions.iter().map(|exclusion| self.distinct(&exclusion.atom, rows).max(1));
+        !matches!(access.test, AtomTest::Range(..))
+            && excluded.fold(1, usize::saturating_mul) >= MIN_LONG_RUN
+            && self.distinct(access, rows).max(1) * MIN_LONG_RUN <= rows.len().min(DISTINCT_SAMPLE)
     }
 
     /// Scores an access predicate higher the fewer rows a hit selects: few atoms, each with many distinct constants.

@@ -123,6 +123,8 @@ pub(super) enum Operation {
     Binary(ArithmeticOp, Term, Term),
     /// Aggregates the terms in a range of [`Formula::guarded`] whose conditions hold for the row.
     Fold(Fold, Range<u32>),
+    /// The term itself, which lies between these bounds for every row for which it matters.
+    Bounded(Term, f64, f64),
 }
 
 /// The depth and exactness of a condition or term, computed when it is added.
@@ -430,6 +432,11 @@ impl Formula {
             traits = traits.and(self.test_traits[condition.0 as usize]).and(self.traits(*term));
         }
         self.push_operation(Operation::Fold(fold, start as u32..self.guarded.len() as u32), traits)
+    }
+
+    /// Declares bounds of a term that interval arithmetic would not find.
+    pub(super) fn bounded(&mut self, term: Term, (low, high): (f64, f64)) -> Term {
+        self.push_operation(Operation::Bounded(term, low, high), self.traits(term))
     }
 
     /// Counts, for each row, the conditions that hold.

@@ -409,6 +409,7 @@ impl<'a> ZoneScan<'_, 'a> {
     fn computed_values(&mut self, number: u32, visit: &BlockVisit) -> Lanes {
         match self.operation(number, BLOCK_STEPS) {
             None => [f64::NAN; ZONE_ROWS],
+            Some(Operation::Bounded(a, ..)) => self.values(a, visit),
             Some(Operation::Unary(function, a)) => lanes::unary(function, &self.values(a, visit)),
             Some(Operation::Binary(op, a, b)) => lanes::binary(op, &self.values(a, visit), &self.values(b, visit)),
             Some(Operation::Fold(fold, terms)) => {
@@ -439,6 +440,14 @@ impl<'a> ZoneScan<'_, 'a> {
     fn computed_intervals(&mut self, number: u32, visit: &BlockVisit) -> Intervals {
         match self.operation(number, 3 * BLOCK_STEPS) {
             None => Intervals::points([f64::NAN; ZONE_ROWS]),
+            Some(Operation::Bounded(a, low, high)) => {
+                // The first call turns an unknown bound, which is NaN, into the declared one.
+                let Intervals { lows, highs } = self.intervals(a, visit);
+                Intervals {
+                    lows: lows.map(|bound| bound.max(low).min(high)),
+                    highs: highs.map(|bound| bound.min(high).max(low)),
+                }
+            }
             Some(Operation::Unary(function, a)) => self.intervals(a, visit).unary(function),
             Some(Operation::Binary(op, a, b)) => self.intervals(a, visit).binary(op, &self.intervals(b, visit)),
             Some(Operation::Fold(fold, terms)) => {

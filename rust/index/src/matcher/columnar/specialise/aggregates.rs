@@ -6,13 +6,28 @@
 use super::numbers::TypedTerm;
 use super::sequences::{RowItem, RowSequence};
 use super::{NoFormula, Specialised, Specialiser};
-use crate::matcher::columnar::formula::{Condition, Conditions, Fold, Unary};
+use crate::matcher::columnar::formula::{Condition, Conditions, Fold, Term, Unary};
 use crate::segment::table::NumericType;
 use sardonyx_query::ir::cells::{ArithmeticOp, Function};
 use sardonyx_query::library::Atomic;
 
 /// Numbers, each with the condition under which a row selects it.
 type AggregateInputs = Vec<(Condition, TypedTerm)>;
+
+/// Encloses the minimum, the maximum and the average of any non-empty choice of members, if all members are known.
+fn span(members: &[(Condition, TypedTerm)]) -> Option<(f64, f64)> {
+    /// Sums of smaller numbers cannot overflow.
+    const MAX_MAGNITUDE: f64 = 1e200;
+    /// Exceeds the relative rounding error of the longest sum in a formula.
+    const MARGIN: f64 = 1e-9;
+    let (low, high) =
+        members.iter().try_fold((f64::INFINITY, f64::NEG_INFINITY), |(low, high), (_, (term, _))| match *term {
+            Term::Known(number) if number.abs() < MAX_MAGNITUDE => Some((low.min(number), high.max(number))),
+            _ => None,
+        })?;
+    let margin = MARGIN * (1.0 + low.abs() + high.abs());
+    Some((low - margin, high + margin))
+}
 
 impl<'d> Specialiser<'_, 'd> {
     /// Aggregates a sequence. The result type depends on the row, so there are two alternatives: a double for the rows
@@ -70,11 +85,15 @@ impl<'d> Specialiser<'_, 'd> {
         };
         let terms: Vec<_> = members.iter().map(term).collect();
         let total = self.formula.fold(fold, terms);
+        // A zone may have rows without members, whose results would otherwise leave its bounds open.
+        let bounds = if function == Function::Sum { None } else { span(members) };
         if function != Function::Avg {
+            let total = bounds.map_or(total, |bounds| self.formula.bounded(total, bounds));
             return Ok(RowItem::Number(total, numeric_type));
         }
         let count = self.formula.count(members.iter().map(|(has_item, _)| *has_item));
         let mean = self.formula.binary(ArithmeticOp::Divide, total, count);
+        let mean = bounds.map_or(mean, |bounds| self.formula.bounded(mean, bounds));
         let numeric_type = if numeric_type == NumericType::Double { numeric_type } else { NumericType::Decimal };
         Ok(RowItem::Number(self.enclosed((mean, numeric_type)), numeric_type))
     }

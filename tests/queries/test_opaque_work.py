@@ -1,0 +1,63 @@
+"""The work of filters with operations that columns cannot evaluate."""
+
+import pytest
+
+from sardonyx import Broker
+from tests.support.drivers.composed import assert_shared
+from tests.support.generators.composed import compose
+
+COUNT, LINES = 1500, 40
+DOCUMENT = "<o>" + "".join(f"<l n='{n}' c='c{n % 2}'><s>A-{1000 + n}</s></l>" for n in range(LINES)) + "</o>"
+EVALUATION = 60
+"""More than the units that one evaluation of these operations costs."""
+
+
+def measure(form):
+    """The matches and the work of `COUNT` filters, in which `n` is different for each, and `few` has 75 values."""
+    broker = Broker()
+    assert not broker.register_many((str(n), form.format(n=n, few=n % 75), "xpath3") for n in range(COUNT)).refused
+    return len(broker.match(DOCUMENT)), broker.stats()["filter_work"]
+
+
+@pytest.mark.parametrize(
+    "form",
+    [
+        "//l[concat(s, '{n}') != @c and @n * {n} < -@n]",
+        "//l[concat(s, '{n}') != @c][@n * {n} < -@n]",
+        "//l[concat(s, '{n}') != @c]/@n[. * {n} < -.]",
+        "count(//l[concat(s, '{n}') != @c]) > 100 + {n}",
+        "avg(//l[concat(s, '{n}') != @c]/@n) > 100 + {n}",
+        "min(//l[concat(s, '{n}') != @c]/@n) > 100 + {n}",
+    ],
+)
+def test_a_cheap_condition_goes_first_wherever_it_stands(form):
+    matches, work = measure(form)
+    assert matches == 0
+    assert work < 10 * COUNT
+
+
+@pytest.mark.parametrize(
+    ("form", "expected", "evaluations"),
+    [
+        pytest.param("//l[concat(s, '{few}') = @c and @n != {n}]", 0, 75 * LINES, id="equal constants"),
+        pytest.param("//l[concat(s, '{few}') = 'A-1007{n}']", 75, 75 * LINES, id="a value for a column"),
+        pytest.param("//l[concat(@c, '{n}') = @c]", 0, 2 * COUNT, id="equal inputs"),
+        pytest.param("//l[concat(s, '{n}') = @c and @n + @n = @n + {few}]", 0, COUNT, id="one node for each row"),
+        pytest.param("//l[concat(s, '{n}') != @c]", COUNT, COUNT, id="the first node decides"),
+    ],
+)
+def test_the_evaluator_runs_once_for_each_case(form, expected, evaluations):
+    matches, work = measure(form)
+    assert matches == expected
+    assert work < EVALUATION * evaluations
+
+
+def test_lists_of_allowed_values_are_tested_once_for_each_value():
+    matches, work = measure("//l[not(@c = ('x{n}', 'c0', 'c{few}'))]")
+    assert matches == COUNT - COUNT // 75
+    assert work < 3 * COUNT
+
+
+@pytest.mark.parametrize(("language", "seed"), [("xpath", 0), ("xpath3", 0), ("xpath3", 1)])
+def test_generated_shapes_share_their_work(language, seed):
+    assert_shared(compose(language, seed))
