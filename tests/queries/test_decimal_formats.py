@@ -74,6 +74,12 @@ def test_faults_are_refused_with_the_code_of_saxon(declaration: str, code: str) 
         Broker().register("s", query, language="xquery")
 
 
+@pytest.mark.parametrize("name", ["fr", "n:fr", "unbound:de"])
+def test_an_undeclared_name_is_refused_with_its_code(name: str) -> None:
+    with pytest.raises(errors.UnsupportedError, match="FODF1280"):
+        Broker().register("s", f"{NAMED} format-number(1, '0', '{name}')", language="xquery")
+
+
 @pytest.mark.parametrize("argument", ["", ", normalize-space($r/f)"])
 def test_subscriptions_of_one_form_keep_their_formats(argument: str, tmp_path: Path) -> None:
     call, declared = (

@@ -345,6 +345,7 @@ def test_a_transformation_is_shown_the_declaration_of_a_decimal_comma():
         ("switch (/e/v) case true()", "true"),
         ("for $v in /e/v return switch ($v) case 1 case 2.5", "2.50"),
         ("for $e in /e group by $e := $e/v return switch ($e) case 404", "404"),
+        ("for $e in /e let $code := $e/v return switch ($code) case 404", "404"),
     ],
 )
 def test_a_case_of_another_type_gets_a_warning(query, value):

@@ -233,7 +233,7 @@ impl<'d> Evaluation<'_, 'd> {
         let may_bisect = again && axes::is_sideways(step.axis);
         let mut found = NodeList::new();
         for &node in nodes {
-            let known = if may_bisect { self.sideways_by_position(node, step)? } else { None };
+            let known = if may_bisect { self.sideways_by_position(node, step, needed)? } else { None };
             let (mut selected, applied) = match known {
                 Some(known) => known,
                 None => (self.axis_from_node(node, step.axis, step.test, needed)?, 0),
@@ -249,7 +249,7 @@ impl<'d> Evaluation<'_, 'd> {
     }
 
     /// How many nodes of an axis are enough: a first predicate `[3]` needs three.
-    pub(super) fn most_needed(&self, predicate: ExprId) -> usize {
+    fn most_needed(&self, predicate: ExprId) -> usize {
         let (Expr::NumberConstant(slot) | Expr::Literal(NumberType::Integer, slot)) = self.query.expr(predicate) else {
             return usize::MAX;
         };

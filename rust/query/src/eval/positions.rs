@@ -96,18 +96,26 @@ impl Evaluation<'_, '_> {
 
     /// The nodes of a sideways step from one node, in the order of the axis, and how many predicates they have passed.
     /// One of the step's predicates counts positions, and none after that is applied. `None` if the axis has to be followed.
+    /// The first predicate looks at no more than `needed` nodes.
     #[inline(never)]
-    pub(super) fn sideways_by_position(&mut self, node: NodeRef, step: Step) -> Outcome<Option<(NodeList, usize)>> {
+    pub(super) fn sideways_by_position(
+        &mut self,
+        node: NodeRef,
+        step: Step,
+        needed: usize,
+    ) -> Outcome<Option<(NodeList, usize)>> {
         let (query, document) = (self.query, self.document);
         let Some(anchor) = self.anchor(node, step.axis).filter(|anchor| self.size_of(*anchor) >= WIDE) else {
             return Ok(None);
         };
         let is_shared = |id: ExprId| !query.facts(id).is_positional() && !query.facts(id).has_variables();
         let shared = query.list(step.predicates).take_while(|predicate| is_shared(*predicate)).count();
-        let next = self.argument(step.predicates, shared);
-        if shared == 0 && self.has_near(node, step, self.most_needed(next)) {
-            return Ok(None);
+        if shared == 0
+            && let Some(near) = self.near_nodes(node, step, needed)?
+        {
+            return Ok(Some((near, 0)));
         }
+        let next = self.argument(step.predicates, shared);
         let mut key = self.key(Derivation::Steps as u8, NodeRef::tree(anchor));
         let mut downward = Step { axis: Axis::Child, ..step };
         if matches!(step.axis, Axis::Preceding | Axis::Following) {
@@ -144,12 +152,20 @@ impl Evaluation<'_, '_> {
         Ok(Some((places.map(node_at).collect(), applied)))
     }
 
-    /// Whether a short walk finds `needed` nodes that pass the test of a step, or all of them.
-    fn has_near(&self, node: NodeRef, step: Step, mut needed: usize) -> bool {
+    /// The first `needed` nodes that pass the test of a step, or all of them, if a short walk finds them.
+    fn near_nodes(&mut self, node: NodeRef, step: Step, needed: usize) -> Outcome<Option<NodeList>> {
+        let (mut found, visits) = (NodeList::new(), Visits::new(NEAR));
         let visit = |id| {
-            needed -= usize::from(passes(self.evaluator.symbols, self.document.node(id), step.axis, step.test));
-            Ok::<bool, Spent>(needed == 0)
+            if passes(self.evaluator.symbols, self.document.node(id), step.axis, step.test) {
+                found.push(NodeRef::tree(id));
+            }
+            Ok::<bool, Spent>(found.len() >= needed)
         };
-        walk(self.document, node.id(), step.axis, &Visits::new(NEAR), visit).is_ok()
+        if walk(self.document, node.id(), step.axis, &visits, visit).is_err() {
+            return Ok(None);
+        }
+        let visited = NEAR - visits.left();
+        self.evaluator.visited += visited;
+        self.charge(1 + visited).map(|()| Some(found))
     }
 }

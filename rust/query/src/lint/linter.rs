@@ -129,7 +129,9 @@ impl Linter {
                 symbols: &self.symbols,
                 prefixes: Some(prefixes),
             };
-            switches.warning(printer).map(|warning| Subject { printer, usage: Usage::Result, written }.named(warning))
+            switches
+                .warning(printer, written)
+                .map(|warning| Subject { printer, usage: Usage::Result, written }.named(warning))
         })
     }
 }

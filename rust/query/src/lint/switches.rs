@@ -44,14 +44,16 @@ impl<'e> Switches<'e> {
         }
     }
 
-    /// The warning about the first case that is never taken.
-    pub(super) fn warning(&self, printer: Printer<'_>) -> Option<String> {
+    /// The warning about the first case that is never taken. `written` is the text of the query.
+    pub(super) fn warning(&self, printer: Printer<'_>, written: &str) -> Option<String> {
         self.switches.iter().find_map(|switch| {
             let (operand, operand_value) = self.typed_cell(printer, &switch.operand)?;
             switch.cases.iter().flat_map(|(values, _)| values).find_map(|case| {
                 let (case, case_value) = self.typed_cell(printer, case)?;
                 compare::value(CompareOp::Equal, &operand_value, &case_value).err()?;
-                let (operand, case) = (printer.text(operand), printer.text(case));
+                let variable = operand_variable(written).filter(|_| matches!(switch.operand, Expr::Variable(_)));
+                let operand = variable.map_or_else(|| printer.text(operand), str::to_owned);
+                let case = printer.text(case);
                 let advice = match operand_value.as_text() {
                     Some(_) if case_value.is_numeric() => format!("write `switch (number({operand}))`"),
                     Some(_) => format!("write `switch ({}({operand}))`", case_value.type_name()),
@@ -72,4 +74,12 @@ impl<'e> Switches<'e> {
         }
         Some((cell(expr)?, sample(printer.query, cell(source)?)?))
     }
+}
+
+/// The variable that is the operand of every `switch` in the text of a query. Cells do not keep its name.
+fn operand_variable(written: &str) -> Option<&str> {
+    let opened = written.split("switch").skip(1).filter_map(|rest| rest.trim_start().strip_prefix('('));
+    let mut operands = opened.filter_map(|rest| Some(rest.split_once(')')?.0.trim()));
+    let first = operands.next().filter(|first| first.starts_with('$') && !first.contains('('))?;
+    operands.all(|other| other == first).then_some(first)
 }

@@ -60,12 +60,16 @@ impl Parser<'_> {
                 let expanded = match (name.strip_prefix("Q{"), name.split_once(':')) {
                     (Some(braced), _) => braced.split_once('}'),
                     (None, Some(("", _))) => None,
-                    (None, Some((prefix, local))) => Some((self.bound(prefix, offset)?, local)),
+                    (None, Some((prefix, local))) => self.bound(prefix, offset).ok().map(|uri| (uri, local)),
                     (None, None) => Some(("", name)),
                 };
                 let declared = expanded.and_then(|name| self.declared_format(Some(name)));
                 let known = declared.or_else(|| DecimalFormat::named(name).is_ok().then(|| name.to_owned()));
-                let known = known.ok_or_else(|| self.unsupported("undeclared decimal formats", offset))?;
+                let known = known.ok_or_else(|| {
+                    let mut error = self.unsupported("undeclared decimal formats", offset);
+                    error.message.push_str(" (FODF1280)");
+                    error
+                })?;
                 self.name_literal(known, offset).map(Some)
             }
             None if self.decimal_formats.is_empty() => Ok(Some(written)),
