@@ -88,3 +88,22 @@ def test_plans_with_a_result_share_their_groups_and_totals() -> None:
     rows = [{"subscription_id": str(limit), "query": query.format(limit)} for limit in range(300)]
     index = engine.transformations(rows, cost_limit=300_000)
     assert len(index.transform(document(Random(1), 200))) == len(rows)
+
+
+@pytest.mark.parametrize("prolog", ["declare variable $list := LIST;", "let $list := LIST", ""])
+@pytest.mark.parametrize("length", [500, 2001])
+def test_a_long_list_is_not_scanned_for_each_line(prolog: str, length: int) -> None:
+    codes = "(" + "".join(f"'z{number}', " for number in range(length - 1)) + "'k7')"
+    query = f"{prolog} for $l in //l where $l/c = {'$list' if prolog else 'LIST'} return $l/c".replace("LIST", codes)
+    index = engine.transformations([{"subscription_id": "q", "query": query}], cost_limit=100 * (3000 + length))
+    payload = "<o>" + "".join(f"<l><c>k{number}</c></l>" for number in range(3000)) + "</o>"
+    assert index.transform(payload) == [("q", "<c>k7</c>")]
+
+
+@pytest.mark.parametrize("value", ["$l" + "/a" * 500, f"'{'a' * 30_000}'"], ids=["path", "string"])
+def test_a_long_value_is_not_copied_to_each_use(value: str) -> None:
+    """The query gets no total filter, so its plan runs although it has no result."""
+    query = f"for $l at $i in //l let $v := {value} where count(({'$v, ' * 100}$i)) > 200 return 1"
+    index = engine.transformations([{"subscription_id": "q", "query": query}])
+    profile = index.profile_transformations([_core.Document.parse(b"<l/>")], "text")
+    assert (profile["candidates"], profile["results"]) == (1, 0)

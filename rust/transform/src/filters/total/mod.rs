@@ -24,7 +24,7 @@ pub(super) use simplify::{may_be_empty, same_emptiness};
 use super::constants::CONSTANT_COST_LIMIT;
 use crate::analysis::canonical::{Canonicalizer, Substitutions};
 use crate::analysis::selecting::{is_selecting, is_selecting_expr};
-use crate::analysis::tree::{has_literals, height, node_count};
+use crate::analysis::tree::{has_literals, height};
 use foldhash::fast::FixedState;
 use hashbrown::{HashMap, HashSet};
 use sardonyx_query::syntax::xquery::ast::{Expr, Part, Slot};
@@ -32,7 +32,7 @@ use syntax::{error, truth_of};
 use to_xpath::Usage;
 use types::ValueType;
 
-/// Bounds the syntax nodes that one translation copies.
+/// Bounds the total [size](syntax::size) of the expressions that one translation copies.
 const MAX_COPIED_NODES: usize = 20_000;
 /// Bounds the clauses, cases and predicates of a query, each of which nests the translation more deeply.
 const MAX_CLAUSES: usize = 64;
@@ -74,7 +74,7 @@ impl Rewriter {
         if self.copied_nodes > MAX_COPIED_NODES {
             return error();
         }
-        self.copied_nodes += node_count(expr);
+        self.copied_nodes += syntax::size(expr);
         expr.clone()
     }
 

@@ -134,6 +134,17 @@ pub(super) fn substitute(expr: &mut Expr, slot: Slot, value: &mut dyn FnMut() ->
     });
 }
 
+/// Estimates the memory of a copy, in syntax nodes. Steps and long literals count too.
+pub(super) fn size(expr: &Expr) -> usize {
+    let mut total = match expr {
+        Expr::Path(path) => path.steps.len().max(1),
+        Expr::Literal(Literal::String(text) | Literal::Big(text)) => 1 + text.len() / size_of::<Expr>(),
+        _ => 1,
+    };
+    for_each_operand(expr, |operand, _| total += size(operand));
+    total
+}
+
 /// Counts the members of lists that become nested expressions: clauses, bindings, cases, predicates and steps.
 pub(super) fn clause_count(expr: &Expr) -> usize {
     let mut count = match expr {
