@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
 from pathlib import Path
 from random import Random
 from xml.etree.ElementTree import fromstring
@@ -13,7 +14,7 @@ from tests.joins.readings import START, at, broker_with, reading
 from tests.support.oracles.join_queries import Aggregate, Comparison, Group, Junction, Message
 from tests.support.oracles.totals import Share, crossing, written
 
-WINDOW = 20
+WINDOWS = (20, 20, 2, 7, 13)
 """In seconds, which are the oracle's unit of time here."""
 VALUES = [*map(str, range(-4, 9)), "0.5", "-2.25", "NaN", f"3.{'0' * 25}1"]
 AGGREGATES = [Aggregate("count"), *(Aggregate(each, "v") for each in ("distinct", "sum", "avg", "avg", "min", "max"))]
@@ -43,21 +44,26 @@ def test_each_crossing_that_time_has_passed_is_notified_once(seed: int, tmp_path
     broker, newest, found = broker_with(lateness=lateness), 0, list[Notification]()
     rules: dict[str, tuple[Group, list[Share]]] = {}
     expected: dict[tuple[str, int], list[str]] = {}
+    form = Comparison(random.choice(AGGREGATES), random.choice("<>"), "0")
 
     def judge(start: int, end: int) -> None:
         for name, (group, shares) in rules.items():
-            times = {each.message.timestamp_us + later for each in shares for later in (0, WINDOW)}
+            times = {each.message.timestamp_us + later for each in shares for later in (0, group.window_us or 0)}
             for time in (each for each in times if start <= each < end and (name, each) not in expected):
                 if crossed := crossing(group, shares, time):
                     expected[name, time] = [written(each, crossed.window) for each in group.aggregates]
 
     for step in range(40):
-        for number in range(4 if step == 0 else random.random() < 0.08):
+        for number in range((4, 12)[seed % 2] if step == 0 else random.random() < 0.08):
             # A rule with a block of its own shares no series, so no other rule has its departures judged.
             name, having, own = f"q{step}.{number}", condition(random, 2), random.choice([0, number + 1])
-            query = f"/r[@v->v][{own} = {own}] GROUP{{{WINDOW} s}} HAVING {text(having)}"
+            window = random.choice(WINDOWS)
+            if seed % 2:
+                # One form, so that the rules share a tree as well as a series.
+                having, own = replace(form, threshold=str(random.randint(-2, 7))), 0
+            query = f"/r[@v->v][{own} = {own}] GROUP{{{window} s}} HAVING {text(having)}"
             broker.register(name, query, language="xscl")
-            rules[name] = Group((), WINDOW, having), []
+            rules[name] = Group((), window, having), []
         watermark, value = newest - lateness, random.choice(VALUES)
         time = max(watermark, newest + random.choice([-8, -3, 0, 0, 1, 1, 1, 2, 3, 25 if step % 9 == 0 else 1]))
         found += broker.publish(reading(time, value, name=f"d{step}"))

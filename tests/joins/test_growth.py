@@ -128,3 +128,18 @@ def test_conditions_with_any_constants_are_shared(operator: str, kind: str) -> N
 )
 def test_a_suppressed_result_costs_the_same_for_any_number_of_subscribers(rule: str) -> None:
     assert costs(rule, "number", 200) == costs(rule, "number", 2)
+
+
+@pytest.mark.parametrize("having", ["count() < 1", "avg(v) > 99#", "count() < 99#", "max(v) < -# or sum(v) > 9999#"])
+def test_totals_with_windows_of_their_own_share_a_series(having: str) -> None:
+    rule = f"/l[@k->a][@v->v] GROUP{{a, 5.# s}} HAVING {having}"
+    (few, small), (many, large) = costs(rule, "number", 20), costs(rule, "number", 200)
+    assert many < 2 * few and large < 2 * small
+
+
+def test_averages_that_are_registered_one_by_one_are_searched_together() -> None:
+    broker, spent = broker_with(), []
+    for n in range(100):
+        broker.register(f"q{n}", f"/l[@v->v] GROUP{{1 h}} HAVING avg(v) > {1000 + n}", language="xscl")
+        spent.append(work(broker, "number", 2 * n, 2 * n + 2))
+    assert spent[-1] < 1.5 * spent[10]

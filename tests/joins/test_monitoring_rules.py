@@ -206,10 +206,10 @@ def test_extremes_of_a_long_window_equal_a_scan() -> None:
     assert [each.result for each in found] == [f"<r>{min(own)} {max(own)}</r>" for own in windows]
 
 
-@pytest.mark.parametrize("form", ["/r GROUP{{{} s}} HAVING count() < 5", "/r[@v > {}] GROUP{{1 s}} HAVING count() < 5"])
-def test_registration_warns_of_many_totals_that_share_no_series(form: str) -> None:
+def test_registration_warns_of_many_totals_that_share_no_series() -> None:
+    form = "/r[@v > {}] GROUP{{1 s}} HAVING count() < 5"
     assert Broker().register_many((f"q{n}", form.format(n), "xscl") for n in range(200)).warnings
-    shared = "/r[@v > 1] GROUP{{1 s}} HAVING count() < {}"
+    shared = "/r[@v > 1] GROUP{{{0} s}} HAVING count() < {0}"
     assert not Broker().register_many((f"q{n}", shared.format(n), "xscl") for n in range(200)).warnings
 
 

@@ -1,144 +1,86 @@
 //! Skips the *departures*, the times at which values leave a window, that can make no general `HAVING` true.
 //!
-//! Between two arrivals, each window is a suffix of the one before. So the first and the last window of a *stretch* of
-//! departures bound the aggregates of all its windows, and one search can rule out the whole stretch. This matters if
-//! an advance has run ahead of a key, because each new document then changes the departures of a whole window.
+//! One search can rule out a whole *stretch* of departures, for many windows (`enclosures.rs`). This matters if a series
+//! has many windows, and if an advance has run ahead of a key, because each new document then changes the departures
+//! of a whole window.
 
+use super::enclosures::subtree_test;
 use super::state::{SeriesId, TotalState};
-use super::transitions::cohorts;
-use super::window_summary::{ColumnStatistics, WindowSummary};
-use crate::plan::totals::amount::Amount;
-use crate::plan::totals::having::{HavingForm, Level, ROOTS_COLUMN};
-use crate::plan::totals::having_index::AggregateChange;
-use sardonyx_query::syntax::xscl::ast::Aggregate;
-use smallvec::SmallVec;
-use std::ops::RangeInclusive;
+use super::table::ColumnTable;
+use crate::plan::totals::having_index::Subtree;
 
-/// Fewer departures are evaluated one by one.
-const SHORTEST_STRETCH: usize = 2;
+/// With several windows, the search looks ahead by this many intervals between documents.
+const LOOK_AHEAD: i64 = 4;
 
-/// A summary of the numbers that leave one column during a stretch.
-#[derive(Clone, Copy, Debug, Default)]
-pub(super) struct DepartingValues {
-    /// The sum of the negative numbers, which is the smallest sum of any subset.
-    pub(super) negative: Amount,
-    /// The minimum and the maximum.
-    pub(super) range: Option<(Amount, Amount)>,
+/// Lowers `end` to the first departure from `start` on that may make a condition true.
+struct DepartureSearch<'s> {
+    table: &'s ColumnTable,
+    start: i64,
+    end: i64,
+    /// Fewer departures are not tested.
+    shortest_stretch: usize,
+    visited: u64,
 }
 
-impl DepartingValues {
-    /// Returns a lower and an upper bound of an aggregate while the window shrinks from `wide` to `narrow`, or `None`
-    /// if the aggregate has no value.
-    fn bounds(
-        &self,
-        function: Aggregate,
-        wide: &ColumnStatistics,
-        narrow: &ColumnStatistics,
-    ) -> Option<(Level, Level)> {
-        let (first, last) = (wide.value(function)?, narrow.value(function));
-        if wide.count == narrow.count {
-            return Some((first, first));
+impl DepartureSearch<'_> {
+    fn visit(&mut self, subtree: Subtree<'_>) {
+        let views = subtree.views();
+        if views.windows.0 == views.windows.1 {
+            return self.visit_window(subtree, views.windows.0);
         }
-        let exactly = |amount| Level { amount, is_beyond: false };
-        let (low, high) = match function {
-            Aggregate::Count | Aggregate::CountDistinct => (last?, first),
-            Aggregate::Sum => (exactly(narrow.total + self.negative), exactly(wide.total - self.negative)),
-            Aggregate::Min => (first, last.unwrap_or(exactly(wide.range?.1))),
-            Aggregate::Max => (last.unwrap_or(exactly(wide.range?.0)), first),
-            Aggregate::Avg => {
-                let (min, max) = self.range?;
-                let if_all_were = |value: Amount| {
-                    ColumnStatistics { total: narrow.total + value.times(wide.count - narrow.count), ..*wide }
-                        .value(function)
-                };
-                (if_all_were(min)?, if_all_were(max)?)
+        self.visited += 1;
+        let change = self.table.departure_change(subtree.form(), views, (self.start, self.end - 1));
+        if self.start < self.end && change.is_some_and(|change| subtree.may_turn_true(&change)) {
+            subtree.parts().for_each(|part| self.visit(part));
+        }
+    }
+
+    /// Handles conditions with one window. The stretch doubles after a skip, and halves otherwise.
+    fn visit_window(&mut self, subtree: Subtree<'_>, window: i64) {
+        let (table, roots) = (self.table, self.table.roots());
+        let position = |time: i64| roots.first_at_or_after(time.saturating_sub(window), 0..roots.len());
+        let departure = |at: usize| roots.time(at).map_or(i64::MAX, |time| time.saturating_add(window));
+        let (mut at, stop) = (position(self.start), position(self.end));
+        let mut length = if self.shortest_stretch > 1 { self.shortest_stretch } else { LOOK_AHEAD as usize };
+        loop {
+            length = length.min(stop.saturating_sub(at));
+            if length < self.shortest_stretch {
+                break;
             }
-        };
-        Some(last.map_or((low, high), |last| (low.min(last), high.max(last))))
-    }
-
-    /// Whether the departures can lower the aggregate (if `is_down`) or raise it (otherwise).
-    fn can_move(&self, function: Aggregate, is_down: bool) -> bool {
-        match function {
-            Aggregate::Count | Aggregate::CountDistinct | Aggregate::Max => is_down,
-            Aggregate::Sum => is_down || self.negative < Amount::ZERO,
-            Aggregate::Min => !is_down,
-            Aggregate::Avg => true,
+            let times = (departure(at), departure(at + length - 1));
+            let mut test = subtree_test(|views| table.departure_change(subtree.form(), views, times));
+            if subtree.search(&mut self.visited, &mut test, &mut |_| true) {
+                length /= 2;
+            } else {
+                (at, length) = (position(times.1 + 1), 2 * length);
+            }
         }
-    }
-}
-
-/// Successive departures without an arrival between them.
-#[derive(Debug)]
-struct Stretch {
-    /// The window before the first departure.
-    wide: WindowSummary,
-    /// The window after the last departure.
-    narrow: WindowSummary,
-    /// One entry for each column.
-    departing: SmallVec<[DepartingValues; 2]>,
-}
-
-impl Stretch {
-    /// Returns a change in which each comparison goes from its least to its most favourable value. It triggers every
-    /// condition that any single departure triggers. Returns `None` if no comparison can become true.
-    fn widest_change(&self, form: &HavingForm) -> Option<AggregateChange> {
-        let ([mut before, mut after], mut may_turn) = (AggregateChange::default(), false);
-        for (aggregate, is_below) in form.comparisons.iter().copied() {
-            let (function, column) = form.aggregates[aggregate];
-            let (departing, narrow) = (&self.departing[column], &self.narrow.columns[column]);
-            let bounds = departing.bounds(function, &self.wide.columns[column], narrow);
-            let bounds = bounds.map(|(low, high)| if is_below { (high, low) } else { (low, high) });
-            let waits = !self.wide.is_fully_observed && function.needs_whole_window(is_below);
-            may_turn |= bounds.is_some_and(|(a, b)| waits || (a != b && departing.can_move(function, is_below)));
-            before.push(bounds.map(|(worst, _)| worst).filter(|_| !waits && narrow.value(function).is_some()));
-            after.push(bounds.map(|(_, best)| best));
-        }
-        (may_turn && form.watches_departures()).then_some([before, after])
+        self.end = self.end.min(departure(at));
     }
 }
 
 impl TotalState {
-    /// Returns the timestamp of the first value after `from` whose departure must be evaluated. Only values before
-    /// `end` are skipped, and no row arrives before those have departed. The stretch doubles after a skip, and halves
-    /// otherwise.
-    pub(super) fn next_to_depart(&mut self, id: SeriesId, from: i64, end: i64) -> Option<i64> {
-        let roots = self.table(id).roots();
-        let [mut at, stop] = [from + 1, end].map(|time| roots.first_at_or_after(time, 0..roots.len()));
-        let (mut length, mut searches) = (SHORTEST_STRETCH, 0);
-        loop {
-            length = length.min(stop.saturating_sub(at));
-            if length < SHORTEST_STRETCH {
-                break;
-            }
-            let (first, last) = (roots.time(at)?, roots.time(at + length - 1)?);
-            if self.may_cross(id, &(first..=last), &mut searches) {
-                length /= 2;
-            } else {
-                (at, length) = (roots.first_at_or_after(last + 1, at..stop), 2 * length);
-            }
-        }
-        let next = roots.time(at);
-        self.searches += searches;
-        next
-    }
-
-    /// Whether the departure of the values within `times` may make a condition true. Adds the work to `searches`.
-    fn may_cross(&self, id: SeriesId, times: &RangeInclusive<i64>, searches: &mut u64) -> bool {
+    /// Returns a time after `time` that is no later than the next departure which must be evaluated, or `None` if all values
+    /// have departed. `until` is the time up to which timers are being fired.
+    pub(super) fn next_departure(&mut self, id: SeriesId, time: i64, until: i64) -> Option<i64> {
         let (grouping, table) = (self.grouping(id), self.table(id));
-        let Some(tree) = &grouping.having_index else { return false };
-        let (window, departing) = (grouping.thresholds.longest_window(), table.departing(times));
-        cohorts(grouping, [&[], &table.versions]).any(|since| {
-            let [wide, narrow] =
-                [*times.start(), times.end() + 1].map(|from| table.summary(from, *since.end(), window));
-            *searches += 1;
-            if wide.columns[ROOTS_COLUMN].count == narrow.columns[ROOTS_COLUMN].count {
-                return false;
-            }
-            let stretch = Stretch { wide, narrow, departing: departing.clone() };
-            let (has_any, visited) = tree.has_any(&since, |form| stretch.widest_change(form));
-            *searches += visited;
-            has_any
-        })
+        let (index, roots) = (grouping.having_index.as_ref()?, table.roots());
+        let (shortest, longest) = (index.shortest_window(), grouping.thresholds.longest_window());
+        let mut search =
+            DepartureSearch { table, start: time + 1, end: until.max(time + 1), shortest_stretch: 2, visited: 0 };
+        if shortest < longest {
+            // Some window loses a value all the time, so the search goes on beyond the next documents.
+            let previous = roots.first_at_or_after(time, 0..roots.len()).checked_sub(1).and_then(|at| roots.time(at));
+            let ahead = previous.map_or(0, |previous| (time - previous).saturating_mul(LOOK_AHEAD));
+            (search.end, search.shortest_stretch) = (search.end.max(time.saturating_add(ahead)), 1);
+        }
+        search.end = self.moment_after(id, time).map_or(search.end, |next| next.min(search.end));
+        index.roots().for_each(|root| search.visit(root));
+        let DepartureSearch { end, visited, .. } = search;
+        let first =
+            roots.first_at_or_after(end.saturating_sub(index.longest_finite_window()?.min(longest)), 0..roots.len());
+        let next = roots.time(first).map(|time| time.saturating_add(shortest).max(end));
+        self.searches += visited;
+        next
     }
 }

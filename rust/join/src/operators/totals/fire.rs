@@ -169,7 +169,10 @@ impl TotalOperator<'_> {
             let subscriptions = query.subscriptions.iter().map(|number| &population.subscriptions()[*number]);
             let (key, times) = (&self.totals.entries[id].key, time.saturating_sub(query.key.window)..=time);
             let loss = subjects.find(&self.state.possible_losses, key, times.clone()).or_else(|| {
-                let total = subscriptions.clone().next().filter(|_| grouping.has_bounds())?;
+                let total = subscriptions
+                    .clone()
+                    .next()
+                    .filter(|_| grouping.has_bounds() || grouping.having_index.is_some())?;
                 let written = self.totals.legacy_subjects.entry(found.query);
                 written.or_insert_with(|| LossSubjects::as_written(population, total)).find(
                     &self.state.possible_losses,

@@ -39,7 +39,13 @@ impl LossSubjects {
     }
 
     /// Returns the subjects that release 0.3.0 used for a total. Its stable names included the thresholds of the block.
+    /// For a general `HAVING`, returns the subject of release 0.4.0, which included the window.
     pub(super) fn as_written(population: &Population, total: &Subscription) -> LossSubjects {
+        let key = &population.queries()[total.last_step()].key;
+        if let Some(general) = key.total.as_deref().filter(|_| key.having().is_some()) {
+            let name = StableNames::new(population).series_of_window(general);
+            return LossSubjects { for_all_keys: vec![pattern_node_subject(&name)], key_names: Vec::new() };
+        }
         let mut written = Population::as_written(population.cost_limit());
         let registered = written.add(total.registration()).ok().and_then(|()| written.find(&total.id));
         let grouping = registered.and_then(|subscription| Groupings::of_query(&written, subscription.last_step()));

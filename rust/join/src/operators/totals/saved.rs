@@ -40,7 +40,7 @@ pub(super) struct SeriesFormat<'c> {
 pub(super) type SavedSeries<'r> = (&'r str, Vec<(i64, SeriesRow)>, Vec<(i64, Moment)>);
 
 impl SeriesFormat<'_> {
-    fn of(grouping: &Grouping) -> SeriesFormat<'_> {
+    pub(super) fn of(grouping: &Grouping) -> SeriesFormat<'_> {
         SeriesFormat {
             aggregate: grouping.key.aggregate,
             has_bounds: grouping.has_bounds(),
@@ -182,13 +182,13 @@ impl TotalState {
         }
     }
 
-    /// Decodes [`Self::save`] into an empty state. Unknown groupings go to `legacy`, which keeps those of release 0.3.0
+    /// Decodes [`Self::save`] into an empty state. Unknown groupings go to `legacy`, which keeps those of earlier releases
     /// and drops the rest.
-    pub(crate) fn restore(
+    pub(crate) fn restore<'p>(
         &mut self,
-        population: &Population,
+        population: &'p Population,
         reader: &mut Reader<'_>,
-        mut legacy: LegacySeries<'_>,
+        mut legacy: LegacySeries<'p>,
         timers: &mut Timers,
     ) -> Read<()> {
         let sources = population.parts().sources.iter().filter_map(|(id, _)| Groupings::of_source(population, id));
@@ -197,7 +197,7 @@ impl TotalState {
         while !reader.is_empty() {
             let (name, mut block) = (reader.take(size_of::<StableName>())?, Reader::new(reader.block()?));
             let Some(grouping) = by_name.get(name) else {
-                legacy.read(name, &mut block)?;
+                legacy.read(population, name, &mut block)?;
                 continue;
             };
             while !block.is_empty() {

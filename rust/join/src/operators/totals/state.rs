@@ -228,8 +228,11 @@ impl TotalState {
         timers: &mut Timers,
     ) {
         // Only a series with values can have skipped departures.
-        let window = self.grouping(id).thresholds.longest_window();
-        let last = if self.entries[id].series.len() > 0 { watermark } else { time.saturating_add(window) };
+        let grouping = self.grouping(id);
+        let shortest = grouping.having_index.as_ref().map_or(0, |index| index.shortest_window());
+        let first_departure =
+            time.saturating_add(shortest).max(watermark).min(time.saturating_add(grouping.thresholds.longest_window()));
+        let last = if self.entries[id].series.len() > 0 { watermark } else { first_departure };
         self.add_row(id, time, row, true, timers);
         self.ensure_timer(id, watermark..=last, timers);
     }

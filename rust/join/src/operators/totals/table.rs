@@ -4,15 +4,13 @@
 //! column. The first column has an entry for each root, which is one match of the block.
 
 use super::arrival::Arrival;
-use super::departures::DepartingValues;
+use super::enclosures::Enclosure;
 use super::extremes::Extremes;
 use super::moment::{RowOrigin, SeriesRow};
 use super::series::{Series, SeriesColumn};
 use super::window_summary::{ColumnStatistics, WindowSummary};
 use crate::plan::totals::amount::Amount;
 use crate::plan::totals::having::{Columns, ROOTS_COLUMN};
-use smallvec::SmallVec;
-use std::ops::RangeInclusive;
 
 /// The columns of one series, which pushes and truncates them together with its own values.
 #[derive(Debug)]
@@ -70,18 +68,34 @@ impl ColumnTable {
         &self.columns[ROOTS_COLUMN].0
     }
 
-    /// Summarises the numbers of each column within `times`, whatever their versions.
-    pub(super) fn departing(&self, times: &RangeInclusive<i64>) -> SmallVec<[DepartingValues; 2]> {
-        let departing = |(series, extremes): &(Series, Extremes)| {
-            let SeriesColumn::Numbers(sums) = series.column() else { return DepartingValues::default() };
-            let [start, end] =
-                [*times.start(), times.end() + 1].map(|time| series.first_at_or_after(time, 0..series.len()));
-            DepartingValues {
-                negative: sums.negative_sum(start..end),
-                range: range_of(extremes.candidates(sums, start, end)),
+    /// Encloses the values of a column in all windows that begin between the two `starts`, for a range of versions. The
+    /// values from the timestamp `end` on are left out.
+    pub(super) fn enclose(&self, column: usize, starts: [i64; 2], since: (u64, u64), end: Option<i64>) -> Enclosure {
+        let (series, extremes) = &self.columns[column];
+        let position = |time| series.first_at_or_after(time, 0..series.len());
+        let end = end.map_or(series.len(), position);
+        let from = position(starts[0]).max(series.first_visible(since.0)).min(end);
+        let to = position(starts[1]).max(series.all_visible_from(since.1)).min(end);
+        let [wide, narrow] = [from, to].map(|start| ColumnStatistics {
+            count: end - start,
+            total: series.total_from(start) - series.total_from(end),
+            scale: 0,
+            range: None,
+        });
+        let mut enclosure = Enclosure { wide, narrow, negative: Amount::ZERO, range: None };
+        match series.column() {
+            SeriesColumn::Roots => {}
+            // A text that is left out may also occur earlier.
+            SeriesColumn::Texts(_) => enclosure.wide.total = series.total_from(from),
+            SeriesColumn::Numbers(sums) => {
+                let ranges =
+                    [(from, to), (to, end)].map(|(start, end)| range_of(extremes.candidates(sums, start, end)));
+                [enclosure.range, enclosure.narrow.range] = ranges;
+                enclosure.wide.range = range_of(ranges.into_iter().flatten().flat_map(<[Amount; 2]>::from));
+                enclosure.negative = sums.negative_sum(from..to);
             }
-        };
-        self.columns.iter().map(departing).collect()
+        }
+        enclosure
     }
 
     /// Returns the origins of the roots at `time` that a subscription of version `since` sees, sorted.

@@ -2,11 +2,14 @@
 //!
 //! Those series are merged into the one series that the thresholds now share. The true measures were not stored, so
 //! each value is marked to count only for exactly the bounds that it was saved for.
+//!
+//! Release 0.4.0 saved a separate series for each window of a general `HAVING`. Those have the same rows, as far as their
+//! windows and versions reach, so the series with the most rows of a timestamp has all.
 
 use super::moment::{Moment, SeriesRow};
 use super::row_measures::RowMeasures;
 use super::saved::{SavedSeries, SeriesFormat};
-use crate::plan::identity::stable_names::StableName;
+use crate::plan::identity::stable_names::{StableName, StableNames};
 use crate::plan::patterns::bounds::BlockBounds;
 use crate::plan::population::Population;
 use crate::plan::totals::groupings::{Grouping, GroupingKey, Groupings, block_bounds};
@@ -27,6 +30,16 @@ struct MergedMoment {
     is_evaluated: bool,
 }
 
+impl MergedMoment {
+    /// Takes over the flags and the reported conditions of an old moment.
+    fn add_progress(&mut self, moment: &mut Moment) {
+        self.has_moment = true;
+        self.is_waiting |= !moment.is_appended;
+        self.is_evaluated |= !moment.is_past;
+        self.moment.reported.append(&mut moment.reported);
+    }
+}
+
 /// The merged series of one grouping, by key and timestamp.
 type MergedSeries = BTreeMap<String, BTreeMap<i64, MergedMoment>>;
 
@@ -35,6 +48,8 @@ type MergedSeries = BTreeMap<String, BTreeMap<i64, MergedMoment>>;
 pub(crate) struct LegacySeries<'p> {
     /// The current grouping and bounds for each old stable name.
     targets: BTreeMap<StableName, (&'p Arc<Grouping>, BlockBounds)>,
+    /// The grouping for the old name of each window, once an unknown name has been met.
+    windows: Option<BTreeMap<StableName, &'p Arc<Grouping>>>,
     merged: BTreeMap<&'p GroupingKey, (&'p Arc<Grouping>, MergedSeries)>,
 }
 
@@ -54,12 +69,48 @@ impl<'p> LegacySeries<'p> {
                 Groupings::of_query(&written, written.find(&subscription.id)?.last_step())?.stable_name(&written);
             Some((name, (grouping, block_bounds(population, &population.queries()[subscription.last_step()]))))
         });
-        LegacySeries { targets: targets.collect(), merged: BTreeMap::new() }
+        LegacySeries { targets: targets.collect(), ..LegacySeries::default() }
+    }
+
+    fn read_window(&mut self, population: &'p Population, name: &[u8], reader: &mut Reader<'_>) -> Read<()> {
+        let windows = self.windows.get_or_insert_with(|| {
+            let (mut names, general) = (
+                StableNames::new(population),
+                population.queries().iter().filter(|(_, query)| query.key.having().is_some()),
+            );
+            general
+                .filter_map(|(id, query)| {
+                    Some((names.series_of_window(query.key.total.as_ref()?), Groupings::of_query(population, id)?))
+                })
+                .collect()
+        });
+        let Some(&grouping) = windows.get(name) else { return Ok(()) };
+        let (_, by_key) = self.merged.entry(&grouping.key).or_insert_with(|| (grouping, BTreeMap::new()));
+        while !reader.is_empty() {
+            let (key, values, moments) = SeriesFormat::of(grouping).read_series(reader)?;
+            let series = by_key.entry(key.to_owned()).or_default();
+            for run in values.chunk_by(|a, b| a.0 == b.0) {
+                let rows = &mut series.entry(run[0].0).or_default().moment.rows;
+                if run.len() > rows.len() {
+                    *rows = run.iter().map(|(_, row)| row.clone()).collect();
+                }
+            }
+            for (time, mut moment) in moments {
+                let merged = series.entry(time).or_default();
+                merged.add_progress(&mut moment);
+                if moment.rows.len() >= merged.moment.rows.len() {
+                    merged.moment.rows = moment.rows;
+                }
+            }
+        }
+        Ok(())
     }
 
     /// Reads the series that were saved under `name`, unless no total needs them.
-    pub(super) fn read(&mut self, name: &[u8], reader: &mut Reader<'_>) -> Read<()> {
-        let Some(&(grouping, bounds)) = self.targets.get(name) else { return Ok(()) };
+    pub(super) fn read(&mut self, population: &'p Population, name: &[u8], reader: &mut Reader<'_>) -> Read<()> {
+        let Some(&(grouping, bounds)) = self.targets.get(name) else {
+            return self.read_window(population, name, reader);
+        };
         let format = SeriesFormat { aggregate: grouping.key.aggregate, has_bounds: false, columns: None };
         let (_, by_key) = self.merged.entry(&grouping.key).or_insert_with(|| (grouping, BTreeMap::new()));
         let bounded = |row: SeriesRow| SeriesRow { measures: Some(Box::new(RowMeasures::exactly(bounds))), ..row };
@@ -71,11 +122,9 @@ impl<'p> LegacySeries<'p> {
             }
             for (time, mut moment) in moments {
                 let merged = series.entry(time).or_default();
-                merged.has_moment = true;
-                merged.is_waiting |= !moment.is_appended;
-                merged.is_evaluated |= !moment.is_past;
+
                 moment.reported.iter_mut().for_each(|condition| condition.bounds = bounds);
-                merged.moment.reported.append(&mut moment.reported);
+                merged.add_progress(&mut moment);
                 merged.moment.rows.extend(moment.rows.into_iter().map(bounded));
             }
         }

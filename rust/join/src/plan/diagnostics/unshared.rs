@@ -47,20 +47,7 @@ impl Population {
             self.expressions(form).for_each(|expression| expression.parts().0.hash(&mut group));
             condition.hash_unindexed(&mut variant);
         }
-        let last = &self.queries()[subscription.last_step()].key;
-        if let Some((total, having)) = last.total.as_ref().zip(last.having()) {
-            // With a general `HAVING`, each window has separate series.
-            if !std::mem::replace(&mut is_linear, true) {
-                (&total.keys, &having.columns.values).hash(&mut group);
-            }
-            last.window.hash(&mut variant);
-        }
         is_linear.then(|| (group.finish(), variant.finish()))
-    }
-
-    /// Whether a join is a total that shares its series only with totals of the same window and block.
-    pub(crate) fn has_own_series(&self, subscription: &Subscription) -> bool {
-        self.queries()[subscription.last_step()].key.having().is_some()
     }
 
     /// Whether a `WHERE` of the join has constants that are not indexed, and so costs an evaluation for every pair.

@@ -100,12 +100,24 @@ impl<'p> StableNames<'p> {
     /// Names the series of a total. The constants after `HAVING` do not count, so all totals of a grouping get the same
     /// name.
     pub(crate) fn series(&mut self, total: &Total) -> StableName {
+        self.series_name(total, false)
+    }
+
+    /// Like [`Self::series`], but includes the window of a general `HAVING`. Release 0.4.0 had a series for each window.
+    pub(crate) fn series_of_window(&mut self, total: &Total) -> StableName {
+        self.series_name(total, true)
+    }
+
+    fn series_name(&mut self, total: &Total, has_window: bool) -> StableName {
         let (kind, values): (String, Vec<OperandId>) = match &total.test {
             TotalTest::Rising { aggregate, value, .. } => (format!("{aggregate:?}"), value.iter().copied().collect()),
             TotalTest::General(having) => {
                 let kinds: Vec<_> = having.columns.kinds().collect();
                 let values = having.columns.values.iter().map(|(_, operand)| *operand);
-                (format!("{kinds:?} {}", having.columns.window), values.collect())
+                (
+                    if has_window { format!("{kinds:?} {}", having.window) } else { format!("{kinds:?}") },
+                    values.collect(),
+                )
             }
         };
         let operands: Vec<StableName> = total.keys.iter().chain(&values).map(|id| self.operand(*id)).collect();
@@ -156,7 +168,7 @@ impl<'p> StableNames<'p> {
             TotalTest::Rising { is_strict, threshold, .. } => {
                 digest([&self.series(total)[..], &[u8::from(*is_strict)], threshold.as_bytes()])
             }
-            TotalTest::General(having) => digest([&self.series(total)[..], &having.digest.to_le_bytes()]),
+            TotalTest::General(having) => digest([&self.series_of_window(total)[..], &having.digest.to_le_bytes()]),
         });
         let quiet = key.quiet.as_ref().map(|keys| {
             let keys =

@@ -188,7 +188,7 @@ impl Population {
         add_sorted(&mut self.queries[last].subscriptions, number);
         self.count_subscription(&steps, self.version, true);
         self.count_quiet_member(number, true);
-        if has_condition || self.has_own_series(&self.subscriptions[number]) || self.paths.has_unindexed_constants() {
+        if has_condition || self.paths.has_unindexed_constants() {
             self.unclassified.push(number);
         }
         self.ids.insert_mut(id, number);

@@ -2,7 +2,7 @@
 //!
 //! Totals that aggregate the same values by the same keys form a *grouping*. There are two kinds. *Rising* totals ask
 //! whether one count or sum rises past a constant, and share a grouping whatever their windows and thresholds. Totals
-//! with any other, *general* `HAVING` store several columns, and must also have the same window.
+//! with any other, *general* `HAVING` store several columns, and must have the same thresholds in their block.
 
 use super::amount::Amount;
 use super::having::Columns;

@@ -32,8 +32,6 @@ impl Level {
 /// The layout of the series for a general `HAVING`. Totals with equal columns and keys share their series.
 #[derive(Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub(crate) struct Columns {
-    /// In microseconds. `i64::MAX` means unlimited.
-    pub(crate) window: i64,
     /// The columns after [`ROOTS_COLUMN`]: [`Aggregate::Sum`] marks numbers, and [`Aggregate::CountDistinct`] marks
     /// texts.
     pub(crate) values: Box<[(Aggregate, OperandId)]>,
@@ -71,6 +69,8 @@ impl HavingForm {
 #[derive(Debug, PartialEq, Eq, Hash)]
 pub(crate) struct Having {
     pub(crate) columns: Arc<Columns>,
+    /// In microseconds. `i64::MAX` means unlimited.
+    pub(crate) window: i64,
     pub(crate) form: HavingForm,
     /// The constant of each comparison.
     pub(crate) levels: Box<[Level]>,
@@ -119,6 +119,6 @@ impl Having {
             xxh3_64(format!("{:?}", (&form.aggregates, &form.comparisons, &form.formula, thresholds)).as_bytes());
         let values = values.iter().zip(operands).map(|((kind, _), operand)| (*kind, *operand)).collect();
         let levels = having.comparisons.iter().map(Level::of).collect();
-        Having { columns: Arc::new(Columns { window, values }), form, levels, digest }
+        Having { columns: Arc::new(Columns { values }), window, form, levels, digest }
     }
 }

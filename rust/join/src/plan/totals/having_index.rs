@@ -3,6 +3,7 @@
 //! The conditions of each form are the points of a k-d tree, with one axis for each constant. A formula has no `not`,
 //! so it is monotonic in its constants. A subtree can therefore be skipped if the formula fails after the change even
 //! with the subtree's loosest constants, or held before the change even with its strictest.
+//! The tree also divides by window and version, which decide the values that a condition sees.
 
 use super::having::{Having, HavingForm, Level};
 use super::rising_index::TotalCondition;
@@ -12,6 +13,8 @@ use std::ops::{Range, RangeInclusive};
 use std::sync::Arc;
 
 const LEAF_SIZE: usize = 4;
+/// Versions matter only while subscriptions are younger than their windows, so they divide only every third level.
+const VERSION_TURN: usize = 3;
 
 /// The condition of those subscriptions of a query that were registered in one version.
 #[derive(Clone, Debug)]
@@ -27,12 +30,18 @@ impl HavingEntry {
     }
 }
 
+/// The ranges of the windows and versions of some conditions.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct ViewRange {
+    pub(crate) windows: (i64, i64),
+    pub(crate) since: (u64, u64),
+}
+
 #[derive(Debug)]
 struct HavingNode {
     /// For each comparison, the loosest and the strictest level below the node.
     levels: Box<[(Level, Level)]>,
-    /// The smallest and the largest version.
-    since: (u64, u64),
+    views: ViewRange,
     entries: Range<usize>,
     children: Option<[usize; 2]>,
 }
@@ -45,6 +54,7 @@ struct HavingForest {
     roots: Vec<usize>,
     /// The versions of the entries, sorted.
     versions: Vec<u64>,
+    longest_finite_window: Option<i64>,
 }
 
 /// The value of each comparison of a form, before and after a change. `None` makes a comparison false.
@@ -62,7 +72,9 @@ impl HavingForest {
         let mut versions: Vec<u64> = entries.iter().map(|entry| entry.condition.since).collect();
         versions.sort_unstable();
         versions.dedup();
-        HavingForest { entries, versions, ..forest }
+        let windows = entries.iter().map(|entry| entry.condition.window);
+        let longest_finite_window = windows.filter(|window| *window < i64::MAX).max();
+        HavingForest { entries, versions, longest_finite_window, ..forest }
     }
 
     /// Builds the subtree for `entries`, which have one form and begin at position `start`. Returns the index of its
@@ -76,56 +88,88 @@ impl HavingForest {
         let levels: Box<[(Level, Level)]> = first.having.form.comparisons.iter().enumerate().map(span).collect();
         let since = extent(first.condition.since, entries.iter().map(|entry| entry.condition.since));
         let range = start..start + entries.len();
+        let windows = extent(first.condition.window, entries.iter().map(|entry| entry.condition.window));
         let children = (entries.len() > LEAF_SIZE).then(|| {
             let axes: Vec<usize> = (0..levels.len()).filter(|at| levels[*at].0 != levels[*at].1).collect();
-            let (axis, half) = (depth.checked_rem(axes.len()).map(|at| axes[at]), entries.len() / 2);
-            entries.select_nth_unstable_by_key(half, |entry| {
-                (axis.map(|at| entry.having.levels[at]), entry.condition.since)
-            });
+            let is_version_turn = since.0 != since.1 && depth % VERSION_TURN == VERSION_TURN - 1;
+            let turns = if since.0 == since.1 { depth } else { depth - depth / VERSION_TURN };
+            let turn = turns.checked_rem(axes.len() + usize::from(windows.0 != windows.1)).filter(|_| !is_version_turn);
+            let mut half = entries.len() / 2;
+            match turn.map(|turn| axes.get(turn)) {
+                None => _ = entries.select_nth_unstable_by_key(half, |entry| entry.condition.since),
+                Some(Some(axis)) => _ = entries.select_nth_unstable_by_key(half, |entry| entry.having.levels[*axis]),
+                Some(None) => {
+                    // Equal windows stay together, since a node with one window has the tightest bounds.
+                    entries.sort_unstable_by_key(|entry| entry.condition.window);
+                    let middle = entries[half].condition.window.max(windows.0 + 1);
+                    half = entries.partition_point(|entry| entry.condition.window < middle);
+                }
+            }
             let (low, high) = entries.split_at_mut(half);
             [self.build(low, start, depth + 1), self.build(high, start + half, depth + 1)]
         });
-        self.nodes.push(HavingNode { levels, since, entries: range, children });
+        self.nodes.push(HavingNode { levels, views: ViewRange { windows, since }, entries: range, children });
         self.nodes.len() - 1
     }
+}
 
-    /// Calls `stops` with each entry of the versions `since` that becomes true, until `stops` returns true. Returns
-    /// whether the search was stopped, and adds the number of nodes to `visited`.
-    fn find<'f>(
-        &'f self,
-        since: &RangeInclusive<u64>,
-        change: &impl Fn(&HavingForm) -> Option<AggregateChange>,
-        visited: &mut u64,
-        mut stops: impl FnMut(&'f HavingEntry) -> bool,
-    ) -> bool {
-        self.roots.iter().map(|root| &self.nodes[*root]).any(|root| {
-            let form = &self.entries[root.entries.start].having.form;
-            change(form).is_some_and(|change| self.search(root, form, since, &change, visited, &mut stops))
-        })
+/// A node of a tree, or one condition of a leaf.
+#[derive(Clone, Copy)]
+pub(crate) struct Subtree<'t> {
+    forest: &'t HavingForest,
+    /// The query and version of the entries that have been removed, sorted.
+    removed: &'t [(QueryId, u64)],
+    node: &'t HavingNode,
+    entry: Option<&'t HavingEntry>,
+}
+
+impl<'t> Subtree<'t> {
+    pub(crate) fn form(self) -> &'t HavingForm {
+        &self.forest.entries[self.node.entries.start].having.form
     }
 
-    fn search<'f>(
-        &'f self,
-        node: &HavingNode,
-        form: &HavingForm,
-        since: &RangeInclusive<u64>,
-        change: &AggregateChange,
-        visited: &mut u64,
-        stops: &mut impl FnMut(&'f HavingEntry) -> bool,
-    ) -> bool {
-        *visited += 1;
-        let [before, after] = change;
-        let is_seen = node.since.0 <= *since.end() && *since.start() <= node.since.1;
-        if !is_seen || !form.holds(after, |at| node.levels[at].0) || form.holds(before, |at| node.levels[at].1) {
-            return false;
-        }
-        let Some(children) = node.children else {
-            return self.entries[node.entries.clone()].iter().any(|entry| {
-                let holds = |values| form.holds(values, |at| entry.having.levels[at]);
-                since.contains(&entry.condition.since) && holds(after) && !holds(before) && stops(entry)
-            });
+    pub(crate) fn views(self) -> ViewRange {
+        let Some(HavingEntry { condition: TotalCondition { window, since, .. }, .. }) = self.entry else {
+            return self.node.views;
         };
-        children.into_iter().any(|child| self.search(&self.nodes[child], form, since, change, visited, stops))
+        ViewRange { windows: (*window, *window), since: (*since, *since) }
+    }
+
+    /// Whether a change makes a single condition true, or may make one of several true.
+    pub(crate) fn may_turn_true(self, [before, after]: &AggregateChange) -> bool {
+        let levels = |at: usize| {
+            self.entry.map_or(self.node.levels[at], |entry| (entry.having.levels[at], entry.having.levels[at]))
+        };
+        self.form().holds(after, |at| levels(at).0) && !self.form().holds(before, |at| levels(at).1)
+    }
+
+    /// The children of a node, or the conditions of a leaf.
+    pub(crate) fn parts(self) -> impl Iterator<Item = Subtree<'t>> {
+        let children = self
+            .node
+            .children
+            .into_iter()
+            .flatten()
+            .map(move |child| Subtree { node: &self.forest.nodes[child], ..self });
+        let entries = if self.node.children.is_none() { &self.forest.entries[self.node.entries.clone()] } else { &[] };
+        let kept = entries.iter().filter(move |entry| self.removed.binary_search(&entry.identity()).is_err());
+        children.chain(kept.map(move |entry| Subtree { entry: Some(entry), ..self }))
+    }
+
+    /// Calls `stops` with each condition that passes `test`, as do all nodes above it, until `stops` returns true. Returns
+    /// whether the search was stopped, and adds the number of nodes to `visited`.
+    pub(crate) fn search(
+        self,
+        visited: &mut u64,
+        test: &mut impl FnMut(Subtree<'t>) -> bool,
+        stops: &mut impl FnMut(&'t HavingEntry) -> bool,
+    ) -> bool {
+        *visited += u64::from(self.entry.is_none());
+        test(self)
+            && match self.entry {
+                Some(entry) => stops(entry),
+                None => self.parts().any(|part| part.search(visited, test, stops)),
+            }
     }
 }
 
@@ -180,40 +224,46 @@ impl HavingIndex {
         self.removed.binary_search(&entry.identity()).is_err()
     }
 
-    /// Returns the conditions of the versions `since` that become true, sorted by query and version, and the number of
-    /// nodes visited. Forms for which `change` returns `None` are skipped.
+    /// The tree of each form, in the base and among the added conditions.
+    pub(crate) fn roots(&self) -> impl Iterator<Item = Subtree<'_>> {
+        [(&*self.base, &self.removed[..]), (&*self.added, &[][..])].into_iter().flat_map(|(forest, removed)| {
+            forest.roots.iter().map(move |root| Subtree { forest, removed, node: &forest.nodes[*root], entry: None })
+        })
+    }
+
+    /// At least the longest window from which values depart.
+    pub(crate) fn longest_finite_window(&self) -> Option<i64> {
+        self.base.longest_finite_window.max(self.added.longest_finite_window)
+    }
+
+    /// At most the shortest window. Removed entries of the base still count.
+    pub(crate) fn shortest_window(&self) -> i64 {
+        self.roots().map(|root| root.views().windows.0).fold(i64::MAX, i64::min)
+    }
+
+    /// Returns the conditions of a window and the versions `since` that become true, sorted by query and version, and the
+    /// number of nodes visited. Forms for which `change` returns `None` are skipped.
     pub(crate) fn find(
         &self,
+        window: i64,
         since: &RangeInclusive<u64>,
         change: impl Fn(&HavingForm) -> Option<AggregateChange>,
     ) -> (Vec<&HavingEntry>, u64) {
         let (mut found, mut visited) = (Vec::new(), 0);
-        self.visit_until(since, &change, &mut visited, |entry| {
-            found.push(entry);
-            false
-        });
+        for (root, change) in self.roots().filter_map(|root| Some((root, change(root.form())?))) {
+            let mut test = |part: Subtree<'_>| {
+                let ViewRange { windows, since: (oldest, newest) } = part.views();
+                (windows.0..=windows.1).contains(&window)
+                    && oldest <= *since.end()
+                    && *since.start() <= newest
+                    && part.may_turn_true(&change)
+            };
+            root.search(&mut visited, &mut test, &mut |entry| {
+                found.push(entry);
+                false
+            });
+        }
         found.sort_unstable_by_key(|entry| entry.identity());
         (found, visited)
-    }
-
-    /// Like [`Self::find`], but stops at the first condition.
-    pub(crate) fn has_any(
-        &self,
-        since: &RangeInclusive<u64>,
-        change: impl Fn(&HavingForm) -> Option<AggregateChange>,
-    ) -> (bool, u64) {
-        let mut visited = 0;
-        (self.visit_until(since, &change, &mut visited, |_| true), visited)
-    }
-
-    fn visit_until<'t>(
-        &'t self,
-        since: &RangeInclusive<u64>,
-        change: &impl Fn(&HavingForm) -> Option<AggregateChange>,
-        visited: &mut u64,
-        mut stops: impl FnMut(&'t HavingEntry) -> bool,
-    ) -> bool {
-        self.base.find(since, change, visited, |entry| self.is_kept(entry) && stops(entry))
-            || self.added.find(since, change, visited, stops)
     }
 }

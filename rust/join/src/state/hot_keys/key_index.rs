@@ -77,7 +77,11 @@ impl TupleSummary {
     }
 
     /// Returns the largest measures of the pairs of these tuples with those of `right`, or `None` if they are unknown.
+    /// A single pair gives `None` too, since testing it here would only repeat the work of joining it.
     pub(crate) fn measures_with(&self, right: &TupleSummary) -> Option<Measures> {
+        if self.has_unsummarised || right.has_unsummarised || self.count.max(right.count) == 1 {
+            return None;
+        }
         let (mut measures, (min_gap, max_gap)) = (Measures::default(), self.gaps_to(right));
         for (is_left, side) in [(false, right), (true, self)] {
             measures
@@ -85,7 +89,7 @@ impl TupleSummary {
                 .extend(side.measures.iter().map(|&(operand, measure)| (Dimension { is_left, operand }, measure)));
         }
         measures.add_gaps(min_gap, max_gap);
-        (!self.has_unsummarised && !right.has_unsummarised).then_some(measures)
+        Some(measures)
     }
 }
 
