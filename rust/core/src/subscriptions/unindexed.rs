@@ -92,7 +92,7 @@ fn warning_of_conditions(count: &str) -> String {
     format!(
         "{count} queries have this form, and differ in constants of WHERE that cannot be searched: they are tried one by \
          one on every pair of documents with equal keys. Give each comparison one constant on a side of its own, as in \
-         s - p > 5 or q = 'x', and join the comparisons by `and` (docs/internals/joins.md)"
+         s - p > 5 or q = 'x' (docs/internals/joins.md)"
     )
 }
 
