@@ -167,6 +167,28 @@ def test_an_edit_keeps_a_quiet_period_only_with_its_meaning() -> None:
     assert broker.stats()["join_state_quiet_periods"] == 1
 
 
+def test_a_key_is_remembered_only_for_the_periods_of_the_rules_that_it_has_matched() -> None:
+    broker = broker_with("/r[@v > 0][@host->h] QUIET{h, 1 s}", "/r[@v > 100][@host->h] QUIET{h, INF}")
+    broker.publish_many([reading(0, 200), reading(1), *(reading(10 * n, host=f"B{n}") for n in range(1, 30))])
+    assert broker.stats()["join_state_quiet_periods"] <= 3
+    found = [*broker.publish(reading(500, 200)), *broker.advance(at(600))]
+    assert [result.subscription_id for result in found if result.document_id == "A500"] == ["q0"]
+
+
+@pytest.mark.parametrize("count", [1, 12])
+def test_results_with_one_timestamp_are_not_all_held(count: int) -> None:
+    rules = [f"/r[@v >= {n}]" for n in range(count)]
+    documents = [reading(0, n % count, host="x" * 5000, name=f"d{n}") for n in range(120)]
+    plain, quiet = broker_with(*rules), broker_with(*(f"{rule} QUIET{{1 h}}" for rule in rules))
+    results = list(plain.publish_many(documents))
+    ids = [[result.notification_id for result in results if result.subscription_id == f"q{n}"] for n in range(count)]
+    assert not quiet.publish_many(documents)
+    size = quiet.stats()["join_state_bytes"]
+    found = [*quiet.publish(reading(5, count)), *quiet.advance(at(9))]
+    assert sorted(result.notification_id for result in found) == sorted(map(min, ids))
+    assert size < 50 * 5000
+
+
 def test_a_burst_takes_no_more_state_than_one_result() -> None:
     broker, sizes = broker_with(f"{READING} QUIET{{h, 1 d}}"), set()
     for second in range(1000, 1500):

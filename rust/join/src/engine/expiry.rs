@@ -55,7 +55,7 @@ impl Engine {
             }
             self.totals.expire(set, watermark, &mut self.state.timers);
             if self.quiet.len() > 0 {
-                self.quiet.expire(set, self.decided_until(Some(set), watermark), &mut self.state.timers);
+                self.quiet.expire(population, set, self.decided_until(Some(set), watermark), &mut self.state.timers);
             }
             if !self.state.missed.is_empty() {
                 self.state.missed.expire(set, self.decided_until(Some(set), watermark));

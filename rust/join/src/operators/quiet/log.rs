@@ -6,14 +6,12 @@
 use super::burst::Burst;
 use super::timeline::{HeldResult, Timeline, TimelineEntry};
 use crate::plan::absences::member_tree::{VERSION_AXIS, reaches};
-
 use crate::plan::population::Population;
 use crate::plan::query::SubscriptionId;
 use crate::plan::quiet::groups::{QuietGroup, QuietGroupId};
 use crate::plan::streams::stream_sets::StreamSetId;
 use crate::plan::subscription::Subscription;
 use crate::state::results::notification::Notification;
-use crate::state::results::query_result::notification_id_of;
 use crate::state::uncertainty::missed::key_digests;
 use crate::time::StreamSetQueues;
 use std::collections::BTreeMap;
@@ -69,7 +67,7 @@ pub(crate) struct QuietLog {
     pub(super) groups: BTreeMap<QuietGroupId, GroupLimits>,
     /// The time and the timeline of all held results.
     held: StreamSetQueues<(i64, TimelineKey)>,
-    /// Each timeline, under a time no later than the end of its last period.
+    /// Each timeline, under the time at which to check whether its last period has ended.
     expiry: StreamSetQueues<(i64, TimelineKey)>,
     /// For each stream set, the time before which no further result is expected.
     floors: BTreeMap<StreamSetId, i64>,
@@ -92,7 +90,14 @@ impl QuietLog {
     }
 
     pub(super) fn add(&mut self, population: &Population, group: &QuietGroup, result: LoggedResult) {
+        let (id, values, entry) = &result;
+        let (time, holder) = (entry.time, (!entry.held.is_empty()).then(|| timeline_key(*id, values)));
         self.insert(GroupLimits::of(population, group), result);
+        if let Some(timeline) = holder.and_then(|key| self.timelines.get_mut(&key)) {
+            self.bytes -= timeline.memory_bytes();
+            timeline.drop_losing_ties(population, group, time);
+            self.bytes += timeline.memory_bytes();
+        }
     }
 
     pub(super) fn insert(&mut self, limits: GroupLimits, (group, values, entry): LoggedResult) {
@@ -101,7 +106,7 @@ impl QuietLog {
             self.held.insert(limits.set, (entry.time, key));
         }
         let timeline = self.timelines.entry(key).or_insert_with(|| {
-            let timeline = Timeline::new(values, entry.time.saturating_add(limits.longest_period));
+            let timeline = Timeline::new(values, entry.time.saturating_add(limits.shortest_period));
             self.groups.entry(group).or_insert(limits);
             self.expiry.insert(limits.set, (timeline.expiry, key));
             self.bytes += timeline.memory_bytes();
@@ -142,7 +147,7 @@ impl QuietLog {
             let mut winners: BTreeMap<SubscriptionId, ([u8; 16], &HeldResult)> = BTreeMap::new();
             for entry in timeline.entries[timeline.positions_at(time)].iter().filter(|entry| !entry.held.is_empty()) {
                 timeline.visit_notified(group.tree(population), (time, &entry.point), |member| {
-                    let candidates = with_ids(&population.subscriptions()[member], entry);
+                    let candidates = entry.with_ids(&population.subscriptions()[member]);
                     let first = winners.remove(&member).into_iter().chain(candidates).min_by_key(|(id, _)| *id);
                     winners.extend(first.map(|first| (member, first)));
                 });
@@ -187,27 +192,32 @@ impl QuietLog {
             let timeline = Some(&self.timelines[key]).filter(|timeline| !timeline.suppresses(*time, &point))?;
             let entries = timeline.entries[timeline.positions_at(*time)].iter();
             let results =
-                entries.filter(|entry| reaches(&entry.point, &point)).flat_map(|entry| with_ids(member, entry));
+                entries.filter(|entry| reaches(&entry.point, &point)).flat_map(|entry| entry.with_ids(member));
             Some((&results.min_by_key(|(id, _)| *id)?.1.notification, &*timeline.values))
         });
         winners.collect()
     }
 
     /// Queues a timeline for the end of its last period, and returns that time.
-    fn requeue(&mut self, key: TimelineKey, limits: GroupLimits) -> Option<i64> {
-        let timeline = self.timelines.get_mut(&key)?;
-        let last = timeline.entries.iter().rfind(|entry| entry.point[VERSION_AXIS] >= limits.first_version)?;
-        let end = last.time.saturating_add(limits.longest_period);
-        self.expiry.remove(limits.set, (std::mem::replace(&mut timeline.expiry, end), key));
-        self.expiry.insert(limits.set, (end, key));
+    fn requeue(&mut self, population: &Population, key: TimelineKey) -> Option<i64> {
+        let (group, timeline) = (population.quiet_groups.get(key.0)?, self.timelines.get_mut(&key)?);
+        let end = timeline.last_period_end(population, group)?;
+        self.expiry.remove(group.stream_set, (std::mem::replace(&mut timeline.expiry, end), key));
+        self.expiry.insert(group.stream_set, (end, key));
         Some(end)
     }
 
     /// Drops the timelines that can suppress no result from `floor` on. See [`Self::remove`] for `unheld`.
-    pub(super) fn expire(&mut self, set: StreamSetId, floor: i64, unheld: &mut Vec<(StreamSetId, i64)>) {
+    pub(super) fn expire(
+        &mut self,
+        population: &Population,
+        set: StreamSetId,
+        floor: i64,
+        unheld: &mut Vec<(StreamSetId, i64)>,
+    ) {
         self.floors.insert(set, floor);
         while let Some((_, key)) = self.expiry.first(set).filter(|(expiry, _)| *expiry < floor) {
-            if self.requeue(key, self.groups[&key.0]).is_none_or(|end| end < floor) {
+            if self.requeue(population, key).is_none_or(|end| end < floor) {
                 self.remove(set, key, unheld);
             }
         }
@@ -224,7 +234,7 @@ impl QuietLog {
                 continue;
             }
             for key in self.timelines.range(keys_of(id)).map(|(key, _)| *key).collect::<Vec<_>>() {
-                if limits.and_then(|limits| self.requeue(key, limits)).is_none() {
+                if self.requeue(population, key).is_none() {
                     self.remove(former.set, key, unheld);
                 }
             }
@@ -233,8 +243,4 @@ impl QuietLog {
         self.expiry.shrink();
         self.floors.retain(|set, _| self.expiry.queue(*set).is_some());
     }
-}
-
-fn with_ids<'e>(member: &Subscription, entry: &'e TimelineEntry) -> impl Iterator<Item = ([u8; 16], &'e HeldResult)> {
-    entry.held.iter().map(|held| (notification_id_of(&member.id, &held.id_suffix), held))
 }

@@ -175,10 +175,10 @@ impl QuietPeriods {
     }
 
     /// Drops the bursts that can suppress no result from `time` on, nor the result of an unfired timer.
-    pub(crate) fn expire(&mut self, set: StreamSetId, time: i64, timers: &mut Timers) {
+    pub(crate) fn expire(&mut self, population: &Population, set: StreamSetId, time: i64, timers: &mut Timers) {
         let floor = timers.first_of(set).map_or(time, |timer| timer.due.min(time));
         let mut unheld = Vec::new();
-        self.log.expire(set, floor, &mut unheld);
+        self.log.expire(population, set, floor, &mut unheld);
         unheld.into_iter().for_each(|(set, time)| self.update_timer(set, time, timers));
         while let Some((_, key, start)) = self.expiry.first(set).filter(|(until, ..)| *until < floor) {
             self.remove(key, start, timers);

@@ -5,9 +5,14 @@
 
 use super::burst::notification_bytes;
 use crate::plan::absences::member_tree::{MemberTree, Point, WINDOW_AXIS, reaches};
+use crate::plan::population::Population;
 use crate::plan::query::SubscriptionId;
+use crate::plan::quiet::groups::QuietGroup;
+use crate::plan::subscription::Subscription;
 use crate::state::results::notification::Notification;
+use crate::state::results::query_result::notification_id_of;
 use smallvec::SmallVec;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::sync::Arc;
 
@@ -44,6 +49,11 @@ pub(crate) struct TimelineEntry {
 }
 
 impl TimelineEntry {
+    /// The held results, each with its notification id for a member.
+    pub(super) fn with_ids(&self, member: &Subscription) -> impl Iterator<Item = ([u8; 16], &HeldResult)> {
+        self.held.iter().map(|held| (notification_id_of(&member.id, &held.id_suffix), held))
+    }
+
     fn held_bytes(&self) -> usize {
         self.held.iter().map(HeldResult::memory_bytes).sum()
     }
@@ -143,6 +153,49 @@ impl Timeline {
         self.entries.insert(tied.end, entry);
     }
 
+    /// Once a timestamp holds more than two results for each member, keeps only those with the smallest id for some member.
+    /// An entry that loses all its results goes too, because the winners silence the same members.
+    pub(super) fn drop_losing_ties(&mut self, population: &Population, group: &QuietGroup, time: i64) {
+        let tied = self.positions_at(time);
+        if self.entries[tied.clone()].iter().map(|entry| entry.held.len()).sum::<usize>() <= 2 * group.member_count() {
+            return;
+        }
+        // The results are numbered consecutively across the entries.
+        let (mut winners, mut first) = (BTreeMap::new(), 0);
+        for entry in self.entries[tied.clone()].iter().filter(|entry| !entry.held.is_empty()) {
+            group.tree(population).search(&entry.point, &[], |member, _| {
+                let ids = entry.with_ids(&population.subscriptions()[member]).map(|(id, _)| id);
+                let winner = ids.zip(first..).chain(winners.remove(&member)).min();
+                winners.extend(winner.map(|winner| (member, winner)));
+                i64::MAX
+            });
+            first += entry.held.len();
+        }
+        let kept: BTreeSet<usize> = winners.into_values().map(|(_, number)| number).collect();
+        let mut numbers = 0..first;
+        let loses_all = |entry: &mut TimelineEntry| {
+            let was_waiting = !entry.held.is_empty() && !entry.is_released;
+            self.held_bytes -= entry.held_bytes();
+            entry.held.retain(|_| numbers.next().is_some_and(|number| kept.contains(&number)));
+            self.held_bytes += entry.held_bytes();
+            was_waiting && entry.held.is_empty()
+        };
+        self.entries.extract_if(tied, loses_all).for_each(drop);
+    }
+
+    /// The end of the last period that a result has started for a member, or `None` if no result reaches a member.
+    pub(super) fn last_period_end(&self, population: &Population, group: &QuietGroup) -> Option<i64> {
+        let (mut end, (_, longest)) = (None, group.periods(population));
+        for entry in self.entries.iter().rev() {
+            if end >= Some(entry.time.saturating_add(longest)) {
+                break;
+            }
+            let period = group.longest_period_for(population, &entry.point);
+            end = end.max(period.map(|period| entry.time.saturating_add(period)));
+        }
+        end
+    }
+
     /// Marks the entries of a timestamp as released, and drops their results.
     pub(super) fn release(&mut self, time: i64) {
         for position in self.positions_at(time) {
@@ -163,7 +216,6 @@ impl Timeline {
             if entry.time >= floor || !entry.held.is_empty() {
                 return true;
             }
-
             let is_needed = entry.time.saturating_add(longest_period) >= floor
                 && !newer.iter().rev().take(COMPARED_ENTRIES).any(|point| reaches(point, &entry.point));
             newer.extend(is_needed.then(|| entry.point.clone()));

@@ -5,8 +5,9 @@
 //! result notifies are those that it reaches and no earlier result does, as for the replies to an absence.
 
 use super::constructors::cannot_fail;
+use crate::collections::kd_tree::Corners;
 use crate::collections::persistent::{IdList, SharedMap, add_sorted, remove_sorted};
-use crate::plan::absences::member_tree::{MemberTree, Point, VERSION_AXIS, WINDOW_AXIS};
+use crate::plan::absences::member_tree::{MemberTree, Point, VERSION_AXIS, WINDOW_AXIS, reaches};
 use crate::plan::parts::{Parts, QueryId, Reading, SourceId};
 use crate::plan::patterns::bounds::{Bound, BoundIndex, Dimension, Measures};
 use crate::plan::population::Population;
@@ -63,6 +64,10 @@ impl QuietGroup {
         self.members.keys().copied()
     }
 
+    pub(crate) fn member_count(&self) -> usize {
+        self.members.size()
+    }
+
     pub(crate) fn width(&self) -> usize {
         FIRST_THRESHOLD_AXIS + self.key.dimensions.len()
     }
@@ -106,6 +111,20 @@ impl QuietGroup {
             point.push(tree.floor(point.len(), measures?.get(*dimension)?)?);
         }
         Some(point)
+    }
+
+    /// The longest period among the members that a result reaches, or `None` if it reaches no member.
+    pub(crate) fn longest_period_for(&self, population: &Population, result: &[i64]) -> Option<i64> {
+        let mut longest = None;
+        let may_be_longer = |(min, max): Corners<'_>| {
+            let period = Some(!min[WINDOW_AXIS]);
+            if reaches(result, max) {
+                longest = longest.max(period);
+            }
+            longest < period
+        };
+        self.tree(population).search_where(result, &[], may_be_longer, |_, _| i64::MAX);
+        longest
     }
 
     /// The shortest and the longest period.
