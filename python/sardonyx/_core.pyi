@@ -299,8 +299,6 @@ class Index:
         """
     def join_meaning(self, subscription_id: str) -> bytes | None:
         """A hash of the compiled join, the same in every index of this release; None for other ids."""
-    def suppressing_publishers(self, subscription_ids: Sequence[str]) -> list[str]:
-        """The ids of the given joins whose published results can suppress a notification of another join."""
     def last_block_stream(self, subscription_id: str) -> str | None:
         """The stream of a join's last block that is not absent; None if it reads every one, and for other ids."""
     def ids(self) -> Any:
@@ -839,6 +837,8 @@ class JoinState:
         separate: Sequence[str],
     ) -> bool:
         """See `JoinEngine.pause`; the last arguments are the fields of `sardonyx.joins.engine.Pause`."""
+    def suppressing_publishers(self, index: Index, ids: Sequence[str]) -> list[str]:
+        """The ids of the given joins whose published results can suppress a notification of another join."""
     def next_due_us(self, index: Index) -> int | None:
         """As `next_deadline_us`, but postponed by the pauses so far. Waits for documents that are being joined."""
     def pauses(self, stream: str | None) -> list[tuple[int, int]]:

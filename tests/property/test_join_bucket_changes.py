@@ -125,7 +125,9 @@ def test_a_column_that_is_null_throughout_means_the_time_of_arrival(tmp_path):
 def test_a_stream_remembers_its_timestamps_and_warns_of_a_watermark_that_does_not_fit(tmp_path, caplog):
     times = EventTimes(LocalFolder(tmp_path), 0)
     times.note(0, has_dated=False, has_undated=True)
-    assert not caplog.text
+    times.note(1, has_dated=False, has_undated=True)
+    (warning,) = caplog.messages
+    assert warning.startswith("batch 0 has undated documents")
     times.note(2, has_dated=True, has_undated=False)
     assert "From batch 0 on, documents without a timestamp took the current time" in caplog.text
     restarted = EventTimes(LocalFolder(tmp_path), 5)

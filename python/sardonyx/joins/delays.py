@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import math
-import re
 from collections.abc import Iterator
 from typing import NamedTuple
 
@@ -11,9 +10,6 @@ from sardonyx import _core
 from sardonyx.joins.outline import outline_of
 
 __all__ = ["DelayLimit", "delay_limits"]
-
-_OPERATOR = re.compile(r"(JOIN|FOLLOWED BY|(?:NOT )?PRECEDED BY|NEXT) within (?:(.+) TO )?(.+)")
-_UNIT_SECONDS = {"d": 86_400, "h": 3600, "min": 60, "s": 1, "ms": 1e-3, "us": 1e-6}
 
 
 class DelayLimit(NamedTuple):
@@ -29,6 +25,8 @@ class DelayLimit(NamedTuple):
     """The limit if one input keeps all documents in order, so that a delay only changes the gaps between them."""
     reads_derived: bool
     """Whether the join reads a stream that a join publishes."""
+    is_mixed_look_back: bool = False
+    """Whether the side is the predecessor of a `NOT PRECEDED BY` whose two different blocks may read one stream."""
 
 
 def delay_limits(index: _core.Index, subscription_id: str) -> Iterator[DelayLimit]:
@@ -38,36 +36,33 @@ def delay_limits(index: _core.Index, subscription_id: str) -> Iterator[DelayLimi
     >>> broker = Broker()
     >>> broker.register("j", "s/a[@k->a] FOLLOWED BY{a = b, -90 s TO 1 h} t/b[@k->b]", language="xscl")
     >>> [(*limit.side, limit.seconds) for limit in delay_limits(broker.index, "j")]
-    [('s', 90), ('t', 3600)]
+    [('s', 90.0), ('t', 3600.0)]
     """
     outline = outline_of(index, subscription_id)
-    if outline is None or (outline.operators in ((), ("absence",)) and not outline.look_back_us):
+    if outline is None:
         return
-    lines = index.explain_join(subscription_id, [])["lines"]  # an outline has only the last window
-    operators = filter(None, (_OPERATOR.fullmatch(line["text"]) for line in lines))
     # Between equal blocks, the order decides only which document is on which side.
     is_symmetric = outline.blocks == (outline.blocks[0],) * 2 and not outline.has_condition
-    for block, operator in enumerate(operators, 1):
-        name, lower, upper = operator[1], _seconds(operator[2] or "0 s"), _seconds(operator[3])
-        if name.endswith("PRECEDED BY"):
-            lower, upper = -upper, 0
-        elif name == "JOIN":
+    for block, (operator, (lower_us, upper_us)) in enumerate(
+        zip(outline.operators, outline.windows_us, strict=True), 1
+    ):
+        lower, upper = (lower_us or 0) / 1e6, math.inf if upper_us is None else upper_us / 1e6
+        if operator == "absence" and not outline.look_back_us:
+            continue  # the service makes up for the delays of its documents
+        if operator == "join":
             lower = -upper
         # An outage stretches one gap, and its backlog shrinks the next ones, perhaps below a positive lower bound.
         in_order = abs(lower) or math.inf, abs(upper) or math.inf
-        if name in ("NEXT", "NOT PRECEDED BY"):
+        if operator in ("next", "absence"):
             lower = upper = 0
         elif is_symmetric and lower <= 0:
             upper = max(-lower, upper)
             lower = -upper
         left, right = frozenset(outline.streams[:block]), frozenset([outline.streams[block]])
         yield DelayLimit(left, left | right, max(-lower, 0), in_order[0], outline.reads_derived)
-        yield DelayLimit(right, left | right, upper, in_order[1], outline.reads_derived)
-
-
-def _seconds(duration: str) -> float:
-    """Read a duration of an explanation, such as `-1 h 30 min`."""
-    if duration == "INF":
-        return math.inf
-    seconds = sum(int(count) * _UNIT_SECONDS[unit] for count, unit in re.findall(r"(\d+) (\w+)", duration))
-    return -seconds if duration.startswith("-") else seconds
+        request, partner = outline.blocks[block - 1 : block + 1]
+        may_overlap = (
+            outline.reads_derived or request.stream == partner.stream or None in (request.stream, partner.stream)
+        )
+        is_mixed = operator == "absence" and request != partner and may_overlap
+        yield DelayLimit(right, left | right, upper, in_order[1], outline.reads_derived, is_mixed)

@@ -166,6 +166,11 @@ class JoinEngine:
         """How many things a subscription waits for, and the document ids and due times of the `limit` earliest."""
         return self._state.pending(self.index, subscription_id, limit)
 
+    def warn_of_uncertain(self, subscription_ids: Iterable[str]) -> None:
+        """Add the warning `uncertain_result` for each of these joins whose results can suppress a notification."""
+        names = self._state.suppressing_publishers(self.index, list(subscription_ids))
+        self.for_owners.update(JoinWarning("uncertain_result", name) for name in names)
+
     def due_before(self, time_us: int, most: int, stream_sets: Sequence[int] | None = None) -> int:
         """How many deadlines an `advance` would fire, counted up to `most`."""
         return self._state.due_before(time_us, most, stream_sets)

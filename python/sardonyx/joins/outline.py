@@ -69,6 +69,8 @@ class JoinOutline(NamedTuple):
     """For `PRECEDED BY`, or another window that begins before 0 and ends there, its length; `window_us` is then 0."""
     is_reflexive: bool = False
     """Whether the last operator is an absence or a look-back whose blocks select the same nodes and key."""
+    windows_us: tuple[tuple[int | None, int | None], ...] = ()
+    """The lower and upper bound of each operator's window. None means no stated lower bound, or `INF`."""
 
     @property
     def streams(self) -> list[str | None]:
@@ -114,6 +116,7 @@ def outline_of(index: _core.Index, subscription_id: str) -> JoinOutline | None:
         found["reads_derived"],
         found["look_back_us"],
         found["is_reflexive"],
+        tuple(found["windows_us"]),
     )
 
 

@@ -277,6 +277,7 @@ class Writer:
         """Documents for joins get the time of their arrival, if they say none.
 
         Where the stream's clock is arrival they stay undated, since only the service can stamp all inputs in order.
+        The service recognises a document that was stamped here by its equal timestamp and arrival.
         """
         streams = self._population.streams
         dated = list(apply_clocks(streams, run))
@@ -284,7 +285,8 @@ class Writer:
         if undated := [at for at in stamped_here if is_undated(run[at], self._settings.broker.joins)]:
             first_us = self._arrivals.stamp(to_microseconds(self._tenants.now()), len(undated))
             for time_us, at in enumerate(undated, first_us):
-                dated[at] = replace(run[at], timestamp=from_microseconds(time_us))
+                stamp = from_microseconds(time_us)
+                dated[at] = replace(run[at], timestamp=stamp, arrival=stamp)
         return dated
 
     def _match(self, documents: Sequence[Document]) -> Matches:

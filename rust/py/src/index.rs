@@ -378,10 +378,6 @@ impl Index {
         })
     }
 
-    fn suppressing_publishers(&self, py: Python<'_>, subscription_ids: Vec<String>) -> PyResult<Vec<String>> {
-        work(py, || Ok(self.subscriptions.view().joins.suppressing_publishers(subscription_ids)))
-    }
-
     fn last_block_stream(&self, py: Python<'_>, subscription_id: &str) -> PyResult<Option<String>> {
         work(py, || {
             let view = self.subscriptions.view();

@@ -493,6 +493,11 @@ impl JoinState {
         work(py, || Ok(self.session.next_due(index.subscriptions().joins())))
     }
 
+    /// The given joins whose published results can suppress a notification of another join.
+    fn suppressing_publishers(&self, py: Python<'_>, index: &Index, ids: Vec<String>) -> PyResult<Vec<String>> {
+        work(py, || Ok(self.session.suppressing_publishers(index.subscriptions().joins(), ids)))
+    }
+
     /// How many deadlines an advance would fire, counted up to `most`.
     #[pyo3(signature = (time_us, most, stream_sets=None))]
     fn due_before(&self, py: Python<'_>, time_us: i64, most: usize, stream_sets: Option<Vec<u64>>) -> PyResult<usize> {

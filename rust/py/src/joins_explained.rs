@@ -91,6 +91,7 @@ pub(crate) fn outline_dict<'py>(py: Python<'py>, outline: &Outline) -> PyResult<
     dict.set_item("streams", outline.blocks.iter().map(|(_, stream)| stream.as_deref()).collect::<Vec<_>>())?;
     dict.set_item("operators", operators.collect::<Vec<_>>())?;
     dict.set_item("window_us", outline.window_us)?;
+    dict.set_item("windows_us", &outline.windows_us)?;
     dict.set_item("look_back_us", outline.look_back_us)?;
     dict.set_item("is_reflexive", outline.is_reflexive)?;
     dict.set_item("having", outline.having.as_deref())?;

@@ -8,12 +8,16 @@ import pytest
 
 from sardonyx import Broker, Subscription
 from sardonyx.joins.delays import delay_limits
+from sardonyx.service.contracts.sources import Batch
+from sardonyx.store.service import conditions
 from tests.service.deadlines.conftest import GRACE, UNSHIPPED, for_both_owners, order, ship
-from tests.service.deadlines.inputs import SHIPPED, Feed, start, undated
+from tests.service.deadlines.inputs import SHIPPED, Feed, start, take_over, undated
 from tests.service.scripted_sources import Given
 
 ORDER, SHIP = "shop/order[id->a]", "depot/ship[order->b]"
-IN_ONE_STREAM = SHIPPED.replace("depot/", "shop/")
+WITHIN_A_DAY = f"{ORDER} FOLLOWED BY{{a = b, 1 d}} {SHIP}"
+"""Its window is far longer than the polling interval."""
+IN_ONE_STREAM = WITHIN_A_DAY.replace("depot/", "shop/")
 
 
 @pytest.fixture
@@ -35,8 +39,8 @@ def fail(feed):
     feed.is_up = True
 
 
-def texts(rig):
-    return [notice.text for notice in rig.notices_after(minutes=2) if notice.get("kind") == "join-order"]
+def texts(rig, kind="join-order"):
+    return [notice.text for notice in rig.notices_after(minutes=2) if notice.get("kind") == kind]
 
 
 @pytest.mark.parametrize(
@@ -194,6 +198,65 @@ def test_a_paused_join_gets_the_warning(rig, tenant):
     rig.start(streams={"shop": {"clock": "arrival", "sources": [source]}})
     rig.become(tenant)
     for operator, paused, is_warned in (("FOLLOWED BY", True, True), ("JOIN", None, False), ("NEXT", None, True)):
-        join = Subscription("pair", SHIPPED.replace("FOLLOWED BY", operator), "xscl")
+        join = Subscription("pair", WITHIN_A_DAY.replace("FOLLOWED BY", operator), "xscl")
         warnings = rig.account.register(join, paused=paused).warnings
         assert any(warning.startswith("'pair' may lose pairs") for warning in warnings) == is_warned
+
+
+@pytest.mark.parametrize("rig", ["sqlite", "postgresql"], indirect=True)
+def test_the_notice_survives_a_kill_or_a_takeover_right_after_the_batch(rig):
+    (shop,) = running(rig, "shop")
+    shop.partitions = (0, 1)  # the next run does not know these yet
+    rig.subscribe(IN_ONE_STREAM)
+    fail(shop)
+    shop.poll(undated(order(1)))
+    assert [key.kind for key in conditions.load(rig.service.store) if not key.subject] == ["note:undated backlog"]
+    if rig.store:
+        take_over(rig)
+    else:
+        rig.crash()
+    start(rig, shop)
+    (text,) = texts(rig)
+    assert "of 'shop' waited" in text
+    assert "note:undated backlog" not in {key.kind for key in conditions.load(rig.service.store)}
+
+
+def test_a_later_publisher_gives_one_warning_and_is_remembered_in_a_restart(rig):
+    (shop,) = running(rig, "shop")
+    rig.subscribe(IN_ONE_STREAM)
+    shop.poll(undated(order(1)))
+    assert texts(rig, "join-warning") == []
+    rig.publish(undated(order(2)))
+    rig.clock.move(timedelta(minutes=1))
+    (text,) = texts(rig, "join-warning")
+    assert ": 'watch' may lose pairs" in text
+    rig.stop()
+    start(rig, shop)
+    shop.poll(undated(order(3)))
+    assert [notice.get("kind") for notice in rig.notices_after(minutes=2)] == ["join-order"]
+
+
+def test_a_window_within_the_polling_delay_gets_the_warning(rig):
+    (shop,) = running(rig, "shop")
+    shop.poll(undated(order(1)))
+    for window in ("10 min", "11 min"):
+        rig.subscribe(f"{ORDER} JOIN{{a = b, {window}}} {SHIP}", window)
+    shop.poll(undated(order(2)))
+    (text,) = texts(rig, "join-warning")
+    assert ": '10 min' may lose pairs" in text
+
+
+def test_an_entry_that_is_retried_for_a_tenth_of_the_window_gives_the_notice(rig, monkeypatch):
+    async def with_broken_entry():
+        yield Batch(problem="an entry cannot be fetched")
+
+    (shop,) = running(rig, "shop")
+    for window in ("40 min", "60 min"):
+        rig.subscribe(f"{ORDER} JOIN{{a = b, {window}}} {SHIP}", window)
+    with monkeypatch.context() as patch:
+        patch.setattr(shop, "batches", with_broken_entry)
+        shop.poll()
+    rig.clock.move(timedelta(minutes=5))
+    shop.poll(undated(order(1)))
+    (text,) = texts(rig)
+    assert ": '40 min'. " in text

@@ -62,9 +62,10 @@ async def test_a_reply_counts_that_spark_has_held_up_beyond_the_window(opened, s
         assert ([found.document_id for found in service.notifications()], service.dead_letters()) == (["2", "3"], [])
 
 
+@pytest.mark.parametrize("clock", ["arrival", "document"])
 @on_event_loop
-async def test_the_undated_backlog_of_a_job_is_reported(opened, store_database):
-    streams = {"s": {"clock": "arrival", "sources": [{"pipeline": "job"}]}}
+async def test_the_undated_backlog_of_a_job_is_reported(opened, store_database, clock):
+    streams = {"s": {"clock": clock, "sources": [{"pipeline": "job"}]}}
     async with opened(store=store_database, streams=streams) as service:
         service.register(Subscription("pair", "s/a[@id->a] FOLLOWED BY{a = b, 1 h} s/b[@id->b]", "xscl"))
         grant(service.store, Key("pipeline:job", "s"), Options())

@@ -47,7 +47,6 @@ from sardonyx.service.accounts.registration_warnings import (
     absence_warnings,
     area_warning,
     interruption_warnings,
-    order_warnings,
     stream_warning,
 )
 from sardonyx.service.accounts.suppression import suppression
@@ -311,7 +310,6 @@ class Account(Queries):
                     self._publishing.timekeeper.pauses.dated,
                 )
                 warnings += absence_warnings(self.settings, found[2], readable, dated)
-            warnings += self._order_warnings(subscription)
             read_order, owner = self._publishing.read_order, self.scope.prefix
             if status.paused or (keeps_state and known is not None and known.paused):
                 warnings += read_order.paused_warnings(owner, name, backtesting.alone(self, subscription).index)
@@ -328,14 +326,6 @@ class Account(Queries):
         ):
             warnings += deferred_warnings(self._publishing.population.streams, subscription, self.streams)
         return Registered(name, report.generation, known is None, tuple(warnings))
-
-    def _order_warnings(self, join: Subscription) -> list[str]:
-        publishing, owner = self._publishing, self.scope.prefix
-        fed = {source.stream for source in publishing.timekeeper.outages.progress() if source.owner in ("", owner)}
-        delayed = publishing.population.streams.by_arrival & fed
-        if (readable := publishing.deadlines.readable(owner)) is not None:
-            delayed.intersection_update(readable)
-        return order_warnings(backtesting.alone(self, join).index, join.subscription_id, delayed) if delayed else []
 
     def _has_key(self, subscription_id: str) -> Callable[[Document], bool]:
         name, references = self.scope.stored(subscription_id), self.references

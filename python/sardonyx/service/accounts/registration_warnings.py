@@ -5,8 +5,7 @@ from __future__ import annotations
 from collections.abc import Collection
 from difflib import get_close_matches
 
-from sardonyx import _core
-from sardonyx.joins.outline import JoinOutline, outline_of
+from sardonyx.joins.outline import JoinOutline
 from sardonyx.model import Subscription
 from sardonyx.publishing.references import Streams
 from sardonyx.service.settings import ServiceSettings
@@ -14,7 +13,7 @@ from sardonyx.store.reading.queries import Queries
 from sardonyx.store.records import StoredSubscription
 from sardonyx.store.scope import NOTICES
 
-__all__ = ["absence_warnings", "area_warning", "interruption_warnings", "order_warnings", "stream_warning"]
+__all__ = ["absence_warnings", "area_warning", "interruption_warnings", "stream_warning"]
 
 
 def interruption_warnings(known: StoredSubscription, subscription: Subscription, paused: bool | None) -> list[str]:
@@ -49,33 +48,6 @@ def area_warning(streams: Streams, stream: str | None) -> str | None:
         return None
     cause = f"the stream {stream!r} has no" if stream else "no stream has a"
     return f"the area is ignored: {cause} profile with areas, such as cap"
-
-
-def order_warnings(index: _core.Index, subscription_id: str, delayed: Collection[str]) -> list[str]:
-    """A warning for a `NOT PRECEDED BY` whose documents may come from one stream, and so keep their reading order.
-
-    `delayed` are the streams that have both a source and `clock: arrival`. An absence whose window ends after 0 needs
-    no warning, because it makes up for the delays of sources.
-    """
-    outline = outline_of(index, subscription_id)
-    if outline is None or not outline.operators or outline.blocks[-2] == outline.blocks[-1]:
-        return []
-    left, right = outline.streams[-2:]
-    may_overlap = left == right or None in (left, right)
-    if not (outline.is_absence and outline.look_back_us and (may_overlap or outline.reads_derived)):
-        return []
-    advice = (
-        "can cause a false alarm; name two streams with separate sources, or let the window end after 0: instead of "
-        "NOT PRECEDED BY{a = b, 1 h}, write NOT FOLLOWED BY{a = b, -1 h TO 1 s}"
-    )
-    if may_overlap:
-        advice += "; but keep the look-back if a predecessor can match both blocks, since only a look-back sees it"
-    return [
-        f"the stream {name!r} has `clock: arrival`, so a document that waits in a source can seem later than its "
-        f"successor from another source or partition, and then {advice}"
-        for name in sorted(delayed)
-        if right in (None, name)
-    ][:1]
 
 
 def absence_warnings(

@@ -112,6 +112,7 @@ class Publishing:
     def start(self, on_timed: Callable[[int], None]) -> None:
         """Start counting time, once the store is claimed. See `Publisher.on_timed` for the callback."""
         self._publisher.on_timed = on_timed
+        self.read_order.notes.resume()
         undated = dict.fromkeys(self.population.streams.by_arrival, False)  # the last run may have had other clocks
         self._publisher.run_exclusively(partial(self.timekeeper.pauses.note_documents, undated))
         self._publisher.run_exclusively(self.timekeeper.start)
@@ -227,17 +228,26 @@ class Publishing:
             await asyncio.to_thread(self.check_room)
         if self._has_new_rule:
             self._has_new_rule = start_id_rule(self.store, records=True)
-        return await self._enqueue(apply_clocks(self.population.streams, documents), read=read)
+        documents = apply_clocks(self.population.streams, documents)
+        if read is not None and self.has_joins:
+            documents, settings = as_objects(documents, self.population.profile), self.settings.broker.joins
+            undated = {document.stream or "" for document in documents if is_undated(document, settings)}
+            await self.read_order.notes.note_undated(undated, read.backlog_since)
+        return await self._enqueue(documents, read=read)
 
     async def join_stored(self, page: Unjoined, backlog_since: datetime | None = None) -> None:
         """Give the joins some documents that a pipeline has stored. Undated documents get the current time.
 
         `backlog_since` is as in `BatchProgress`.
         """
+        undated = {
+            document.stream or ""
+            for _, document in page.documents
+            # A pipeline that stamps a document gives it the same time as its arrival.
+            if is_undated(document, self.settings.broker.joins) or document.timestamp == document.arrival
+        }
+        await self.read_order.notes.note_undated(undated, backlog_since)
         page = self._stamp_page(page)
-        if backlog_since is not None and page.stamps:
-            undated = {document.stream or "" for number, document in page.documents if number in page.stamps}
-            self.read_order.note_backlog(undated, backlog_since)
 
         def join() -> None:
             self._publisher.on_timed(self._publisher.join_stored(page))
@@ -268,9 +278,7 @@ class Publishing:
     ) -> Awaitable[Sequence[Published]]:
         documents, is_dated = self._stamp_undated(documents) if self.has_joins else (documents, {})
         if read is None:
-            self.read_order.note_published(is_dated)
-        elif read.backlog_since is not None:
-            self.read_order.note_backlog((name for name, dated in is_dated.items() if not dated), read.backlog_since)
+            self.read_order.notes.note_published(is_dated)
         return self._publisher.publish(documents, also, is_dated, read)
 
     @property

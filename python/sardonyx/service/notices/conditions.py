@@ -38,6 +38,8 @@ _NOTICES_PER_HOUR = 3
 _MAX_CAUSES = 50
 """The most conditions of one subject. Further causes are counted as one."""
 _MAX_CHARACTERS = 1000
+_NOTE = "note:"
+"""The prefix of the kinds of `Conditions.set_note`."""
 
 
 class Kind(NamedTuple):
@@ -67,6 +69,7 @@ KINDS: Mapping[str, Kind] = {
     "joins-waiting": Kind("", "Joins wait for a source", "Joins no longer wait for a source"),
     "join-queue-full": Kind("", "Too many documents wait for joins", "The queue for joins has not been full again"),
     "join-order": Kind("", "Joins may have lost results in a backlog", "Joins have had no further undated backlog"),
+    "join-warning": Kind("", "Joins depend on when documents are read", "Joins have had no further warning", _WEEK),
     "dead-letters": Kind("", "New dead letters: {1}", "No further dead letters: {1}", _WEEK),
     "disk-filling": Kind("", "The disk is filling up", "The disk is no longer filling up"),
     "disk-full": Kind("", "The disk is full", "The disk is no longer full"),
@@ -206,7 +209,23 @@ class Conditions:
     def all(self) -> dict[Key, Condition]:
         """As `of`, for all subjects."""
         with self._change_lock:
-            return dict(self._known)
+            return {key: condition for key, condition in self._known.items() if not key.kind.startswith(_NOTE)}
+
+    def set_note(self, topic: str, stream: str, period: tuple[datetime, datetime] | None) -> None:
+        """Keep a period for the next run, or delete it. A note is saved with the conditions, but is never shown.
+
+        `about(stream=stream).stored()` waits until the store has the note.
+        """
+        note = None if period is None else Condition("", period[0], period[1], period[1], events=1)
+        with self._change_lock:
+            self._set(Key("", stream, _NOTE + topic, ""), note)
+
+    def notes(self, topic: str) -> dict[str, tuple[datetime, datetime]]:
+        """The periods of `set_note`, by stream."""
+        with self._change_lock:
+            return {
+                key.stream: (note.since, note.due_at) for key, note in self._known.items() if key.kind == _NOTE + topic
+            }
 
     def forget(self, prefix: str) -> None:
         """Drop the conditions of a tenant that is gone."""
@@ -220,7 +239,7 @@ class Conditions:
         groups: dict[tuple[str, str, bool], dict[Key, Condition]] = defaultdict(dict)
         with self._change_lock:
             for key, condition in list(self._known.items()):
-                if key.kind not in KINDS:  # from a later release
+                if key.kind not in KINDS:  # a note, or from a later release
                     continue
                 if condition.state == "untold":
                     if condition.due_at <= now and (condition.events or key not in self._unconfirmed):

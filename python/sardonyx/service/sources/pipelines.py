@@ -166,7 +166,8 @@ async def take_back(shared: Shared, key: Key) -> Pipeline | None:
     while (
         state is not None and (page := await asyncio.to_thread(pipelines.unjoined, shared.store, key, None)).documents
     ):
-        await shared.intake.join_stored(page)
+        stored_at = min((document.arrival for _, document in page.documents if document.arrival), default=None)
+        await shared.intake.join_stored(page, backlog_since=stored_at)
     return state
 
 

@@ -375,18 +375,23 @@ class Runner:
         for stream in dict.fromkeys((self.stream or None, *others)):
             own = outage and replace(outage, source=self.name, stream=stream)
             loss = None if lost is None else Outage("lost", *lost, self.name, stream)
-            yield SourceProgress(self.name, stream, caught_up_at, own, is_starting, loss, inputs)
+            yield SourceProgress(self.name, stream, caught_up_at, own, is_starting, loss, inputs, self._overdue_seconds)
+
+    @property
+    def _overdue_seconds(self) -> float:
+        interval = self.poll_seconds or (0 if self._source is None else self._source.producer_seconds)
+        return 2 * interval + _OVERDUE_SECONDS
 
     def _is_overdue(self, unread_for: timedelta) -> bool:
-        interval = self.poll_seconds or (0 if self._source is None else self._source.producer_seconds)
-        return unread_for.total_seconds() > 2 * interval + _OVERDUE_SECONDS
+        return unread_for.total_seconds() > self._overdue_seconds
 
     def _backlog_since(self) -> datetime | None:
-        """Since when documents may have waited, if the source is overdue or catches up after a start or a failure."""
-        caught_up_at = self.health.caught_up_at
+        """Since when documents may have waited, if the source is overdue, catches up, or retries single entries."""
+        caught_up_at, failing_since = self.health.caught_up_at, self.health.failing_since
         if caught_up_at is not None and not self._is_overdue(self._shared.clock.now() - caught_up_at):
-            return None
-        return self.health.unread_since(None if self.memory is None else self.memory.succeeded_at)
+            return failing_since
+        since = self.health.unread_since(None if self.memory is None else self.memory.succeeded_at)
+        return min(since, failing_since or since)
 
     async def _in_time(self, source: Source, action: str, step: Awaitable[_T]) -> _T:
         """Await a step of the source. After its timeout the step is cancelled, and again if its clean-up hangs too."""

@@ -53,6 +53,7 @@ class EventTimes:
 
     def __init__(self, checkpoint: Folder, lateness_us: int) -> None:
         self._checkpoint, self._lateness_us = checkpoint, lateness_us
+        self._has_warned_of_order = False
 
     def was_dated(self, batch_id: int) -> bool:
         """Whether the timestamp column had a value before this batch."""
@@ -74,6 +75,7 @@ class EventTimes:
                 now["first_dated"] = batch_id
             elif has_undated:
                 now.setdefault("first_undated", batch_id)
+                self._warn_of_order(batch_id)
             if has_dated and "first_undated" in before:
                 _LOG.warning(
                     "batch %s has the stream's first timestamps. From batch %s on, documents without a timestamp took "
@@ -84,6 +86,16 @@ class EventTimes:
                 )
         if now != before:
             self._checkpoint.write_json(_FILE, now)
+
+    def _warn_of_order(self, batch_id: int) -> None:
+        if not self._has_warned_of_order:
+            self._has_warned_of_order = True
+            _LOG.warning(
+                "batch %s has undated documents, which get the time of their batch. That hides their order and the "
+                "gaps between them, most of all in a backlog, so joins can lose results or report wrong ones. Name "
+                "the column of event times in `timestamp`, or set JoinSettings.timestamps",
+                batch_id,
+            )
 
     def _read(self) -> dict[str, int]:
         try:

@@ -9,6 +9,7 @@ from typing import Literal, NamedTuple
 
 import sqlalchemy as sa
 
+from sardonyx.store.charsets import charset_of
 from sardonyx.store.store import Store
 from sardonyx.store.tables import condition
 
@@ -56,7 +57,11 @@ def load(store: Store) -> dict[Key, Condition]:
 
 
 def save(store: Store, changes: Mapping[Key, Condition | None]) -> None:
-    """Replace some conditions atomically; None deletes."""
+    """Replace some conditions atomically; None deletes. Streams whose names the database cannot hold are skipped."""
+    charset = charset_of(store.engine.dialect)
+    changes = {key: change for key, change in changes.items() if not charset.missing(key.stream)}
+    if not changes:
+        return
     with store.writing() as connection:
         connection.execute(_DELETE, [key._asdict() for key in changes])
         if rows := [key._asdict() | asdict(each) for key, each in changes.items() if each is not None]:

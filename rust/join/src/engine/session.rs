@@ -338,6 +338,16 @@ impl Session {
         self.lock().state.settings.has_clock = has_clock;
     }
 
+    /// Returns the `ids` of subscriptions whose published results can suppress a notification of another join.
+    pub fn suppressing_publishers(&self, joins: &Joins, mut ids: Vec<String>) -> Vec<String> {
+        let (mut engine, population) = (self.lock(), joins.snapshot());
+        ids.retain(|id| {
+            let published = population.find(id).and_then(|subscription| subscription.publish.as_ref());
+            published.is_some_and(|stream| engine.state.can_suppress(&population, stream))
+        });
+        ids
+    }
+
     /// The time of each stream set, by ascending id.
     pub fn stream_sets(&self, joins: &Joins) -> Vec<StreamSetStatus> {
         let (mut engine, population) = (self.lock(), joins.snapshot());

@@ -14,7 +14,6 @@ from xml.etree.ElementTree import ParseError, fromstring
 
 from sardonyx.errors import UnknownSubscriptionError
 from sardonyx.joins.outline import JoinOutline
-from sardonyx.joins.output import JoinWarning
 from sardonyx.model import DeadLetter, Notification
 from sardonyx.publishing.recipients import Recipients
 from sardonyx.service.clock import Clock
@@ -166,8 +165,7 @@ class Describer:
                 by_owner.setdefault(join.owner, set()).add(notification.subscription_id)
         for owner, names in by_owner.items():
             if (engine := self._deadlines.engine(owner)) is not None:
-                for name in engine.index.suppressing_publishers(list(names)):
-                    engine.for_owners.add(JoinWarning("uncertain_result", name))
+                engine.warn_of_uncertain(names)
 
     def _depends_on_absence(self, notification: Notification) -> bool:
         """Whether a missing document can cause the notification: an absence, or a total such as "fewer than"."""

@@ -55,6 +55,8 @@ class SourceProgress(NamedTuple):
     """The latest period in which the source has lost documents."""
     inputs: Sequence[Input] = ()
     """The source's partitions, or one input for the whole source."""
+    overdue_seconds: float = 0
+    """How long documents can wait in the source before that counts as a backlog."""
 
     @property
     def owner(self) -> str:

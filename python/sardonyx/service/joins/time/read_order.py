@@ -6,10 +6,11 @@ import threading
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from contextlib import suppress
 from datetime import datetime, timedelta
-from functools import cache
+from functools import cache, partial
 from itertools import chain
 from typing import NamedTuple
 from weakref import WeakKeyDictionary
+from zlib import crc32
 
 from sardonyx import _core
 from sardonyx.broker import Broker
@@ -18,53 +19,64 @@ from sardonyx.joins.delays import DelayLimit, delay_limits
 from sardonyx.publishing.subscriptions import LiveSubscriptions
 from sardonyx.service.clock import Clock
 from sardonyx.service.joins.engines.deadlines import Deadlines
-from sardonyx.service.joins.time.outages import Input
+from sardonyx.service.joins.time.outages import Input, SourceProgress
+from sardonyx.service.joins.time.read_notes import ReadNotes, Wait, span
 from sardonyx.service.joins.time.timekeeper import Timekeeper
 from sardonyx.service.notices.conditions import Conditions
 from sardonyx.service.tenants.registry import Tenants
 from sardonyx.store.reading.queries import Queries
-from sardonyx.store.scope import NOTICES, prefix_in
 
 __all__ = ["ReadOrder"]
 
 _REPORT_INTERVAL = timedelta(seconds=30)
-_LONGEST_PAUSE = timedelta(minutes=10)
-"""A backlog that has brought no document for so long is over."""
+_WINDOW_SHARE = 0.1
+"""A backlog is reported from this share of a window on, since it moves partners across the window's edge."""
 _LISTED, _NAME_CHARACTERS = 3, 60
 _HTTP = Input("HTTP")
 """Stands for all publishers that are not sources."""
+_UNKNOWN = Input("unknown", is_merged=True)
+"""Stands for the inputs of an earlier run."""
 _JoinsByLimit = Mapping[DelayLimit, Sequence[str]]
 _REMEDY = (
     "Time the documents by when they were sent (broker.joins.timestamps, without `clock: arrival`), "
     "or, for pairs, use JOIN with a window that also covers the longest backlog"
 )
 _NOTICE = (
-    "Undated documents of {streams} waited in a source from about {since:%Y-%m-%d %H:%M} until at least "
+    "Undated documents of {streams} waited in a source from about {since:%Y-%m-%d %H:%M} until about "
     "{until:%Y-%m-%d %H:%M} UTC. They were stamped when they were read, which can change their order and the gaps "
     "between them, so these joins may have lost pairs or absences, or reported wrong ones: {joins}. "
     "Check the documents of that period. "
 )
 _WARNING = (
     "{joins} may lose pairs or absences: the documents of {streams} are stamped when they are read, so one that "
-    "waits in a source can seem later than its successor from another source or partition. "
+    "waits in a source can miss its window, or seem later than its successor from another source or partition. "
+)
+_LOOK_BACK_REMEDY = (
+    ". Against false alarms of a look-back, name two streams with separate sources, or let the window end after 0: "
+    "instead of NOT PRECEDED BY{a = b, 1 h}, write NOT FOLLOWED BY{a = b, -1 h TO 1 s}; but keep the look-back if a "
+    "predecessor can match both blocks, since only a look-back sees it"
 )
 
 
-class _Wait(NamedTuple):
-    """The period in which undated documents of a stream may have waited in a source."""
+class _Affected(NamedTuple):
+    """The delayed streams that affect an owner's joins, and some of these joins."""
 
-    since: datetime
-    until: datetime
+    streams: set[str]
+    joins: set[str]
+    limits: set[DelayLimit]
 
-    def continues(self, earlier: _Wait) -> bool:
-        """Whether both periods belong to one backlog."""
-        return self.since <= earlier.until and self.until - earlier.until < _LONGEST_PAUSE
+    def warnings(self) -> list[str]:
+        """One warning, unless no join is affected."""
+        if not self.joins:
+            return []
+        advice = _LOOK_BACK_REMEDY if any(limit.is_mixed_look_back for limit in self.limits) else ""
+        return [_WARNING.format(streams=_listed(self.streams), joins=_listed(self.joins)) + _REMEDY + advice]
 
 
 class ReadOrder:
-    """Collects the backlogs of undated documents, and finds the joins that depend on their order.
+    """Finds the joins that depend on when undated documents are read.
 
-    Publishing only notes the streams of each batch. Joins are examined by `report`, and only after such a backlog.
+    Publishing only adds to `notes`. `report` examines the joins, after a backlog or a change of the inputs.
     All methods are thread-safe; `report` and `warnings` block.
     """
 
@@ -74,62 +86,64 @@ class ReadOrder:
     ) -> None:  # fmt: skip
         self._population, self._tenants, self._deadlines = population, tenants, deadlines
         self._timekeeper, self._conditions, self._clock = timekeeper, conditions, clock
-        self._noting, self._reporting = threading.Lock(), threading.Lock()
-        self._http_streams: set[str] = set()
-        self._waits: dict[str, _Wait] = {}
-        """By stream, the backlogs that `report` has not examined yet."""
+        self.notes, self._reporting = ReadNotes(conditions, clock), threading.Lock()
+        self._examined_inputs: object = None
+        """The usual delays and the inputs for which the owners have been warned."""
         self._examined_at: datetime | None = None
-        self._reported: dict[str, dict[str, _Wait]] = {}
+        self._reported: dict[str, dict[str, Wait]] = {}
         """By owner and stream, the latest reported backlog."""
         self._limits: WeakKeyDictionary[Broker, tuple[int, _JoinsByLimit]] = WeakKeyDictionary()
         """By an owner's broker, the generation that was examined, and the result."""
 
-    def note_published(self, streams: Collection[str]) -> None:
-        """Note that streams have got documents that do not come from a source."""
-        with self._noting:
-            self._http_streams.update(streams)
-
-    def note_backlog(self, streams: Iterable[str], since: datetime) -> None:
-        """Note that undated documents are stamped now, although they may have waited since an earlier time."""
-        wait = _Wait(since, self._clock.now())
-        with self._noting:
-            for stream in streams:
-                self._waits[stream] = _span([wait, self._waits.get(stream, wait)])
-
     def report(self, *, is_last: bool = False) -> None:
-        """Report the noted backlogs to the owners of the affected joins. Call it every few seconds."""
+        """Report backlogs and new risks to the owners of the affected joins. Call it every few seconds."""
         with self._reporting:
-            now = self._clock.now()
+            now, waits = self._clock.now(), self.notes.waits()
             is_due = is_last or self._examined_at is None or abs(now - self._examined_at) >= _REPORT_INTERVAL
-            if not (self._waits and is_due):
+            if not (is_due and (waits or self.notes.undated_streams())):
                 return
-            with self._noting:
-                waits = dict(self._waits)
             inputs = self._inputs()
-            for owner, _ in self._deadlines.engines():
-                self._report_to(owner, waits, inputs)
-            with self._noting:
-                self._waits = dict(self._waits.items() - waits.items())
+            if not is_last:
+                self._warn_of_new_inputs(inputs)
+            if waits:
+                inputs.update({stream: {_UNKNOWN} for stream, wait in waits.items() if wait.is_recovered})
+                for owner, _ in self._deadlines.engines():
+                    self._report_to(owner, waits, inputs)
+                self.notes.mark_reported(waits)  # after the events, so that every save has the one or the other
+                self._conditions.save()
             self._examined_at = now
-            self._conditions.save()
 
-    def _report_to(self, owner: str, waits: Mapping[str, _Wait], inputs: Mapping[str | None, set[Input]]) -> None:
+    def _warn_of_new_inputs(self, inputs: Mapping[str | None, set[Input]]) -> None:
+        """Registration cannot warn of a later source or publisher, or of a stream that turns out to be undated."""
+        delays = self._usual_delays()
+        examined = delays, {stream: _has_several_inputs([stream], inputs) for stream in inputs if stream is not None}
+        if examined == self._examined_inputs:
+            return
+        for owner, _ in self._deadlines.engines():
+            for text in self._affected(owner, delays, inputs, partial(self._all_limits, owner)).warnings():
+                # The cause identifies the text, so that a restart repeats no recent warning.
+                cause = f"read order {crc32(text.encode())}"
+                if not any(key.cause == cause for key in self._conditions.of(owner, "")):
+                    self._conditions.about(owner).event("join-warning", text, cause=cause)
+        self._examined_inputs = examined
+
+    def _report_to(self, owner: str, waits: Mapping[str, Wait], inputs: Mapping[str | None, set[Input]]) -> None:
         before = self._reported.get(owner, {})
-        is_new = not before or not _span(waits.values()).continues(_span(before.values()))
+        is_new = not before or not span(waits.values()).continues(span(before.values()))
         waits = dict(waits)
         for stream, wait in () if is_new else before.items():
-            waits[stream] = _span([wait, waits.get(stream, wait)])
-        delays = {stream: max((until - since).total_seconds(), 0) for stream, (since, until) in waits.items()}
-        streams, joins = self._affected(owner, delays, inputs, lambda read: self._all_limits(owner, read))
+            waits[stream] = span([wait, waits.get(stream, wait)])
+        delays = {stream: max((wait.until - wait.since).total_seconds(), 0) for stream, wait in waits.items()}
+        streams, joins, _ = self._affected(owner, delays, inputs, partial(self._all_limits, owner), share=_WINDOW_SHARE)
         if joins and (affected := {stream: waits[stream] for stream in streams}) != before:
-            since, until = _span(affected.values())
+            since, until, _ = span(affected.values())
             text = _NOTICE.format(streams=_listed(streams), since=since, until=until, joins=_listed(joins))
             # A backlog that continues only updates the text of its event.
             self._conditions.about(owner).event("join-order", text + _REMEDY, count=int(is_new))
             self._reported[owner] = affected
 
     def warnings(self, owner: str, names: Iterable[str]) -> list[str]:
-        """A warning if any delay in a source can cost the named joins results. `names` is iterated only if needed."""
+        """A warning if a usual delay can cost the named joins results. `names` is iterated only if needed."""
 
         def limits(delayed: Collection[str]) -> _JoinsByLimit:
             broker = self._broker_reading(owner, delayed)
@@ -142,46 +156,53 @@ class ReadOrder:
         return self._warnings(owner, lambda _: _joins_by_limit(index, "", [name]))
 
     def _warnings(self, owner: str, limits: Callable[[Collection[str]], _JoinsByLimit]) -> list[str]:
-        inputs, by_arrival = self._inputs(), self._population.streams.by_arrival
-        fed = {stream for stream, sources in inputs.items() if stream and sources != {_HTTP}}
-        undated = [stream for stream in fed if stream in by_arrival or self._timekeeper.pauses.is_stamped(stream)]
-        streams, joins = self._affected(owner, dict.fromkeys(undated, 0), inputs, limits)
-        return [_WARNING.format(streams=_listed(streams), joins=_listed(joins)) + _REMEDY] if joins else []
+        return self._affected(owner, self._usual_delays(), self._inputs(), limits, is_registration=True).warnings()
+
+    def _sources(self) -> Iterable[SourceProgress]:
+        return chain(self._timekeeper.outages.progress(), self._timekeeper.outages.of_tenants())
+
+    def _usual_delays(self) -> dict[str, float]:
+        """For each undated stream with a source, the longest delay in seconds that does not count as a backlog."""
+        undated, delays = self.notes.undated_streams() | self._population.streams.by_arrival, dict[str, float]()
+        for source in self._sources():
+            for stream in undated if source.stream is None else [source.stream]:
+                if stream in undated or self._timekeeper.pauses.is_stamped(stream):
+                    delays[stream] = max(source.overdue_seconds, delays.get(stream, 0))
+        return delays
 
     def _inputs(self) -> dict[str | None, set[Input]]:
         """The known inputs of each stream. The key None has the inputs that may carry any stream."""
-        with self._noting:
-            inputs: dict[str | None, set[Input]] = {
-                stream: {_HTTP} for stream in self._http_streams if stream != NOTICES and not prefix_in(stream)
-            }
-        for source in (*self._timekeeper.outages.progress(), *self._timekeeper.outages.of_tenants()):
+        inputs: dict[str | None, set[Input]] = {stream: {_HTTP} for stream in self.notes.published_streams()}
+        for source in self._sources():
             inputs.setdefault(source.stream, set()).update(source.inputs)
         return inputs
 
     def _affected(
         self, owner: str, delays: Mapping[str, float], inputs: Mapping[str | None, set[Input]],
-        limits: Callable[[Collection[str]], _JoinsByLimit],
-    ) -> tuple[set[str], set[str]]:  # fmt: skip
-        """The streams whose delay (in seconds) affects an owner's joins, and some of these joins.
+        limits: Callable[[Collection[str]], _JoinsByLimit], *, share: float = 1, is_registration: bool = False,
+    ) -> _Affected:  # fmt: skip
+        """Find an owner's joins for which the delay of a stream (in seconds) reaches a `share` of their limit.
 
         `limits` gets the delayed streams that the owner may read, and returns the joins to examine.
         """
-        streams, joins = set[str](), set[str]()
+        affected = _Affected(set(), set(), set())
         tenant = self._tenants.owner_of(owner).scope.tenant
         readable = (
             {*delays, *(stream for stream in inputs if stream is not None)} if tenant is None else {*tenant.streams}
         )
         if not (delayed := delays.keys() & readable):
-            return streams, joins
+            return affected
         origins = _origin_finder(self._deadlines.join_broker(owner), readable)
         for limit, examples in limits(delayed).items():
             is_unordered = _has_several_inputs(origins(limit.streams, limit.reads_derived), inputs)
+            is_unordered |= is_registration and limit.is_mixed_look_back  # its partitions may still be unknown
             seconds = limit.seconds if is_unordered else limit.seconds_in_order
             side = origins(limit.side, limit.reads_derived)
-            if too_late := {stream for stream in delayed & side if delays[stream] >= seconds}:
-                streams |= too_late
-                joins.update(examples)
-        return streams, joins
+            if too_late := {stream for stream in delayed & side if delays[stream] >= share * seconds}:
+                affected.streams.update(too_late)
+                affected.joins.update(examples)
+                affected.limits.add(limit)
+        return affected
 
     def _broker_reading(self, owner: str, streams: Collection[str]) -> Broker | None:
         """An owner's broker, if any of its joins depends on one of the streams."""
@@ -232,10 +253,6 @@ def _has_several_inputs(streams: Collection[str], inputs: Mapping[str | None, se
     for_all = inputs.get(None, set())
     feeding = set(chain(for_all, *(inputs.get(stream) or for_all or [_HTTP] for stream in streams)))
     return len(feeding) > 1 or any(source.is_merged for source in feeding)
-
-
-def _span(waits: Collection[_Wait]) -> _Wait:
-    return _Wait(min(wait.since for wait in waits), max(wait.until for wait in waits))
 
 
 def _listed(names: Collection[str]) -> str:

@@ -12,6 +12,8 @@ pub struct Outline {
     pub blocks: Vec<(Box<str>, Option<Box<str>>)>,
     pub roots: Vec<Root>,
     pub operators: Vec<OperatorKind>,
+    /// The lower and upper bound of each operator's window. `None` means no stated lower bound, or no upper bound.
+    pub windows_us: Vec<(Option<i64>, Option<i64>)>,
     /// The window of the last operator or of the total. `None` means unlimited.
     pub window_us: Option<i64>,
     /// Set if the last operator is `PRECEDED BY` or its negation.
@@ -69,6 +71,7 @@ pub fn outline(population: &Population, subscription: &Subscription) -> Outline 
         has_constructor: matches!(parsed.select, Select::Construct { .. }),
         blocks: parsed.blocks.iter().map(block).collect(),
         operators: parsed.operators.iter().map(|operator| operator.kind).collect(),
+        windows_us: parsed.operators.iter().map(|operator| (operator.lower_us, operator.window_us)).collect(),
         window_us: (key.window != i64::MAX).then_some(key.window),
         look_back_us: key.look_back().filter(|_| key.is_look_back()),
         having: total.map(|total| total.having.text.clone()),

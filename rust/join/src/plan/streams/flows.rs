@@ -7,7 +7,6 @@ use crate::plan::parts::{SourceId, SourceKind};
 use crate::plan::population::Population;
 use sardonyx_query::syntax::xscl::ast::OperatorKind;
 use smallvec::SmallVec;
-use std::cell::LazyCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -75,16 +74,6 @@ impl Population {
             }
         }
         streams
-    }
-
-    /// Returns the `ids` of subscriptions whose published results can suppress a notification of another join.
-    pub fn suppressing_publishers(&self, mut ids: Vec<String>) -> Vec<String> {
-        let streams = LazyCell::new(|| self.suppressing_streams());
-        ids.retain(|id| {
-            let published = self.find(id).and_then(|subscription| subscription.publish.as_ref());
-            published.is_some_and(|stream| streams.contains(stream))
-        });
-        ids
     }
 }
 
