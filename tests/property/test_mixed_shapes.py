@@ -152,3 +152,14 @@ def test_constants_of_every_length_that_resemble_the_value_everywhere(count: int
         for value in values:
             expected = [number for number, constant in enumerate(constants) if holds(value, constant)]
             assert sorted(map(int, broker.match(f"<r><v>{value}</v></r>"))) == expected
+
+
+def test_converted_texts_of_every_length_do_not_depend_on_the_text_after_them() -> None:
+    values = ["A" * length + end for length in range(67) for end in ("B", "B  c", "B\tc ", "Ä", "ß中")]
+    for function, convert in (("lower-case", str.lower), ("normalize-space", lambda text: " ".join(text.split()))):
+        constants = sorted(set(map(convert, values)))
+        broker = _broker([f"/r[{function}(v) = '{constant}']" for constant in constants])
+        for following in ("", "  Z" * 20):
+            found = broker.match_batch([f"<r><v>{value}</v>{following}</r>" for value in values]).ids()
+            assert [[constants[int(number)] for number in ids] for ids in found] == [[convert(text)] for text in values]
+        assert broker.stats()["verified_rows"] == 0

@@ -90,6 +90,8 @@ struct Entry {
 #[derive(Debug)]
 struct Binding {
     name: Name,
+    /// A copy of `name` from a recycled document. Reusing it saves two atomic updates of the reference count.
+    spare: Option<Name>,
     /// A namespace is identified by its first binding.
     namespace: u32,
     /// Its number in the last document that had it.
@@ -123,6 +125,8 @@ pub(super) struct NameCache {
     slots: Box<[u16; SLOTS]>,
     table: HashTable<u32>,
     bindings: Vec<Binding>,
+    /// The binding of each name of the latest document, except for the empty name.
+    lent: Vec<u32>,
     /// By entry and namespace: the bindings of entries that have more than one.
     binding_table: HashMap<(u32, u32), u32, RandomState>,
     namespaces: HashTable<u32>,
@@ -160,6 +164,7 @@ impl Default for NameCache {
             slots: Box::new([0; SLOTS]),
             table: HashTable::new(),
             bindings: Vec::new(),
+            lent: Vec::new(),
             binding_table: HashMap::default(),
             namespaces: HashTable::new(),
             hasher: RandomState::default(),
@@ -182,6 +187,17 @@ fn slot(head: &Block, len: usize) -> usize {
 }
 
 impl NameCache {
+    /// Keeps the names of a recycled document for later documents. Names that this cache did not lend are dropped.
+    pub(super) fn take_back(&mut self, names: &mut Vec<Name>) {
+        for (name, binding) in names.drain(1..).zip(&self.lent) {
+            if let Some(bound) = self.bindings.get_mut(*binding as usize)
+                && bound.name.is_copy_of(&name)
+            {
+                bound.spare = Some(name);
+            }
+        }
+    }
+
     /// Ends a document.
     #[inline]
     pub(super) fn finish(&mut self) {
@@ -399,7 +415,9 @@ impl NameCache {
         }
         let bound = &mut self.bindings[binding as usize];
         if builder.names().get(bound.number as usize).is_none_or(|name| !name.is_copy_of(&bound.name)) {
-            bound.number = builder.push_name(bound.name.clone());
+            bound.number = builder.push_name(bound.spare.take().unwrap_or_else(|| bound.name.clone()));
+            self.lent.truncate(bound.number as usize - 1);
+            self.lent.push(binding);
         }
         let entry = &mut self.entries[at as usize];
         entry.bindings[usage as usize] = binding;
@@ -449,7 +467,7 @@ impl NameCache {
     fn bind(&mut self, at: u32, namespace: u32, name: Name) -> u32 {
         let binding = self.bindings.len() as u32;
         self.bytes += ITEM_BYTES + self.text(at).len() + name.uri.len();
-        self.bindings.push(Binding { name, namespace, number: 0 });
+        self.bindings.push(Binding { name, spare: None, namespace, number: 0 });
         let last = &mut self.entries[at as usize].bindings;
         match self.bindings.get(last[0] as usize) {
             None => *last = [binding; 2],

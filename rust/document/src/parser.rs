@@ -109,7 +109,8 @@ impl Parser {
 
     /// Takes back a document that is no longer needed, so that the next one need not allocate.
     #[inline]
-    pub fn recycle(&mut self, document: Document) {
+    pub fn recycle(&mut self, mut document: Document) {
+        self.names.take_back(&mut document.names);
         self.recycled = (document.memory_bytes() <= KEPT_BYTES).then_some(document);
     }
 

@@ -201,6 +201,23 @@ impl Document {
         &source[node.start as usize..node.end as usize]
     }
 
+    /// Bytes that start with the string-value of a node, and the length of that value. The bytes after it belong to
+    /// other nodes, and let the caller read blocks of a fixed size.
+    #[inline]
+    pub fn padded_value(&self, id: NodeId) -> (&[u8], usize) {
+        let node = self.node(id);
+        let is_text = matches!(node.kind, NodeKind::Root | NodeKind::Element | NodeKind::Text);
+        let source = std::hint::select_unpredictable(is_text, &self.text, &self.values);
+        (&source.as_bytes()[node.start as usize..], (node.end - node.start) as usize)
+    }
+
+    /// The bytes of [`Self::string_value`], which need no test for character boundaries.
+    #[inline]
+    pub fn value_bytes(&self, id: NodeId) -> &[u8] {
+        let (padded, length) = self.padded_value(id);
+        &padded[..length]
+    }
+
     /// The namespace declarations in scope at a node, nearest first; shadowed ones come again further out.
     #[inline]
     pub fn scopes(&self, id: NodeId) -> impl Iterator<Item = &Scope> {

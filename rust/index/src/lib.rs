@@ -19,6 +19,7 @@ pub mod parallel;
 pub mod paths;
 pub mod pattern;
 pub mod population;
+mod prefetch;
 mod priority;
 pub mod schema;
 pub mod segment;

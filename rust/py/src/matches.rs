@@ -13,6 +13,8 @@ use std::sync::Arc;
 
 /// Rows below which one thread writes them as fast as several.
 const MIN_ROWS_OF_A_THREAD: usize = 1 << 17;
+/// A range of up to this many subscriptions is written as one block, which avoids an unpredictable loop.
+const SHORT_RANGE: usize = 8;
 
 /// Collects matches; subscription ids are in a dictionary, each once.
 pub(crate) struct MatchTable<'s> {
@@ -159,9 +161,15 @@ fn write_rows(matches: &[(u32, usize, Matches)], firsts: &[u32], mut documents: 
         for (segment, ranges) in &matches.segments {
             let first = firsts[*segment as usize];
             for range in ranges {
-                let own;
-                (own, numbers) = std::mem::take(&mut numbers).split_at_mut(range.len());
-                own.iter_mut().zip(first + range.start..).for_each(|(place, number)| *place = number);
+                let start = first + range.start;
+                match numbers.first_chunk_mut::<SHORT_RANGE>() {
+                    // Later ranges overwrite the surplus numbers.
+                    Some(block) if range.len() <= SHORT_RANGE => {
+                        *block = std::array::from_fn(|at| start.wrapping_add(at as u32))
+                    }
+                    _ => numbers[..range.len()].iter_mut().zip(start..).for_each(|(place, number)| *place = number),
+                }
+                numbers = &mut numbers[range.len()..];
             }
         }
     }

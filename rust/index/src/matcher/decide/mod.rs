@@ -2,7 +2,7 @@
 //!
 //! Each stage is more expensive than the one before, and sees only the rows that are still undecided:
 //!
-//! 1. A [`QuickTest`] reads the hit bits of a run's first guards.
+//! 1. A [`QuickTest`] reads the hit bits of a run's first guards. A [`FlatRun`] then stands in for stages 2 and 3.
 //! 2. The run's guard list adds further guards and exclusions. If each branch has only one node in the document, the
 //!    bits decide.
 //! 3. Structural joins and checks read the nodes of the hits.
@@ -22,6 +22,7 @@
 
 mod circuit_stage;
 mod circuits;
+mod quick_stage;
 
 use super::bit_set::BitSet;
 use super::columnar::ColumnarEvaluator;
@@ -31,6 +32,7 @@ use super::structural::checks::BoundCheck;
 use super::structural::hit_nodes::{DocumentHits, HitLookup};
 use super::structural::joins::{JoinRunner, PairJoin, RunOperands, run_pair_join};
 use super::verify::{DOCUMENT_NODE, Verifier};
+use super::walk::flat_runs::FlatRun;
 use super::walk::posting_cache::{CandidateRun, QuickTest};
 use super::walk::{SegmentReader, Walker};
 use crate::budget::Budget;
@@ -78,7 +80,7 @@ impl std::ops::AddAssign for RowCounts {
 /// Longer runs go to columnar evaluation instead of being checked row by row.
 const MAX_CHECKED_ROWS: usize = 16;
 
-/// The number of runs tested together. At most 256, since a position in a batch is a `u8`.
+/// The number of runs tested together. It must be a power of two.
 const DECIDE_BATCH: usize = 64;
 
 const VERIFY_BATCH: usize = 64;
@@ -203,6 +205,7 @@ struct PairCandidate {
 #[derive(Default)]
 struct QueuedRuns<'a> {
     pairs: SmallVec<[PairCandidate; 16]>,
+    checks: SmallVec<[(&'a RowRun, &'a FlatRun); 32]>,
     others: SmallVec<[(Posting, &'a RowRun); 32]>,
 }
 
@@ -320,12 +323,14 @@ impl<'a> Decider<'a> {
             }
         }
         self.accept_rows(accepted);
-        for (tests, candidates) in walker.candidates() {
-            for (tests, candidates) in tests.chunks(DECIDE_BATCH).zip(candidates.chunks(DECIDE_BATCH)) {
-                self.apply_quick_tests(tests, candidates, &mut queued);
-            }
+        if !walker.found.candidates.is_empty() {
+            self.apply_quick_tests(walker.posting_cache.all_candidates(), &walker.found.candidates, &mut queued);
         }
-        if queued.others.len() + queued.pairs.len() > 0 {
+        let (tests, candidates) = &walker.carried;
+        if !tests.is_empty() {
+            self.apply_quick_tests((tests, candidates), std::slice::from_ref(&(0..tests.len() as u32)), &mut queued);
+        }
+        if queued.others.len() + queued.pairs.len() + queued.checks.len() > 0 {
             self.decide_queued_runs(&queued);
         }
         if !self.buffers.deferred.is_empty() {
@@ -364,43 +369,6 @@ impl<'a> Decider<'a> {
         self.verify_rows();
     }
 
-    /// Applies the quick tests of at most [`DECIDE_BATCH`] runs. The outcomes are unpredictable, so the runs are
-    /// partitioned without branches.
-    fn apply_quick_tests(&mut self, tests: &[QuickTest], candidates: &[CandidateRun], queued: &mut QueuedRuns<'a>) {
-        let (mut decided, mut others) = ([0u8; DECIDE_BATCH], [0u8; DECIDE_BATCH]);
-        let (mut decided_count, mut other_count) = (0, 0);
-        for (at, test) in tests.iter().enumerate() {
-            let passes = test.passes(&self.walker.hit);
-            let decides = test.decides(&self.walker.repeated) & self.all_values_known;
-            decided[decided_count] = at as u8;
-            decided_count += usize::from(passes & decides);
-            others[other_count] = at as u8;
-            other_count += usize::from(passes & !decides);
-        }
-        self.decisions.rows.guarded += (tests.len() - decided_count - other_count) as u64;
-        self.decisions.rows.candidates += decided_count as u64;
-        self.decisions.rows.decided += decided_count as u64;
-        for at in &decided[..decided_count] {
-            let subscription = tests[*at as usize].subscription;
-            append(&mut self.decisions.satisfied, subscription..subscription + 1);
-        }
-        let runs = self.predicates.runs;
-        for at in &others[..other_count] {
-            let (test, candidate) = (&tests[*at as usize], candidates[*at as usize]);
-            if self.tally.is_some() && !self.needs_decision(runs[candidate.run as usize].rows()) {
-                continue;
-            }
-            match candidate.pair.filter(|_| self.all_values_known) {
-                Some(pair) => {
-                    let guard = test.first_guard();
-                    self.buffers.hit_lookup.request_all([candidate.access, guard]);
-                    queued.pairs.push(PairCandidate { candidate, guard, pair, subscription: test.subscription });
-                }
-                None => queued.others.push((candidate.access, &runs[candidate.run as usize])),
-            }
-        }
-    }
-
     /// Reports rows that their access predicate alone satisfies.
     #[inline]
     fn accept_rows(&mut self, rows: Range<u32>) {
@@ -421,7 +389,8 @@ impl<'a> Decider<'a> {
 
     /// Tests the guard lists of the queued runs. Then resolves the hit nodes for all of them in one pass, and runs
     /// their joins.
-    fn decide_queued_runs(&mut self, QueuedRuns { pairs, others }: &QueuedRuns<'a>) {
+    fn decide_queued_runs(&mut self, queued: &QueuedRuns<'a>) {
+        let QueuedRuns { pairs, checks, others } = queued;
         let predicates = self.predicates;
         let mut joined = SmallVec::<[(&RowRun, RunOperands<'_>); 24]>::new();
         let mut guards = SmallVec::<[&Guard; DECIDE_BATCH]>::new();
@@ -443,9 +412,10 @@ impl<'a> Decider<'a> {
             guards.clear();
             lists.clear();
         }
-        if pairs.len() + joined.len() > 0 {
+        if pairs.len() + checks.len() + joined.len() > 0 {
             self.buffers.hit_lookup.resolve(&self.walker.hit_nodes);
         }
+        self.check_flat_runs(queued);
         for &PairCandidate { candidate, guard, pair, subscription } in pairs {
             if self.tally.is_some() && !self.needs_decision(predicates.runs[candidate.run as usize].rows()) {
                 continue;

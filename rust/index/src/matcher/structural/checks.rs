@@ -76,12 +76,15 @@ impl ExtremesCache {
             Some(known) => *known,
             None => {
                 // `min` and `max` ignore NaN, which passes no order comparison.
-                let (mut least, mut greatest) = (f64::NAN, f64::NAN);
-                any_value(&mut |value| {
-                    let number = to_number(value);
-                    (least, greatest) = (least.min(number), greatest.max(number));
-                    false
-                });
+                let recorded = hits.extremes(posting);
+                let (mut least, mut greatest) = recorded.unwrap_or((f64::NAN, f64::NAN));
+                if recorded.is_none() {
+                    any_value(&mut |value| {
+                        let number = to_number(value);
+                        (least, greatest) = (least.min(number), greatest.max(number));
+                        false
+                    });
+                }
                 if !is_within_budget {
                     return None;
                 }

@@ -15,6 +15,7 @@ use std::ops::Range;
 pub(crate) type NodeListId = u32;
 
 const END_OF_CHAIN: u32 = u32::MAX;
+const NO_EXTREMES: u32 = u32::MAX;
 
 /// The node lists that the walker fills. Posting groups last as long as the path cache, and the lists last for one
 /// document. Each list is a chain through `nodes`, newest first.
@@ -26,6 +27,8 @@ pub(crate) struct HitNodes {
     lists: Vec<NodeList>,
     /// A node, and the position of the next entry of its list or [`END_OF_CHAIN`].
     nodes: Vec<(NodeId, u32)>,
+    /// The least and the greatest number of some lists.
+    extremes: Vec<(f64, f64)>,
 }
 
 /// Postings that are always hit together, as a range of [`HitNodes::words`]. It is empty if their nodes are not needed.
@@ -36,6 +39,8 @@ struct NodeList {
     group: PostingGroup,
     first: u32,
     count: u32,
+    /// An index into [`HitNodes::extremes`], or [`NO_EXTREMES`].
+    extremes: u32,
 }
 
 impl HitNodes {
@@ -43,6 +48,7 @@ impl HitNodes {
     pub(crate) fn clear(&mut self) {
         self.lists.clear();
         self.nodes.clear();
+        self.extremes.clear();
     }
 
     /// Stores a group of postings, which packs best if they are sorted.
@@ -65,7 +71,7 @@ impl HitNodes {
     }
 
     pub(crate) fn start_list(&mut self, group: &PostingGroup) -> NodeListId {
-        self.lists.push(NodeList { group: group.clone(), first: END_OF_CHAIN, count: 0 });
+        self.lists.push(NodeList { group: group.clone(), first: END_OF_CHAIN, count: 0, extremes: NO_EXTREMES });
         (self.lists.len() - 1) as NodeListId
     }
 
@@ -77,6 +83,12 @@ impl HitNodes {
         list.count += 1;
     }
 
+    /// Records the least and the greatest number of a finished list, so that checks need not parse its values again.
+    pub(crate) fn set_extremes(&mut self, list: NodeListId, extremes: (f64, f64)) {
+        self.lists[list as usize].extremes = self.extremes.len() as u32;
+        self.extremes.push(extremes);
+    }
+
     /// The memory of the groups, which counts towards the path cache.
     pub(crate) fn group_bytes(&self) -> usize {
         self.words.len() * size_of::<SparseWord>()
@@ -84,7 +96,9 @@ impl HitNodes {
 
     /// The memory of the lists.
     pub(crate) fn memory_bytes(&self) -> usize {
-        self.lists.capacity() * size_of::<NodeList>() + self.nodes.capacity() * size_of::<(NodeId, u32)>()
+        self.lists.capacity() * size_of::<NodeList>()
+            + self.nodes.capacity() * size_of::<(NodeId, u32)>()
+            + self.extremes.capacity() * size_of::<(f64, f64)>()
     }
 }
 
@@ -161,6 +175,14 @@ impl<'a> DocumentHits<'a> {
 
     pub(crate) fn count(self, posting: Posting) -> usize {
         self.lists_of(posting).map(|list| list.count as usize).sum()
+    }
+
+    /// The least and the greatest number at the nodes of a posting, if the walk has recorded them for all its lists.
+    pub(crate) fn extremes(self, posting: Posting) -> Option<(f64, f64)> {
+        self.lists_of(posting).try_fold((f64::NAN, f64::NAN), |(least, greatest), list| {
+            let (low, high) = self.hit_nodes.extremes.get(list.extremes as usize)?;
+            Some((least.min(*low), greatest.max(*high)))
+        })
     }
 
     /// Whether `visit` returns true for any node of a posting. The nodes are not in document order.

@@ -46,7 +46,7 @@ impl<'a> RunOperands<'a> {
 
     /// Resolves an operand number. The order is the access posting, the inline guards, the further guards, and the
     /// extra operands.
-    fn posting(&self, number: usize) -> Posting {
+    pub(crate) fn posting(&self, number: usize) -> Posting {
         let Some(number) = number.checked_sub(1) else { return self.access };
         let Some(further) = number.checked_sub(FIRST_GUARDS) else { return self.guard.first[number] };
         let Some(extra) = further.checked_sub(self.list.guards.len()) else { return self.list.guards[further] };
@@ -93,6 +93,14 @@ impl JoinRunner {
         let decided = self.decide_within(hits, operands, comparisons, &mut budget);
         self.visited_nodes = MAX_VISITED_NODES - budget;
         decided
+    }
+
+    /// Like [`Self::decide`], for one check on the nodes of `posting` and no join.
+    pub(crate) fn check(&mut self, hits: DocumentHits<'_>, posting: Posting, check: &BoundCheck<'_>) -> Option<bool> {
+        let mut budget = MAX_VISITED_NODES;
+        let passes = self.extremes.any_passes(hits, posting, check, &mut budget);
+        self.visited_nodes = MAX_VISITED_NODES - budget;
+        passes
     }
 
     fn decide_within(

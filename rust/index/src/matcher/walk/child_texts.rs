@@ -5,21 +5,24 @@
 //! over the element's children finds the nodes for all of them, and a missing child usually costs nothing.
 
 use super::probes::StateSearchers;
+use super::text_blocks::PaddedText;
 use crate::matcher::bit_set::set_bits;
 use crate::paths::{Class, StateId};
+use crate::prefetch::prefetch;
 use sardonyx_document::{Document, NodeId, NodeKind};
 use sardonyx_query::eval::tree_axes::passes;
 use sardonyx_query::ir::cells::{Axis, Expr, Function, NONE, NodeTest, PathStart, Query};
 use sardonyx_query::ir::symbols::DocumentSymbols;
 use sardonyx_query::library::text;
 use smallvec::SmallVec;
+use std::hint::select_unpredictable;
 
 /// Each path of a [`ChildTexts`] has one bit of a `u64`. The spare bit makes [`UNKNOWN`] differ from every set of
 /// paths.
 pub(super) const MAX_PATHS: usize = 63;
 const UNKNOWN: u64 = u64::MAX;
-/// Below this length, it pays to test whether a text is already in lower case.
-const SHORT_TEXT: usize = 32;
+/// So many look-ups of a path are loaded while the search for the other paths continues.
+const PREFETCHED_LOOKUPS: usize = 4;
 
 /// Child and attribute steps from the context node.
 #[derive(Clone, Debug, PartialEq)]
@@ -29,13 +32,48 @@ pub(super) struct ChildPath {
     requires_single_node: bool,
 }
 
-/// A chain of string functions, innermost first.
-#[derive(Clone, Debug, Default)]
-pub(super) struct Conversions(SmallVec<[Function; 8]>);
+/// A chain of string functions.
+#[derive(Clone, Debug)]
+pub(super) struct Conversions {
+    /// Innermost first.
+    functions: Box<[Function]>,
+    kind: ConversionKind,
+}
+
+/// The chains that have a fast path.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum ConversionKind {
+    Identity,
+    NormalizeSpace,
+    LowerCase,
+    Other,
+}
+
+/// Reusable memory for converted texts.
+#[derive(Debug, Default)]
+pub(super) struct ConversionBuffers {
+    pub(super) text: String,
+    bytes: Vec<u8>,
+}
+
+/// The text of the node that a [`ChildPath`] selects. It is empty if there is no such node.
+#[derive(Clone, Copy)]
+pub(super) struct ChildText<'d> {
+    pub(super) document: &'d Document,
+    node: Option<NodeId>,
+    pub(super) text: PaddedText<'d>,
+}
+
+impl<'d> ChildText<'d> {
+    #[inline]
+    pub(super) fn as_str(self) -> &'d str {
+        self.node.map_or("", |node| self.document.string_value(node))
+    }
+}
 
 /// Splits a computed value into a path and its conversions. Returns `None` if the value has another form.
 pub(super) fn child_text(query: Query<'_>) -> Option<(ChildPath, Conversions)> {
-    let (mut expr, mut functions) = (query.root, SmallVec::<[Function; 8]>::new());
+    let (mut expr, mut functions) = (query.root, Vec::new());
     let mut path = ChildPath { steps: SmallVec::new(), requires_single_node: false };
     loop {
         match query.expr(expr) {
@@ -70,27 +108,49 @@ pub(super) fn child_text(query: Query<'_>) -> Option<(ChildPath, Conversions)> {
             _ => return None,
         }
     }
-    Some((path, Conversions(functions)))
+    let kind = match functions[..] {
+        [] => ConversionKind::Identity,
+        [Function::NormalizeSpace] => ConversionKind::NormalizeSpace,
+        [Function::LowerCase] => ConversionKind::LowerCase,
+        _ => ConversionKind::Other,
+    };
+    Some((path, Conversions { functions: functions.into(), kind }))
 }
 
 impl Conversions {
     #[inline]
     pub(super) fn is_empty(&self) -> bool {
-        self.0.is_empty()
+        self.functions.is_empty()
     }
 
     /// Whether the converted text is certain to be longer than `length` bytes. Reads only the start of the text.
     #[inline]
-    pub(super) fn exceeds(&self, text: &str, length: usize) -> bool {
+    pub(super) fn exceeds(&self, text: &[u8], length: usize) -> bool {
         text.len() > 2 * length
-            && self.0[..] == [Function::NormalizeSpace]
-            && text.bytes().take(4 * length + 64).filter(|byte| *byte > b' ').count() > length
+            && self.kind == ConversionKind::NormalizeSpace
+            && text[..text.len().min(4 * length + 64)].iter().filter(|byte| **byte > b' ').nth(length).is_some()
+    }
+
+    /// Converts the text of a child. Also returns the child's node if the text is known to be unchanged.
+    #[inline(always)]
+    pub(super) fn apply_to_child<'t>(
+        &self,
+        child: ChildText<'t>,
+        buffers: &'t mut ConversionBuffers,
+    ) -> (&'t [u8], Option<NodeId>) {
+        let converted = match self.kind {
+            ConversionKind::Identity => return (child.text.bytes(), child.node),
+            ConversionKind::NormalizeSpace if child.text.is_normalized() => return (child.text.bytes(), child.node),
+            ConversionKind::LowerCase => child.text.lower_case(&mut buffers.bytes),
+            _ => None,
+        };
+        (converted.unwrap_or_else(|| self.apply(child.as_str(), &mut buffers.text).as_bytes()), None)
     }
 
     /// Converts a text. The result borrows from `text` or from `buffer`.
-    #[inline(always)]
+    #[inline(never)]
     pub(super) fn apply<'t>(&self, text: &'t str, buffer: &'t mut String) -> &'t str {
-        match self.0[..] {
+        match self.functions[..] {
             [] => text,
             [function] => convert(function, text, buffer),
             _ => self.apply_all(text, buffer),
@@ -99,14 +159,14 @@ impl Conversions {
 
     #[inline(never)]
     fn apply_all<'t>(&self, text: &str, buffer: &'t mut String) -> &'t str {
-        *buffer = self.0.iter().fold(text.to_owned(), |text, function| convert(*function, &text, buffer).to_owned());
+        *buffer =
+            self.functions.iter().fold(text.to_owned(), |text, function| convert(*function, &text, buffer).to_owned());
         buffer
     }
 }
 
 #[inline(always)]
 fn convert<'t>(function: Function, text: &'t str, buffer: &'t mut String) -> &'t str {
-    let is_caseless = |byte: u8| byte.is_ascii() & !byte.is_ascii_uppercase();
     buffer.clear();
     match function {
         Function::NormalizeSpace => {
@@ -114,7 +174,6 @@ fn convert<'t>(function: Function, text: &'t str, buffer: &'t mut String) -> &'t
                 return &text[range];
             }
         }
-        Function::LowerCase if text.len() < SHORT_TEXT && text.bytes().all(is_caseless) => return text,
         Function::LowerCase => text::push_lower_case(buffer, text),
         Function::UpperCase => *buffer = text::upper_case(text),
         Function::Fold => *buffer = text::fold(text),
@@ -240,7 +299,9 @@ impl ChildTexts {
         if number == self.paths.len() {
             self.paths.push((path, Vec::new()));
         }
-        self.paths[number].1.push(lookup);
+        // The same order for all paths makes the branches of the conversions predictable.
+        let lookups = &mut self.paths[number].1;
+        lookups.insert(lookups.partition_point(|known| known.conversions.kind <= lookup.conversions.kind), lookup);
     }
 
     pub(super) fn lookups(&self) -> impl Iterator<Item = &TextLookup> {
@@ -248,17 +309,16 @@ impl ChildTexts {
     }
 
     /// Finds the node of each path, in one pass over the attributes and children of `from`.
-    #[inline]
+    #[inline(never)]
     pub(super) fn reach(&mut self, tree: &ClassifiedDocument<'_>, from: NodeId, reached: &mut ReachedNodes) {
         (reached.found, reached.failed, reached.visited, reached.added_bytes) = (self.self_paths, 0, 0, 0);
-        reached.pending = self.attribute_paths | self.child_paths;
         set_bits(self.self_paths).for_each(|number| reached.nodes[number as usize] = from);
-        let (mut at, last) = (from + 1, tree.document.node(from).last);
-        while at <= last && reached.pending != 0 {
-            let node = tree.document.node(at);
-            if node.kind != NodeKind::Attribute {
-                reached.pending &= self.child_paths;
-            }
+        let nodes = &tree.document.nodes()[..=tree.document.node(from).last as usize];
+        let (mut at, mut visited, mut pending) = (from + 1, 0, self.attribute_paths | self.child_paths);
+        while pending != 0
+            && let Some(node) = nodes.get(at as usize)
+        {
+            pending &= select_unpredictable(node.kind == NodeKind::Attribute, u64::MAX, self.child_paths);
             if self.kinds >> node.kind as u8 & 1 != 0 {
                 let classes =
                     if node.kind == NodeKind::Element { tree.element_classes } else { tree.attribute_classes };
@@ -266,17 +326,25 @@ impl ChildTexts {
                 let started = match self.by_class.get(class) {
                     Some(paths) if *paths != UNKNOWN => *paths,
                     _ => self.classify(tree, class, at, &mut reached.added_bytes),
-                } & reached.pending;
-                set_bits(started & self.single_step_paths).for_each(|number| reached.nodes[number as usize] = at);
-                reached.found |= started & self.single_step_paths;
-                reached.pending &= !(started & self.single_step_paths);
-                for number in set_bits(started & !self.single_step_paths) {
-                    reached.descend(tree, number, &self.paths[number as usize].0, 1, at);
+                };
+                for number in set_bits(started & pending) {
+                    let (path, lookups) = &self.paths[number as usize];
+                    (0..PREFETCHED_LOOKUPS).for_each(|at| prefetch(lookups, at));
+                    reached.pending = pending;
+                    if self.single_step_paths >> number & 1 != 0 {
+                        reached.nodes[number as usize] = at;
+                        reached.found |= 1 << number;
+                        pending &= !(1 << number);
+                    } else {
+                        reached.descend(tree, number, path, 1, at);
+                        pending = reached.pending;
+                    }
                 }
             }
-            reached.visited += 1;
+            visited += 1;
             at = node.last + 1;
         }
+        reached.visited += visited;
     }
 
     /// Computes and caches the paths whose first step accepts `node`, and hence every node of its class.
@@ -300,13 +368,15 @@ impl ChildTexts {
         &self,
         document: &'d Document,
         reached: &ReachedNodes,
-        mut read: impl FnMut(&TextLookup, &'d str),
+        mut read: impl FnMut(&TextLookup, ChildText<'d>),
     ) {
         for number in set_bits((reached.found | self.paths_read_if_missing) & !reached.failed) {
             let is_found = reached.found >> number & 1 != 0;
-            let text = if is_found { document.string_value(reached.nodes[number as usize]) } else { "" };
+            let node = is_found.then_some(reached.nodes[number as usize]);
+            let (padded, length) = node.map_or((&[][..], 0), |node| document.padded_value(node));
+            let child = ChildText { document, node, text: PaddedText { padded, length } };
             for lookup in self.paths[number as usize].1.iter().filter(|lookup| is_found || lookup.reads_missing) {
-                read(lookup, text);
+                read(lookup, child);
             }
         }
     }

@@ -7,7 +7,9 @@
 //! Computed values may spend only a share of the budget. A value that exceeds its share becomes *unknown* for the
 //! document, and the rows that depend on it are verified instead.
 
-use super::child_texts::{ChildTexts, ClassifiedDocument, ReachedNodes, TextLookup, child_text};
+use super::child_texts::{
+    ChildText, ChildTexts, ClassifiedDocument, ConversionBuffers, ReachedNodes, TextLookup, child_text,
+};
 use super::probes::Probe;
 use super::{SegmentReader, StateActions, Walker};
 use crate::budget::Budget;
@@ -59,7 +61,7 @@ pub(crate) struct ComputedState {
     unknown: Vec<TrieNode>,
     /// The postings at those trie nodes, filled by [`Self::finish`].
     unknown_postings: BitSet,
-    scratch: Option<Box<(ReachedNodes, String)>>,
+    scratch: Option<Box<(ReachedNodes, ConversionBuffers)>>,
 }
 
 impl ComputedState {
@@ -194,25 +196,25 @@ impl Walker {
             return texts.lookups().for_each(|lookup| self.give_up(lookup.state));
         }
         let mut scratch = self.computed_state.scratch.take().unwrap_or_default();
-        let (reached, buffer) = &mut *scratch;
+        let (reached, buffers) = &mut *scratch;
         let (document, symbols) = (evaluator.document(), evaluator.symbols());
         let (element_classes, attribute_classes) = (&self.element_classes[..], &self.attribute_classes[..]);
         texts.reach(&ClassifiedDocument { document, symbols, element_classes, attribute_classes }, node, reached);
         self.paths.charge(reached.added_bytes);
         let mut short_costs = reached.visited;
-        texts.read(document, reached, |lookup, text| {
+        texts.read(document, reached, |lookup, child| {
             let TextLookup { number, state, conversions, .. } = lookup;
-            let length = text.len() as u64;
+            let length = child.text.length as u64;
             let converting = if conversions.is_empty() { 0 } else { length / CONVERTED_BYTES_PER_UNIT };
             let cost = 1 + length / BYTES_PER_UNIT + converting;
-            if text.len() <= SHORT_TEXT {
+            if child.text.length <= SHORT_TEXT {
                 short_costs += cost;
             } else if cost <= self.computed_state.allowance(index, *number, budget) {
                 self.computed_state.charge(*number, cost, budget);
             } else {
                 return self.give_up(*state);
             }
-            self.read_text(index, lookup, node, text, buffer);
+            self.read_text(index, lookup, node, child, buffers);
         });
         self.computed_state.charge_all(short_costs, budget);
         self.computed_state.scratch = Some(scratch);
@@ -225,25 +227,27 @@ impl Walker {
         index: &SegmentReader<'_>,
         lookup: &TextLookup,
         node: NodeId,
-        text: &str,
-        buffer: &mut String,
+        child: ChildText<'_>,
+        buffers: &mut ConversionBuffers,
     ) {
         let TextLookup { state, ref conversions, reads_missing, flags: kinds, ref searches, .. } = *lookup;
         if reads_missing || kinds & (flags::NUMBER_EQUAL | flags::RANGE) != 0 {
             self.enter_state(state, node);
-            let value = conversions.apply(text, buffer);
-            return self.look_up(index, &Probe { state, node, last: None, value, number: None });
+            let value = conversions.apply(child.as_str(), &mut buffers.text);
+            return self.look_up(index, child.document, &Probe { state, node, last: None, value, number: None });
         }
         // This state has no existence posting, so `enter_state` can be skipped.
-        if kinds & flags::SUBSTRING == 0 && conversions.exceeds(text, index.view.longest_string()) {
+        if kinds & flags::SUBSTRING == 0 && conversions.exceeds(child.text.bytes(), index.view.longest_string()) {
             return;
         }
-        let value = conversions.apply(text, buffer);
+        let (value, source) = conversions.apply_to_child(child, buffers);
         if kinds & flags::STRING_EQUAL != 0 {
-            self.values.add_computed(index, state, node, value);
+            self.values.add_string(index, (state, node), value, source);
         }
-        self.values.search(index, searches, (state, node), value, true);
-        self.flush_if_full(index);
+        if kinds & flags::SUBSTRING != 0 {
+            self.values.search(index, searches, (state, node), value, true);
+        }
+        self.flush_if_full(index, child.document);
     }
 
     /// Marks the computed value of a state as unknown, once for each document.
@@ -264,24 +268,24 @@ impl Walker {
         node: NodeId,
         context: &mut ComputeContext<'a, '_>,
     ) {
-        let mode = index.computed.mode(number);
+        let (mode, document) = (index.computed.mode(number), context.evaluator.document());
         if mode == ComputeMode::PerDocument && self.paths.attached(state).last_document == self.document_number {
             return;
         }
         if mode == ComputeMode::PerName
             && self.paths.attached(state).flags & (flags::RECORD_NODES | flags::RECORD_VALUE_NODES) == 0
-            && !self.computed_state.names.insert((state, context.evaluator.document().node(node).name))
+            && !self.computed_state.names.insert((state, document.node(node).name))
         {
             return;
         }
         let probe = |value, number| Probe { state, node, last: None, value, number };
         if mode == ComputeMode::SiblingPosition {
-            let parent = context.evaluator.document().node(node).parent;
+            let parent = document.node(node).parent;
             let count = self.computed_state.sibling_counts.entry((number, parent)).or_insert(0);
             *count += 1;
             let position = f64::from(*count);
             self.enter_state(state, node);
-            return self.look_up(index, &probe("", Some(position)));
+            return self.look_up(index, document, &probe("", Some(position)));
         }
         let allowance = self.computed_state.allowance(index, number, context.budget);
         let (query, constants) = index.computed.get(number, &index.strings);
@@ -295,12 +299,12 @@ impl Walker {
             Ok(None) => {}
             Ok(Some(Computed::Number(number))) => {
                 self.enter_state(state, node);
-                self.look_up(index, &probe("", Some(*number)));
+                self.look_up(index, document, &probe("", Some(*number)));
             }
             Ok(Some(Computed::Texts(texts))) => {
                 self.enter_state(state, node);
                 for text in texts {
-                    self.look_up(index, &probe(text, None));
+                    self.look_up(index, document, &probe(text, None));
                     cost += 1 + text.len() as u64 / BYTES_PER_UNIT;
                 }
             }

@@ -5,13 +5,18 @@
 //! node's value (`probes.rs`) and whether to compute values (`computed.rs`). Each hit adds matches or candidates from
 //! `posting_cache.rs`.
 //!
+//! The walk alternates between two loops. The first only follows cached transitions, and lists the nodes whose states
+//! have any work. The second does that work. Most nodes thus cost a few instructions, and the cache misses overlap.
+//!
 //! If the caches fill up, they are cleared and the walk continues. If they fill up twice in one document, the walk is
 //! abandoned, and the caller evaluates all rows instead.
 
 mod child_texts;
 mod computed;
+pub(crate) mod flat_runs;
 pub(crate) mod posting_cache;
 mod probes;
+mod text_blocks;
 
 use super::bit_set::BitSet;
 use super::routing::SegmentTargets;
@@ -23,14 +28,17 @@ use crate::segment::predicates::{NO_POSTING, Posting, PredicateIndex, RangeList,
 use crate::segment::{Segment, SegmentView};
 use computed::{ComputeContext, ComputePlan, ComputedState};
 use posting_cache::{
-    CachedPostings, CandidateRun, PostingCache, QuickTest, WalkOutput, always_hit, count_with_sentinels,
+    CachedPostings, CandidateRun, PostingCache, QuickTest, Shortcut, WalkOutput, always_hit, count_with_sentinels,
 };
-use probes::{PROBE_BATCH, StateSearchers, ValueCache};
-use sardonyx_document::{Document, NodeId, NodeKind};
+use probes::{StateSearchers, ValueCache};
+use sardonyx_document::{Document, Node, NodeId, NodeKind};
 use sardonyx_query::eval::Evaluator;
 use sardonyx_query::ir::symbols::DocumentSymbols;
 use std::hint::select_unpredictable;
 use std::sync::OnceLock;
+
+/// The number of nodes whose states are found before any of them is visited.
+const VISIT_BATCH: usize = 64;
 
 /// The work to do at a node in one automaton state, merged from the state's trie nodes.
 ///
@@ -48,6 +56,8 @@ pub(crate) struct StateActions {
     hit_nodes: NodeListId,
     /// The union of the trie nodes' flags.
     pub(crate) flags: u8,
+    /// Whether the state has any flag or posting. Other states only lead to further states.
+    has_work: bool,
     /// Built when a node first needs computed values.
     pub(crate) computed: Option<Box<ComputePlan>>,
     /// The least and the greatest number seen in this state.
@@ -109,11 +119,12 @@ pub(crate) struct Walker {
     pub(crate) paths: PathCache<StateActions>,
     pub(crate) element_classes: Vec<Class>,
     pub(crate) attribute_classes: Vec<Class>,
+    /// The state of the latest node at each depth. Only the entries of the current node's ancestors are valid.
     open_states: Vec<StateId>,
     /// The bit set of the node kinds that no path selects, or 0 before the first document.
     skipped_kinds: u8,
-    /// The nodes whose values await a batched look-up.
-    pub(crate) probes: Vec<(StateId, NodeId)>,
+    /// The current batch of nodes to visit.
+    visits: [(StateId, NodeId); VISIT_BATCH],
     pub(crate) values: ValueCache,
     pub(crate) posting_cache: PostingCache,
     /// The postings that the document has hit.
@@ -125,7 +136,7 @@ pub(crate) struct Walker {
     /// The matches that need no test, and references to the candidates in `posting_cache`. When that cache is cleared,
     /// the candidates are copied to `carried`.
     pub(crate) found: WalkOutput,
-    carried: (Vec<QuickTest>, Vec<CandidateRun>),
+    pub(crate) carried: (Vec<QuickTest>, Vec<CandidateRun>),
     /// Whether the caches filled up during this document. A second time sets `is_overrun`, and the result is then
     /// incomplete.
     was_full: bool,
@@ -145,9 +156,9 @@ impl Walker {
             paths: PathCache::new(path_cache_bytes.min(u32::MAX as usize)),
             element_classes: Vec::new(),
             attribute_classes: Vec::new(),
-            open_states: Vec::new(),
+            open_states: vec![DEAD],
             skipped_kinds: 0,
-            probes: Vec::with_capacity(PROBE_BATCH),
+            visits: [(DEAD, 0); VISIT_BATCH],
             values: ValueCache::default(),
             posting_cache: PostingCache::default(),
             hit: BitSet::default(),
@@ -191,8 +202,7 @@ impl Walker {
         // Text nodes have the empty name, which no attribute has, so both kinds can share one table.
         self.attribute_classes[0] = self.paths.text_class();
         let start = self.start(index);
-        self.open_states.clear();
-        self.open_states.push(start);
+        self.open_states[0] = start;
         let mut context = ComputeContext { evaluator: Evaluator::new(document, symbols, 0), budget };
         if self.paths.attached(start).flags & flags::COMPUTED != 0 {
             self.compute(index, start, 0, &mut context);
@@ -200,51 +210,86 @@ impl Walker {
         if self.skipped_kinds == 0 {
             self.skipped_kinds = skipped_kinds(&index.trie);
         }
-        let (nodes, skipped_kinds) = (document.nodes(), self.skipped_kinds);
-        let mut at = 1;
+        let (nodes, mut at) = (document.nodes(), 1);
         while at < nodes.len() {
-            let node = &nodes[at];
-            let depth = node.depth as usize;
-            if skipped_kinds >> node.kind as u8 & 1 != 0 {
+            let (next, count) = self.follow_cached(nodes, at);
+            if next == at {
+                self.cache_step(index, &nodes[at]);
+                continue;
+            }
+            at = next;
+            self.visit(index, count, &mut context);
+            if self.paths.is_full() {
+                self.flush_probes(index, document);
+                if self.was_full {
+                    // The document keeps creating states, so fall back to evaluating each row.
+                    self.states_with_numbers.clear();
+                    self.is_overrun = true;
+                    return;
+                }
+                self.open_states.truncate(nodes.get(at).map_or(1, |node| node.depth as usize));
+                self.clear_caches(index);
+            }
+        }
+        self.flush_probes(index, document);
+        self.update_range_extremes(index);
+        self.computed_state.finish(&index.predicates, &mut self.hit);
+    }
+
+    /// Finds the states of the nodes from `at` on, until `visits` is full or a node needs [`Self::cache_step`]. Returns
+    /// the next node, and the number of visits.
+    #[inline(never)]
+    fn follow_cached(&mut self, nodes: &[Node], mut at: usize) -> (usize, usize) {
+        let (open_states, mut count) = (&mut self.open_states[..], 0);
+        let element_classes = &self.element_classes[..];
+        let attribute_classes = &self.attribute_classes[..element_classes.len()];
+        while count < VISIT_BATCH
+            && let Some(node) = nodes.get(at)
+        {
+            if self.skipped_kinds >> node.kind as u8 & 1 != 0 {
                 at += 1;
                 continue;
             }
             // The kind of the next node is unpredictable, so elements, attributes and text take the same code path.
-            let is_element = node.kind == NodeKind::Element;
-            let classes = select_unpredictable(is_element, &self.element_classes, &self.attribute_classes);
-            let (parent_state, class) = (self.open_states[depth - 1], classes[node.name as usize]);
-            let state = self.step(index, parent_state, class);
-            if state == DEAD && (is_element | !self.paths.is_full()) {
+            let classes = select_unpredictable(node.kind == NodeKind::Element, element_classes, attribute_classes);
+            let depth = node.depth as usize;
+            let Some([parent_state, open_state]) = open_states.get_mut(depth - 1..depth + 1) else { break };
+            let Some(state) = self.paths.known_step(*parent_state, classes[node.name as usize]) else { break };
+            if state == DEAD {
                 at = node.last as usize + 1;
                 continue;
             }
-            self.open_states.truncate(depth);
-            self.open_states.push(state);
-            let state_flags = if state == DEAD { 0 } else { self.enter_state(state, at as NodeId) };
-            if state_flags & flags::PROBES != 0 {
-                self.probes.push((state, at as NodeId));
-            }
-            if state_flags & flags::COMPUTED != 0 {
-                self.compute(index, state, at as NodeId, &mut context);
-            }
-            if self.probes.len() == PROBE_BATCH || self.paths.is_full() {
-                self.probe(index, document);
-                if self.paths.is_full() {
-                    if self.was_full {
-                        // The document keeps creating states, so fall back to evaluating each row.
-                        self.states_with_numbers.clear();
-                        self.is_overrun = true;
-                        return;
-                    }
-                    self.open_states.truncate(depth + usize::from(is_element));
-                    self.clear_caches(index);
-                }
-            }
+            *open_state = state;
+            self.visits[count] = (state, at as NodeId);
+            count += usize::from(self.paths.attached(state).has_work);
             at += 1;
         }
-        self.probe(index, document);
-        self.update_range_extremes(index);
-        self.computed_state.finish(&index.predicates, &mut self.hit);
+        (at, count)
+    }
+
+    /// Caches the transition of a node, and makes room for its depth.
+    #[cold]
+    fn cache_step(&mut self, index: &SegmentReader<'_>, node: &Node) {
+        let depth = node.depth as usize;
+        self.open_states.resize(self.open_states.len().max(depth + 1), DEAD);
+        let classes = if node.kind == NodeKind::Element { &self.element_classes } else { &self.attribute_classes };
+        self.step(index, self.open_states[depth - 1], classes[node.name as usize]);
+    }
+
+    /// Does the work of the first `count` visits.
+    #[inline]
+    fn visit<'a>(&mut self, index: &SegmentReader<'a>, count: usize, context: &mut ComputeContext<'a, '_>) {
+        let document = context.evaluator.document();
+        for at in 0..count {
+            let (state, node) = self.visits[at];
+            let state_flags = self.enter_state(state, node);
+            if state_flags & flags::PROBES != 0 {
+                self.probe(index, document, state, node, state_flags);
+            }
+            if state_flags & flags::COMPUTED != 0 {
+                self.compute(index, state, node, context);
+            }
+        }
     }
 
     fn begin(&mut self, posting_count: usize) {
@@ -291,7 +336,7 @@ impl Walker {
         for range in self.found.candidates.drain(..) {
             let (tests, candidates) = self.posting_cache.candidates(range);
             self.carried.0.extend_from_slice(tests);
-            self.carried.1.extend_from_slice(candidates);
+            self.carried.1.extend(candidates.iter().map(|run| CandidateRun { shortcut: Shortcut::None, ..*run }));
         }
         self.posting_cache.carry_over(&mut self.found);
         self.values.clear();
@@ -341,6 +386,9 @@ impl Walker {
         for state in self.states_with_numbers.drain(..) {
             let actions = self.paths.attached(state);
             if let Some((least, greatest)) = actions.extremes {
+                if !actions.recorded_postings.is_empty() {
+                    self.hit_nodes.set_extremes(actions.hit_nodes, (least, greatest));
+                }
                 for list in &actions.ranges {
                     self.ranges.add(*list, &index.predicates.ranges[*list as usize], least, greatest);
                 }
@@ -423,7 +471,8 @@ impl StateActions {
         exists.sort_unstable();
         let computes =
             !index.computed.is_empty() && nodes.iter().any(|node| index.trie.computed(*node).next().is_some());
-        let state_flags = if computes { flags::COMPUTED } else { 0 };
+        let state_flags =
+            nodes.iter().fold(if computes { flags::COMPUTED } else { 0 }, |all, node| all | flags_of(node));
         let searched: Vec<TrieNode> =
             nodes.iter().copied().filter(|node| flags_of(node) & flags::SUBSTRING != 0).collect();
         StateActions {
@@ -433,6 +482,7 @@ impl StateActions {
             branch_points: postings_with(flags::BRANCH_POINT),
             recorded_postings: hit_nodes.add_group(&recorded_postings),
             hit_nodes: 0,
+            has_work: state_flags != 0 || !exists.is_empty(),
             exists: posting_cache.add(exists, index),
             probed: nodes.iter().copied().filter(|node| flags_of(node) & probed != 0).collect(),
             ranges: nodes
@@ -444,7 +494,7 @@ impl StateActions {
             scanned: 0,
             computed: None,
             searches: StateSearchers::new(index, &searched),
-            flags: nodes.iter().fold(state_flags, |all, node| all | flags_of(node)),
+            flags: state_flags,
         }
     }
 }

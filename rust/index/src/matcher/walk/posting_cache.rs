@@ -9,10 +9,12 @@
 //! each [`RouteId`], however many subscriptions it satisfies.
 
 use super::SegmentReader;
+use super::flat_runs::FlatRun;
 use crate::matcher::bit_set::{BitSet, SparseWord};
 use crate::matcher::results::append;
 use crate::matcher::routing::{RouteId, TargetTally};
 use crate::matcher::structural::joins::PairJoin;
+use crate::prefetch::prefetch;
 use crate::segment::SegmentView;
 use crate::segment::predicates::{FIRST_GUARDS, NO_POSTING, Posting, PredicateIndex, RowRun};
 use foldhash::fast::FixedState;
@@ -122,14 +124,23 @@ impl QuickTest {
     }
 }
 
-/// The data of a run that is read only if its [`QuickTest`] passes without deciding. The guard list is not copied: few
-/// runs get this far, and most of those need only `pair`.
+/// The data of a run that is read only if its [`QuickTest`] passes without deciding. The guard list is not copied,
+/// since most such runs need only their `shortcut`.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct CandidateRun {
     pub(crate) access: Posting,
     /// An index into [`PredicateIndex::runs`].
     pub(crate) run: u32,
-    pub(crate) pair: Option<PairJoin>,
+    pub(crate) shortcut: Shortcut,
+}
+
+/// A way to decide a run without reading its guard list.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Shortcut {
+    None,
+    Pair(PairJoin),
+    /// An index into [`PostingCache::flat_runs`].
+    Flat(u32),
 }
 
 /// The postings of one state, or of one value in a state, as ranges of the [`PostingCache`]'s arrays.
@@ -140,6 +151,9 @@ pub(crate) struct CachedPostings {
     candidate_ranges: Range<u32>,
     representatives: Range<u32>,
 }
+
+/// The runs of a longer posting get no [`FlatRun`]: they are read in sequence anyway, and would fill the cache.
+const MAX_FLAT_RUNS: usize = 64;
 
 /// The estimated size of an entry of `copied`, including the table's spare capacity.
 const COPIED_BYTES: usize = 2 * size_of::<(Posting, CandidateRange)>();
@@ -163,6 +177,7 @@ pub(crate) struct PostingCache {
     /// Parallel to `candidates`.
     tests: Vec<QuickTest>,
     candidates: Vec<CandidateRun>,
+    flat_runs: Vec<FlatRun>,
 }
 
 impl PostingCache {
@@ -187,13 +202,21 @@ impl PostingCache {
                 continue;
             }
             if !runs.iter().all(RowRun::needs_no_test) {
-                let PostingCache { candidate_ranges, copied, tests, candidates, .. } = self;
+                let PostingCache { candidate_ranges, copied, tests, candidates, flat_runs, .. } = self;
                 candidate_ranges.push(*copied.entry(posting).or_insert_with(|| {
                     let first = candidates.len() as u32;
                     for (run, number) in runs.iter().zip(numbers) {
                         let (test, pair) = QuickTest::new(run, predicates, view);
+                        let mut shortcut = pair.map_or(Shortcut::None, Shortcut::Pair);
+                        if test.branch_point == always_hit(predicates.posting_count())
+                            && runs.len() <= MAX_FLAT_RUNS
+                            && let Some(flat) = FlatRun::new(posting, run, index, never_hit(predicates.posting_count()))
+                        {
+                            shortcut = Shortcut::Flat(flat_runs.len() as u32);
+                            flat_runs.push(flat);
+                        }
                         tests.push(test);
-                        candidates.push(CandidateRun { access: posting, run: number, pair });
+                        candidates.push(CandidateRun { access: posting, run: number, shortcut });
                     }
                     CandidateRange { posting, first, end: candidates.len() as u32 }
                 }));
@@ -279,9 +302,17 @@ impl PostingCache {
         }
     }
 
+    /// Starts to load what [`Self::hit`] will read.
+    #[inline]
+    pub(crate) fn prefetch(&self, cached: &CachedPostings) {
+        prefetch(&self.guards, cached.guards.start as usize);
+        prefetch(&self.direct, cached.direct.start as usize);
+        prefetch(&self.candidate_ranges, cached.candidate_ranges.start as usize);
+    }
+
     /// Sets the hit bits of the postings. Each posting that is hit for the first time adds its matches or candidates to
     /// `found`.
-    #[inline]
+    #[inline(always)]
     pub(crate) fn hit(&self, cached: &CachedPostings, hit: &mut BitSet, found: &mut WalkOutput) {
         if !self.is_unguarded {
             for word in &self.guards[cached.guards.start as usize..cached.guards.end as usize] {
@@ -302,6 +333,8 @@ impl PostingCache {
             &self.candidate_ranges[cached.candidate_ranges.start as usize..cached.candidate_ranges.end as usize]
         {
             if hit.insert(range.posting) {
+                prefetch(&self.tests, range.first as usize);
+                prefetch(&self.candidates, range.first as usize);
                 append(&mut found.candidates, range.first..range.end);
             }
         }
@@ -313,7 +346,18 @@ impl PostingCache {
         (&self.tests[numbers.clone()], &self.candidates[numbers])
     }
 
+    #[inline]
+    pub(crate) fn all_candidates(&self) -> (&[QuickTest], &[CandidateRun]) {
+        (&self.tests, &self.candidates)
+    }
+
+    #[inline]
+    pub(crate) fn flat_runs(&self) -> &[FlatRun] {
+        &self.flat_runs
+    }
+
     pub(crate) fn clear(&mut self) {
+        self.flat_runs.clear();
         self.guards.clear();
         self.direct.clear();
         self.representatives.clear();
@@ -328,6 +372,7 @@ impl PostingCache {
             + self.direct.len() * size_of::<DirectMatch>()
             + self.representatives.len() * size_of::<Representative>()
             + self.candidate_ranges.len() * size_of::<CandidateRange>()
+            + self.flat_runs.len() * size_of::<FlatRun>()
             + self.copied.len() * COPIED_BYTES
             + self.candidates.len() * (size_of::<QuickTest>() + size_of::<CandidateRun>())
     }

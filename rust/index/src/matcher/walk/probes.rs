@@ -11,6 +11,7 @@ use super::posting_cache::CachedPostings;
 use super::{SegmentReader, Walker};
 use crate::matcher::structural::hit_nodes::{NodeListId, PostingGroup};
 use crate::paths::{StateId, TrieNode};
+use crate::prefetch::prefetch;
 use crate::segment::predicates::{Posting, ProbeKind, SubstringIndex, SubstringSearcher, constant_key, flags};
 use foldhash::fast::FixedState;
 use hashbrown::HashMap;
@@ -20,10 +21,10 @@ use smallvec::SmallVec;
 use std::ops::Range;
 use std::sync::Arc;
 
-pub(crate) const PROBE_BATCH: usize = 64;
+const PROBE_BATCH: usize = 64;
 
 /// Bounds the queue of matched constants, since a batch of values may contain hundreds of thousands.
-const MAX_PENDING_MATCHES: usize = 4096;
+const MAX_PENDING_MATCHES: usize = 256;
 
 /// The searchers for the `contains` and `starts-with` constants of one automaton state.
 #[derive(Clone, Debug, Default)]
@@ -53,8 +54,25 @@ pub(crate) struct Probe<'v> {
     pub(crate) number: Option<f64>,
 }
 
-/// The postings of one constant in one state.
+/// A value that awaits the look-up among the string constants.
 #[derive(Debug)]
+struct QueuedString {
+    state: StateId,
+    node: NodeId,
+    text: QueuedText,
+}
+
+#[derive(Debug)]
+enum QueuedText {
+    /// The string-value of this node.
+    Node(NodeId),
+    /// A range of [`ValueCache::computed_bytes`].
+    Computed(Range<usize>),
+}
+
+/// The postings of one constant in one state. They fill one cache line.
+#[derive(Debug)]
+#[repr(align(64))]
 struct ValueHit {
     last_document: u64,
     cached: CachedPostings,
@@ -78,10 +96,8 @@ pub(crate) struct ValueCache {
     /// The queue of matched constants. `found` receives the index into `hits` for each.
     matched: Vec<(StateId, NodeId, u64)>,
     found: Vec<u32>,
-    /// The queue of nodes whose values may equal a string constant.
-    strings: Vec<(StateId, NodeId)>,
-    /// The queue of computed values that may equal a string constant, as ranges of `computed_bytes`.
-    computed: Vec<(StateId, NodeId, Range<usize>)>,
+    /// The queue of values that may equal a string constant, with their hashes.
+    strings: Vec<(u64, QueuedString)>,
     computed_bytes: Vec<u8>,
 }
 
@@ -91,105 +107,111 @@ impl ValueCache {
         self.hits.clear();
     }
 
-    /// Queues a computed value for the equality look-up, unless it is longer than every constant.
-    #[inline]
-    pub(crate) fn add_computed(&mut self, index: &SegmentReader<'_>, state: StateId, node: NodeId, value: &str) {
-        if index.view.may_be_string(value) {
-            let start = self.computed_bytes.len();
-            self.computed_bytes.extend_from_slice(value.as_bytes());
-            self.computed.push((state, node, start..start + value.len()));
+    /// Queues a value for the equality look-up, unless it is longer than every constant. The value is copied unless it
+    /// is the string-value of a node, its `source`.
+    #[inline(always)]
+    pub(crate) fn add_string(
+        &mut self,
+        index: &SegmentReader<'_>,
+        (state, node): (StateId, NodeId),
+        value: &[u8],
+        source: Option<NodeId>,
+    ) {
+        if value.len() > index.view.longest_string() {
+            return;
         }
+        let hash = index.strings.prepare(value);
+        let text = source.map(QueuedText::Node).unwrap_or_else(|| {
+            let start = self.computed_bytes.len();
+            self.computed_bytes.extend_from_slice(value);
+            QueuedText::Computed(start..start + value.len())
+        });
+        self.strings.push((hash, QueuedString { state, node, text }));
     }
 
-    /// Looks up the queued computed values, and adds the equal constants to `matched`.
-    fn find_computed(&mut self, index: &SegmentReader<'_>) {
-        index.strings.find_all(
-            &self.computed,
-            |(_, _, bytes)| &self.computed_bytes[bytes.clone()],
-            |(state, node, _), string| self.matched.push((*state, *node, constant_key(ProbeKind::StringEqual, string))),
-        );
-        self.computed.clear();
-        self.computed_bytes.clear();
-    }
-
-    /// Looks up the values of the queued nodes, and adds the equal constants to `matched`.
+    /// Looks up the queued values, and adds the equal constants to `matched`.
+    #[inline(never)]
     fn find_strings(&mut self, index: &SegmentReader<'_>, document: &Document) {
         index.strings.find_all(
             &self.strings,
-            |(_, node)| document.string_value(*node).as_bytes(),
-            |(state, node), string| self.matched.push((*state, *node, constant_key(ProbeKind::StringEqual, string))),
+            |queued| match &queued.text {
+                QueuedText::Node(source) => document.value_bytes(*source),
+                QueuedText::Computed(bytes) => &self.computed_bytes[bytes.clone()],
+            },
+            |queued, string| {
+                self.matched.push((queued.state, queued.node, constant_key(ProbeKind::StringEqual, string)))
+            },
         );
         self.strings.clear();
+        self.computed_bytes.clear();
     }
 
     /// Adds the constants that `value` starts with to `matched`. With `substrings`, also adds those that it contains.
-    #[inline]
+    #[inline(always)]
     pub(crate) fn search(
         &mut self,
         index: &SegmentReader<'_>,
         searches: &StateSearchers,
         (state, node): (StateId, NodeId),
-        value: &str,
+        value: &[u8],
         substrings: bool,
     ) {
         for (kind, searcher) in &searches.0 {
             let mut on_match = |constant| self.matched.push((state, node, constant_key(*kind, constant)));
             if *kind == ProbeKind::StartsWith {
-                searcher.prefixes(value.as_bytes(), index.strings, on_match);
+                searcher.prefixes(value, index.strings, on_match);
             } else if substrings {
-                searcher.scan(value.as_bytes(), index.strings, |constant, _| on_match(constant));
+                searcher.scan(value, index.strings, |constant, _| on_match(constant));
             }
         }
     }
 }
 
 impl Walker {
-    /// Looks up all queued nodes and computed values, and hits their postings.
-    pub(crate) fn probe(&mut self, index: &SegmentReader<'_>, document: &Document) {
-        let probes = std::mem::take(&mut self.probes);
-        for (state, node) in &probes {
-            let state_flags = self.paths.attached(*state).flags;
-            let value = document.string_value(*node);
-            if state_flags & flags::STRING_EQUAL != 0 && index.view.may_be_string(value) {
-                self.values.strings.push((*state, *node));
-            }
-            if state_flags & flags::PROBES & !flags::STRING_EQUAL != 0 {
-                let last = Some(document.node(*node).last);
-                self.match_numbers_and_substrings(
-                    index,
-                    &Probe { state: *state, node: *node, last, value, number: None },
-                );
-                self.flush_if_full(index);
-            }
+    /// Queues all look-ups for the value of a node.
+    #[inline(always)]
+    pub(crate) fn probe(
+        &mut self,
+        index: &SegmentReader<'_>,
+        document: &Document,
+        state: StateId,
+        node: NodeId,
+        state_flags: u8,
+    ) {
+        if state_flags & flags::STRING_EQUAL != 0 {
+            self.values.add_string(index, (state, node), document.value_bytes(node), Some(node));
         }
-        self.probes = probes;
-        self.probes.clear();
-        self.values.find_computed(index);
+        if state_flags & flags::PROBES & !flags::STRING_EQUAL != 0 {
+            let (last, value) = (Some(document.node(node).last), document.string_value(node));
+            self.match_numbers_and_substrings(index, &Probe { state, node, last, value, number: None });
+        }
+        self.flush_if_full(index, document);
+    }
+
+    #[inline(always)]
+    pub(crate) fn flush_if_full(&mut self, index: &SegmentReader<'_>, document: &Document) {
+        if self.values.strings.len() >= PROBE_BATCH || self.values.matched.len() >= MAX_PENDING_MATCHES {
+            self.flush_probes(index, document);
+        }
+    }
+
+    /// Finishes all queued look-ups, and hits the postings of the matched constants.
+    #[inline(never)]
+    pub(crate) fn flush_probes(&mut self, index: &SegmentReader<'_>, document: &Document) {
         self.values.find_strings(index, document);
-        self.hit_matched(index);
-    }
-
-    #[inline]
-    pub(crate) fn flush_if_full(&mut self, index: &SegmentReader<'_>) {
-        if self.values.computed.len() >= PROBE_BATCH {
-            self.values.find_computed(index);
-        }
-        if self.values.matched.len() >= MAX_PENDING_MATCHES {
-            self.hit_matched(index);
-        }
-    }
-
-    /// Hits the postings of all matched constants, and empties that queue.
-    fn hit_matched(&mut self, index: &SegmentReader<'_>) {
         let matched = std::mem::take(&mut self.values.matched);
         for (state, _, constant) in &matched {
             let hit = match self.values.hit_numbers.get(&(*state, *constant)) {
                 Some(number) => *number,
                 None => self.cache_value_hit(index, *state, *constant),
             };
+            prefetch(&self.values.hits, hit as usize);
             self.values.found.push(hit);
         }
         let found = std::mem::take(&mut self.values.found);
+        for number in &found {
+            self.posting_cache.prefetch(&self.values.hits[*number as usize].cached);
+        }
         for ((_, node, _), number) in matched.iter().zip(&found) {
             self.record_hit(*number, *node);
         }
@@ -199,12 +221,12 @@ impl Walker {
     }
 
     /// Queues all look-ups for a computed value.
-    pub(crate) fn look_up(&mut self, index: &SegmentReader<'_>, probe: &Probe<'_>) {
+    pub(crate) fn look_up(&mut self, index: &SegmentReader<'_>, document: &Document, probe: &Probe<'_>) {
         if self.paths.attached(probe.state).flags & flags::STRING_EQUAL != 0 {
-            self.values.add_computed(index, probe.state, probe.node, probe.value);
+            self.values.add_string(index, (probe.state, probe.node), probe.value.as_bytes(), None);
         }
         self.match_numbers_and_substrings(index, probe);
-        self.flush_if_full(index);
+        self.flush_if_full(index, document);
     }
 
     /// Performs every test except string equality, which is batched separately.
@@ -224,7 +246,7 @@ impl Walker {
             // are not.
             let is_scanned = last.is_some() && node <= actions.scanned && state_flags & flags::RECORD_VALUE_NODES == 0;
             actions.scanned = last.unwrap_or(0).max(actions.scanned);
-            self.values.search(index, &actions.searches, (state, node), value, !is_scanned);
+            self.values.search(index, &actions.searches, (state, node), value.as_bytes(), !is_scanned);
         }
         if state_flags & flags::RANGE != 0 && !number.is_nan() {
             let seen = &mut self.paths.attached(state).extremes;

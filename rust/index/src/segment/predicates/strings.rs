@@ -4,6 +4,7 @@
 //! A [`StringPool`] interns strings during a build. It freezes into three flat arrays, which [`Strings`] searches in
 //! place.
 
+use crate::prefetch::prefetch;
 use hashbrown::HashTable;
 use xxhash_rust::xxh3::xxh3_64;
 
@@ -12,6 +13,8 @@ const EMPTY_SLOT: u32 = u32::MAX;
 const LOOKUP_BATCH: usize = 64;
 /// This many strings are looked up one by one, which saves clearing the arrays of a batch.
 const MAX_UNBATCHED: usize = 4;
+/// The hash slots that are compared at once. Few probe sequences are longer.
+const WINDOW: usize = 8;
 
 /// A growing string table, which numbers strings in order of insertion.
 #[derive(Debug)]
@@ -161,47 +164,64 @@ impl<'a> Strings<'a> {
         numbers.filter(move |number| *number as usize <= mask)
     }
 
-    /// Looks up many items, and calls `on_match(item, string number)` for each one whose text is in the table.
+    /// Returns the hash of a text for [`Self::find_all`], and starts to load its hash slots.
+    #[inline]
+    pub(crate) fn prepare(&self, text: &[u8]) -> u64 {
+        let hash = xxh3_64(text);
+        let at = hash as usize & self.slots.len().wrapping_sub(1);
+        prefetch(self.slots, at);
+        prefetch(self.slots, at.wrapping_add(WINDOW - 1));
+        hash
+    }
+
+    /// Rules out most absent strings without a branch, since the length of a probe sequence is unpredictable.
+    #[inline]
+    fn may_have(&self, hash: u64, mask: usize) -> bool {
+        self.slots[hash as usize & mask..].first_chunk::<WINDOW>().is_none_or(|window| {
+            let has_tag = window.iter().fold(false, |any, slot| any | (slot & !(mask as u32) == tag(hash, mask)));
+            has_tag | window.iter().fold(true, |all, slot| all & (*slot != EMPTY_SLOT))
+        })
+    }
+
+    /// Looks up many items, each with its hash from [`Self::prepare`]. Calls `on_match(item, string number)` for each
+    /// one whose text is in the table.
     ///
     /// Each array is read for a whole batch before the next array, so that the cache misses overlap.
     #[inline]
     pub(crate) fn find_all<'t, T>(
         &self,
-        items: &[T],
+        items: &[(u64, T)],
         text: impl Fn(&T) -> &'t [u8],
         mut on_match: impl FnMut(&T, u32),
     ) {
         let Some(mask) = self.slots.len().checked_sub(1) else { return };
         if items.len() <= MAX_UNBATCHED {
-            for item in items {
-                self.find_hashed(text(item), xxh3_64(text(item))).into_iter().for_each(|number| on_match(item, number));
+            for (hash, item) in items {
+                self.find_hashed(text(item), *hash).into_iter().for_each(|number| on_match(item, number));
             }
             return;
         }
         for items in items.chunks(LOOKUP_BATCH) {
-            let (mut hashes, mut numbers, mut starts) = ([0; LOOKUP_BATCH], [0; LOOKUP_BATCH], [0; LOOKUP_BATCH]);
-            for (hash, item) in hashes.iter_mut().zip(items) {
-                *hash = xxh3_64(text(item));
+            let (mut survivors, mut numbers) = ([0u8; LOOKUP_BATCH], [0; LOOKUP_BATCH]);
+            let (mut possible, mut tagged) = (0, 0);
+            for (at, (hash, _)) in items.iter().enumerate() {
+                survivors[possible] = at as u8;
+                possible += usize::from(self.may_have(*hash, mask));
             }
-            // Narrow the batch twice: to the items whose hash slot is occupied, and then to those with a matching tag.
-            let (mut survivors, mut occupied, mut tagged) = ([0u8; LOOKUP_BATCH], 0, 0);
-            for (at, hash) in hashes[..items.len()].iter().enumerate() {
-                survivors[occupied] = at as u8;
-                occupied += usize::from(self.slots[*hash as usize & mask] != EMPTY_SLOT);
-            }
-            for next in 0..occupied {
-                if let Some(number) = self.tagged(hashes[usize::from(survivors[next])]).next() {
+            for next in 0..possible {
+                if let Some(number) = self.tagged(items[usize::from(survivors[next])].0).next() {
+                    prefetch(self.offsets, number as usize);
                     (survivors[tagged], numbers[tagged]) = (survivors[next], number);
                     tagged += 1;
                 }
             }
-            for (start, number) in starts.iter_mut().zip(&numbers[..tagged]) {
-                *start = self.offsets[*number as usize];
+            for number in &numbers[..tagged] {
+                prefetch(self.bytes, self.offsets[*number as usize] as usize);
             }
-            for ((at, number), start) in survivors[..tagged].iter().zip(numbers).zip(starts) {
-                let (item, hash) = (&items[usize::from(*at)], hashes[usize::from(*at)]);
-                let is_same = self.bytes[start as usize..self.offsets[number as usize + 1] as usize] == *text(item);
-                if let Some(number) = if is_same { Some(number) } else { self.find_hashed(text(item), hash) } {
+            for (at, number) in survivors[..tagged].iter().zip(&numbers) {
+                let (hash, item) = &items[usize::from(*at)];
+                let (text, constant) = (text(item), self.bytes_of(*number));
+                if let Some(number) = if constant == text { Some(*number) } else { self.find_hashed(text, *hash) } {
                     on_match(item, number);
                 }
             }
@@ -222,7 +242,7 @@ mod tests {
             let (bytes, offsets, slots) = pool.freeze();
             let strings = Strings { bytes: &bytes, offsets: &offsets, slots: &slots };
             let texts: Vec<String> = (0..2 * count + 1).map(|number| number.to_string()).collect();
-            let numbers: Vec<u32> = (0..2 * count + 1).collect();
+            let numbers: Vec<(u64, u32)> = texts.iter().map(|text| strings.prepare(text.as_bytes())).zip(0..).collect();
             let mut found = Vec::new();
             strings.find_all(&numbers, |at| texts[*at as usize].as_bytes(), |at, number| found.push((*at, number)));
             assert!(found.into_iter().eq((0..count).map(|number| (2 * number, number))));

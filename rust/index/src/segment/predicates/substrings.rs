@@ -5,7 +5,7 @@
 //! is slower but linear.
 
 use super::Strings;
-use super::grams::GramTable;
+use super::grams::{GramTable, PassingGram};
 use aho_corasick::automaton::{Automaton, StateID};
 use aho_corasick::nfa::contiguous::NFA;
 use aho_corasick::{Anchored, MatchKind};
@@ -90,10 +90,25 @@ impl SubstringSearcher {
     }
 
     /// Calls `on_match(constant, at_start)` once for each constant that `value` contains.
+    #[inline]
     pub fn scan(&self, value: &[u8], strings: Strings<'_>, mut on_match: impl FnMut(u32, bool)) {
         if value.len() >= LONG_VALUE && self.constants.len() <= FEW_CONSTANTS {
             return self.scan_for_each(value, strings, &mut on_match);
         }
+        let first = self.grams.first_passing(value);
+        if first.is_some() || self.empty.is_some() {
+            self.scan_from(value, first, strings, on_match);
+        }
+    }
+
+    #[inline(never)]
+    fn scan_from(
+        &self,
+        value: &[u8],
+        first: Option<PassingGram>,
+        strings: Strings<'_>,
+        mut on_match: impl FnMut(u32, bool),
+    ) {
         let mut seen = SeenConstants::default();
         let mut report_once = |constant: u32, at_start: bool| {
             if seen.insert(constant) {
@@ -102,7 +117,7 @@ impl SubstringSearcher {
         };
         self.empty.into_iter().for_each(|constant| report_once(constant, true));
         let steps = STEPS_PER_VALUE + STEPS_PER_BYTE * value.len();
-        if self.grams.occurrences(value, strings, steps, &mut report_once).is_none() {
+        if self.grams.occurrences(value, first, strings, steps, &mut report_once).is_none() {
             self.scan_by_automaton(value, strings, &mut report_once);
         }
     }
