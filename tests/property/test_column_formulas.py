@@ -26,6 +26,12 @@ def _repeat(pick: random.Random) -> str:
     return pick.choice(("", "$", f"{{{pick.randint(1, 3)},{pick.randint(3, 60)}}}"))
 
 
+def _pattern(pick: random.Random) -> str:
+    """A regular expression that may match the empty string, or need exponentially many merged states."""
+    atoms = ("a", "b", "B", "É", ".", r"\w", r"\d", "[^a]", "(a|bc)", "(^| )", "( |$)", "(a|b)*a(a|b){7}")
+    return "".join(f"({pick.choice(atoms)}){pick.choice(('', '', '', '?', '*', '+', '{2}'))}" for _ in range(3))
+
+
 CONSTANTS: dict[str, Callable[[random.Random], object]] = {
     "n": lambda pick: pick.choice((pick.randint(-6, 12), pick.randint(-60, 120) / 10, pick.randint(0, 3))),
     "x": lambda pick: (
@@ -42,6 +48,8 @@ CONSTANTS: dict[str, Callable[[random.Random], object]] = {
     "r": lambda pick: repr(
         pick.choice(("^", "", "a", "[ab]")) + pick.choice(("b", ".", "[^a]", "c|0")) + _repeat(pick)
     ),
+    "p": lambda pick: repr(_pattern(pick)),
+    "g": lambda pick: repr(pick.choice(("", "i", "m", "q"))),
     "t": lambda pick: repr(pick.choice(_DAYS)),
     "m": lambda pick: repr(f"{pick.choice(_DAYS)}T0{pick.randint(0, 2)}:00:00Z"),
     "h": lambda pick: repr(f"{pick.choice(('', '', '-'))}PT{pick.randint(0, 20) * 12}H"),
@@ -70,6 +78,8 @@ _COMMON: Grammar = {
         "boolean({number})",
         "position() {op} #i",
         "matches(@w, #k)",
+        "count(../s[{test}]) {op} #i",
+        "preceding-sibling::s[{test}]",
     ],
     "nodes": ["s[{test}]", "s[k = #k]", "s[{test}][#i]", "s[{test}][last()]", "s[#i]", "(s[{test}] | s[@v > #n])"],
     "whole": [
@@ -285,6 +295,43 @@ def test_formulas_judge_as_the_exact_evaluator(language: str, count: int) -> Non
 def test_opaque_operations_judge_as_the_exact_evaluator(language: str, count: int) -> None:
     columnar, verified = _compare_with_naive(language, OPAQUE_GRAMMARS[language], count)
     assert columnar > verified
+
+
+SHARED_TESTS = [
+    "matches(@w, #p, #g)",
+    "matches(k, #p)",
+    "matches(@w, concat(#r, substring('(', #i)))",
+    "replace(@w, concat(#p, ''), 'a') = #w",
+    "count(tokenize(@w, #r)) > 1",
+    "substring-after(@w, #w) = k",
+    "substring-before(k, #k) != #w",
+    "contains-token((k, @w), #w)",
+    "compare(#w, k) < #n",
+    "index-of((#w, #z, #k), k) > 1",
+    "count(index-of(p/number(), #i)) = 1",
+    "p = (#z to #z)",
+    "xs:decimal(@v) * #i = (#i to #z)",
+    "@v > #n and sum(../s[substring(@w, #i) != '']/@v) > #n",
+    "@v > #n and following-sibling::s[xs:integer(@v) > #n or concat(@w, #k) = k]",
+    "@v * #d > /r/s[k = #k]/p",
+]
+"""Conditions for each way in which rows or nodes share an evaluation."""
+
+
+@rounds(usual=2, soak=60)
+@pytest.mark.parametrize("test", SHARED_TESTS)
+def test_shared_evaluations_judge_as_the_exact_evaluator(test: str, count: int) -> None:
+    pick = random.Random(f"{SEED} {test}")
+    for round_ in range(count):
+        path = f"/r/s[{'not' * (round_ % 2)}({test})]"
+        forms = {"xpath3": f"count({path}) = #i idiv 3", "xquery": f"for $found in {path} return <hit/>"}
+        rows = [(f"{language}{n}", _row(pick, form), language) for language, form in forms.items() for n in range(60)]
+        documents, outcomes = [_document(pick) for _ in range(5)], []
+        for broker in (Broker(), Broker(matcher="naive")):
+            assert len(broker.register_many(rows).refused) < len(rows) / 2
+            report = broker.match_batch(documents, threads=1)
+            outcomes.append([(set(ids), _undecided(report, number)) for number, ids in enumerate(report.ids())])
+        assert outcomes[0] == outcomes[1], f"round {round_}"
 
 
 @rounds(usual=20, soak=1_000)

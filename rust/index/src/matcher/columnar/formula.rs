@@ -4,7 +4,7 @@
 //! consists of [`Condition`]s, which give a truth value for each row, and [`Term`]s, which give a double. A term is
 //! *exact* if it has one value for each row; an inexact term only has bounds.
 
-use super::lanes;
+use super::lanes::{self, Intervals, LaneTruth};
 use crate::segment::zones::ZONE_ROWS;
 use foldhash::fast::FixedState;
 use hashbrown::HashMap;
@@ -156,6 +156,8 @@ pub(super) struct Formula {
     pub(super) rows: Vec<u32>,
     test_traits: Vec<NodeTraits>,
     operation_traits: Vec<NodeTraits>,
+    /// The bounds of each operation over all rows.
+    operation_bounds: Vec<Intervals<1>>,
     shared: HashMap<SharedKey, Condition, FixedState>,
     bounds: Vec<Option<(f64, f64)>>,
     depth: u8,
@@ -193,6 +195,7 @@ impl Formula {
         ]);
         self.operations.clear();
         self.operation_traits.clear();
+        self.operation_bounds.clear();
         self.members.clear();
         self.guarded.clear();
         self.rows.clear();
@@ -208,7 +211,7 @@ impl Formula {
 
     pub(super) fn memory_bytes(&self) -> usize {
         self.tests.capacity() * size_of::<ConditionNode>()
-            + self.operations.capacity() * size_of::<Operation>()
+            + self.operations.capacity() * size_of::<(Operation, Intervals<1>)>()
             + self.guarded.capacity() * size_of::<(Condition, Term)>()
             + self.shared.capacity() * size_of::<(SharedKey, Condition)>()
             + (self.members.capacity() + self.rows.capacity()) * size_of::<u32>()
@@ -262,6 +265,7 @@ impl Formula {
 
     fn push_operation(&mut self, operation: Operation, operands: NodeTraits) -> Term {
         let traits = self.parent_traits(operands);
+        self.operation_bounds.push(self.bounds_of_operation(&operation));
         self.operations.push(operation);
         self.operation_traits.push(traits);
         Term::Computed(self.operations.len() as u32 - 1)
@@ -356,15 +360,40 @@ impl Formula {
         }
     }
 
-    /// The result of comparing a column with a known number, if the column's bounds show it to be the same for all rows.
+    /// The result of a comparison, if the bounds of its terms show it to be the same for all rows.
     #[inline]
     fn compare_bounds(&self, op: CompareOp, a: Term, b: Term) -> Option<bool> {
-        let (Term::Column(source), Term::Known(known)) = (a, b) else { return None };
-        let (low, high) = (*self.bounds.get(source.column as usize)?)?;
-        let holds = compare_numbers(op, low, known);
-        let is_order = !matches!(op, CompareOp::Equal | CompareOp::NotEqual);
-        (if is_order { holds == compare_numbers(op, high, known) } else { known < low || known > high })
-            .then_some(holds)
+        let Intervals { lows: [low], highs: [high] } = self.bounds_of(b);
+        let truth = self.bounds_of(a).compare(op, |_| (low, high));
+        (truth.undecided() & 1 == 0).then_some(truth.sure & 1 == 1)
+    }
+
+    #[inline]
+    fn bounds_of(&self, term: Term) -> Intervals<1> {
+        match term {
+            Term::Known(known) => Intervals::points([known]),
+            Term::Column(source) => match self.bounds.get(source.column as usize) {
+                Some(&Some((low, high))) => Intervals { lows: [low], highs: [high] },
+                _ => Intervals::points([f64::NAN]),
+            },
+            Term::Computed(number) => self.operation_bounds[number as usize],
+        }
+    }
+
+    fn bounds_of_operation(&self, operation: &Operation) -> Intervals<1> {
+        match *operation {
+            Operation::Unary(function, a) => self.bounds_of(a).unary(function),
+            Operation::Binary(op, a, b) => self.bounds_of(a).binary(op, &self.bounds_of(b)),
+            Operation::Bounded(a, low, high) => self.bounds_of(a).clamped(low, high),
+            Operation::Fold(fold, Range { start, end }) => {
+                let mut total = Intervals::points(lanes::identity(fold));
+                for &(condition, term) in &self.guarded[start as usize..end as usize] {
+                    let within = LaneTruth { sure: (condition == ALWAYS).into(), possible: 1 };
+                    total.fold_in(fold, within, &self.bounds_of(term));
+                }
+                total
+            }
+        }
     }
 
     /// Like [`Self::one_of_rows`], as a bit set over a table of `table_rows` rows.
@@ -388,7 +417,7 @@ impl Formula {
     pub(super) fn unary(&mut self, function: Unary, term: Term) -> Term {
         let is_exact = !matches!(function, Unary::NearInteger | Unary::NearDecimal | Unary::NearKey);
         if let (Term::Known(known), true) = (term, is_exact) {
-            return Term::Known(lanes::unary(function, &[known; ZONE_ROWS])[0]);
+            return Term::Known(lanes::unary(function, &[known])[0]);
         }
         self.push_operation(
             Operation::Unary(function, term),
@@ -450,7 +479,9 @@ impl Formula {
         if conditions.is_empty() {
             return Term::Known(start);
         }
-        let ones = conditions.iter().map(|condition| (*condition, Term::Known(1.0)));
-        self.fold(Fold::Sum, [(ALWAYS, Term::Known(start))].into_iter().chain(ones))
+        let mut sorted = Conditions::from_slice(conditions);
+        sorted.sort_unstable_by_key(|condition| condition.0);
+        let counts = sorted.chunk_by(|a, b| a == b).map(|equal| (equal[0], Term::Known(equal.len() as f64)));
+        self.fold(Fold::Sum, [(ALWAYS, Term::Known(start))].into_iter().chain(counts))
     }
 }

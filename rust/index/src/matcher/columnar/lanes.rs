@@ -1,5 +1,5 @@
 //! Vectorised arithmetic and comparisons on one block of 32 *lanes*. A lane holds a double for one row, or an interval
-//! for one zone.
+//! for one zone. Intervals also exist with a single lane, which covers a whole table.
 //!
 //! The code is safe Rust. Its loops are at most a block long. Apart from `mod` and the rounding functions, they neither
 //! branch on the data nor make calls, so the compiler vectorises them.
@@ -18,7 +18,7 @@ use sardonyx_query::library::number::round_double;
 const RELATIVE_ERROR: f64 = 4.0 * f64::EPSILON;
 const ABSOLUTE_ERROR: f64 = 2e-18;
 
-pub(super) type Lanes = [f64; ZONE_ROWS];
+pub(super) type Lanes<const N: usize = ZONE_ROWS> = [f64; N];
 /// One bit for each lane.
 pub(super) type Mask = u32;
 
@@ -47,9 +47,9 @@ impl LaneTruth {
 
 /// An interval in each lane. If a value may be NaN, both bounds are NaN, and nothing is known.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Intervals {
-    pub(super) lows: Lanes,
-    pub(super) highs: Lanes,
+pub(super) struct Intervals<const N: usize = ZONE_ROWS> {
+    pub(super) lows: Lanes<N>,
+    pub(super) highs: Lanes<N>,
 }
 
 #[inline(always)]
@@ -63,14 +63,17 @@ fn max(a: f64, b: f64) -> f64 {
 }
 
 #[inline(always)]
-fn lanes(value: impl Fn(usize) -> f64) -> Lanes {
-    let mut lanes = [0.0; ZONE_ROWS];
+fn lanes<const N: usize>(value: impl Fn(usize) -> f64) -> Lanes<N> {
+    let mut lanes = [0.0; N];
     lanes.iter_mut().enumerate().for_each(|(lane, slot)| *slot = value(lane));
     lanes
 }
 
 #[inline(always)]
-fn mask(holds: impl Fn(usize) -> bool) -> Mask {
+fn mask<const N: usize>(holds: impl Fn(usize) -> bool) -> Mask {
+    if N == 1 {
+        return holds(0).into();
+    }
     let mut flags = [0_u8; ZONE_ROWS];
     flags.iter_mut().enumerate().for_each(|(lane, flag)| *flag = u8::from(holds(lane)));
     // The product gathers the lowest bits of eight bytes in the highest byte.
@@ -80,7 +83,7 @@ fn mask(holds: impl Fn(usize) -> bool) -> Mask {
 
 /// Copies the lanes selected by `mask`, without branches.
 #[inline(always)]
-fn blend(mask: Mask, into: &mut Lanes, from: &Lanes) {
+fn blend<const N: usize>(mask: Mask, into: &mut Lanes<N>, from: &Lanes<N>) {
     const SPREAD: [[u64; 4]; 16] = {
         let (mut table, mut at) = ([[0; 4]; 16], 0);
         while at < 64 {
@@ -89,6 +92,9 @@ fn blend(mask: Mask, into: &mut Lanes, from: &Lanes) {
         }
         table
     };
+    if N == 1 && mask & 1 == 1 {
+        *into = *from;
+    }
     for (group, (into, from)) in into.chunks_exact_mut(4).zip(from.chunks_exact(4)).enumerate() {
         let spread = &SPREAD[(mask >> (4 * group) & 15) as usize];
         for lane in 0..4 {
@@ -101,12 +107,12 @@ fn blend(mask: Mask, into: &mut Lanes, from: &Lanes) {
 #[inline(always)]
 pub(super) fn compare(op: CompareOp, a: &Lanes, b: impl Fn(usize) -> f64) -> Mask {
     match op {
-        CompareOp::Equal => mask(|lane| a[lane] == b(lane)),
-        CompareOp::NotEqual => mask(|lane| a[lane] != b(lane)),
-        CompareOp::Less => mask(|lane| a[lane] < b(lane)),
-        CompareOp::LessEqual => mask(|lane| a[lane] <= b(lane)),
-        CompareOp::Greater => mask(|lane| a[lane] > b(lane)),
-        CompareOp::GreaterEqual => mask(|lane| a[lane] >= b(lane)),
+        CompareOp::Equal => mask::<ZONE_ROWS>(|lane| a[lane] == b(lane)),
+        CompareOp::NotEqual => mask::<ZONE_ROWS>(|lane| a[lane] != b(lane)),
+        CompareOp::Less => mask::<ZONE_ROWS>(|lane| a[lane] < b(lane)),
+        CompareOp::LessEqual => mask::<ZONE_ROWS>(|lane| a[lane] <= b(lane)),
+        CompareOp::Greater => mask::<ZONE_ROWS>(|lane| a[lane] > b(lane)),
+        CompareOp::GreaterEqual => mask::<ZONE_ROWS>(|lane| a[lane] >= b(lane)),
     }
 }
 
@@ -181,7 +187,7 @@ pub(super) fn compare_zones(op: CompareOp, zones: Zones<'_>, first: usize, b: f6
 }
 
 /// Applies an exact function to each lane. The `Near` functions need [`Intervals::unary`].
-pub(super) fn unary(function: Unary, a: &Lanes) -> Lanes {
+pub(super) fn unary<const N: usize>(function: Unary, a: &Lanes<N>) -> Lanes<N> {
     match function {
         Unary::Negate => lanes(|lane| -a[lane]),
         Unary::Abs => lanes(|lane| a[lane].abs()),
@@ -219,17 +225,17 @@ fn remainders((a, b): (f64, f64), (c, d): (f64, f64)) -> (f64, f64) {
 }
 
 /// The result of a fold over no terms.
-pub(super) fn identity(fold: Fold) -> Lanes {
+pub(super) fn identity<const N: usize>(fold: Fold) -> Lanes<N> {
     [match fold {
         Fold::Sum | Fold::EnclosedSum(_) => -0.0,
         Fold::Min => f64::INFINITY,
         Fold::Max => f64::NEG_INFINITY,
-    }; ZONE_ROWS]
+    }; N]
 }
 
 /// One step of a fold. As in XPath, a NaN makes the minimum and the maximum NaN.
 #[inline]
-fn folded(fold: Fold, total: &Lanes, a: &Lanes) -> Lanes {
+fn folded<const N: usize>(fold: Fold, total: &Lanes<N>, a: &Lanes<N>) -> Lanes<N> {
     match fold {
         Fold::Sum | Fold::EnclosedSum(_) => lanes(|lane| total[lane] + a[lane]),
         Fold::Min => lanes(|lane| if a[lane].is_nan() { a[lane] } else { min(a[lane], total[lane]) }),
@@ -243,18 +249,18 @@ pub(super) fn fold_in(fold: Fold, total: &mut Lanes, within: Mask, a: &Lanes) {
     blend(within, total, &updated);
 }
 
-impl Intervals {
+impl<const N: usize> Intervals<N> {
     #[inline]
-    pub(super) fn points(values: Lanes) -> Intervals {
+    pub(super) fn points(values: Lanes<N>) -> Self {
         Intervals { lows: values, highs: values }
     }
 
     /// Builds intervals from a lower bound, an upper bound and a witness for each lane. An infinite or NaN witness
     /// means that a value may be NaN; multiplying it by zero then turns both bounds into NaN without a branch.
     #[inline(always)]
-    fn new(bounds: impl Fn(usize) -> (f64, f64, f64)) -> Intervals {
-        let mut intervals = Intervals::points([0.0; ZONE_ROWS]);
-        for lane in 0..ZONE_ROWS {
+    fn new(bounds: impl Fn(usize) -> (f64, f64, f64)) -> Self {
+        let mut intervals = Intervals::points([0.0; N]);
+        for lane in 0..N {
             let (low, high, witness) = bounds(lane);
             let nan_or_zero = witness * 0.0;
             (intervals.lows[lane], intervals.highs[lane]) = (low + nan_or_zero, high + nan_or_zero);
@@ -265,25 +271,25 @@ impl Intervals {
     /// Decides `self op b` in each lane where the bounds allow it. `b` returns the bounds of a lane.
     #[inline(always)]
     pub(super) fn compare(&self, op: CompareOp, b: impl Fn(usize) -> (f64, f64)) -> LaneTruth {
-        let below = || mask(|lane| self.highs[lane] < b(lane).0);
-        let above = || mask(|lane| self.lows[lane] > b(lane).1);
-        let at_most = || mask(|lane| self.highs[lane] <= b(lane).0);
-        let at_least = || mask(|lane| self.lows[lane] >= b(lane).1);
+        let below = || mask::<N>(|lane| self.highs[lane] < b(lane).0);
+        let above = || mask::<N>(|lane| self.lows[lane] > b(lane).1);
+        let at_most = || mask::<N>(|lane| self.highs[lane] <= b(lane).0);
+        let at_least = || mask::<N>(|lane| self.lows[lane] >= b(lane).1);
         let (sure, excluded) = match op {
             CompareOp::Less => (below(), at_least()),
             CompareOp::LessEqual => (at_most(), above()),
             CompareOp::Greater => (above(), at_most()),
             CompareOp::GreaterEqual => (at_least(), below()),
             CompareOp::Equal | CompareOp::NotEqual => {
-                let equal = mask(|lane| (self.highs[lane] <= b(lane).0) & (self.lows[lane] >= b(lane).1));
-                let apart = mask(|lane| (self.highs[lane] < b(lane).0) | (self.lows[lane] > b(lane).1));
+                let equal = mask::<N>(|lane| (self.highs[lane] <= b(lane).0) & (self.lows[lane] >= b(lane).1));
+                let apart = mask::<N>(|lane| (self.highs[lane] < b(lane).0) | (self.lows[lane] > b(lane).1));
                 if op == CompareOp::Equal { (equal, apart) } else { (apart, equal) }
             }
         };
         LaneTruth { sure, possible: !excluded }
     }
 
-    pub(super) fn unary(&self, function: Unary) -> Intervals {
+    pub(super) fn unary(&self, function: Unary) -> Self {
         let Intervals { lows, highs } = self;
         let magnitudes = |lane: usize| (max(max(lows[lane], -highs[lane]), 0.0), max(-lows[lane], highs[lane]));
         let widened = |margin: fn(f64) -> f64| {
@@ -313,7 +319,7 @@ impl Intervals {
         }
     }
 
-    pub(super) fn binary(&self, op: ArithmeticOp, other: &Intervals) -> Intervals {
+    pub(super) fn binary(&self, op: ArithmeticOp, other: &Self) -> Self {
         let bounds = |lane: usize| (self.lows[lane], self.highs[lane], other.lows[lane], other.highs[lane]);
         let between = |low: f64, high: f64| (low, high, high - low);
         let around = |[p, q, r, s]: [f64; 4]| (min(min(p, q), min(r, s)), max(max(p, q), max(r, s)), p + q + r + s);
@@ -358,8 +364,16 @@ impl Intervals {
         }
     }
 
+    /// Narrows the intervals to declared bounds, which also replace unknown ones.
+    pub(super) fn clamped(&self, low: f64, high: f64) -> Self {
+        Intervals {
+            lows: self.lows.map(|bound| bound.max(low).min(high)),
+            highs: self.highs.map(|bound| bound.min(high).max(low)),
+        }
+    }
+
     /// Adds a term to a fold in the lanes where `within` holds. In undecided lanes, the result encloses both outcomes.
-    pub(super) fn fold_in(&mut self, fold: Fold, within: LaneTruth, term: &Intervals) {
+    pub(super) fn fold_in(&mut self, fold: Fold, within: LaneTruth, term: &Self) {
         let updated = match fold {
             Fold::Sum => self.binary(ArithmeticOp::Add, term),
             Fold::EnclosedSum(near) => self.binary(ArithmeticOp::Add, term).unary(near),

@@ -10,6 +10,10 @@
 //! constants. That is dear, so the rows are decided in *passes*. A pass treats the opaque operations with many sets as
 //! unknown, and only the rows that it leaves undecided enter the next pass, which allows more sets.
 //!
+//! Verification stops at a row's first match, so it can be cheaper than a pass in which rows share little. A few rows are
+//! therefore verified first, and a small batch must then beat their cost. A pass that exceeds its allowance is lost, so
+//! batches are sized to fit.
+//!
 //! A formula may leave a row undecided, but never disagrees with the evaluator. To vectorise another operation, accept it
 //! in `segment/table/shape.rs`, mirror the evaluator's case in `specialise/`, and add it to the grammar of
 //! `tests/property/test_column_formulas.py`.
@@ -41,6 +45,14 @@ const FIRST_PASS_SETS: usize = 8;
 /// Later passes take the rows of this many sets at a time. That bounds the formula, and the compiled regular
 /// expressions that are in use at once.
 const BATCH_SETS: usize = 512;
+/// A pass evaluates opaque operations only if it has this many rows. The first pass needs this many for each set.
+const MIN_SHARING_ROWS: usize = 4;
+/// A low and a high estimate of the cost of one run of the evaluator.
+const EVALUATION_COST: Range<u64> = 16..256;
+/// The number of rows that are verified to learn whether a further pass is cheaper than that.
+const SAMPLED_ROWS: usize = 3;
+/// The batch that has to prove a pass cheaper than verification has one in this many sets.
+const TRIAL_DIVISOR: usize = 16;
 
 /// The opaque subexpressions that a pass has treated as unknown.
 #[derive(Clone, Copy)]
@@ -115,7 +127,7 @@ impl ColumnarEvaluator {
             },
             is_spent: false,
         };
-        let tried_singly = passes.decide(&self.candidates, FIRST_PASS_SETS, allowance);
+        let tried_singly = passes.decide(&self.candidates, FIRST_PASS_SETS.min(count / MIN_SHARING_ROWS), allowance);
         if self.memory_bytes() > MAX_KEPT_BYTES {
             *self = ColumnarEvaluator::default();
         }
@@ -148,45 +160,95 @@ struct PassOutcome<'a> {
 impl<'a, R: FnMut(Range<u32>, bool)> Passes<'_, 'a, R> {
     /// Runs a pass, and then the later passes on the rows that remain. Returns how many rows were tried one by one.
     fn decide(&mut self, candidates: &[Range<u32>], max_sets: usize, allowance: u64) -> usize {
-        let reserve = self.budget.left().saturating_sub(allowance);
-        let PassOutcome { skipped, mut undecided, tried_singly } = self.run_pass(candidates, max_sets, allowance);
-        let Some(Skipped { sets, .. }) = skipped.filter(|_| !undecided.is_empty()) else { return tried_singly };
-        undecided.sort_unstable_by_key(|rows| rows.start);
-        let (batches, mut tried_later) = (self.batches(sets, undecided), 0);
-        for (done, batch) in batches.iter().enumerate() {
-            if self.is_spent {
-                batch.iter().for_each(|rows| (self.report)(rows.clone(), false));
-                continue;
-            }
-            if done > 0 {
-                // A meter pays only once for a limited number of regular expressions, and this batch has new ones.
-                let meter = self.evaluator.meter();
-                let cost = meter.cost;
-                *meter = Meter::new(meter.limit);
-                meter.cost = cost;
-            }
-            // Batches differ in cost, so each may take several even shares.
-            let share = self.budget.left().saturating_sub(reserve) / (batches.len() - done).div_ceil(4) as u64;
-            tried_later += self.decide(batch, 2 * sets.count(), share);
+        let (before, reserve) = (self.budget.left(), self.budget.left().saturating_sub(allowance));
+        let PassOutcome { skipped, undecided, tried_singly } = self.run_pass(candidates, max_sets, allowance);
+        let Some(Skipped { sets, evaluations }) = skipped.filter(|_| !undecided.is_empty()) else {
+            return tried_singly;
+        };
+        let (pass_cost, max_sets) = (before - self.budget.left(), 2 * sets.count());
+        let (count, mut rows) = (undecided.iter().map(Range::len).sum::<usize>(), undecided);
+        rows.sort_unstable_by_key(|rows| rows.start);
+        if self.is_spent || count < MIN_SHARING_ROWS {
+            rows.into_iter().for_each(|rows| (self.report)(rows, false));
+            return tried_singly;
         }
-        tried_singly.max(tried_later)
+        let left = self.budget.left().saturating_sub(reserve);
+        let is_cheap = evaluations <= count as u64 && evaluations * EVALUATION_COST.end <= left;
+        tried_singly.max(match is_cheap && sets.count() <= BATCH_SETS {
+            true => self.decide(&rows, max_sets, left),
+            false => self.decide_in_batches(Skipped { sets, evaluations }, rows, pass_cost, reserve),
+        })
     }
 
-    /// Divides rows into batches of at most [`BATCH_SETS`] sets. The rows of a set stay together.
-    fn batches(&mut self, sets: &ConstantSets, rows: Vec<Range<u32>>) -> Vec<Vec<Range<u32>>> {
-        let count: usize = rows.iter().map(Range::len).sum();
-        if sets.count().min(count) <= BATCH_SETS {
-            return vec![rows];
-        }
+    /// Runs the next pass on one batch of sets after another, while that is cheaper than verification and leaves
+    /// `reserve` of the budget. `pass_cost` is the cost of the previous pass.
+    fn decide_in_batches(
+        &mut self,
+        skipped: Skipped<'a>,
+        rows: Vec<Range<u32>>,
+        pass_cost: u64,
+        reserve: u64,
+    ) -> usize {
+        let Skipped { sets, evaluations } = skipped;
+        let mut rows: Vec<u32> = rows.into_iter().flatten().collect();
+        let count = rows.len();
         self.budget.charge(count as u64);
-        let occurring = sets.coded.codes_among(&self.constants, &rows, count);
-        let first_sets: Vec<u32> = occurring.into_iter().step_by(BATCH_SETS).collect();
-        let mut batches = vec![Vec::new(); first_sets.len()];
-        for row in rows.into_iter().flatten() {
-            let set = sets.coded.code(&self.constants, row);
-            append(&mut batches[first_sets.partition_point(|first| *first <= set) - 1], row..row + 1);
+        let row_cost = self.verify_sample(&mut rows);
+        let mut tried_singly = count - rows.len();
+        let mut pending: Vec<(u32, u32)> =
+            rows.iter().map(|row| (sets.coded.code(&self.constants, *row), *row)).collect();
+        let occurring = sets.coded.sorted_codes(pending.iter().map(|(set, _)| *set), count);
+        let left = self.budget.left().saturating_sub(reserve);
+        let is_safe = evaluations * EVALUATION_COST.end <= left
+            && evaluations * EVALUATION_COST.start <= row_cost.saturating_mul((count / MIN_SHARING_ROWS) as u64);
+        let mut size = if is_safe { occurring.len() } else { occurring.len().div_ceil(TRIAL_DIVISOR) };
+        if size.min(BATCH_SETS) < occurring.len() {
+            pending.sort_unstable();
         }
-        batches
+        let (mut pending, mut done) = (&mut pending[..], 0);
+        while !pending.is_empty() && size > 0 && !self.is_spent {
+            size = size.min(BATCH_SETS).min(occurring.len() - done);
+            let batch;
+            (batch, pending) =
+                pending.split_at_mut(pending.partition_point(|(set, _)| *set <= occurring[done + size - 1]));
+            batch.sort_unstable_by_key(|(_, row)| *row);
+            let mut ranges = Vec::new();
+            batch.iter().for_each(|(_, row)| append(&mut ranges, *row..*row + 1));
+            // A meter pays only once for a limited number of regular expressions, and this batch has new ones.
+            let meter = self.evaluator.meter();
+            let cost = meter.cost;
+            *meter = Meter::new(meter.limit);
+            meter.cost = cost;
+            let before = self.budget.left().saturating_sub(reserve);
+            let verification_cost = row_cost.saturating_mul(batch.len() as u64).saturating_add(pass_cost);
+            let allowance =
+                if done == 0 && !is_safe { before.min(verification_cost.saturating_mul(2)) } else { before };
+            tried_singly += self.decide(&ranges, 2 * sets.count(), allowance);
+            let left = self.budget.left().saturating_sub(reserve);
+            let affordable = left.saturating_mul(size as u64) / (2 * (before - left) + 1);
+            done += size;
+            size = if before - left > verification_cost { 0 } else { affordable as usize };
+        }
+        pending.iter().for_each(|(_, row)| (self.report)(*row..*row + 1, false));
+        tried_singly
+    }
+
+    /// Verifies and removes a few evenly spread rows. Returns their highest cost, or `u64::MAX` if one stays undecided.
+    fn verify_sample(&mut self, rows: &mut Vec<u32>) -> u64 {
+        let mut highest = 0;
+        for part in 0..SAMPLED_ROWS {
+            let at = (2 * part + 1) * rows.len() / (2 * SAMPLED_ROWS);
+            self.evaluator.allow(self.budget.allowance());
+            let outcome = self.evaluator.boolean(self.constants.query, &self.constants.of_row(rows[at] as usize));
+            self.budget.charge(self.evaluator.cost());
+            let Ok(is_satisfied) = outcome else { return u64::MAX };
+            let row = rows.remove(at);
+            if is_satisfied {
+                (self.report)(row..row + 1, true);
+            }
+            highest = highest.max(self.evaluator.cost());
+        }
+        highest
     }
 
     /// Builds and scans a formula for each window of the document.

@@ -11,6 +11,7 @@ use crate::segment::constants::{ConstantSlice, EncodedConstant};
 use crate::segment::table::{Series, SignatureConstants, Table};
 use crate::segment::zones::ZONE_ROWS;
 use sardonyx_query::ir::cells::{ArithmeticOp, CompareOp};
+use sardonyx_query::library::regex::SetScratch;
 use std::hint::black_box;
 use std::ops::Range;
 
@@ -48,11 +49,12 @@ pub(super) struct ScanBuffers {
     truths: Vec<CachedTruth>,
     /// Two entries for each column, one for each value of [`ColumnRef::is_coded`].
     loaded: Vec<LoadedColumn>,
+    pub(super) patterns: SetScratch,
 }
 
 impl ScanBuffers {
     pub(super) fn memory_bytes(&self) -> usize {
-        size_of_val(&self.truths[..]) + size_of_val(&self.loaded[..])
+        size_of_val(&self.truths[..]) + size_of_val(&self.loaded[..]) + self.patterns.memory_bytes()
     }
 }
 
@@ -440,14 +442,7 @@ impl<'a> ZoneScan<'_, 'a> {
     fn computed_intervals(&mut self, number: u32, visit: &BlockVisit) -> Intervals {
         match self.operation(number, 3 * BLOCK_STEPS) {
             None => Intervals::points([f64::NAN; ZONE_ROWS]),
-            Some(Operation::Bounded(a, low, high)) => {
-                // The first call turns an unknown bound, which is NaN, into the declared one.
-                let Intervals { lows, highs } = self.intervals(a, visit);
-                Intervals {
-                    lows: lows.map(|bound| bound.max(low).min(high)),
-                    highs: highs.map(|bound| bound.min(high).max(low)),
-                }
-            }
+            Some(Operation::Bounded(a, low, high)) => self.intervals(a, visit).clamped(low, high),
             Some(Operation::Unary(function, a)) => self.intervals(a, visit).unary(function),
             Some(Operation::Binary(op, a, b)) => self.intervals(a, visit).binary(op, &self.intervals(b, visit)),
             Some(Operation::Fold(fold, terms)) => {

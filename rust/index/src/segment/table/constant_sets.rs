@@ -4,6 +4,7 @@
 use super::SignatureConstants;
 use super::dictionary::CodedRows;
 use super::shape::{cells_of, takes_single_items};
+use super::sieve::Sieve;
 use foldhash::fast::FixedState;
 use hashbrown::HashTable;
 use sardonyx_query::ir::cells::{Expr, ExprId, Function, Query};
@@ -25,6 +26,7 @@ pub(crate) struct ConstantSets {
     /// Uniform operands whose atomised values, together with the constants, determine the atomised result. `None` if
     /// the subexpression reads its context in any other way.
     pub(crate) inputs: Option<Vec<ExprId>>,
+    pub(crate) sieve: Option<Sieve>,
 }
 
 impl ConstantSets {
@@ -43,11 +45,25 @@ impl ConstantSets {
             codes.push(codes.get(*entry.or_insert(row).get()).copied().unwrap_or(next_code));
         }
         let coded = CodedRows::new(constants, &codes, first_rows.len());
-        ConstantSets { slots, coded, inputs: inputs_of(constants.query, differs, expr) }
+        ConstantSets {
+            slots,
+            coded,
+            inputs: inputs_of(constants.query, differs, expr),
+            sieve: Sieve::find(constants.query, differs, expr),
+        }
     }
 
     pub(crate) fn count(&self) -> usize {
         self.coded.code_count()
+    }
+
+    /// The expected runs of the evaluator at one node.
+    pub(super) fn evaluations(&self) -> usize {
+        if self.sieve.is_some() { 2 } else { self.count() }
+    }
+
+    pub(super) fn memory_bytes(&self) -> usize {
+        self.coded.memory_bytes() + self.sieve.as_ref().map_or(0, Sieve::memory_bytes)
     }
 
     pub(crate) fn are_few(&self, rows: usize) -> bool {
@@ -60,7 +76,7 @@ pub(super) fn are_few(sets: usize, rows: usize) -> bool {
     sets <= MAX_FEW_SETS.min(rows / MIN_SHARING_ROWS)
 }
 
-fn differing_slots(query: Query<'_>, differs: &[bool], expr: ExprId) -> Vec<u32> {
+pub(super) fn differing_slots(query: Query<'_>, differs: &[bool], expr: ExprId) -> Vec<u32> {
     let cells = cells_of(query, expr).expect("the whole expression was small enough to analyse");
     cells.iter().filter_map(|id| query.cells[*id as usize].slot()).filter(|slot| differs[*slot as usize]).collect()
 }

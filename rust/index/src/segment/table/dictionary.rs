@@ -91,16 +91,20 @@ impl CodedRows {
         rows: &[Range<u32>],
         count: usize,
     ) -> Vec<u32> {
-        let all = rows.iter().cloned().flatten().map(|row| self.code(constants, row));
-        let mut codes: Vec<u32> = if count * 64 < self.code_count() {
-            all.collect()
-        } else {
-            let mut is_seen = vec![false; self.code_count()];
-            all.filter(|code| !std::mem::replace(&mut is_seen[*code as usize], true)).take(self.code_count()).collect()
-        };
-        codes.sort_unstable();
-        codes.dedup();
-        codes
+        self.sorted_codes(rows.iter().cloned().flatten().map(|row| self.code(constants, row)), count)
+    }
+
+    /// Sorts `count` codes, and removes the duplicates.
+    pub(crate) fn sorted_codes(&self, codes: impl Iterator<Item = u32>, count: usize) -> Vec<u32> {
+        if count * 16 < self.code_count() {
+            let mut codes: Vec<u32> = codes.collect();
+            codes.sort_unstable();
+            codes.dedup();
+            return codes;
+        }
+        let mut is_seen = vec![false; self.code_count()];
+        codes.filter(|code| !std::mem::replace(&mut is_seen[*code as usize], true)).nth(self.code_count() - 1);
+        (0..).zip(is_seen).filter_map(|(code, is_seen)| is_seen.then_some(code)).collect()
     }
 
     pub(super) fn memory_bytes(&self) -> usize {

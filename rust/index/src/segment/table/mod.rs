@@ -6,16 +6,20 @@
 //! Some operations, such as matching a regular expression, cannot be applied to a column. For each of those, the table
 //! groups the rows by the [constants that it reads](ConstantSets).
 
+mod anchors;
 mod constant_sets;
 mod dictionary;
 mod row_wise_types;
 mod series;
 mod shape;
+mod sieve;
 
+pub(crate) use anchors::Anchor;
 pub(crate) use constant_sets::ConstantSets;
 pub(crate) use dictionary::{CodedRows, Dictionary};
 pub(crate) use series::{EXACT_INTEGERS, EXACT_KEYS, NumericType, Series};
 pub(crate) use shape::{EvaluationMode, ItemClass, Shape, Subexpr, is_search};
+pub(crate) use sieve::Sieve;
 
 use super::constants::{ConstantSlice, EncodedConstant, StoredConstant};
 use super::predicates::Strings;
@@ -166,10 +170,11 @@ impl Table {
         exceptions.sort_unstable();
         exceptions.dedup();
         let sets: Vec<OnceLock<Box<ConstantSets>>> = standalone.iter().map(|_| OnceLock::new()).collect();
-        order_by_cost(constants.query, &mut root, &|opaque| {
+        order_by_cost(constants.query, &mut root, &mut 0, &|opaque| {
             let new_sets = || Box::new(ConstantSets::new(constants, &differs, opaque.expr));
-            opaque.standalone.map_or(constants.rows, |number| sets[number as usize].get_or_init(new_sets).count())
+            opaque.standalone.map_or(constants.rows, |number| sets[number as usize].get_or_init(new_sets).evaluations())
         });
+        anchors::mark(constants.query, &mut root, false, false);
         let bounds_of = |column: &Column| match column {
             Column::Numbers(series, _) => Some(series.bounds(constants)),
             Column::Texts(_) => None,
@@ -245,7 +250,7 @@ impl Table {
                 numbers + texts.dictionary.get().map_or(0, Dictionary::memory_bytes)
             }
         };
-        let set_bytes = self.sets.iter().filter_map(OnceLock::get).map(|sets| sets.coded.memory_bytes());
+        let set_bytes = self.sets.iter().filter_map(OnceLock::get).map(|sets| sets.memory_bytes());
         self.columns.iter().map(column_bytes).chain(set_bytes).sum()
     }
 }
@@ -258,10 +263,16 @@ fn are_categories(values: &[f64]) -> bool {
     })
 }
 
-/// Sets [`Subexpr::cost`] bottom-up, and sorts the members of each `and` and `or` by it. The cost is that of the dearest
-/// operation: 0 on columns, 1 for a substring search, and the number of constant sets for an opaque operation.
-fn order_by_cost(query: Query<'_>, subexpr: &mut Subexpr, count_sets: &dyn Fn(&Subexpr) -> usize) {
-    subexpr.operands.iter_mut().for_each(|operand| order_by_cost(query, operand, count_sets));
+/// Sets [`Subexpr::number`] and [`Subexpr::cost`], and sorts the members of each `and` and `or` by cost. The cost is that
+/// of the dearest operation: 0 on columns, 1 for a substring search, and the evaluations of an opaque operation.
+fn order_by_cost(
+    query: Query<'_>,
+    subexpr: &mut Subexpr,
+    next_number: &mut u32,
+    count_sets: &dyn Fn(&Subexpr) -> usize,
+) {
+    subexpr.number = std::mem::replace(next_number, *next_number + 1);
+    subexpr.operands.iter_mut().for_each(|operand| order_by_cost(query, operand, next_number, count_sets));
     let operation_cost = match (subexpr.mode, query.expr(subexpr.expr)) {
         (EvaluationMode::Opaque, _) => count_sets(subexpr),
         (EvaluationMode::Varying, Expr::Call(function, _) | Expr::Apply(function, _)) => is_search(function).into(),

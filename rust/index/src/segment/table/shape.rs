@@ -7,6 +7,7 @@
 //! Keep the two in step. An operation that is accepted here but not implemented there still gets the right answer, but
 //! from the evaluator, and without a warning unless `row_wise_types.rs` lists it.
 
+use super::anchors::Anchor;
 use super::row_wise_types::row_wise_operations;
 use foldhash::fast::FixedState;
 use hashbrown::HashMap;
@@ -68,6 +69,10 @@ pub(crate) struct Subexpr {
     pub(crate) standalone: Option<u32>,
     /// The rank by which conditions are ordered, cheapest first. A table sets it.
     pub(crate) cost: usize,
+    /// Identifies the node in its tree. A table sets it.
+    pub(crate) number: u32,
+    /// Present if the node's result is worth keeping for further context nodes. A table sets it.
+    pub(crate) anchor: Option<Anchor>,
     /// In source order, except that a chain of `and` or `or` is flattened and a table sorts it by cost. A path has its
     /// start, if that is an expression, followed by the predicates of all its steps. A hint follows its condition.
     pub(crate) operands: Vec<Subexpr>,
@@ -168,7 +173,7 @@ pub(crate) fn is_search(function: Function) -> bool {
 }
 
 fn leaf(expr: ExprId, mode: EvaluationMode, class: ItemClass) -> Subexpr {
-    Subexpr { expr, mode, class, standalone: None, cost: 0, operands: Vec::new() }
+    Subexpr { expr, mode, class, standalone: None, cost: 0, number: 0, anchor: None, operands: Vec::new() }
 }
 
 /// The distinct cells of an expression, parents first. Returns `None` beyond [`MAX_CELLS`].
@@ -184,6 +189,30 @@ pub(super) fn cells_of(query: Query<'_>, root: ExprId) -> Option<Vec<u32>> {
         }
     }
     (ids.len() <= MAX_CELLS).then_some(ids)
+}
+
+/// The operands of an expression, if all of them have its focus and its variables.
+pub(super) fn operands_in_focus(query: Query<'_>, expr: ExprId) -> Option<Vec<ExprId>> {
+    match query.expr(expr) {
+        Expr::Path(..) | Expr::Filter(..) | Expr::Each(..) | Expr::Map(..) | Expr::Bind(..) | Expr::Host(_) => None,
+        Expr::Call(_, list) | Expr::Apply(_, list) | Expr::Sequence(list) => Some(query.list(list).collect()),
+        _ => {
+            let mut operands = Vec::new();
+            query.cells[expr as usize].map_references(|operand| {
+                operands.push(operand);
+                operand
+            });
+            Some(operands)
+        }
+    }
+}
+
+/// Whether a cell itself reads the document or its time of arrival.
+pub(super) fn reads_document(query: Query<'_>, id: u32) -> bool {
+    match query.as_expr(id) {
+        Some(Expr::Call(function, _) | Expr::Apply(function, _)) => function == Function::Id || function.uses_now(),
+        expr => matches!(expr, Some(Expr::Path(..))),
+    }
 }
 
 /// Whether an operation on opaque operands is cheaper for the evaluator as a whole. That is so if it reads no further
@@ -247,14 +276,10 @@ impl ShapeAnalysis<'_, '_> {
         for id in cells_of(query, query.root)?.into_iter().rev() {
             let cell = query.cells[id as usize];
             let differing_slots = cell.slot().is_some_and(|slot| self.differs[slot as usize]);
-            let mut reads = Dependencies { differing_slots, ..Dependencies::default() };
+            let mut reads = Dependencies { differing_slots, document: reads_document(query, id), variables: 0 };
             match query.as_expr(id) {
                 Some(Expr::Host(_)) => return None,
-                Some(Expr::Path(..)) => reads.document = true,
                 Some(Expr::Variable(slot) | Expr::Bind(_, slot, ..)) => reads.variables = 1_u64.checked_shl(slot)?,
-                Some(Expr::Call(function, _) | Expr::Apply(function, _)) => {
-                    reads.document = function == Function::Id || function.uses_now();
-                }
                 None if query.as_step(id).is_some_and(|step| step.axis == Axis::Namespace) => return None,
                 _ => {}
             }
@@ -339,6 +364,14 @@ impl ShapeAnalysis<'_, '_> {
             Expr::Fails(operand) => (ItemClass::Known, vec![self.analyse(operand, scope)]),
             Expr::And(..) | Expr::Or(..) => (ItemClass::Known, self.junction(expr, scope)?),
             Expr::Compare(op, a, b) | Expr::General(op, a, b) | Expr::Value(op, a, b) => {
+                if let (Expr::General(CompareOp::Equal, ..), Expr::Range(first, last)) =
+                    (query.expr(expr), query.expr(b))
+                    && query.facts(b).is_closed()
+                {
+                    let operands = [a, first, last].map(|operand| self.at_most(ItemClass::Number, operand, scope));
+                    let operands: Vec<Subexpr> = operands.into_iter().collect::<Option<_>>()?;
+                    return Some(Subexpr { operands, ..leaf(expr, EvaluationMode::Varying, ItemClass::Known) });
+                }
                 let subexprs = vec![self.analyse(a, scope), self.analyse(b, scope)];
                 let kinds = [a, b].map(|operand| query.facts(operand).kind());
                 let is_equality = matches!(op, CompareOp::Equal | CompareOp::NotEqual);
@@ -414,6 +447,8 @@ impl ShapeAnalysis<'_, '_> {
                 let class = self.call(function, matches!(call, Expr::Call(..)), &subexprs)?;
                 if is_search(function) {
                     self.record_text_use(first_text, &subexprs, TextUse::Searched);
+                } else if function == Function::Compare {
+                    self.record_text_use(first_text, &subexprs, TextUse::Ordered);
                 }
                 (class, subexprs)
             }
@@ -443,7 +478,11 @@ impl ShapeAnalysis<'_, '_> {
                 precision.iter().all(|subexpr| subexpr.class == ItemClass::Known).then_some(widest)
             }
             (F::DistinctValues, [_]) => (widest == ItemClass::Known).then_some(ItemClass::Known),
-            (_, [a, b]) if is_search(function) && widest == ItemClass::Text => {
+            (F::IndexOf, [items, wanted]) => {
+                let is_list = matches!(self.query.expr(items.expr), Expr::Sequence(_));
+                (items.is_uniform() || is_list && wanted.is_uniform()).then_some(ItemClass::Known)
+            }
+            (_, [a, b]) if (is_search(function) || function == F::Compare) && widest == ItemClass::Text => {
                 (a.class.min(b.class) == ItemClass::Known && is_text(a) && is_text(b)).then_some(ItemClass::Known)
             }
             _ if is_xpath1 => (widest == ItemClass::Known && is_string_function(function)).then_some(ItemClass::Known),

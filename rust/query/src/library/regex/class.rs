@@ -59,7 +59,7 @@ static BLOCKS: LazyLock<Vec<(String, UnicodeBlock)>> = LazyLock::new(|| {
 });
 
 /// The characters of a multi-character or category escape.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(super) enum Property {
     /// `\s`
     Space,
@@ -141,7 +141,7 @@ impl Property {
 }
 
 /// A set of characters.
-#[derive(Debug)]
+#[derive(Debug, PartialEq, Eq, Hash)]
 pub(super) struct Class {
     /// A bit for each of its ASCII characters.
     pub ascii: u128,

@@ -13,7 +13,10 @@ mod prefilter;
 mod program;
 mod replacement;
 mod search;
+mod set;
 mod syntax;
+
+pub use set::{PatternSet, SetScratch};
 
 use super::failure::{Failure, KEEPING, Meter, Outcome, quoted};
 use replacement::Replacement;

@@ -6,8 +6,8 @@ use super::prefilter::Prefilter;
 use super::syntax::{Anchor, Node, Pattern};
 use crate::library::text::fold_char;
 
-/// An instruction. Unless it says otherwise, the next one follows.
-#[derive(Clone, Copy, Debug)]
+/// An instruction. Unless it says otherwise, the next one follows. `set.rs` relies on the order of the first four.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Instruction {
     /// Reads this character.
     Character(char),

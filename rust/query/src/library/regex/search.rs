@@ -223,7 +223,7 @@ impl<'s> Search<'s> {
 }
 
 /// A newline that ends the text begins no further line.
-fn holds(anchor: Anchor, text: &[u8], at: usize) -> bool {
+pub(super) fn holds(anchor: Anchor, text: &[u8], at: usize) -> bool {
     match anchor {
         Anchor::TextStart => at == 0,
         Anchor::TextEnd => at == text.len(),

@@ -10,6 +10,8 @@ use crate::library::{ArithmeticOp, Atomic, AtomicType, Returns};
 
 /// A comparison with a longer list is verified as it is written, since each alternative evaluates the other side anew.
 const SHORT_LIST: usize = 8;
+/// A longer range is not written out, since each length would be another signature.
+const SHORT_RANGE: i64 = 4;
 /// The order key of one day.
 const DAY: f64 = 2.0 * 86_400_000.0;
 
@@ -90,6 +92,12 @@ impl Normaliser<'_> {
                 .then(|| self.age(id, is_general, op, a, b).or_else(|| self.age(id, is_general, op.mirrored(), b, a)));
             return aged.flatten();
         }
+        if is_general
+            && op == CompareOp::Equal
+            && let Some(truth) = self.long_range(id, a, b, wanted)
+        {
+            return Some(truth);
+        }
         let (a, b) = match is_general {
             true => (self.node_set(a).unwrap_or(a), self.written_out(b).unwrap_or(b)),
             false => (a, b),
@@ -127,6 +135,25 @@ impl Normaliser<'_> {
                 None => None,
             },
         }
+    }
+
+    /// `a = (1 to 50)`, with the hint that `a` lies between the bounds.
+    fn long_range(&mut self, id: ExprId, a: ExprId, range: ExprId, wanted: bool) -> Option<Truth> {
+        let Expr::Range(first, last) = self.expr(range) else { return None };
+        let integer = |value: &Atomic<'_>| if let Atomic::Integer(number) = value { Some(*number) } else { None };
+        if self.atom(last, integer)?.saturating_sub(self.atom(first, integer)?) < SHORT_RANGE {
+            return None;
+        }
+        if !wanted {
+            return Some(self.as_it_is(id, false));
+        }
+        let mut bounds = Junction::new(false);
+        for (op, bound) in [(CompareOp::GreaterEqual, first), (CompareOp::LessEqual, last)] {
+            let comparison = self.builder.expr(Expr::General(op, a, bound));
+            bounds.push(self.rewritten(comparison, true));
+        }
+        let hint = self.joined(bounds);
+        Some(self.hinted(hint, id))
     }
 
     /// An expression that is always one double or a small integer, as a number of XPath 1.0.

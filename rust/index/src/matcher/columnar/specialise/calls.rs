@@ -10,7 +10,7 @@ use crate::matcher::columnar::formula::{ALWAYS, Conditions, Fold, NEVER, Term, U
 use crate::segment::table::{NumericType, Subexpr, is_search};
 use foldhash::fast::FixedState;
 use hashbrown::HashMap;
-use sardonyx_query::ir::cells::Function;
+use sardonyx_query::ir::cells::{CompareOp, Function};
 use sardonyx_query::library::xpath1_number;
 use sardonyx_query::library::{self, Atomic, AtomicType, Item, Sequence};
 
@@ -51,6 +51,10 @@ impl<'d> Specialiser<'_, 'd> {
                 Ok(self.booleans(holds, items.fails))
             }
             (F::Head, [items]) => Ok(self.values(items, context)?.first(self.formula)),
+            (F::IndexOf, [items, wanted]) => {
+                let (items, wanted) = (self.values(items, context)?, self.values(wanted, context)?);
+                self.index_of(&items, wanted)
+            }
             (F::DistinctValues, [items]) => {
                 let items = self.values(items, context)?;
                 self.distinct_texts(items)
@@ -157,14 +161,20 @@ impl<'d> Specialiser<'_, 'd> {
                     _ => Err(NoFormula::Opaque),
                 };
             }
-            ([Some(RowItem::Text(column)), other] | [other, Some(RowItem::Text(column))], _) if is_search(function) => {
+            ([Some(RowItem::Text(column)), other] | [other, Some(RowItem::Text(column))], _)
+                if is_search(function) || function == Function::Compare =>
+            {
                 let text = match other {
+                    None if function == Function::Compare => return Ok(RowSequence::alternatives(NEVER)),
                     None => Atomic::String("".into()),
                     Some(RowItem::Known(item)) => self.atomise(item)?,
                     Some(_) => return Err(NoFormula::Opaque),
                 };
                 let Some(text) = text.as_text() else { return Ok(RowSequence::uniform(None)) };
                 let is_subject = matches!(arguments[0], Some(RowItem::Text(_)));
+                if function == Function::Compare {
+                    return self.order_of_texts(*column, is_subject, text);
+                }
                 let holds = self.search(function, *column, is_subject, text)?;
                 return Ok(self.booleans(holds, NEVER));
             }
@@ -181,6 +191,34 @@ impl<'d> Specialiser<'_, 'd> {
             *length = Atomic::Double(length.to_number());
         }
         Ok(RowSequence::uniform(result))
+    }
+
+    /// Specialises `compare` between a column and a text. `is_first` means that the column is the first argument.
+    fn order_of_texts(&mut self, column: u32, is_first: bool, text: &str) -> Specialised<RowSequence<'d>> {
+        let mut orders = RowSequence::alternatives(NEVER);
+        for (op, order) in [(CompareOp::Less, -1), (CompareOp::Equal, 0), (CompareOp::Greater, 1)] {
+            let order = Atomic::Integer(if is_first { order } else { -order });
+            orders.push(self.compare_text(op, column, text)?, order.into());
+        }
+        Ok(orders)
+    }
+
+    /// Specialises `index-of` for a sequence whose items have the same positions in all rows.
+    fn index_of(&mut self, items: &RowSequence<'d>, wanted: RowSequence<'d>) -> Specialised<RowSequence<'d>> {
+        if items.conditions().any(|has_item| has_item != ALWAYS) {
+            return Err(NoFormula::Opaque);
+        }
+        let wanted = wanted.at_most_one(self.formula);
+        let exists = wanted.exists(self.formula);
+        let is_empty = self.formula.not(exists);
+        let mut positions = RowSequence::sequence(self.formula.junction(true, [items.fails, wanted.fails, is_empty]));
+        for (position, (_, item)) in (1..).zip(&items.items) {
+            for (has_value, value) in &wanted.items {
+                let is_equal = self.compare_items(CompareOp::Equal, false, item, value)?.unwrap_or(NEVER);
+                positions.push(self.formula.and(*has_value, is_equal), Atomic::Integer(position).into());
+            }
+        }
+        Ok(positions)
     }
 
     /// Specialises `distinct-values` on strings: a row keeps an item unless it also selects an earlier equal item.

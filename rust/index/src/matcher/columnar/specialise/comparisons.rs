@@ -8,7 +8,9 @@ use super::numbers::TypedTerm;
 use super::paths::NodeBuffer;
 use super::sequences::{RowItem, RowSequence};
 use super::{NoFormula, RowFocus, Specialised, Specialiser, catch_dynamic_error};
-use crate::matcher::columnar::formula::{ColumnRef, Condition, Conditions, Formula, NEVER, SharedOperator, Term};
+use crate::matcher::columnar::formula::{
+    ALWAYS, ColumnRef, Condition, Conditions, Formula, NEVER, SharedOperator, Term, Unary,
+};
 use crate::segment::table::{CLUSTERED_ROWS, CodedRows, Column, EvaluationMode, NumericType, Subexpr, TextColumn};
 use crate::segment::zones::ZONE_ROWS;
 use memchr::memmem::Finder;
@@ -123,6 +125,45 @@ impl<'d> Specialiser<'_, 'd> {
         self.any_pair(op, &a, &b, wanted)
     }
 
+    /// The condition under which `a = (first to last)` has the value `wanted`.
+    pub(super) fn range_comparison(
+        &mut self,
+        [a, first, last]: [&Subexpr; 3],
+        context: &RowFocus<'d>,
+        wanted: bool,
+    ) -> Specialised<Condition> {
+        let (first, last) = (self.single_integer(first, context)?, self.single_integer(last, context)?);
+        let (values, mut conditions) = (self.values(a, context)?, Conditions::new());
+        for (has_item, item) in &values.items {
+            let holds = match self.arithmetic_operand(item)? {
+                // The item is no number, which is an error unless the range is empty.
+                None if wanted => NEVER,
+                None => self.formula.compare(CompareOp::Greater, first, last),
+                Some((_, NumericType::Float | NumericType::Key(_))) => return Err(NoFormula::Opaque),
+                Some(number) => {
+                    let value = self.enclosed(number);
+                    let whole = self.formula.unary(Unary::Floor, value);
+                    let tests = [(first, value), (value, last), (value, whole)]
+                        .map(|(low, high)| self.formula.compare(CompareOp::LessEqual, low, high));
+                    let is_member = self.formula.junction(false, tests);
+                    self.formula.has_value(wanted, is_member)
+                }
+            };
+            conditions.push(self.for_item(wanted, *has_item, holds));
+        }
+        let holds = self.formula.junction(wanted, conditions);
+        Ok(self.formula.and_not(holds, values.fails))
+    }
+
+    fn single_integer(&mut self, subexpr: &Subexpr, context: &RowFocus<'d>) -> Specialised<Term> {
+        let values = self.values(subexpr, context)?;
+        let (NEVER, [(ALWAYS, item)]) = (values.fails, &values.items[..]) else { return Err(NoFormula::Opaque) };
+        match self.arithmetic_operand(item)? {
+            Some((term, NumericType::Integer)) => Ok(term),
+            _ => Err(NoFormula::Opaque),
+        }
+    }
+
     /// If `wanted`, the condition that some pair of items satisfies `op`. Otherwise, the condition that every pair
     /// compares as false.
     pub(super) fn any_pair(
@@ -166,7 +207,7 @@ impl<'d> Specialiser<'_, 'd> {
 
     /// The condition for `a op b`, in a general or a value comparison. Returns `None` if comparing the items is an
     /// error.
-    fn compare_items(
+    pub(super) fn compare_items(
         &mut self,
         op: CompareOp,
         is_general: bool,
@@ -219,7 +260,7 @@ impl<'d> Specialiser<'_, 'd> {
     }
 
     /// The condition for `column op text`.
-    fn compare_text(&mut self, op: CompareOp, column: u32, text: &str) -> Specialised<Condition> {
+    pub(super) fn compare_text(&mut self, op: CompareOp, column: u32, text: &str) -> Specialised<Condition> {
         let texts = self.texts(column)?;
         if !is_equality(op) {
             let dictionary = texts.dictionary(self.constants);
@@ -229,6 +270,9 @@ impl<'d> Specialiser<'_, 'd> {
                 dictionary.partition_point(|constant| if includes_text { constant <= text } else { constant < text });
             let codes = Term::Column(ColumnRef { column, is_coded: true });
             let is_less = matches!(op, CompareOp::Less | CompareOp::LessEqual);
+            if before == 0 || before as usize == dictionary.strings().len() {
+                return Ok((is_less == (before > 0)).into());
+            }
             let op = if is_less { CompareOp::Less } else { CompareOp::GreaterEqual };
             return Ok(self.formula.compare(op, codes, Term::Known(before.into())));
         }

@@ -16,27 +16,32 @@ mod failures;
 mod numbers;
 mod opaque;
 mod paths;
+mod reuse;
 mod selection;
 mod sequences;
+mod sieving;
 mod times;
 mod windows;
 
 pub(super) use windows::Window;
 
-use super::Skipped;
 use super::formula::{ALWAYS, ColumnRef, Condition, Conditions, Formula, NEVER, OPAQUE, Term};
 use super::scan::ScanBuffers;
+use super::{FIRST_PASS_SETS, Skipped};
 use crate::segment::table::{Column, EvaluationMode, ItemClass, NumericType, SignatureConstants, Subexpr, Table};
 use answers::Question;
 use opaque::OpaqueState;
 use paths::PathUse;
+use reuse::ReusedResults;
 use sardonyx_document::Document;
 use sardonyx_query::eval::{EvaluateError, Evaluator, Focus};
 use sardonyx_query::ir::cells::{Binder, CompareOp, ConstantRef, Expr, Function, PathStart, Query, Type};
 use sardonyx_query::library::{self, Atomic, Environment, Failure, Item, Meter, Outcome, Sequence, effective_boolean};
 use selection::Selection;
 use sequences::{RowItem, RowSequence};
+use sieving::SievedGroups;
 use smallvec::SmallVec;
+use std::borrow::Borrow;
 use std::ops::Range;
 
 /// The cost of specialising one subexpression, in units of the budget.
@@ -131,6 +136,11 @@ pub(super) struct Specialiser<'s, 'd> {
     strict_depth: usize,
     selection: Selection,
     opaque: OpaqueState<'d>,
+    sieved: SievedGroups,
+    reused: ReusedResults<'d>,
+    /// For each junction, by the number of its first member, the position of the member that last decided it for all
+    /// rows. The nodes of a document resemble each other, so that member is tried first at the next node.
+    leaders: SmallVec<[u8; 32]>,
     window: Window,
     /// Whether the next condition or path may be divided into [`windows`]. Reading the flag clears it.
     is_divisible: bool,
@@ -161,6 +171,9 @@ impl<'s, 'd> Specialiser<'s, 'd> {
             strict_depth: 0,
             selection: Selection::default(),
             opaque: OpaqueState::default(),
+            sieved: SievedGroups::default(),
+            reused: ReusedResults::default(),
+            leaders: SmallVec::new(),
             window: Window::FIRST,
             is_divisible: false,
         }
@@ -243,7 +256,15 @@ impl<'s, 'd> Specialiser<'s, 'd> {
     }
 
     /// The condition under which the effective boolean value of a subexpression is `wanted`.
+    #[inline]
     fn condition(&mut self, subexpr: &Subexpr, context: &RowFocus<'d>, wanted: bool) -> Specialised<Condition> {
+        match self.reuse_key(subexpr, context, Some(wanted)) {
+            Some(key) => self.reused_condition(key, |this| this.new_condition(subexpr, context, wanted)),
+            None => self.new_condition(subexpr, context, wanted),
+        }
+    }
+
+    fn new_condition(&mut self, subexpr: &Subexpr, context: &RowFocus<'d>, wanted: bool) -> Specialised<Condition> {
         let (depth, unresolved) = (self.selection.depth(), self.opaque.unresolved);
         let outcome = self.try_condition(subexpr, context, wanted);
         self.selection.restore(depth);
@@ -297,17 +318,7 @@ impl<'s, 'd> Specialiser<'s, 'd> {
             _ if subexpr.mode != EvaluationMode::Varying => {}
             (junction @ (Expr::And(..) | Expr::Or(..)), members) => {
                 let is_any = matches!(junction, Expr::Or(..)) == wanted;
-                let mut conditions = Conditions::new();
-                for member in members {
-                    self.is_divisible = is_divisible;
-                    let condition = self.condition(member, context, wanted)?;
-                    if condition == is_any.into() {
-                        return Ok(condition);
-                    }
-                    conditions.push(condition);
-                    self.assume(condition, !is_any);
-                }
-                return Ok(self.formula.junction(is_any, conditions.iter().copied()));
+                return self.junction(is_any, members, context, wanted, is_divisible);
             }
             (Expr::Call(Function::Not, _) | Expr::Apply(Function::Not, _), [operand]) => {
                 return self.condition(operand, context, !wanted);
@@ -338,6 +349,7 @@ impl<'s, 'd> Specialiser<'s, 'd> {
             (Expr::Fails(_), [operand]) => return self.fails(operand, context, wanted),
             (Expr::Compare(op, ..), [a, b]) => return self.xpath1_comparison(op, a, b, context, wanted),
             (Expr::General(op, ..), [a, b]) => return self.general_comparison(op, a, b, context, wanted),
+            (Expr::General(..), [a, first, last]) => return self.range_comparison([a, first, last], context, wanted),
             (Expr::Bind(binder @ (Binder::Some | Binder::Every), slot, ..), [value, body]) => {
                 let is_any = (binder == Binder::Some) == wanted;
                 let (items, mut conditions) = (self.values(value, context)?, Conditions::new());
@@ -357,6 +369,36 @@ impl<'s, 'd> Specialiser<'s, 'd> {
         }
         let values = self.values(subexpr, context)?;
         self.effective_boolean_is(values, wanted)
+    }
+
+    /// The condition that any (`is_any`) or all of the members have the value `wanted`. Members are sorted by cost.
+    #[inline]
+    fn junction(
+        &mut self,
+        is_any: bool,
+        members: &[impl Borrow<Subexpr>],
+        context: &RowFocus<'d>,
+        wanted: bool,
+        is_divisible: bool,
+    ) -> Specialised<Condition> {
+        let (number, mut conditions) = (members[0].borrow().number as usize, Conditions::new());
+        let leader = self.leaders.get(number).map_or(0, |leader| usize::from(*leader));
+        for turn in 0..members.len() {
+            let at = if turn == 0 { leader } else { turn - usize::from(turn <= leader) };
+            let member = members[at].borrow();
+            self.is_divisible = is_divisible;
+            let condition = self.condition(member, context, wanted)?;
+            if condition == is_any.into() {
+                if turn > 0 && member.cost <= FIRST_PASS_SETS {
+                    self.leaders.resize(self.leaders.len().max(number + 1), 0);
+                    self.leaders[number] = u8::try_from(at).unwrap_or(0);
+                }
+                return Ok(condition);
+            }
+            conditions.push(condition);
+            self.assume(condition, !is_any);
+        }
+        Ok(self.formula.junction(is_any, conditions.iter().copied()))
     }
 
     /// One item's contribution to a quantifier: `has_item and holds` for "some" (`is_any`), and
@@ -419,6 +461,14 @@ impl<'s, 'd> Specialiser<'s, 'd> {
     /// Specialises a subexpression to its sequence of items.
     #[inline]
     fn values(&mut self, subexpr: &Subexpr, context: &RowFocus<'d>) -> Specialised<RowSequence<'d>> {
+        match self.reuse_key(subexpr, context, None) {
+            Some(key) => self.reused_values(key, |this| this.new_values(subexpr, context)),
+            None => self.new_values(subexpr, context),
+        }
+    }
+
+    #[inline]
+    fn new_values(&mut self, subexpr: &Subexpr, context: &RowFocus<'d>) -> Specialised<RowSequence<'d>> {
         if self.errors.is_some() { self.strict_values(subexpr, context) } else { self.lenient_values(subexpr, context) }
     }
 

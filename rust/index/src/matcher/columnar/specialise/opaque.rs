@@ -63,6 +63,15 @@ impl<'d> Specialiser<'_, 'd> {
         wanted: bool,
     ) -> Specialised<Condition> {
         let sets = self.table.sets_of(self.constants, subexpr).ok_or(NoFormula::Opaque)?;
+        if let Some(groups) = self.sieved_groups(subexpr, sets, &context.focus())? {
+            let mut holding = Conditions::new();
+            for &(set, has_set) in groups.iter() {
+                self.load_set(sets, set);
+                let (answer, _) = self.ask(subexpr.expr, question, &context.focus(), &mut 0)?;
+                holding.extend((answer == Answer::Boolean(wanted)).then_some(has_set));
+            }
+            return Ok(if holding.len() == groups.len() { true.into() } else { self.formula.junction(true, holding) });
+        }
         let answers = self.answer_selected((subexpr.expr, sets), question, &context.focus())?;
         // Rows that are not selected may get either value, so it is enough to list the smaller side.
         let holds = |answer: &Answer| *answer == Answer::Boolean(wanted);
@@ -75,16 +84,9 @@ impl<'d> Specialiser<'_, 'd> {
     /// The items of an opaque subexpression, each with the condition that a row's constants give it.
     pub(super) fn opaque_values(&mut self, subexpr: &Subexpr, context: &RowFocus<'d>) -> Specialised<RowSequence<'d>> {
         let sets = self.table.sets_of(self.constants, subexpr).ok_or(NoFormula::Opaque)?;
-        if self.kind(subexpr) != Type::Boolean && sets.count() * MIN_VALUE_ROWS > self.constants.rows {
-            return Err(NoFormula::Opaque);
-        }
-        let mut answers = self.answer_selected((subexpr.expr, sets), Question::Items, &context.focus())?;
-        answers.sort_by_key(|(_, answer)| *answer);
         let (mut values, mut fails) = (RowSequence::alternatives(NEVER), Conditions::new());
-        for equal in answers.chunk_by(|a, b| a.1 == b.1) {
-            let is_only = equal.len() == answers.len();
-            let has_answer = if is_only { true.into() } else { self.one_of_sets(subexpr, sets, equal.iter())? };
-            let Some(items) = self.opaque.answers.items(equal[0].1) else {
+        for (answer, has_answer) in self.grouped_items(subexpr, sets, &context.focus())? {
+            let Some(items) = self.opaque.answers.items(answer) else {
                 fails.push(has_answer);
                 continue;
             };
@@ -94,6 +96,41 @@ impl<'d> Specialiser<'_, 'd> {
         }
         values.fails = self.formula.junction(true, fails);
         Ok(values)
+    }
+
+    /// The values of an opaque subexpression, each with the condition that a row has it.
+    fn grouped_items(
+        &mut self,
+        subexpr: &Subexpr,
+        sets: &'d ConstantSets,
+        focus: &Focus<'d>,
+    ) -> Specialised<Vec<(Answer, Condition)>> {
+        let (mut grouped, mut item_count) = (Vec::new(), 0);
+        if let Some(groups) = self.sieved_groups(subexpr, sets, focus)? {
+            self.opaque.answers.take(None);
+            for &(set, has_set) in groups.iter() {
+                self.load_set(sets, set);
+                grouped.push((self.ask(subexpr.expr, Question::Items, focus, &mut item_count)?.0, has_set));
+            }
+            return Ok(grouped);
+        }
+        if self.kind(subexpr) != Type::Boolean && sets.count() * MIN_VALUE_ROWS > self.constants.rows {
+            return Err(NoFormula::Opaque);
+        }
+        let mut answers = self.answer_selected((subexpr.expr, sets), Question::Items, focus)?;
+        answers.sort_by_key(|(_, answer)| *answer);
+        for equal in answers.chunk_by(|a, b| a.1 == b.1) {
+            let is_only = equal.len() == answers.len();
+            grouped
+                .push((equal[0].1, if is_only { true.into() } else { self.one_of_sets(subexpr, sets, equal.iter())? }));
+        }
+        Ok(grouped)
+    }
+
+    /// Gives the evaluator the constants of a set. Uniform subexpressions do not read them, so they are never restored.
+    fn load_set(&mut self, sets: &ConstantSets, set: u32) {
+        let row = sets.coded.rows(set)[0] as usize;
+        sets.slots.iter().for_each(|slot| self.row[*slot as usize] = self.constants.constant(row, *slot));
     }
 
     fn one_of_sets<'a>(
@@ -129,9 +166,7 @@ impl<'d> Specialiser<'_, 'd> {
                 answers.push(remembered[at]);
                 continue;
             }
-            // Uniform subexpressions do not read these slots, so they need not be restored.
-            let row = sets.coded.rows(set)[0] as usize;
-            sets.slots.iter().for_each(|slot| self.row[*slot as usize] = self.constants.constant(row, *slot));
+            self.load_set(sets, set);
             let (answer, is_atomic) = self.ask(expr, question, focus, &mut item_count)?;
             self.opaque.usages[usage].is_evaluated[occurring.partition_point(|other| *other < set)] = true;
             answers.push((set, answer));

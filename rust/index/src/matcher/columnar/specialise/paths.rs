@@ -224,21 +224,24 @@ impl<'d> Specialiser<'_, 'd> {
         }
         let mut ordered: SmallVec<[&Subexpr; 4]> = predicates.iter().collect();
         // Positions and the errors of strict evaluation depend on the order of predicates.
-        if self.errors.is_none() && !predicates.iter().any(|predicate| self.query.facts(predicate.expr).is_positional())
-        {
+        let are_independent = self.errors.is_none()
+            && !predicates.iter().any(|predicate| self.query.facts(predicate.expr).is_positional());
+        if are_independent {
             ordered.sort_by_key(|predicate| predicate.cost);
         }
         let depth = self.selection.depth();
-        for (at, predicate) in ordered.into_iter().enumerate() {
-            let contexts = self.contexts(items, self.query.facts(predicate.expr).is_positional())?;
-            let (stops_at_first, mut is_found) = (path_use.tests_existence && at + 1 == predicates.len(), false);
+        for (at, stage) in ordered.chunks(if are_independent { ordered.len() } else { 1 }).enumerate() {
+            let contexts = self.contexts(items, self.query.facts(stage[0].expr).is_positional())?;
+            let (stops_at_first, mut is_found) = (path_use.tests_existence && at + stage.len() == ordered.len(), false);
             for ((has_item, _), context) in items.iter_mut().zip(&contexts) {
                 if is_found {
                     *has_item = NEVER;
                     continue;
                 }
-                let holds =
-                    self.assuming(*has_item, |this| this.predicate(predicate, context, path_use.is_divisible))?;
+                let holds = self.assuming(*has_item, |this| match stage {
+                    [predicate] => this.predicate(predicate, context, path_use.is_divisible),
+                    _ => this.junction(false, stage, context, true, path_use.is_divisible),
+                })?;
                 *has_item = self.formula.and(*has_item, holds);
                 if stops_at_first {
                     is_found = *has_item == ALWAYS;

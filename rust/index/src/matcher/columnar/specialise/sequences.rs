@@ -103,6 +103,14 @@ impl<'d> RowSequence<'d> {
         }
     }
 
+    pub(super) fn memory_bytes(&self) -> usize {
+        let text_bytes = self.items.iter().map(|(_, operand)| match operand {
+            RowItem::Known(Item::Atomic(value)) => value.read_bytes(),
+            _ => 0,
+        });
+        size_of_val(self) + size_of_val(&self.items[..]) + text_bytes.sum::<usize>()
+    }
+
     pub(super) fn conditions(&self) -> impl Iterator<Item = Condition> + Clone {
         self.items.iter().map(|(condition, _)| *condition)
     }
