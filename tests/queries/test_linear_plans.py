@@ -18,7 +18,7 @@ CHEAP_TRANSFORMATIONS = [
     "let $own := /o/l[@c = 'c{n}'] where sum($own/p) div sum(/o/l/p) > 0.5{n} return <share/>",
     "let $spent := sum(/o/l[@c = 'c{n}']/p) where 9{n} - $spent < 10 return $spent",
     "let $spent := sum(/o/l[@c = 'c{n}']/p) where round($spent * 1.{n}) > 9{n} return $spent",
-    "for $l in /o/l[@c = 'c{n}'][substring-after(s, 'w{n}') = p] return $l",
+    "for $l in /o/l[@c = 'c{n}'][concat(s, 'w{n}') = p] return $l",
     "let $t := sum(for $l in /o/l where $l/q > 0.{n} return $l/p * $l/q) where $t > 99{n} return $t",
     "for $l in /o/l where xs:decimal($l/p) * 1.{n} > 9{n} return $l",
     "for $l in /o/l where xs:decimal($l/p) > xs:decimal($l/q) * 1.{n} return $l",
@@ -31,7 +31,7 @@ CHEAP_TRANSFORMATIONS = [
 ]
 LINEAR = [
     ("xquery", "<n>{{count(/o/l[s = 'k{n}'])}}</n>"),
-    ("xquery", "for $l in /o/l where $l/@c = 'a' and substring-after($l/s, 'w{n}') = $l/p return $l"),
+    ("xquery", "for $l in /o/l where $l/@c = 'a' and concat($l/s, 'w{n}') = $l/p return $l"),
     ("xquery", "let $t := sum(/o/l[q > 0.{n}]/xs:float(p)) where $t > 99 return $t"),
     ("xscl", "/o[k != 'k{n}'][k->a]" + PARTNER),
     ("xscl", "/o[t * 1.{n} > 3][k->a]" + PARTNER),
@@ -39,8 +39,8 @@ LINEAR = [
     ("xscl", "/o[l[p > 0.{n} and q > 0.{n}]][k->a]" + PARTNER),
     ("xscl", "/o[count(l[p > 0.{n}]) > 3][k->a]" + PARTNER),
     ("xscl", "/o[t > 0.{n}]//l[s->a]" + PARTNER),
-    ("xscl", "//l[substring-after(s, 'w{n}') = @c][s->a]" + PARTNER),
-    ("xscl", "//l[substring-after(., 'w{n}') = @c][s->a]" + PARTNER),
+    ("xscl", "//l[concat(s, 'w{n}') = @c][s->a]" + PARTNER),
+    ("xscl", "//l[concat(., 'w{n}') = @c][s->a]" + PARTNER),
 ]
 SHARED_JOINS = [
     "/o[t > 0.{n}][k->a]" + PARTNER,

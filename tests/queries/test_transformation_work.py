@@ -91,7 +91,7 @@ def test_a_text_is_put_in_lower_case_once() -> None:
     ("form", "is_reported"),
     [
         ("<n>{{count(/r/i[c = 'k{n}'])}}</n>", True),
-        ("for $i in /r/i where $i/c = 'k' and substring-after($i/t, 'w{n}') = $i/u return 1", True),
+        ("for $i in /r/i where $i/c = 'k' and concat($i/t, 'w{n}') = $i/u return 1", True),
         ("for $i in /r/(i|j) where $i/c = 'k{n}' return 1", False),
         ("for $i in /r/i[contains-token(t, 'w{n}')] return 1", False),
         ("for $i in /r/i where $i/c != 'k{n}' return 1", False),

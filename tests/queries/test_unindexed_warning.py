@@ -14,14 +14,14 @@ from sardonyx.cli import main
 
 UNINDEXED = "queries have this form"
 DOCUMENT = "<r>" + "<s k='a' m='5' b='x' d='PT5H' y='P5M' at='05:00:00'>text<t/></s>" * 3 + "</r>"
-SLOW = "substring-after(., 'w{n}') = @b"
+SLOW = "concat(., 'w{n}') = @b"
 FORMS = {
     f"//s[{SLOW}]": True,
     f"//s[@m > 3 and {SLOW}]": True,
     f"//s[@k = 'a'][{SLOW}]": True,
     f"//s[@k = 'a' and @m > 3 and {SLOW}]": True,
     f"//s[@k = 'a{{n}}' or {SLOW}]": True,
-    "//s[not(matches(., 'w{n}|t'))]": True,
+    "//s[not(matches(., 'w{n}|t'))]": False,
     f"//s[@k = 'a' and @m < 1{{n}} and {SLOW}]": True,
     f"//s[(@k = 'a' or @k = 'b{{n}}') and {SLOW}]": True,
     "//s[@m > 3 and string(x{n}) = @b]": True,

@@ -1,6 +1,6 @@
 """Each account hears of its own subscriptions that are tried one by one, however it registers them."""
 
-FORM = "//s[@m > 3 and substring-after(., 'w{}') = @b]"
+FORM = "//s[@m > 3 and concat(., 'w{}') = @b]"
 
 
 def load(user, numbers):
