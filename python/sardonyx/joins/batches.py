@@ -18,6 +18,8 @@ DerivedMatches = Iterable[tuple[slice, Sequence[pa.RecordBatch]]]
 """Rows of the derived documents, each time with the core's tables of their matches and errors."""
 
 _WITH_UNCERTAINTY = NOTIFICATIONS_SCHEMA.append(pa.field("uncertainty", pa.string()))
+_CONVERTED_TOGETHER = 16
+"""Join outputs are converted in runs, which is several times as fast because the code stays in the CPU's cache."""
 
 
 class BatchTables:
@@ -27,6 +29,7 @@ class BatchTables:
         self._schema = _WITH_UNCERTAINTY if with_uncertainty else NOTIFICATIONS_SCHEMA
         self._notification_ids = notification_ids
         self._notifications: list[pa.RecordBatch] = []
+        self._unconverted: list[JoinOutput] = []
         self._letters: list[pa.RecordBatch] = []
         self._derived: list[pa.RecordBatch] = []
         self._repetitions = 0
@@ -60,13 +63,16 @@ class BatchTables:
             columns["result"] = matches["result"]
         if uncertainties is not None:
             columns["uncertainty"] = uncertainties.take(rows)
+        self._convert_joined()
         self._notifications.append(_batch(self._schema, **columns))
 
     def add_joined(self, output: JoinOutput, arrived: Arrived | None, matches: DerivedMatches) -> None:
         """Add the output of documents or of an advance, and the `matches` of what it published."""
         self._repetitions += output.repetitions
         if output.notifications.num_rows:
-            self._notifications.append(_batch(self._schema, **output.columns()))
+            self._unconverted.append(output)
+            if len(self._unconverted) == _CONVERTED_TOGETHER:
+                self._convert_joined()
             if self._schema is NOTIFICATIONS_SCHEMA:
                 WarningLog().add(output.uncertain())
         if (errors := output.errors).num_rows:
@@ -80,6 +86,10 @@ class BatchTables:
             for rows, tables in matches:
                 self.add_matches(tables, derived["document_id"][rows], derived["stream"][rows], uncertainties[rows])
 
+    def _convert_joined(self) -> None:
+        while self._unconverted:
+            self._notifications.append(_batch(self._schema, **self._unconverted.pop(0).columns()))
+
     def _add_errors(self, errors: pa.RecordBatch, ids: pa.Array) -> None:
         if errors.num_rows:
             reasons = {name: errors[name] for name in DEAD_LETTERS_SCHEMA.names[1:]}
@@ -87,6 +97,7 @@ class BatchTables:
 
     def report(self, documents: int) -> PublishTables:
         """The report of a call that was given so many documents."""
+        self._convert_joined()
         return PublishTables(
             pa.Table.from_batches(self._notifications, self._schema),
             pa.Table.from_batches(self._letters, DEAD_LETTERS_SCHEMA),

@@ -204,7 +204,7 @@ class JoinOutput(NamedTuple):
         """The notifications, with a column for each field of `Notification`."""
         table, documents = self.notifications, self.notifications["document_ids"]
         # Every notification has at least one document; the offsets of a slice do not start at 0.
-        last = documents.values.take(pc.subtract(documents.offsets[1:], 1))
+        last = documents.values.take(pc.subtract(documents.offsets[1:], pa.scalar(1, pa.int32())))
         renamed = {"document_id": last, "documents": documents, "due": table["time_us"]}
         return {name: renamed[name] if name in renamed else table[name] for name in Notification.__slots__}
 
@@ -218,6 +218,8 @@ class JoinOutput(NamedTuple):
     def uncertain(self) -> Counter[JoinWarning]:
         """The warnings about its uncertain notifications, for a runner whose results cannot mark them."""
         causes, warnings = self.notifications["uncertainty"], Counter[JoinWarning]()
+        if causes.null_count == len(causes):
+            return warnings
         for cause in causes.drop_null().unique().to_pylist():
             ids = self.notifications["notification_id"].filter(pc.equal(causes, cause))
             warnings[JoinWarning(_WARNING_KINDS[cause], ids[0].as_py())] = len(ids)

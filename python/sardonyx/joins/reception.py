@@ -97,7 +97,9 @@ class Reception:
     def receive_table(self, documents: pa.Table) -> Arrived:
         """Convert rows of `document_columns`; those without an arrival arrive now."""
         payloads, *others = documents.columns
-        ids, times, streams, own = (each.combine_chunks() for each in others)
+        ids, times, streams, own = (
+            column.chunk(0) if column.num_chunks == 1 else column.combine_chunks() for column in others
+        )
         now_us = time.time_ns() // 1000
         if times.null_count:
             before = pa.scalar(self._clock.stamp(now_us, times.null_count) - 1, pa.int64())

@@ -66,7 +66,7 @@ impl DocumentMarks {
         let marks = self.marks(notification.documents.iter().map(|id| &**id));
         let subscription = readers.and_then(|population| population.find(&notification.subscription_id));
         if subscription.is_some_and(|subscription| subscription.publish.is_some()) {
-            self.derived.insert(hexadecimal(&notification.notification_id), marks.clone());
+            self.derived.insert(hexadecimal(&notification.notification_id).to_string(), marks.clone());
         }
         marks
     }

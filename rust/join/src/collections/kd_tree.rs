@@ -4,6 +4,7 @@
 //! The plan stores queries as points, so that registration can change an index that other threads are searching. This
 //! file only maintains the tree. Callers implement their searches on `KdNode`.
 
+use super::cache_lines::prefetch;
 use std::ops::Range;
 use std::sync::Arc;
 
@@ -97,6 +98,13 @@ impl<T: Copy, const LEAF: usize> KdTree<T, LEAF> {
             self.build_block_node(2 * node + 1, points, low, axes);
             self.build_block_node(2 * node + 2, points, high, axes);
         }
+    }
+
+    /// Starts loading the first nodes and points.
+    pub(crate) fn prefetch(&self) {
+        prefetch(&*self.corners);
+        prefetch(&*self.items);
+        prefetch(&*self.points);
     }
 
     pub(crate) fn is_empty(&self) -> bool {

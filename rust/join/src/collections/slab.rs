@@ -1,5 +1,7 @@
 //! A vector with reusable ids, which stores the tuples, values, watches and series of the join state.
 
+use super::cache_lines::prefetch;
+
 /// Items with small integer ids. The id of a removed item goes to the next new item, so a stale id may name another
 /// item. Indexing panics for a vacant id.
 #[derive(Clone, Debug)]
@@ -36,6 +38,12 @@ impl<T> Slab<T> {
 
     pub(crate) fn get(&self, id: u32) -> Option<&T> {
         self.items.get(id as usize)?.as_ref()
+    }
+
+    /// Starts loading an item, which need not exist.
+    #[inline]
+    pub(crate) fn prefetch(&self, id: u32) {
+        self.items.get(id as usize).into_iter().for_each(prefetch);
     }
 
     pub(crate) fn count(&self) -> usize {

@@ -175,6 +175,7 @@ fn run_attempts(
     let limits = BudgetLimits { cost: cost_limit, output: output.output_bytes, state: state_bytes as u64, room };
     let mut budget = Budget::new(population, limits, unsearched);
     budget.raise_cost_limit(allowance);
+    budget.swap_buffers(&mut engine.charge_buffers);
     loop {
         let savepoint = engine.state.begin();
         let mut attempt = Attempt {
@@ -209,12 +210,13 @@ fn run_attempts(
             return Err(serials);
         }
         if budget.finish_attempt(population) {
-            if is_joined {
+            if is_joined && budget.has_exclusions() {
                 let undecided = budget.undecided(population).into_iter();
                 outcome.failures.extend(undecided.map(|(id, excess)| Failure::new(number, id, excess.into())));
             }
             let is_full = || outcome.refused.iter().any(|(_, refusal)| matches!(refusal, Refusal::Full(_)));
-            if population.has_deadlines() && (is_joined || is_full()) {
+            let has_losses = budget.has_exclusions() || !outcome.failures.is_empty();
+            if has_losses && population.has_deadlines() && (is_joined || is_full()) {
                 engine.state.record_excluded(population, &budget, time);
                 engine.state.record_missing_results(population, &outcome.failures, time);
             }
@@ -237,6 +239,7 @@ fn run_attempts(
             for result in logged_results {
                 engine.quiet.add_to_log(population, result, &mut engine.state.timers);
             }
+            budget.swap_buffers(&mut engine.charge_buffers);
             return Ok(outcome);
         }
         engine.state.undo(savepoint);
@@ -334,7 +337,9 @@ impl Attempt<'_> {
                 match self.engine.join(population, arrived, self.budget, self.counts_only, self.may_defer) {
                     Ok((output, rows)) => {
                         self.add_output(&output);
-                        self.rows.extend(Some(rows).filter(|rows| !rows.is_empty()));
+                        if !rows.is_empty() {
+                            self.rows.push(rows);
+                        }
                         (
                             true,
                             arrived.lateness.is_some()

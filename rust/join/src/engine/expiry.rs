@@ -8,7 +8,6 @@ use crate::plan::population::Population;
 use crate::plan::streams::stream_sets::StreamSetId;
 use crate::state::State;
 use crate::time::watermarks::StreamSlot;
-use std::cmp::Reverse;
 
 impl Engine {
     /// Adopts the stream sets of a population, and frees what only removed stream sets needed. This must precede any
@@ -30,7 +29,7 @@ impl Engine {
         self.absence_operator().drop_orphaned_watches();
         self.state.timers.shrink();
         self.state.missed.retain(|set| self.state.watermarks.set(set).is_some());
-        for slot in 0..self.state.expiry.heaps.len() {
+        for slot in 0..self.state.expiry.queues.len() {
             if self.state.watermarks.slowest_reader(slot).is_none() {
                 self.expire_tuples(population, slot, i64::MAX);
             }
@@ -103,9 +102,9 @@ impl Engine {
     /// due.
     pub(super) fn shorten_expiries(&mut self, population: &Population) {
         let grace = self.state.expiry.grace(&self.state.settings);
-        for slot in 0..self.state.expiry.heaps.len() {
-            let mut entries = std::mem::take(&mut self.state.expiry.heaps[slot]).into_vec();
-            for Reverse((until, id, serial)) in &mut entries {
+        for slot in 0..self.state.expiry.queues.len() {
+            let mut entries: Vec<_> = std::mem::take(&mut self.state.expiry.queues[slot]).iter().copied().collect();
+            for (until, id, serial) in &mut entries {
                 let Some(tuple) = self.state.tuples.get(*id).filter(|stored| stored.serial == *serial) else {
                     continue;
                 };
@@ -120,7 +119,7 @@ impl Engine {
                     *until = needed.max(tuple.time.saturating_add(look_back.unwrap_or(0))).min(*until);
                 }
             }
-            self.state.expiry.heaps[slot] = entries.into();
+            entries.into_iter().for_each(|entry| self.state.expiry.queues[slot].push(entry));
             let watermark = self.state.watermarks.slowest_reader(slot).unwrap_or(i64::MAX);
             self.expire_tuples(population, slot, watermark);
         }

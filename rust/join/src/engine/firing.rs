@@ -70,6 +70,18 @@ pub(crate) struct DueTimer {
 /// of a document. At one due time, the publishers of a stream fire before its readers.
 pub(crate) fn fire_timers(population: &Population, engine: &mut Engine, run: TimerRun<'_>) -> Outcome {
     let mut outcome = Outcome::default();
+    fire_timers_into(population, engine, &run, &mut outcome);
+    outcome
+}
+
+/// Like [`fire_timers`], but appends to an outcome, whose earlier entries count towards [`TimerRun::limit`].
+#[inline]
+pub(super) fn fire_timers_into(
+    population: &Population,
+    engine: &mut Engine,
+    run: &TimerRun<'_>,
+    outcome: &mut Outcome,
+) {
     engine.sync_with(population);
     engine.totals.sync_with(population, &mut engine.state.timers);
     engine.quiet.sync_with(population, &mut engine.state.timers);
@@ -78,12 +90,11 @@ pub(crate) fn fire_timers(population: &Population, engine: &mut Engine, run: Tim
             break;
         }
         if due.timer.task() == TimerTask::Quiet {
-            release_quiet_results(population, engine, due, &run, &mut outcome);
+            release_quiet_results(population, engine, due, run, outcome);
         } else {
-            fire_tied_timers(population, engine, due, &run, &mut outcome);
+            fire_tied_timers(population, engine, due, run, outcome);
         }
     }
-    outcome
 }
 
 fn release_quiet_results(

@@ -49,6 +49,7 @@ impl Engine {
         }
         let document = self.state.add_document(arrived);
         let mut run = self.begin_run(population, budget, counts_only);
+        self.pairs.swap_work_lists(&mut run);
         for witness in &arrived.witnesses {
             let payer = Payer::for_source(population, witness.source);
             if run.budget.cost.charge(payer, TUPLE_COST + witness.bindings.len() as u64) {
@@ -68,7 +69,8 @@ impl Engine {
             self.state.drop_document_if_unused(document);
             return Err(reason);
         }
-        let output = self.join_waiting(run).map_err(NotJoined::Full);
+        let output = self.join_waiting(&mut run).map_err(NotJoined::Full);
+        self.pairs.swap_work_lists(&mut run);
         self.state.drop_document_if_unused(document);
         output.inspect(|_| self.state.record_seen(arrived)).map(|output| (output, rows))
     }
@@ -76,6 +78,14 @@ impl Engine {
     /// Chooses which of the document's tuples are deferred. Fails if earlier deferred tuples must be paired first.
     #[inline]
     fn choose_deferred(&mut self, run: &mut JoinRun<'_>, may_defer: bool) -> Result<(), NotJoined> {
+        let sources = &run.population.parts().sources;
+        let feeds_chain = |tuple: &Tuple| sources.get(tuple.source).is_some_and(|source| source.chain_uses.may_defer());
+        if self.state.deferred.is_empty()
+            && self.state.deferred.unstored.is_none()
+            && !run.waiting.iter().any(feeds_chain)
+        {
+            return Ok(());
+        }
         let may_defer = may_defer && !self.is_half_full();
         let continued = if self.state.deferred.unstored.is_some() {
             let continued = self.choose_deferred_in_stream(run, may_defer).map_err(NotJoined::Full)?;
@@ -157,7 +167,7 @@ impl Engine {
                 self.pair_operator().add_partial_match(&mut run, partial_match.clone());
             }
         }
-        self.join_waiting(run)
+        self.join_waiting(&mut run)
     }
 
     /// Forms the pairs of one document's deferred tuples, and continues their chains.
@@ -176,12 +186,13 @@ impl Engine {
         let mut run = self.begin_run(population, budget, counts_only);
         run.is_rebuilding = is_rebuilding;
         tuples.iter().for_each(|id| self.pair_operator().catch_up(&mut run, *id));
-        let output = self.join_waiting(run);
+        let output = self.join_waiting(&mut run);
         self.state.deferred.unstored.iter_mut().for_each(|unstored| unstored.extend(first..=self.state.last_serial));
         output
     }
 
     /// In a bucket, loads the stored tuples that `tuple` needs, or none if they do not all fit. Does nothing elsewhere.
+    #[inline]
     fn fetch(&mut self, population: &Population, tuple: &Tuple, fetch: FetchKind) -> Result<(), StateFull> {
         let Some(mut partition) = self.state.partition.take() else { return Ok(()) };
         let room = self.state.settings.state_bytes.saturating_sub(self.operator_bytes());
@@ -194,7 +205,7 @@ impl Engine {
     }
 
     /// Joins the queued tuples and the partial matches that they produce, and then stores them.
-    fn join_waiting(&mut self, mut run: JoinRun<'_>) -> Result<JoinOutput, StateFull> {
+    fn join_waiting(&mut self, run: &mut JoinRun<'_>) -> Result<JoinOutput, StateFull> {
         let population = run.population;
         while let Some(tuple) = run.waiting.pop_front() {
             let mut fetched = self.fetch(population, &tuple, FetchKind::ForJoining);
@@ -202,15 +213,19 @@ impl Engine {
                 fetched = fetched.and_then(|()| self.fetch(population, &tuple, FetchKind::Deferred));
             }
             if let Err(full) = fetched {
-                run.done.into_iter().chain([tuple]).chain(run.waiting).for_each(|tuple| self.state.discard(tuple));
+                run.done
+                    .drain(..)
+                    .chain([tuple])
+                    .chain(run.waiting.drain(..))
+                    .for_each(|tuple| self.state.discard(tuple));
                 return Err(full);
             }
-            self.pair_operator().join(&mut run, &tuple);
+            self.pair_operator().join(run, &tuple);
             run.done.push(tuple);
         }
         let siblings = run.done.len();
-        run.done.into_iter().for_each(|tuple| self.store_if_needed(population, tuple, siblings));
-        Ok(run.output)
+        run.done.drain(..).for_each(|tuple| self.store_if_needed(population, tuple, siblings));
+        Ok(std::mem::take(&mut run.output))
     }
 
     /// Stores a tuple for as long as any query needs it, or discards it. `siblings` is the number of tuples in its run.

@@ -24,6 +24,7 @@ use crate::operators::pairs::{PairOperator, PairState};
 use crate::operators::quiet::QuietPeriods;
 use crate::operators::totals::TotalOperator;
 use crate::operators::totals::state::TotalState;
+use crate::plan::budget::ChargeBuffers;
 use crate::plan::population::Population;
 use crate::state::settings::Settings;
 use crate::state::tuples::tuple::{DocumentEntry, Tuple, TupleHead};
@@ -41,12 +42,13 @@ pub(crate) struct Engine {
     pub(crate) absences: AbsenceState,
     pub(crate) totals: TotalState,
     pub(crate) quiet: QuietPeriods,
+    charge_buffers: ChargeBuffers,
 }
 
 impl Engine {
     pub(crate) fn new(settings: Settings) -> Engine {
-        let (pairs, absences, totals, quiet) = Default::default();
-        Engine { state: State::new(settings), pairs, absences, totals, quiet }
+        let (pairs, absences, totals, quiet, charge_buffers) = Default::default();
+        Engine { state: State::new(settings), pairs, absences, totals, quiet, charge_buffers }
     }
 
     #[inline]

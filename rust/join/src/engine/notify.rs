@@ -228,7 +228,8 @@ impl Attempt<'_> {
             if !self.budget.cost.charge(payer.clone(), cost) || !self.budget.output.charge(payer, text.len() as u64) {
                 return;
             }
-            let (stream, id, text) = (stream.clone(), hexadecimal(&notification.notification_id), text.clone());
+            let (stream, id, text) =
+                (stream.clone(), hexadecimal(&notification.notification_id).to_string(), text.clone());
             let Notification { time, uncertainty, .. } = notification;
             if uncertainty.is_some() && self.engine.state.can_suppress(self.population, &stream) {
                 self.outcome.warnings.push(Warning::UncertainResult(subscription.id.clone()));

@@ -1,104 +1,163 @@
 //! Loads the data for the next documents into the processor's cache before they are joined. It changes no state.
 //!
 //! With thousands of patterns, nearly every pointer that joining follows is a cache miss, and each miss waits for the
-//! one before. Here the loads of different documents are independent, so the processor overlaps them. Each loop follows
-//! few pointers, since only short iterations overlap. `black_box` keeps the compiler from removing the unused reads.
+//! one before. Here each *stage* follows one pointer for all documents, so the processor overlaps their loads.
+//! `black_box` keeps the compiler from removing unused reads.
 
+use super::Engine;
 use super::publish::ExtractedDocument;
+use crate::collections::cache_lines::{prefetch, prefetch_text};
 use crate::extract::witnesses::Witness;
-use crate::plan::absences::shapes::Shape;
-use crate::plan::parts::Source;
+use crate::ids::TupleId;
+use crate::plan::conditions::Form;
+use crate::plan::parts::{EdgeId, Source, SourceId};
 use crate::plan::population::Population;
-use crate::state::State;
-use crate::state::tuples::tuple::Tuple;
-use smallvec::SmallVec;
 use std::hint::black_box;
 
 /// The data for this many documents fits into the cache.
 pub(super) const PREFETCH_DOCUMENTS: usize = 32;
-const MAX_ITEMS: usize = 2 * PREFETCH_DOCUMENTS;
+const MAX_ITEMS: usize = 4 * PREFETCH_DOCUMENTS;
+/// A smaller plan or state stays in the cache anyway.
+const MIN_SOURCES: usize = 128;
+const MIN_TUPLES: usize = 1024;
 
-type PrefetchList<T> = SmallVec<[T; MAX_ITEMS]>;
+/// An edge that probably holds between a stored left tuple and a new right tuple, with their sources.
+type LikelyPair = (EdgeId, [SourceId; 2]);
 
-/// Touches the parts of the plan and of the state that joining `documents` will read.
-pub(super) fn prefetch(population: &Population, state: &State, documents: &[ExtractedDocument<'_>]) {
+/// Runs one stage.
+#[inline]
+fn stage<T>(items: impl Iterator<Item = T>) -> Vec<T> {
+    let mut list = Vec::with_capacity(MAX_ITEMS);
+    items.take(MAX_ITEMS).for_each(|item| list.push(item));
+    list
+}
+
+/// Runs one stage, and starts loading its results.
+#[inline]
+fn load<'t, T>(items: impl Iterator<Item = &'t T>) -> Vec<&'t T> {
+    let list = stage(items);
+    list.iter().for_each(|item| prefetch(*item));
+    list
+}
+
+/// Loads the parts of the plan and of the state that joining `documents` will read.
+pub(super) fn prefetch_documents(population: &Population, engine: &Engine, documents: &[ExtractedDocument<'_>]) {
     let parts = population.parts();
-    let witnesses: PrefetchList<&Witness<'_>> =
-        documents.iter().flat_map(|document| &document.witnesses.tuples).take(MAX_ITEMS).collect();
-    for source in witnesses.iter().filter_map(|tuple| parts.sources.get(tuple.source)) {
-        black_box((
-            source.pattern_nodes.len(),
-            source.watching_queries.len(),
-            source.totals.len(),
-            source.single_block_queries.len(),
-        ));
-        black_box((source.may_pair(), source.bounded_queries.len(), source.longest_window()));
+    let is_plan_large = parts.sources.count() >= MIN_SOURCES;
+    if !is_plan_large && engine.state.tuples.count() < MIN_TUPLES {
+        return;
     }
-    for value in witnesses.iter().flat_map(|tuple| &tuple.values).take(2 * MAX_ITEMS) {
-        black_box((
-            parts.operands.get(value.operand).map(|operand| (operand.pattern_node, operand.is_joined())),
-            value.value.bytes().next(),
-        ));
+    let witnesses = load(documents.iter().flat_map(|document| &document.witnesses.tuples));
+    for witness in &witnesses {
+        prefetch(&*witness.values);
+        witness.text.iter().for_each(|text| prefetch_text(&text.xml));
     }
-    if population.has_deadlines() {
-        let partners = prefetch_partners(population, state, &witnesses);
-        let sources =
-            witnesses.iter().map(|witness| witness.source).chain(partners.iter().map(|partner| partner.source));
-        prefetch_shapes(&sources.filter_map(|id| parts.sources.get(id)).take(MAX_ITEMS).collect::<PrefetchList<_>>());
-        prefetch_groupings(population, &witnesses);
+    prefetch_expiring(engine, documents);
+    let pairs = prefetch_partners(population, engine, &witnesses);
+    if is_plan_large {
+        let watching = pairs.iter().filter(|_| population.has_deadlines()).map(|(_, [left, _])| *left);
+        let ids = witnesses.iter().map(|witness| witness.source).chain(watching);
+        let sources = load(ids.filter_map(|id| parts.sources.get(id)));
+        prefetch_queries(population, engine, &pairs);
+        if population.has_deadlines() {
+            prefetch_shapes(&sources);
+            prefetch_groupings(population, &witnesses);
+        }
     }
 }
 
-/// Touches the last tuple on the posting list of each compared value, and returns those tuples.
-fn prefetch_partners<'s>(
-    population: &Population,
-    state: &'s State,
-    witnesses: &[&Witness<'_>],
-) -> PrefetchList<&'s Tuple> {
-    let operands = &population.parts().operands;
-    let values = witnesses.iter().flat_map(|tuple| &tuple.values).take(2 * MAX_ITEMS);
-    let joined =
-        values.filter_map(|value| Some((operands.get(value.operand).filter(|operand| operand.is_joined())?, value)));
-    let known = joined.filter_map(|(operand, value)| Some((operand, state.values.find(&value.value)?)));
-    let postings: PrefetchList<_> =
-        known.filter_map(|(operand, id)| Some((operand, state.values.postings(id).last()?))).take(MAX_ITEMS).collect();
-    for (operand, posting) in &postings {
-        black_box((operand.as_right.contains_key(&posting.operand), state.heads[posting.tuple as usize].time));
-    }
-    let partners: PrefetchList<&Tuple> = postings.iter().map(|(_, posting)| &state.tuples[posting.tuple]).collect();
-    for tuple in &partners {
-        black_box((tuple.bindings[0].node, tuple.cells[0].value, state.documents[tuple.roots[0].document].time));
-    }
-    partners
+/// Loads the tuples that the documents will expire, among those of the last document's stream and of all streams.
+fn prefetch_expiring(engine: &Engine, documents: &[ExtractedDocument<'_>]) {
+    let (Some(last), state) = (documents.last(), &engine.state) else { return };
+    let watermark = state.watermarks.minus_lateness(last.time);
+    let slots = last.stream.map(Some).into_iter().chain([None]).map(|stream| state.watermarks.slot(stream));
+    let entries =
+        slots.filter_map(|slot| state.expiry.queues.get(slot)).flat_map(|queue| queue.near_front(documents.len()));
+    prefetch_tuples(engine, &stage(entries.filter(|(until, ..)| *until < watermark).map(|(_, id, _)| *id)));
 }
 
-/// Touches the first shape of each source.
+/// Loads the last tuples on the posting list of each compared value.
+fn prefetch_partners(population: &Population, engine: &Engine, witnesses: &[&Witness<'_>]) -> Vec<LikelyPair> {
+    let (operands, state) = (&population.parts().operands, &engine.state);
+    let values = witnesses.iter().flat_map(|witness| witness.values.iter().map(|value| (witness.source, value)));
+    let values = stage(values.filter_map(|(source, value)| Some((source, operands.get(value.operand)?, value))));
+    let hashes = stage(values.into_iter().filter_map(|(source, operand, value)| {
+        prefetch(operand);
+        Some((source, operand, state.values.short_hash(&value.value)?))
+    }));
+    let known = stage(hashes.into_iter().filter_map(|(source, operand, hash)| {
+        let id = state.values.guess(hash)?;
+        state.values.prefetch(id);
+        Some((source, &operand.as_right, id))
+    }));
+    let postings =
+        stage(known.into_iter().filter(|(_, edges, _)| !edges.is_empty()).flat_map(|(source, edges, id)| {
+            state.values.postings(id).iter().rev().take(2).map(move |posting| (source, edges, posting))
+        }));
+    let partners = stage(
+        postings
+            .into_iter()
+            .filter_map(|(source, edges, posting)| Some((posting.tuple, *edges.get(&posting.operand)?, source))),
+    );
+    prefetch_tuples(engine, &stage(partners.iter().map(|(id, ..)| *id)));
+    stage(partners.into_iter().map(|(id, edge, right)| (edge, [state.tuples[id].source, right])))
+}
+
+/// Loads everything that pairing or removing the tuples reads. They need not exist any more.
+fn prefetch_tuples(engine: &Engine, ids: &[TupleId]) {
+    let (state, watches) = (&engine.state, &engine.absences.watches);
+    for id in ids.iter().copied() {
+        state.tuples.prefetch(id);
+        state.heads.get(id as usize).into_iter().for_each(prefetch);
+        watches.prefetch_pins(id);
+    }
+    let tuples = || ids.iter().filter_map(|id| state.tuples.get(*id));
+    for tuple in tuples() {
+        prefetch(&*tuple.bindings);
+        prefetch(&*tuple.cells);
+        state.documents.prefetch(tuple.roots[0].document);
+        tuple.roots[0].text.iter().for_each(|text| prefetch_text(&text.xml));
+    }
+    ids.iter().for_each(|id| watches.prefetch_watch(*id));
+    for tuple in tuples() {
+        tuple.cells.iter().take(4).for_each(|cell| state.values.prefetch(cell.value));
+        prefetch_text(&state.documents[tuple.roots[0].document].id);
+    }
+}
+
+/// Loads the cached decision of each pair, with one query and its condition or subscription.
+fn prefetch_queries(population: &Population, engine: &Engine, pairs: &[LikelyPair]) {
+    let cache = &engine.pairs.decisions;
+    let sets = stage(pairs.iter().filter_map(|(edge, sources)| Some((cache.peek_set(*edge)?, *sources))));
+    if sets.is_empty() {
+        return;
+    }
+    let decisions = load(sets.into_iter().filter_map(|(set, sources)| cache.peek(set, sources)));
+    decisions.iter().for_each(|decision| decision.prefetch_conditions());
+    let queries = load(decisions.iter().filter_map(|decision| population.queries().get(decision.likely_query()?)));
+    let forms = load(queries.iter().filter_map(|query| Some(&*query.key.condition.as_ref()?.form)));
+    let unconditional = queries.iter().filter(|query| query.key.condition.is_none());
+    let subscriptions =
+        load(unconditional.filter_map(|query| population.subscriptions().get(*query.subscriptions.first()?)));
+    forms.into_iter().for_each(Form::prefetch);
+    subscriptions.iter().for_each(|subscription| prefetch_text(&subscription.id));
+}
+
+/// Loads the first shape of each source.
 fn prefetch_shapes(sources: &[&Source]) {
-    let plans: PrefetchList<_> = sources.iter().filter_map(|source| source.by_shapes.get()).collect();
-    for plan in &plans {
-        black_box((plan.max_window, plan.shapes.len(), plan.keys[0].len(), plan.has_next()));
-    }
-    for plan in &plans {
-        black_box((plan.shapes.values().next().map(Vec::len), plan.keys[0].keys().next().map(Vec::len)));
-    }
-    let shapes: PrefetchList<&Shape> =
-        plans.iter().filter_map(|plan| Some(&**plan.shapes.values().next()?.first()?)).collect();
-    for shape in &shapes {
-        black_box((shape.left.nodes.len(), shape.right.nodes.len(), shape.members.is_empty(), shape.stream_set));
-    }
-    for Shape { left, right, members, .. } in &shapes {
-        black_box([left, right].map(|layout| (layout.nodes.first().copied(), layout.operands.first().copied())));
-        black_box((members.corners().0[0], members.root().entries().next().map(|(item, point)| (item, point[0]))));
-    }
+    let plans = load(sources.iter().filter_map(|source| Some(&**source.by_shapes.get()?)));
+    let shapes = load(plans.iter().filter_map(|plan| Some(&**plan.shapes.iter().next()?.1.first()?)));
+    shapes.iter().for_each(|shape| shape.members.prefetch());
+    load(shapes.iter().filter_map(|shape| shape.form.as_deref())).into_iter().for_each(Form::prefetch);
 }
 
-/// Touches the first grouping that each witness adds to.
+/// Loads the first grouping that each witness adds to.
 fn prefetch_groupings(population: &Population, witnesses: &[&Witness<'_>]) {
     let listed = witnesses.iter().filter_map(|tuple| {
         let groupings = population.parts().sources.get(tuple.source)?.groupings.get()?;
         Some(groupings.listed_under(tuple.values.last()?.operand))
     });
-    let listed: PrefetchList<_> = listed.collect();
+    let listed = stage(listed);
     let groupings = || listed.iter().filter_map(|list| list.first());
     for grouping in groupings() {
         black_box((grouping.key.source, grouping.queries.first().copied(), grouping.thresholds.since()));

@@ -6,7 +6,7 @@
 use super::Engine;
 use super::attempts::{Trigger, process_document};
 use super::catch_up::catch_up_if_half_full;
-use super::firing::{FiringScope, TimerRun, fire_timers};
+use super::firing::{FiringScope, TimerRun, fire_timers_into};
 use super::outcome::{Outcome, Refusal, Warning};
 use crate::extract::witnesses::Witnesses;
 use crate::plan::population::Population;
@@ -78,7 +78,7 @@ pub(crate) fn publish(
         if hold < i64::MAX && !engine.has_room(population, id, &document.witnesses.tuples) {
             engine.state.watermarks.end_holds();
             let moved = engine.state.watermarks.choose_targets();
-            outcome.add(move_time(population, engine, moved, (i64::MIN, number, now), output));
+            move_time(population, engine, moved, (i64::MIN, number, now), output, outcome);
         }
         // With frontiers, a late reply still ends its absence.
         if !engine.absences.waiting.frontiers.is_used && engine.state.watermarks.has_ended_hold() {
@@ -105,12 +105,12 @@ pub(crate) fn publish(
         // Time passes as far as that makes no other document of the batch late, so that watches end early.
         if population.has_deadlines() && next.is_some_and(|next| clock < next) {
             let moved = engine.state.watermarks.choose_targets_within_batch(slot, clock);
-            outcome.add(move_time(population, engine, moved, (clock, number, now), output));
+            move_time(population, engine, moved, (clock, number, now), output, outcome);
         }
     }
     if let Some(latest) = latest {
         let moved = engine.state.watermarks.choose_targets();
-        outcome.add(move_time(population, engine, moved, latest, output));
+        move_time(population, engine, moved, latest, output, outcome);
     }
 }
 
@@ -122,13 +122,13 @@ fn move_time(
     moved: Option<i64>,
     (clock, number, now): (i64, u32, i64),
     output: OutputOptions,
-) -> Outcome {
+    outcome: &mut Outcome,
+) {
     let shared_limit =
         (!engine.state.settings.has_clock).then(|| engine.state.watermarks.shared_firing_limit(clock, moved));
     let run = TimerRun { scope: FiringScope::Targets { shared_limit }, number, now, limit: usize::MAX, output };
-    let outcome = fire_timers(population, engine, run);
+    fire_timers_into(population, engine, &run, outcome);
     engine.move_watermarks(population);
-    outcome
 }
 
 /// Refuses a timestamp that is out of range or too far in the future. Derived documents need no check, since their

@@ -26,7 +26,7 @@ pub(super) const PARSED_BYTES_PER_UNIT: usize = 2;
 pub(super) struct ResultRenderer {
     now: i64,
     /// The root texts that were parsed last, and their document.
-    parsed: Option<(Vec<Arc<str>>, Document)>,
+    parsed: Option<(Vec<Arc<str>>, Box<Document>)>,
 }
 
 impl ResultRenderer {
@@ -104,7 +104,7 @@ impl ResultRenderer {
         payer: &Payer,
     ) -> Result<Option<&Document>, TransformError> {
         let texts = || result.documents.iter().filter_map(|document| document.text.as_ref()).map(|text| &text.xml);
-        let is_cached = |(read, _): &(Vec<Arc<str>>, Document)| {
+        let is_cached = |(read, _): &(Vec<Arc<str>>, Box<Document>)| {
             read.len() == texts().count() && read.iter().zip(texts()).all(|(read, text)| Arc::ptr_eq(read, text))
         };
         if !self.parsed.as_ref().is_some_and(is_cached) {
@@ -120,9 +120,9 @@ impl ResultRenderer {
                 TransformError::dynamic("SDXJ0001", format!("what is kept of a document can not be read: {error}"))
             })?;
             document.set_now(self.now);
-            self.parsed = Some((texts().cloned().collect(), document));
+            self.parsed = Some((texts().cloned().collect(), Box::new(document)));
         }
-        Ok(self.parsed.as_ref().map(|(_, document)| document))
+        Ok(self.parsed.as_ref().map(|(_, document)| &**document))
     }
 }
 

@@ -6,4 +6,5 @@
 pub(crate) mod doubts;
 mod search;
 pub mod shared_witnesses;
+pub mod value_text;
 pub mod witnesses;

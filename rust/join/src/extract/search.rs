@@ -6,13 +6,15 @@
 //! allowance, so an expensive path fails alone.
 
 use super::doubts::find_doubts;
+use super::value_text::ValueText;
 use super::witnesses::{Binding, PublishedDocument, RootTexts, Witness, WitnessValue, Witnesses, normalized};
+use crate::collections::cache_lines::prefetch;
 use crate::plan::absences::doubts::DOUBT_FILTER_BIT;
-use crate::plan::parts::{PatternNode, PatternNodeId, Reading, Source, SourceId, SourceKind};
+use crate::plan::parts::{PatternNode, PatternNodeId, Reading, SourceId, SourceKind};
 use crate::plan::patterns::bounds::measure_text;
 use crate::plan::patterns::paths::{CompiledPath, PathId};
 use crate::plan::patterns::scratch::{BufferRanges, Scratch, SearchBuffers, SearchTarget};
-use crate::plan::patterns::verbatim::{ERROR_MARK, encode_verbatim, typed_text};
+use crate::plan::patterns::verbatim::{ERROR_MARK, append_verbatim, typed_text};
 use crate::plan::patterns::walks::Walk;
 use crate::plan::population::{Population, Worker};
 use foldhash::fast::FixedState;
@@ -25,7 +27,6 @@ use sardonyx_query::library::Item;
 use smallvec::SmallVec;
 use std::borrow::Cow;
 use std::collections::BTreeSet;
-use std::hint::black_box;
 use std::ops::Range;
 
 /// Costs in budget units.
@@ -49,12 +50,11 @@ pub(super) fn search<'d>(
     schedule: impl FnOnce(&mut DocumentSearch<'_>),
 ) -> Witnesses<'d> {
     let suspects = list_targets(population, worker, published, filter_budget);
-    let Scratch { symbols, cache, buffers } = &mut *worker.scratch;
+    let Scratch { symbols, buffers, .. } = &mut *worker.scratch;
     if buffers.targets.is_empty() && suspects.is_empty() {
         return Witnesses::default();
     }
     let document = published.document;
-    symbols.fill_cached(document, population.paths().symbols(), cache);
     let path_cache = HashMap::default();
     let mut search =
         DocumentSearch { population, document, symbols, evaluator: None, path_cache, buffers, texts, remaining: 0 };
@@ -67,8 +67,8 @@ pub(super) fn search<'d>(
     witnesses
 }
 
-/// Lists the pattern nodes that may occur in the document, and their ancestors. Returns the pattern nodes whose doubt
-/// filters match.
+/// Lists the pattern nodes that may occur in the document, and their ancestors. If there are any, looks up the symbols
+/// of the document. Returns the pattern nodes whose doubt filters match.
 fn list_targets(
     population: &Population,
     worker: &mut Worker,
@@ -77,7 +77,8 @@ fn list_targets(
 ) -> BTreeSet<PatternNodeId> {
     let parts = population.parts();
     let matches = population.match_filters(worker, published.document, published.stream, filter_budget);
-    let (snapshot, targets) = (&worker.snapshot, &mut worker.scratch.buffers.targets);
+    let Scratch { symbols, cache, buffers } = &mut *worker.scratch;
+    let (snapshot, targets) = (&worker.snapshot, &mut buffers.targets);
     // A filter's name is the decimal id of its pattern node.
     let id_of = |segment: usize, number: u32| {
         let digits = snapshot.segments[segment].segment.ids().bytes_of(number);
@@ -85,10 +86,21 @@ fn list_targets(
     };
     let certain = matches.iter().map(|(segment, number)| (id_of(segment as usize, number), true));
     let undecided = matches.failures.iter().map(|failure| (id_of(failure.segment, failure.subscription), false));
-    let ids: SmallVec<[(PatternNodeId, bool); 8]> = certain.chain(undecided).collect();
-    prefetch(population, ids.iter().take(FEW_PATTERN_NODES).map(|(id, _)| *id));
-    let mut suspects = BTreeSet::new();
-    for (filter, is_certain) in ids {
+    let (mut ids, mut suspects) = (SmallVec::<[(PatternNodeId, bool); 8]>::new(), BTreeSet::new());
+    certain.chain(undecided).for_each(|entry| ids.push(entry));
+    if ids.is_empty() {
+        return suspects;
+    }
+    // Among thousands of patterns, each part of the plan is a cache miss. These loads overlap with other work.
+    let first_nodes = || ids.iter().take(FEW_PATTERN_NODES).filter_map(|(id, _)| parts.pattern_nodes.get(*id));
+    first_nodes().for_each(prefetch);
+    symbols.fill_cached(published.document, population.paths().symbols(), cache);
+    for pattern_node in first_nodes() {
+        pattern_node.key.parent.iter().for_each(|id| prefetch(&parts.pattern_nodes[*id]));
+        pattern_node.operands.iter().for_each(|id| prefetch(&parts.operands[*id].reading));
+        prefetch(&parts.sources[pattern_node.key.source].totals);
+    }
+    for (filter, is_certain) in ids.iter().copied() {
         let id = filter & !DOUBT_FILTER_BIT;
         let Some(source) = parts.pattern_nodes.get(id).map(|pattern_node| pattern_node.key.source) else { continue };
         if published.is_derived && !matches!(parts.sources[source].kind, SourceKind::Pattern { stream: Some(_), .. }) {
@@ -115,28 +127,6 @@ fn list_targets(
         }
     }
     suspects
-}
-
-/// Touches the parts of the plan that the search will read. Among thousands of patterns each of these loads misses the
-/// cache, and here the processor can overlap them.
-fn prefetch(population: &Population, ids: impl Iterator<Item = PatternNodeId> + Clone) {
-    let parts = population.parts();
-    let pattern_nodes = || ids.clone().filter_map(|id| parts.pattern_nodes.get(id));
-    for pattern_node in pattern_nodes() {
-        let Source { pattern_nodes, .. } = &parts.sources[pattern_node.key.source];
-        black_box((
-            pattern_node.operands.len(),
-            pattern_node.key.parent.map(|id| parts.pattern_nodes[id].key.path),
-            pattern_nodes.len(),
-        ));
-    }
-    for pattern_node in pattern_nodes() {
-        let (source, root) =
-            (&parts.sources[pattern_node.key.source], pattern_node.key.parent.map(|id| &parts.pattern_nodes[id]));
-        let path = population.paths().get(root.unwrap_or(pattern_node).key.path);
-        black_box((source.totals.len(), path.thresholds.len(), matches!(path.walk, Walk::Evaluated)));
-        black_box(pattern_node.operands.first().map(|id| parts.operands[*id].reading));
-    }
 }
 
 /// The search of one document. A target has either all of its results in the buffers, or none.
@@ -179,7 +169,7 @@ impl<'s> DocumentSearch<'s> {
         self.remaining = allowance;
         let (nodes, texts, measures) =
             (self.buffers.nodes.len(), self.buffers.texts.len(), self.buffers.measures.len());
-        let verbatim_values = self.buffers.verbatim_values.len();
+        let (verbatim_values, verbatim_bytes) = (self.buffers.verbatim_values.len(), self.buffers.verbatim_text.len());
         let is_found = self.find(at).is_some();
         let buffers = &mut *self.buffers;
         if is_found {
@@ -195,6 +185,7 @@ impl<'s> DocumentSearch<'s> {
             buffers.texts.truncate(texts);
             buffers.measures.truncate(measures);
             buffers.verbatim_values.truncate(verbatim_values);
+            buffers.verbatim_text.truncate(verbatim_bytes);
         }
         allowance - self.remaining
     }
@@ -212,31 +203,33 @@ impl<'s> DocumentSearch<'s> {
         let (population, document, symbols) = (self.population, self.document, self.symbols);
         let SearchTarget { pattern_node, parent, is_certain, .. } = self.buffers.targets[at];
         let pattern_node = &population.parts().pattern_nodes[pattern_node];
-        let path = population.paths().get(pattern_node.key.path);
-        let is_known = is_certain && parent.is_none() && matches!(path.walk, Walk::DocumentElement);
-        let is_evaluated = !is_known && !matches!(path.walk, Walk::Steps(_));
-        let constants = if is_evaluated || !path.thresholds.is_empty() {
+        let path =
+            (!(is_certain && pattern_node.is_document_element)).then(|| population.paths().get(pattern_node.key.path));
+        let searched =
+            path.filter(|path| !(is_certain && parent.is_none() && matches!(path.walk, Walk::DocumentElement)));
+        let is_evaluated = searched.is_some_and(|path| !matches!(path.walk, Walk::Steps(_)));
+        let constants = path.filter(|path| is_evaluated || !path.thresholds.is_empty()).map_or_else(Vec::new, |path| {
             path.constants(&pattern_node.loosest_bounds[pattern_node.loosest_bounds.len() - path.thresholds.len()..])
-        } else {
-            Vec::new()
-        };
+        });
         let above = parent.map_or(0..1, |parent| self.buffers.targets[parent].nodes());
         for (position, from) in (0..).zip(above) {
             self.buffers.selected.clear();
-            if is_known {
-                self.buffers.selected.push(document.root_element());
-            } else {
+            if let Some(path) = searched {
                 self.select(pattern_node, path, &constants, parent.map_or(0, |_| self.buffers.nodes[from].1))?;
+            } else {
+                self.buffers.selected.push(document.root_element());
             }
             for at in 0..self.buffers.selected.len() {
                 let (node, values) = (self.buffers.selected[at], pattern_node.operands.len());
                 let bytes = document.string_value(node).len() * values;
                 self.charge(NODE_COST + VALUE_COST * values as u64 + (bytes / COPIED_BYTES_PER_UNIT) as u64)?;
                 self.buffers.nodes.push((position, node));
-                for threshold in &path.thresholds {
-                    let evaluator = self.evaluator.get_or_insert_with(|| Evaluator::new(document, symbols, 0));
-                    let measure = threshold.measure(evaluator, path.query(), &constants, node, &mut self.remaining);
-                    self.buffers.measures.push(measure?);
+                if let Some(path) = path {
+                    for threshold in &path.thresholds {
+                        let evaluator = self.evaluator.get_or_insert_with(|| Evaluator::new(document, symbols, 0));
+                        let measure = threshold.measure(evaluator, path.query(), &constants, node, &mut self.remaining);
+                        self.buffers.measures.push(measure?);
+                    }
                 }
                 for operand in &pattern_node.operands {
                     if let Reading::Verbatim(expression) = population.parts().operands[*operand].reading {
@@ -258,10 +251,10 @@ impl<'s> DocumentSearch<'s> {
         Some(())
     }
 
-    fn verbatim_value(&mut self, expression: &'s CompiledPath, node: NodeId) -> Option<String> {
+    fn verbatim_value(&mut self, expression: &'s CompiledPath, node: NodeId) -> Option<Range<usize>> {
         let (document, symbols) = (self.document, self.symbols);
         if &*expression.text == "." {
-            return Some(encode_verbatim([document.string_value(node)]));
+            return Some(self.store_verbatim([document.string_value(node)]));
         }
         let evaluator = self.evaluator.get_or_insert_with(|| Evaluator::new(document, symbols, 0));
         evaluator.allow(self.remaining);
@@ -291,10 +284,17 @@ impl<'s> DocumentSearch<'s> {
         self.encode_and_charge(cost, &texts)
     }
 
-    fn encode_and_charge(&mut self, cost: u64, texts: &[impl AsRef<str>]) -> Option<String> {
+    fn encode_and_charge(&mut self, cost: u64, texts: &[impl AsRef<str>]) -> Option<Range<usize>> {
         let texts = texts.iter().map(AsRef::as_ref);
         self.charge(cost + texts.clone().map(|text| 1 + (text.len() / COPIED_BYTES_PER_UNIT) as u64).sum::<u64>())?;
-        Some(encode_verbatim(texts))
+        Some(self.store_verbatim(texts))
+    }
+
+    /// Encodes a verbatim value, and returns its range of `SearchBuffers::verbatim_text`.
+    fn store_verbatim<'t>(&mut self, texts: impl IntoIterator<Item = &'t str>) -> Range<usize> {
+        let start = self.buffers.verbatim_text.len();
+        append_verbatim(texts, &mut self.buffers.verbatim_text);
+        start..self.buffers.verbatim_text.len()
     }
 
     /// Fills the buffer `selected` with the nodes that `path` selects from the node `from`.
@@ -365,7 +365,7 @@ impl<'s> DocumentSearch<'s> {
         ends: &mut [usize],
     ) -> Witness<'d> {
         let parts = self.population.parts();
-        let (mut bindings, mut values) = (SmallVec::new(), Vec::with_capacity(targets.len()));
+        let (mut bindings, mut values) = (SmallVec::new(), Vec::with_capacity(targets.len() - 1));
         // For each target, the range of its nodes below this root, and the position of their first binding.
         let mut ranges: SmallVec<[(Range<usize>, usize); 8]> = SmallVec::new();
         for (target, end) in targets.iter().zip(ends) {
@@ -392,12 +392,13 @@ impl<'s> DocumentSearch<'s> {
                 let reading = parts.operands[*operand].reading;
                 for (binding, at) in (start as u32..).zip(range.clone()) {
                     let value = match reading {
-                        Reading::Text(normal) => normalized(document.string_value(nodes[at].1), normal),
-                        Reading::Measure(number) => {
-                            measure_text(measures[at * (measures.len() / nodes.len()) + number as usize]).into()
-                        }
+                        Reading::Text(normal) => normalized(document.string_value(nodes[at].1), normal).into(),
+                        Reading::Measure(number) => ValueText::Owned(measure_text(
+                            measures[at * (measures.len() / nodes.len()) + number as usize],
+                        )),
                         Reading::Verbatim(_) => {
-                            verbatim_values[at * (verbatim_values.len() / nodes.len()) + verbatim_index].clone().into()
+                            let range = &verbatim_values[at * (verbatim_values.len() / nodes.len()) + verbatim_index];
+                            ValueText::copy_of(&self.buffers.verbatim_text[range.clone()])
                         }
                     };
                     values.push(WitnessValue { operand: *operand, binding, value });

@@ -6,6 +6,7 @@
 
 use super::doubts::Doubt;
 use super::search::search;
+use super::value_text::ValueText;
 use crate::plan::budget::{self as joins, Payer};
 use crate::plan::parts::{OperandId, PatternNodeId, SourceId};
 use crate::plan::patterns::scratch::RootText;
@@ -28,12 +29,12 @@ pub struct Binding {
 }
 
 /// The value of one operand at one binding.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug)]
 pub struct WitnessValue<'d> {
     pub operand: OperandId,
     /// A position in [`Witness::bindings`].
     pub binding: u32,
-    pub value: Cow<'d, str>,
+    pub value: ValueText<'d>,
 }
 
 /// One match of a source's root in a document, with everything that any query binds below it. The state stores it as a
@@ -105,7 +106,7 @@ impl Witness<'_> {
         let owned = |witness: WitnessValue<'_>| WitnessValue {
             operand: witness.operand,
             binding: witness.binding,
-            value: Cow::Owned(witness.value.into_owned()),
+            value: witness.value.into_owned(),
         };
         Witness {
             source: self.source,

@@ -251,7 +251,21 @@ pub(crate) struct Budget {
     excluded_queries: Vec<QueryId>,
 }
 
+/// The memory for a budget's first charges, which the engine lends to one budget after another.
+#[derive(Debug, Default)]
+pub(crate) struct ChargeBuffers([Vec<(Payer, u64)>; 2]);
+
 impl Budget {
+    /// Borrows the buffers before the first charge, or returns them after the last attempt.
+    #[inline]
+    pub(crate) fn swap_buffers(&mut self, buffers: &mut ChargeBuffers) {
+        for (resource, buffer) in [&mut self.cost, &mut self.output].into_iter().zip(&mut buffers.0) {
+            resource.unbooked.clear();
+            std::mem::swap(&mut resource.unbooked, buffer);
+        }
+    }
+
+    #[inline]
     pub(crate) fn new(population: &Population, limits: BudgetLimits, unsearched: Vec<PatternNodeId>) -> Budget {
         let mut budget = Budget {
             // The other half is reserved for further attempts.

@@ -138,6 +138,9 @@ pub struct PatternNode {
     pub(crate) operands: IdList,
     /// `None` in a partial match.
     pub(crate) absolute_path: Option<PathId>,
+    /// Whether the node is a root without thresholds whose path can select only the document element. A match of its
+    /// filter then says everything, and extraction need not load the path.
+    pub(crate) is_document_element: bool,
     /// Whether the population's filter index has a current filter for this node.
     pub(crate) has_filter: bool,
     /// Whether the node needs a second filter, for possible replies in which a cast fails (`absences/doubts.rs`).
@@ -240,7 +243,12 @@ impl Parts {
         (id, true)
     }
 
-    pub(super) fn acquire_pattern_node(&mut self, key: PatternNodeKey, absolute_path: Option<PathId>) -> PatternNodeId {
+    pub(super) fn acquire_pattern_node(
+        &mut self,
+        key: PatternNodeKey,
+        absolute_path: Option<PathId>,
+        is_document_element: bool,
+    ) -> PatternNodeId {
         if let Some(id) = self.pattern_node_ids.get(&key) {
             self.pattern_nodes[*id].ref_count += 1;
             return *id;
@@ -256,6 +264,7 @@ impl Parts {
             slot,
             operands: IdList::new(),
             absolute_path,
+            is_document_element,
             has_filter: false,
             has_doubt_filter: false,
             search_count: 0,

@@ -12,6 +12,8 @@ pub(crate) mod tuples;
 pub(crate) mod uncertainty;
 
 use crate::collections::slab::Slab;
+use crate::collections::slice_pool::SlicePool;
+use crate::extract::witnesses::Binding;
 use crate::ids::{TupleId, ValueId};
 use crate::plan::population::Population;
 use crate::plan::streams::flows::StreamFlows;
@@ -31,7 +33,7 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use tuples::classes::Classes;
 use tuples::deferred::DeferredTuples;
 use tuples::expiry::ExpiryQueues;
-use tuples::tuple::{DocumentEntry, DocumentId, Tuple, TupleHead};
+use tuples::tuple::{DocumentEntry, DocumentId, Tuple, TupleCell, TupleHead};
 use tuples::values::Values;
 use uncertainty::inherited::ReaderHistories;
 use uncertainty::missed::MissedDocuments;
@@ -126,6 +128,8 @@ pub(crate) struct State {
     pub(crate) uncommitted: Vec<(u64, TupleId)>,
     /// All tuples that were stored in this attempt. Some may have expired.
     recent: Vec<TupleId>,
+    binding_pool: SlicePool<Binding>,
+    cell_pool: SlicePool<TupleCell>,
 }
 
 /// The point to which [`State::undo`] returns.
@@ -171,6 +175,8 @@ impl State {
             partial_match_bytes: 0,
             uncommitted: Vec::new(),
             recent: Vec::new(),
+            binding_pool: SlicePool::default(),
+            cell_pool: SlicePool::default(),
         }
     }
 

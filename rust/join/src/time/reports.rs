@@ -74,7 +74,7 @@ impl Waiting {
         let (mut requests, mut awaited) = (BTreeSet::<StreamSelector>::new(), BTreeSet::<StreamSelector>::new());
         let mut sets = BTreeSet::new();
         for (source, _) in population.parts().sources.iter() {
-            let watched = population.watch_plan(source).into_iter().flat_map(|watch_plan| &watch_plan.shapes);
+            let watched = population.watch_plan(source).into_iter().flat_map(|watch_plan| watch_plan.shapes.iter());
             sets.extend(watched.filter(|(awaited, _)| !awaited.is_next).map(|(_, shapes)| shapes[0].stream_set));
             if let Some(watch_plan) =
                 population.watch_plan(source).filter(|watch_plan| !watch_plan.request_streams.is_empty())

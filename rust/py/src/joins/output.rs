@@ -77,7 +77,8 @@ fn notification_table(outcome: &Outcome) -> Result<RecordBatch, ArrowError> {
     let mut names = StringBuilder::with_capacity(count, 32 * count);
     let mut ids = ListBuilder::with_capacity(StringBuilder::with_capacity(2 * count, 32 * count), count);
     let mut nodes = ListBuilder::with_capacity(UInt32Builder::with_capacity(2 * count), count);
-    let mut texts = LargeStringBuilder::with_capacity(count, 0);
+    let unshared = all().filter_map(|one| one.result.as_ref()).filter(|text| Arc::strong_count(text) == 1);
+    let mut texts = LargeStringBuilder::with_capacity(count, unshared.map(|text| text.len()).sum());
     let (mut keys, mut times) = (UInt32Builder::with_capacity(count), Int64Builder::with_capacity(count));
     // Many subscriptions may share a result.
     let mut places: HashMap<*const u8, u32> = HashMap::new();

@@ -7,6 +7,7 @@
 //!
 //! Totals began to share their thresholds one release after the other joins.
 
+use crate::extract::value_text::ValueText;
 use crate::extract::witnesses::{Binding, Witness, WitnessValue, Witnesses};
 use crate::ids::TupleId;
 use crate::plan::parts::{EdgeId, OperandId, PatternNodeId, QueryId, Reading, SourceId, SourceKind};
@@ -21,7 +22,6 @@ use foldhash::fast::FixedState;
 use sardonyx_document::NodeId;
 use sardonyx_query::syntax::xpath::parser::QueryLimits;
 use smallvec::SmallVec;
-use std::borrow::Cow;
 use std::collections::BTreeMap;
 
 type UpgradeMap<K, V> = hashbrown::HashMap<K, V, FixedState>;
@@ -83,7 +83,7 @@ impl Upgrade {
             }
         }
         let tuples = roots.into_iter().map(|((source, _), (nodes, text))| {
-            let (bindings, values) = nodes.flattened(population, |measure| Cow::Owned(measure_text(measure)));
+            let (bindings, values) = nodes.flattened(population, |measure| ValueText::Owned(measure_text(measure)));
             let values = values.into_iter().map(|(operand, binding, value)| WitnessValue { operand, binding, value });
             Witness { source, bindings: bindings.into(), values: values.collect(), text: text.clone() }
         });

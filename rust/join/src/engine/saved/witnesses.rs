@@ -5,12 +5,12 @@
 
 use crate::engine::publish::ExtractedDocument;
 use crate::extract::doubts::Doubt;
+use crate::extract::value_text::ValueText;
 use crate::extract::witnesses::{Binding, Witness, WitnessValue, Witnesses};
 use crate::plan::patterns::scratch::RootText;
 use crate::plan::population::Population;
 use crate::state::admission::UNKNOWN_CONTENT;
 use sardonyx_index::bytes::{Malformed, Read, Reader, Writer};
-use std::borrow::Cow;
 
 /// The digest follows the witnesses, except in release 0.3.0 and earlier.
 const DIGEST_BYTES: usize = 8;
@@ -93,7 +93,7 @@ fn read_witnesses<'b>(population: &Population, reader: &mut Reader<'b>) -> Read<
         })?;
         let values = reader.list(|reader| {
             let (operand, binding) = (reader.read_u32()?, reader.read_u32()?);
-            Ok(WitnessValue { operand, binding, value: Cow::Borrowed(reader.text()?) })
+            Ok(WitnessValue { operand, binding, value: ValueText::Borrowed(reader.text()?) })
         })?;
         let text = reader.option(read_text)?;
         let is_known = parts.sources.get(source).is_some()

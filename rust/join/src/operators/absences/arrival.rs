@@ -58,7 +58,9 @@ impl AbsenceOperator<'_> {
             let values: SmallVec<[ValueId; 2]> = cells.map(|cell| cell.value).collect();
             values.into_iter().for_each(|value| self.unpack_with_value(population, value));
         }
-        self.match_stored_tuples(population, watch_plan, id, &operands, false);
+        if !operands.is_empty() {
+            self.match_stored_tuples(population, watch_plan, id, &operands, false);
+        }
         if self.watches.late.len() > 0 {
             for left in self.late_requests(id, &operands) {
                 self.offer_to_watches(population, left, id);
@@ -74,7 +76,7 @@ impl AbsenceOperator<'_> {
                 return self.watches.mark_only_pinned(id);
             }
         }
-        for (awaited, shapes) in &watch_plan.shapes {
+        for (awaited, shapes) in watch_plan.shapes.iter() {
             if !self.state.is_late_for(&self.state.tuples[id], shapes[0].stream_set) {
                 self.open_watch(id, *awaited, shapes);
             }
@@ -86,9 +88,18 @@ impl AbsenceOperator<'_> {
         }
         if !watch_plan.shapes.is_empty()
             && time.saturating_add(self.shortest_gap(watch_plan)) <= self.state.max_tuple_time
+            && (!operands.is_empty() || self.shares_any_value(id))
         {
             self.match_stored_tuples(population, watch_plan, id, &self.rarest_operands(watch_plan, id, true), true);
         }
+    }
+
+    /// Whether the posting list of any of the tuple's values has another tuple, or belongs to a hot key.
+    fn shares_any_value(&self, id: TupleId) -> bool {
+        self.state.tuples[id].cells.iter().any(|cell| {
+            self.state.hot_keys.contains_key(&cell.value)
+                || self.state.values.postings(cell.value).iter().any(|posting| posting.tuple != id)
+        })
     }
 
     /// For each key of a tuple on one side, returns the operand with the shortest posting lists. All equalities must
@@ -104,7 +115,8 @@ impl AbsenceOperator<'_> {
         };
         let keys = watch_plan.keys[usize::from(is_left)].keys();
         let rarest = keys.filter_map(|key| if key.len() == 1 { key.first() } else { key.iter().min_by_key(length) });
-        let mut operands: SmallVec<[OperandId; 2]> = rarest.copied().collect();
+        let mut operands = SmallVec::new();
+        rarest.for_each(|operand| operands.push(*operand));
         operands.sort_unstable();
         operands.dedup();
         operands

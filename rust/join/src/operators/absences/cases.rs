@@ -81,7 +81,7 @@ impl Case<'_> {
         is_counted: impl Fn(&RowMatch<'_>) -> bool,
         mut visit: impl FnMut(ShapeMember, i64, u64) -> i64,
     ) -> Option<()> {
-        let mut wanted = self.left_point.clone();
+        let mut wanted = Point::from_slice(&self.left_point);
         wanted[WINDOW_AXIS] = !from;
         wanted
             .iter_mut()
@@ -245,9 +245,9 @@ impl AbsenceOperator<'_> {
         let left_rows = shape.left.rows(left, allowance)?;
         let mut right_rows: SmallVec<[(usize, TupleRow); 2]> = SmallVec::new();
         for (position, partner) in partners.iter().enumerate().filter(|_| !left_rows.is_empty()) {
-            right_rows.extend(
-                shape.right.rows(&self.state.tuples[partner.tuple], allowance)?.into_iter().map(|row| (position, row)),
-            );
+            for row in &mut shape.right.rows(&self.state.tuples[partner.tuple], allowance)? {
+                right_rows.push((position, std::mem::take(row)));
+            }
         }
         right_rows.sort_unstable_by(|(_, a), (_, b)| shape.right.key(a).cmp(shape.right.key(b)));
         let first_right = FIRST_BOUND_AXIS + shape.left.measure_count();
@@ -287,7 +287,7 @@ impl AbsenceOperator<'_> {
                 block_point[MIN_GAP_AXIS] =
                     gap.max(tuple.time.saturating_sub(self.earliest_request_time(left, waited, tuple)));
                 write_measures(&mut block_point[first_right..], shape.right.measures(right, &self.state.values));
-                let (mut satisfied, mut unknown) = (Some(Region::from(block_point.clone())), None);
+                let (mut satisfied, mut unknown) = (Some(Region::from(Point::from_slice(&block_point))), None);
                 if let Some(form) = &shape.form {
                     let texts = form.inputs.iter().map(|input| {
                         let (layout, row) = if input.is_left { (&shape.left, row) } else { (&shape.right, right) };
@@ -295,7 +295,7 @@ impl AbsenceOperator<'_> {
                     });
                     let texts: SmallVec<[&str; 4]> = texts.collect();
                     let point = |measures| {
-                        let mut point = block_point.clone();
+                        let mut point = Point::from_slice(&block_point);
                         write_measures(&mut point[first_constant..], measures);
                         Region::from(point)
                     };

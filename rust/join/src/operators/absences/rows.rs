@@ -58,21 +58,22 @@ impl RowLayout {
     /// lack a node or a value are dropped. Scanning eight bindings costs one unit. Returns `None` if the allowance runs
     /// out.
     pub(super) fn rows(&self, tuple: &Tuple, allowance: &mut Allowance) -> Option<SmallVec<[TupleRow; 1]>> {
-        let mut rows: SmallVec<[TupleRow; 1]> = smallvec![TupleRow { bindings: smallvec![0], values: SmallVec::new() }];
+        let mut rows = SmallVec::from_buf([TupleRow::default()]);
+        rows[0].bindings.push(0);
         for (pattern_node, parent) in &self.nodes[1..] {
             let range = tuple.binding_range(*pattern_node);
             allowance.charge(1 + u64::from(range.end) / 8)?;
             let bindings = &tuple.bindings[range.start as usize..range.end as usize];
             if let ([only], [row]) = (bindings, &mut rows[..])
-                && only.parent == row.bindings[*parent]
+                && only.parent == row.bindings[*parent as usize]
             {
                 row.bindings.push(range.start);
                 continue;
             }
             for row in std::mem::take(&mut rows) {
                 // The bindings of a pattern node are sorted by parent.
-                let from = bindings.partition_point(|binding| binding.parent < row.bindings[*parent]);
-                let to = bindings.partition_point(|binding| binding.parent <= row.bindings[*parent]);
+                let from = bindings.partition_point(|binding| binding.parent < row.bindings[*parent as usize]);
+                let to = bindings.partition_point(|binding| binding.parent <= row.bindings[*parent as usize]);
                 allowance.charge(ROW_COST * (to - from) as u64)?;
                 rows.extend((from..to).map(|at| {
                     let mut longer = row.clone();
@@ -82,10 +83,18 @@ impl RowLayout {
             }
         }
         for (operand, node) in &self.operands {
+            allowance.charge(1 + (rows.len() + tuple.bindings.len() / 8) as u64)?;
+            if let [row] = &mut rows[..]
+                && let Some(value) = tuple.value(*operand, row.bindings[*node as usize])
+            {
+                row.values.push(value);
+                continue;
+            }
             let mut column: SmallVec<[Option<ValueId>; 8]> = smallvec![None; tuple.bindings.len()];
-            allowance.charge(1 + (rows.len() + column.len() / 8) as u64)?;
             tuple.cells_of(*operand).for_each(|cell| column[cell.binding as usize] = Some(cell.value));
-            rows.retain(|row| column[row.bindings[*node] as usize].map(|value| row.values.push(value)).is_some());
+            rows.retain(|row| {
+                column[row.bindings[*node as usize] as usize].map(|value| row.values.push(value)).is_some()
+            });
         }
         Some(rows)
     }

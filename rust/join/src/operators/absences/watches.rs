@@ -7,6 +7,7 @@ use super::AbsenceOperator;
 use super::late_documents::LateRequests;
 use super::packed::PackedWatches;
 use super::silences::ReportedSilences;
+use crate::collections::cache_lines::prefetch;
 use crate::collections::slab::Slab;
 use crate::ids::TupleId;
 use crate::plan::absences::shapes::{Awaited, ShapeMember};
@@ -87,11 +88,23 @@ pub(super) struct TuplePin {
     stays_unpacked: bool,
 }
 
+/// The pins of one tuple, and one of the watches whose left tuple it is.
+#[derive(Clone, Copy, Debug, Default)]
+struct TupleEntry {
+    pin: TuplePin,
+    watch: Option<(Awaited, WatchId)>,
+}
+
 /// All watches, with side tables for the data that only few of them have.
 #[derive(Debug, Default)]
 pub(crate) struct Watches {
     pub(super) by_id: Slab<Watch>,
-    ids: HashMap<(TupleId, Awaited), WatchId, FixedState>,
+    /// Indexed by the tuple's id.
+    by_tuple: Vec<TupleEntry>,
+    /// The watches that are not in `by_tuple`, because their left tuple has several.
+    further_ids: HashMap<(TupleId, Awaited), WatchId, FixedState>,
+    /// The number of watches whose left tuple is not packed.
+    attached_count: usize,
     pub(super) packed: PackedWatches,
     /// By how much pauses have postponed the timers of absences.
     pub(super) delays: HashMap<WatchId, i64, FixedState>,
@@ -100,7 +113,6 @@ pub(crate) struct Watches {
     pub(super) late: LateRequests,
     /// The `NEXT` watches without a timer, ordered by their `end`.
     idle: StreamSetQueues<(i64, WatchId)>,
-    pins: HashMap<TupleId, TuplePin, FixedState>,
     /// One entry for each pin that [`AbsenceOperator::release_unpinned`] is to remove.
     pub(crate) unpinned: Vec<TupleId>,
     partner_count: usize,
@@ -112,7 +124,22 @@ pub(crate) struct Watches {
 
 impl Watches {
     pub(super) fn find(&self, left: TupleId, awaited: Awaited) -> Option<WatchId> {
-        self.ids.get(&(left, awaited)).copied()
+        match self.by_tuple.get(left as usize)?.watch {
+            Some((known, id)) if known == awaited => Some(id),
+            _ => self.further_ids.get(&(left, awaited)).copied(),
+        }
+    }
+
+    /// Starts loading the pins of a tuple.
+    pub(crate) fn prefetch_pins(&self, tuple: TupleId) {
+        self.by_tuple.get(tuple as usize).into_iter().for_each(prefetch);
+    }
+
+    /// Starts loading a watch of a left tuple.
+    pub(crate) fn prefetch_watch(&self, left: TupleId) {
+        if let Some((_, id)) = self.by_tuple.get(left as usize).and_then(|entry| entry.watch) {
+            self.by_id.prefetch(id);
+        }
     }
 
     pub(super) fn delay(&self, id: WatchId) -> i64 {
@@ -125,15 +152,32 @@ impl Watches {
 
     pub(super) fn attach(&mut self, id: WatchId, left: TupleId) {
         self.by_id[id].left = left;
-        self.ids.insert((left, self.by_id[id].awaited), id);
         self.pin(left).left_of = id;
+        self.attached_count += 1;
+        let awaited = self.by_id[id].awaited;
+        match &mut self.by_tuple[left as usize].watch {
+            Some(_) => _ = self.further_ids.insert((left, awaited), id),
+            vacant => *vacant = Some((awaited, id)),
+        }
+    }
+
+    /// Makes [`Self::find`] forget a watch.
+    fn unlist(&mut self, left: TupleId, awaited: Awaited) {
+        let Some(entry) = self.by_tuple.get_mut(left as usize) else { return };
+        let was_listed = entry.watch.take_if(|(known, _)| *known == awaited).is_some()
+            || self.further_ids.remove(&(left, awaited)).is_some();
+        self.attached_count -= usize::from(was_listed);
+    }
+
+    fn existing_pin(&mut self, tuple: TupleId) -> Option<&mut TuplePin> {
+        self.by_tuple.get_mut(tuple as usize).map(|entry| &mut entry.pin).filter(|pin| pin.count > 0)
     }
 
     /// Separates a watch from a left tuple that has no other pin, before packing.
     pub(super) fn detach(&mut self, id: WatchId) {
         let left = std::mem::replace(&mut self.by_id[id].left, TupleId::MAX);
-        self.ids.remove(&(left, self.by_id[id].awaited));
-        self.pins.remove(&left);
+        self.unlist(left, self.by_id[id].awaited);
+        self.by_tuple[left as usize].pin = TuplePin::default();
     }
 
     /// Only for buckets, where no tuple is packed.
@@ -146,7 +190,7 @@ impl Watches {
     }
 
     pub(crate) fn is_pinned(&self, tuple: TupleId) -> bool {
-        !self.pins.is_empty() && self.pins.contains_key(&tuple)
+        self.by_tuple.get(tuple as usize).is_some_and(|entry| entry.pin.count > 0)
     }
 
     /// Records that only pins keep a tuple. A temporary pin makes `release_unpinned` check whether to remove or pack
@@ -157,7 +201,7 @@ impl Watches {
     }
 
     pub(super) fn keep_unpacked(&mut self, tuple: TupleId) {
-        if let Some(pin) = self.pins.get_mut(&tuple) {
+        if let Some(pin) = self.existing_pin(tuple) {
             pin.stays_unpacked = true;
         }
     }
@@ -167,7 +211,7 @@ impl Watches {
     }
 
     pub(crate) fn is_only_pinned(&self, tuple: TupleId) -> bool {
-        self.pins.get(&tuple).is_some_and(|pin| pin.is_only_pinned)
+        self.by_tuple.get(tuple as usize).is_some_and(|entry| entry.pin.is_only_pinned)
     }
 
     /// Called after each group of tied timers. Tuples that can give the same result always have tied timers.
@@ -183,12 +227,15 @@ impl Watches {
             self.by_id.count() * size_of::<Watch>() + self.idle.count() * TIMER_BYTES + self.packed.memory_bytes();
         watch_bytes
             + self.silences.memory_bytes()
-            + (self.ids.len() + self.late.len()) * ENTRY_BYTES
+            + (self.attached_count + self.late.len()) * ENTRY_BYTES
             + self.partner_count * (size_of::<Partner>() + size_of::<(TupleId, TuplePin)>())
     }
 
     pub(super) fn pin(&mut self, tuple: TupleId) -> &mut TuplePin {
-        let pin = self.pins.entry(tuple).or_default();
+        if self.by_tuple.len() <= tuple as usize {
+            self.by_tuple.resize(tuple as usize + 1, TupleEntry::default());
+        }
+        let pin = &mut self.by_tuple[tuple as usize].pin;
         pin.count += 1;
         pin
     }
@@ -213,7 +260,7 @@ impl AbsenceOperator<'_> {
         }
         if watch.packed.is_empty() {
             self.unindex_late_watch(id, watch.left);
-            self.watches.ids.remove(&(watch.left, watch.awaited));
+            self.watches.unlist(watch.left, watch.awaited);
             self.watches.unpinned.push(watch.left);
         } else {
             self.watches.packed.remove(id, &watch.packed);
@@ -286,12 +333,12 @@ impl AbsenceOperator<'_> {
     /// only its watch pins it.
     pub(crate) fn release_unpinned(&mut self) {
         while let Some(tuple) = self.watches.unpinned.pop() {
-            let Some(pin) = self.watches.pins.get_mut(&tuple) else { continue };
+            let Some(pin) = self.watches.existing_pin(tuple) else { continue };
             pin.count -= 1;
             let TuplePin { count, left_of, is_only_pinned, stays_unpacked } = *pin;
             let may_pack = is_only_pinned && count == 1 && !stays_unpacked;
             if count == 0 {
-                self.watches.pins.remove(&tuple);
+                *pin = TuplePin::default();
             }
             if is_only_pinned && count == 0 {
                 self.state.counters.expired += 1;

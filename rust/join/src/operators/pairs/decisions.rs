@@ -8,7 +8,7 @@
 
 use super::condition_index::ConditionIndex;
 use crate::plan::budget::ResourceBudget;
-use crate::plan::parts::{EdgeId, QueryId};
+use crate::plan::parts::{EdgeId, QueryId, SourceId};
 use crate::plan::patterns::bounds::{Bound, BoundIndex};
 use crate::plan::population::Population;
 use crate::plan::query::{Query, QueryKey, STRICTLY_LATER};
@@ -63,7 +63,7 @@ pub(super) struct CandidateQuery {
 /// Each query is in exactly one list or index. The two lists are sorted from the longest window down, so the queries
 /// that admit a gap are a prefix. After a registration, the decision is updated from the change log on its next use.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Decision {
+pub(crate) struct Decision {
     /// The queries whose right tuple must be later.
     pub(super) forward: SmallVec<[CandidateQuery; 1]>,
     /// The queries whose right tuple may also be earlier or simultaneous, such as `JOIN`.
@@ -203,6 +203,17 @@ impl Decision {
         (self.forward.len() + self.two_way.len()) * size_of::<CandidateQuery>() + indexes + 160
     }
 
+    /// Starts loading the list of the groups with a `WHERE`.
+    pub(crate) fn prefetch_conditions(&self) {
+        self.conditioned.iter().for_each(ConditionIndex::prefetch);
+    }
+
+    /// A query that a pair is likely to be checked against, for prefetching. It may have been removed.
+    pub(crate) fn likely_query(&self) -> Option<QueryId> {
+        let plain = self.forward.first().or(self.two_way.first()).map(|candidate| candidate.query);
+        plain.or_else(|| self.conditioned.iter().find_map(ConditionIndex::any_query))
+    }
+
     pub(super) fn longest_window(&self) -> i64 {
         let plain = self.forward.first().into_iter().chain(self.two_way.first()).map(|candidate| candidate.window);
         let indexed = self.bounded.iter().map(|index| index.max_window);
@@ -319,7 +330,8 @@ impl DecisionCache {
         if is_changed {
             self.bytes -= QUERY_COUNT_BYTES * std::mem::take(&mut self.query_counts).len();
         }
-        if self.excluded != excluded
+        // `!=` would call `memcmp`, which some processors run slowly on the dangling pointer of an empty list.
+        if self.excluded.iter().ne(excluded)
             || (is_changed && (!excluded.is_empty() || population.changes_since(former).is_none()))
         {
             self.excluded = excluded.to_vec();
@@ -336,6 +348,18 @@ impl DecisionCache {
             Some(known) => *known,
             None => self.add_transition(set, edge),
         }
+    }
+
+    /// Returns the set of a single edge, if it is cached.
+    #[inline]
+    pub(crate) fn peek_set(&self, edge: EdgeId) -> Option<EdgeSetId> {
+        self.transitions.get(&(NO_EDGES, edge)).copied()
+    }
+
+    /// Returns the cached decision for the regular tuples of two sources, for prefetching. It may be out of date.
+    #[inline]
+    pub(crate) fn peek(&self, set: EdgeSetId, [left, right]: [SourceId; 2]) -> Option<&Decision> {
+        self.by_key.get(&(set, left | REGULAR_BIT, right | REGULAR_BIT, PairScope::All)).map(|decision| &**decision)
     }
 
     /// Computes a missing transition. The numbers are estimates of its work, and of the bytes of its table entries.

@@ -51,7 +51,12 @@ pub(crate) struct PairState {
     search_stamp: u32,
     /// By source, how many more tuples of busy keys are deferred before the next sample.
     credits: HashMap<SourceId, u64, FixedState>,
+    /// The empty work lists of the last run, whose memory the next run uses.
+    work_lists: (VecDeque<Tuple>, Vec<Tuple>),
 }
+
+/// Longer work lists are not kept between runs.
+const MAX_KEPT_TUPLES: usize = 64;
 
 /// Borrows the [`PairState`] and the shared state for one call.
 pub(crate) struct PairOperator<'s> {
@@ -63,6 +68,17 @@ pub(crate) struct PairOperator<'s> {
 }
 
 impl PairState {
+    /// Lends the memory of the work lists to a new run, or takes it back from a run that has emptied them.
+    #[inline]
+    pub(crate) fn swap_work_lists(&mut self, run: &mut JoinRun<'_>) {
+        if run.waiting.capacity().max(run.done.capacity()) <= MAX_KEPT_TUPLES {
+            // This moves the start of the ring buffer back to the memory that was used last.
+            run.waiting.clear();
+            std::mem::swap(&mut self.work_lists.0, &mut run.waiting);
+            std::mem::swap(&mut self.work_lists.1, &mut run.done);
+        }
+    }
+
     #[inline]
     pub(crate) fn operator<'s>(&'s mut self, state: &'s mut State, quiet: &'s QuietLog) -> PairOperator<'s> {
         PairOperator {
@@ -85,7 +101,7 @@ pub(crate) struct JoinRun<'p> {
     /// The tuples to join: those of the document, followed by the partial matches that they produce.
     pub(crate) waiting: VecDeque<Tuple>,
     /// The joined tuples. They are stored only at the end, so that they do not find each other.
-    pub(crate) done: SmallVec<[Tuple; 2]>,
+    pub(crate) done: Vec<Tuple>,
     /// The sources whose tuples of the document are deferred, sorted.
     deferred: SmallVec<[SourceId; 2]>,
     /// Whether a bucket forms the pairs of deferred tuples. These go only to chains: each result was reported when its

@@ -5,14 +5,15 @@
 
 use crate::plan::parts::{OperandId, Parts, PatternNodeId};
 use crate::plan::query::QuerySide;
+use smallvec::SmallVec;
 
 /// The pattern nodes and operands of one side. All queries of a shape have the same two layouts.
 #[derive(Clone, Debug)]
 pub(crate) struct RowLayout {
     /// The pattern nodes, root first, each with the position of its parent in this list.
-    pub(crate) nodes: Box<[(PatternNodeId, usize)]>,
+    pub(crate) nodes: SmallVec<[(PatternNodeId, u32); 3]>,
     /// The keys, then the measures, then the inputs of the condition, each with the position of its pattern node.
-    pub(crate) operands: Box<[(OperandId, usize)]>,
+    pub(crate) operands: SmallVec<[(OperandId, u32); 3]>,
     pub(crate) key_count: usize,
     pub(crate) measure_count: usize,
 }
@@ -20,7 +21,8 @@ pub(crate) struct RowLayout {
 impl RowLayout {
     /// `operands` lists those of the equalities, of the thresholds and of the condition.
     pub(super) fn new(parts: &Parts, side: &QuerySide, operands: [Vec<OperandId>; 3]) -> RowLayout {
-        let position = |pattern_node| side.nodes.iter().position(|node| Some(*node) == pattern_node).unwrap_or(0);
+        let position =
+            |pattern_node| side.nodes.iter().position(|node| Some(*node) == pattern_node).unwrap_or(0) as u32;
         let all = operands.iter().flatten();
         RowLayout {
             nodes: side.nodes.iter().map(|node| (*node, position(parts.pattern_nodes[*node].key.parent))).collect(),

@@ -6,7 +6,8 @@
 
 use super::member_tree::{FIRST_BOUND_AXIS, MIN_GAP_AXIS, MemberTree, Point, VERSION_AXIS, WINDOW_AXIS};
 use super::row_layout::RowLayout;
-use crate::collections::persistent::Durations;
+use crate::collections::persistent::{Durations, IdList};
+use crate::collections::small_map::SmallMap;
 use crate::plan::conditions::{Form, TermTable};
 use crate::plan::identity::stable_names::{StableName, StableNames};
 use crate::plan::parts::{OperandId, QueryId, Source, SourceId};
@@ -165,10 +166,10 @@ impl Awaited {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct WatchPlan {
     /// The queries that read the source on their left. A tuple opens one watch for each entry.
-    pub(crate) shapes: BTreeMap<Awaited, Vec<Arc<Shape>>>,
+    pub(crate) shapes: SmallMap<Awaited, SmallVec<[Arc<Shape>; 1]>>,
     /// The distinct lists of key operands with their numbers of queries: at 0 for the right side, and at 1 for the
     /// left.
-    pub(crate) keys: [BTreeMap<Vec<OperandId>, u32>; 2],
+    pub(crate) keys: [SmallMap<IdList, u32>; 2],
     /// The streams of the requests that this source's tuples can answer, with their counts.
     pub(crate) request_streams: BTreeMap<StreamSelector, u32>,
     pub(crate) max_window: i64,
@@ -203,7 +204,7 @@ impl WatchPlan {
         }
         for members in groups.iter().filter(|members| !members.is_empty()) {
             let awaited = Awaited::by(&population.queries()[members[0].0.query].key);
-            watch_plan.shapes.entry(awaited).or_default().push(Arc::new(Shape::new(population, members)));
+            watch_plan.shapes.get_or_default(awaited).push(Arc::new(Shape::new(population, members)));
         }
         watch_plan
     }
@@ -219,7 +220,13 @@ impl WatchPlan {
         self.next_count = self.next_count.wrapping_add_signed(change * isize::from(!is_absence));
         let mut is_bounded = false;
         for (is_left, _) in key.sides().filter(|(_, side_source)| *side_source == source) {
-            update_count(&mut self.keys[usize::from(is_left)], &key_operands(population, key, is_left), is_added);
+            let keys = &mut self.keys[usize::from(is_left)];
+            let operands = IdList::from_slice(&key_operands(population, key, is_left));
+            let count = keys.get_or_default(operands.clone());
+            *count = count.wrapping_add_signed(change as i32);
+            if *count == 0 {
+                keys.remove(&operands);
+            }
             is_bounded |= !key.bounds_of(is_left).is_empty();
         }
         self.bounded_count = self.bounded_count.wrapping_add_signed(change * isize::from(is_bounded));
@@ -234,7 +241,7 @@ impl WatchPlan {
     pub(crate) fn count_member(&mut self, population: &Population, member: ShapeMember, since: u64, is_added: bool) {
         let query_of = |member: ShapeMember| &population.queries()[member.query];
         let (awaited, member_key) = (Awaited::by(&query_of(member).key), shape_key(query_of(member)));
-        let shapes = self.shapes.entry(awaited).or_default();
+        let shapes = self.shapes.get_or_default(awaited);
         let point = point_of(population, member, since);
         match shapes
             .iter_mut()

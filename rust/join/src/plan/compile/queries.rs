@@ -13,6 +13,7 @@ use crate::plan::parts::{NO_PATH, OperandId, Parts, PatternNodeId, PatternNodeKe
 use crate::plan::patterns::bounds::{Bound, Dimension};
 use crate::plan::patterns::graph_minor::{ReducedBlock, reduce};
 use crate::plan::patterns::paths::{PathBounds, PathId, Paths, join_paths};
+use crate::plan::patterns::walks::Walk;
 use crate::plan::query::{
     PartReferences, QueryKey, QueryOutput, QuerySide, QuietOperand, STRICTLY_LATER, Total, TotalTest,
 };
@@ -234,7 +235,10 @@ impl<'q> ReducedBlocks<'q> {
             while keys.contains(&key) {
                 key.copy += 1;
             }
-            let pattern_node = parts.acquire_pattern_node(key.clone(), Some(from_root));
+            let compiled = paths.get(path);
+            let is_document_element =
+                parent.is_none() && compiled.thresholds.is_empty() && matches!(compiled.walk, Walk::DocumentElement);
+            let pattern_node = parts.acquire_pattern_node(key.clone(), Some(from_root), is_document_element);
             for (number, bound) in (0..).zip(&path_bounds) {
                 let measure = parts.acquire_operand(pattern_node, Reading::Measure(number));
                 references.operands.push(measure);
@@ -311,12 +315,12 @@ pub(super) fn partial_match_side(
 ) -> CompiledSide {
     let (source, _) = parts.acquire_source(SourceKind::PartialMatches(query));
     references.sources.push(source);
-    let root = parts.acquire_pattern_node(PatternNodeKey { parent: None, source, path: NO_PATH, copy: 0 }, None);
+    let root = parts.acquire_pattern_node(PatternNodeKey { parent: None, source, path: NO_PATH, copy: 0 }, None, false);
     references.pattern_nodes.push(root);
     let mut known = NodeMap::default();
     for (position, at) in output_nodes.iter().enumerate() {
         let key = PatternNodeKey { parent: Some(root), source, path: position as u32, copy: 0 };
-        let pattern_node = parts.acquire_pattern_node(key, None);
+        let pattern_node = parts.acquire_pattern_node(key, None, false);
         references.pattern_nodes.push(pattern_node);
         known.insert(*at, pattern_node);
     }

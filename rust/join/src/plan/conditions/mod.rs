@@ -23,6 +23,7 @@ pub(crate) use forms::Forms;
 pub(crate) use pruning::{InputSummaries, ValueSummary};
 pub(crate) use term_table::{PairTest, TermTable, VariantEvaluator};
 
+use crate::collections::cache_lines::prefetch;
 use crate::plan::parts::OperandId;
 use comparisons::IndexedComparison;
 use expression::Evaluation;
@@ -125,6 +126,13 @@ impl Hash for Form {
 }
 
 impl Form {
+    /// Starts loading the lists that an evaluation reads.
+    pub(crate) fn prefetch(&self) {
+        prefetch(&*self.inputs);
+        prefetch(&*self.comparisons);
+        self.expression.prefetch();
+    }
+
     /// Evaluates the form on the verbatim input `values` of one pair. Returns the measures to compare with each query's
     /// bounds, or `Some(None)` if no constants can satisfy the form. Subtracts the cost from `remaining`, and returns
     /// `None` if that runs out.

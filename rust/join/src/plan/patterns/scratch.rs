@@ -29,8 +29,9 @@ pub(crate) struct SearchBuffers {
     pub(crate) texts: Vec<RootText>,
     /// For each node, one measure for each threshold of its path.
     pub(crate) measures: Vec<i64>,
-    /// For each node, one value for each verbatim operand.
-    pub(crate) verbatim_values: Vec<String>,
+    /// For each node, one value for each verbatim operand, as a range of `verbatim_text`.
+    pub(crate) verbatim_values: Vec<Range<usize>>,
+    pub(crate) verbatim_text: String,
     /// The nodes that the last path selected.
     pub(crate) selected: Vec<NodeId>,
     /// The buffer for serialising a root.
@@ -40,7 +41,7 @@ pub(crate) struct SearchBuffers {
 impl SearchBuffers {
     pub(crate) fn clear(&mut self) {
         let longest = self.targets.capacity().max(self.nodes.capacity()).max(self.selected.capacity());
-        if longest.max(self.xml.capacity() / 16) > MAX_KEPT_ITEMS {
+        if longest.max(self.xml.capacity().max(self.verbatim_text.capacity()) / 16) > MAX_KEPT_ITEMS {
             *self = SearchBuffers::default();
         }
         self.targets.clear();
@@ -48,6 +49,7 @@ impl SearchBuffers {
         self.texts.clear();
         self.measures.clear();
         self.verbatim_values.clear();
+        self.verbatim_text.clear();
     }
 }
 

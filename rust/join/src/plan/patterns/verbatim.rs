@@ -11,12 +11,16 @@ pub(crate) const VERBATIM_MARK: char = '\0';
 
 pub(crate) fn encode_verbatim<'t>(texts: impl IntoIterator<Item = &'t str>) -> String {
     let mut value = String::new();
+    append_verbatim(texts, &mut value);
+    value
+}
+
+pub(crate) fn append_verbatim<'t>(texts: impl IntoIterator<Item = &'t str>, value: &mut String) {
     for text in texts {
         value.reserve(1 + text.len());
         value.push(VERBATIM_MARK);
         value.push_str(text);
     }
-    value
 }
 
 pub(crate) fn verbatim_texts(value: &str) -> impl Iterator<Item = &str> {

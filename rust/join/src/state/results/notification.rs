@@ -5,6 +5,7 @@ use super::query_result::{OutputNodes, QueryResult, Uncertainty};
 use crate::plan::population::Population;
 use crate::plan::query::QueryKey;
 use crate::plan::subscription::Subscription;
+use arrayvec::ArrayString;
 use smallvec::SmallVec;
 use std::sync::Arc;
 
@@ -89,12 +90,10 @@ fn notification_key(subscription: &Subscription, query: &QueryKey, result: &Quer
     }
 }
 
-pub fn hexadecimal(id: &[u8; 16]) -> String {
-    let digit = |half: u8| char::from(b"0123456789abcdef"[usize::from(half)] & 0x7f);
-    let mut text = String::with_capacity(2 * id.len());
-    for byte in id {
-        text.push(digit(byte >> 4));
-        text.push(digit(byte & 15));
+pub fn hexadecimal(id: &[u8; 16]) -> ArrayString<32> {
+    let mut digits = [0; 32];
+    for (pair, byte) in digits.chunks_exact_mut(2).zip(id) {
+        pair.copy_from_slice(&[byte >> 4, byte & 15].map(|half| b"0123456789abcdef"[usize::from(half)]));
     }
-    text
+    ArrayString::from_byte_string(&digits).expect("ASCII digits")
 }

@@ -1,20 +1,19 @@
 //! The order in which tuples expire. The state adds each stored tuple, and `engine/expiry.rs` removes those that a
 //! watermark has passed.
 
+use crate::collections::min_queue::MinQueue;
 use crate::ids::TupleId;
 use crate::state::settings::Settings;
 use crate::time::watermarks::StreamSlot;
-use std::cmp::Reverse;
-use std::collections::BinaryHeap;
 
 /// The last watermark at which a tuple is needed, the tuple, and its serial.
-pub(crate) type ExpiryEntry = Reverse<(i64, TupleId, u64)>;
+pub(crate) type ExpiryEntry = (i64, TupleId, u64);
 
-/// A min-heap of tuples for each stream, indexed by the stream's slot. A tuple that never expires is not listed. An
+/// A queue of tuples for each stream, indexed by the stream's slot. A tuple that never expires is not listed. An
 /// entry may outlive its tuple, whose id is then reused, so callers must compare the serial.
 #[derive(Debug, Default)]
 pub(crate) struct ExpiryQueues {
-    pub(crate) heaps: Vec<BinaryHeap<ExpiryEntry>>,
+    pub(crate) queues: Vec<MinQueue<ExpiryEntry>>,
     /// Whether the state is too full to keep replies that could only make an absence uncertain.
     pub(crate) is_nearly_full: bool,
 }
@@ -26,26 +25,24 @@ impl ExpiryQueues {
     }
 
     pub(crate) fn push(&mut self, slot: StreamSlot, until: i64, tuple: TupleId, serial: u64) {
-        if self.heaps.len() <= slot {
-            self.heaps.resize_with(slot + 1, BinaryHeap::new);
+        if self.queues.len() <= slot {
+            self.queues.resize_with(slot + 1, MinQueue::default);
         }
-        self.heaps[slot].push(Reverse((until, tuple, serial)));
+        self.queues[slot].push((until, tuple, serial));
     }
 
     /// Removes a tuple that `watermark` has passed, and returns its id and serial.
     pub(crate) fn pop(&mut self, slot: StreamSlot, watermark: i64) -> Option<(TupleId, u64)> {
-        let heap = self.heaps.get_mut(slot)?;
-        heap.peek().filter(|Reverse((until, ..))| *until < watermark)?;
-        heap.pop().map(|Reverse((_, tuple, serial))| (tuple, serial))
+        self.queues.get_mut(slot)?.pop_if(|(until, ..)| *until < watermark).map(|(_, tuple, serial)| (tuple, serial))
     }
 
     /// Removes the entries of the tuples after `last_serial`, when an attempt is undone.
     pub(crate) fn truncate(&mut self, last_serial: u64) {
-        self.heaps.iter_mut().for_each(|heap| heap.retain(|Reverse((_, _, serial))| *serial <= last_serial));
+        self.queues.iter_mut().for_each(|queue| queue.retain(|(_, _, serial)| *serial <= last_serial));
     }
 
     /// The serial of each tuple, with the last watermark at which the tuple is needed.
     pub(crate) fn iter(&self) -> impl Iterator<Item = (u64, i64)> {
-        self.heaps.iter().flatten().map(|Reverse((until, _, serial))| (*serial, *until))
+        self.queues.iter().flat_map(MinQueue::iter).map(|(until, _, serial)| (*serial, *until))
     }
 }

@@ -63,7 +63,9 @@ impl State {
             let operand = population.parts().operands.get(witness.operand);
             operand.is_some_and(|operand| remaining.charge(Payer::PatternNode(operand.pattern_node), VALUE_COST))
         };
-        let mut cells = Vec::with_capacity(witness.values.len());
+        let mut bindings = self.binding_pool.take(witness.bindings.len());
+        bindings.extend_from_slice(&witness.bindings);
+        let mut cells = self.cell_pool.take(witness.values.len());
         for WitnessValue { operand, binding, value } in witness.values.iter().filter(&mut is_paid) {
             if value.starts_with(VERBATIM_MARK) {
                 self.unreadable.check(population, *operand, value, arrived.time);
@@ -86,8 +88,8 @@ impl State {
             since: 0,
             time: arrived.time,
             serial: self.last_serial,
-            roots: SmallVec::from_elem(part, 1),
-            bindings: witness.bindings.as_slice().into(),
+            roots: SmallVec::from_buf([part]),
+            bindings: bindings.into(),
             cells: cells.into(),
         }
     }
@@ -128,6 +130,8 @@ impl State {
         }
         tuple.cells.iter().for_each(|cell| self.values.release(cell.value));
         self.classes.release(tuple.class);
+        self.binding_pool.recycle(tuple.bindings);
+        self.cell_pool.recycle(tuple.cells);
     }
 
     /// The watermark of the slowest reader of a source's stream.

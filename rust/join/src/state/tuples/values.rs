@@ -52,6 +52,11 @@ pub(crate) fn stored_length(value: &str) -> usize {
 /// Returns the stored form of a value, its *key*: the byte 0 and the text, or the byte 1 and the hash. Verbatim values
 /// are never hashed.
 pub(crate) fn value_key(value: &str) -> SmallVec<[u8; 24]> {
+    let mut inline = [0; 24];
+    if let Some(text) = inline.get_mut(1..=value.len()) {
+        text.copy_from_slice(value.as_bytes());
+        return SmallVec::from_buf_and_len(inline, 1 + value.len());
+    }
     let mut key = SmallVec::new();
     if stored_length(value) == value.len() {
         key.push(0);
@@ -88,20 +93,32 @@ impl Values {
         key_text(self.key(id)).unwrap_or_default()
     }
 
-    fn hash(&self, key: &[u8]) -> u64 {
+    /// Hashes the part of a key after its first byte.
+    fn hash(&self, content: &[u8]) -> u64 {
         let mut hasher = self.hasher.build_hasher();
-        hasher.write(key);
+        hasher.write(content);
         hasher.finish()
     }
 
-    /// Looks up a short value without adding a reference. Returns `None` for any long value.
-    pub(crate) fn find(&self, value: &str) -> Option<ValueId> {
-        let key = (value.len() <= MAX_UNHASHED_BYTES).then(|| value_key(value))?;
-        self.table.find(self.hash(&key), |id| self.entries[*id].key == key).copied()
+    /// Returns the hash of a short value for [`Self::guess`], or `None` for a long value.
+    pub(crate) fn short_hash(&self, value: &str) -> Option<u64> {
+        (value.len() <= MAX_UNHASHED_BYTES).then(|| self.hash(value.as_bytes()))
+    }
+
+    /// Returns the value that probably has this hash, without reading its entry.
+    #[inline]
+    pub(crate) fn guess(&self, hash: u64) -> Option<ValueId> {
+        self.table.find(hash, |_| true).copied()
+    }
+
+    /// Starts loading the entry of a value.
+    #[inline]
+    pub(crate) fn prefetch(&self, id: ValueId) {
+        self.entries.prefetch(id);
     }
 
     pub(crate) fn acquire_key(&mut self, key: &[u8]) -> ValueId {
-        let hash = self.hash(key);
+        let hash = self.hash(key.get(1..).unwrap_or_default());
         let entries = &mut self.entries;
         if let Some(id) = self.table.find(hash, |id| &entries[*id].key[..] == key) {
             entries[*id].ref_count += 1;

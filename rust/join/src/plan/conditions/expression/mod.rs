@@ -15,6 +15,7 @@ mod xpath3;
 pub(crate) use conversions::{Conversion, ExpectedTexts};
 pub(super) use source::TermSource;
 
+use crate::collections::cache_lines::prefetch;
 use crate::plan::conditions::typed_comparisons::TypedComparison;
 use crate::plan::patterns::verbatim::{verbatim_items, verbatim_texts};
 
@@ -96,6 +97,15 @@ pub(crate) struct Expression {
 }
 
 impl Expression {
+    /// Starts loading the lists that an evaluation reads.
+    pub(super) fn prefetch(&self) {
+        prefetch(&*self.cells);
+        prefetch(&*self.constants);
+        prefetch(&*self.scalars);
+        prefetch(&*self.existentials);
+        prefetch(&*self.variables);
+    }
+
     pub(super) fn cells(&self) -> &[Cell] {
         &self.cells
     }
