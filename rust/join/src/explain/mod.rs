@@ -333,7 +333,7 @@ impl Explainer<'_, '_> {
             parts.pattern_nodes[pattern_node].operands.iter().find(|id| parts.operands[**id].reading == reading);
         let tuples = self.witnesses.get(block).into_iter().flat_map(|witnesses| &witnesses.tuples);
         let values = tuples.flat_map(|tuple| &tuple.values).filter(|value| Some(&value.operand) == block_operand);
-        (format!("block {} {text}", block + 1), values.map(|value| value.value.clone().into_owned()).collect())
+        (format!("block {} {text}", block + 1), values.map(|value| value.value.to_string()).collect())
     }
 }
 

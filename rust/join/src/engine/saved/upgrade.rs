@@ -77,7 +77,7 @@ impl Upgrade {
         for tuple in &legacy.tuples {
             for source in self.sources(population, tuple.source) {
                 let entry = roots.entry((source, tuple.bindings[0].node));
-                let (nodes, _) = entry.or_insert_with(|| (MergedNodes::default(), &tuple.text));
+                let (nodes, _) = entry.or_insert_with(|| (MergedNodes(BTreeMap::new()), &tuple.text));
                 let values = tuple.values.iter().map(|value| (value.operand, value.binding, value.value.clone()));
                 nodes.add(self, population, source, &tuple.bindings, values);
             }

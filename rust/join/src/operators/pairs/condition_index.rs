@@ -5,6 +5,7 @@
 //! of their blocks. A family is one group too, whose terms are evaluated as the search needs them.
 
 use super::decisions::CandidateQuery;
+use crate::collections::cache_lines::prefetch;
 use crate::collections::kd_tree::Corners;
 use crate::ids::ValueId;
 use crate::operators::proof::{Proof, ProofChecks, ProofGoal};
@@ -101,6 +102,15 @@ impl FormGroup {
 }
 
 impl ConditionIndex {
+    /// Starts loading the first groups.
+    pub(super) fn prefetch(&self) {
+        prefetch(&*self.groups);
+    }
+
+    pub(super) fn any_query(&self) -> Option<QueryId> {
+        self.groups.first().map(|group| group.any_query)
+    }
+
     pub(super) fn new(queries: Vec<CandidateQuery>, population: &Population) -> ConditionIndex {
         let mut numbers = HashMap::<_, usize, FixedState>::default();
         let mut groups: Vec<Vec<CandidateQuery>> = Vec::new();
