@@ -6,7 +6,7 @@
 use super::Engine;
 use super::firing::{FiringScope, TimerRun, fire_timers};
 use super::outcome::Outcome;
-use super::prefetch::{PREFETCH_DOCUMENTS, prefetch};
+use super::prefetch::{PREFETCH_DOCUMENTS, prefetch_documents};
 use super::publish::{ExtractedDocument, OutputOptions, publish};
 use super::saved::state::{DroppedSubscriptions, RestoreError, restore, save};
 use crate::extract::shared_witnesses::SharedWitnesses;
@@ -308,7 +308,7 @@ impl Session {
         let length = if options.together { documents.len().max(1) } else { 1 };
         for group in documents.chunks_mut(length.max(PREFETCH_DOCUMENTS)) {
             if !options.together && group.len() > 1 {
-                prefetch(population, &engine.state, group);
+                prefetch_documents(population, engine, group);
             }
             group.chunks_mut(length).for_each(|batch| publish(population, engine, batch, options.output, &mut outcome));
         }
