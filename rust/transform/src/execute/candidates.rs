@@ -6,6 +6,7 @@
 use super::Execution;
 use crate::plan::conditions::{ConditionId, ConditionKind};
 use crate::segment::PlanId;
+use sardonyx_index::budget::Budget;
 use sardonyx_query::library::Meter;
 
 /// The cost that checking a skeleton may take for each plan that it can save.
@@ -14,7 +15,9 @@ const SKELETON_COST_LIMIT: u64 = 1_000;
 impl Execution<'_> {
     /// Returns the plans that may have a result or fail, sorted and without duplicates.
     pub(crate) fn candidates(&mut self) -> Vec<PlanId> {
-        let mut candidates = self.segment.candidates(self.document);
+        let mut budget = Budget::new(self.cost_limit, 1);
+        let mut candidates = self.segment.candidates(self.document, &mut budget);
+        self.settled_cost += budget.limit() - budget.left();
         self.add_failing_plans(&mut candidates);
         candidates
     }

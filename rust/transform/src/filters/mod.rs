@@ -20,6 +20,8 @@ mod numbers;
 mod paths;
 mod total;
 
+pub(crate) use total::{ConstantTable, Form};
+
 use crate::analysis::fallibility::{SKELETON_TEXT, fallible_skeleton, is_infallible};
 use crate::analysis::selecting::{is_selecting, is_selecting_expr};
 use crate::analysis::tree::contains;
@@ -106,7 +108,20 @@ pub(crate) fn skeleton_filter(module: &Module, symbols: &mut Symbols) -> Option<
     Some(lower_filter(&total::skeleton_errors(&skeleton)?, symbols))
 }
 
-fn lower_filter(condition: &Expr, symbols: &mut Symbols) -> DerivedFilter {
+/// Whether each derived filter of a query tests a string, even without the total filter.
+pub(crate) fn all_filters_test(module: &Module, text: &str) -> bool {
+    let (query, mut symbols) = (desugar(module), Symbols::default());
+    let translator = Translator {
+        lowerings_left: MAX_LOWERINGS,
+        may_fork: true,
+        ..Translator::new(FilterTarget::Index, &mut symbols)
+    };
+    let constant = Constant::String(text.into());
+    try_derive(&query, translator, || None)
+        .is_some_and(|filters| filters.iter().all(|filter| filter.constants.contains(&constant)))
+}
+
+pub(crate) fn lower_filter(condition: &Expr, symbols: &mut Symbols) -> DerivedFilter {
     let mut builder = QueryBuilder::default();
     let root = Lowering::of_filter(&mut builder, symbols, false).expr(condition);
     extract_filter(&builder, root)

@@ -1,24 +1,27 @@
 //! The index of derived filters, which finds the candidate plans for a document.
 //!
 //! The filters are stored in an ordinary segment of the crate `index`. The id of each filter is the id of its plan,
-//! followed by a space and the filter's position within the plan.
+//! followed by a space and the filter's number within the plan.
 
 use super::PlanId;
 use super::unselective::Fingerprint;
 use crate::filters::DerivedFilter;
 use sardonyx_document::Document;
-use sardonyx_index::matcher::{Inverted, Settings};
+use sardonyx_index::budget::Budget;
+use sardonyx_index::matcher::Inverted;
 use sardonyx_index::population::PopulationSegment as _;
 use sardonyx_index::{SegmentBuilder, Snapshot};
 use sardonyx_query::ir::display::query_text;
 use sardonyx_query::ir::symbols::Symbols;
 use std::sync::Arc;
 
-/// The budget for finding the candidates of one document grows with the number of filters, within these bounds. A plan
-/// whose filter remains undecided is a candidate.
-const COST_PER_FILTER: u64 = 2_000;
-const MIN_COST_LIMIT: u64 = 1_000_000;
-const MAX_COST_LIMIT: u64 = 20_000_000;
+/// The index may spend this much of a document's budget for each filter. A filter that remains undecided counts as
+/// matching.
+const COST_PER_FILTER: u64 = 8_000;
+
+/// The numbers of the error filter of a plan's skeleton, and of the error screen of its form. Other filters count from 0.
+pub(super) const SKELETON: u8 = 254;
+pub(super) const SCREEN: u8 = 255;
 
 #[derive(Debug, Default)]
 pub(super) struct FilterIndexBuilder {
@@ -33,21 +36,22 @@ impl FilterIndexBuilder {
     /// Adds the derived filters of a plan. Returns `false` if the index is full; the plan must then run on every
     /// document.
     pub(super) fn add(&mut self, plan: PlanId, filters: &[DerivedFilter]) -> bool {
-        filters.iter().enumerate().all(|(number, filter)| {
-            let id = format!("{plan} {number}");
-            self.filters.insert(&id, None, &filter.cells, filter.query().root, &filter.constants).is_ok()
-        })
+        filters.iter().zip(0..).all(|(filter, number)| self.add_numbered(plan, number, filter))
+    }
+
+    pub(super) fn add_numbered(&mut self, plan: PlanId, number: u8, filter: &DerivedFilter) -> bool {
+        let id = format!("{plan} {number}");
+        self.filters.insert(&id, None, &filter.cells, filter.query().root, &filter.constants).is_ok()
     }
 
     pub(super) fn finish(self) -> FilterIndex {
         let segment = self.filters.freeze();
-        let plan_of =
-            |id: &str| id.split(' ').next().and_then(|plan| plan.parse().ok()).expect("ids begin with a plan");
-        let plans = (0..segment.subscription_count()).map(|number| plan_of(segment.id(number))).collect();
-        let cost_limit =
-            (COST_PER_FILTER * u64::from(segment.subscription_count())).clamp(MIN_COST_LIMIT, MAX_COST_LIMIT);
-        let matcher = Inverted::new(Settings { cost_limit, ..Settings::default() });
-        FilterIndex { plans, filters: sardonyx_index::Population::of(segment).snapshot(), matcher }
+        let parse = |id: &str| id.split_once(' ').and_then(|(plan, number)| plan.parse().ok().zip(number.parse().ok()));
+        let (plans, numbers) = (0..segment.subscription_count())
+            .map(|number| -> (PlanId, u8) { parse(segment.id(number)).expect("ids have two numbers") })
+            .unzip();
+        let matcher = Inverted::default();
+        FilterIndex { plans, numbers, filters: sardonyx_index::Population::of(segment).snapshot(), matcher }
     }
 }
 
@@ -58,23 +62,26 @@ pub(super) struct FilterIndex {
     matcher: Inverted,
     /// The plan of each filter, by the filter's number in the index.
     plans: Vec<PlanId>,
+    /// The number of each filter within its plan.
+    numbers: Vec<u8>,
 }
 
 impl FilterIndex {
-    /// Appends the plans whose filters match the document or are undecided. A plan may be appended several times.
-    /// Returns the cost.
-    pub(super) fn find(&self, document: &Document, candidates: &mut Vec<PlanId>) -> u64 {
+    /// Reports the plan and the number of each filter that matches the document or is undecided, and charges the budget.
+    pub(super) fn find(&self, document: &Document, budget: &mut Budget, mut report: impl FnMut(PlanId, u8)) {
         if self.plans.is_empty() {
-            return 0;
+            return;
         }
+        // A quarter always remains for the plans.
+        let cost_limit = (COST_PER_FILTER * self.plans.len() as u64).clamp(budget.left() / 64, budget.left() / 4 * 3);
         let mut worker = self.matcher.worker(&self.filters);
-        let mut cost_left = self.matcher.settings().cost_limit;
+        let mut cost_left = cost_limit;
         let matches = self.matcher.match_within(&mut worker, &self.filters, document, None, &mut cost_left);
         self.matcher.give_back(worker);
         let undecided = matches.failures.iter().map(|failure| failure.subscription);
         let numbers = matches.iter().map(|(_, number)| number).chain(undecided);
-        candidates.extend(numbers.map(|number| self.plans[number as usize]));
-        self.matcher.settings().cost_limit - cost_left
+        numbers.for_each(|number| report(self.plans[number as usize], self.numbers[number as usize]));
+        budget.charge(cost_limit - cost_left);
     }
 
     /// Returns the plan and fingerprint of each filter that the index must evaluate row by row, sorted.
@@ -97,13 +104,13 @@ impl FilterIndex {
         fingerprints
     }
 
-    /// Returns the filters of a plan as XPath, for explanations.
-    pub(super) fn texts(&self, plan: PlanId) -> Vec<String> {
+    /// Returns the filters of a plan as XPath, for explanations, with the screen that is stored under `screen_plan`.
+    pub(super) fn texts(&self, plan: PlanId, screen_plan: PlanId) -> Vec<String> {
         let Some(entry) = self.filters.segments.first() else { return Vec::new() };
-        let numbers = (0..self.plans.len() as u32).filter(|number| self.plans[*number as usize] == plan);
-        let mut numbers: Vec<u32> = numbers.collect();
-        // Sorting by length first gives the numeric order of the ids, in which the filters were added.
-        numbers.sort_by_key(|number| (entry.segment.id(*number).len(), entry.segment.id(*number)));
+        let is_wanted =
+            |number: usize| self.plans[number] == if self.numbers[number] == SCREEN { screen_plan } else { plan };
+        let mut numbers: Vec<u32> = (0..self.plans.len() as u32).filter(|number| is_wanted(*number as usize)).collect();
+        numbers.sort_by_key(|number| self.numbers[*number as usize]);
         let text = |number: u32| {
             let filter = entry.segment.view().filter(number);
             query_text(filter.query(), &filter.constants, entry.segment.symbols(), None)

@@ -7,6 +7,7 @@
 //! An *unselective group* is a set of plans or filters that the index cannot tell apart. Each distinct member, or
 //! *variant*, costs one evaluation, so registration warns about large groups (see `unselective.rs`).
 
+mod candidates;
 mod filter_index;
 mod options;
 pub mod parsing;
@@ -17,19 +18,19 @@ pub use options::{CompileOptions, Strategy};
 pub use subscription::{Namespaces, Registration, Subscription, SubscriptionNumber};
 
 use crate::evaluate::Program;
-use crate::filters::{FilterTarget, derive_filters, skeleton_filter};
 use crate::plan::Operators;
-use crate::plan::compile::{CompiledQuery, SkeletonErrors, compile};
+use crate::plan::compile::{CompiledQuery, compile};
 use crate::plan::conditions::{ConditionId, ConditionKind, Constant};
 use crate::plan::streams::StreamId;
 use crate::plan::template::{Template, is_directly_writable, return_streams};
 use crate::worker::path_matcher::PathAutomaton;
 use crate::worker::pool::WorkerPool;
+use candidates::{PendingForms, ScreenedForms};
 use filter_index::{FilterIndex, FilterIndexBuilder};
 use foldhash::fast::FixedState;
 use hashbrown::hash_table::Entry;
 use hashbrown::{HashMap, HashTable};
-use sardonyx_document::Document;
+
 use sardonyx_index::RARE_FORMS;
 use sardonyx_index::population::{self, CapacityError, Member, SnapshotSegment, UnselectiveGroups};
 use sardonyx_query::lint::Linter;
@@ -58,7 +59,8 @@ pub(crate) struct Plan {
     pub(crate) program: Option<Box<Program>>,
     pub(crate) subscriptions: SmallVec<[SubscriptionNumber; 4]>,
     notify_empty_count: u32,
-    fingerprint: Fingerprint,
+    /// Set when the plan gets its filters.
+    fingerprint: Option<Fingerprint>,
 }
 
 impl Plan {
@@ -101,6 +103,9 @@ pub struct Segment {
     /// Collects derived filters until [`Self::finish`] turns them into `filters`.
     filter_builder: FilterIndexBuilder,
     filters: FilterIndex,
+    /// The plans that get their filters in [`Self::finish`].
+    pending_forms: PendingForms,
+    screened_forms: ScreenedForms,
     /// The fingerprints of the filters that the index evaluates row by row, sorted by plan. Filters that differ only in
     /// constants share a signature, and a row is one list of constants for it.
     row_wise: Vec<(PlanId, Fingerprint)>,
@@ -159,6 +164,8 @@ impl Segment {
             last_context: Default::default(),
             filter_builder: FilterIndexBuilder::default(),
             filters: FilterIndex::default(),
+            pending_forms: PendingForms::default(),
+            screened_forms: ScreenedForms::default(),
             row_wise: Vec::new(),
             unfiltered_plans: Vec::new(),
             selections: Vec::new(),
@@ -220,12 +227,10 @@ impl Segment {
         let (plan, fingerprint) = (subscription.plan, self.plan(subscription.plan).fingerprint);
         let later = &self.row_wise[self.row_wise.partition_point(|(other, _)| *other < plan)..];
         let of_filters = later.iter().take_while(move |(other, _)| *other == plan).map(|(_, fingerprint)| *fingerprint);
-        let unfiltered = self
-            .unfiltered_plans
-            .binary_search(&plan)
-            .is_ok()
-            .then_some(Fingerprint { group: RARE_FORMS, ..fingerprint });
-        let fingerprints = [fingerprint].into_iter().chain(of_filters).chain(unfiltered);
+        let unfiltered = fingerprint
+            .filter(|_| self.unfiltered_plans.binary_search(&plan).is_ok())
+            .map(|fingerprint| Fingerprint { group: RARE_FORMS, ..fingerprint });
+        let fingerprints = fingerprint.into_iter().chain(of_filters).chain(unfiltered);
         fingerprints
             .filter(move |_| !subscription.notify_empty)
             .map(|fingerprint| (fingerprint.group, fingerprint.variant))
@@ -248,19 +253,6 @@ impl Segment {
         &self.automaton
     }
 
-    /// Returns the unfiltered plans and the plans whose filters match, sorted and without duplicates. The caller must
-    /// add the plans whose skeletons fail.
-    pub(crate) fn candidates(&self, document: &Document) -> Vec<PlanId> {
-        if self.strategy() == Strategy::Naive {
-            return (0..self.plans.len() as PlanId).collect();
-        }
-        let mut candidates = self.unfiltered_plans.clone();
-        self.add_work(self.filters.find(document, &mut candidates));
-        candidates.sort_unstable();
-        candidates.dedup();
-        candidates
-    }
-
     pub(crate) fn add_work(&self, cost: u64) {
         if cost > 0 {
             self.work.fetch_add(cost, Ordering::Relaxed);
@@ -280,7 +272,7 @@ impl Segment {
     /// Returns the derived filters of a plan as XPath, or `None` if the plan runs on every document.
     pub fn filters_of(&self, plan: PlanId) -> Option<Vec<String>> {
         let is_tried = self.strategy() == Strategy::Naive || self.unfiltered_plans.contains(&plan);
-        (!is_tried).then(|| self.filters.texts(plan))
+        (!is_tried).then(|| self.filters.texts(plan, self.screened_forms.first_plan_with(plan)))
     }
 
     #[inline]
@@ -353,33 +345,13 @@ impl Segment {
 
     /// Returns the plan with the query's template. For a new template, adds a plan and derives its filters.
     fn intern_plan(&mut self, compiled: CompiledQuery, module: &Module) -> PlanId {
-        let CompiledQuery { template, is_selecting, mut skeleton_errors } = compiled;
+        let CompiledQuery { template, is_selecting, skeleton_errors } = compiled;
         let hash = self.hasher.hash_one(&template);
         if let Some(plan) = self.plans_by_template.find(hash, |plan| self.plans[*plan as usize].template == template) {
             return *plan;
         }
         let id = self.plans.len() as PlanId;
         let returned = return_streams(&template);
-        let symbols = self.filter_builder.symbols();
-        let mut filters = (skeleton_errors != SkeletonErrors::Unknown)
-            .then(|| derive_filters(module, FilterTarget::Index, symbols))
-            .flatten();
-        if let (Some(filters), SkeletonErrors::When(_)) = (&mut filters, skeleton_errors)
-            && let Some(error_filter) = skeleton_filter(module, symbols)
-        {
-            filters.push(error_filter);
-            skeleton_errors = SkeletonErrors::Impossible;
-        }
-        let has_checked_skeleton = skeleton_errors != SkeletonErrors::Impossible;
-        let fingerprint = match &filters {
-            Some(filters) => Fingerprint::of_filtered_query(&module.body, has_checked_skeleton, filters, symbols),
-            None => Fingerprint::of_unfiltered_query(&module.body),
-        };
-        if !filters.is_some_and(|filters| self.filter_builder.add(id, &filters)) {
-            self.unfiltered_plans.push(id);
-        } else if let SkeletonErrors::When(condition) = skeleton_errors {
-            self.skeleton_checks.entry(condition).or_default().push(id);
-        }
         let is_naive = self.options.strategy == Strategy::Naive;
         reserve_one(&mut self.plans);
         self.plans.push(Plan {
@@ -390,8 +362,9 @@ impl Segment {
             program: is_naive.then(|| Box::new(Program::new(&module.body, module.slots, &mut self.operators.symbols))),
             subscriptions: SmallVec::new(),
             notify_empty_count: 0,
-            fingerprint,
+            fingerprint: None,
         });
+        self.index_plan(id, module, skeleton_errors);
         let (plans, hasher) = (&self.plans, &self.hasher);
         self.plans_by_template.insert_unique(hash, id, |plan| hasher.hash_one(&plans[*plan as usize].template));
         id
@@ -399,6 +372,7 @@ impl Segment {
 
     /// Builds the shared selections, the path automaton and the filter index, once all plans are known.
     fn finish(&mut self) {
+        self.index_forms();
         for id in 0..self.operators.conditions().len() {
             let (stream, constant) = match &self.operators.condition(id as u32).kind {
                 ConditionKind::Compare(stream, CompareOp::Equal, constant) => (stream, constant),
@@ -468,6 +442,7 @@ impl population::PopulationSegment for Segment {
         {
             merged.without_schema();
         }
+        merged.prepare_precise_filters(entries.iter().map(|entry| &*entry.segment));
         Ok(merged)
     }
 }

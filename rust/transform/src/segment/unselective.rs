@@ -47,23 +47,16 @@ impl Fingerprint {
         Fingerprint { group, variant }
     }
 
-    /// For a query with derived filters. Queries with equal filters form a group.
-    ///
-    /// Each distinct fallible skeleton without an error filter is checked on every document. Queries whose fallible
-    /// skeletons contain numbers are therefore grouped by shape, with a variant for each skeleton. The test for numbers
+    /// For a query with derived filters, given [`hash_selecting_parts`]. Queries with equal filters form a group.
+    pub(super) fn of_filtered_query(variant: u64, filters: &[DerivedFilter], symbols: &Symbols) -> Fingerprint {
+        Fingerprint { group: hash_filters(filters, symbols), variant }
+    }
+
+    /// For a query whose fallible skeleton has no error filter, and so is checked on every document. The test for numbers
     /// is only a heuristic for skeletons that vary between subscriptions: the others are checked too.
-    pub(super) fn of_filtered_query(
-        query: &Expr,
-        has_checked_skeleton: bool,
-        filters: &[DerivedFilter],
-        symbols: &Symbols,
-    ) -> Fingerprint {
-        match has_checked_skeleton.then(|| fallible_skeleton(query)).flatten().filter(has_numbers) {
-            Some(skeleton) => {
-                Fingerprint { group: hash_shape(query), variant: FixedState::default().hash_one(&skeleton) }
-            }
-            None => Fingerprint { group: hash_filters(filters, symbols), variant: hash_selecting_parts(query) },
-        }
+    pub(super) fn of_checked_skeleton(query: &Expr) -> Option<Fingerprint> {
+        let skeleton = fallible_skeleton(query).filter(has_numbers)?;
+        Some(Fingerprint { group: hash_shape(query), variant: FixedState::default().hash_one(&skeleton) })
     }
 }
 
@@ -105,7 +98,7 @@ fn hash_shape(query: &Expr) -> u64 {
 }
 
 /// Hashes the parts of a query that decide whether it has a result.
-fn hash_selecting_parts(query: &Expr) -> u64 {
+pub(super) fn hash_selecting_parts(query: &Expr) -> u64 {
     fn write(expr: &Expr, is_outermost: bool, mut hasher: &mut dyn Hasher) {
         match expr {
             Expr::Element(element) if is_outermost => {

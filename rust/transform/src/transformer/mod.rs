@@ -39,7 +39,7 @@ fn transform_segment(
     worker.resumes_document = plans.is_some();
     let segment = &*entry.segment;
     let mut transformed = Transformed::default();
-    let mut candidates = if plans.is_none() { segment.candidates(document) } else { Vec::new() };
+    let mut candidates = if plans.is_none() { segment.candidates(document, &mut budgets.cost) } else { Vec::new() };
     if plans.is_none() && candidates.is_empty() && segment.skeleton_checks.is_empty() {
         return transformed;
     }
@@ -207,6 +207,7 @@ impl Transformer for Snapshot {
                 live_subscriptions.map(|id| entry.segment.subscription(id).id.to_string()).collect()
             };
             let mut pending = execution.candidates();
+            budgets.cost.charge(execution.cost());
             while !pending.is_empty() {
                 let mut exceeded = Vec::new();
                 pending.retain(|plan| {

@@ -7,24 +7,32 @@
 //! A filter ignores the errors inside predicates. Its values are therefore those of the query only where nothing fails,
 //! and whoever binds or filters a value also tests the errors of that value.
 
-use super::Rewriter;
 use super::syntax::{
-    and, any_of, bind, call, compare, has_value, is_error, or, some_item, string, take, truth, truth_of,
+    and, any_of, bind, call, compare, empty, has_value, is_error, or, path_prefix, reads_position, string, take, truth,
+    truth_of,
 };
-use super::types::{Class, Count, STRING};
+use super::tuples::listed_key;
+use super::types::{Class, Count, STRING, are_untyped, is_component};
+use super::{ErrorTests, Rewriter};
 use crate::analysis::selecting::is_non_positional;
 use crate::analysis::tree::{any_operand, contains, has_literals, is_constant};
 use crate::filters::constants::evaluate_constant;
-use sardonyx_query::library::regex;
+use foldhash::fast::FixedState;
+use hashbrown::HashSet;
+use sardonyx_query::library::{AtomicType, ItemType, Occurrence, regex};
 use sardonyx_query::syntax::xquery::ast::{CompareOp, Comparison, Expr, Function, Literal, Path, Slot, Step, TypeOp};
 
-impl Rewriter {
+impl Rewriter<'_> {
     /// Returns a boolean that is true wherever `expr` fails, provided that the values of its variables did not.
     pub(super) fn fails(&mut self, expr: &Expr) -> Expr {
+        if self.error_tests == ErrorTests::Omitted {
+            return truth(false);
+        }
         let condition = self.fails_by_parts(expr);
         // Without constants there is nothing to avoid, and one test is cheaper and more precise than several.
+        let is_constant_or_error = |inner: &Expr| matches!(inner, Expr::Literal(_)) || is_error(inner);
         if truth_of(&condition).is_none()
-            && !contains(expr, &|inner| matches!(inner, Expr::Literal(_)) || is_error(inner))
+            && !(if self.is_screen() { self.differs(expr) } else { contains(expr, &is_constant_or_error) })
         {
             return call(Function::Fails, [self.copy(expr)]);
         }
@@ -33,7 +41,7 @@ impl Rewriter {
 
     /// Like [`Self::fails`], for an expression whose effective boolean value is taken.
     pub(super) fn condition_fails(&mut self, condition: &Expr) -> Expr {
-        if self.type_of(condition).has_truth() {
+        if self.error_tests == ErrorTests::Omitted || self.type_of(condition).has_truth() {
             return self.fails(condition);
         }
         let test = call(Function::Boolean, [self.copy(condition)]);
@@ -74,8 +82,23 @@ impl Rewriter {
             }
             Expr::Compare(Comparison::General(op), a, b) => self.comparison_fails(*op, a, b),
             _ => {
-                let depends_on_types = matches!(expr, Expr::Compare(Comparison::Value(_), ..))
-                    || matches!(expr, Expr::Arithmetic(..)) && self.type_of(expr).class == Class::Double;
+                let depends_on_types = match expr {
+                    Expr::Compare(Comparison::Value(_), ..) | Expr::Negate(_) | Expr::Typed(TypeOp::Castable, ..) => {
+                        true
+                    }
+                    Expr::Arithmetic(..) => self.type_of(expr).class == Class::Double,
+                    Expr::Typed(TypeOp::Cast, operand, to) => {
+                        to.occurrence == Occurrence::Optional && is_safe_cast(self.type_of(operand).class, to.item)
+                    }
+                    _ => false,
+                };
+                if let Expr::Arithmetic(op, a, b) = expr
+                    && !depends_on_types
+                    && self.differs(expr)
+                    && let Some(screen) = self.arithmetic_screen(*op, a, b)
+                {
+                    return screen;
+                }
                 let operation = self.copy(expr);
                 self.sampled_operation_fails(operation, &|_| depends_on_types.then_some(Count::Optional))
             }
@@ -94,6 +117,9 @@ impl Rewriter {
         wanted: bool,
         (guarded, fails): (&Expr, Expr),
     ) -> Expr {
+        if self.is_screen() {
+            return and(fails, self.common_part(condition, wanted));
+        }
         let is_useful = truth_of(&fails) != Some(false)
             && (truth_of(condition_fails) == Some(false) || !has_literals(condition) || contains(guarded, &is_error));
         if is_useful { and(fails, has_value(self.copy(condition), wanted)) } else { fails }
@@ -103,7 +129,13 @@ impl Rewriter {
         let (class, mut errors) = (self.type_of(primary).class, vec![self.fails(primary)]);
         for (index, predicate) in predicates.iter().enumerate() {
             let fails = self.in_focus(class, |this| this.condition_fails(predicate));
-            if truth_of(&fails) != Some(false) {
+            if self.is_screen() && !reads_position(&fails) {
+                let items = match self.copy(primary) {
+                    items if index == 0 => items,
+                    items => Expr::Filter(Box::new(items), predicates[..index].to_vec()),
+                };
+                errors.push(self.at_some_item(&items, fails));
+            } else if truth_of(&fails) != Some(false) {
                 let tests = self.reaching(&predicates[..index], fails);
                 errors.push(call(Function::Exists, [Expr::Filter(Box::new(self.copy(primary)), tests)]));
             }
@@ -115,9 +147,11 @@ impl Rewriter {
     fn reaching(&mut self, earlier: &[Expr], fails: Expr) -> Vec<Expr> {
         let mut tests: Vec<Expr> = earlier.iter().map(|predicate| self.copy(predicate)).collect();
         // Errors are rare, so testing them first saves the other tests.
-        let reads_position =
-            contains(&fails, &|inner| matches!(inner, Expr::Call(Function::Position | Function::Last, _)));
-        tests.insert(if reads_position || !earlier.iter().all(is_non_positional) { earlier.len() } else { 0 }, fails);
+
+        tests.insert(
+            if reads_position(&fails) || !earlier.iter().all(is_non_positional) { earlier.len() } else { 0 },
+            fails,
+        );
         tests
     }
 
@@ -136,13 +170,16 @@ impl Rewriter {
             match step {
                 Step::Expr(expr) => {
                     let fails = self.in_focus(Class::Node, |this| this.fails(expr));
-                    let nodes = if number == 0 { path.start.clone() } else { Expr::Path(Box::new(prefix(number))) };
-                    errors.push(some_item(self.copy(&nodes), fails));
+                    errors.push(self.at_some_item(&path_prefix(path, number), fails));
                 }
                 Step::Axis { axis, test, predicates } => {
                     for (index, predicate) in predicates.iter().enumerate() {
                         let fails = self.in_focus(Class::Node, |this| this.condition_fails(predicate));
-                        if truth_of(&fails) != Some(false) {
+                        if self.is_screen() && !reads_position(&fails) {
+                            let (mut nodes, predicates) = (prefix(number), predicates[..index].to_vec());
+                            nodes.steps.push(Step::Axis { axis: *axis, test: test.clone(), predicates });
+                            errors.push(self.at_some_item(&Expr::Path(Box::new(nodes)), fails));
+                        } else if truth_of(&fails) != Some(false) {
                             let (mut failing, predicates) =
                                 (prefix(number), self.reaching(&predicates[..index], fails));
                             failing.steps.push(Step::Axis { axis: *axis, test: test.clone(), predicates });
@@ -161,25 +198,94 @@ impl Rewriter {
             return or(self.fails(a), self.fails(b));
         }
         let (value, replaced, class, sample) = match (left.sample(), right.sample()) {
-            (None, Some(sample)) => (self.copy(a), b, right, sample),
-            (Some(sample), None) => (self.copy(b), a, left, sample),
+            (None, Some(sample)) => (a, b, right, sample),
+            (Some(sample), None) => (b, a, left, sample),
             _ => {
                 let comparison = compare(Comparison::General(op), self.copy(a), self.copy(b));
                 return self.sampled_operation_fails(comparison, &|_| Some(Count::Many));
             }
         };
+        or(self.comparison_with_sample_fails(op, value, class, &sample), self.fails(replaced))
+    }
+
+    fn comparison_with_sample_fails(&mut self, op: CompareOp, value: &Expr, class: Class, sample: &Expr) -> Expr {
+        let differs = self.differs(value);
+        if let (Expr::Sequence(members), true) = (value, differs) {
+            return any_of(members.iter().map(|member| self.comparison_fails(op, member, sample)).collect());
+        }
+        let selection_fails = if differs { self.fails(value) } else { truth(false) };
+        let (value, sample) = (self.superset(value), sample.clone());
         // An item that satisfies the comparison with the sample would hide the errors of the other items.
         let comparison = if class.is_numeric() || class == STRING {
             compare(Comparison::General(CompareOp::Less), value, sample)
         } else {
             Expr::Map(Box::new(value), Box::new(compare(Comparison::General(op), Expr::Context, sample)))
         };
-        or(self.operation_fails(comparison), self.fails(replaced))
+        or(self.operation_fails(comparison), selection_fails)
+    }
+
+    /// Returns the screen of a call on a sequence that differs between queries, if the call allows a test of its superset.
+    fn sequence_call_screen(&mut self, function: Function, arguments: &[Expr]) -> Option<Expr> {
+        use Function as F;
+        match (function, arguments) {
+            (F::Sum | F::Avg | F::Min | F::Max, [items]) => {
+                (are_untyped(items) || self.is_list_of_numbers(items) || self.type_of(items).class.is_numeric())
+                    .then_some(())?;
+                let overflows =
+                    if matches!(function, F::Sum | F::Avg) { self.may_overflow(items) } else { truth(false) };
+                Some(or(self.comparison_fails(CompareOp::Less, items, &Class::Double.sample()?), overflows))
+            }
+            // These accept any items.
+            (F::Subsequence | F::Remove | F::InsertBefore | F::IndexOf | F::StringJoin, [items, others @ ..])
+                if *items != empty() =>
+            {
+                let without_items: Vec<Expr> = [empty()].into_iter().chain(others.iter().cloned()).collect();
+                Some(or(self.fails(items), self.call_fails(function, &without_items)))
+            }
+            (F::SortedPositions, [_, lists @ ..]) | (F::GroupLeaders, lists) => {
+                // This also declares the variables that the keys read.
+                let fails = self.any_fails(lists);
+                for list in lists {
+                    let key =
+                        self.in_focus(Class::Unknown, |this| Some(this.type_of(listed_key(&mut list.clone())?)))?;
+                    let is_safe = key.class == STRING || key.class == Class::Double && function == F::SortedPositions;
+                    (is_safe && key.count != Count::Many).then_some(())?;
+                }
+                Some(fails)
+            }
+            _ => None,
+        }
+    }
+
+    /// Like [`without_pattern`], for the patterns of all queries of a form.
+    fn without_patterns(&self, function: Function, arguments: &[Expr]) -> Option<Function> {
+        let patterns = arguments.get(1..)?;
+        let rows = patterns.iter().find_map(|pattern| self.parameter(pattern)).map_or(1, |first| first.values.len());
+        let (mut checked, mut simpler) = (HashSet::<_, FixedState>::default(), None);
+        for row in 0..rows {
+            let texts = patterns.iter().map(|pattern| {
+                match self.parameter(pattern).map_or(pattern, |parameter| &parameter.values[row]) {
+                    Expr::Literal(Literal::String(text)) => Some(&**text),
+                    _ => None,
+                }
+            });
+            let texts: Vec<&str> = texts.collect::<Option<_>>()?;
+            if !checked.contains(&texts) {
+                simpler = Some(without_pattern(function, &texts)?);
+                checked.insert(texts);
+            }
+        }
+        simpler
     }
 
     fn call_fails(&mut self, function: Function, arguments: &[Expr]) -> Expr {
         use Function as F;
-        let (function, arguments) = match without_pattern(function, arguments) {
+        if arguments.iter().any(|argument| self.differs(argument))
+            && let Some(screen) = self.sequence_call_screen(function, arguments)
+        {
+            return screen;
+        }
+        let (function, arguments) = match self.without_patterns(function, arguments) {
             Some(simpler) => (simpler, vec![self.copy(&arguments[0]), string("")]),
             None => (function, arguments.iter().map(|argument| self.copy(argument)).collect()),
         };
@@ -196,6 +302,9 @@ impl Rewriter {
             | F::String
             | F::Number
             | F::Abs
+            | F::Floor
+            | F::Ceiling
+            | F::ZeroOrOne
             | F::StringLength
             | F::NormalizeSpace
             | F::LowerCase
@@ -204,6 +313,8 @@ impl Rewriter {
             | F::IriToUri
             | F::EscapeHtmlUri
             | F::StringToCodepoints => Some([Count::Optional, Count::Optional]),
+            F::Round | F::RoundHalfToEven if arguments.len() == 1 => Some([Count::Optional, Count::Optional]),
+            _ if is_component(function) => Some([Count::Optional, Count::Optional]),
             F::Substring | F::Translate => Some([Count::Optional, Count::One]),
             F::ContainsToken | F::StringJoin | F::IndexOf | F::Subsequence => Some([Count::Many, Count::One]),
             F::ContainsWords | F::Min | F::Max => Some([Count::Many, Count::Many]),
@@ -212,7 +323,14 @@ impl Rewriter {
             }
             _ => None,
         };
-        let most_items = |index: usize| counts.map(|counts| counts[index.min(1)]);
+        // These fail because of the value of a later argument, but only because of the type of the first.
+        let formats = matches!(
+            function,
+            F::FormatNumber | F::FormatDate | F::FormatTime | F::FormatDateTime | F::NormalizeUnicode
+        );
+        let most_items = |index: usize| {
+            counts.map(|counts| counts[index.min(1)]).or((formats && index == 0).then_some(Count::Optional))
+        };
         self.sampled_operation_fails(Expr::Call(function, arguments), &most_items)
     }
 
@@ -237,7 +355,9 @@ impl Rewriter {
             return truth(false);
         }
         let mut selections = Vec::new();
-        self.extract_selections(&mut operation, &mut selections);
+        if !self.is_screen() {
+            self.extract_selections(&mut operation, &mut selections);
+        }
         let errors = selections.iter().map(|(_, selection)| self.fails(selection)).collect();
         let fails = call(Function::Fails, [operation]);
         or(any_of(errors), selections.into_iter().fold(fails, |body, (slot, selection)| bind(slot, selection, body)))
@@ -260,14 +380,20 @@ impl Rewriter {
     }
 }
 
+/// Whether a cast succeeds for all values of a class.
+fn is_safe_cast(from: Class, to: ItemType) -> bool {
+    use AtomicType::{Date, DateTime, Double, String, Time};
+    matches!(
+        (from, to),
+        (_, ItemType::Atomic(String))
+            | (Class::Double | Class::Number, ItemType::Atomic(Double))
+            | (Class::Other(DateTime), ItemType::Atomic(Date | Time))
+    )
+}
+
 /// For a call with a valid literal pattern, which can fail only because of its first argument, returns a function of
 /// two arguments that fails for the same first arguments.
-fn without_pattern(function: Function, arguments: &[Expr]) -> Option<Function> {
-    let texts = arguments.get(1..)?.iter().map(|argument| match argument {
-        Expr::Literal(Literal::String(text)) => Some(&**text),
-        _ => None,
-    });
-    let texts: Vec<&str> = texts.collect::<Option<_>>()?;
+fn without_pattern(function: Function, texts: &[&str]) -> Option<Function> {
     let text = |index: usize| texts.get(index).copied().unwrap_or_default();
     let checked = match function {
         // The parser has checked the search.

@@ -10,15 +10,23 @@
 //!
 //! The first two steps keep one invariant: **the new expression fails wherever the old one fails, and wherever it
 //! succeeds, it gives the same answer.** So `error()` is a valid translation of anything, and means "run the plan".
+//!
+//! `form.rs` runs the same steps once for many queries, with the help of `parameters.rs`, `supersets.rs` and
+//! `overflows.rs`.
 
 mod errors;
+mod form;
 mod outcomes;
+mod overflows;
+mod parameters;
 mod simplify;
+mod supersets;
 mod syntax;
 mod to_xpath;
 mod tuples;
 mod types;
 
+pub(crate) use form::{ConstantTable, Form};
 pub(super) use simplify::{may_be_empty, same_emptiness};
 
 use super::constants::CONSTANT_COST_LIMIT;
@@ -27,6 +35,7 @@ use crate::analysis::selecting::{is_selecting, is_selecting_expr};
 use crate::analysis::tree::{has_literals, height};
 use foldhash::fast::FixedState;
 use hashbrown::{HashMap, HashSet};
+use parameters::{Parameter, parameter_number, parameter_slot};
 use sardonyx_query::syntax::xquery::ast::{Expr, Part, Slot};
 use syntax::{error, truth_of};
 use to_xpath::Usage;
@@ -39,8 +48,24 @@ const MAX_CLAUSES: usize = 64;
 /// Bounds the recursion of each step, and of the index.
 const MAX_HEIGHT: usize = 64;
 
+/// How the condition that is being built tests for errors.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum ErrorTests {
+    /// For one query, under its conditions.
+    Precise,
+    /// For all queries of a form, regardless of the conditions in which they differ.
+    Screen,
+    /// Not at all, since a screen does.
+    Omitted,
+}
+
 /// The state of one translation. Each file of this folder adds methods.
-struct Rewriter {
+struct Rewriter<'p> {
+    error_tests: ErrorTests,
+    /// Empty unless a form is translated.
+    parameters: &'p [Parameter],
+    /// The `let` variables whose values read a parameter.
+    differing_variables: HashSet<Slot, FixedState>,
     next_slot: Slot,
     copied_nodes: usize,
     /// The cost units that remain for evaluating constants.
@@ -51,17 +76,33 @@ struct Rewriter {
     context_type: ValueType,
 }
 
-impl Rewriter {
+impl<'p> Rewriter<'p> {
     /// Returns `None` if `expr`, whose variables are below `slots`, is too large to be translated.
-    fn new(expr: &Expr, slots: Slot) -> Option<Rewriter> {
-        (height(expr) <= MAX_HEIGHT && syntax::clause_count(expr) <= MAX_CLAUSES).then(|| Rewriter {
+    fn new(expr: &Expr, slots: Slot) -> Option<Self> {
+        (height(expr) <= MAX_HEIGHT && syntax::clause_count(expr) <= MAX_CLAUSES).then(|| Rewriter::with_slots(slots))
+    }
+
+    fn with_slots(slots: Slot) -> Self {
+        Rewriter {
+            error_tests: ErrorTests::Precise,
+            parameters: &[],
+            differing_variables: HashSet::default(),
             next_slot: slots,
             copied_nodes: 0,
             cost_left: CONSTANT_COST_LIMIT,
             nonempty_variables: HashSet::default(),
             variable_types: HashMap::default(),
-            context_type: ValueType::NODE,
-        })
+            // A canonical expression does not read its outermost focus.
+            context_type: ValueType::UNKNOWN,
+        }
+    }
+
+    fn is_screen(&self) -> bool {
+        self.error_tests == ErrorTests::Screen
+    }
+
+    fn parameter(&self, expr: &Expr) -> Option<&'p Parameter> {
+        self.parameters.get(parameter_number(expr)?)
     }
 
     fn new_slot(&mut self) -> Slot {
@@ -83,7 +124,7 @@ impl Rewriter {
     }
 
     /// Runs the steps after the removal of results.
-    fn translate(mut self, mut expr: Expr, build: fn(&mut Rewriter, &Expr) -> Expr) -> Option<Expr> {
+    fn translate(mut self, mut expr: Expr, build: fn(&mut Self, &Expr) -> Expr) -> Option<Expr> {
         self.simplify_clauses(&mut expr);
         self.express_in_xpath(&mut expr, Usage::Counted);
         let condition = self.is_within_limits(&expr).then(|| build(&mut self, &expr))?;
@@ -91,11 +132,14 @@ impl Rewriter {
     }
 
     fn finish(&self, condition: &Expr) -> Option<Expr> {
-        let context_node = Substitutions::from_iter([(0, Expr::Variable(0))]);
-        // Copies of an expression bind the same slots, whereas the index expects each slot to be bound once.
-        self.is_within_limits(condition)
-            .then(|| Canonicalizer::new(&context_node, 1, Expr::Root).rewrite(condition))?
-            .map(|(condition, _)| condition)
+        self.renumber(condition).map(|(condition, _)| condition)
+    }
+
+    /// Copies of an expression bind the same slots, whereas the index expects each slot to be bound once.
+    fn renumber(&self, expr: &Expr) -> Option<(Expr, Slot)> {
+        let free_slots = (0..self.parameters.len()).map(parameter_slot).chain([0]);
+        let unchanged: Substitutions = free_slots.map(|slot| (slot, Expr::Variable(slot))).collect();
+        self.is_within_limits(expr).then(|| Canonicalizer::new(&unchanged, 1, Expr::Root).rewrite(expr))?
     }
 }
 
@@ -107,13 +151,19 @@ fn canonicalize(expr: &Expr) -> Option<(Expr, Slot)> {
 /// Returns the total filter of a query, which does not cover the errors of its skeleton. Returns `None` if the query
 /// is too large, or if the filter would not tell it from other queries of its form.
 pub(super) fn total_filter(query: &Expr) -> Option<Expr> {
+    let (expr, rewriter) = without_results(query, &error())?;
+    has_literals(&expr).then(|| rewriter.translate(expr, Rewriter::yields_or_fails))?
+}
+
+/// Returns the selecting parts of a query, with `marker` in place of each result.
+fn without_results(query: &Expr, marker: &Expr) -> Option<(Expr, Rewriter<'static>)> {
     let (mut expr, slots) = canonicalize(query)?;
     if is_selecting(query) {
         expr = selecting_parts(expr);
     }
     let mut rewriter = Rewriter::new(&expr, slots)?;
-    rewriter.remove_results(&mut expr);
-    has_literals(&expr).then(|| rewriter.translate(expr, Rewriter::yields_or_fails))?
+    rewriter.remove_results(&mut expr, marker);
+    Some((expr, rewriter))
 }
 
 /// Returns a condition that is true wherever a skeleton fails, or `None` if there is no useful one.

@@ -2,21 +2,23 @@
 //!
 //! Errors are tested at each operand of `and` and `or`, so a false neighbour suppresses them as it does in the query.
 
-use super::Rewriter;
 use super::syntax::{
-    and, any_of, bind, call, has_value, is_error, junction, or, some, some_item, take, truth, truth_of,
+    and, any_of, call, has_value, is_error, junction, or, reads_position, some, some_item, take, truth, truth_of,
 };
 use super::types::Class;
+use super::{ErrorTests, Rewriter};
 use crate::analysis::selecting::is_non_positional;
+use crate::analysis::tree::{contains, reads_variable};
+use crate::filters::collect_conjuncts;
 use sardonyx_query::syntax::xquery::ast::{Clause, Expr, Flwor, Function, Slot, Step};
 
 /// Builds a boolean about an expression, which is true at least wherever the expression fails.
-pub(super) type Question<'q> = &'q dyn Fn(&mut Rewriter, &Expr) -> Expr;
+pub(super) type Question<'q, 'p> = &'q dyn Fn(&mut Rewriter<'p>, &Expr) -> Expr;
 
-impl Rewriter {
+impl<'p> Rewriter<'p> {
     pub(super) fn yields_or_fails(&mut self, expr: &Expr) -> Expr {
         match expr {
-            _ if is_error(expr) => truth(true),
+            _ if is_error(expr) || truth_of(expr).is_some() || *expr == Expr::Root => truth(true),
             Expr::Sequence(members) => any_of(members.iter().map(|member| self.yields_or_fails(member)).collect()),
             Expr::Flwor(flwor) => self.ask_in_clause(flwor, &Rewriter::yields_or_fails),
             Expr::Map(items, mapping) => self.ask_at_items(items, mapping, &Rewriter::yields_or_fails),
@@ -79,29 +81,56 @@ impl Rewriter {
     }
 
     /// True where the clause of `flwor` fails, or the answer is true for its result with some value of its variable.
-    pub(super) fn ask_in_clause(&mut self, flwor: &Flwor, question: Question<'_>) -> Expr {
+    pub(super) fn ask_in_clause(&mut self, flwor: &Flwor, question: Question<'_, 'p>) -> Expr {
         match &flwor.clauses[..] {
             [Clause::For { slot, sequence, .. }] => self.ask_in_loop(*slot, sequence, &flwor.result, question),
             [Clause::Let { slot, value }] => {
                 self.declare(*slot, value, false);
                 let answer = question(self, &flwor.result);
-                or(bind(*slot, self.copy(value), answer), self.fails(value))
+                or(self.bind_with_superset(*slot, value, answer), self.fails(value))
             }
             _ => truth(true),
         }
     }
 
-    pub(super) fn ask_in_loop(&mut self, slot: Slot, sequence: &Expr, body: &Expr, question: Question<'_>) -> Expr {
+    pub(super) fn ask_in_loop(&mut self, slot: Slot, sequence: &Expr, body: &Expr, question: Question<'_, 'p>) -> Expr {
         self.declare(slot, sequence, true);
         let answer = question(self, body);
-        or(some(slot, self.copy(sequence), answer), self.fails(sequence))
+        match self.error_tests {
+            ErrorTests::Precise => or(some(slot, self.copy(sequence), answer), self.fails(sequence)),
+            ErrorTests::Screen => or(some(slot, self.superset(sequence), answer), self.fails(sequence)),
+            ErrorTests::Omitted => self.some_without_errors(slot, sequence, &answer),
+        }
+    }
+
+    /// Like [`some`], but moves the conditions that do not read the variable out of the loop.
+    fn some_without_errors(&mut self, slot: Slot, sequence: &Expr, test: &Expr) -> Expr {
+        let (mut conjuncts, mut inner, mut outer) = (Vec::new(), truth(true), truth(true));
+        collect_conjuncts(test, &mut conjuncts);
+        for conjunct in conjuncts {
+            let side = if reads_variable(conjunct, slot) { &mut inner } else { &mut outer };
+            *side = and(take(side), has_value(conjunct.clone(), true));
+        }
+        // Sorting for each query is costly, and needless if no item at all passes the test.
+        if contains(sequence, &|expr| matches!(expr, Expr::Call(Function::SortedPositions, _)) && self.differs(expr)) {
+            outer = and(outer, some(slot, self.superset(sequence), self.copy(&inner)));
+        }
+        and(outer, some(slot, self.copy(sequence), inner))
+    }
+
+    /// Like [`some_item`]. A screen tests the items of all queries, unless their positions matter.
+    pub(super) fn at_some_item(&mut self, items: &Expr, test: Expr) -> Expr {
+        some_item(
+            if self.is_screen() && !reads_position(&test) { self.superset(items) } else { self.copy(items) },
+            test,
+        )
     }
 
     /// Like [`Self::ask_in_loop`], for a `body` that reads each item as its context item.
-    pub(super) fn ask_at_items(&mut self, items: &Expr, body: &Expr, question: Question<'_>) -> Expr {
+    pub(super) fn ask_at_items(&mut self, items: &Expr, body: &Expr, question: Question<'_, 'p>) -> Expr {
         let class = self.type_of(items).class;
         let answer = self.in_focus(class, |this| question(this, body));
-        or(some_item(self.copy(items), answer), self.fails(items))
+        or(self.at_some_item(items, answer), self.fails(items))
     }
 }
 

@@ -1,11 +1,14 @@
 //! Reduces a query to the parts that decide whether it has a result.
 
-use super::syntax::{error, is_error, substitute, take};
+use super::parameters::parameter_number;
+use super::syntax::{call, substitute, take};
 use super::{MAX_HEIGHT, Rewriter};
 use crate::analysis::selecting::binding_predicates;
 use crate::analysis::tree::{for_each_operand, height, is_constant, is_constructor, node_count, reads_variable};
 use sardonyx_query::library::Returns;
-use sardonyx_query::syntax::xquery::ast::{Clause, CompareOp, Comparison, Expr, Flwor, Function, Literal, Slot, Step};
+use sardonyx_query::syntax::xquery::ast::{
+    Clause, CompareOp, Comparison, Expr, Flwor, Function, Literal, SetOp, Slot, Step,
+};
 use sardonyx_query::syntax::xquery::calls::reads_focus;
 
 /// The syntax nodes of a `let` value that is copied to several uses.
@@ -62,29 +65,29 @@ fn keeps_an_item(predicate: &Expr) -> bool {
     }
 }
 
-impl Rewriter {
-    /// Replaces the results of an expression with `error()`, and drops the clauses that only prepare those results.
-    pub(super) fn remove_results(&mut self, expr: &mut Expr) {
+impl Rewriter<'_> {
+    /// Replaces the results of an expression with `marker`, and drops the clauses that only prepare those results.
+    pub(super) fn remove_results(&mut self, expr: &mut Expr, marker: &Expr) {
         while let Some(operand) = same_emptiness(expr) {
             *expr = operand.clone();
         }
         if !may_be_empty(expr, &|slot| !self.nonempty_variables.contains(&slot)) {
-            *expr = error();
+            *expr = marker.clone();
         }
         match expr {
-            Expr::Sequence(members) => members.iter_mut().for_each(|member| self.remove_results(member)),
+            Expr::Sequence(members) => members.iter_mut().for_each(|member| self.remove_results(member, marker)),
             Expr::If(_, then_branch, else_branch) => {
-                self.remove_results(then_branch);
-                self.remove_results(else_branch);
+                self.remove_results(then_branch, marker);
+                self.remove_results(else_branch, marker);
             }
             Expr::Switch(switch) => {
-                switch.cases.iter_mut().for_each(|(_, result)| self.remove_results(result));
-                self.remove_results(&mut switch.default);
+                switch.cases.iter_mut().for_each(|(_, result)| self.remove_results(result, marker));
+                self.remove_results(&mut switch.default, marker);
             }
             Expr::Flwor(flwor) => {
                 flwor.clauses.iter().for_each(|clause| self.note_nonempty_variables(clause));
-                self.remove_results(&mut flwor.result);
-                if is_error(&flwor.result) {
+                self.remove_results(&mut flwor.result, marker);
+                if flwor.result == *marker {
                     let restricts = |clause: &Clause| matches!(clause, Clause::For { .. } | Clause::Where(_));
                     flwor.clauses.truncate(flwor.clauses.iter().rposition(restricts).map_or(0, |last| last + 1));
                 }
@@ -106,15 +109,48 @@ impl Rewriter {
         expr.visit(&mut |inner| {
             if let Expr::Flwor(flwor) = inner {
                 // This comes first, since the predicates that inlining brings to a `for` do not act like `where`.
-                move_predicates_to_where(&mut flwor.clauses);
+                (0..flwor.clauses.len()).rev().for_each(|index| move_predicates_to_where(&mut flwor.clauses, index));
                 self.inline_lets(flwor);
                 flwor.clauses.dedup_by(|next, previous| {
                     let (Clause::Where(first), Clause::Where(second)) = (previous, next) else { return false };
                     *first = Expr::And(Box::new(take(first)), Box::new(take(second)));
                     true
                 });
+                self.expose_selection(flwor);
             }
         });
+    }
+
+    /// Turns the selection of the last `for` before a blocking clause into `where` clauses, which can be postponed. They
+    /// stay separate clauses, since other conditions do not suppress their errors.
+    fn expose_selection(&mut self, flwor: &mut Flwor) {
+        let Flwor { clauses, result } = flwor;
+        let blocking = clauses.iter().position(|clause| matches!(clause, Clause::GroupBy(_) | Clause::OrderBy(_)));
+        let is_for = |clause: &Clause| matches!(clause, Clause::For { .. });
+        let Some(index) = clauses[..blocking.unwrap_or(0)].iter().rposition(is_for) else { return };
+        let is_read =
+            |slot| clauses.iter().flat_map(Clause::operands).chain([&*result]).any(|expr| reads_variable(expr, slot));
+        if matches!(clauses[index], Clause::For { position: Some(position), .. } if is_read(position)) {
+            return;
+        }
+        if let Clause::For { position, .. } = &mut clauses[index] {
+            *position = None;
+        }
+        move_predicates_to_where(clauses, index);
+        if clauses.iter().any(|clause| matches!(clause, Clause::GroupBy(_)))
+            && !clauses[..index].iter().any(is_for)
+            && let Clause::For { slot, sequence, .. } = &mut clauses[index]
+            && self.differs(sequence)
+            && let Some(superset) = self.ordered_superset(sequence)
+        {
+            let (selected, value) = (self.new_slot(), std::mem::replace(sequence, superset));
+            let [node, nodes] = [*slot, selected].map(|slot| Box::new(Expr::Variable(slot)));
+            clauses.insert(
+                index + 1,
+                Clause::Where(call(Function::Exists, [Expr::Combine(SetOp::Intersect, node, nodes)])),
+            );
+            clauses.insert(index, Clause::Let { slot: selected, value });
+        }
     }
 
     fn inline_lets(&mut self, flwor: &mut Flwor) {
@@ -143,7 +179,7 @@ fn should_inline(slot: Slot, value: &Expr, body: &Expr) -> bool {
         Some(0) => return true,
         Some(1) => true,
         Some(_) if node_count(value) <= MAX_INLINED_NODES => true,
-        _ => is_constant(value),
+        _ => is_constant(value) || parameter_number(value).is_some(),
     };
     is_cheap && !value.uses_focus() && height(value) + height(body) <= MAX_HEIGHT
 }
@@ -170,17 +206,15 @@ fn evaluation_count(expr: &Expr, slot: Slot) -> Option<usize> {
     total
 }
 
-fn move_predicates_to_where(clauses: &mut Vec<Clause>) {
-    for index in (0..clauses.len()).rev() {
-        if let Clause::For { slot, position: None, sequence } = &mut clauses[index]
-            && !binding_predicates(sequence).is_empty()
-            && let Expr::Path(path) = sequence
-            && let Some(Step::Axis { predicates, .. }) = path.steps.last_mut()
-        {
-            let mut conditions = std::mem::take(predicates);
-            conditions.iter_mut().for_each(|condition| context_to_variable(condition, *slot));
-            clauses.splice(index + 1..index + 1, conditions.into_iter().map(Clause::Where));
-        }
+fn move_predicates_to_where(clauses: &mut Vec<Clause>, index: usize) {
+    if let Clause::For { slot, position: None, sequence } = &mut clauses[index]
+        && !binding_predicates(sequence).is_empty()
+        && let Expr::Path(path) = sequence
+        && let Some(Step::Axis { predicates, .. }) = path.steps.last_mut()
+    {
+        let mut conditions = std::mem::take(predicates);
+        conditions.iter_mut().for_each(|condition| context_to_variable(condition, *slot));
+        clauses.splice(index + 1..index + 1, conditions.into_iter().map(Clause::Where));
     }
 }
 

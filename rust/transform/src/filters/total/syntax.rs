@@ -1,7 +1,8 @@
 //! Builds expressions, and simplifies them on the way.
 
 use crate::analysis::tree::{any_operand, for_each_operand, reads_variable};
-use sardonyx_query::syntax::xquery::ast::{Clause, Comparison, Expr, Flwor, Function, Literal, Slot, Step};
+use sardonyx_query::library::Returns;
+use sardonyx_query::syntax::xquery::ast::{Clause, Comparison, Expr, Flwor, Function, Literal, Path, Slot, Step};
 
 pub(super) fn call<const N: usize>(function: Function, arguments: [Expr; N]) -> Expr {
     Expr::Call(function, arguments.into())
@@ -27,6 +28,22 @@ pub(super) fn string(text: &str) -> Expr {
     Expr::Literal(Literal::String(text.into()))
 }
 
+pub(super) fn integer(value: i64) -> Expr {
+    Expr::Literal(Literal::Integer(value))
+}
+
+/// Copies the start of a path and its first `length` steps.
+pub(super) fn path_prefix(path: &Path, length: usize) -> Expr {
+    let (start, steps) = (path.start.clone(), path.steps[..length].to_vec());
+    if length == 0 { start } else { Expr::Path(Box::new(Path { start, steps })) }
+}
+
+/// Whether an expression reads the position or the size of its focus.
+pub(super) fn reads_position(expr: &Expr) -> bool {
+    matches!(expr, Expr::Call(Function::Position | Function::Last, _))
+        || any_operand(expr, &mut |operand, is_focused| !is_focused && reads_position(operand))
+}
+
 pub(super) fn compare(comparison: Comparison, a: Expr, b: Expr) -> Expr {
     Expr::Compare(comparison, Box::new(a), Box::new(b))
 }
@@ -49,6 +66,7 @@ pub(super) fn junction(is_or: bool, a: Expr, b: Expr) -> Expr {
         (Some(value), _) | (_, Some(value)) if value == is_or => truth(is_or),
         (Some(_), _) => b,
         (_, Some(_)) => a,
+        _ if a == b => a,
         _ if is_or => Expr::Or(Box::new(a), Box::new(b)),
         _ => Expr::And(Box::new(a), Box::new(b)),
     }
@@ -65,6 +83,7 @@ pub(super) fn and(a: Expr, b: Expr) -> Expr {
 /// Builds a balanced `or`, whose height grows only slowly with the number of operands.
 pub(super) fn any_of(mut conditions: Vec<Expr>) -> Expr {
     conditions.retain(|condition| truth_of(condition) != Some(false));
+    conditions.dedup();
     if conditions.len() <= 1 {
         return conditions.pop().unwrap_or_else(|| truth(false));
     }
@@ -76,6 +95,7 @@ pub(super) fn any_of(mut conditions: Vec<Expr>) -> Expr {
 pub(super) fn has_value(condition: Expr, wanted: bool) -> Expr {
     match condition {
         Expr::Compare(Comparison::General(_), ..) | Expr::And(..) | Expr::Or(..) if wanted => condition,
+        Expr::Call(function, _) if wanted && function.returns() == Returns::Boolean => condition,
         _ => call(if wanted { Function::Boolean } else { Function::Not }, [condition]),
     }
 }

@@ -2,7 +2,9 @@
 //! clause, and each quantifier a single variable.
 
 use super::Rewriter;
+use super::parameters::Parameter;
 use super::syntax::{any_of, bind, call, compare, empty, error, flwor, has_value, take, variable_to_context};
+use super::types::Count;
 use crate::analysis::tree::{is_constructor, reads_variable};
 use sardonyx_query::library::{ItemType, Occurrence, SequenceType};
 use sardonyx_query::syntax::xquery::ast::{
@@ -17,7 +19,7 @@ pub(super) enum Usage {
     Counted,
 }
 
-impl Rewriter {
+impl Rewriter<'_> {
     pub(super) fn express_in_xpath(&mut self, expr: &mut Expr, usage: Usage) {
         match expr {
             Expr::Switch(switch) => *expr = self.switch_to_if(switch),
@@ -54,8 +56,9 @@ impl Rewriter {
             }
             // Columnar evaluation can compare positions with a column.
             Expr::Call(Function::Subsequence, arguments) => {
-                if let [items, Expr::Literal(Literal::Integer(1)), length @ Expr::Literal(Literal::Integer(_))] =
-                    &mut arguments[..]
+                if let [items, Expr::Literal(Literal::Integer(1)), length] = &mut arguments[..]
+                    && (matches!(length, Expr::Literal(Literal::Integer(_)))
+                        || self.parameter(length).is_some_and(Parameter::are_integers))
                 {
                     let position = call(Function::Position, []);
                     let is_kept = compare(Comparison::General(CompareOp::LessEqual), position, take(length));
@@ -70,7 +73,10 @@ impl Rewriter {
         let key = |value| call(Function::ZeroOrOne, [call(Function::Data, [value])]);
         let mut chain = take(&mut switch.default);
         for (values, result) in std::mem::take(&mut switch.cases).into_iter().rev() {
-            let are_literals = values.iter().all(|value| matches!(value, Expr::Literal(_)));
+            let are_literals = values.iter().all(|value| {
+                matches!(value, Expr::Literal(_))
+                    || self.parameter(value).is_some() && self.type_of(value).count == Count::One
+            });
             let tests = values.into_iter().map(|value| match self.copy(&switch.operand) {
                 operand if are_literals => compare(Comparison::Value(CompareOp::Equal), operand, value),
                 operand => call(Function::DeepEqual, [key(operand), key(value)]),

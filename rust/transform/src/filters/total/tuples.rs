@@ -18,9 +18,11 @@
 use super::Rewriter;
 use super::syntax::{call, error, string};
 use super::to_xpath::{Usage, nest};
+use super::types::Class;
 use crate::analysis::tree::{contains, has_literals};
 use crate::filters::collect_conjuncts;
-use sardonyx_query::syntax::xquery::ast::{Clause, Expr, Function, Grouping, OrderKey, Slot};
+use sardonyx_query::library::{AtomicType, ItemType, Occurrence, SequenceType};
+use sardonyx_query::syntax::xquery::ast::{Clause, Expr, Function, Grouping, OrderKey, Slot, TypeOp};
 
 /// The tuples that reach a blocking clause.
 struct Tuples {
@@ -40,14 +42,26 @@ fn is_for(clause: &Clause) -> bool {
     matches!(clause, Clause::For { .. })
 }
 
-impl Rewriter {
+impl Rewriter<'_> {
     pub(super) fn without_blocking_clauses(&mut self, clauses: Vec<Clause>, usage: Usage) -> Vec<Clause> {
+        let last_blocking =
+            clauses.iter().rposition(|clause| matches!(clause, Clause::GroupBy(_) | Clause::OrderBy(_)));
         let last_grouping = clauses.iter().rposition(|clause| matches!(clause, Clause::GroupBy(_)));
         let (mut output, mut has_blocked, mut may_postpone) = (Vec::new(), false, true);
         for (index, clause) in clauses.into_iter().enumerate() {
             match clause {
                 // Like the evaluator, this skips the keys if there is only one tuple.
                 Clause::OrderBy(_) if !output.iter().any(is_for) => continue,
+                // The order does not matter, so only the errors of the keys remain.
+                Clause::OrderBy(keys)
+                    if usage == Usage::Counted
+                        && last_blocking == Some(index)
+                        && self.are_comparable(&keys, &output) =>
+                {
+                    let checks = keys.into_iter().map(|key| call(Function::ZeroOrOne, [key.key]));
+                    let always = |check| call(Function::Exists, [Expr::Sequence(vec![check, Expr::Root])]);
+                    output.extend(checks.map(always).map(Clause::Where));
+                }
                 Clause::OrderBy(keys) => {
                     let tuples = self.list_tuples(&mut output, may_postpone);
                     self.sort(tuples, keys, &mut output);
@@ -70,10 +84,37 @@ impl Rewriter {
         output
     }
 
+    /// Whether all values of each key have an order among each other.
+    fn are_comparable(&mut self, keys: &[OrderKey], earlier: &[Clause]) -> bool {
+        for clause in earlier {
+            if let Clause::For { slot, sequence: value, .. } | Clause::Let { slot, value } = clause {
+                self.declare(*slot, value, is_for(clause));
+            }
+        }
+        keys.iter()
+            .all(|key| !matches!(self.type_of(&key.key).class, Class::Unknown | Class::Other(AtomicType::Duration)))
+    }
+
+    /// If the groups differ between queries, passes them through a loop over one string. The index runs a loop once for
+    /// each distinct item, and the groups are then the same for all rows in its body.
+    fn once_for_each_grouping(&mut self, leaders: Expr, output: &mut Vec<Clause>) -> Expr {
+        if !self.differs(&leaders) {
+            return leaders;
+        }
+        let spelled = self.new_slot();
+        output.push(for_clause(spelled, call(Function::StringJoin, [leaders, string(" ")])));
+        let integer = SequenceType { item: ItemType::Atomic(AtomicType::Integer), occurrence: Occurrence::One };
+        Expr::Map(
+            Box::new(call(Function::Tokenize, [Expr::Variable(spelled)])),
+            Box::new(Expr::Typed(TypeOp::Cast, Box::new(Expr::Context), integer)),
+        )
+    }
+
     /// Replaces the clauses from the first `for` on with the lists of their `for` variables.
     fn list_tuples(&mut self, output: &mut Vec<Clause>, may_postpone: bool) -> Tuples {
         let clauses = output.split_off(output.iter().position(is_for).unwrap_or(output.len()));
-        let (loops, postponed) = if may_postpone { postpone_conditions(clauses) } else { (clauses, Vec::new()) };
+        let (loops, postponed) =
+            if may_postpone { postpone_conditions(clauses, self.parameters.is_empty()) } else { (clauses, Vec::new()) };
         let (position, mut variables) = (self.new_slot(), Vec::new());
         for clause in &loops {
             if let Clause::Let { slot, value } = clause {
@@ -125,7 +166,8 @@ impl Rewriter {
     fn group(&mut self, mut tuples: Tuples, grouping: Grouping, output: &mut Vec<Clause>) {
         let [leaders, leader, members] = [(); 3].map(|()| self.new_slot());
         let keys = grouping.keys.iter().map(|(_, key)| self.key_list(&tuples, key)).collect();
-        output.push(Clause::Let { slot: leaders, value: Expr::Call(Function::GroupLeaders, keys) });
+        let value = self.once_for_each_grouping(Expr::Call(Function::GroupLeaders, keys), output);
+        output.push(Clause::Let { slot: leaders, value });
         output.push(for_clause(leader, call(Function::DistinctValues, [Expr::Variable(leaders)])));
         let positions = call(Function::IndexOf, [Expr::Variable(leaders), Expr::Variable(leader)]);
         let may_be_empty = !tuples.postponed.is_empty();
@@ -142,12 +184,23 @@ impl Rewriter {
     }
 }
 
+/// Finds the key in an argument of the internal functions.
+pub(super) fn listed_key(list: &mut Expr) -> Option<&mut Expr> {
+    match list {
+        Expr::Flwor(flwor) => listed_key(&mut flwor.result),
+        Expr::If(_, inner, _) | Expr::Map(_, inner) => listed_key(inner),
+        Expr::Sequence(members) => members.first_mut(),
+        _ => None,
+    }
+}
+
 /// Separates the conditions that may differ between subscriptions from the other clauses. All `where` clauses after
 /// the first such condition follow it, so that they cannot hide its errors.
-fn postpone_conditions(clauses: Vec<Clause>) -> (Vec<Clause>, Vec<Clause>) {
+fn postpone_conditions(clauses: Vec<Clause>, literals_differ: bool) -> (Vec<Clause>, Vec<Clause>) {
     let loop_slots: Vec<Slot> = clauses.iter().filter(|clause| is_for(clause)).flat_map(Clause::slots).collect();
     let is_other_variable = |expr: &Expr| matches!(expr, Expr::Variable(slot) if !loop_slots.contains(slot));
-    let may_differ = |condition: &&Expr| has_literals(condition) || contains(condition, &is_other_variable);
+    let may_differ =
+        |condition: &&Expr| literals_differ && has_literals(condition) || contains(condition, &is_other_variable);
     let where_all = |conditions: Vec<&Expr>| {
         conditions.into_iter().cloned().reduce(|a, b| Expr::And(Box::new(a), Box::new(b))).map(Clause::Where)
     };

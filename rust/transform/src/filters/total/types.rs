@@ -6,11 +6,11 @@ use crate::analysis::tree::is_constant;
 use crate::filters::constants::{evaluate_constant, sample_text};
 use sardonyx_query::library::{AtomicType, ItemType, Occurrence, Returns, SequenceType};
 use sardonyx_query::syntax::xquery::ast::{
-    ArithmeticOp, Clause, Comparison, Double, Expr, Function, Literal, Slot, Step, TypeOp,
+    ArithmeticOp, Clause, Comparison, Double, Expr, Function, Literal, NodeTest, Slot, Step, TypeOp,
 };
 
 /// What is known of each item of a sequence.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(super) enum Class {
     /// There are no items.
     Nothing,
@@ -29,7 +29,7 @@ pub(super) const STRING: Class = Class::Other(AtomicType::String);
 pub(super) const BOOLEAN: Class = Class::Other(AtomicType::Boolean);
 
 impl Class {
-    fn of(kind: AtomicType) -> Class {
+    pub(super) fn of(kind: AtomicType) -> Class {
         match kind {
             AtomicType::Double => Class::Double,
             _ if kind.is_numeric() || kind.bounds().is_some() => Class::Number,
@@ -47,7 +47,7 @@ impl Class {
     }
 
     /// Whether arithmetic takes the items as doubles.
-    fn becomes_double(self) -> bool {
+    pub(super) fn becomes_double(self) -> bool {
         matches!(self, Class::Node | Class::Text | Class::Double)
     }
 
@@ -79,7 +79,7 @@ impl Class {
 }
 
 /// The number of items. Each variant includes the earlier ones.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(super) enum Count {
     One,
     Optional,
@@ -87,7 +87,7 @@ pub(super) enum Count {
 }
 
 /// The type of an expression's value, wherever the expression does not fail.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(super) struct ValueType {
     pub(super) class: Class,
     pub(super) count: Count,
@@ -95,7 +95,7 @@ pub(super) struct ValueType {
 
 impl ValueType {
     pub(super) const NODE: ValueType = ValueType { class: Class::Node, count: Count::One };
-    const UNKNOWN: ValueType = ValueType { class: Class::Unknown, count: Count::Many };
+    pub(super) const UNKNOWN: ValueType = ValueType { class: Class::Unknown, count: Count::Many };
 
     pub(super) fn is_atomic(self) -> bool {
         !matches!(self.class, Class::Node | Class::Unknown)
@@ -108,7 +108,7 @@ impl ValueType {
     }
 }
 
-impl Rewriter {
+impl Rewriter<'_> {
     /// Records the type of a variable that holds all of `value`, or with `is_loop` one item of it.
     pub(super) fn declare(&mut self, slot: Slot, value: &Expr, is_loop: bool) {
         let ValueType { class, count } = self.type_of(value);
@@ -158,7 +158,11 @@ impl Rewriter {
             Expr::Typed(TypeOp::Cast, _, SequenceType { item: ItemType::Atomic(kind), .. }) => {
                 (Class::of(*kind), Count::Optional)
             }
-            Expr::Negate(operand) => (Class::Number, self.type_of(operand).count.min(Count::Optional)),
+            Expr::Typed(TypeOp::Treat, operand, _) => return self.type_of(operand),
+            Expr::Negate(operand) => {
+                let ValueType { class, count } = self.type_of(operand);
+                (if class.becomes_double() { Class::Double } else { Class::Number }, count.min(Count::Optional))
+            }
             Expr::Arithmetic(op, a, b) => {
                 let (a, b) = (self.type_of(a), self.type_of(b));
                 (arithmetic_class(*op, a.class, b.class), a.count.max(b.count).min(Count::Optional))
@@ -199,6 +203,9 @@ impl Rewriter {
                 return (Class::Number, Count::Many);
             }
             (F::Tokenize, _) => return (STRING, Count::Many),
+            (F::FormatDate | F::FormatTime | F::FormatDateTime, _) => return (STRING, Count::Optional),
+            (F::CodepointEqual, _) => return (BOOLEAN, Count::Optional),
+            (F::Abs | F::Floor | F::Ceiling | F::Round | F::RoundHalfToEven, _) => {}
             (_, Returns::Boolean) => return (BOOLEAN, Count::One),
             (_, Returns::String) => return (STRING, Count::One),
             (_, Returns::Double) => return (Class::Double, Count::One),
@@ -206,21 +213,97 @@ impl Rewriter {
             (_, Returns::Nodes) => return (Class::Node, Count::Many),
             _ => {}
         }
+        if let Some(kind) = temporal_result(function) {
+            return (Class::Other(kind), Count::Optional);
+        }
         let ValueType { class, count } = arguments.first().map_or(ValueType::UNKNOWN, |first| self.type_of(first));
         match function {
             F::Data | F::DistinctValues => (if class == Class::Node { Class::Text } else { class }, count),
             F::Head | F::ZeroOrOne | F::ExactlyOne => (class, Count::Optional),
             F::Tail | F::Reverse | F::Subsequence | F::Remove | F::Unordered | F::OneOrMore => (class, Count::Many),
-            F::Sum | F::Avg if arguments.len() == 1 && class.becomes_number() => (Class::Number, Count::Optional),
-            F::Min | F::Max if class.is_numeric() => (Class::Number, Count::Optional),
+            F::InsertBefore => (class.or(self.type_of(&arguments[2]).class), Count::Many),
+            F::Abs | F::Floor | F::Ceiling | F::Round | F::RoundHalfToEven | F::Avg if class.becomes_double() => {
+                (Class::Double, Count::Optional)
+            }
+            F::Abs | F::Floor | F::Ceiling | F::Round | F::RoundHalfToEven => (Class::Number, Count::Optional),
+            F::Sum if arguments.len() == 1 && class.becomes_number() => (Class::Number, Count::One),
+            F::Min | F::Max if class == Class::Double || are_untyped(&arguments[0]) => (Class::Double, Count::Optional),
+            F::Min | F::Max if matches!(class, Class::Other(_)) => (class, Count::Optional),
+            F::Sum | F::Avg | F::Min | F::Max
+                if arguments.len() == 1 && (class.is_numeric() || self.is_list_of_numbers(&arguments[0])) =>
+            {
+                (Class::Number, Count::Optional)
+            }
             _ => (Class::Unknown, Count::Many),
         }
+    }
+
+    /// Whether an expression lists untyped nodes and constant numbers, as in `max((price, 5))`.
+    pub(super) fn is_list_of_numbers(&mut self, expr: &Expr) -> bool {
+        matches!(expr, Expr::Sequence(members) if members.iter().all(|member| {
+        are_untyped(member) || matches!(member, Expr::Literal(_) | Expr::Variable(_)) && self.type_of(member).class.is_numeric()
+        }))
+    }
+}
+
+/// Whether an expression selects only elements, attributes or texts. The value of a comment is a string.
+pub(super) fn are_untyped(expr: &Expr) -> bool {
+    match expr {
+        Expr::Path(path) => match path.steps.last() {
+            Some(Step::Axis { test, .. }) => {
+                matches!(test, NodeTest::Name(_) | NodeTest::Any | NodeTest::Local(_) | NodeTest::Text)
+            }
+            Some(Step::Expr(last)) => are_untyped(last),
+            None => false,
+        },
+        Expr::Filter(primary, _) => are_untyped(primary),
+        Expr::Combine(_, a, b) => are_untyped(a) && are_untyped(b),
+        _ => false,
+    }
+}
+
+/// Whether a function extracts a component of a date, a time or a duration.
+pub(super) fn is_component(function: Function) -> bool {
+    (Function::YearFromDateTime as u8..=Function::SecondsFromDuration as u8).contains(&(function as u8))
+}
+
+fn temporal_result(function: Function) -> Option<AtomicType> {
+    use Function as F;
+    Some(match function {
+        F::CurrentDate | F::AdjustDateToTimezone => AtomicType::Date,
+        F::CurrentTime | F::AdjustTimeToTimezone => AtomicType::Time,
+        F::CurrentDateTime | F::AdjustDateTimeToTimezone | F::DateTime | F::ParseIetfDate | F::ParseDateTime => {
+            AtomicType::DateTime
+        }
+        F::ImplicitTimezone | F::TimezoneFromDate | F::TimezoneFromTime | F::TimezoneFromDateTime => {
+            AtomicType::DayTimeDuration
+        }
+        _ => return None,
+    })
+}
+
+/// The class of arithmetic on dates, times or durations, provided that it is defined.
+fn temporal_class(op: ArithmeticOp, a: Class, b: Class) -> Class {
+    use AtomicType::{Date, DateTime, DayTimeDuration, Time, YearMonthDuration};
+    let is_moment = |class| matches!(class, Class::Other(Date | DateTime | Time));
+    let is_duration = |class| matches!(class, Class::Other(DayTimeDuration | YearMonthDuration));
+    let is_scaled_or_shifted = |a, b: Class| is_moment(a) && is_duration(b) || is_duration(a) && b.becomes_number();
+    if is_moment(a) && is_moment(b) {
+        Class::Other(DayTimeDuration)
+    } else if is_duration(a) && is_duration(b) {
+        if op == ArithmeticOp::Divide { Class::Number } else { a }
+    } else if is_scaled_or_shifted(a, b) {
+        a
+    } else if is_scaled_or_shifted(b, a) {
+        b
+    } else {
+        Class::Unknown
     }
 }
 
 fn arithmetic_class(op: ArithmeticOp, a: Class, b: Class) -> Class {
     if !a.becomes_number() || !b.becomes_number() {
-        Class::Unknown
+        temporal_class(op, a, b)
     } else if op != ArithmeticOp::IntegerDivide && (a.becomes_double() || b.becomes_double()) {
         Class::Double
     } else {
