@@ -8,6 +8,8 @@ from sardonyx import _core
 from tests.property.answers import answers
 from tests.property.profiles import SEED
 from tests.support.drivers import engine
+from tests.support.drivers.composed import Population, assert_growth
+from tests.support.generators.composed import compose
 
 BY_CATEGORY = "for $l in //l group by $c := $l/c"
 RANKED = "for $l in //l where $l/q != # order by number($l/p) descending empty greatest, $l/c return $l"
@@ -26,6 +28,12 @@ FORMS = [
     f"for $l in subsequence({RANKED}, 1, #) where $l/q > # return $l",
     f"for $l at $i in ({RANKED}) where $i = # and $l/q > # return $i",
     f"({RANKED})[#][q > #]",
+    f"for $l in subsequence({RANKED}, 1, #) group by $c := $l/c where sum($l/p) > # return $c",
+    "for $l at $i in //l[q > (if (c = 'c#') then # else #)] group by $c := $l/c where sum($l/p) > # return $c",
+    "for $l in //l group by $c := translate($l/c, '##', '') where count($l) > # return $c",
+    "for $l in (for $m in //l order by abs($m/p - #) return $m)[position() < 3] where $l/q > # return $l",
+    "for $l in //l order by $l/p * #, $l/c return if ($l/q > #) then 1 else ()",
+    "let $all := //l[q > #] for $c in distinct-values($all/c) where sum($all[c = $c]/p) < # return $c",
     "for $c in distinct-values(//c) let $l := //l[c = $c] where sum($l/(p * q)) > #0 return $c",
     "for $l in //l let $most := switch ($l/c) case 'c#' return # default return 1# where $l/p > $most return $l",
     "for $l in //l return switch ($l/p) case $l/q case '#' return $l[q > #] default return ()",
@@ -80,6 +88,64 @@ def test_answers_and_errors_are_those_of_the_evaluator(form: str) -> None:
     expected = answers(engine.transformations(rows, strategy="naive"), payloads)
     assert expected
     assert answers(engine.transformations(rows), payloads) == expected
+
+
+EXTREMES = ["0", "-0", "3", "1e308", "INF", "NaN", "x", "9" * 1000, "." + "7" * 999, "1</p><p>2"]
+EXTREMES += ["2026-01-31", "999999999-12-28", "-999999999-01-03", "PT1H", "P50000000000000D"]
+
+
+@pytest.mark.parametrize(
+    "value",
+    [
+        "xs:decimal(p) * 1.# + #",
+        "xs:decimal(p) div 0.1#",
+        "abs(xs:integer(p) - #) mod #",
+        "p * 1.# idiv 1#",
+        "# idiv (p - #)",
+        "sum(../l[q > #]/xs:decimal(p))",
+        "avg(../l/(xs:decimal(p) + #))",
+        "max((p, #))",
+        "sum(../l[position() <= #]/p)",
+        "count(xs:date(p) + xs:dayTimeDuration('P#D') - xs:dayTimeDuration('P#D'))",
+        "days-from-duration(xs:dayTimeDuration(p) * #)",
+        "xs:byte(concat(p, '#', '#'))",
+        "count(exactly-one(../l[q > #]))",
+        "string-length(format-number(p * #, '#'))",
+        "count(remove(p, #)) + p[#]",
+        "if (q > #) then 1 else p div 2",
+        "count(for $m in ../l order by $m/p * # return 1)",
+        "count(for $m in ../l group by $k := $m/p * # return $k)",
+    ],
+)
+def test_the_screen_misses_no_error_that_depends_on_a_constant(value: str) -> None:
+    """Each document has one odd value, so no other error makes the screen match."""
+    rows = rows_of(f"//l[({value}) = -1#.25]/q", Random(1), 16)
+    payloads = [f"<o><l><q>2</q></l>{f'<l><p>{text}</p><q>6</q></l>' * 2}</o>".encode() for text in EXTREMES]
+    expected = answers(engine.transformations(rows, strategy="naive"), payloads)
+    assert expected
+    assert answers(engine.transformations(rows), payloads) == expected
+
+
+def test_a_document_that_matches_the_screen_runs_only_the_failing_plans() -> None:
+    query = "for $l in //l where $l/c = 'c{}' and xs:int($l/q) > 5 return 1"
+    index = engine.transformations([{"subscription_id": str(n), "query": query.format(n)} for n in range(30)])
+    payload = b"<l><c>c7</c><q>x</q></l>"
+    assert engine.transformed(index, payload) == ([], {"7": "dynamic_error"})
+    assert index.profile_transformations([_core.Document.parse(payload)], "text")["candidates"] == 1
+
+
+def test_derived_filters_are_charged_to_the_budget_of_the_document() -> None:
+    query = "//l[translate(c, 'c', '{}') = string-join(../l/p)]"
+    rows = [{"subscription_id": str(n), "query": query.format(f"x{n}")} for n in range(100)]
+    index = engine.transformations(rows, cost_limit=20_000)
+    assert set(engine.transformed(index, document(Random(1), 200))[1].values()) == {"cost_limit"}
+    assert index.stats()["transformation_work"] < 25_000
+
+
+@pytest.mark.parametrize("seed", [3, 9, 31])
+def test_the_work_for_a_composed_shape_hardly_grows_with_its_subscriptions(seed: int) -> None:
+    shape = compose("xquery", seed)
+    assert_growth(shape, Population(shape, 200).cost(), Population(shape, 2000).cost(), factor=3, allowance=100_000)
 
 
 def test_plans_with_a_result_share_their_groups_and_totals() -> None:

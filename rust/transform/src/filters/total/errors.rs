@@ -12,7 +12,7 @@ use super::syntax::{
     truth_of,
 };
 use super::tuples::listed_key;
-use super::types::{Class, Count, STRING, are_untyped, is_component};
+use super::types::{Class, Count, STRING, ValueType, are_untyped, is_component};
 use super::{ErrorTests, Rewriter};
 use crate::analysis::selecting::is_non_positional;
 use crate::analysis::tree::{any_operand, contains, has_literals, is_constant};
@@ -78,6 +78,11 @@ impl Rewriter<'_> {
             Expr::Filter(primary, predicates) => self.filter_fails(primary, predicates),
             Expr::Path(path) => self.path_fails(path),
             Expr::Combine(_, a, b) if [a, b].iter().all(|operand| self.type_of(operand).class == Class::Node) => {
+                or(self.fails(a), self.fails(b))
+            }
+            Expr::Compare(Comparison::Same | Comparison::Before | Comparison::After, a, b)
+                if [a, b].iter().all(|operand| self.type_of(operand) == ValueType::NODE) =>
+            {
                 or(self.fails(a), self.fails(b))
             }
             Expr::Compare(Comparison::General(op), a, b) => self.comparison_fails(*op, a, b),

@@ -3,14 +3,15 @@
 //! Errors are tested at each operand of `and` and `or`, so a false neighbour suppresses them as it does in the query.
 
 use super::syntax::{
-    and, any_of, call, has_value, is_error, junction, or, reads_position, some, some_item, take, truth, truth_of,
+    and, any_of, call, compare, has_value, is_error, junction, or, reads_position, some, some_item, take, truth,
+    truth_of,
 };
-use super::types::Class;
+use super::types::{Class, are_untyped};
 use super::{ErrorTests, Rewriter};
 use crate::analysis::selecting::is_non_positional;
 use crate::analysis::tree::{contains, reads_variable};
 use crate::filters::collect_conjuncts;
-use sardonyx_query::syntax::xquery::ast::{Clause, Expr, Flwor, Function, Slot, Step};
+use sardonyx_query::syntax::xquery::ast::{Clause, CompareOp, Comparison, Expr, Flwor, Function, Slot, Step};
 
 /// Builds a boolean about an expression, which is true at least wherever the expression fails.
 pub(super) type Question<'q, 'p> = &'q dyn Fn(&mut Rewriter<'p>, &Expr) -> Expr;
@@ -98,9 +99,24 @@ impl<'p> Rewriter<'p> {
         let answer = question(self, body);
         match self.error_tests {
             ErrorTests::Precise => or(some(slot, self.copy(sequence), answer), self.fails(sequence)),
-            ErrorTests::Screen => or(some(slot, self.superset(sequence), answer), self.fails(sequence)),
+            ErrorTests::Screen => or(self.some_in_superset(slot, sequence, answer), self.fails(sequence)),
             ErrorTests::Omitted => self.some_without_errors(slot, sequence, &answer),
         }
+    }
+
+    /// Like [`some`] over the superset, but moves the alternatives that do not read the variable out of the loop.
+    fn some_in_superset(&mut self, slot: Slot, sequence: &Expr, test: Expr) -> Expr {
+        let (mut pending, mut inner, mut outer) = (vec![test], Vec::new(), Vec::new());
+        while let Some(test) = pending.pop() {
+            match test {
+                Expr::Or(a, b) => pending.extend([*b, *a]),
+                _ if reads_variable(&test, slot) => inner.push(has_value(test, true)),
+                _ => outer.push(has_value(test, true)),
+            }
+        }
+        let items = self.superset(sequence);
+        let has_items = if self.differs(&items) { truth(true) } else { call(Function::Exists, [self.copy(&items)]) };
+        or(and(any_of(outer), has_items), some(slot, items, any_of(inner)))
     }
 
     /// Like [`some`], but moves the conditions that do not read the variable out of the loop.
@@ -110,6 +126,14 @@ impl<'p> Rewriter<'p> {
         for conjunct in conjuncts {
             let side = if reads_variable(conjunct, slot) { &mut inner } else { &mut outer };
             *side = and(take(side), has_value(conjunct.clone(), true));
+        }
+        // Queries differ in the first occurrence of a value, so the index would run the loop for each occurrence.
+        if let Expr::Call(Function::DistinctValues, nodes) = sequence
+            && are_untyped(&nodes[0])
+            && self.differs(sequence)
+        {
+            let occurs = compare(Comparison::General(CompareOp::Equal), self.copy(&nodes[0]), Expr::Variable(slot));
+            return and(outer, some(slot, self.superset(sequence), and(inner, occurs)));
         }
         // Sorting for each query is costly, and needless if no item at all passes the test.
         if contains(sequence, &|expr| matches!(expr, Expr::Call(Function::SortedPositions, _)) && self.differs(expr)) {

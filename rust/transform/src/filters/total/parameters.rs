@@ -60,13 +60,13 @@ pub(super) fn extract_constants(expr: &mut Expr, constants: &mut Vec<Expr>, type
 pub(super) struct Parameter {
     /// One for each query.
     pub(super) values: Vec<Expr>,
-    padded_length: usize,
+    longest_list: usize,
 }
 
 impl Parameter {
     pub(super) fn push(&mut self, value: Expr) {
         if let Expr::Sequence(members) = &value {
-            self.padded_length = self.padded_length.max(members.len().min(MAX_PADDED_LENGTH));
+            self.longest_list = self.longest_list.max(members.len());
         }
         self.values.push(value);
     }
@@ -116,10 +116,7 @@ pub(super) fn fill_in(expr: &mut Expr, parameters: &[Parameter], row: usize) {
         let padded = parameter_number(operand).filter(|_| ignores_repeats);
         fill_in(operand, parameters, row);
         if let (Some(number), Expr::Sequence(members)) = (padded, operand) {
-            let length = match members.len() {
-                ..=MAX_PADDED_LENGTH => parameters[number].padded_length,
-                length => length.next_power_of_two(),
-            };
+            let length = members.len().next_power_of_two().max(MAX_PADDED_LENGTH).min(parameters[number].longest_list);
             members.resize(length, members[0].clone());
         }
     }

@@ -24,6 +24,7 @@ pub(in crate::filters) fn may_be_empty(expr: &Expr, is_optional: &dyn Fn(Slot) -
         Expr::Sequence(members) => members.iter().all(recurse),
         Expr::Call(function, arguments) => match (function.returns(), &arguments[..]) {
             (Returns::Boolean | Returns::String | Returns::Double, _) => false,
+            (Returns::Numeric, [argument, ..]) => recurse(argument),
             (_, [argument]) if *function != Function::Tail => recurse(argument),
             _ => true,
         },
@@ -109,7 +110,9 @@ impl Rewriter<'_> {
         expr.visit(&mut |inner| {
             if let Expr::Flwor(flwor) = inner {
                 // This comes first, since the predicates that inlining brings to a `for` do not act like `where`.
-                (0..flwor.clauses.len()).rev().for_each(|index| move_predicates_to_where(&mut flwor.clauses, index));
+                for index in (0..flwor.clauses.len()).rev() {
+if matches!(&flwor.clauses[index], Clause::For { sequence, .. } if !binding_predicates(sequence).is_empty()) {
+self.move_predicates_to_where(&mut flwor.clauses, index); } }
                 self.inline_lets(flwor);
                 flwor.clauses.dedup_by(|next, previous| {
                     let (Clause::Where(first), Clause::Where(second)) = (previous, next) else { return false };
@@ -136,7 +139,7 @@ impl Rewriter<'_> {
         if let Clause::For { position, .. } = &mut clauses[index] {
             *position = None;
         }
-        move_predicates_to_where(clauses, index);
+        self.move_predicates_to_where(clauses, index);
         if clauses.iter().any(|clause| matches!(clause, Clause::GroupBy(_)))
             && !clauses[..index].iter().any(is_for)
             && let Clause::For { slot, sequence, .. } = &mut clauses[index]
@@ -149,7 +152,20 @@ impl Rewriter<'_> {
                 index + 1,
                 Clause::Where(call(Function::Exists, [Expr::Combine(SetOp::Intersect, node, nodes)])),
             );
+            // This second use also keeps the normal form from inlining the selection into the loop.
+            clauses.insert(index, Clause::Where(call(Function::Exists, [Expr::Variable(selected)])));
             clauses.insert(index, Clause::Let { slot: selected, value });
+        }
+    }
+
+    fn move_predicates_to_where(&mut self, clauses: &mut Vec<Clause>, index: usize) {
+        if let Clause::For { slot, position: None, sequence: Expr::Path(path) } = &mut clauses[index]
+            && let Some(Step::Axis { predicates, .. }) = path.steps.last_mut()
+            && predicates.iter().all(|predicate| self.ignores_position(predicate))
+        {
+            let mut conditions = std::mem::take(predicates);
+            conditions.iter_mut().for_each(|condition| context_to_variable(condition, *slot));
+            clauses.splice(index + 1..index + 1, conditions.into_iter().map(Clause::Where));
         }
     }
 
@@ -178,7 +194,7 @@ fn should_inline(slot: Slot, value: &Expr, body: &Expr) -> bool {
     let is_cheap = match evaluation_count(body, slot) {
         Some(0) => return true,
         Some(1) => true,
-        Some(_) if node_count(value) <= MAX_INLINED_NODES => true,
+        Some(_) if node_count(value) <= MAX_INLINED_NODES && !matches!(value, Expr::Filter(..)) => true,
         _ => is_constant(value) || parameter_number(value).is_some(),
     };
     is_cheap && !value.uses_focus() && height(value) + height(body) <= MAX_HEIGHT
@@ -204,18 +220,6 @@ fn evaluation_count(expr: &Expr, slot: Slot) -> Option<usize> {
         });
     }
     total
-}
-
-fn move_predicates_to_where(clauses: &mut Vec<Clause>, index: usize) {
-    if let Clause::For { slot, position: None, sequence } = &mut clauses[index]
-        && !binding_predicates(sequence).is_empty()
-        && let Expr::Path(path) = sequence
-        && let Some(Step::Axis { predicates, .. }) = path.steps.last_mut()
-    {
-        let mut conditions = std::mem::take(predicates);
-        conditions.iter_mut().for_each(|condition| context_to_variable(condition, *slot));
-        clauses.splice(index + 1..index + 1, conditions.into_iter().map(Clause::Where));
-    }
 }
 
 /// Rewrites a predicate that reads no position, and whose context item is the node in `slot`.

@@ -5,12 +5,14 @@
 
 use super::Rewriter;
 use super::parameters::parameter_number;
-use super::syntax::{and, bind, call, empty, flwor, has_value, integer, reads_position, truth, truth_of};
+use super::syntax::{and, bind, call, compare, empty, flwor, has_value, integer, reads_position, truth, truth_of};
 use super::tuples::listed_key;
 use super::types::{Class, STRING, are_untyped};
-use crate::analysis::selecting::is_non_positional;
+
 use crate::analysis::tree::{contains, for_each_operand, reads_variable};
-use sardonyx_query::syntax::xquery::ast::{Clause, Expr, Flwor, Function, Path, SetOp, Slot, Step};
+use sardonyx_query::syntax::xquery::ast::{
+    Clause, CompareOp, Comparison, Expr, Flwor, Function, Path, SetOp, Slot, Step,
+};
 
 /// The variable that holds the superset of a `let` variable.
 fn superset_slot(slot: Slot) -> Slot {
@@ -144,14 +146,33 @@ impl Rewriter<'_> {
     fn common_predicates(&mut self, predicates: &[Expr], mut positions_differ: bool) -> Vec<Expr> {
         let mut kept = Vec::new();
         for predicate in predicates {
+            if !positions_differ {
+                kept.extend(self.leading_positions(predicate));
+            }
             positions_differ |= self.differs(predicate);
             if !positions_differ {
                 kept.push(self.copy(predicate));
-            } else if is_non_positional(predicate) {
+            } else if self.ignores_position(predicate) {
                 kept.extend(Some(self.common_part(predicate, true)).filter(|part| truth_of(part) != Some(true)));
             }
         }
         kept
+    }
+
+    /// For `[?]` or `[position() <= ?]`, returns a predicate that keeps the items up to the greatest constant.
+    fn leading_positions(&mut self, predicate: &Expr) -> Option<Expr> {
+        use CompareOp::{Equal, Less, LessEqual};
+        let position = call(Function::Position, []);
+        let limit = match predicate {
+            Expr::Compare(
+                Comparison::General(Equal | Less | LessEqual) | Comparison::Value(Equal | Less | LessEqual),
+                a,
+                b,
+            ) if **a == position => b,
+            _ => predicate,
+        };
+        let [_, greatest] = self.parameter(limit).filter(|limit| limit.are_integers())?.extremes()?;
+        Some(compare(Comparison::General(LessEqual), position, greatest))
     }
 
     /// For an XQuery expression that returns distinct nodes, returns a superset without parameters in which those nodes

@@ -113,7 +113,7 @@ impl Rewriter<'_> {
     /// Replaces the clauses from the first `for` on with the lists of their `for` variables.
     fn list_tuples(&mut self, output: &mut Vec<Clause>, may_postpone: bool) -> Tuples {
         let clauses = output.split_off(output.iter().position(is_for).unwrap_or(output.len()));
-        let (loops, postponed) =
+        let (mut loops, postponed) =
             if may_postpone { postpone_conditions(clauses, self.parameters.is_empty()) } else { (clauses, Vec::new()) };
         let (position, mut variables) = (self.new_slot(), Vec::new());
         for clause in &loops {
@@ -127,6 +127,15 @@ impl Rewriter<'_> {
                 let value = Expr::Filter(Box::new(Expr::Variable(list)), vec![Expr::Variable(position)]);
                 variables.push(Clause::Let { slot, value });
             }
+        }
+        // A single list already has the tuples that pass the conditions, so the keys need not test them again.
+        if let (Some(Clause::For { slot, position: None, .. }), Some(Clause::Let { slot: list, value })) =
+            (loops.first(), output.last())
+            && !loops[1..].iter().any(is_for)
+            && !self.differs(value)
+        {
+            loops[0] = for_clause(*slot, Expr::Variable(*list));
+            loops.retain(|clause| !matches!(clause, Clause::Where(_)));
         }
         Tuples { loops, variables, position, postponed }
     }

@@ -1,7 +1,7 @@
 //! Infers the types of XPath expressions, as far as they decide which operations can fail.
 
 use super::Rewriter;
-use super::syntax::string;
+use super::syntax::{reads_position, string};
 use crate::analysis::tree::is_constant;
 use crate::filters::constants::{evaluate_constant, sample_text};
 use sardonyx_query::library::{AtomicType, ItemType, Occurrence, Returns, SequenceType};
@@ -120,6 +120,12 @@ impl Rewriter<'_> {
         let result = analyse(self);
         self.context_type = outer;
         result
+    }
+
+    /// Whether a predicate decides on each item regardless of its position.
+    pub(super) fn ignores_position(&mut self, predicate: &Expr) -> bool {
+        !reads_position(predicate)
+            && matches!(self.in_focus(Class::Unknown, |this| this.type_of(predicate).class), BOOLEAN | Class::Node)
     }
 
     pub(super) fn type_of(&mut self, expr: &Expr) -> ValueType {
