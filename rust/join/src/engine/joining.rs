@@ -267,6 +267,7 @@ impl Engine {
             self.state.uncommitted = uncommitted;
             self.absence_operator().release_unpinned();
         }
+        self.state.condition_results.clear();
     }
 
     /// Rebuilds the series and watches for tuples that a bucket has loaded. Their documents have paid before, so there

@@ -92,7 +92,7 @@ impl Engine {
     fn estimate_bytes(&self, population: &Population, id: &str, tuples: &[Witness<'_>]) -> usize {
         let tuple = |tuple: &Witness<'_>| {
             let values: usize = tuple.values.iter().map(|witness| stored_length(&witness.value) + VALUE_BYTES).sum();
-            let text = tuple.text.as_ref().map_or(0, |text| text.xml.len());
+            let text = tuple.text.as_ref().filter(|text| !text.is_shared).map_or(0, |text| text.xml.len());
             let watches = population.watch_bytes(tuple.source);
             size_of::<Tuple>()
                 + size_of::<TupleHead>()

@@ -18,6 +18,10 @@ use std::sync::Arc;
 
 const RESULT_ELEMENT: &str = "result";
 
+/// The limits on the parsed documents that are kept beside the newest one, and on their texts.
+const MAX_PARSED: usize = 32;
+const MAX_PARSED_BYTES: usize = 1 << 20;
+
 const COPIED_BYTES_PER_UNIT: usize = 8;
 pub(super) const PARSED_BYTES_PER_UNIT: usize = 2;
 
@@ -25,13 +29,13 @@ pub(super) const PARSED_BYTES_PER_UNIT: usize = 2;
 #[derive(Debug)]
 pub(super) struct ResultRenderer {
     now: i64,
-    /// The root texts that were parsed last, and their document.
-    parsed: Option<(Vec<Arc<str>>, Box<Document>)>,
+    /// The lists of root texts that were parsed recently, each with its document.
+    parsed: Vec<(Vec<Arc<str>>, Document)>,
 }
 
 impl ResultRenderer {
     pub(super) fn new(now: i64) -> ResultRenderer {
-        ResultRenderer { now, parsed: None }
+        ResultRenderer { now, parsed: Vec::new() }
     }
 
     /// Returns the XML for one subscription, or `None` if `payer` cannot afford it.
@@ -96,7 +100,7 @@ impl ResultRenderer {
         }
     }
 
-    /// Parses the roots of a result as one document. Consecutive results with the same roots reuse that document.
+    /// Parses the roots of a result as one document. Nearby results with the same roots reuse that document.
     fn parse_roots(
         &mut self,
         result: &QueryResult,
@@ -104,25 +108,30 @@ impl ResultRenderer {
         payer: &Payer,
     ) -> Result<Option<&Document>, TransformError> {
         let texts = || result.documents.iter().filter_map(|document| document.text.as_ref()).map(|text| &text.xml);
-        let is_cached = |(read, _): &(Vec<Arc<str>>, Box<Document>)| {
+        let is_cached = |(read, _): &(Vec<Arc<str>>, Document)| {
             read.len() == texts().count() && read.iter().zip(texts()).all(|(read, text)| Arc::ptr_eq(read, text))
         };
-        if !self.parsed.as_ref().is_some_and(is_cached) {
-            let length: usize = texts().map(|text| text.len()).sum();
-            if !budget.cost.charge(payer.clone(), (length / PARSED_BYTES_PER_UNIT) as u64) {
-                return Ok(None);
-            }
-            let mut source = String::with_capacity(length + 7);
-            source.push_str("<r>");
-            texts().for_each(|text| source.push_str(text));
-            source.push_str("</r>");
-            let mut document = parse_str(&source, &internal_document_limits()).map_err(|error| {
-                TransformError::dynamic("SDXJ0001", format!("what is kept of a document can not be read: {error}"))
-            })?;
-            document.set_now(self.now);
-            self.parsed = Some((texts().cloned().collect(), Box::new(document)));
+        if let Some(position) = self.parsed.iter().rposition(is_cached) {
+            return Ok(Some(&self.parsed[position].1));
         }
-        Ok(self.parsed.as_ref().map(|(_, document)| &**document))
+        let kept_bytes: usize = self.parsed.iter().flat_map(|(texts, _)| texts).map(|text| text.len()).sum();
+        if self.parsed.len() > MAX_PARSED || kept_bytes > MAX_PARSED_BYTES {
+            self.parsed.clear();
+        }
+        let length: usize = texts().map(|text| text.len()).sum();
+        if !budget.cost.charge(payer.clone(), (length / PARSED_BYTES_PER_UNIT) as u64) {
+            return Ok(None);
+        }
+        let mut source = String::with_capacity(length + 7);
+        source.push_str("<r>");
+        texts().for_each(|text| source.push_str(text));
+        source.push_str("</r>");
+        let mut document = parse_str(&source, &internal_document_limits()).map_err(|error| {
+            TransformError::dynamic("SDXJ0001", format!("what is kept of a document can not be read: {error}"))
+        })?;
+        document.set_now(self.now);
+        self.parsed.push((texts().cloned().collect(), document));
+        Ok(self.parsed.last().map(|(_, document)| document))
     }
 }
 

@@ -10,20 +10,21 @@ use super::value_text::ValueText;
 use super::witnesses::{Binding, PublishedDocument, RootTexts, Witness, WitnessValue, Witnesses, normalized};
 use crate::collections::cache_lines::prefetch;
 use crate::plan::absences::doubts::DOUBT_FILTER_BIT;
-use crate::plan::parts::{PatternNode, PatternNodeId, Reading, SourceId, SourceKind};
+use crate::plan::parts::{OperandId, PatternNode, PatternNodeId, Reading, SourceId, SourceKind};
 use crate::plan::patterns::bounds::measure_text;
 use crate::plan::patterns::paths::{CompiledPath, PathId};
-use crate::plan::patterns::scratch::{BufferRanges, Scratch, SearchBuffers, SearchTarget};
+use crate::plan::patterns::scratch::{BufferRanges, RootText, Scratch, SearchBuffers, SearchTarget};
 use crate::plan::patterns::verbatim::{ERROR_MARK, append_verbatim, typed_text};
 use crate::plan::patterns::walks::Walk;
 use crate::plan::population::{Population, Worker};
 use foldhash::fast::FixedState;
-use hashbrown::HashMap;
+use hashbrown::{HashMap, HashSet};
 use sardonyx_document::{Document, NodeId};
 use sardonyx_query::eval::{Evaluator, NodeRef, Value};
 use sardonyx_query::ir::cells::ConstantRef;
 use sardonyx_query::ir::symbols::DocumentSymbols;
 use sardonyx_query::library::Item;
+use sardonyx_query::syntax::xscl::ast::Normal;
 use smallvec::SmallVec;
 use std::borrow::Cow;
 use std::collections::BTreeSet;
@@ -33,6 +34,9 @@ use std::ops::Range;
 const ROOT_COST: u64 = 50;
 const NODE_COST: u64 = 2;
 const VALUE_COST: u64 = 25;
+/// The costs of a root and of a value that an earlier one of many sources has read, which are only their memory.
+const COPIED_ROOT_COST: u64 = 18;
+const COPIED_VALUE_COST: u64 = 7;
 /// The fixed cost of evaluating a path.
 const PATH_COST: u64 = 10;
 const COPIED_BYTES_PER_UNIT: usize = 8;
@@ -55,9 +59,20 @@ pub(super) fn search<'d>(
         return Witnesses::default();
     }
     let document = published.document;
-    let path_cache = HashMap::default();
-    let mut search =
-        DocumentSearch { population, document, symbols, evaluator: None, path_cache, buffers, texts, remaining: 0 };
+    let (path_cache, read_nodes, roots, verbatim_cache) = Default::default();
+    let mut search = DocumentSearch {
+        population,
+        document,
+        symbols,
+        evaluator: None,
+        path_cache,
+        read_nodes,
+        roots,
+        verbatim_cache,
+        buffers,
+        texts,
+        remaining: 0,
+    };
     schedule(&mut search);
     let mut witnesses = search.witnesses(document);
     search.buffers.clear();
@@ -138,6 +153,11 @@ pub(super) struct DocumentSearch<'s> {
     evaluator: Option<Evaluator<'s>>,
     /// Selected nodes by path and context node, since several pattern nodes may have the same path.
     path_cache: HashMap<(PathId, NodeId), Vec<NodeId>, FixedState>,
+    /// With many targets: the nodes that any has bound, the roots that any shows, and the verbatim values by expression
+    /// and node. Blocks that differ only in constants read the same ones.
+    read_nodes: HashSet<NodeId, FixedState>,
+    roots: HashSet<NodeId, FixedState>,
+    verbatim_cache: HashMap<(PathId, NodeId), Range<usize>, FixedState>,
     buffers: &'s mut SearchBuffers,
     texts: Option<&'s mut RootTexts>,
     /// The rest of the current target's allowance.
@@ -169,7 +189,7 @@ impl<'s> DocumentSearch<'s> {
         self.remaining = allowance;
         let (nodes, texts, measures) =
             (self.buffers.nodes.len(), self.buffers.texts.len(), self.buffers.measures.len());
-        let (verbatim_values, verbatim_bytes) = (self.buffers.verbatim_values.len(), self.buffers.verbatim_text.len());
+        let verbatim_values = self.buffers.verbatim_values.len();
         let is_found = self.find(at).is_some();
         let buffers = &mut *self.buffers;
         if is_found {
@@ -184,8 +204,8 @@ impl<'s> DocumentSearch<'s> {
             buffers.nodes.truncate(nodes);
             buffers.texts.truncate(texts);
             buffers.measures.truncate(measures);
+            // Their text stays, because `verbatim_cache` may refer to it.
             buffers.verbatim_values.truncate(verbatim_values);
-            buffers.verbatim_text.truncate(verbatim_bytes);
         }
         allowance - self.remaining
     }
@@ -211,6 +231,16 @@ impl<'s> DocumentSearch<'s> {
         let constants = path.filter(|path| is_evaluated || !path.thresholds.is_empty()).map_or_else(Vec::new, |path| {
             path.constants(&pattern_node.loosest_bounds[pattern_node.loosest_bounds.len() - path.thresholds.len()..])
         });
+        let has_many_targets = self.len() > FEW_PATTERN_NODES;
+        // Any other value has its own length, and not that of the node.
+        let reads_text = |id: &&OperandId| match population.parts().operands[**id].reading {
+            Reading::Text(normal) => normal != Normal::Constant,
+            Reading::Measure(_) => false,
+            Reading::Verbatim(expression) => &*population.paths().get(expression).text == ".",
+        };
+        let values = pattern_node.operands.len();
+        let text_values =
+            if has_many_targets { pattern_node.operands.iter().filter(reads_text).count() } else { values };
         let above = parent.map_or(0..1, |parent| self.buffers.targets[parent].nodes());
         for (position, from) in (0..).zip(above) {
             self.buffers.selected.clear();
@@ -220,9 +250,12 @@ impl<'s> DocumentSearch<'s> {
                 self.buffers.selected.push(document.root_element());
             }
             for at in 0..self.buffers.selected.len() {
-                let (node, values) = (self.buffers.selected[at], pattern_node.operands.len());
-                let bytes = document.string_value(node).len() * values;
-                self.charge(NODE_COST + VALUE_COST * values as u64 + (bytes / COPIED_BYTES_PER_UNIT) as u64)?;
+                let node = self.buffers.selected[at];
+                let bytes = document.string_value(node).len() * text_values;
+                let is_copy = has_many_targets && !self.read_nodes.insert(node);
+                let (root_cost, value_cost) =
+                    if is_copy { (COPIED_ROOT_COST, COPIED_VALUE_COST) } else { (ROOT_COST, VALUE_COST) };
+                self.charge(NODE_COST + value_cost * values as u64 + (bytes / COPIED_BYTES_PER_UNIT) as u64)?;
                 self.buffers.nodes.push((position, node));
                 if let Some(path) = path {
                     for threshold in &path.thresholds {
@@ -233,22 +266,43 @@ impl<'s> DocumentSearch<'s> {
                 }
                 for operand in &pattern_node.operands {
                     if let Reading::Verbatim(expression) = population.parts().operands[*operand].reading {
-                        let value = self.verbatim_value(population.paths().get(expression), node)?;
+                        let value = if is_copy {
+                            self.cached_verbatim_value(expression, node)?
+                        } else {
+                            self.verbatim_value(population.paths().get(expression), node)?
+                        };
                         self.buffers.verbatim_values.push(value);
                     }
                 }
                 if parent.is_none() {
-                    self.charge(ROOT_COST)?;
+                    self.charge(root_cost)?;
                     let is_shown = population.parts().sources[pattern_node.key.source].shows_roots();
                     if let Some(known) = self.texts.as_mut().filter(|_| is_shown) {
                         let text = known.get(document, node, &mut self.buffers.xml);
-                        self.charge((text.xml.len() / COPIED_BYTES_PER_UNIT) as u64)?;
-                        self.buffers.texts.push(text);
+                        let is_shared = has_many_targets && self.roots.contains(&node);
+                        if !is_shared {
+                            self.charge((text.xml.len() / COPIED_BYTES_PER_UNIT) as u64)?;
+                            self.roots.extend(has_many_targets.then_some(node));
+                        }
+                        self.buffers.texts.push(RootText { is_shared, ..text });
                     }
                 }
             }
         }
         Some(())
+    }
+
+    fn cached_verbatim_value(&mut self, expression: PathId, node: NodeId) -> Option<Range<usize>> {
+        let value = match self.verbatim_cache.get(&(expression, node)) {
+            Some(known) => known.clone(),
+            None => {
+                let value = self.verbatim_value(self.population.paths().get(expression), node)?;
+                self.verbatim_cache.insert((expression, node), value.clone());
+                self.charge(VALUE_COST)?;
+                value
+            }
+        };
+        self.charge(1 + (value.len() / COPIED_BYTES_PER_UNIT) as u64).map(|()| value)
     }
 
     fn verbatim_value(&mut self, expression: &'s CompiledPath, node: NodeId) -> Option<Range<usize>> {
@@ -305,7 +359,6 @@ impl<'s> DocumentSearch<'s> {
         constants: &[ConstantRef<'s>],
         from: NodeId,
     ) -> Option<()> {
-        self.charge(PATH_COST)?;
         let (document, symbols, key) = (self.document, self.symbols, (pattern_node.key.path, from));
         // A path with thresholds is not cached, since its pattern nodes may have different bounds. Two targets are
         // usually a root and its child, which share nothing.
@@ -313,8 +366,9 @@ impl<'s> DocumentSearch<'s> {
         let uses_cache = self.len() > few && path.thresholds.is_empty();
         if uses_cache && let Some(known) = self.path_cache.get(&key) {
             self.buffers.selected.extend_from_slice(known);
-            return self.charge(self.buffers.selected.len() as u64);
+            return self.charge(NODE_COST + self.buffers.selected.len() as u64);
         }
+        self.charge(PATH_COST)?;
         if let Walk::Steps(steps) = &path.walk {
             let visited = steps.select(document, symbols, from, &mut self.buffers.selected);
             self.charge(visited)?;

@@ -88,7 +88,7 @@ impl RootText {
             }
         }
         *buffer = serializer.into_text();
-        RootText { xml: buffer.as_str().into(), is_wrapped: kind != NodeKind::Element }
+        RootText { xml: buffer.as_str().into(), is_wrapped: kind != NodeKind::Element, is_shared: false }
     }
 
     /// The XML that represents the root inside a result, without any wrapper.

@@ -15,6 +15,7 @@ use crate::collections::slab::Slab;
 use crate::collections::slice_pool::SlicePool;
 use crate::extract::witnesses::Binding;
 use crate::ids::{TupleId, ValueId};
+use crate::plan::conditions::ResultCache;
 use crate::plan::population::Population;
 use crate::plan::streams::flows::StreamFlows;
 use crate::plan::streams::stream_sets::StreamSetId;
@@ -24,7 +25,7 @@ use crate::time::watermarks::Watermarks;
 use admission::SeenDocuments;
 use foldhash::fast::FixedState;
 use hashbrown::{HashMap, HashSet, HashTable};
-use hot_keys::statistics::{HOT_KEY_BYTES, HotKey};
+use hot_keys::statistics::{HOT_KEY_BYTES, HotKey, SORTED_POSTING_BYTES};
 use partition::Partition;
 use settings::Settings;
 use smallvec::SmallVec;
@@ -33,6 +34,7 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use tuples::classes::Classes;
 use tuples::deferred::DeferredTuples;
 use tuples::expiry::ExpiryQueues;
+use tuples::shared_texts::SharedTexts;
 use tuples::tuple::{DocumentEntry, DocumentId, Tuple, TupleCell, TupleHead};
 use tuples::values::Values;
 use uncertainty::inherited::ReaderHistories;
@@ -67,6 +69,8 @@ pub(crate) struct Counters {
 
 /// The maximum size of a value's entry, posting and cell, without its text.
 pub(crate) const VALUE_BYTES: usize = 128;
+/// With fewer classes of tuples, too few conditions are repeated to pay for caching their results.
+const MIN_CLASSES_TO_CACHE: usize = 6;
 const RECENT_CAPACITY: usize = 1024;
 /// The tuples, timers and watermarks of all joins. One engine owns the state, and lends it to one operator at a time.
 ///
@@ -84,6 +88,11 @@ pub(crate) struct State {
     pub(crate) heads: Vec<TupleHead>,
     pub(crate) values: Values,
     pub(crate) hot_keys: HashMap<ValueId, HotKey, FixedState>,
+    /// The number of postings that hot keys also list by operand.
+    sorted_posting_count: usize,
+    shared_texts: SharedTexts,
+    /// Emptied at the end of each attempt.
+    pub(crate) condition_results: ResultCache,
     /// Which pattern nodes bind several nodes in each tuple. That decides whether a pair needs a proof.
     pub(crate) classes: Classes,
     pub(crate) max_tuple_time: i64,
@@ -150,6 +159,9 @@ impl State {
             heads: Vec::new(),
             values: Values::default(),
             hot_keys: HashMap::default(),
+            sorted_posting_count: 0,
+            shared_texts: SharedTexts::default(),
+            condition_results: ResultCache::default(),
             classes: Classes::default(),
             max_tuple_time: i64::MIN,
             horizon: i64::MIN,
@@ -194,6 +206,12 @@ impl State {
         self.work.store(self.work.load(Relaxed).saturating_add(units), Relaxed);
     }
 
+    /// The cache for the results of conditions, if so many sources have tuples that it may pay off.
+    #[inline]
+    pub(crate) fn result_cache(&self) -> Option<&ResultCache> {
+        (self.classes.count() >= MIN_CLASSES_TO_CACHE).then_some(&self.condition_results)
+    }
+
     pub(crate) fn counters(&self) -> Counters {
         self.counters
     }
@@ -207,6 +225,8 @@ impl State {
         self.stored_bytes
             + self.values.memory_bytes()
             + self.hot_keys.len() * HOT_KEY_BYTES
+            + self.sorted_posting_count * SORTED_POSTING_BYTES
+            + self.shared_texts.memory_bytes()
             + self.deferred.memory_bytes()
     }
 
@@ -227,6 +247,7 @@ impl State {
     /// or truncated.
     pub(crate) fn undo(&mut self, savepoint: Savepoint) {
         self.uncommitted.clear();
+        self.condition_results.clear();
         while let Some(id) = self.recent.pop() {
             if self.tuples.get(id).is_some_and(|tuple| tuple.serial > savepoint.serial) {
                 self.remove_tuple(id);

@@ -9,8 +9,8 @@
 //! 4. The tuples, which refer to positions in those tables.
 //! 5. Tagged sections for everything else. Empty sections are left out.
 
+use super::texts::{TextReader, TextWriter};
 use super::upgrade::{TupleMerger, Upgrade};
-use super::witnesses::{read_text, write_text};
 use crate::engine::Engine;
 use crate::extract::witnesses::Binding;
 use crate::ids::TupleId;
@@ -104,7 +104,7 @@ pub(crate) fn save(engine: &Engine, population: &Population) -> Vec<u8> {
         engine.tuples_with_expiry().filter(|(.., tuple)| parts.sources.get(tuple.source).is_some()).collect();
     body.length(kept.len());
     let (mut tuples, mut since) = (vec![None; engine.state.tuples.id_limit()], Writer::default());
-    let mut uncertain = Writer::default();
+    let (mut uncertain, mut texts) = (Writer::default(), TextWriter::default());
     for (number, (until, id, tuple)) in (0..).zip(kept) {
         tuples[id as usize] = Some(number);
         if engine.state.is_uncertain(tuple) {
@@ -123,7 +123,9 @@ pub(crate) fn save(engine: &Engine, population: &Population) -> Vec<u8> {
             body.write_u32(documents.number(root.document));
             body.write_u32(root.root);
             body.write_u64(root.name_hash);
-            body.option(root.text.as_ref(), write_text);
+            body.option(root.text.as_ref(), |body, text| {
+                texts.write(body, text, engine.state.shares_text(tuple, root))
+            });
         }
         body.length(tuple.bindings.len());
         for binding in &tuple.bindings {
@@ -337,6 +339,7 @@ pub(crate) fn restore(
     }
     let mut document_ids: Vec<Option<u32>> = vec![None; documents.len()];
     let mut tuples: Vec<Option<TupleId>> = Vec::new();
+    let mut texts = TextReader::default();
     for _ in 0..reader.length()? {
         let source = reader.read_u32()?;
         let source = translate(&sources, source)?;
@@ -344,7 +347,7 @@ pub(crate) fn restore(
         let mut roots: SmallVec<[BlockRoot; 1]> = SmallVec::new();
         for _ in 0..reader.length()? {
             let (document, root, _name) = (reader.read_u32()?, reader.read_u32()?, reader.read_u64()?);
-            let text = reader.option(read_text)?;
+            let text = reader.option(|reader| texts.read(reader))?;
             let entry = document_ids.get_mut(document as usize).ok_or(Malformed("a number leads nowhere"))?;
             let (stream, id, time) = &documents[document as usize];
             // The saved hash may be that of another platform or library version.

@@ -69,7 +69,7 @@ pub(crate) fn write_text(writer: &mut Writer, text: &RootText) {
 
 pub(crate) fn read_text(reader: &mut Reader<'_>) -> Read<RootText> {
     let is_wrapped = reader.take(1)?[0] != 0;
-    Ok(RootText { xml: reader.text()?.into(), is_wrapped })
+    Ok(RootText { xml: reader.text()?.into(), is_wrapped, is_shared: false })
 }
 
 /// Decodes [`encode_witnesses`] into the witnesses and the digest.

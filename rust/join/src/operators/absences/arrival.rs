@@ -231,7 +231,7 @@ impl AbsenceOperator<'_> {
         let tuple = &self.state.tuples[right];
         let Some(watch_plan) = population.watch_plan(tuple.source) else { return BTreeSet::new() };
         let operands = self.rarest_operands(watch_plan, right, false);
-        let mut twins = self.state.posted_twins(source, tuple, &operands);
+        let mut twins = self.state.posted_twins(population, source, tuple, &operands);
         if self.waiting.frontiers.keeps_replies() {
             let kept = self.kept_replies(right, &operands, tuple.time..=tuple.time).into_iter();
             twins.extend(kept.filter(|id| is_twin(&self.state.tuples[*id], source, tuple)));

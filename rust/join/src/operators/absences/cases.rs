@@ -300,7 +300,12 @@ impl AbsenceOperator<'_> {
                         Region::from(point)
                     };
                     if let Some(terms) = &shape.terms {
-                        let test = Rc::new(terms.test(&texts));
+                        let mut test = terms.test(&texts, self.state.result_cache());
+                        // An absence also needs the conditions that are unknown, which filters do not report.
+                        if is_next {
+                            allowance.0 -= test.preselect(allowance.0);
+                        }
+                        let test = Rc::new(test);
                         let region = |admits_unknown| Region {
                             point: block_point.clone(),
                             terms: Some((test.clone(), admits_unknown)),
@@ -308,7 +313,7 @@ impl AbsenceOperator<'_> {
                         satisfied = Some(region(false));
                         unknown = (!is_next).then(|| (region(true), Arc::default()));
                     } else {
-                        let evaluated = form.evaluate(&texts, &mut allowance.0)?;
+                        let evaluated = form.evaluate_with(self.state.result_cache(), &texts, &mut allowance.0)?;
                         satisfied = evaluated.measures.map(point);
                         unknown =
                             evaluated.unknown.filter(|_| !is_next).map(|(measures, error)| (point(measures), error));

@@ -90,7 +90,7 @@ impl AbsenceOperator<'_> {
                     hot.extend(others.into_iter().map(|other| (value, other)));
                     continue;
                 }
-                for posting in self.state.values.postings(value) {
+                for posting in self.state.postings_under(value, partners.keys()).iter() {
                     let time = self.state.heads[posting.tuple as usize].time;
                     let gap = if is_left { time - tuple.time } else { tuple.time - time };
                     if (shortest..=longest).contains(&gap) && partners.contains_key(&posting.operand) {

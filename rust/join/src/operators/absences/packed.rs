@@ -212,6 +212,9 @@ impl AbsenceOperator<'_> {
         if self.state.is_uncertain(tuple) {
             return; // Uncertainty is recorded by serial, and unpacking assigns a new serial.
         }
+        if tuple.roots.iter().any(|root| self.state.shares_text(tuple, root)) {
+            return;
+        }
         let roots = tuple.roots.iter().map(|root| {
             let (entry, text) = (&self.state.documents[root.document], root.text.as_ref());
             let text = text.map(|text| (&*text.xml, text.is_wrapped));
@@ -253,7 +256,7 @@ impl AbsenceOperator<'_> {
         let roots = roots.into_iter().map(|FlatRoot { stream, id, time, root, text }| BlockRoot {
             document: self.state.find_or_add_document(stream, id, time),
             root,
-            text: text.map(|(xml, is_wrapped)| RootText { xml: xml.into(), is_wrapped }),
+            text: text.map(|(xml, is_wrapped)| RootText { xml: xml.into(), is_wrapped, is_shared: false }),
             name_hash: name_hash(stream, id),
         });
         let roots = roots.collect();

@@ -22,8 +22,8 @@ impl From<Point> for Region<'_> {
 }
 
 /// An evaluation that exceeds the allowance uses it up, so that the charge for its search fails.
-fn evaluator(allowance: &mut Allowance) -> impl VariantEvaluator {
-    |_, form: &Form, values: &[&str]| form.evaluate(values, &mut allowance.0)
+fn evaluator(test: &PairTest<'_>, allowance: &mut Allowance) -> impl VariantEvaluator {
+    |_, form: &Form, values: &[&str]| form.evaluate_with(test.cache, values, &mut allowance.0)
 }
 
 impl Region<'_> {
@@ -32,11 +32,12 @@ impl Region<'_> {
     pub(super) fn decide_terms(&self, corners: Corners<'_>, allowance: &mut Allowance) -> Option<bool> {
         let Some((test, admits_unknown)) = &self.terms else { return Some(true) };
         allowance.charge(1)?;
-        test.decide(corners, *admits_unknown, &mut evaluator(allowance))
+        test.decide(corners, *admits_unknown, &mut evaluator(test, allowance))
     }
 
     /// Returns the first error among the terms of the query at a point.
     pub(super) fn term_error(&self, point: &[i64], allowance: &mut Allowance) -> Option<Arc<str>> {
-        self.terms.as_ref()?.0.error_at(point, &mut evaluator(allowance))
+        let (test, _) = self.terms.as_ref()?;
+        test.error_at(point, &mut evaluator(test, allowance))
     }
 }

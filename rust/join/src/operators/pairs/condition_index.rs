@@ -10,12 +10,13 @@ use crate::collections::kd_tree::Corners;
 use crate::ids::ValueId;
 use crate::operators::proof::{Proof, ProofChecks, ProofGoal};
 use crate::plan::budget::{Payer, ResourceBudget};
-use crate::plan::conditions::{Condition, ConditionInput, Coordinates, Form, FormId, TermTable};
+use crate::plan::conditions::{Condition, ConditionInput, Coordinates, Form, FormId, ResultCache, TermTable};
 use crate::plan::parts::QueryId;
 use crate::plan::patterns::bounds::{Bound, BoundIndex, Dimension, Measures};
 use crate::plan::population::Population;
 use crate::plan::query::{Query, QueryKey, QueryOutput};
 use crate::plan::registration::change_log::QueryChange;
+use crate::state::State;
 use crate::state::hot_keys::key_index::SummaryPair;
 use crate::state::tuples::tuple::Tuple;
 use crate::state::tuples::values::Values;
@@ -31,10 +32,15 @@ const FORM_COST: u64 = 5;
 pub(super) struct TuplePair<'p> {
     pub(super) left: &'p Tuple,
     pub(super) right: &'p Tuple,
-    pub(super) values: &'p Values,
+    values: &'p Values,
+    cache: Option<&'p ResultCache>,
 }
 
 impl<'p> TuplePair<'p> {
+    pub(super) fn new(state: &'p State, left: &'p Tuple, right: &'p Tuple) -> TuplePair<'p> {
+        TuplePair { left, right, values: &state.values, cache: state.result_cache() }
+    }
+
     fn tuple(&self, is_left: bool) -> &'p Tuple {
         if is_left { self.left } else { self.right }
     }
@@ -299,11 +305,12 @@ impl ConditionSearch<'_> {
 
     /// Like [`Self::search_values`], for a family. Each variant pays for its own evaluation.
     fn search_terms(&mut self, group: &FormGroup, terms: &TermTable, values: &[&str]) -> Option<()> {
-        let (test, mut steps) = (terms.test(values), 0_u64);
+        let (mut test, mut steps) = (terms.test(values, self.pair.cache), 0_u64);
+        let filter_cost = test.preselect(self.budget.available_to(&Payer::Condition(group.form)));
         let mut evaluate = |variant, form: &Form, values: &[&str]| {
             let allowance = self.budget.available_to(&Payer::Condition(variant));
             let mut rest = allowance;
-            let result = form.evaluate(values, &mut rest);
+            let result = form.evaluate_with(test.cache, values, &mut rest);
             self.budget
                 .spend(Payer::Condition(variant), (allowance - rest).saturating_add(FORM_COST))
                 .then_some(result)?
@@ -314,7 +321,7 @@ impl ConditionSearch<'_> {
         };
         self.measures.set_condition(std::iter::repeat_n(i64::MAX, 1 + terms.width()));
         let visited = group.members.find_where(&self.measures, self.gap, may_hold, &mut self.found);
-        let cost = visited.max(steps).saturating_sub(self.found.len() as u64);
+        let cost = filter_cost + visited.max(steps).saturating_sub(self.found.len() as u64);
         self.budget.spend(Payer::Condition(group.form), cost).then_some(())
     }
 
@@ -326,7 +333,10 @@ impl ConditionSearch<'_> {
         let payer = Payer::Condition(group.form);
         let allowance = self.budget.available_to(&payer);
         let mut rest = allowance;
-        let measured = form.measures(values, &mut rest);
+        let measured = match self.pair.cache {
+            None => form.measures(values, &mut rest),
+            cache => form.evaluate_with(cache, values, &mut rest).map(|result| result.measures),
+        };
         // If the evaluation used up the allowance, the added cost makes the charge fail.
         let mut cost = (allowance - rest).saturating_add(FORM_COST);
         if let Some(Some(measures)) = &measured {

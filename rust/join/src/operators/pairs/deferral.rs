@@ -11,9 +11,12 @@ use crate::plan::budget::{Budget, BudgetLimits, Payer};
 use crate::plan::parts::{OperandId, SourceId};
 use crate::plan::population::Population;
 use crate::state::State;
+use crate::state::hot_keys::statistics::HOT_KEY_POSTINGS;
 use crate::state::tuples::deferred::compared_values;
 use crate::state::tuples::tuple::Tuple;
 use crate::state::tuples::values::Posting;
+use foldhash::fast::FixedState;
+use hashbrown::HashMap;
 use smallvec::SmallVec;
 
 const MIN_PAIRS_TO_DEFER: usize = 8;
@@ -41,9 +44,9 @@ impl State {
         groups.chain(postings.iter().map(|posting| (posting.operand, self.heads[posting.tuple as usize].time)))
     }
 
-    /// Whether a stored tuple may be the next step for a pair of the new tuple.
-    fn may_be_continued(&self, population: &Population, tuple: &Tuple) -> bool {
-        compared_values(population, tuple).flat_map(|value| self.operands_with(value)).any(|(operand, time)| {
+    /// Whether a stored tuple may be the next step for a pair of a new tuple, through one of its values.
+    fn may_be_continued(&self, population: &Population, tuple: &Tuple, value: ValueId) -> bool {
+        self.operands_with(value).any(|(operand, time)| {
             let look_back =
                 population.parts().operands.get(operand).and_then(|operand| operand.continuations.look_backs.longest());
             look_back.is_some_and(|look_back| time >= tuple.time.saturating_sub(look_back))
@@ -61,21 +64,28 @@ impl PairOperator<'_> {
         };
         let (mut to_defer, mut refused) = (SmallVec::<[SourceId; 2]>::new(), SmallVec::<[SourceId; 2]>::new());
         let (mut samples, mut postings) = (None, 0);
+        // The tuples of a document have one timestamp, so a long list is read once for all of them.
+        let mut by_value = HashMap::<ValueId, bool, FixedState>::default();
         for tuple in run.waiting.iter().filter(|tuple| can_defer(tuple.source)) {
-            postings += compared_values(population, tuple)
-                .map(|value| self.state.uncounted_postings(value).len())
-                .sum::<usize>();
+            let may_be_continued = compared_values(population, tuple).any(|value| {
+                let length = self.state.uncounted_postings(value).len();
+                let mut read = || {
+                    postings += length;
+                    postings > MAX_POSTINGS || self.state.may_be_continued(population, tuple, value)
+                };
+                if length < HOT_KEY_POSTINGS { read() } else { *by_value.entry(value).or_insert_with(read) }
+            });
             let mut continued = self.state.deferred.continued_by(population, tuple).peekable();
             let continues = continued.peek().is_some();
-            if postings > MAX_POSTINGS
-                || continued.any(|(_, is_end)| is_end)
-                || self.state.may_be_continued(population, tuple)
-            {
+            if postings > MAX_POSTINGS || continued.any(|(_, is_end)| is_end) || may_be_continued {
                 refused.push(tuple.source);
                 continue;
             }
             drop(continued);
-            if continues || (self.is_busy(population, tuple) && self.has_many_pairs(population, tuple, &mut samples)) {
+            if continues
+                || (self.is_busy(population, tuple, &mut postings)
+                    && self.has_many_pairs(population, tuple, &mut samples))
+            {
                 to_defer.push(tuple.source);
             }
         }
@@ -118,8 +128,8 @@ impl PairOperator<'_> {
     }
 
     /// A cheap test before sampling: whether a chain uses a long posting list of the tuple, or many steps would get
-    /// each of its pairs.
-    fn is_busy(&mut self, population: &Population, tuple: &Tuple) -> bool {
+    /// each of its pairs. Adds the postings that it looks up to `postings`.
+    fn is_busy(&mut self, population: &Population, tuple: &Tuple, postings: &mut usize) -> bool {
         // The edges that hold with any stored tuple, and those that hold through long lists.
         let (mut all_edges, mut busy_edges) = (NO_EDGES, NO_EDGES);
         for cell in &tuple.cells {
@@ -127,6 +137,17 @@ impl PairOperator<'_> {
             else {
                 continue;
             };
+            if self.state.uncounted_postings(cell.value).len() >= HOT_KEY_POSTINGS {
+                // Many sources share the list, so its set of edges could be huge.
+                let sides = [&operand.as_left, &operand.as_right].into_iter();
+                let partners: usize =
+                    sides.map(|edges| self.state.postings_under(cell.value, edges.keys()).len()).sum();
+                *postings += partners;
+                if partners > 0 {
+                    return true;
+                }
+                continue;
+            }
             let (is_long, mut before) = (self.state.values.postings(cell.value).len() >= MIN_PAIRS_TO_DEFER, None);
             for (other, _) in
                 self.state.operands_with(cell.value).filter(|(other, _)| before.replace(*other) != Some(*other))

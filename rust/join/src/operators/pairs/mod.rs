@@ -40,6 +40,7 @@ use hashbrown::hash_map::Entry;
 use posting_lists::ListPlan;
 use saturation::Saturation;
 use smallvec::SmallVec;
+use std::borrow::Cow;
 use std::collections::VecDeque;
 use std::sync::Arc;
 
@@ -371,7 +372,7 @@ impl PairOperator<'_> {
         let stored = &self.state.tuples[other];
         let (left, right) = if is_left { (tuple, stored) } else { (stored, tuple) };
         let (gap, version) = (right.time.saturating_sub(left.time), stored.version.min(tuple.version));
-        let (pair, remaining) = (TuplePair { left, right, values: &self.state.values }, &mut run.budget.cost);
+        let (pair, remaining) = (TuplePair::new(self.state, left, right), &mut run.budget.cost);
         let ([forward, two_way], mut found) = (&decision.conditioned, Vec::new());
         two_way.find(run.population, pair, gap.saturating_abs(), remaining, &mut found);
         if gap > 0 {
@@ -393,7 +394,12 @@ impl PairOperator<'_> {
         let mut touched = SmallVec::new();
 
         for list in &lists.walked {
-            let is_paid = run.budget.cost.charge(list.payer.clone(), POSTING_COST * list.length as u64);
+            let selected = match self.state.postings_under(list.value, list.partners.keys()) {
+                Cow::Owned(selected) => Some(selected),
+                Cow::Borrowed(_) => None,
+            };
+            let length = selected.as_ref().map_or(list.length, |selected| list.partners.len() + selected.len());
+            let is_paid = run.budget.cost.charge(list.payer.clone(), POSTING_COST * length as u64);
             if !is_paid || !self.pay_for_decisions(run, payer) {
                 continue;
             }
@@ -401,7 +407,7 @@ impl PairOperator<'_> {
             // `(operand, edge)` and `(set, edge, extended set)`.
             let mut edge: (u32, Option<EdgeId>) = (u32::MAX, None);
             let mut added: (EdgeSetId, EdgeId, EdgeSetId) = (NO_EDGES, EdgeId::MAX, NO_EDGES);
-            for posting in self.state.values.postings(list.value) {
+            for posting in selected.as_deref().unwrap_or_else(|| self.state.values.postings(list.value)) {
                 if posting.operand != edge.0 {
                     edge = (posting.operand, list.partners.get(&posting.operand).copied());
                 }

@@ -47,7 +47,7 @@ impl PairOperator<'_> {
                 &mut candidates,
             );
         }
-        let pair = TuplePair { left, right, values: &self.state.values };
+        let pair = TuplePair::new(self.state, left, right);
         decision.conditioned[0].find(population, pair, STRICTLY_LATER, &mut budget, &mut conditioned);
         candidates.extend(
             conditioned

@@ -29,9 +29,14 @@ impl PairOperator<'_> {
     ) -> Option<BTreeSet<OutputNodes>> {
         let (parts, query) = (run.population.parts(), &run.population.queries()[id]);
         let operands: Vec<OperandId> = query.key.edges.iter().map(|edge| parts.edges[*edge].right).collect();
-        let stored =
-            self.state.posted_twins(left.source, right, &operands[..1]).into_iter().map(|id| &self.state.tuples[id]);
-        let new = run.done.iter().chain(&run.waiting).chain([right]);
+        let stored = self
+            .state
+            .posted_twins(run.population, left.source, right, &operands[..1])
+            .into_iter()
+            .map(|id| &self.state.tuples[id]);
+        // The run begins with the witnesses of the new document, so a stored partner has no twin in it.
+        let is_sibling = |tuple: &&Tuple| is_twin(tuple, tuple.source, right);
+        let new = run.done.iter().chain(&run.waiting).take_while(is_sibling).chain([right]);
         let twins: Vec<&Tuple> = stored.chain(new.filter(|tuple| is_twin(tuple, left.source, right))).collect();
         let partition = self.state.partition.as_ref().and_then(|shard| Some((shard, shard.partition_edges(id)?)));
         if left.roots.len() > 1 || (twins.is_empty() && partition.is_none()) {

@@ -13,7 +13,9 @@ mod estimates;
 mod expression;
 mod forms;
 mod intervals;
+mod pair_filters;
 mod pruning;
+mod result_cache;
 mod term_table;
 mod terms;
 mod typed_comparisons;
@@ -21,12 +23,14 @@ mod typed_comparisons;
 pub(crate) use expression::{Conversion, ExpectedTexts, Expression, InputSpec};
 pub(crate) use forms::Forms;
 pub(crate) use pruning::{InputSummaries, ValueSummary};
+pub(crate) use result_cache::ResultCache;
 pub(crate) use term_table::{PairTest, TermTable, VariantEvaluator};
 
 use crate::collections::cache_lines::prefetch;
 use crate::plan::parts::OperandId;
 use comparisons::IndexedComparison;
 use expression::Evaluation;
+use result_cache::Computation;
 use sardonyx_query::ir::cells::{Cell, Constant, ExprId};
 use sardonyx_query::syntax::xscl::ast;
 use smallvec::SmallVec;
@@ -61,6 +65,7 @@ pub(crate) struct Form {
     /// The XPath 1.0 conjuncts with an indexed constant. The expression lists those of XPath 3.1.
     comparisons: Box<[IndexedComparison]>,
     other_conjuncts: Box<[ExprId]>,
+    computation: OnceLock<Computation>,
     /// The inputs that each conjunct reads. Only hot keys need them.
     conjunct_inputs: OnceLock<Box<[Vec<usize>]>>,
 }
@@ -102,7 +107,7 @@ impl Conjunct<'_> {
 }
 
 /// The result of a form on one pair, in three-valued logic. A conjunct that raises an error is *unknown*.
-#[derive(Default)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct FormResult {
     /// `None` if the form holds for no constants.
     pub(crate) measures: Option<Coordinates>,
@@ -257,6 +262,7 @@ impl Condition {
             expression,
             comparisons: comparisons.into(),
             other_conjuncts: others.into(),
+            computation: OnceLock::new(),
             conjunct_inputs: OnceLock::new(),
         };
         Condition { form: Arc::new(form), constants: constants.into(), split: None }

@@ -4,16 +4,19 @@
 //! term is true for all conditions, for none, or undecided, and the formula combines these answers. A variant is
 //! evaluated at most once for a pair, and only if the search reaches a condition that the other terms leave undecided.
 
+use super::pair_filters::{PairFilters, Selection};
 use super::pruning::InputSummaries;
 use super::terms::Family;
-use super::{Condition, Coordinates, Form, FormId, FormResult, reach};
+use super::{Condition, Coordinates, Form, FormId, FormResult, ResultCache, reach};
 use crate::collections::kd_tree::Corners;
 use crate::collections::persistent::SharedMap;
 use foldhash::fast::FixedState;
 use hashbrown::HashMap;
-
 use std::cell::RefCell;
 use std::sync::Arc;
+
+/// Evaluating fewer variants of a term is cheaper than matching their filters.
+const MIN_FILTERED_VARIANTS: usize = 8;
 
 /// The variants that the conditions in one tree use. The owner of the tree counts each condition here.
 #[derive(Clone, Debug)]
@@ -21,16 +24,24 @@ pub(crate) struct TermTable {
     family: Arc<Family>,
     /// For each term, its variants with their numbers of conditions.
     variants: Vec<SharedMap<FormId, (Arc<Form>, u32)>>,
+    filters: PairFilters,
 }
 
 impl TermTable {
     /// Returns an empty table for the family of a condition, or `None` if the condition is not split.
     pub(crate) fn for_family_of(condition: &Condition) -> Option<TermTable> {
         let family = condition.split.as_ref()?.family.clone();
-        Some(TermTable { variants: vec![SharedMap::default(); family.layouts.len()], family })
+        Some(TermTable {
+            variants: vec![SharedMap::default(); family.layouts.len()],
+            family,
+            filters: PairFilters::default(),
+        })
     }
 
     pub(crate) fn count(&mut self, condition: &Condition, is_added: bool) {
+        if let Some(text) = condition.split.as_ref().and_then(|split| split.filter.as_ref()) {
+            self.filters.count(condition.coordinates(), text, is_added);
+        }
         for (variants, term) in self.variants.iter_mut().zip(condition.terms()) {
             match variants.get_mut(&term.variant) {
                 Some((_, count)) if is_added => *count += 1,
@@ -47,7 +58,7 @@ impl TermTable {
     }
 
     pub(crate) fn memory_bytes(&self) -> usize {
-        self.variants.iter().map(|variants| 96 * variants.size()).sum()
+        self.variants.iter().map(|variants| 96 * variants.size()).sum::<usize>() + self.filters.memory_bytes()
     }
 
     /// Like [`Form::may_hold`], for all conditions of the table.
@@ -61,8 +72,8 @@ impl TermTable {
     }
 
     /// Prepares the search for a pair with these verbatim inputs.
-    pub(crate) fn test<'t>(&'t self, values: &[&'t str]) -> PairTest<'t> {
-        PairTest { table: self, values: values.into(), outcomes: RefCell::default() }
+    pub(crate) fn test<'t>(&'t self, values: &[&'t str], cache: Option<&'t ResultCache>) -> PairTest<'t> {
+        PairTest { table: self, values: values.into(), cache, selection: None, outcomes: RefCell::default() }
     }
 }
 
@@ -81,10 +92,24 @@ struct VariantOutcome {
 pub(crate) struct PairTest<'t> {
     table: &'t TermTable,
     values: Vec<&'t str>,
+    pub(crate) cache: Option<&'t ResultCache>,
+    selection: Option<Selection<'t>>,
     outcomes: RefCell<HashMap<FormId, VariantOutcome, FixedState>>,
 }
 
 impl PairTest<'_> {
+    /// If the table has many variants, rules out conditions with its filters. Returns the cost, which is at most half of
+    /// `allowance`.
+    pub(crate) fn preselect(&mut self, allowance: u64) -> u64 {
+        let (TermTable { family, variants, filters }, mut remaining) = (self.table, allowance / 2);
+        if let Some(references) = &family.references
+            && variants.iter().any(|variants| variants.size() >= MIN_FILTERED_VARIANTS)
+        {
+            self.selection = filters.select(references, &self.values, &mut remaining);
+        }
+        allowance / 2 - remaining
+    }
+
     /// Returns whether all conditions in a box hold or none does, or `None` if that is undecided. A single point is
     /// always decided. With `admits_unknown`, a term that raises an error counts as true.
     pub(crate) fn decide(
@@ -93,6 +118,12 @@ impl PairTest<'_> {
         admits_unknown: bool,
         evaluate: &mut impl VariantEvaluator,
     ) -> Option<bool> {
+        if let Some(selection) = self.selection.as_ref().filter(|_| !admits_unknown) {
+            let first_axis = corners.0.len() - self.table.width();
+            if !selection.may_meet((&corners.0[first_axis..], &corners.1[first_axis..])) {
+                return Some(false);
+            }
+        }
         let mut decide = |position| self.decide_term(position, corners, evaluate, |_| admits_unknown);
         self.table.family.formula.evaluate(&mut decide)
     }

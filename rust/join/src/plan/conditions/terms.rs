@@ -7,7 +7,9 @@
 //! A condition whose constants are all indexed is not split, because its form serves all its queries already.
 
 use super::expression::{Expression, TermSource};
+use super::pair_filters::ReferenceInput;
 use super::{Condition, ConditionInput, Coordinates, FormId};
+use crate::plan::patterns::selectivity::{selective_slots, slots_below};
 use sardonyx_query::ir::cells::{Cell, Expr, ExprId, Function};
 use sardonyx_query::syntax::xscl::ast;
 use std::ops::Range;
@@ -55,6 +57,8 @@ impl Formula {
 pub(super) struct TermLayout {
     signature: Box<[Cell]>,
     has_variants: bool,
+    /// Whether the term is an equality or a test for a substring, without other constants.
+    is_lookup: bool,
     /// Whether the term holds for the constants that do *not* satisfy its form.
     pub(super) is_complement: bool,
     /// The term's coordinates in a condition: the id of its variant, followed by its bounds.
@@ -66,6 +70,8 @@ pub(crate) struct Family {
     pub(super) formula: Formula,
     pub(super) layouts: Vec<TermLayout>,
     inputs: Box<[ConditionInput]>,
+    /// Set if the family has variants, and its conditions can be filters (`pair_filters.rs`).
+    pub(super) references: Option<Box<[ReferenceInput]>>,
 }
 
 #[derive(Clone, Debug)]
@@ -79,6 +85,8 @@ pub(super) struct Term {
 pub(super) struct SplitCondition {
     pub(super) family: Arc<Family>,
     pub(super) terms: Vec<Term>,
+    /// The text of the condition as a filter, if the family has `references`.
+    pub(super) filter: Option<Arc<str>>,
 }
 
 impl SplitCondition {
@@ -87,8 +95,12 @@ impl SplitCondition {
         Expression::with_term_source(condition, |source| {
             let mut splitter = Splitter { source, inputs, layouts: Vec::new(), terms: Vec::new() };
             let formula = splitter.split(source.query().root, false)?;
-            let family = Arc::new(Family { formula, layouts: splitter.layouts, inputs: inputs.into() });
-            Some(SplitCondition { family, terms: splitter.terms })
+            let references = condition.references.iter().map(|reference| ReferenceInput::of(reference, source.specs()));
+            let references: Option<Box<[_]>> =
+                formula.has_variants(&splitter.layouts).then(|| references.collect()).flatten();
+            let filter = references.is_some().then(|| Arc::from(&*condition.expression));
+            let family = Arc::new(Family { formula, layouts: splitter.layouts, inputs: inputs.into(), references });
+            Some(SplitCondition { family, terms: splitter.terms, filter })
         })
     }
 
@@ -98,6 +110,15 @@ impl SplitCondition {
 
     pub(super) fn has_variants(&self) -> bool {
         self.family.formula.has_variants(&self.family.layouts)
+    }
+}
+
+impl Condition {
+    /// Whether the filters of the family (`pair_filters.rs`) look up all constants that make variants.
+    pub(crate) fn is_looked_up(&self) -> bool {
+        self.split.as_ref().is_some_and(|split| {
+            split.filter.is_some() && split.family.layouts.iter().all(|layout| layout.is_lookup || !layout.has_variants)
+        })
     }
 }
 
@@ -138,7 +159,15 @@ impl Splitter<'_> {
             condition = Condition::of_form(self.source.lower_plain(id, is_negated), self.inputs.into());
         }
         let (form, start) = (&condition.form, self.layouts.last().map_or(0, |layout| layout.axes.end));
+        let query = self.source.query();
+        let is_test = match query.expr(id) {
+            Expr::Call(function, _) | Expr::Apply(function, _) => {
+                matches!(function, Function::Contains | Function::StartsWith | Function::EndsWith)
+            }
+            _ => true,
+        };
         self.layouts.push(TermLayout {
+            is_lookup: is_test && !is_negated && selective_slots(query, id, 0).len() == slots_below(query, id).len(),
             signature: form.signature().into(),
             has_variants: form.has_unindexed_constants(),
             is_complement: is_indexed && is_negated != is_inverted,

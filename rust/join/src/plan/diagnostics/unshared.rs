@@ -7,32 +7,43 @@
 use crate::plan::conditions::{Condition, Form};
 use crate::plan::parts::{PatternNode, PatternNodeId, Reading, SourceKind};
 use crate::plan::patterns::paths::CompiledPath;
+use crate::plan::patterns::selectivity::selective_slots;
 use crate::plan::population::Population;
-use crate::plan::query::QueryKey;
 use crate::plan::subscription::Subscription;
 use foldhash::fast::FixedState;
-use sardonyx_query::ir::cells::{CompareOp, Constant, ConstantRef, Expr, Function, Query};
-use sardonyx_query::ir::display::query_text;
+use sardonyx_query::ir::cells::Constant;
+use sardonyx_query::syntax::xscl::ast::OperatorKind;
 use std::hash::{BuildHasher, Hash, Hasher};
+
+/// A variant of a join costs more than a filter that is tried alone, so up to this many of its queries count as separate
+/// variants. The second weight applies if a document may have many roots of a block, each with its tuple.
+const WEIGHT: u64 = 4;
+const WEIGHT_OF_RECORDS: u64 = 32;
 
 impl Population {
     /// Returns the hashes of a join's group and variant, or `None` if all its constants are indexed or selective.
     pub(crate) fn unselective_group_and_variant(&self, subscription: &Subscription) -> Option<(u64, u64)> {
-        let queries = subscription.steps.iter().map(|step| &self.queries()[*step]);
+        let queries = || subscription.steps.iter().map(|step| &self.queries()[*step]);
         let [mut group, mut variant] = [(); 2].map(|()| FixedState::default().build_hasher());
+        let nodes = || {
+            let ids = queries().flat_map(|query| query.left.nodes.iter().chain(&query.right.nodes));
+            ids.filter_map(|id| {
+                let node = &self.parts().pattern_nodes[*id];
+                let SourceKind::Pattern { stream, .. } = &self.parts().sources[node.key.source].kind else {
+                    return None;
+                };
+                Some((*id, node, stream))
+            })
+        };
         let mut is_linear = false;
-        for id in queries.flat_map(|query| query.left.nodes.iter().chain(&query.right.nodes)) {
-            let pattern_node = &self.parts().pattern_nodes[*id];
-            let SourceKind::Pattern { stream, .. } = &self.parts().sources[pattern_node.key.source].kind else {
-                continue;
-            };
+        for (id, pattern_node, stream) in nodes() {
             if !self.paths_to_root(pattern_node).any(CompiledPath::has_unindexed_constants) {
                 continue;
             }
-            if let Some(of_filter) = pattern_node.has_filter.then(|| self.group_of_filter(*id)).flatten() {
+            if let Some(of_filter) = pattern_node.has_filter.then(|| self.group_of_filter(id)).flatten() {
                 of_filter.hash(&mut group);
             } else if !unselective_slots(self.paths().get(pattern_node.key.path)).is_empty() {
-                self.paths_to_root(pattern_node).for_each(|path| self.selective_text(path).hash(&mut group));
+                self.paths_to_root(pattern_node).for_each(|path| hash_selective(path, &mut group));
             } else {
                 continue;
             }
@@ -40,14 +51,27 @@ impl Population {
             stream.hash(&mut group);
             id.hash(&mut variant);
         }
-        for (query, condition) in self.linear_conditions(subscription) {
-            let form = &condition.form;
-            is_linear = true;
-            (&query.edges, form.signature()).hash(&mut group);
-            self.expressions(form).for_each(|expression| expression.parts().0.hash(&mut group));
+        // Each earlier step of a chain has partial matches of its own, even if only its window differs.
+        let earlier_steps = &subscription.steps[..subscription.steps.len() - 1];
+        earlier_steps.hash(&mut variant);
+        let mut is_linear_in_pairs = !earlier_steps.is_empty();
+        for condition in self.linear_conditions(subscription) {
+            is_linear_in_pairs = true;
+            condition.form.signature().hash(&mut group);
+            self.expressions(&condition.form).for_each(|expression| expression.parts().0.hash(&mut group));
             condition.hash_unindexed(&mut variant);
         }
-        is_linear.then(|| (group.finish(), variant.finish()))
+        if is_linear_in_pairs && !is_linear {
+            for (_, pattern_node, stream) in nodes() {
+                stream.hash(&mut group);
+                hash_selective(self.paths().get(pattern_node.key.path), &mut group);
+            }
+        }
+        let mut roots = nodes().filter(|(_, node, _)| node.key.parent.is_none());
+        let may_repeat = roots.any(|(_, root, _)| !self.paths().get(root.key.path).walk.is_of_document_element());
+        let weight = if may_repeat { WEIGHT_OF_RECORDS } else { WEIGHT };
+        (FixedState::default().hash_one(&subscription.query) % weight).hash(&mut variant);
+        (is_linear || is_linear_in_pairs).then(|| (group.finish(), variant.finish()))
     }
 
     /// Whether a `WHERE` of the join has constants that are not indexed, and so costs an evaluation for every pair.
@@ -55,14 +79,14 @@ impl Population {
         self.linear_conditions(subscription).next().is_some()
     }
 
-    fn linear_conditions<'p>(
-        &'p self,
-        subscription: &'p Subscription,
-    ) -> impl Iterator<Item = (&'p QueryKey, &'p Condition)> {
+    fn linear_conditions<'p>(&'p self, subscription: &'p Subscription) -> impl Iterator<Item = &'p Condition> {
         let keys = subscription.steps.iter().map(|step| &self.queries()[*step].key);
-        keys.filter_map(|key| Some((key, key.condition.as_ref()?))).filter(|(_, condition)| {
-            condition.has_unindexed_constants()
-                || self.expressions(&condition.form).any(CompiledPath::has_unindexed_constants)
+        keys.filter_map(|key| {
+            key.condition.as_ref().filter(|condition| {
+                (condition.has_unindexed_constants()
+                    && (key.kind == OperatorKind::Absence || !condition.is_looked_up()))
+                    || self.expressions(&condition.form).any(CompiledPath::has_unindexed_constants)
+            })
         })
     }
 
@@ -91,38 +115,25 @@ impl Population {
         let key = segment.row_wise_key(&signature)?;
         segment.unselective_groups_of(&key, &signature, row).next()
     }
+}
 
-    /// Returns the text of a path with zero in place of its unselective constants.
-    fn selective_text(&self, path: &CompiledPath) -> String {
-        let mut constants = path.constants(&[]);
-        unselective_slots(path).into_iter().for_each(|slot| constants[slot as usize] = ConstantRef::Number(0.0));
-        query_text(path.query(), &constants, self.paths().symbols(), None)
+/// Hashes a path without its unselective constants.
+fn hash_selective(path: &CompiledPath, state: &mut impl Hasher) {
+    let ((cells, _, constants), unselective) = (path.parts(), unselective_slots(path));
+    cells.hash(state);
+    for (_, constant) in (0..).zip(constants).filter(|(slot, _)| unselective.binary_search(slot).is_err()) {
+        match constant {
+            Constant::Number(number) => number.to_bits().hash(state),
+            Constant::String(text) => text.hash(state),
+        }
     }
 }
 
-/// Returns the positions of the constants that most values pass, other than thresholds. These are the operands of `!=`,
-/// `<` and the like, the numbers inside such operands, and all constants under `not`.
+/// Returns the sorted positions of the constants that are neither selective nor thresholds.
 fn unselective_slots(path: &CompiledPath) -> Vec<u32> {
-    let (query, constants) = (path.query(), path.parts().2);
-    let slots_below = |root: u32| {
-        let mut cells = Vec::new();
-        Query { root, ..query }.extract(&mut cells);
-        cells.into_iter().filter_map(|cell| cell.slot())
-    };
-    let mut slots = Vec::new();
-    for id in 0..query.cells.len() as u32 {
-        match query.as_expr(id) {
-            Some(Expr::General(op, ..) | Expr::Value(op, ..)) if op != CompareOp::Equal => {
-                slots.extend(slots_below(id))
-            }
-            Some(Expr::Compare(op, a, b)) if op != CompareOp::Equal => {
-                slots.extend([a, b].into_iter().filter_map(|side| query.cells[side as usize].slot()));
-                slots.extend(slots_below(id).filter(|slot| matches!(constants[*slot as usize], Constant::Number(_))));
-            }
-            Some(Expr::Call(Function::Not, _)) => slots.extend(slots_below(id)),
-            _ => {}
-        }
-    }
-    slots.retain(|slot| path.thresholds.iter().all(|threshold| threshold.slot != *slot));
-    slots
+    let query = path.query();
+    let mut others = selective_slots(query, query.root, FixedState::default().hash_one(&path.text));
+    others.extend(path.thresholds.iter().map(|threshold| threshold.slot));
+    others.sort_unstable();
+    (0..path.parts().2.len() as u32).filter(|slot| others.binary_search(slot).is_err()).collect()
 }

@@ -254,6 +254,34 @@ impl Paths {
         query_text(path.query(), &path.constants(&[]), &self.symbols, None) + path.suffix + &path.languages
     }
 
+    /// Like [`Self::concatenate`], for the nodes of `root` that have any of the `children`, which have no constants.
+    /// Without children, these are all nodes of `root`.
+    pub(crate) fn with_any_child(
+        &self,
+        root: PathId,
+        bounds: &[i64],
+        children: &[PathId],
+    ) -> (Vec<Cell>, Vec<Constant>) {
+        let (cells, constants) = self.concatenate(&[root], bounds);
+        let (path, mut builder, mut any) = (cells.len() as ExprId - 1, QueryBuilder { cells, constants }, None);
+        for child in children.iter().map(|id| self.get(*id)) {
+            let offset = builder.cells.len() as u32;
+            builder.cells.extend(child.cells.iter().map(|cell| cell.map_references(|id| id + offset)));
+            let exists = child.root + offset;
+            any = Some(any.map_or(exists, |earlier| builder.expr(Expr::Or(earlier, exists))));
+        }
+        let Expr::Path(start, first) = builder.query(path).expr(path) else { unreachable!("a root has a path") };
+        let mut next = NONE;
+        for step in builder.query(path).steps(first).collect::<Vec<_>>().into_iter().rev() {
+            let predicates: Vec<ExprId> = builder.query(path).list(step.predicates).chain(any.take()).collect();
+            let predicates = builder.list(&predicates);
+            next = builder.step(Step { predicates, next, ..step });
+        }
+        let (root, mut cells) = (builder.expr(Expr::Path(start, next)), Vec::new());
+        builder.query(root).extract(&mut cells);
+        (cells, builder.constants)
+    }
+
     /// Concatenates `paths` into one absolute path, with their thresholds set to `bounds`. The root of the result is
     /// its last cell.
     pub(crate) fn concatenate(&self, paths: &[PathId], mut bounds: &[i64]) -> (Vec<Cell>, Vec<Constant>) {

@@ -27,6 +27,15 @@ pub(crate) struct NameSteps {
 }
 
 impl Walk {
+    /// Whether the path can select only the document element.
+    pub(crate) fn is_of_document_element(&self) -> bool {
+        match self {
+            Walk::Steps(NameSteps { is_absolute, steps }) => *is_absolute && steps.len() == 1,
+            Walk::DocumentElement => true,
+            Walk::Evaluated => false,
+        }
+    }
+
     pub(super) fn of(path: Query<'_>) -> Walk {
         let Expr::Path(start @ (PathStart::Root | PathStart::Context), first) = path.expr(path.root) else {
             return Walk::Evaluated;

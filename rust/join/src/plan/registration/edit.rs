@@ -188,7 +188,7 @@ impl Population {
         add_sorted(&mut self.queries[last].subscriptions, number);
         self.count_subscription(&steps, self.version, true);
         self.count_quiet_member(number, true);
-        if has_condition || self.paths.has_unindexed_constants() {
+        if has_condition || steps.len() > 1 || self.paths.has_unindexed_constants() {
             self.unclassified.push(number);
         }
         self.ids.insert_mut(id, number);
@@ -332,8 +332,12 @@ impl Population {
             let mut translate_symbols =
                 |cell: &Cell| cell.map_symbol(|symbol| builder.symbols().intern(known.resolve(symbol)));
             let cells: Vec<Cell> = cells.iter().map(&mut translate_symbols).collect();
-            let inserted =
-                builder.insert(&id.to_string(), stream.as_deref(), &cells, cells.len() as u32 - 1, &constants);
+            let common = self
+                .common_filter(id)
+                .map(|(cells, constants)| (cells.iter().map(&mut translate_symbols).collect(), constants));
+            let (filter, values) =
+                common.as_ref().map_or((&cells, &constants), |(cells, constants)| (cells, constants));
+            let inserted = builder.insert(&id.to_string(), stream.as_deref(), filter, filter.len() as u32 - 1, values);
             inserted.expect("as many pattern nodes as one index can number");
             if self.parts.pattern_nodes[id].has_doubt_filter {
                 let (path, mut filter) = (cells.len() as u32 - 1, QueryBuilder { cells, constants });

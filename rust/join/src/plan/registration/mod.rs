@@ -1,6 +1,7 @@
 //! Adds and removes subscriptions, and keeps the population's indexes consistent. Start at `edit.rs`.
 
 pub(crate) mod change_log;
+mod common_filters;
 mod edit;
 pub(crate) mod late_readers;
 mod loosest_bounds;

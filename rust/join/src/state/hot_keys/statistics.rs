@@ -13,10 +13,16 @@ use crate::state::tuples::values::Posting;
 use foldhash::fast::FixedState;
 use hashbrown::HashMap;
 use smallvec::SmallVec;
+use std::borrow::Cow;
+use std::collections::BTreeSet;
 
 /// A value is a hot key while it has at least this many postings.
 pub(crate) const HOT_KEY_POSTINGS: usize = 64;
 const MAX_GROUPS: usize = 16;
+/// Looking up the postings of one operand costs about as much as walking this many postings.
+const LOOKUP_POSTINGS: usize = 16;
+/// The size of an entry of [`HotKey::by_operand`], in a half-full tree.
+pub(crate) const SORTED_POSTING_BYTES: usize = 20;
 
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct PostingGroup {
@@ -35,6 +41,9 @@ pub(crate) const HOT_KEY_BYTES: usize = size_of::<HotKey>() + 16;
 pub(crate) struct HotKey {
     /// The postings by operand and tuple class, or `None` if there are more than `MAX_GROUPS` combinations.
     pub(crate) groups: Option<SmallVec<[PostingGroup; 2]>>,
+    /// Without `groups`, all postings in the order of their operands. Many sources then share the list, and a new tuple
+    /// usually pairs with few of them.
+    by_operand: BTreeSet<(OperandId, TupleId)>,
     pub(crate) earliest: i64,
     pub(crate) latest: i64,
     pub(crate) min_version: u64,
@@ -48,6 +57,7 @@ impl HotKey {
         let groups = Some(SmallVec::new());
         let mut hot_key = HotKey {
             groups,
+            by_operand: BTreeSet::new(),
             earliest: i64::MAX,
             latest: i64::MIN,
             min_version: u64::MAX,
@@ -56,6 +66,13 @@ impl HotKey {
         };
         postings.iter().for_each(|posting| hot_key.add(posting.operand, &heads[posting.tuple as usize]));
         hot_key
+    }
+
+    /// Enters the postings that `by_operand` lacks, which are the last of the list. Returns their number.
+    fn sort_new_postings(&mut self, postings: &[Posting]) -> usize {
+        let new = if self.groups.is_some() { &[] } else { &postings[self.by_operand.len()..] };
+        self.by_operand.extend(new.iter().map(|posting| (posting.operand, posting.tuple)));
+        new.len()
     }
 
     fn add(&mut self, operand: OperandId, head: &TupleHead) {
@@ -107,6 +124,26 @@ impl HotKey {
 }
 
 impl State {
+    /// Returns postings of a value that include all those under `operands`, which must be distinct.
+    #[inline]
+    pub(crate) fn postings_under<'o>(
+        &self,
+        value: ValueId,
+        operands: impl ExactSizeIterator<Item = &'o OperandId>,
+    ) -> Cow<'_, [Posting]> {
+        let postings = self.values.postings(value);
+        if postings.len() < HOT_KEY_POSTINGS.max(LOOKUP_POSTINGS * operands.len()) {
+            return postings.into();
+        }
+        let Some(hot_key) = self.hot_keys.get(&value).filter(|hot_key| hot_key.groups.is_none()) else {
+            return postings.into();
+        };
+        let entries = operands.flat_map(|operand| {
+            hot_key.by_operand.range((*operand, 0)..).take_while(move |(other, _)| other == operand)
+        });
+        entries.map(|&(operand, tuple)| Posting { operand, tuple }).collect()
+    }
+
     /// `tuple` is the id and serial of the tuple whose posting was just added.
     pub(crate) fn on_posting_added(
         &mut self,
@@ -122,6 +159,7 @@ impl State {
         match self.hot_keys.get_mut(&value) {
             Some(hot_key) => {
                 hot_key.add(operand, head);
+                self.sorted_posting_count += hot_key.sort_new_postings(postings);
                 hot_key
                     .indexes
                     .iter_mut()
@@ -129,21 +167,26 @@ impl State {
                     .for_each(|index| index.tuples.push(tuple));
             }
             None => {
-                self.hot_keys.insert(value, HotKey::of(postings, &self.heads));
+                let hot_key = self.hot_keys.entry(value).or_insert(HotKey::of(postings, &self.heads));
+                self.sorted_posting_count += hot_key.sort_new_postings(postings);
             }
         }
     }
 
-    pub(crate) fn on_posting_removed(&mut self, value: ValueId, operand: OperandId, class: ClassId) {
+    pub(crate) fn on_posting_removed(&mut self, value: ValueId, Posting { operand, tuple }: Posting, class: ClassId) {
         let Some(hot_key) = self.hot_keys.get_mut(&value) else { return };
         let postings = self.values.postings(value);
+        self.sorted_posting_count -= hot_key.by_operand.len();
         if postings.len() < HOT_KEY_POSTINGS {
             self.hot_keys.remove(&value);
             return;
         }
         hot_key.remove(operand, class);
+        hot_key.by_operand.remove(&(operand, tuple));
         if hot_key.removed_count > postings.len() {
             *hot_key = HotKey::of(postings, &self.heads);
+            hot_key.sort_new_postings(postings);
         }
+        self.sorted_posting_count += hot_key.by_operand.len();
     }
 }

@@ -144,6 +144,7 @@ impl State {
     pub(crate) fn store_until(&mut self, population: &Population, mut tuple: Tuple, until: i64) -> TupleId {
         let parts = population.parts();
         let (bytes, serial, time) = (tuple.stored_bytes(), tuple.serial, tuple.time);
+        self.shared_texts.count(&tuple, true);
         self.partial_match_bytes += tuple.partial_match_bytes();
         let head = TupleHead {
             time,
@@ -194,6 +195,7 @@ impl State {
     pub(crate) fn remove_tuple(&mut self, id: TupleId) {
         let Some(mut tuple) = self.tuples.remove(id) else { return };
         self.stored_bytes -= tuple.stored_bytes();
+        self.shared_texts.count(&tuple, false);
         self.partial_match_bytes -= tuple.partial_match_bytes();
         for at in 0..tuple.cells.len() {
             let TupleCell { operand, posting: position, value, .. } = tuple.cells[at];
@@ -201,7 +203,7 @@ impl State {
                 continue;
             }
             let moved = self.values.remove_posting(value, position);
-            self.on_posting_removed(value, operand, tuple.class);
+            self.on_posting_removed(value, Posting { operand, tuple: id }, tuple.class);
             let Some(moved) = moved else { continue };
             let cells = if moved.tuple == id { &mut tuple.cells } else { &mut self.tuples[moved.tuple].cells };
             let from = cells.partition_point(|cell| (cell.operand, cell.value) < (moved.operand, value));

@@ -6,6 +6,7 @@ pub(crate) mod documents;
 pub(super) mod expiry;
 pub(crate) mod lifecycle;
 pub(crate) mod measures;
+pub(crate) mod shared_texts;
 pub(crate) mod tuple;
 pub(crate) mod twins;
 pub(crate) mod values;

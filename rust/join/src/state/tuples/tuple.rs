@@ -143,10 +143,10 @@ impl Tuple {
     }
 
     /// The texts of a partial match are not counted, since it shares them with the tuples that it was made from. Each
-    /// text has 16 bytes for the counters of its `Arc`.
+    /// text has 16 bytes for the counters of its `Arc`. `shared_texts.rs` counts the texts that many sources have.
     fn memory_bytes(&self) -> usize {
-        let texts: usize =
-            self.roots.iter().filter_map(|root| root.text.as_ref()).map(|text| text.xml.len() + 16).sum();
+        let texts = self.roots.iter().filter_map(|root| root.text.as_ref());
+        let texts: usize = texts.filter(|text| !text.is_shared).map(|text| text.xml.len() + 16).sum();
         let parts = if self.roots.spilled() { self.roots.len() * size_of::<BlockRoot>() } else { 0 };
         size_of::<Tuple>()
             + parts

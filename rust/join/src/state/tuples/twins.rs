@@ -10,8 +10,14 @@
 use super::tuple::Tuple;
 use crate::ids::TupleId;
 use crate::plan::parts::{OperandId, SourceId};
+use crate::plan::population::Population;
 use crate::state::State;
+use crate::state::hot_keys::statistics::HOT_KEY_POSTINGS;
+use smallvec::SmallVec;
 use std::collections::BTreeSet;
+
+/// The operands of a source with more pattern nodes are not looked up separately.
+const MAX_PATTERN_NODES: usize = 16;
 
 /// Whether `tuple` belongs to the left `source` and comes from the document of `partner`. The caller compares the keys.
 pub(crate) fn is_twin(tuple: &Tuple, source: SourceId, partner: &Tuple) -> bool {
@@ -21,12 +27,31 @@ pub(crate) fn is_twin(tuple: &Tuple, source: SourceId, partner: &Tuple) -> bool 
 impl State {
     /// Returns the stored twins that share a value of `operands` with `partner`. The partner itself may be left out.
     /// Scans the document's tuples or the posting lists, whichever is shorter.
-    pub(crate) fn posted_twins(&self, source: SourceId, partner: &Tuple, operands: &[OperandId]) -> BTreeSet<TupleId> {
+    pub(crate) fn posted_twins(
+        &self,
+        population: &Population,
+        source: SourceId,
+        partner: &Tuple,
+        operands: &[OperandId],
+    ) -> BTreeSet<TupleId> {
         if self.documents[partner.roots[0].document].tuple_count < 2 {
             return BTreeSet::new();
         }
         let cells = || operands.iter().flat_map(|operand| partner.cells_of(*operand));
-        let posted: usize = cells().map(|cell| self.values.postings(cell.value).len()).sum();
+        let parts = population.parts();
+        let is_crowded = self.documents[partner.roots[0].document].tuple_count as usize >= HOT_KEY_POSTINGS;
+        let nodes = parts.sources.get(source).filter(|_| is_crowded).map(|source| &source.pattern_nodes);
+        let left_operands: Option<SmallVec<[OperandId; 8]>> =
+            nodes.filter(|nodes| nodes.len() <= MAX_PATTERN_NODES).map(|nodes| {
+                let all = nodes.iter().flat_map(|id| &parts.pattern_nodes[*id].operands);
+                all.copied().filter(|id| parts.operands[*id].is_joined()).collect()
+            });
+        let postings = |value| match &left_operands {
+            Some(operands) => self.postings_under(value, operands.iter()),
+            None => self.values.postings(value).into(),
+        };
+        let lists: SmallVec<[_; 2]> = cells().map(|cell| postings(cell.value)).collect();
+        let posted: usize = lists.iter().map(|list| list.len()).sum();
         if let Some(siblings) = self.siblings.get(&partner.roots[0].document).filter(|siblings| siblings.len() < posted)
         {
             let shares_value = |sibling: &Tuple| {
@@ -35,7 +60,7 @@ impl State {
             let is_wanted = |sibling: &Tuple| is_twin(sibling, source, partner) && shares_value(sibling);
             return siblings.iter().copied().filter(|id| self.tuples.get(*id).is_some_and(is_wanted)).collect();
         }
-        let tied = cells().flat_map(|cell| self.values.postings(cell.value)).map(|posting| posting.tuple);
+        let tied = lists.iter().flat_map(|list| list.iter()).map(|posting| posting.tuple);
         tied.filter(|id| self.heads[*id as usize].time == partner.time && is_twin(&self.tuples[*id], source, partner))
             .collect()
     }

@@ -41,6 +41,10 @@ impl<'s> TermSource<'s> {
         self.query
     }
 
+    pub(crate) fn specs(&self) -> &[InputSpec] {
+        &self.specs
+    }
+
     fn lower_whole(&self) -> (Expression, Vec<InputSpec>) {
         self.lower(false, |lowering| lowering.lower_conjuncts(self.query.root))
     }

@@ -1,0 +1,111 @@
+//! Evaluates a form once for each list of input values, whichever sources the pair comes from.
+//!
+//! Blocks that differ in an unindexed constant are separate sources, and so have separate forms. For one pair of
+//! documents, those forms compute the same result from the same values.
+
+use super::{Form, FormResult};
+use blake2::digest::consts::U16;
+use blake2::{Blake2b, Digest};
+use foldhash::fast::RandomState;
+use hashbrown::HashMap;
+use smallvec::SmallVec;
+use std::hash::{Hash, Hasher};
+use std::sync::{Mutex, PoisonError};
+
+/// Most documents need no more evaluations, and never touch the table.
+const UNCACHED_EVALUATIONS: usize = 8;
+/// Together, these keep the table below 16 MB.
+const MAX_ENTRIES: usize = 28_000;
+const MAX_KEY_BYTES: usize = 256;
+const HIT_COST: u64 = 2;
+/// Ends a value in a key. UTF-8 does not have this byte.
+const SEPARATOR: u8 = 0xff;
+
+/// What a form computes, regardless of the operands that hold its inputs.
+#[derive(Debug)]
+pub(super) struct Computation {
+    digest: [u8; 16],
+    /// The positions of the inputs that it reads.
+    inputs: SmallVec<[usize; 4]>,
+}
+
+/// Collects the bytes of a hashed value.
+struct HashedBytes(Vec<u8>);
+
+impl Hasher for HashedBytes {
+    fn write(&mut self, bytes: &[u8]) {
+        self.0.extend_from_slice(bytes);
+    }
+
+    fn finish(&self) -> u64 {
+        self.0.len() as u64
+    }
+}
+
+impl Computation {
+    fn of(form: &Form) -> Computation {
+        let (mut bytes, inputs) = (HashedBytes(Vec::new()), form.expression.read_inputs().collect::<Vec<_>>());
+        (&form.text, form.signature(), &inputs).hash(&mut bytes);
+        let digest = Blake2b::<U16>::digest(&bytes.0).into();
+        Computation { digest, inputs: inputs.into_iter().map(|(position, _)| position).collect() }
+    }
+}
+
+#[derive(Debug, Default)]
+struct Entries {
+    evaluations: usize,
+    /// A key is the digest of a computation, followed by the values that it reads.
+    results: HashMap<Box<[u8]>, FormResult, RandomState>,
+    key: Vec<u8>,
+}
+
+/// The results of forms during one attempt.
+#[derive(Debug, Default)]
+pub(crate) struct ResultCache(Mutex<Entries>);
+
+impl ResultCache {
+    #[inline]
+    pub(crate) fn clear(&mut self) {
+        let entries = self.0.get_mut().unwrap_or_else(PoisonError::into_inner);
+        if std::mem::take(&mut entries.evaluations) > UNCACHED_EVALUATIONS {
+            *entries = Entries::default();
+        }
+    }
+}
+
+impl Form {
+    /// Like [`Form::evaluate`], but reuses the results in `cache`.
+    pub(crate) fn evaluate_with(
+        &self,
+        cache: Option<&ResultCache>,
+        values: &[&str],
+        remaining: &mut u64,
+    ) -> Option<FormResult> {
+        let Some(cache) = cache else { return self.evaluate(values, remaining) };
+        let Entries { evaluations, results, key } = &mut *cache.0.lock().unwrap_or_else(PoisonError::into_inner);
+        *evaluations += 1;
+        if *evaluations <= UNCACHED_EVALUATIONS {
+            return self.evaluate(values, remaining);
+        }
+        let Computation { digest, inputs } = self.computation.get_or_init(|| Computation::of(self));
+        if *remaining < HIT_COST || inputs.iter().map(|input| 1 + values[*input].len()).sum::<usize>() > MAX_KEY_BYTES {
+            return self.evaluate(values, remaining);
+        }
+        key.clear();
+        key.extend_from_slice(digest);
+        for input in inputs {
+            key.extend_from_slice(values[*input].as_bytes());
+            key.push(SEPARATOR);
+        }
+        if let Some(known) = results.get(&key[..]) {
+            *remaining -= HIT_COST;
+            return Some(known.clone());
+        }
+        let result = self.evaluate(values, remaining)?;
+        if results.len() == MAX_ENTRIES {
+            results.clear();
+        }
+        results.insert(key[..].into(), result.clone());
+        Some(result)
+    }
+}

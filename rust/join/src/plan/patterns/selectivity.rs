@@ -1,0 +1,51 @@
+//! Tells which constants of an expression are *selective*: a document must have their value, as for `sku = 'A7'` or
+//! `contains(title, 'rust')`. A document passes few of the expressions that differ in such a constant, whereas it may
+//! pass all that differ in any other constant. Only warnings depend on this estimate.
+
+use sardonyx_query::ir::cells::{Binder, CompareOp, Expr, ExprId, Function, Query, Type};
+
+/// Returns the positions of all constants in a subexpression.
+pub(crate) fn slots_below(query: Query<'_>, root: ExprId) -> Vec<u32> {
+    let mut cells = Vec::new();
+    Query { root, ..query }.extract(&mut cells);
+    cells.into_iter().filter_map(|cell| cell.slot()).collect()
+}
+
+/// Returns the positions of the selective constants. One operand of an `or` is enough to pass, so only one counts, and
+/// the bits of `choice` say which.
+pub(crate) fn selective_slots(query: Query<'_>, id: ExprId, choice: u64) -> Vec<u32> {
+    let below = |id| selective_slots(query, id, choice);
+    let tested = |id| if is_constant(query, id) { slots_below(query, id) } else { below(id) };
+    match query.expr(id) {
+        Expr::Or(a, b) => {
+            let sides = [a, b].map(|side| selective_slots(query, side, choice >> 1));
+            if sides.iter().any(Vec::is_empty) { Vec::new() } else { sides[choice as usize & 1].clone() }
+        }
+        Expr::Compare(op, a, b) | Expr::General(op, a, b) | Expr::Value(op, a, b) => match op {
+            _ if query.facts(a).kind() == Type::Boolean => Vec::new(),
+            CompareOp::Equal => [tested(a), tested(b)].concat(),
+            _ => [below(a), below(b)].concat(),
+        },
+        Expr::And(a, b) | Expr::Arithmetic(_, a, b) | Expr::Calculate(_, a, b) | Expr::Bind(Binder::Some, _, a, b) => {
+            [below(a), below(b)].concat()
+        }
+        Expr::Cast(_, _, operand) => below(operand),
+        Expr::Path(_, first) => {
+            query.steps(first).flat_map(|step| query.list(step.predicates)).flat_map(below).collect()
+        }
+        Expr::Call(function, arguments) | Expr::Apply(function, arguments) => match function {
+            Function::Not | Function::Empty => Vec::new(),
+            _ if query.facts(id).kind() == Type::Boolean => query.list(arguments).flat_map(tested).collect(),
+            _ => query.list(arguments).flat_map(below).collect(),
+        },
+        _ => Vec::new(),
+    }
+}
+
+fn is_constant(query: Query<'_>, id: ExprId) -> bool {
+    match query.expr(id) {
+        Expr::Cast(_, _, operand) | Expr::Negate(operand) | Expr::Minus(operand) => is_constant(query, operand),
+        Expr::Sequence(list) => query.list(list).all(|member| is_constant(query, member)),
+        _ => query.cells[id as usize].slot().is_some(),
+    }
+}
