@@ -79,6 +79,7 @@ def records(chance: random.Random) -> bytes:
 _KEYS = (
     *("{}/k", "{}/k", "{}/@n", "string({}/k)", "number({}/k)", "{}/k * 1", "xs:decimal({}/k)", "xs:float({}/k)"),
     *("xs:integer({}/@n)", "{}/k/number()", "({}/k, {}/@n)", "({}/k > 9)", "({}/@n, 7)", "{}/k[. > 9]"),
+    *("count({}/preceding::l)", "(count({}/following::l) idiv 4)", "({}/@n mod 2)", "string({}/@n)"),
 )
 _LOOPS = (
     "for $b in {all} where {b} {op} {a} return $b/@n/string()",
@@ -103,6 +104,17 @@ _LOOPS = (
     "{total}({all}[position() {op} $i - 9]/({own}))",
     "{total}(subsequence({all}, 1, $i)/k)",
     "count({all}[position() > $i - 50 and position() <= $i]/k[. = $a/k])",
+    "for $b in {all} return if ({b} {op} {a}) then $b/@n/string() else ()",
+    "for $b in {all} where 1 idiv ($b/@n + $i - 70) < 9 return if ({b} {op} {a}) then () else 1",
+    "for $b at $j in {all} return if ({b} {op} {a}) then $j else if ($j {op} $i) then 0 else ()",
+    "for $b at $j in {all} where $j {op} $i - 9 and not({b} {op} {a}) return $j",
+    "every $b in {all} satisfies ($b is $a or {b} {op} {a})",
+    "sum({all}[{own} {op} {a} or k = $a/@n]/@n)",
+    "sum({all}[not({own} {op} {a} or . >> $a)]/@n)",
+    "sum({all}[. << $a][{own} {op} {a}]/@n)",
+    "sum({all}[{own} {op} {a}]/@n)",
+    "sum(for $b in {all} where {b} {op} {a} return $b/@n * $a/@n)",
+    "{total}({all}[position() > $i]/({own}))",
 )
 _SEQUENCES = ("//l", "$all", "reverse($all)", "$a/../l", "$a/preceding-sibling::l", "$a/following::l[@n > 1]")
 _SEQUENCES += ("$a/preceding-sibling::l[@n > 2] | $a",)
@@ -115,8 +127,8 @@ def loop(chance: random.Random) -> tuple[str, str]:
         "a": (key if chance.random() < 0.4 else other).replace("{}", "$a"),
         "b": key.replace("{}", "$b"),
         "own": key.replace("{}", "."),
-        "op": chance.choice(("=", "=", "=", "=", "eq", "<", ">=", "le", "gt", "!=")),
-        "total": chance.choice(("sum", "min", "max", "count")),
+        "op": chance.choice(("=", "=", "=", "=", "eq", "<", ">=", "le", "gt", "!=", "ne")),
+        "total": chance.choice(("sum", "min", "max", "count", "avg")),
     }
     around = "let $all := //l for $a at $i in $all[position() mod 3 = 0] let $i := 3 * $i return ({}, '|')"
     shared, scanned = (around.format(form.format(all=f"({it})", **parts)) for it in (items, f"tail(($i, {items}))"))
@@ -135,6 +147,7 @@ _AXES = ("preceding-sibling::", "following-sibling::", "preceding::", "following
 _RESTS = ("", "/k", "/@n", "//k", "[@n > 3]/k", "/k[1]", "/..", "[2]", "[k][last()]", "/k/../@n")
 _TESTS = ("count({}) mod 3 = 1", "sum({}) mod 3 < 1", "k > {}", "@n * 4 >= {}", "string(k) = {}", "not({})")
 _VARIABLE_RESTS = ("[k = $v]", "[@n = $v][1]", "[k][@n = $v][last()]/k", "/k[. = $v][1]", "[3][@n = $v]", "/*[. = $v]")
+_VARIABLE_RESTS += ("[@n != $v][2]", "[@n <= number($v)][k][last() - 1]", "[not(@n = $v)][position() < 4][@n > 2][1]")
 
 
 def _exact_sum(_context, nodes) -> float:

@@ -37,6 +37,8 @@ IN_XPATH = {
     "$l/following-sibling::p[2] = 'N1'": ROWS,
     "$l/following::h[@n = 2][1] = 'B'": ROWS,
     "$l/preceding-sibling::h": ROWS,
+    "not(number($l/x) < $l/preceding-sibling::l/x)": ROWS,
+    "not($l/following-sibling::l/x < number($l/x))": ROWS,
 }
 IN_XPATH3 = IN_XPATH | {
     "$l/k = CODES": 7,
@@ -49,6 +51,11 @@ IN_XPATH3 = IN_XPATH | {
     "(every $p in $l/../p satisfies starts-with($p, 'N'))": ROWS,
     "$l/x + 7 > max(for $m in $l/../l return $m/x * 1)": 7,
     "(let $o := $l/.. return $l/x + 1493 < count(($o/l, $o/p)))": 7,
+    "exists(for $c in CODES return if ($c = $l/k) then 1 else ())": 7,
+    "(every $m in //l satisfies $m/k is $l/k or $m/k != $l/k)": ROWS,
+    "(every $m in //l satisfies $m/x < $l/x + 7)": 7,
+    "max($l/following-sibling::l/x) <= $l/x + 7": 7,
+    "avg($l/preceding-sibling::l/x) <= 3": 7,
 }
 CASES = [(condition, "xpath") for condition in IN_XPATH] + [(condition, "xpath3") for condition in IN_XPATH3]
 
@@ -84,6 +91,8 @@ TRANSFORMATIONS = {f"for $l in //l where {condition} return <r/>": count for con
     "for $l in //l return if ($l/k = CODES) then <r/> else ()": 7,
     "for $l in //l, $c in CODES where $l/k = $c return <r/>": 7,
     "let $rate := count(//h) for $l in //l where $l/x * 2 + 14 > max($l/../l/(x * $rate)) return <r/>": 7,
+    "for $l in //l, $c in CODES return if ($l/k = $c) then <r/> else ()": 7,
+    "for $l in //l return for $c in CODES return if ($l/k != $c) then () else <r/>": 7,
     "for $h in //l/preceding-sibling::h[1] return <r/>": 1,
 }
 
@@ -93,6 +102,35 @@ def test_transformations_are_linear(query: str) -> None:
     broker = Broker(LINEAR)
     assert not broker.register_many([("s", written_out(query), "xquery")]).refused
     assert broker.transform(REPORT) == {"s": "<r/>" * TRANSFORMATIONS[query]}
+
+
+def growth(query: str, language: str) -> float:
+    """The work for twice the rows against the work for some rows, which are in two groups."""
+    works = []
+    for count in (200, 400):
+        broker = Broker()
+        assert not broker.register_many([("s", query, language)]).refused
+        broker.match("<o>" + "".join(f"<l><c>{n % 2}</c><x>{n}</x><y>{n + 1}</y></l>" for n in range(count)) + "</o>")
+        works.append(broker.stats()["transformation_work" if language == "xquery" else "filter_work"])
+    return works[1] / works[0]
+
+
+@pytest.mark.parametrize(
+    "value",
+    [
+        "count(//l[x = $l/y or y = $l/x])",
+        "count(//l[x <= number($l/x) and y > number($l/x)])",
+        "count($l/../l[. << $l])",
+        "sum($l/../l[c = $l/c]/x)",
+        "sum(for $m in //l return if ($m/c = string($l/c)) then $m/x * 2 else ())",
+        "sum($l/preceding-sibling::l[c = $l/c]/x)",
+        "$l/preceding-sibling::l[c = $l/c][1]/x",
+        "count($l | //l[c = $l/c][1])",
+    ],
+)
+def test_alternatives_ranges_and_groups_are_linear(value: str) -> None:
+    assert growth(f"some $l in //l satisfies {value} < 0", "xpath3") < 2.5
+    assert growth(f"for $l in //l return <r>{{{value}}}</r>", "xquery") < 2.5
 
 
 @pytest.mark.parametrize("path", ["../p[@no = 5]", "/o/p[@no = 5]", "concat(k, /o/p[@no = 5])", "sum(../p/@no)"])

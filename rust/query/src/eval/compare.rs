@@ -64,7 +64,7 @@ impl<'d> Evaluation<'_, 'd> {
             return self.compare_texts(op, &nodes, &text);
         }
         let number = self.number(other, context)?;
-        if !equality(op) && nodes.whole().is_some() && self.nesting > 0 {
+        if !equality(op) && nodes.long().is_some() && self.nesting > 0 {
             let is_less = matches!(op, CompareOp::Less | CompareOp::LessEqual);
             let extreme = self.number_range(&nodes)?.map(|(least, most)| if is_less { least } else { most });
             return Ok(extreme.is_some_and(|extreme| compare_numbers(op, extreme, number)));
@@ -183,6 +183,11 @@ impl<'d> Evaluation<'_, 'd> {
             && let Some(range) = closed.range.get()
         {
             return Ok(*range);
+        }
+        if let (Some(part), None) = (nodes.long(), nodes.whole())
+            && let Some((least, most)) = self.running_extremes(part)?
+        {
+            return Ok((!least.is_nan()).then_some((least, most)));
         }
         let mut range = None;
         for &node in nodes.iter() {

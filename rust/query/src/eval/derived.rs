@@ -15,7 +15,6 @@ use super::{Evaluation, Map, tree_axes};
 use crate::ir::cells::{Axis, ExprId, Function, NONE, Step, StepId};
 use crate::library::{self, Item, KEEPING, Outcome, Sequence};
 use sardonyx_document::{NodeId, NodeKind};
-use std::ops::Range;
 use std::rc::Rc;
 
 /// Steps among fewer nodes are followed anew.
@@ -43,6 +42,10 @@ pub(super) enum Derivation {
     Running,
     GeneralKeys,
     ValueKeys,
+    SortingIsDue,
+    Partition,
+    Extremes,
+    HasOneParent,
 }
 
 #[derive(Debug)]
@@ -185,35 +188,37 @@ impl<'d> Evaluation<'_, 'd> {
             run.charge(all.items.len() as u64)?;
             nodes_of(&all.items).map(Nodes::Own).ok_or_else(super::paths::no_nodes)
         })?;
-        let is_ordered = || all.items.is_sorted_by(|a, b| matches!((a, b), (Item::Node(a), Item::Node(b)) if a < b));
         Ok(match nodes {
-            Some(nodes) if range.len() < whole.len() => {
-                all.is_ordered.get_or_init(is_ordered).then(|| nodes.part(range))
-            }
+            Some(nodes) if range.len() < whole.len() => whole.is_in_document_order().then(|| nodes.part(range)),
             nodes => nodes,
         })
     }
 
-    /// One value that `sum`, `min` or `max` may take instead of the items with which a shared sequence begins. Doubles are
-    /// added from the first one on, so other parts cannot share their sums.
+    /// One value that `sum`, `min` or `max` may take instead of the items with which a shared sequence begins or ends.
+    /// Doubles are added from the first one on, so only beginnings share their sums.
     pub(super) fn running(&mut self, function: Function, long: Long<'_, 'd>) -> Outcome<Option<Item<'d>>> {
-        let Long { whole, range: Range { start: 0, end } } = long else { return Ok(None) };
+        let (Long { whole, range }, is_backward) = (long.clone(), long.range.start > 0);
+        if is_backward && (function == Function::Sum || range.end < whole.len()) {
+            return Ok(None);
+        }
+        let item_at = |turn: usize| whole.item(if is_backward { whole.len() - 1 - turn } else { turn });
         let mut key = self.key_of(Derivation::Running, whole, None);
-        key.push(function as u64);
+        key.extend([function as u64, u64::from(is_backward)]);
         let running = self.derived(&key, (whole.len(), false), |run| {
-            let (mut running, kind) = (Sequence::new(), run.atom(&whole.item(0))?.atomic_type());
-            for item in (0..whole.len()).map(|place| whole.item(place)) {
+            let (mut running, kind) = (Sequence::new(), run.atom(&item_at(0))?.atomic_type());
+            for item in (0..whole.len()).map(item_at) {
                 // An extreme is promoted only at the end.
                 if function != Function::Sum && run.atom(&item)?.atomic_type() != kind {
                     break;
                 }
                 run.charge(KEEPING)?;
-                let pair = running.last().cloned().into_iter().chain([item]).collect();
+                let mut pair: Sequence<'d> = running.last().cloned().into_iter().collect();
+                pair.insert(if is_backward { 0 } else { pair.len() }, item);
                 running.extend(library::call(function, &mut [pair], &mut run.environment())?);
             }
             Ok(Items::Own(running))
         })?;
-        Ok(running.and_then(|running| running.get(end - 1).cloned()))
+        Ok(running.and_then(|running| running.get(range.len() - 1).cloned()))
     }
 
     /// The sum, by the rules of XPath 1.0, of nodes with which a shared node-set begins.
@@ -228,6 +233,25 @@ impl<'d> Evaluation<'_, 'd> {
             all.nodes.iter().map(add).collect::<Outcome<Rc<[f64]>>>()
         })?;
         Ok(sums.map(|sums| sums[range.end - 1]))
+    }
+
+    /// The least and the greatest number, by the rules of XPath 1.0, of nodes with which a shared node-set begins or ends.
+    /// Both are NaN if no node is a number.
+    pub(super) fn running_extremes(&mut self, Long { whole, range }: Long<'_, 'd>) -> Outcome<Option<(f64, f64)>> {
+        let (size, is_backward) = (whole.len(), range.start > 0);
+        let (Whole::Nodes(all), false) = (whole, is_backward && range.end < size) else { return Ok(None) };
+        let mut key = self.key_of(Derivation::Extremes, whole, None);
+        key.push(u64::from(is_backward));
+        let extremes = self.derived(&key, (size, false), |run| {
+            let (mut extremes, mut least, mut most) = (Vec::with_capacity(2 * size), f64::NAN, f64::NAN);
+            for turn in 0..size {
+                let number = run.number_of(all.nodes[if is_backward { size - 1 - turn } else { turn }])?;
+                (least, most) = (least.min(number), most.max(number));
+                extremes.extend([least, most]);
+            }
+            Ok(Rc::<[f64]>::from(extremes))
+        })?;
+        Ok(extremes.map(|extremes| (extremes[2 * range.len() - 2], extremes[2 * range.len() - 1])))
     }
 
     /// Whether [`Self::recalled_steps`] may know where a step leads from some nodes. `is_own`: the path has not left its
@@ -339,17 +363,27 @@ impl<'d> Evaluation<'_, 'd> {
         let mut rest = query.list(step.predicates).skip(predicates).peekable();
         let Some(predicate) = rest.next() else { return Ok(Some((found, step.next))) };
         let most = if step.next == NONE && rest.peek().is_none() { most } else { usize::MAX };
-        let (found, rest) = (self.passing_nodes(found, predicate, true, most)?, rest.collect::<Vec<ExprId>>());
+        found = self.passing_nodes(found, predicate, true, most)?;
+        // Positions count among the nodes of one context node, in the order of the axis.
+        let (document, is_one) = (self.document, one.is_some() && last == first);
+        while let Some(&predicate) = rest.peek() {
+            let size = found.len();
+            found = if !query.facts(predicate).is_positional() {
+                self.passing_nodes(found, predicate, true, usize::MAX)?
+            } else if (is_one || self.has_one_parent(&found)?)
+                && let Some(places) = self.selected_range(predicate, size)?
+            {
+                found.part(if is_one && is_reverse { size - places.end..size - places.start } else { places })
+            } else {
+                break;
+            };
+            rest.next();
+        }
+        let rest: Vec<ExprId> = rest.collect();
         if rest.is_empty() {
             return Ok(Some((found, step.next)));
         }
         let mut found = found.into_own();
-        if !rest.iter().any(|predicate| query.facts(*predicate).is_positional()) {
-            rest.iter().try_for_each(|predicate| self.retain(&mut found, *predicate, true, usize::MAX))?;
-            return Ok(Some((Nodes::Own(found), step.next)));
-        }
-        // Positions count among the nodes of one context node, in the order of the axis.
-        let (document, is_one) = (self.document, one.is_some() && last == first);
         let context_of = |node: &NodeRef| if is_one { 0 } else { document.node(node.id()).parent };
         if is_one && is_reverse {
             found.reverse();
@@ -363,6 +397,17 @@ impl<'d> Evaluation<'_, 'd> {
         }
         axes::in_order(&mut kept);
         Ok(Some((Nodes::Own(kept), step.next)))
+    }
+
+    /// Whether many shared nodes are known to be siblings.
+    fn has_one_parent(&mut self, nodes: &Nodes<'d>) -> Outcome<bool> {
+        let Some(Long { whole: whole @ Whole::Nodes(all), .. }) = nodes.long() else { return Ok(false) };
+        let known = self.derived_from(Derivation::HasOneParent, whole, None, |run| {
+            run.charge(all.nodes.len() as u64)?;
+            let parent = |node: &NodeRef| run.document.node(node.id()).parent;
+            Ok(all.nodes.iter().all(|node| parent(node) == parent(&all.nodes[0])))
+        })?;
+        Ok(known == Some(true))
     }
 
     /// Whether none of the nodes of which some are a part lies in another.

@@ -76,13 +76,17 @@ impl<'d> Evaluation<'_, 'd> {
         if op == CompareOp::Equal && left.len() >= LONG {
             self.keep_equal(&mut left, &right)?;
             right = right.bound();
+        } else if let (Some(long), [item]) = (left.long(), &right[..]) {
+            let value = self.atom(item)?;
+            left = left.part(self.ordered_places(long, op, &value)?);
         }
         let mut holds = Ok(false);
         for item in left.iter() {
             let a = self.atom(item)?;
             let places = match right.long() {
                 Some(long) if op == CompareOp::Equal => self.equal_places(long, std::slice::from_ref(item), true)?,
-                _ => Places::all(0..right.len()),
+                Some(long) => Places::all(self.ordered_places(long, op.mirrored(), &a)?),
+                None => Places::all(0..right.len()),
             };
             for place in places {
                 let b = self.atom(&right[place])?;

@@ -2,7 +2,7 @@
 
 use super::derived::Derivation;
 use super::memo::Key;
-use super::value::{Long, NodeList, NodeRef, Nodes};
+use super::value::{Long, NodeList, NodeRef, Nodes, Whole};
 use super::{Context, Evaluation, Places, Subject, axes};
 use crate::ir::cells::{Axis, ConstantRef, Expr, ExprId, NONE, NumberType, PathStart, Step, StepId, Type};
 use crate::ir::semantics::{is_positional_list, reads_name_only};
@@ -299,7 +299,15 @@ impl<'d> Evaluation<'_, 'd> {
         let candidates =
             self.candidates(long.clone(), &[(predicate, Subject::Context)], &[], false, Context::of(NodeRef::ROOT))?;
         if let Some(places) = candidates.exact() {
-            return Ok(Some(nodes.part(places)));
+            return Ok(Some(nodes.narrowed(places)));
+        }
+        if let (Whole::Nodes(all), usize::MAX) = (long.whole, most) {
+            let collect = |places: Vec<usize>| Nodes::Own(places.into_iter().map(|place| all.nodes[place]).collect());
+            if let Some(kept) = self.partition(long.whole, predicate, &candidates, collect)? {
+                let start = kept.partition_point(|node| *node < nodes[0]);
+                let end = kept.partition_point(|node| *node <= nodes[nodes.len() - 1]);
+                return Ok(Some(kept.narrowed(start..end)));
+            }
         }
         let places = self.passing_places(long, candidates, (predicate, again), most)?;
         Ok(Some(Nodes::Own(places.into_iter().map(|place| nodes[place]).collect())))

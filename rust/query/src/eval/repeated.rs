@@ -3,12 +3,13 @@
 //! The *inputs* of an expression are the context node and the variables that it reads. Where a path begins by going up,
 //! the input is the ancestor that it reaches. So `count(../l[x > 5])` and `$l/ancestor::o/party[@id = 'p1']` have the same
 //! inputs for all lines of an order. The value, or the error, is remembered under the expression and its inputs.
+//! Where only the value of a variable or of its field is read, as in `cat = $l/cat`, that value is the input.
 //!
 //! Most expressions are cheap or never repeat, and must not pay for this. The inputs of costly evaluations are therefore
 //! only sampled, and an expression is looked up from the time that a sample repeats until lookups stop succeeding.
 
 use super::memo::{Key, Memoised};
-use super::{Context, Evaluation, Map, tree_axes};
+use super::{Context, Evaluation, Map, NodeRef, tree_axes};
 use crate::ir::cells::{Axis, Expr, ExprId, Function, NONE, NodeTest, PathStart, Query, StepId};
 use crate::library::{Item, Outcome};
 use foldhash::fast::FixedState;
@@ -28,6 +29,11 @@ const HIT_CREDIT: u8 = 4;
 const MOST_CELLS: usize = 128;
 /// With more expressions or samples than this, all of them are forgotten.
 const MOST_ENTRIES: usize = 1 << 13;
+/// An input is identified by its value only if that costs no more than this, and has no more bytes.
+const VALUE_COST: u64 = 128;
+const VALUE_BYTES: usize = 128;
+/// Cost of a search for inputs that is not remembered.
+const SEARCHING: u64 = 16;
 /// Added to [`Memoised::ENTRY`] in keys that have inputs.
 const WITH_INPUTS: u8 = 16;
 
@@ -38,6 +44,8 @@ struct Input {
     variable: Option<u32>,
     /// The steps that start from it.
     steps: StepId,
+    /// The variable or path, if only its atomised value is read.
+    atomised: Option<ExprId>,
 }
 
 /// What has been observed of an expression that was costly.
@@ -109,7 +117,7 @@ impl<'d> Evaluation<'_, 'd> {
             return;
         }
         history.cost_since_sample = 0;
-        history.inputs = history.inputs.take().or_else(|| InputSearch::run(query, expr));
+        history.inputs = history.inputs.take().or_else(|| InputSearch::run(query, expr, true));
         let Some(key) = self.key_with_inputs(expr, entry, context) else { return };
         let repetitions = &mut self.evaluator.memo.repetitions;
         if !repetitions.samples.insert(FixedState::default().hash_one(&key[..])) {
@@ -148,7 +156,38 @@ impl<'d> Evaluation<'_, 'd> {
         let inputs = self.history(expr, entry).inputs.clone()?;
         let mut key = self.transient_key(WITH_INPUTS + entry);
         self.spell(expr, &mut key);
-        for input in inputs.iter() {
+        self.spell_inputs(&inputs, context, &mut key).map(|()| key)
+    }
+
+    /// Appends the current inputs of a predicate, other than its focus, to a key; `None` if these are unknown.
+    pub(super) fn spell_variables(&mut self, predicate: ExprId, key: &mut Key) -> Option<()> {
+        self.evaluator.meter.cost = self.evaluator.meter.cost.saturating_add(SEARCHING);
+        self.spell_inputs(&InputSearch::run(self.query, predicate, false)?, Context::of(NodeRef::ROOT), key)
+    }
+
+    /// Appends the atomised value of an input to a key, if it is empty or one short item.
+    fn spell_value(&mut self, expr: ExprId, context: Context, key: &mut Key) -> Option<()> {
+        // Outside of loops, this evaluation is not itself looked up. The next charge reports an exhausted budget.
+        let (nesting, overflow) = (std::mem::take(&mut self.nesting), self.evaluator.meter.overflow.take());
+        let value = self.attempt(VALUE_COST, |run| run.one_atom(expr, context, "an input"));
+        (self.nesting, self.evaluator.meter.overflow) = (nesting, overflow);
+        let Some(value) = value.ok()?? else {
+            key.push(1 << 61);
+            return Some(());
+        };
+        let text = (value.read_bytes() <= VALUE_BYTES).then(|| value.to_text())?;
+        key.push(1 << 62 | (value.atomic_type() as u64) << 32 | text.len() as u64);
+        key.extend(
+            text.as_bytes().chunks(8).map(|bytes| bytes.iter().fold(0, |word: u64, byte| word << 8 | u64::from(*byte))),
+        );
+        Some(())
+    }
+
+    fn spell_inputs(&mut self, inputs: &[Input], context: Context, key: &mut Key) -> Option<()> {
+        for input in inputs {
+            if input.atomised.and_then(|expr| self.spell_value(expr, context, key)).is_some() {
+                continue;
+            }
             let node = match input.variable {
                 None => context.node.is_in_tree().then(|| context.node.id())?,
                 Some(slot) => {
@@ -162,7 +201,7 @@ impl<'d> Evaluation<'_, 'd> {
             };
             key.push(self.deciding_ancestor(node, input.steps).map_or(u64::MAX, u64::from));
         }
-        Some(key)
+        Some(())
     }
 
     /// The ancestor of a node, or the node itself, that decides what some steps select from it; `None` if they go up to
@@ -201,14 +240,14 @@ struct InputSearch<'q> {
 
 impl InputSearch<'_> {
     /// `None` if the expression reads the context position or size, or is too large.
-    fn run(query: Query<'_>, expr: ExprId) -> Option<Rc<[Input]>> {
+    fn run(query: Query<'_>, expr: ExprId, has_outer_focus: bool) -> Option<Rc<[Input]>> {
         let mut search = InputSearch { query, inputs: Vec::new(), bound: Vec::new(), cells_left: MOST_CELLS };
-        search.visit(expr, true).map(|()| search.inputs.into())
+        search.visit(expr, has_outer_focus).map(|()| search.inputs.into())
     }
 
     fn add(&mut self, variable: Option<u32>, steps: StepId, has_outer_focus: bool) {
         if variable.map_or(has_outer_focus, |slot| !self.bound.contains(&slot)) {
-            self.inputs.push(Input { variable, steps });
+            self.inputs.push(Input { variable, steps, atomised: None });
         }
     }
 
@@ -246,6 +285,15 @@ impl InputSearch<'_> {
                 self.visit(body, has_outer_focus)?;
                 self.bound.pop();
             }
+            Expr::General(_, a, b) | Expr::Value(_, a, b) | Expr::Calculate(_, a, b) => {
+                self.visit_atomised(a, has_outer_focus)?;
+                self.visit_atomised(b, has_outer_focus)?;
+            }
+            Expr::Cast(_, _, operand) => self.visit_atomised(operand, has_outer_focus)?,
+            Expr::Apply(function, arguments) if arguments != NONE && function.reads_only_values() => {
+                let query = self.query;
+                query.list(arguments).try_for_each(|argument| self.visit_atomised(argument, has_outer_focus))?;
+            }
             Expr::Call(function, arguments) | Expr::Apply(function, arguments) => {
                 if matches!(function, Function::Position | Function::Last) {
                     return None;
@@ -257,6 +305,25 @@ impl InputSearch<'_> {
             }
             Expr::Host(call) if call.inputs == NONE => return None,
             _ => self.visit_children(id, has_outer_focus)?,
+        }
+        Some(())
+    }
+
+    /// Visits an operand of which only the atomised value is read.
+    fn visit_atomised(&mut self, id: ExprId, has_outer_focus: bool) -> Option<()> {
+        let (query, count) = (self.query, self.inputs.len());
+        self.visit(id, has_outer_focus)?;
+        let (start, first) = match query.expr(id) {
+            Expr::Path(PathStart::Expr(start), first) => (query.expr(start), first),
+            Expr::Path(PathStart::Context, first) => (Expr::ContextItem, first),
+            other => (other, NONE),
+        };
+        if let ([input], Expr::Variable(_) | Expr::ContextItem) = (&mut self.inputs[count..], start)
+            && query
+                .steps(first)
+                .all(|step| matches!(step.axis, Axis::Child | Axis::Attribute) && step.predicates == NONE)
+        {
+            input.atomised = Some(id);
         }
         Some(())
     }

@@ -4,14 +4,18 @@
 //! gives *candidates*: it leaves out only items for which the comparison is false without an error. The condition is then
 //! evaluated on the candidates, in their order, so that results and errors are those of a scan.
 
+mod conditions;
+mod order;
+mod partitions;
+
 use super::derived::Derivation;
 use super::value::{Items, Long, NodeRef, Whole};
 use super::{Context, Evaluation};
-use crate::ir::cells::{Binder, CompareOp, Expr, ExprId, Function, NONE, Type};
+use crate::ir::cells::{CompareOp, ExprId, Type};
 use crate::library::{self, Atomic, AtomicType, Failure, Item, Outcome, Sequence, compare, single};
+use order::Sorted;
 use smallvec::SmallVec;
 use std::cell::{OnceCell, RefCell};
-use std::cmp::Ordering;
 use std::ops::Range;
 use std::rc::Rc;
 
@@ -21,8 +25,6 @@ const ENTRY: u64 = 4;
 const MERGED: usize = 4;
 /// What the other operand may cost for each item that it is compared with.
 const OPERAND: u64 = 16;
-/// Larger expressions are taken to have any variable.
-const MOST_CELLS: usize = 256;
 
 /// How a condition names the item that it is about.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -31,6 +33,8 @@ pub enum Subject {
     Context,
     /// As the variable of this slot.
     Variable(u32),
+    /// By its position, as in `for $item at $position`. Holds the slots of these two variables.
+    Position(u32, u32),
 }
 
 /// The slot and the value of a `let` between a loop and its conditions.
@@ -100,10 +104,8 @@ pub(super) struct Keys<'d> {
     typed: Option<AtomicType>,
     tables: RefCell<Vec<(AtomicType, Rc<Table>)>>,
     /// The values of a domain in ascending order; `None` if some are not of it.
-    sorted: RefCell<Vec<(AtomicType, Option<Sorted<'d>>)>>,
+    sorted: RefCell<Vec<(AtomicType, Option<Rc<Sorted<'d>>>)>>,
 }
-
-type Sorted<'d> = Rc<[Atomic<'d>]>;
 
 /// Keys as values of one domain.
 #[derive(Debug)]
@@ -126,6 +128,8 @@ struct Found {
 struct Comparison {
     op: CompareOp,
     is_general: bool,
+    /// Whether it compares nodes by document order.
+    is_of_nodes: bool,
     key: ExprId,
     operand: ExprId,
     /// What has to be bound before each of the two.
@@ -169,8 +173,13 @@ fn among(places: &[u32], range: &Range<usize>) -> Range<usize> {
 
 impl<'d> Keys<'d> {
     pub(super) fn bytes(&self) -> usize {
-        // With a table, and a copy.
-        self.values.len() * (2 * size_of::<(u32, Atomic<'_>)>() + 16) + size_of_val(&self.failing[..])
+        // With a table, and a sorted copy.
+        self.values.len() * (2 * size_of::<(u32, Atomic<'_>)>() + 32) + size_of_val(&self.failing[..])
+    }
+
+    /// Whether each of `count` items has exactly one value.
+    fn has_one_each(&self, count: usize) -> bool {
+        !self.has_several && self.values.len() == count
     }
 
     /// The domain in which a value is compared with the keys, and the value in it.
@@ -192,155 +201,6 @@ impl Found {
 }
 
 impl<'d> Evaluation<'_, 'd> {
-    /// Those of some `let`s that an expression reads, in their order; `None` unless the slots of all other variables,
-    /// also in these, pass a test. The next charge pays for finding out.
-    fn lets_of(&mut self, expr: ExprId, lets: &[Let], is_allowed: impl Fn(u32) -> bool) -> Option<Lets> {
-        let (mut open, mut read) = (SmallVec::<[u32; 16]>::from_slice(&[expr]), SmallVec::<[usize; 4]>::new());
-        for _ in 0..MOST_CELLS {
-            let Some(id) = open.pop() else { return Some(read.into_iter().map(|at| lets[at]).collect()) };
-            self.evaluator.meter.cost = self.evaluator.meter.cost.saturating_add(1);
-            match self.query.as_expr(id) {
-                Some(_) if !self.query.facts(id).has_variables() => {}
-                Some(Expr::Variable(slot)) if is_allowed(slot) => {}
-                Some(Expr::Variable(slot)) => {
-                    let at = lets.binary_search_by_key(&slot, |(own, _)| *own).ok()?;
-                    if let Err(place) = read.binary_search(&at) {
-                        read.insert(place, at);
-                        open.push(lets[at].1);
-                    }
-                }
-                Some(Expr::Host(_)) => return None,
-                _ => {
-                    self.query.cells[id as usize].map_references(|child| {
-                        open.push(child);
-                        child
-                    });
-                }
-            }
-        }
-        None
-    }
-
-    /// A condition as a comparison of something about its subject with something else.
-    fn comparison(&mut self, condition: ExprId, subject: Subject, lets: &[Let]) -> Option<Comparison> {
-        let (op, a, b, is_general) = match self.query.expr(condition) {
-            Expr::General(op, a, b) => (op, a, b, true),
-            Expr::Value(op, a, b) => (op, a, b, false),
-            _ => return None,
-        };
-        let query = self.query;
-        let has_focus = |expr| query.facts(expr).uses_context() || query.facts(expr).uses_position();
-        let has_variables = |expr| query.facts(expr).has_variables();
-        [(op, a, b), (op.mirrored(), b, a)].into_iter().find_map(|(op, key, operand)| {
-            let (key_lets, operand_lets) = match subject {
-                Subject::Context if has_focus(key) && !has_variables(key) && !has_focus(operand) => {
-                    (Lets::new(), Lets::new())
-                }
-                Subject::Variable(slot) if has_variables(key) && !has_focus(key) => {
-                    let own = self.lets_of(key, lets, |other| other == slot);
-                    let own = own.filter(|own| !own.iter().any(|(_, value)| has_focus(*value)))?;
-                    (own, self.lets_of(operand, lets, |other| other < slot)?)
-                }
-                _ => return None,
-            };
-            Some(Comparison { op, is_general, key, operand, key_lets, operand_lets })
-        })
-    }
-
-    /// The condition without which the body of a loop adds nothing to its value, and the `let`s before it.
-    /// `is_tried`: only errors matter.
-    fn guard(&self, binder: Binder, mut slot: u32, mut body: ExprId, is_tried: bool) -> Option<(ExprId, Lets)> {
-        let mut lets = Lets::new();
-        loop {
-            match self.query.expr(body) {
-                Expr::Bind(inner, own, value, rest)
-                    if own > slot
-                        && (inner == Binder::Let || (inner == binder && !self.query.facts(value).can_fail())) =>
-                {
-                    lets.extend((inner == Binder::Let).then_some((own, value)));
-                    (slot, body) = (own, rest);
-                }
-                Expr::If(condition, _, no) if binder == Binder::For => {
-                    return (self.query.expr(no) == Expr::Sequence(NONE)).then_some((condition, lets));
-                }
-                Expr::Call(Function::Not, arguments) if binder == Binder::Every => {
-                    return Some((self.argument(arguments, 0), lets));
-                }
-                _ => return (binder == Binder::Some || is_tried).then_some((body, lets)),
-            }
-        }
-    }
-
-    /// The places of the items for which the body of a loop has to be evaluated.
-    #[inline]
-    pub(super) fn turns(
-        &mut self,
-        items: &Items<'d>,
-        (binder, slot, body): (Binder, u32, ExprId),
-        is_tried: bool,
-        context: Context,
-    ) -> Outcome<Places> {
-        if let Some(long) = items.long()
-            && let Some((guard, lets)) = self.guard(binder, slot, body, is_tried)
-        {
-            return self.candidates(long, &[(guard, Subject::Variable(slot))], &lets, false, context);
-        }
-        Ok(Places::all(0..items.len()))
-    }
-
-    /// The places of the items for which none of some conditions is known to be false. `is_due`: an item costs
-    /// more than its entry in an index.
-    #[inline(never)]
-    pub(super) fn candidates(
-        &mut self,
-        Long { whole, mut range }: Long<'_, 'd>,
-        conditions: &[(ExprId, Subject)],
-        lets: &[Let],
-        is_due: bool,
-        context: Context,
-    ) -> Outcome<Places> {
-        let (first, count, mut is_exact) = (range.start, range.len(), !conditions.is_empty());
-        let mut open = SmallVec::<[(ExprId, Subject); 8]>::from_slice(conditions);
-        let mut equalities = SmallVec::<[(Comparison, Subject); 2]>::new();
-        while let Some((condition, subject)) = open.pop() {
-            self.charge(1)?;
-            if let Expr::And(a, b) = self.query.expr(condition) {
-                open.extend([(b, subject), (a, subject)]);
-                continue;
-            }
-            match self.comparison(condition, subject, lets) {
-                Some(comparison) if self.query.call(comparison.key) == Some(Function::Position) => {
-                    let places = self.positions(&comparison, count, context)?;
-                    is_exact &= places.is_some() && comparison.op != CompareOp::Equal;
-                    let places = places.unwrap_or(0..count);
-                    let start = (first + places.start).clamp(range.start, range.end);
-                    range = start..(first + places.end).clamp(start, range.end);
-                    continue;
-                }
-                Some(comparison)
-                    if comparison.op == CompareOp::Equal && !self.query.facts(comparison.key).uses_position() =>
-                {
-                    equalities.push((comparison, subject));
-                }
-                _ => {}
-            }
-            is_exact = false;
-        }
-        let mut best: Option<Found> = None;
-        for (comparison, subject) in equalities {
-            let key = (comparison.key, subject, &comparison.key_lets[..]);
-            if best.as_ref().is_none_or(|best| best.len() > 1)
-                && let Some(keys) = self.keys(whole, Some(key), comparison.is_general, is_due)?
-                && let Some(values) = self.operand_values(&comparison, count, context)?
-                && let Some(found) = self.find_equal(&keys, &values, &range)?
-                && best.as_ref().is_none_or(|best| found.len() < best.len())
-            {
-                best = Some(found);
-            }
-        }
-        Ok(Places { first, is_exact, ..self.places(best, range)? })
-    }
-
     /// The values of the operand of a comparison with so many items; `None` if it fails or has more.
     fn operand_values(
         &mut self,
@@ -425,7 +285,7 @@ impl<'d> Evaluation<'_, 'd> {
             }
             (None, _) => Ok(one()),
             (Some((key, Subject::Context, _)), _) => self.at_place(whole, place, (1, 1), |run, at| run.items(key, at)),
-            (Some((key, Subject::Variable(slot), lets)), _) => {
+            (Some((key, Subject::Variable(slot) | Subject::Position(slot, _), lets)), _) => {
                 self.evaluator.bind_items(slot, Ok(one()));
                 self.items_after(lets, key, Context::of(NodeRef::ROOT))
             }
@@ -562,52 +422,5 @@ impl<'d> Evaluation<'_, 'd> {
         let values = || keys.values.iter().map(|(_, value)| Item::Atomic(value.clone())).collect();
         let all = keys.items.get_or_init(|| Items::Shared(Items::Own(values()).into_shared()));
         Ok(Some(all.part(keys.before(range.start)..keys.before(range.end))))
-    }
-
-    /// How many items pass a predicate such as `number(price) > $limit`, if their keys in order tell.
-    pub(super) fn rank(&mut self, whole: Whole<'_, 'd>, predicate: ExprId) -> Outcome<Option<usize>> {
-        let Some(comparison) = self.ordering(predicate) else { return Ok(None) };
-        let keys = self.keys(whole, Some((comparison.key, Subject::Context, &[])), comparison.is_general, false)?;
-        let Some(keys) = keys.filter(|keys| keys.failing.is_empty() && !keys.has_several && !keys.is_mixed) else {
-            return Ok(None);
-        };
-        let values = self.operand_values(&comparison, whole.len(), Context::of(NodeRef::ROOT))?;
-        let Some([value]) = values.as_deref() else { return Ok(None) };
-        let Some((wanted, probe)) = keys.probe(value) else { return Ok(None) };
-        let Some(sorted) = self.sorted(&keys, wanted)? else { return Ok(None) };
-        self.charge(ENTRY * (2 + probe.read_bytes() as u64 / 4))?;
-        let holds = |key: &Atomic<'_>| matches!(compare::general(comparison.op, key, &probe), Ok(true));
-        Ok(Some(match comparison.op {
-            CompareOp::Less | CompareOp::LessEqual => sorted.partition_point(holds),
-            _ => sorted.len() - sorted.partition_point(|key| !holds(key)),
-        }))
-    }
-
-    /// Whether [`Self::rank`] may answer for a predicate.
-    pub(super) fn is_ranking(&mut self, predicate: ExprId) -> bool {
-        self.ordering(predicate).is_some()
-    }
-
-    fn ordering(&mut self, predicate: ExprId) -> Option<Comparison> {
-        let facts = self.query.facts(predicate);
-        let comparison = self.comparison(predicate, Subject::Context, &[])?;
-        let is_order = !matches!(comparison.op, CompareOp::Equal | CompareOp::NotEqual);
-        (is_order && facts.has_variables() && !facts.uses_position()).then_some(comparison)
-    }
-
-    fn sorted(&mut self, keys: &Keys<'d>, wanted: AtomicType) -> Outcome<Option<Sorted<'d>>> {
-        if let Some((_, sorted)) = keys.sorted.borrow().iter().find(|(domain, _)| *domain == wanted) {
-            return Ok(sorted.clone());
-        }
-        let read: usize = keys.values.iter().map(|(_, value)| 1 + value.read_bytes() / 16).sum();
-        self.charge(read as u64 * (1 + u64::from(keys.values.len().max(1).ilog2())))?;
-        let values: Option<Vec<_>> = keys.values.iter().map(|(_, value)| within(value, wanted)).collect();
-        let sorted = values.map(|mut values| {
-            values.retain(|value| !value.is_nan());
-            values.sort_unstable_by(|a, b| compare::order(a, b).ok().flatten().unwrap_or(Ordering::Equal));
-            Sorted::from(values)
-        });
-        keys.sorted.borrow_mut().push((wanted, sorted.clone()));
-        Ok(sorted)
     }
 }

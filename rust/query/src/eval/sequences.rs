@@ -245,8 +245,14 @@ impl<'d> Evaluation<'_, 'd> {
             if let Some(places) = candidates.exact() {
                 return Ok(items.part(places));
             }
-            let places = self.passing_places(long, candidates, (predicate, again), usize::MAX)?;
-            return Ok(Items::Own(places.into_iter().map(|place| items[place].clone()).collect()));
+            let collect =
+                |places: Vec<usize>| Items::Own(places.into_iter().map(|place| items[place].clone()).collect());
+            if let Some(whole) = items.whole()
+                && let Some(kept) = self.partition(whole, predicate, &candidates, collect)?
+            {
+                return Ok(kept);
+            }
+            return self.passing_places(long, candidates, (predicate, again), usize::MAX).map(collect);
         }
         let Some(whole) = items.whole() else { return scan(self) };
         self.derived_from(Derivation::Filter, whole, Some(predicate), scan)?.map_or_else(|| scan(self), Ok)
@@ -355,6 +361,14 @@ impl<'d> Evaluation<'_, 'd> {
                 return Ok(items.part(wanted));
             }
             (Function::Head, _) => return Ok(items.part(0..1)),
+            (Function::Avg, _) if items.whole().is_none() => {
+                if let Some(Item::Atomic(sum)) = self.running(Function::Sum, long)?
+                    && let Ok(mean) =
+                        library::arithmetic(library::ArithmeticOp::Divide, &sum, &Atomic::Integer(items.len() as i64))
+                {
+                    return self.charge_text(sum.read_bytes()).map(|()| Items::Own(single(mean)));
+                }
+            }
             (Function::Sum | Function::Min | Function::Max, _) if items.whole().is_none() => {
                 if let Some(value) = self.running(function, long)? {
                     values[0].push(value);

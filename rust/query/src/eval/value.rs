@@ -207,6 +207,14 @@ impl<'r> Nodes<'r> {
         }
     }
 
+    /// As [`Self::part`], but a whole that loses no node stays a whole.
+    pub(super) fn narrowed(&self, places: Range<usize>) -> Nodes<'r> {
+        match self {
+            Nodes::Shared(closed) if places.len() == self.len() => Nodes::Shared(closed.clone()),
+            _ => self.part(places),
+        }
+    }
+
     /// A part with the few nodes that follow it in the whole, as in `preceding-sibling::l | .`; `None` for other nodes.
     #[inline]
     pub(super) fn followed_by(&self, more: &[NodeRef]) -> Option<Nodes<'r>> {
@@ -241,7 +249,7 @@ impl<'r> Nodes<'r> {
 pub struct SharedItems<'d> {
     pub(super) items: Sequence<'d>,
     /// Whether they are nodes in document order, each once.
-    pub(super) is_ordered: OnceCell<bool>,
+    is_ordered: OnceCell<bool>,
     /// See [`Whole::identity`].
     identity: Cell<u64>,
 }
@@ -369,6 +377,13 @@ impl<'l, 'd> Whole<'l, 'd> {
             Whole::Nodes(closed) => closed.nodes.len(),
             Whole::Items(shared) => shared.items.len(),
         }
+    }
+
+    /// Whether the items are distinct nodes in document order.
+    pub(super) fn is_in_document_order(self) -> bool {
+        let Whole::Items(shared) = self else { return true };
+        let is_before = |a: &Item<'_>, b: &Item<'_>| matches!((a, b), (Item::Node(a), Item::Node(b)) if a < b);
+        *shared.is_ordered.get_or_init(|| shared.items.is_sorted_by(is_before))
     }
 
     pub(super) fn item(self, place: usize) -> Item<'d> {

@@ -32,6 +32,8 @@ const COLLATED: u8 = 2;
 const INTERNAL: u8 = 4;
 /// It reads the current time.
 const NOW: u8 = 8;
+/// It is known to read only the atomised values of its arguments.
+const ATOMISING: u8 = 16;
 
 struct Row {
     name: &'static str,
@@ -65,29 +67,29 @@ functions! {
     LocalName = "local-name", 0..=1, String;
     NamespaceUri = "namespace-uri", 0..=1, String;
     Name = "name", 0..=1, String;
-    String = "string", 0..=1, String;
-    Concat = "concat", 2..=MANY, String;
-    StartsWith = "starts-with", 2..=2, Boolean, COLLATED;
-    Contains = "contains", 2..=2, Boolean, COLLATED;
-    SubstringBefore = "substring-before", 2..=2, String, COLLATED;
-    SubstringAfter = "substring-after", 2..=2, String, COLLATED;
-    Substring = "substring", 2..=3, String;
+    String = "string", 0..=1, String, ATOMISING;
+    Concat = "concat", 2..=MANY, String, ATOMISING;
+    StartsWith = "starts-with", 2..=2, Boolean, COLLATED, ATOMISING;
+    Contains = "contains", 2..=2, Boolean, COLLATED, ATOMISING;
+    SubstringBefore = "substring-before", 2..=2, String, COLLATED, ATOMISING;
+    SubstringAfter = "substring-after", 2..=2, String, COLLATED, ATOMISING;
+    Substring = "substring", 2..=3, String, ATOMISING;
     StringLength = "string-length", 0..=1, Numeric;
-    NormalizeSpace = "normalize-space", 0..=1, String;
-    Translate = "translate", 3..=3, String;
+    NormalizeSpace = "normalize-space", 0..=1, String, ATOMISING;
+    Translate = "translate", 3..=3, String, ATOMISING;
     Boolean = "boolean", 1..=1, Boolean;
     Not = "not", 1..=1, Boolean;
     True = "true", 0..=0, Boolean, TOTAL;
     False = "false", 0..=0, Boolean, TOTAL;
     Lang = "lang", 1..=1, Boolean;
-    Number = "number", 0..=1, Double;
+    Number = "number", 0..=1, Double, ATOMISING;
     Sum = "sum", 1..=2, Any;
-    Floor = "floor", 1..=1, Numeric;
-    Ceiling = "ceiling", 1..=1, Numeric;
-    Round = "round", 1..=2, Numeric;
-    LowerCase = "lower-case", 1..=1, String;
-    UpperCase = "upper-case", 1..=1, String;
-    EndsWith = "ends-with", 2..=2, Boolean, COLLATED;
+    Floor = "floor", 1..=1, Numeric, ATOMISING;
+    Ceiling = "ceiling", 1..=1, Numeric, ATOMISING;
+    Round = "round", 1..=2, Numeric, ATOMISING;
+    LowerCase = "lower-case", 1..=1, String, ATOMISING;
+    UpperCase = "upper-case", 1..=1, String, ATOMISING;
+    EndsWith = "ends-with", 2..=2, Boolean, COLLATED, ATOMISING;
     Exists = "exists", 1..=1, Boolean, TOTAL;
     Empty = "empty", 1..=1, Boolean, TOTAL;
     Matches = "matches", 2..=3, Boolean;
@@ -106,12 +108,12 @@ functions! {
     EncodeForUri = "encode-for-uri", 1..=1, String;
     IriToUri = "iri-to-uri", 1..=1, String;
     EscapeHtmlUri = "escape-html-uri", 1..=1, String;
-    Abs = "abs", 1..=1, Numeric;
+    Abs = "abs", 1..=1, Numeric, ATOMISING;
     RoundHalfToEven = "round-half-to-even", 1..=2, Numeric;
     Avg = "avg", 1..=1, Any;
     Max = "max", 1..=1, Any, COLLATED;
     Min = "min", 1..=1, Any, COLLATED;
-    Data = "data", 0..=1, Any, TOTAL;
+    Data = "data", 0..=1, Any, TOTAL, ATOMISING;
     DeepEqual = "deep-equal", 2..=2, Boolean, TOTAL, COLLATED;
     DistinctValues = "distinct-values", 1..=1, Any, TOTAL, COLLATED;
     IndexOf = "index-of", 2..=2, Any, COLLATED;
@@ -174,6 +176,11 @@ functions! {
 }
 
 impl Function {
+    /// Whether the result is known to depend only on the atomised values of the arguments.
+    pub(crate) fn reads_only_values(self) -> bool {
+        ROWS[self as usize].flags & ATOMISING != 0
+    }
+
     #[inline]
     fn row(self) -> &'static Row {
         &ROWS[self as usize]

@@ -110,12 +110,15 @@ impl<'a> Interpreter<'_, 'a> {
                     self.run_clauses(clauses, clause_index + 1, focus, deferred_error.or(Some(&error)), consume)
                 }
             },
+            Clause::Guard(_) => self.run_clauses(clauses, clause_index + 1, focus, deferred_error, consume),
             Clause::For { slot, position, sequence, conditions, .. } => {
                 let items = match sequence {
                     Operation::Cells(root, _) => self.evaluator.items(self.xpath_program(*root), focus)?,
                     _ => Items::Own(self.value(sequence, focus)?),
                 };
-                for index in self.candidates(&items, (*slot, conditions), &clauses[clause_index + 1..], focus)? {
+                for index in
+                    self.candidates(&items, (*slot, *position, conditions), &clauses[clause_index + 1..], focus)?
+                {
                     let item = items[index].clone();
                     self.charge(1)?;
                     let predicate_error = match self.satisfies_all(conditions, &item) {
@@ -147,7 +150,7 @@ impl<'a> Interpreter<'_, 'a> {
     fn candidates(
         &mut self,
         items: &Items<'a>,
-        (slot, predicates): (Slot, &[ExprId]),
+        (slot, position, predicates): (Slot, Option<Slot>, &[ExprId]),
         later: &[Clause],
         focus: &Focus<'a>,
     ) -> Outcome<Places> {
@@ -159,7 +162,10 @@ impl<'a> Interpreter<'_, 'a> {
                 match clause {
                     Clause::For { .. } => has_loops = true,
                     Clause::Let(let_slot, value) => lets.push((*let_slot, *value)),
-                    Clause::Where(condition) => conditions.push((*condition, Subject::Variable(slot))),
+                    Clause::Where(condition) | Clause::Guard(condition) => {
+                        conditions.push((*condition, Subject::Variable(slot)));
+                        conditions.extend(position.map(|position| (*condition, Subject::Position(slot, position))));
+                    }
                 }
             }
         }

@@ -121,6 +121,9 @@ pub(super) enum Clause {
     },
     Let(Slot, ExprId),
     Where(ExprId),
+    /// A condition without which the result of a tuple is empty, as in `return if (c) then r else ()`. It is never
+    /// evaluated as a clause, but lets a loop look its items up.
+    Guard(ExprId),
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -348,7 +351,35 @@ impl<'e> ProgramCompiler<'_, 'e> {
         }
         let result = self.compile_operation(&flwor.result);
         self.in_loop = was_in_loop;
+        // The deferred error of a condition is raised even for a tuple with an empty result.
+        let is_infallible = |condition: &ExprId| {
+            let facts = self.lowering.builder.query(*condition).facts(*condition);
+            !facts.can_fail() && !facts.kind().is_sequence()
+        };
+        let defers_no_error = |clause: &Clause| match clause {
+            Clause::For { conditions, .. } => conditions.iter().all(is_infallible),
+            Clause::Where(condition) => is_infallible(condition),
+            Clause::Let(..) | Clause::Guard(_) => true,
+        };
+        if clauses.iter().all(defers_no_error) {
+            clauses.extend(self.guard_of(&result).map(Clause::Guard));
+        }
         Flwor { stages: stages.into(), clauses: clauses.into(), result }
+    }
+
+    /// Returns a condition that is false only if an operation gives the empty sequence without an error.
+    fn guard_of(&mut self, result: &Operation) -> Option<ExprId> {
+        let Operation::If(condition, branches) = result else { return None };
+        match &**branches {
+            [_, Operation::Sequence(members)] if members.is_empty() => Some(*condition),
+            [Operation::Sequence(members), _] if members.is_empty() => {
+                Some(self.lowering.builder.call(cells::Function::Not, &[*condition]))
+            }
+            [_, otherwise] => {
+                let other = self.guard_of(otherwise)?;
+                Some(self.lowering.builder.expr(cells::Expr::Or(*condition, other)))
+            }
+        }
     }
 
     /// Whether cells always return nodes without an error, given the variables for which that is known.

@@ -53,6 +53,16 @@ struct OpenStep {
     predicates: Ids,
 }
 
+/// The variable of an expression such as `$line` or `$line/price/@currency`.
+fn variable_of_field(expr: &Expr) -> Option<Slot> {
+    let is_plain = |step: &Step| matches!(step, Step::Axis { axis: Axis::Child | Axis::Attribute, predicates, .. } if predicates.is_empty());
+    match expr {
+        Expr::Variable(slot) => Some(*slot),
+        Expr::Path(path) if path.steps.iter().all(is_plain) => variable_of_field(&path.start),
+        _ => None,
+    }
+}
+
 impl std::fmt::Debug for Lowering<'_, '_> {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Lowering").field("builder", &self.builder).field("hosted", &self.hosted).finish_non_exhaustive()
@@ -154,7 +164,8 @@ impl<'l, 'e> Lowering<'l, 'e> {
         self.builder.expr(cell)
     }
 
-    /// Adds a cell for each use of a variable that is not `bound`, with the steps that lead up from it.
+    /// Adds a cell for each use of a variable that is not `bound`, with the steps that lead up from it. If only the
+    /// value of the variable or of its field is read, the cell is `data()` of that.
     fn add_inputs(&mut self, expr: &'e Expr, bound: &mut BTreeSet<Slot>, inputs: &mut Ids) {
         let mut added_start = None;
         match expr {
@@ -175,8 +186,21 @@ impl<'l, 'e> Lowering<'l, 'e> {
             Expr::Flwor(flwor) => bound.extend(flwor.clauses.iter().flat_map(Clause::slots)),
             _ => {}
         }
+        let atomises = match expr {
+            Expr::Compare(Comparison::General(_) | Comparison::Value(_), ..)
+            | Expr::Arithmetic(..)
+            | Expr::Typed(TypeOp::Cast, ..) => true,
+            Expr::Call(function, _) => function.reads_only_values(),
+            _ => false,
+        };
         for (operand, _) in expr.operands_ref() {
-            if !added_start.is_some_and(|start| std::ptr::eq(start, operand)) {
+            if atomises
+                && inputs.len() <= MOST_INPUTS
+                && variable_of_field(operand).is_some_and(|slot| !bound.contains(&slot))
+            {
+                let value = self.call(Function::Data, std::slice::from_ref(operand));
+                inputs.push(self.builder.expr(value));
+            } else if !added_start.is_some_and(|start| std::ptr::eq(start, operand)) {
                 self.add_inputs(operand, bound, inputs);
             }
         }
