@@ -9,6 +9,8 @@ import pytest
 
 from sardonyx import Broker
 from tests.joins.readings import at, broker_with
+from tests.support.drivers.composed import assert_flat_on_busy_key
+from tests.support.generators.composed import compose
 
 VALUES: dict[str, Callable[[int], object]] = {
     "number": lambda n: n,
@@ -19,6 +21,7 @@ VALUES: dict[str, Callable[[int], object]] = {
     "duration": lambda n: f"PT{n}M",
     "months": lambda n: f"P{n}M",
     "text": lambda n: ("open", "held", "sent")[n % 3],
+    "code": lambda n: f"Item-{n * 7919 % 1000}",
 }
 NEVER = {
     "number": "new < old - # or not(new <= old + 9#000)",
@@ -29,6 +32,7 @@ NEVER = {
     "duration": "xs:dayTimeDuration(new) < xs:dayTimeDuration(old) * 0.#",
     "months": "xs:yearMonthDuration(old) - xs:yearMonthDuration(new) > xs:yearMonthDuration('P#M')",
     "text": "lower-case(old) = 'lost#' or new = 'void#' and contains(old, 'e#')",
+    "code": "lower-case(old) = lower-case(new) or string-length(new) > string-length(old) + 2# or old = 'Item-#x'",
 }
 """For each type, a condition that no earlier and later value satisfy. `#` stands for a subscriber's own constant."""
 WINDOWS = ("1 h", "0 s TO 1 h", "40 s TO 1 h")
@@ -100,6 +104,57 @@ def test_suppressed_pairs_are_skipped_beside_other_rules() -> None:
     pair = join("FOLLOWED BY", "new > old + #", "1 h")
     selected = f'SELECT <up from="{{$old}}">to {{string($new)}}</up> FROM {pair}'
     assert_flat("number", *(rule.replace("#", step) + QUIET for rule in (pair, selected) for step in ("2", "9999")))
+
+
+@pytest.mark.parametrize(
+    "rule",
+    [
+        join("NOT FOLLOWED BY", "", "1 h").replace("/r", "/r[@v > #]"),
+        join("NOT FOLLOWED BY", "new > old + #", "1 h"),
+        join("NOT PRECEDED BY", "new > old + #", "1 h"),
+        join("NEXT", "", "1 h").replace("/r", "/r[@v > #]"),
+    ],
+)
+def test_a_partner_that_settles_only_some_subscriptions_visits_few_watches(rule: str) -> None:
+    assert_flat("number", *(rule.replace("#", limit) for limit in ("1", "9", "9999")), join("NEXT", "", "1 h"))
+
+
+def test_constants_on_both_sides_of_all_values_rule_them_out() -> None:
+    assert_flat("number", *(join("FOLLOWED BY", f"old + 9 = {limit}", "1 h") for limit in (1, 9999)))
+
+
+@pytest.mark.parametrize(
+    "rule",
+    [
+        join("FOLLOWED BY", "", "1 h") + " QUIET{a, old, 1 h}",
+        join("JOIN", "", "1 h").replace("a = b", "lower-case(a) = lower-case(b)") + QUIET,
+        f"SELECT <up>{{number($new) - number($old), upper-case($a)}}</up> FROM {join('JOIN', '', '1 h')}{QUIET}",
+    ],
+)
+def test_suppressed_pairs_are_skipped_with_several_keys_and_calculations(rule: str) -> None:
+    assert_flat("text", rule)
+
+
+@pytest.mark.parametrize("seed", [2, 5])
+def test_generated_joins_are_flat_on_a_busy_key(seed: int) -> None:
+    assert_flat_on_busy_key(compose("xscl", seed))
+
+
+@pytest.mark.parametrize(
+    ("rule", "reason"),
+    [
+        (join("JOIN", "contains(new, old) or new > old + 5", "1 h"), "no index can search"),
+        (join("JOIN", "contains(new, old) and new > old + 5", "1 h"), None),
+        (join("NEXT", "contains(new, old)", "1 h"), None),
+        (join("JOIN", NEVER["code"].replace("#", "1"), "1 h") + QUIET, None),
+        (f"SELECT <up>{{$new - $old}}</up> FROM {join('JOIN', '', '1 h')}{QUIET}", "SELECT may fail"),
+        (join("FOLLOWED BY", "", "1 h") + " QUIET{old, 1 h}", "more than 8 values"),
+        (join("FOLLOWED BY", "", "1 h") + " QUIET{new, 1 h}", None),
+    ],
+)
+def test_registration_warns_of_a_join_that_needs_every_pair(rule: str, reason: str | None) -> None:
+    warnings = Broker().register_many([("q", rule, "xscl")]).warnings
+    assert [reason and reason in warning for warning in warnings] == [True] * bool(reason), warnings
 
 
 def costs(rule: str, kind: str, count: int) -> tuple[float, int]:

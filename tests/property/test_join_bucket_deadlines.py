@@ -356,6 +356,34 @@ def test_the_state_of_a_burst_does_not_grow_with_its_results(tmp_path):
     assert max(sizes[30:]) <= 1.2 * max(sizes[:30])
 
 
+BURSTS = "S/order[id->a][n->p] FOLLOWED BY{a = b WHERE q > p + 5, 1 h} S/order[id->b][n->q] QUIET{#}"
+
+
+def test_a_bucket_stores_few_suppressed_pairs(tmp_path):
+    both = Both(tmp_path, BURSTS.replace("#", "a, 1 h"), buckets=2)
+    both.publish([documents("order", [0], second, f"<n>{second}</n>")[0] for second in range(200)])
+    assert both.cluster.counts["join_state_bytes"] < 200 * 3000
+
+
+@rounds(2, 100)
+def test_a_withdrawn_duplicate_has_hidden_no_pair_of_a_burst(tmp_path, count):
+    for seed in range(SEED, SEED + count):
+        random, everything = Random(seed), []
+        queries = [BURSTS.replace("#", quiet) for quiet in ("a, 2 s", "a, 4 s", random.choice(("3 s", "a, p, 3 s")))]
+        both = Both(tmp_path / str(seed), *queries, buckets=2 + seed % 2)
+        for first in range(0, 90, 15):
+            batch = []
+            for second in range(first, first + 15):
+                for key in (0, random.randint(1, 5))[: random.choice((1, 1, 2))]:
+                    batch += documents("order", [key], second, f"<n>{random.choice((0, 1, 4, 4, 6, 7))}</n>")
+            # Which of two copies in one batch counts is not defined, so the table is the oracle of the stream.
+            everything.append(batch)
+        table = both.cluster.publish([item for batch in everything for item in batch], True, at(10**6))
+        both.cluster.due = {}
+        found = [both.cluster.publish(batch) + both.cluster.advance(None) for batch in everything]
+        assert sum(found, both.cluster.advance(at(10**6))) == table != Counter(), seed
+
+
 def test_a_result_that_cannot_be_made_suppresses_nothing(tmp_path):
     both = Both(tmp_path, "SELECT <r>{xs:integer($v)}</r> FROM S/order[id->a][n->v] QUIET{a, 1 h}")
     found = [both.publish(documents("order", [0], second, f"<n>{value}</n>")) for second, value in enumerate("x1y2")]

@@ -110,7 +110,7 @@ def test_a_document_of_a_hot_key_is_compared_with_few_others(operator, lateness)
 
 @rounds(5, 400)
 def test_intervals_of_dates_and_durations_rule_out_no_partner(count):
-    """`head()` hides the values from interval arithmetic."""
+    """`head()` makes a value a projection. With values of both sides, it hides them from interval arithmetic."""
     for seed in range(SEED, SEED + count):
         random, kind = Random(seed), list(MOMENTS)[seed % len(MOMENTS)]
         comparison, offset = random.choice(("<", "<=", "=", ">=", ">")), random.choice(OFFSETS)
@@ -125,8 +125,9 @@ def test_intervals_of_dates_and_durations_rule_out_no_partner(count):
             for n, value in enumerate(values)
         ]
         outcomes = []
-        for function in ("", "head"):
-            broker, where = Broker(), condition.replace("#", function)
+        hidden = condition.replace("#(q)", "head((q, p))").replace("#(p)", "head((p, q))")
+        for where in (hidden, condition.replace("#", random.choice(("", "head")))):
+            broker = Broker()
             for operator in ("FOLLOWED BY", "NOT FOLLOWED BY"):
                 text = f"/m[@k->a][@v->p] {operator}{{a = b WHERE {where}, 60 s TO 1 h}} /m[@k->b][@v->q]"
                 broker.register(operator, text, language="xscl")

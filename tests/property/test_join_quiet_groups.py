@@ -12,6 +12,7 @@ RULES = (
     "/r[@v > 15][@host->h][@v->v] FOLLOWED BY{h = g WHERE v > w + 1#, 200 s} /r[@host->g][@v->w]",
     "/r[@host->g][@v->w] JOIN{g = h WHERE v > w + 17, 9# s} /r[@host->h][@v->v]",
     "/r[@host->h][@v->v] NOT FOLLOWED BY{h = g, 1 s} /r[@host->g]",
+    "/r[@v > 12][@host->h][@v->v] FOLLOWED BY{lower-case(h) = lower-case(g) WHERE v > w + 14, 9# s} /r[@host->g][@v->w]",
 )
 CONTENTS = ("{string($v)}", "{string($v)}", "{1 idiv (xs:integer($v) mod 6)}")
 
@@ -29,7 +30,7 @@ def first_of_bursts(results, periods, times):
     return sorted(ids)
 
 
-@rounds(5, 200)
+@rounds(6, 200)
 def test_agrees_with_the_results_without_quiet(tmp_path, count):
     notified = suppressed = 0
     for seed in range(SEED, SEED + count):
@@ -46,7 +47,7 @@ def test_agrees_with_the_results_without_quiet(tmp_path, count):
                 quiet.register(name, f"{query} QUIET{{h, {periods[name]} s}}", language="xscl")
             documents = []
             for number in range(20 * batch, 20 * batch + 20):
-                host, second = random.choice("AAAAB"), number * 2 // 3 - random.randint(0, lateness)
+                host, second = random.choice("AAAaB" if "lower-case" in rule else "AAAAB"), number * 2 // 3 - random.randint(0, lateness)
                 times[f"{host}{number}"] = second
                 documents.append(reading(second, random.randrange(20), host, f"{host}{number}"))
             for broker, published in reports.items():

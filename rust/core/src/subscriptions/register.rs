@@ -247,7 +247,8 @@ impl Subscriptions {
                         parsed,
                     };
                     if keep_state { next.add_or_reword(join) } else { next.add(join) }?;
-                    let warning = next.empty_window_warning(row.id).or(warning);
+                    let warning =
+                        next.empty_window_warning(row.id).or(warning).or_else(|| next.hot_key_warning(row.id));
                     if keep_state || warning.is_some() {
                         next.set_warning(row.id, warning.map(Arc::from));
                     }

@@ -415,7 +415,7 @@ impl Bucket {
             self.summary.void.push(mark);
         } else {
             self.last_joined = (seen, entry.content);
-            self.shard().document_marks.admit(arrived.id.clone(), mark, entry.route);
+            self.shard().document_marks.admit(arrived.id.clone(), mark, entry.route, reports);
             self.shard().is_home = reports;
             let (witnesses, _) = decode_witnesses(population, entry.witnesses)?;
             self.summary.tuples += witnesses.tuples.len() as u64;

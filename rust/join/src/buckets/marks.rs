@@ -22,6 +22,7 @@ struct AdmittedDocument {
     id: Arc<str>,
     mark: u64,
     route: u64,
+    is_home: bool,
 }
 
 /// The marks of the documents that a bucket has admitted or derived in the current batch.
@@ -37,8 +38,13 @@ pub(super) struct DocumentMarks {
 }
 
 impl DocumentMarks {
-    pub(super) fn admit(&mut self, id: Arc<str>, mark: u64, route: u64) {
-        self.admitted.insert(id.as_ptr().addr(), AdmittedDocument { id, mark, route });
+    pub(super) fn admit(&mut self, id: Arc<str>, mark: u64, route: u64, is_home: bool) {
+        self.admitted.insert(id.as_ptr().addr(), AdmittedDocument { id, mark, route, is_home });
+    }
+
+    /// Whether a document belongs to this batch, and another bucket is its home.
+    pub(super) fn may_be_void(&self, id: &str) -> bool {
+        self.admitted.get(&id.as_ptr().addr()).is_some_and(|admitted| !admitted.is_home)
     }
 
     /// The hash of the buckets that an admitted document was sent to.

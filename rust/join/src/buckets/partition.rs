@@ -12,10 +12,12 @@ use super::hot_keys::describe_key;
 use super::keys::{FilteredTuple, key_hash, smallest_common, total_key};
 use super::shard::{DEADLINE_ROLE, FEW_CELLS, Shard, index_key, partner_roles};
 use crate::ids::{TupleId, ValueId};
+use crate::operators::quiet::burst::quiet_key;
 use crate::plan::parts::{EdgeId, QueryId, SourceId};
 use crate::plan::patterns::verbatim::verbatim_texts;
 use crate::plan::population::Population;
 use crate::plan::streams::stream_sets::StreamSetId;
+use crate::plan::subscription::Subscription;
 use crate::state::partition::{FetchKind, Partition};
 use crate::state::results::query_result::{QueryResult, notification_id};
 use crate::state::results::reported_absence::ReportedAbsence;
@@ -173,6 +175,22 @@ impl Partition for Shard {
         let positions = self.plan.key_plan(false).quiet_positions.get(&query).filter(|_| !self.is_serial());
         let hash = |position: &usize| xxh3_64(&value_key(verbatim_texts(values).nth(*position).unwrap_or_default()));
         positions.is_none_or(|positions| self.has_key(positions.iter().map(hash).fold(0, u64::wrapping_add)))
+    }
+
+    fn is_table(&self) -> bool {
+        self.is_table
+    }
+
+    fn may_withdraw(&self, document_id: &str) -> bool {
+        // A derived document gets its marks only after it has been joined.
+        self.alarms.tentative.is_some()
+            || self.alarms.is_firing
+            || (self.is_serial() && self.plan.population().publishes())
+            || self.document_marks.may_be_void(document_id)
+    }
+
+    fn is_suppressed(&self, subscription: &Subscription, values: &str, time: i64) -> bool {
+        self.has_certain_suppressor(quiet_key(subscription, values), time)
     }
 
     fn stored_results(&mut self, key: u64) -> Vec<Vec<u8>> {

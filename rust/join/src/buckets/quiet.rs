@@ -6,6 +6,8 @@
 //! that is due. Alarms load the notes of a key, as they load its tuples.
 //!
 //! After its batch, a result can no longer be withdrawn, so merging segments leaves one note for each burst of results.
+//! A result is also *certain* if this bucket is the home of its new documents. Only certain results let a join skip the
+//! pairs that they suppress.
 
 use super::Set;
 use super::alarms::{PartitionKey, alarm_record};
@@ -15,12 +17,14 @@ use super::record::{self, NoteKind};
 use super::retention::Retention;
 use super::segment::SegmentWriter;
 use super::shard::{Shard, index_key};
-use crate::operators::quiet::burst::{Burst, NewQuietResult};
+use crate::operators::quiet::burst::{Burst, NewQuietResult, QuietKey};
 use crate::plan::parts::{EdgeId, Reading};
 use crate::plan::population::Population;
 use crate::plan::query::QueryKey;
+use crate::state::partition::Partition;
 use sardonyx_index::bytes::Reader;
 use sardonyx_query::syntax::xscl::ast::Normal;
+use std::collections::BTreeMap;
 
 /// The role under which a segment lists the results of a key.
 const RESULT_ROLE: usize = 5;
@@ -131,24 +135,40 @@ pub(super) struct StoredResults {
     loaded: Set<u64>,
     /// The new notes, each with its key and its marks.
     new_notes: Vec<(u64, Marks, Vec<u8>)>,
+    /// The [`Burst::until`] of the certain results of the loaded keys, by key and start.
+    certain: BTreeMap<(QuietKey, i64), i64>,
 }
 
 impl Shard {
+    fn result_notes(&self, key: u64) -> impl Iterator<Item = &[u8]> {
+        self.notes(NoteKind::QuietResult, index_key(Some(key), RESULT_ROLE))
+    }
+
+    /// May miss a suppressor if bursts overlap, which only costs time.
+    pub(super) fn has_certain_suppressor(&self, key: QuietKey, time: i64) -> bool {
+        if self.results.loaded.contains(&(key as u64)) {
+            let last = self.results.certain.range((key, i64::MIN)..(key, time)).next_back();
+            return last.is_some_and(|(_, until)| time <= *until);
+        }
+        let mut bursts = self.result_notes(key as u64).map(read_burst);
+        bursts.any(|burst| burst.key == key && burst.start < time && time <= burst.until())
+    }
+
     /// The results that earlier batches have stored for a key, unless they are loaded.
     pub(super) fn load_results(&mut self, key: u64) -> Vec<Vec<u8>> {
         self.alarms.mark_loaded([Some(key)]);
         if !self.results.loaded.insert(key) {
             return Vec::new();
         }
-        self.notes(NoteKind::QuietResult, index_key(Some(key), RESULT_ROLE))
-            .map(|note| record::content(note).to_vec())
-            .collect()
+        let bursts = self.result_notes(key).map(read_burst);
+        let certain: Vec<_> = bursts.map(|burst| ((burst.key, burst.start), burst.until())).collect();
+        self.results.certain.extend(certain);
+        self.result_notes(key).map(|note| record::content(note).to_vec()).collect()
     }
 
     /// Returns those of `keys` that have stored results.
     pub(super) fn quiet_keys(&self, keys: &[PartitionKey]) -> Vec<u64> {
-        let has_results =
-            |key: &u64| self.notes(NoteKind::QuietResult, index_key(Some(*key), RESULT_ROLE)).next().is_some();
+        let has_results = |key: &u64| self.result_notes(*key).next().is_some();
         keys.iter()
             .copied()
             .flatten()
@@ -156,12 +176,16 @@ impl Shard {
             .collect()
     }
 
-    /// Queues both notes of each new result. They end with `batch`, the tentative mark that identifies this batch.
+    /// Queues the notes of each new result. They end with `batch`, the tentative mark that identifies this batch.
     pub(super) fn store_results(&mut self, results: impl Iterator<Item = NewQuietResult>, batch: u64) {
         for (result, documents) in results {
             let mut marks = self.document_marks.marks(documents.iter().map(|id| &**id));
             marks.extend(self.alarms.tentative.map(|(mark, _)| mark));
-            for (is_held, until) in [(false, last_watermark(&result)), (true, result.start)] {
+            if !documents.is_empty() && !documents.iter().any(|id| self.may_withdraw(id)) {
+                self.results.certain.entry((result.key, result.start)).or_insert(result.until());
+            }
+            let held = (!self.has_certain_suppressor(result.key, result.start)).then_some((true, result.start));
+            for (is_held, until) in [(false, last_watermark(&result))].into_iter().chain(held) {
                 let note = record::note(NoteKind::QuietResult, until, |writer| {
                     result.write(writer, is_held);
                     writer.write_u64(batch);

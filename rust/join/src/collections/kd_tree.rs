@@ -216,6 +216,11 @@ impl<'t, T: Copy, const LEAF: usize> KdNode<'t, T, LEAF> {
         self.tree.corners[2 * self.number * width..][..2 * width].split_at(width)
     }
 
+    /// The number of points below this node.
+    pub(crate) fn count(&self) -> usize {
+        if self.number == 0 { self.tree.count } else { self.range.len() }
+    }
+
     /// Returns `None` for a leaf.
     #[inline]
     pub(crate) fn children(&self) -> Option<[Self; 2]> {

@@ -1,5 +1,5 @@
-//! Hands results to the quiet periods (`operators/quiet/`). In a bucket, the earlier results of the same key are first
-//! loaded from the segments, and the new result is queued for storing.
+//! Hands results to the quiet periods (`operators/quiet/`). In a streaming bucket, the earlier results of the same key
+//! are first loaded from the segments, and the new result is queued for storing.
 
 use super::Engine;
 use super::attempts::Attempt;
@@ -33,8 +33,19 @@ impl Attempt<'_> {
         }
         let (mut individual, mut holding, mut expanded) = (Vec::new(), HeldKeys::new(), BTreeSet::new());
         for result in results.iter() {
-            let is_shared =
-                result.for_group.is_some() || (result.only_for.is_none() && self.engine.state.partition.is_none());
+            let query = &population.queries()[result.query];
+            if result.for_group.is_none() && query.key.is_matched_by_group(population.parts()) {
+                // The query has been matched separately for the groups that the budget excludes.
+                let is_separate = |number: &_| {
+                    let group = population.subscriptions()[*number].quiet_group;
+                    group.is_some_and(|id| self.budget.is_excluded(&Payer::QuietGroup(id)))
+                };
+                let members: BTreeSet<_> = query.subscriptions.iter().copied().filter(is_separate).collect();
+                individual.push(QueryResult { only_for: Some(members.into_iter().collect()), ..result.clone() });
+                continue;
+            }
+            let is_shared = result.for_group.is_some()
+                || (result.only_for.is_none() && self.engine.state.streaming_partition().is_none());
             let Some(keys) = keys_of(result).filter(|_| is_shared && !self.budget.cost.is_exhausted()) else {
                 individual.push(result.clone());
                 continue;
@@ -43,7 +54,12 @@ impl Attempt<'_> {
                 Some((id, measures)) => (std::slice::from_ref(id), Some(measures)),
                 None => (population.quiet_groups.of_query(result.query), None),
             };
-            let (values, mut by_query) = (result.quiet_values(keys).into(), BTreeMap::<_, BTreeSet<_>>::new());
+            let (values, mut by_query) =
+                (Arc::<str>::from(result.quiet_values(keys)), BTreeMap::<_, BTreeSet<_>>::new());
+            if self.engine.state.partition.as_ref().is_some_and(|bucket| !bucket.owns_quiet_key(result.query, &values))
+            {
+                continue;
+            }
             for (id, group) in ids.iter().filter_map(|id| Some((*id, population.quiet_groups.get(*id)?))) {
                 let Some(point) = group.result_point(population, result.since..=result.version, measures) else {
                     continue;
@@ -72,7 +88,7 @@ impl Attempt<'_> {
     }
 
     /// Queues a result for the timeline of its group and key. Returns false if the members must handle it one by one: in a
-    /// bucket, if some are undecided, or if the constructor fails.
+    /// streaming bucket, if the budget excludes the group or a member, or if the constructor fails.
     fn log_result(
         &mut self,
         (id, group): (QuietGroupId, &QuietGroup),
@@ -82,11 +98,10 @@ impl Attempt<'_> {
         holding: &mut HeldKeys,
     ) -> bool {
         let (population, payer, time) = (self.population, Payer::QuietGroup(id), result.time());
-        if self.budget.is_excluded(&payer) {
-            return true;
-        }
         let is_undecided = |member| self.budget.is_excluded(&Payer::Subscription(member));
-        if self.engine.state.partition.is_some() || (self.budget.has_exclusions() && group.members().any(is_undecided))
+        if self.engine.state.streaming_partition().is_some()
+            || self.budget.is_excluded(&payer)
+            || (self.budget.has_exclusions() && group.members().any(is_undecided))
         {
             return false;
         }

@@ -30,7 +30,7 @@ pub(crate) enum Payer {
     Totals(QueryId),
     Query(QueryId),
     Subscription(SubscriptionId),
-    /// The members of a quiet group.
+    /// The work that the members of a quiet group share. Excluding it excludes no member: each then pays for itself.
     QuietGroup(QuietGroupId),
 }
 
@@ -396,12 +396,8 @@ fn exclude_dependent_subscriptions(population: &Population, excluded: &mut HashM
         let before = streams.len();
         for (number, subscription) in population.subscriptions().iter() {
             let subscription_payer = Payer::Subscription(number);
-            let mut parts = subscription
-                .steps
-                .iter()
-                .map(|step| Payer::Query(*step))
-                .chain(subscription.quiet_group.map(Payer::QuietGroup))
-                .chain([subscription_payer.clone()]);
+            let mut parts =
+                subscription.steps.iter().map(|step| Payer::Query(*step)).chain([subscription_payer.clone()]);
             let step = parts.find_map(|payer| excluded.get(&payer).copied());
             let read = || subscription.reads.iter().find_map(|stream| streams.get(&**stream).copied());
             if let Some(excess) = step.or_else(read) {

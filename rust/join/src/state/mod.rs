@@ -30,7 +30,7 @@ use partition::Partition;
 use settings::Settings;
 use smallvec::SmallVec;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed};
 use tuples::classes::Classes;
 use tuples::deferred::DeferredTuples;
 use tuples::expiry::ExpiryQueues;
@@ -93,6 +93,8 @@ pub(crate) struct State {
     shared_texts: SharedTexts,
     /// Emptied at the end of each attempt.
     pub(crate) condition_results: ResultCache,
+    /// The size of the caches in `hot_keys/columns.rs`.
+    column_bytes: Arc<AtomicUsize>,
     /// Which pattern nodes bind several nodes in each tuple. That decides whether a pair needs a proof.
     pub(crate) classes: Classes,
     pub(crate) max_tuple_time: i64,
@@ -162,6 +164,7 @@ impl State {
             sorted_posting_count: 0,
             shared_texts: SharedTexts::default(),
             condition_results: ResultCache::default(),
+            column_bytes: Arc::default(),
             classes: Classes::default(),
             max_tuple_time: i64::MIN,
             horizon: i64::MIN,

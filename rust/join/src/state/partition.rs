@@ -14,6 +14,7 @@ use crate::ids::{TupleId, ValueId};
 use crate::plan::parts::{EdgeId, QueryId, SourceId};
 use crate::plan::population::Population;
 use crate::plan::streams::stream_sets::StreamSetId;
+use crate::plan::subscription::Subscription;
 
 /// In a bucket, new tuples have serials above this, and loaded tuples below it, so [`State::undo`] keeps the loaded
 /// tuples.
@@ -30,6 +31,13 @@ pub(crate) enum FetchKind {
     Continuations,
     /// The deferred tuples with its keys.
     Deferred,
+}
+
+impl State {
+    /// The partition, if this state belongs to a bucket of a stream.
+    pub(crate) fn streaming_partition(&self) -> Option<&dyn Partition> {
+        self.partition.as_deref().filter(|partition| !partition.is_table())
+    }
 }
 
 /// The keys that a state is responsible for, and the tuples that earlier batches have stored for these keys.
@@ -101,6 +109,15 @@ pub(crate) trait Partition: std::any::Any + std::fmt::Debug + Send + Sync {
 
     /// `values` has the keys of a quiet period, as one verbatim value.
     fn owns_quiet_key(&self, query: QueryId, values: &str) -> bool;
+
+    /// Whether there is only one batch. It is run again without its duplicates, so no result is withdrawn.
+    fn is_table(&self) -> bool;
+
+    /// Whether results with this document may be withdrawn after the batch. The id must be the state's own copy.
+    fn may_withdraw(&self, document_id: &str) -> bool;
+
+    /// Whether a result that cannot be withdrawn suppresses all results of a subscription with this quiet key and time.
+    fn is_suppressed(&self, subscription: &Subscription, values: &str, time: i64) -> bool;
 
     /// Returns the encoded results that earlier batches have stored for a quiet key, on the first call for that key.
     fn stored_results(&mut self, key: u64) -> Vec<Vec<u8>>;

@@ -157,16 +157,28 @@ impl AbsenceOperator<'_> {
 
     /// Offers `right` to the absence watch and the `NEXT` watch of `left`, unless the timestamps rule it out.
     pub(super) fn offer_to_watches(&mut self, population: &Population, left: TupleId, right: TupleId) {
-        let (source, time) = (self.state.tuples[right].source, self.state.tuples[right].time);
+        let source = self.state.tuples[right].source;
         for is_next in [false, true] {
-            let Some(id) = self.watches.find(left, Awaited { source, is_next }) else { continue };
+            self.offer_to_watch(population, (left, Awaited { source, is_next }), right);
+        }
+    }
+
+    #[inline]
+    pub(super) fn offer_to_watch(
+        &mut self,
+        population: &Population,
+        (left, awaited): (TupleId, Awaited),
+        right: TupleId,
+    ) {
+        if let Some(id) = self.watches.find(left, awaited) {
+            let (time, is_next) = (self.state.tuples[right].time, awaited.is_next);
             let watch = &self.watches.by_id[id];
             let is_late = self.state.is_late_for(&self.state.tuples[right], watch.stream_set);
             let may_matter = if is_late && (is_next || !self.waiting.frontiers.is_used) {
                 false
             } else if is_next && time == self.state.tuples[left].time {
                 self.probe_tied_next(population, id, right);
-                continue;
+                return;
             } else if is_next {
                 time <= watch.end && self.state.tuples[left].time < time
             } else if time <= self.state.tuples[left].time {

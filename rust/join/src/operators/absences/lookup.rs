@@ -2,7 +2,8 @@
 //!
 //! Candidates share a value with the new tuple, and lie within a window. A short posting list is scanned. For a hot
 //! key, a `KeyIndex` is searched instead, and is *narrowed* on the way: tuples that can no longer matter are marked, so
-//! that later searches skip them.
+//! that later searches skip them. Watches that replies answer only in part are grouped by their open queries
+//! (`open_queries.rs`).
 
 use super::AbsenceOperator;
 use super::arrival::shapes_of;
@@ -10,41 +11,35 @@ use super::rows::Allowance;
 use super::watches::Partner;
 use crate::ids::{TupleId, ValueId};
 use crate::plan::absences::member_tree::{MIN_GAP_AXIS, reaches};
+use crate::plan::absences::open_queries::OpenQueries;
 use crate::plan::absences::shapes::{Awaited, Shape, WatchPlan};
 use crate::plan::parts::{OperandId, SourceId};
 use crate::plan::population::Population;
 use crate::plan::query::STRICTLY_LATER;
 use crate::state::State;
-use crate::state::hot_keys::key_index::{IndexPurpose, SummaryPair, TupleSummary};
+use crate::state::hot_keys::key_index::{IndexNode, IndexPurpose, KeyIndex, Regrouping};
+use crate::state::hot_keys::summary_pairs::{NewTuple, SummaryPair};
 use crate::state::tuples::tuple::Tuple;
 use smallvec::SmallVec;
 use std::sync::Arc;
 
-/// The `NEXT` and absence queries between two sources.
+/// Either the `NEXT` queries or the absences between two sources.
 struct QueriesBetween<'p> {
-    absence: Awaited,
-    next: Awaited,
+    awaited: Awaited,
+    shapes: &'p [Arc<Shape>],
+    /// The same shapes, or none for `NEXT`.
     absences: &'p [Arc<Shape>],
-    has_next: bool,
 }
 
 impl<'p> QueriesBetween<'p> {
-    fn new(population: &'p Population, left: SourceId, right: SourceId) -> QueriesBetween<'p> {
-        let [absence, next] = [false, true].map(|is_next| Awaited { source: right, is_next });
-        let (absences, has_next) =
-            (shapes_of(population, left, absence), !shapes_of(population, left, next).is_empty());
-        QueriesBetween { absence, next, absences, has_next }
+    fn new(population: &'p Population, left: SourceId, awaited: Awaited) -> Option<QueriesBetween<'p>> {
+        let shapes = shapes_of(population, left, awaited);
+        let absences = if awaited.is_next { &[] } else { shapes };
+        (!shapes.is_empty()).then_some(QueriesBetween { awaited, shapes, absences })
     }
 
-    /// Returns false only if no pair from the two summaries, with a gap in the given range, matters to these queries.
-    fn may_match(
-        &self,
-        state: &State,
-        left: &TupleSummary,
-        right: &TupleSummary,
-        (shortest, longest): (i64, i64),
-    ) -> bool {
-        let pairs = SummaryPair { left, right, values: &state.values };
+    /// Returns false only if no pair with a gap in the given range matters to these queries.
+    fn may_match(&self, state: &State, pairs: SummaryPair<'_>, (shortest, longest): (i64, i64)) -> bool {
         state.add_work(1);
         let (min_gap, max_gap) = pairs.left.gaps_to(pairs.right);
         let may_satisfy = |shape: &Arc<Shape>| {
@@ -59,8 +54,13 @@ impl<'p> QueriesBetween<'p> {
             })
         };
         // Any right tuple settles a `NEXT`, whatever its condition says.
-        shortest <= max_gap && min_gap <= longest && (self.has_next || self.absences.iter().any(may_satisfy))
+        shortest <= max_gap && min_gap <= longest && (self.awaited.is_next || self.absences.iter().any(may_satisfy))
     }
+}
+
+/// Whether a left tuple is sure to have opened its watches before the right tuple with this timestamp and serial.
+fn is_watched(left: &Tuple, time: i64, serial: u64) -> bool {
+    left.time < time && left.serial < serial
 }
 
 impl AbsenceOperator<'_> {
@@ -113,11 +113,15 @@ impl AbsenceOperator<'_> {
             let parts = population.parts();
             let other = parts.pattern_nodes[parts.operands[key.1].pattern_node].key.source;
             let source = self.state.tuples[id].source;
-            self.state.ties.begin_sources(if is_left { (source, other) } else { (other, source) });
-            if is_left {
-                self.offer_hot_partners(population, id, other, key, (shortest, longest));
-            } else {
-                self.offer_to_hot_watches(population, id, other, key, (shortest, longest));
+            let (left, right) = if is_left { (source, other) } else { (other, source) };
+            self.state.ties.begin_sources((left, right));
+            for awaited in [false, true].map(|is_next| Awaited { source: right, is_next }) {
+                let Some(queries) = QueriesBetween::new(population, left, awaited) else { continue };
+                if is_left {
+                    self.offer_hot_partners(population, id, &queries, key, (shortest, longest));
+                } else {
+                    self.offer_to_hot_watches(population, id, &queries, key, (shortest, longest));
+                }
             }
         }
     }
@@ -125,87 +129,122 @@ impl AbsenceOperator<'_> {
     /// Returns the last timestamp of a partner that matters to a left tuple, or `None` if it has no watch for
     /// `queries`.
     fn waits_until(&self, left: TupleId, queries: &QueriesBetween<'_>) -> Option<i64> {
-        let next = self.watches.find(left, queries.next).map(|watch| self.watches.by_id[watch].end);
+        let watch = self.watches.find(left, queries.awaited)?;
         // Pauses may extend an absence.
-        self.watches.find(left, queries.absence).map(|_| i64::MAX).or(next)
+        Some(if queries.awaited.is_next { self.watches.by_id[watch].end } else { i64::MAX })
     }
 
-    /// Offers a right tuple to the watches of the left tuples of `source` that have a hot key. `gaps` are the minimum
-    /// and maximum gap.
+    /// Offers a right tuple to the watches of the left tuples that have a hot key. `gaps` are the minimum and maximum gap.
     fn offer_to_hot_watches(
         &mut self,
         population: &Population,
         right: TupleId,
-        source: SourceId,
+        queries: &QueriesBetween<'_>,
         key: (ValueId, OperandId),
         gaps: (i64, i64),
     ) {
         let tuple = &self.state.tuples[right];
-        let (queries, time, serial) = (QueriesBetween::new(population, source, tuple.source), tuple.time, tuple.serial);
-        if queries.absences.is_empty() && !queries.has_next {
-            return;
+        let (reply, time, serial) = (NewTuple::new(population, self.state, tuple, false), tuple.time, tuple.serial);
+        let is_needed =
+            |id, left: &Tuple| !is_watched(left, time, serial) || self.watches.find(id, queries.awaited).is_some();
+        let mut index = self.state.take_index(population, key, IndexPurpose::Awaiting(queries.awaited), is_needed);
+        let mut allowance = Allowance(self.state.settings.cost_limit);
+        let mut unreached = SmallVec::<[*const Shape; 4]>::new();
+        for shape in queries.shapes.iter().take_while(|_| !index.groups.is_empty()) {
+            let rows = shape.right.rows(&self.state.tuples[right], &mut allowance);
+            unreached.extend(rows.is_some_and(|rows| rows.is_empty()).then_some(Arc::as_ptr(shape)));
         }
-        let (summary, mut from) = (self.state.summary(population, tuple), 0);
-        // Only these tuples are sure to have opened their watches already.
-        let is_watched = |left: &Tuple| left.time < time && left.serial < serial;
-        let has_watch =
-            |id| [queries.absence, queries.next].iter().any(|awaited| self.watches.find(id, *awaited).is_some());
-        let is_needed = |id, left: &Tuple| !is_watched(left) || has_watch(id);
-        let mut index = self.state.take_index(population, key, IndexPurpose::Awaiting(queries.next.source), is_needed);
-        while let Some((position, left)) = index.next_match(self.state, from, |left| {
-            (left.relevant_times.0..=left.relevant_times.1).contains(&time)
-                && queries.may_match(self.state, left, &summary, gaps)
-        }) {
-            if self.state.is_committed(left) {
-                self.offer_to_watches(population, left, right);
-                if is_watched(&self.state.tuples[left]) {
-                    let (start, first_gap) = (self.state.tuples[left].time, self.first_open_gap(left, &queries));
-                    let first = first_gap.map_or(i64::MIN, |gap| start.saturating_add(gap));
-                    index.narrow(position, self.waits_until(left, &queries).map(|until| (first, until)));
-                } else if let Some(gap) =
-                    self.min_relevant_gap(left, &queries).filter(|_| self.watches.waited.is_empty())
-                {
-                    index.narrow(position, Some((self.state.tuples[left].time.saturating_add(gap), i64::MAX)));
-                }
+        let test = |operator: &Self, open: Option<&OpenQueries>, node: IndexNode<'_>| {
+            let (pairs, (first, last)) = (reply.with(operator.state, node), node.summary.relevant_times);
+            let is_reached = |shape: &Shape| !unreached.contains(&std::ptr::from_ref(shape));
+            let may_settle = |open| operator.may_settle((open, queries.awaited.is_next), pairs, is_reached);
+            (first..=last).contains(&time)
+                && (time <= node.summary.contested_until || open.is_none_or(may_settle))
+                && queries.may_match(operator.state, pairs, gaps)
+        };
+        // The groups come first, so that a watch which joins one is not visited again.
+        for origin in (0..index.groups.len()).map(Some).chain([None]) {
+            let (open, searched) = match origin.map(|number| &mut index.groups[number]) {
+                Some((open, group)) => (Some(&*open), group),
+                None => (None, &mut index),
+            };
+            let (mut from, mut moved) = (0, Vec::new());
+            while let Some(found) = searched.next_match(self.state, from, |node| test(self, open, node)) {
+                moved.extend(self.visit_hot_watch(population, queries, searched, found, right));
+                from = found.0 + 1;
             }
-            from = position + 1;
+            moved.into_iter().for_each(|regrouping| index.regroup(origin, regrouping));
         }
+        index.compact_groups();
         self.state.return_index(key.0, index);
     }
 
-    /// Offers the right tuples of `source` that have a hot key to the watches of a left tuple, until those watches end.
+    /// Offers a right tuple to the left tuple at a position of an index, and narrows that position.
+    fn visit_hot_watch(
+        &mut self,
+        population: &Population,
+        queries: &QueriesBetween<'_>,
+        index: &mut KeyIndex,
+        (position, left): (usize, TupleId),
+        right: TupleId,
+    ) -> Option<Regrouping> {
+        if !self.state.is_committed(left) {
+            return None;
+        }
+        self.offer_to_watch(population, (left, queries.awaited), right);
+        let (request, reply) = (&self.state.tuples[left], &self.state.tuples[right]);
+        if is_watched(request, reply.time, reply.serial) {
+            let first = self.first_open_gap(left, queries).map_or(i64::MIN, |gap| request.time.saturating_add(gap));
+            let relevant_times = self.waits_until(left, queries).map(|until| (first, until));
+            index.narrow(position, relevant_times);
+            relevant_times.filter(|(first, until)| (*first..=*until).contains(&reply.time))?;
+        } else if let Some(gap) = self.min_relevant_gap(left, queries).filter(|_| self.watches.waited.is_empty()) {
+            index.narrow(position, Some((request.time.saturating_add(gap), i64::MAX)));
+        }
+        let id = self.watches.find(left, queries.awaited)?;
+        let open = self.count_idle_visit(queries.shapes, (id, right), index.idle_visits(position))?;
+        let times = self.watches.by_id[id].partners.iter().map(|partner| self.state.tuples[partner.tuple].time);
+        let contested_until = if queries.awaited.is_next { times.fold(request.time, i64::max) } else { i64::MIN };
+        Some(Regrouping { position, open, contested_until })
+    }
+
+    /// Offers the right tuples that have a hot key to the watch of a left tuple, until that watch ends.
     fn offer_hot_partners(
         &mut self,
         population: &Population,
         left: TupleId,
-        source: SourceId,
+        queries: &QueriesBetween<'_>,
         key: (ValueId, OperandId),
         (mut shortest, longest): (i64, i64),
     ) {
-        let tuple = &self.state.tuples[left];
-        let (queries, time, left_source) =
-            (QueriesBetween::new(population, tuple.source, source), tuple.time, tuple.source);
-        if self.waits_until(left, &queries).is_none() {
+        if self.waits_until(left, queries).is_none() {
             return;
         }
-        let (summary, mut from) = (self.state.summary(population, tuple), 0);
-        let mut index = self.state.take_index(population, key, IndexPurpose::AwaitedBy(left_source), |_, _| true);
-        while let Some(until) = self.waits_until(left, &queries) {
-            let test = |right: &TupleSummary| {
-                right.earliest <= until
-                    && time <= right.relevant_times.1
-                    && queries.may_match(self.state, &summary, right, (shortest, longest))
+        let (tuple, awaited) = (&self.state.tuples[left], queries.awaited);
+        let (request, time) = (NewTuple::new(population, self.state, tuple, true), tuple.time);
+        let mut index =
+            self.state.take_index(population, key, IndexPurpose::AwaitedBy(tuple.source, awaited), |_, _| true);
+        let (mut from, mut open, mut idle_visits) = (0, None, 0);
+        while let Some(until) = self.waits_until(left, queries) {
+            let test = |node: IndexNode<'_>| {
+                let pairs = request.with(self.state, node);
+                node.summary.earliest <= until
+                    && time <= node.summary.relevant_times.1
+                    && open.as_ref().is_none_or(|open| self.may_settle((open, false), pairs, |_| true))
+                    && queries.may_match(self.state, pairs, (shortest, longest))
             };
             let Some((position, right)) = index.next_match(self.state, from, test) else { break };
             if self.state.is_committed(right) {
-                self.offer_to_watches(population, left, right);
+                self.offer_to_watch(population, (left, awaited), right);
                 let other = self.state.tuples[right].time;
-                shortest = self.first_open_gap(left, &queries).map_or(shortest, |gap| gap.max(shortest));
-                if let Some(gap) = (other <= time).then(|| self.min_relevant_gap(left, &queries)).flatten() {
+                shortest = self.first_open_gap(left, queries).map_or(shortest, |gap| gap.max(shortest));
+                if let Some(gap) = (other <= time).then(|| self.min_relevant_gap(left, queries)).flatten() {
                     shortest = shortest.max(gap);
                 }
-                if other <= time && self.has_twins_for_all(population, left, right, &queries) {
-                    index.narrow(position, Some((i64::MIN, other - i64::from(!queries.has_next))));
+                if other <= time && self.has_twins_for_all(population, left, right, queries) {
+                    index.narrow(position, Some((i64::MIN, other - i64::from(!awaited.is_next))));
+                } else if let Some(id) = self.watches.find(left, awaited).filter(|_| !awaited.is_next) {
+                    open = self.count_idle_visit(queries.shapes, (id, right), &mut idle_visits).or(open);
                 }
             }
             from = position + 1;
@@ -217,8 +256,8 @@ impl AbsenceOperator<'_> {
     /// because pauses only shorten gaps. A request that may have waited in an input can have longer gaps, and is left out.
     fn first_open_gap(&self, left: TupleId, queries: &QueriesBetween<'_>) -> Option<i64> {
         queries.absences.iter().find(|shape| shape.members.corners().1[MIN_GAP_AXIS] > STRICTLY_LATER)?;
-        let id = self.watches.find(left, queries.absence)?;
-        if self.watches.waited_since(id).is_some() || self.watches.find(left, queries.next).is_some() {
+        let id = self.watches.find(left, queries.awaited)?;
+        if self.watches.waited_since(id).is_some() {
             return None;
         }
         let (watch, tuple, mut lowest) = (&self.watches.by_id[id], &self.state.tuples[left], i64::MAX);
@@ -234,7 +273,7 @@ impl AbsenceOperator<'_> {
     fn min_relevant_gap(&self, left: TupleId, queries: &QueriesBetween<'_>) -> Option<i64> {
         self.waits_until(left, queries)?;
         let (tuple, mut is_certain) = (&self.state.tuples[left], false);
-        if let Some(watch) = self.watches.find(left, queries.absence) {
+        if let Some(watch) = self.watches.find(left, queries.awaited) {
             let (waited, partners) = (self.watches.waited_since(watch), &self.watches.by_id[watch].partners);
             self.visit_cases(queries.absences, false, (tuple, waited), partners, |case| {
                 is_certain = is_certain || (!case.shape.is_reflexive && case.has_open(0, None, |_| true)?);
@@ -242,7 +281,7 @@ impl AbsenceOperator<'_> {
             });
         }
         let lowest = queries.absences.iter().map(|shape| shape.min_gap()).fold(STRICTLY_LATER, i64::min);
-        (!is_certain).then(|| lowest.min(i64::from(!(queries.has_next && self.state.ties.has_probes()))))
+        (!is_certain).then(|| lowest.min(i64::from(!(queries.awaited.is_next && self.state.ties.has_probes()))))
     }
 
     /// Whether the right document also matches the left block of every query, with the same key

@@ -14,6 +14,7 @@ mod fire;
 mod kept_replies;
 pub(crate) mod late_documents;
 mod lookup;
+mod open_queries;
 mod packed;
 mod pending;
 mod regions;

@@ -17,7 +17,7 @@ use crate::plan::population::Population;
 use crate::plan::query::{Query, QueryKey, QueryOutput};
 use crate::plan::registration::change_log::QueryChange;
 use crate::state::State;
-use crate::state::hot_keys::key_index::SummaryPair;
+use crate::state::hot_keys::summary_pairs::SummaryPair;
 use crate::state::tuples::tuple::Tuple;
 use crate::state::tuples::values::Values;
 use foldhash::fast::FixedState;
@@ -27,6 +27,8 @@ use smallvec::SmallVec;
 
 /// The cost of visiting a form, in addition to evaluating it.
 const FORM_COST: u64 = 5;
+/// Fewer pairs are tested only for all queries of a form together.
+const MIN_REFINED_PAIRS: usize = 9;
 
 #[derive(Clone, Copy, Debug)]
 pub(super) struct TuplePair<'p> {
@@ -188,16 +190,31 @@ impl ConditionIndex {
     ) -> bool {
         self.groups.iter().filter(|group| group.members.max_window >= gap).any(|group| {
             let Some(condition) = &population.queries()[group.any_query].key.condition else { return true };
-            let passes_blocks = pairs.left.measures_with(pairs.right).is_none_or(|mut measures| {
+            let mut measures = pairs.left.measures_with(pairs.right);
+            let passes_blocks = measures.as_mut().is_none_or(|measures| {
                 measures.set_condition(std::iter::repeat_n(i64::MAX, 1 + group.min_bounds.len()));
-                group.members.has_any(&measures, gap)
+                group.members.has_any(measures, gap)
             });
             let (may_hold, cost) = if passes_blocks && !budget.is_exhausted() {
                 pairs.may_satisfy(&condition.form, group.terms.as_ref(), &group.min_bounds, false)
             } else {
                 (false, 1)
             };
-            budget.spend(Payer::Condition(group.form), cost) && may_hold
+            // The pairs may fall between the constants of the queries, or pass different parts of different queries.
+            let (is_refined, mut refinement_cost) = (group.count > 1 && pairs.count() >= MIN_REFINED_PAIRS, 0);
+            let may_hold = may_hold
+                && measures.filter(|_| is_refined).is_none_or(|measures| {
+                    group.members.has_any_where(&measures, gap, |(min, max)| {
+                        let corners = [min, max].map(|corner| &corner[corner.len() - group.min_bounds.len()..]);
+                        pairs.may_satisfy_box(
+                            (&condition.form, group.terms.as_ref()),
+                            corners.into(),
+                            false,
+                            &mut refinement_cost,
+                        )
+                    })
+                });
+            budget.spend(Payer::Condition(group.form), cost + refinement_cost) && may_hold
         })
     }
 

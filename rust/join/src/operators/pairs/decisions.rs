@@ -13,7 +13,7 @@ use crate::plan::patterns::bounds::{Bound, BoundIndex};
 use crate::plan::population::Population;
 use crate::plan::query::{Query, QueryKey, STRICTLY_LATER};
 use crate::plan::registration::change_log::{LogPosition, QueryChange};
-use crate::state::hot_keys::key_index::SummaryPair;
+use crate::state::hot_keys::summary_pairs::SummaryPair;
 use crate::state::tuples::classes::{ClassId, Classes, EdgeSetId, REGULAR_BIT};
 use foldhash::fast::FixedState;
 use hashbrown::HashMap;

@@ -187,10 +187,12 @@ impl PairOperator<'_> {
     fn match_single_blocks(&mut self, run: &mut JoinRun<'_>, tuple: &Tuple) {
         let population = run.population;
         let Some(source) = population.parts().sources.get(tuple.source) else { return };
-        if population.has_deadlines() && !source.bounded_queries.is_empty() {
-            self.match_quiet_groups(run, tuple);
-        }
         let mut bounded = Vec::new();
+        if population.has_deadlines() && !source.bounded_queries.is_empty() {
+            self.match_quiet_groups(run, tuple, &mut bounded);
+            bounded.sort_unstable();
+            bounded.dedup();
+        }
         if let Some(readers) =
             population.bounded_readers(tuple.source).filter(|readers| !readers.single_block.is_empty())
         {
@@ -218,8 +220,9 @@ impl PairOperator<'_> {
         }
     }
 
-    /// Finds the results of one block once for each quiet group, whatever thresholds its members have.
-    fn match_quiet_groups(&self, run: &mut JoinRun<'_>, tuple: &Tuple) {
+    /// Finds the results of one block once for each quiet group, whatever thresholds its members have. If the
+    /// budget excludes a group, its queries are appended to `separate`, so that each pays only for its own results.
+    fn match_quiet_groups(&self, run: &mut JoinRun<'_>, tuple: &Tuple, separate: &mut Vec<QueryId>) {
         let (population, values) = (run.population, &self.state.values);
         let Some(readers) = population.quiet_readers(tuple.source) else { return };
         let (measures, mut ids) = (Measures::of(tuple, None, population.parts(), values), Vec::new());
@@ -229,6 +232,15 @@ impl PairOperator<'_> {
             if members.corners().0[VERSION_AXIS].cast_unsigned() > tuple.version
                 || self.state.is_late_for(tuple, group.stream_set)
             {
+                continue;
+            }
+            if run.budget.is_excluded(&payer) {
+                let Some(point) = group.result_point(population, 0..=tuple.version, Some(&measures)) else { continue };
+                members.search(&point, &[], |member, _| {
+                    let query = population.subscriptions()[member].last_step();
+                    separate.extend((!run.budget.is_excluded(&Payer::Query(query))).then_some(query));
+                    i64::MAX
+                });
                 continue;
             }
             let step = population.subscriptions()[members.any_item()].last_step();
@@ -547,7 +559,9 @@ impl PairOperator<'_> {
                 let mut found = self.state.query_result(id, sides, nodes.clone());
                 if query.key.quiet.is_some() {
                     found.key = self.state.quiet_keys(&query.key, sides, &nodes);
-                    other.into_iter().for_each(|(_, is_left)| self.saturate(run, &found, tuple, is_left));
+                    if let Some((partner, is_left)) = other {
+                        self.saturate(run, &found, [tuple, &self.state.tuples[partner]], is_left);
+                    }
                 }
                 run.output.results.push(found);
             }

@@ -1,35 +1,81 @@
 //! Skips the pairs that `QUIET` would suppress, so that a burst on a busy key costs one pair for each document.
 //!
-//! All pairs of a new tuple with earlier partners have the tuple's time, and usually the same quiet key. If one of them
-//! is suppressed for all subscriptions, its query is *saturated*: further pairs would notify nobody, and would record
-//! the same time again. A bucket saturates nothing, because it may have to withdraw the one pair as a duplicate.
+//! All pairs of a new tuple with earlier partners have the tuple's time. If one of them is suppressed for all
+//! subscriptions, its query is *saturated* for that quiet key: further pairs would notify nobody, and would record the
+//! same time again. In a streaming bucket, neither that pair nor its suppressor may be withdrawn later (`buckets/quiet.rs`).
 
 use super::{JoinRun, PairOperator};
+use crate::ids::ValueId;
 use crate::plan::budget::Payer;
 use crate::plan::parts::{OperandId, QueryId, Reading};
 use crate::plan::population::Population;
 use crate::plan::query::{QueryKey, QuietOperand};
+use crate::state::hot_keys::summaries::TupleSummary;
 use crate::state::results::query_result::QueryResult;
 use crate::state::tuples::tuple::Tuple;
 use foldhash::fast::FixedState;
 use hashbrown::HashMap;
+use smallvec::SmallVec;
+
+/// A query is saturated for at most so many quiet keys.
+const MAX_KEYS: usize = 16;
+
+type KeyValues = SmallVec<[ValueId; 4]>;
+
+/// The quiet keys for which a query is saturated.
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct SaturatedKeys {
+    /// The parts of the key that differ between the pairs: whether the partner has the value, and its operand.
+    varying: SmallVec<[(bool, OperandId); 2]>,
+    /// The values of these parts, each with the newest version of a pair that is redundant.
+    versions: SmallVec<[(KeyValues, u64); 1]>,
+}
+
+impl SaturatedKeys {
+    /// Whether all combinations of values are saturated. `of_partner` gives no values if they are unknown.
+    fn cover(&self, tuple: &Tuple, version: u64, of_partner: impl Fn(OperandId) -> KeyValues) -> bool {
+        let choices = |&(is_of_partner, operand): &(bool, OperandId)| {
+            if is_of_partner { of_partner(operand) } else { distinct_values(tuple, operand) }
+        };
+        let choices: SmallVec<[KeyValues; 2]> = self.varying.iter().map(choices).collect();
+        let covered = self.versions.iter().filter(|(key, newest)| {
+            version.min(tuple.version) <= *newest && key.iter().zip(&choices).all(|(value, all)| all.contains(value))
+        });
+        covered.count() == choices.iter().map(KeyValues::len).fold(1, usize::saturating_mul).max(1)
+    }
+
+    /// Whether all pairs with these earlier partners are redundant.
+    pub(super) fn cover_all(&self, tuple: &Tuple, partners: &TupleSummary) -> bool {
+        self.cover(tuple, partners.max_version, |operand| partners.listed_values(operand).into())
+    }
+}
+
+/// Returns no values if there are too many.
+fn distinct_values(tuple: &Tuple, operand: OperandId) -> KeyValues {
+    let mut values: KeyValues = tuple.cells_of(operand).map(|cell| cell.value).take(MAX_KEYS + 1).collect();
+    if values.len() > MAX_KEYS {
+        values.clear();
+    }
+    values.sort_unstable();
+    values.dedup();
+    values
+}
 
 /// What one search for partners has learnt about the queries with `QUIET`.
 #[derive(Debug, Default)]
 pub(super) struct Saturation {
-    /// The saturated queries, each with the newest version of a pair that is redundant.
-    pub(super) versions: HashMap<QueryId, u64, FixedState>,
-    /// The newest version of a pair that has been checked, for each query.
-    checked: HashMap<QueryId, u64, FixedState>,
+    pub(super) queries: HashMap<QueryId, SaturatedKeys, FixedState>,
+    /// The newest version of a pair that has been checked, for each query and key.
+    checked: HashMap<(QueryId, KeyValues), u64, FixedState>,
 }
 
 impl Saturation {
     /// Whether the pair of a new tuple and a stored partner would change nothing.
     #[inline]
     pub(super) fn covers(&self, query: QueryId, tuple: &Tuple, partner: &Tuple) -> bool {
-        !self.versions.is_empty()
-            && partner.time <= tuple.time
-            && self.versions.get(&query).is_some_and(|version| partner.version.min(tuple.version) <= *version)
+        let cover =
+            |keys: &SaturatedKeys| keys.cover(tuple, partner.version, |operand| distinct_values(partner, operand));
+        !self.queries.is_empty() && partner.time <= tuple.time && self.queries.get(&query).is_some_and(cover)
     }
 }
 
@@ -49,28 +95,66 @@ fn is_determined(population: &Population, query: &QueryKey, key: &QuietOperand, 
 }
 
 impl PairOperator<'_> {
-    /// Saturates the query of a new result, if possible.
-    pub(super) fn saturate(&self, run: &mut JoinRun<'_>, result: &QueryResult, tuple: &Tuple, is_left: bool) {
+    /// Saturates the query of a new result for its quiet key, if possible.
+    pub(super) fn saturate(
+        &self,
+        run: &mut JoinRun<'_>,
+        result: &QueryResult,
+        [tuple, partner]: [&Tuple; 2],
+        is_left: bool,
+    ) {
         let (population, query) = (run.population, &run.population.queries()[result.query].key);
-        let Some(keys) = query.quiet.as_deref().filter(|_| self.state.partition.is_none()) else { return };
+        let Some(keys) = query.quiet.as_deref() else { return };
+        let mut documents = partner.roots.iter().map(|root| &self.state.documents[root.document]);
         if result.since > 0
             || result.time() != tuple.time
-            || run.saturation.checked.get(&result.query) >= Some(&result.version)
-            || !keys.iter().all(|key| is_determined(population, query, key, tuple, is_left))
+            || run.saturation.queries.get(&result.query).is_some_and(|known| known.versions.len() == MAX_KEYS)
+            || self
+                .state
+                .streaming_partition()
+                .is_some_and(|bucket| documents.any(|entry| bucket.may_withdraw(&entry.id)))
         {
             return;
         }
-        run.saturation.checked.insert(result.query, result.version);
-        let values = result.quiet_values(keys);
-        let is_suppressed = population.quiet_groups.of_query(result.query).iter().all(|id| {
+        let (mut varying, mut values) = (SmallVec::new(), KeyValues::new());
+        for key in keys.iter().filter(|key| !is_determined(population, query, key, tuple, is_left)) {
+            let is_of_partner = query.outputs[key.position].is_left != is_left;
+            let owner = if is_of_partner { partner } else { tuple };
+            let Some(value) = owner.value_at(key.operand, result.nodes[key.position]) else { return };
+            varying.push((is_of_partner, key.operand));
+            values.push(value);
+        }
+        let checked = (result.query, values.clone());
+        if run.saturation.checked.get(&checked) >= Some(&result.version) {
+            return;
+        }
+        run.saturation.checked.insert(checked, result.version);
+        if self.is_suppressed(run, result, &result.quiet_values(keys)) {
+            let saturated = run.saturation.queries.entry(result.query).or_default();
+            saturated.varying = varying;
+            saturated.versions.retain(|(known, _)| *known != values);
+            saturated.versions.push((values, result.version));
+        }
+    }
+
+    /// Whether a result with the verbatim quiet key `values` can give neither a notification nor a dead letter.
+    fn is_suppressed(&self, run: &mut JoinRun<'_>, result: &QueryResult, values: &str) -> bool {
+        let (population, time) = (run.population, result.time());
+        population.quiet_groups.of_query(result.query).iter().all(|id| {
             let Some(group) = population.quiet_groups.get(*id) else { return true };
             let Some(point) = group.result_point(population, 0..=result.version, None) else { return true };
-            let (notified, cost) = self.quiet.count_notified(population, (*id, group), &values, (tuple.time, &point));
+            if group.may_fail(self.state.settings.results) {
+                return false;
+            }
+            if let Some(bucket) = self.state.streaming_partition() {
+                let members = group.members().map(|number| &population.subscriptions()[number]);
+                return members
+                    .filter(|member| member.since <= result.version)
+                    .all(|member| bucket.is_suppressed(member, values, time));
+            }
+            let (notified, cost) = self.quiet.count_notified(population, (*id, group), values, (time, &point));
             run.budget.cost.charge(Payer::QuietGroup(*id), cost);
-            notified == 0 && !group.may_fail(self.state.settings.results)
-        });
-        if is_suppressed {
-            run.saturation.versions.insert(result.query, result.version);
-        }
+            notified == 0
+        })
     }
 }

@@ -89,15 +89,20 @@ impl QuietLog {
         (count, cost)
     }
 
-    pub(super) fn add(&mut self, population: &Population, group: &QuietGroup, result: LoggedResult) {
+    /// Adds a result. Returns the time of the later results that need no longer be held, if it suppresses any.
+    pub(super) fn add(&mut self, population: &Population, group: &QuietGroup, result: LoggedResult) -> Option<i64> {
         let (id, values, entry) = &result;
-        let (time, holder) = (entry.time, (!entry.held.is_empty()).then(|| timeline_key(*id, values)));
-        self.insert(GroupLimits::of(population, group), result);
-        if let Some(timeline) = holder.and_then(|key| self.timelines.get_mut(&key)) {
-            self.bytes -= timeline.memory_bytes();
+        let (time, is_held, key) = (entry.time, !entry.held.is_empty(), timeline_key(*id, values));
+        let limits = GroupLimits::of(population, group);
+        self.insert(limits, result);
+        let timeline = self.timelines.get_mut(&key)?;
+        self.bytes -= timeline.memory_bytes();
+        if is_held {
             timeline.drop_losing_ties(population, group, time);
-            self.bytes += timeline.memory_bytes();
         }
+        let unheld = timeline.drop_overtaken(group.tree(population), time, limits.shortest_period);
+        self.bytes += timeline.memory_bytes();
+        unheld.filter(|time| self.held.remove(limits.set, (*time, key)))
     }
 
     pub(super) fn insert(&mut self, limits: GroupLimits, (group, values, entry): LoggedResult) {

@@ -6,8 +6,8 @@
 //! arrival choose the result.
 //!
 //! Results are normally recorded once for a whole quiet group (`log.rs`). A subscription has bursts of its own
-//! (`burst.rs`) in a bucket, from a state that release 0.4.0 has saved, and for a result that only some members of its
-//! group get. A notification is released only if neither kind of record suppresses it.
+//! (`burst.rs`) in a streaming bucket, from a state that release 0.4.0 has saved, and for a result that only some members
+//! of its group get. A notification is released only if neither kind of record suppresses it.
 //!
 //! # Why a suppressed result restarts the period
 //!
@@ -95,7 +95,9 @@ impl QuietPeriods {
         if !entry.held.is_empty() {
             timers.insert(group.stream_set, timer(entry.time));
         }
-        self.log.add(population, group, result);
+        if let Some(unheld) = self.log.add(population, group, result) {
+            self.update_timer(group.stream_set, unheld, timers);
+        }
     }
 
     /// Whether a burst of the subscription extends to a result with this key and time.

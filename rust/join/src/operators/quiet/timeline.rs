@@ -54,6 +54,14 @@ impl TimelineEntry {
         self.held.iter().map(|held| (notification_id_of(&member.id, &held.id_suffix), held))
     }
 
+    /// Whether the entry holds nothing, and its neighbours dominate it and are at most `shortest_period` apart.
+    fn is_redundant_between(&self, before: &TimelineEntry, after: &TimelineEntry, shortest_period: i64) -> bool {
+        self.held.is_empty()
+            && before.time < self.time
+            && after.time.saturating_sub(before.time) <= shortest_period
+            && [before, after].iter().all(|neighbour| reaches(&neighbour.point, &self.point))
+    }
+
     fn held_bytes(&self) -> usize {
         self.held.iter().map(HeldResult::memory_bytes).sum()
     }
@@ -132,7 +140,7 @@ impl Timeline {
         })
     }
 
-    /// Adds an entry. The entry before it goes if its neighbours dominate it, and are at most `shortest_period` apart.
+    /// Adds an entry. The entry before it goes if that becomes redundant.
     pub(super) fn insert(&mut self, mut entry: TimelineEntry, shortest_period: i64) {
         self.held_bytes += entry.held_bytes();
         let tied = self.positions_at(entry.time);
@@ -141,16 +149,42 @@ impl Timeline {
             return equal.held.append(&mut entry.held);
         }
         if let [.., first, middle] = &mut self.entries[..tied.end]
-            && middle.held.is_empty()
-            && first.time < middle.time
-            && entry.time.saturating_sub(first.time) <= shortest_period
-            && [&first.point, &entry.point].iter().all(|point| reaches(point, &middle.point))
+            && middle.is_redundant_between(first, &entry, shortest_period)
         {
             *middle = entry;
             return;
         }
         self.entries.reserve_exact(usize::from(self.entries.len() < 2));
         self.entries.insert(tied.end, entry);
+    }
+
+    /// After a result has come out of order, drops the held results of the next timestamp if they now notify nobody, and
+    /// returns that timestamp.
+    pub(super) fn drop_overtaken(
+        &mut self,
+        members: &MemberTree<SubscriptionId>,
+        time: i64,
+        shortest_period: i64,
+    ) -> Option<i64> {
+        let next = self.entries.get(self.positions_at(time).end)?.time;
+        let tied = Some(self.positions_at(next)).filter(|tied| tied.len() <= MERGED_ENTRIES)?;
+        let mut notifies = false;
+        for entry in self.entries[tied.clone()].iter().filter(|entry| !entry.held.is_empty()) {
+            self.visit_notified(members, (next, &entry.point), |_| notifies = true);
+        }
+        if notifies {
+            return None;
+        }
+        for entry in &mut self.entries[tied.clone()] {
+            self.held_bytes -= entry.held_bytes();
+            entry.held = Vec::new();
+        }
+        if let ([.., before], [middle, after, ..]) = self.entries.split_at(tied.start)
+            && middle.is_redundant_between(before, after, shortest_period)
+        {
+            self.entries.remove(tied.start);
+        }
+        Some(next)
     }
 
     /// Once a timestamp holds more than two results for each member, keeps only those with the smallest id for some member.

@@ -32,6 +32,7 @@ pub(crate) fn covers(limits: &[i64], max: &[i64], wanted: &[i64]) -> bool {
 }
 
 pub(crate) type MemberTree<T> = KdTree<T, LEAF_SIZE>;
+pub(super) type MemberNode<'t, T> = KdNode<'t, T, LEAF_SIZE>;
 
 struct MemberSearch<'s, F, V> {
     is_possible: F,

@@ -3,5 +3,6 @@
 
 pub(crate) mod doubts;
 pub(crate) mod member_tree;
+pub(crate) mod open_queries;
 pub(crate) mod row_layout;
 pub(crate) mod shapes;

@@ -25,12 +25,12 @@ pub(super) struct Interval {
     pub(super) types: u32,
 }
 
-fn bit(kind: AtomicType) -> u32 {
+pub(super) fn bit(kind: AtomicType) -> u32 {
     1 << kind as u8
 }
 
 impl Interval {
-    const EMPTY: Interval = Interval {
+    pub(super) const EMPTY: Interval = Interval {
         min: f64::INFINITY,
         max: f64::NEG_INFINITY,
         has_nan: false,
@@ -142,7 +142,7 @@ impl Interval {
         Interval { min: self.min - slack(self.min), max: self.max + slack(self.max), has_non_integer: true, ..self }
     }
 
-    fn has_numbers(self) -> bool {
+    pub(super) fn has_numbers(self) -> bool {
         self.min <= self.max
     }
 

@@ -14,6 +14,7 @@ mod expression;
 mod forms;
 mod intervals;
 mod pair_filters;
+mod projections;
 mod pruning;
 mod result_cache;
 mod term_table;
@@ -22,6 +23,7 @@ mod typed_comparisons;
 
 pub(crate) use expression::{Conversion, ExpectedTexts, Expression, InputSpec};
 pub(crate) use forms::Forms;
+pub(crate) use projections::{Fingerprint, Fingerprints, ProjectedValues, Projection, ProjectionSummary};
 pub(crate) use pruning::{InputSummaries, ValueSummary};
 pub(crate) use result_cache::ResultCache;
 pub(crate) use term_table::{PairTest, TermTable, VariantEvaluator};
@@ -68,6 +70,7 @@ pub(crate) struct Form {
     computation: OnceLock<Computation>,
     /// The inputs that each conjunct reads. Only hot keys need them.
     conjunct_inputs: OnceLock<Box<[Vec<usize>]>>,
+    projections: OnceLock<Box<[Projection]>>,
 }
 
 /// An operand of the outermost `and` of a form.
@@ -264,6 +267,7 @@ impl Condition {
             other_conjuncts: others.into(),
             computation: OnceLock::new(),
             conjunct_inputs: OnceLock::new(),
+            projections: OnceLock::new(),
         };
         Condition { form: Arc::new(form), constants: constants.into(), split: None }
     }

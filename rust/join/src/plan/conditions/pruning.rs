@@ -1,25 +1,25 @@
 //! Rules out a `WHERE` for many tuples of a hot key at once (`state/hot_keys/key_index.rs`).
 //!
-//! Two tests complement each other. Interval arithmetic handles any number of numbers, dates and durations
-//! (`estimates.rs`). A conjunct whose inputs have only a few distinct values is evaluated for each of them, whatever
-//! functions it calls.
+//! Two tests complement each other. Estimates handle any number of values (`estimates.rs`), and any functions of one
+//! side (`projections.rs`). A conjunct whose inputs have only a few distinct values is evaluated for each of them, even
+//! if its functions combine both sides.
 
 use super::estimates::IntervalEvaluator;
 use super::intervals::Interval;
-use super::{Conjunct, Coordinates, Form, reach};
+use super::{Conjunct, Coordinates, Form, ProjectedValues, reach};
 use crate::ids::ValueId;
 use smallvec::{SmallVec, smallvec};
 
-const MAX_LISTED_VALUES: usize = 8;
+pub(super) const MAX_LISTED_VALUES: usize = 8;
 /// An evaluation that costs more rules nothing out.
-const EVALUATION_COST_LIMIT: u64 = 5_000;
+pub(super) const EVALUATION_COST_LIMIT: u64 = 5_000;
 
 /// Describes the verbatim values that a set of tuples has under one operand.
 #[derive(Clone, Debug)]
 pub(crate) struct ValueSummary {
     pub(super) interval: Interval,
     /// The distinct values, or nothing if there are too many. Those of expired tuples may have been freed or reused.
-    listed: SmallVec<[ValueId; 4]>,
+    pub(crate) listed: SmallVec<[ValueId; 4]>,
 }
 
 impl ValueSummary {
@@ -49,6 +49,11 @@ pub(crate) struct InputSummaries<'s> {
     pub(crate) pair_count: usize,
     /// Whether a possible error prevents ruling a pair out.
     pub(crate) admits_unknown: bool,
+    pub(crate) projected: Option<&'s dyn ProjectedValues>,
+    /// Whether a test has passed that might have failed with `projected`.
+    pub(crate) lacks_projections: bool,
+    /// If only the conditions in a box are tested, its largest coordinates.
+    pub(crate) max_bounds: Option<&'s [i64]>,
     /// The budget units that the tests have taken.
     pub(crate) cost: u64,
 }
@@ -66,12 +71,16 @@ impl Form {
         if !IntervalEvaluator::new(self, inputs, bounds).may_be(self.expression.query().root, truth) {
             return false;
         }
+        inputs.lacks_projections |= !self.projections().is_empty();
+        // Evaluations are too costly for each box on the way to a condition.
+        if inputs.max_bounds.is_some() && bounds.as_chunks().0.iter().any(|[min, max]| *min != !*max) {
+            return true;
+        }
         let read = |conjunct: Conjunct<'_>| self.expression.inputs_below(conjunct.root());
         let positions = self.conjunct_inputs.get_or_init(|| self.conjuncts().map(read).collect());
         self.conjuncts().zip(positions).all(|(conjunct, positions)| {
             let bounds = bounds.split_off(..conjunct.measure_count()).unwrap_or_default();
-            let count = |position: &usize| inputs.summaries[*position].listed.len();
-            let choices = positions.iter().map(count).fold(1, usize::saturating_mul);
+            let choices = inputs.choice_count(positions);
             !(1..inputs.pair_count.min(MAX_LISTED_VALUES + 1)).contains(&choices)
                 || (0..choices).any(|choice| {
                     inputs
@@ -105,8 +114,13 @@ impl Form {
 }
 
 impl<'s> InputSummaries<'s> {
+    /// The number of combinations of the listed values at `positions`, or 0 if an input has too many values to list.
+    pub(super) fn choice_count(&self, positions: &[usize]) -> usize {
+        positions.iter().map(|position| self.summaries[*position].listed.len()).fold(1, usize::saturating_mul)
+    }
+
     /// Returns the combination number `choice` of the listed values at `positions`. The other inputs are empty.
-    fn choose(&self, positions: &[usize], mut choice: usize) -> Option<SmallVec<[&'s str; 4]>> {
+    pub(super) fn choose(&self, positions: &[usize], mut choice: usize) -> Option<SmallVec<[&'s str; 4]>> {
         let mut values: SmallVec<[&str; 4]> = smallvec![""; self.summaries.len()];
         for position in positions {
             let listed = &self.summaries[*position].listed;

@@ -65,8 +65,13 @@ impl TermTable {
     pub(crate) fn may_hold(&self, inputs: &mut InputSummaries<'_>, bounds: &[i64]) -> bool {
         let mut may_hold = |position: usize| {
             let layout = &self.family.layouts[position];
-            let bounds = &bounds[layout.axes.clone()][1..];
-            Some(self.variants[position].values().any(|(form, _)| form.may_be(!layout.is_complement, inputs, bounds)))
+            let bounds = &bounds[layout.axes.clone()];
+            let (variants, max_bounds) = (&self.variants[position], inputs.max_bounds);
+            let mut may_hold = |(form, _): &(Arc<Form>, u32)| form.may_be(!layout.is_complement, inputs, &bounds[1..]);
+            Some(match max_bounds {
+                Some(max) => max[layout.axes.start] != bounds[0] || may_hold(&variants[&(bounds[0] as FormId)]),
+                None => variants.values().any(may_hold),
+            })
         };
         self.family.formula.evaluate(&mut may_hold) == Some(true)
     }

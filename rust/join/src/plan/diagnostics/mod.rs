@@ -1,5 +1,6 @@
 //! Descriptions of joins and warnings about their cost. Nothing here affects an answer.
 
+mod every_pair;
 pub mod outline;
 pub(super) mod unselective_groups;
 mod unshared;

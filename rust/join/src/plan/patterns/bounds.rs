@@ -212,8 +212,18 @@ impl<T: Copy> BoundIndex<T> {
 
     /// Whether [`Self::find`] would find an item.
     pub(crate) fn has_any(&self, measures: &Measures, gap: i64) -> bool {
+        self.has_any_where(measures, gap, |_| true)
+    }
+
+    /// Whether [`Self::find_where`] would find an item.
+    pub(crate) fn has_any_where(
+        &self,
+        measures: &Measures,
+        gap: i64,
+        mut may_hold: impl FnMut(Corners<'_>) -> bool,
+    ) -> bool {
         let is_found = Cell::new(false);
-        self.search(measures, gap, &mut |_| !is_found.get(), &mut |_, _| {
+        self.search(measures, gap, &mut |corners| !is_found.get() && may_hold(corners), &mut |_, _| {
             is_found.set(true);
             gap
         });

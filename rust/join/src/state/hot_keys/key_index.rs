@@ -4,130 +4,46 @@
 //! below it. A search skips the subtrees that lie outside a window, cannot satisfy a `WHERE`, or no longer wait for a
 //! partner. An index is built on its first search, and dropped when the key's statistics are rebuilt.
 
+use super::columns::Columns;
+use super::summaries::TupleSummary;
 use crate::ids::{TupleId, ValueId};
-use crate::plan::conditions::{Form, InputSummaries, TermTable, ValueSummary};
-use crate::plan::parts::{OperandId, Reading, SourceId};
-use crate::plan::patterns::bounds::{Dimension, Measures};
+use crate::plan::absences::open_queries::OpenQueries;
+use crate::plan::absences::shapes::Awaited;
+use crate::plan::parts::{OperandId, SourceId};
 use crate::plan::population::Population;
 use crate::state::State;
 use crate::state::tuples::tuple::Tuple;
-use crate::state::tuples::values::Values;
 use smallvec::SmallVec;
+use std::ops::Range;
 
-const FAN_OUT: usize = 8;
-/// The values of a larger tuple are not summarised, since that tuple may be in an index for each of its values.
-const MAX_CELLS: usize = 64;
+pub(super) const FAN_OUT: usize = 8;
+/// The watches with further sets of open queries stay in the index where they are.
+const MAX_GROUPS: usize = 256;
 
-/// The ranges of the timestamps and values of a set of tuples.
-#[derive(Clone, Debug)]
-pub(crate) struct TupleSummary {
-    pub(crate) earliest: i64,
-    pub(crate) latest: i64,
-    count: u32,
-    pub(crate) max_version: u64,
-    /// The largest measure of each threshold, sorted by operand.
-    measures: SmallVec<[(OperandId, i64); 1]>,
-    /// The first and last timestamp at which a tuple of the other side can matter to these tuples.
-    pub(crate) relevant_times: (i64, i64),
-    /// The verbatim values, which conditions may read, sorted by operand.
-    values: SmallVec<[(OperandId, ValueSummary); 1]>,
-    /// Whether a tuple has more than [`MAX_CELLS`] values, and so may satisfy any condition.
-    has_unsummarised: bool,
-}
-
-impl TupleSummary {
-    fn empty() -> TupleSummary {
-        TupleSummary {
-            earliest: i64::MAX,
-            latest: i64::MIN,
-            relevant_times: (i64::MAX, i64::MIN),
-            count: 0,
-            max_version: 0,
-            measures: SmallVec::new(),
-            values: SmallVec::new(),
-            has_unsummarised: false,
-        }
-    }
-
-    fn add_values(&mut self, operand: OperandId, values: &ValueSummary) {
-        match self.values.binary_search_by_key(&operand, |(stored, _)| *stored) {
-            Ok(at) => self.values[at].1.add(values),
-            Err(at) => self.values.insert(at, (operand, values.clone())),
-        }
-    }
-
-    fn add(&mut self, other: &TupleSummary) {
-        (self.earliest, self.latest) = (self.earliest.min(other.earliest), self.latest.max(other.latest));
-        self.relevant_times =
-            (self.relevant_times.0.min(other.relevant_times.0), self.relevant_times.1.max(other.relevant_times.1));
-        self.has_unsummarised |= other.has_unsummarised;
-        (self.count, self.max_version) = (self.count + other.count, self.max_version.max(other.max_version));
-        other.values.iter().for_each(|(operand, values)| self.add_values(*operand, values));
-        for (operand, measure) in other.measures.iter().copied() {
-            match self.measures.binary_search_by_key(&operand, |(stored, _)| *stored) {
-                Ok(at) => self.measures[at].1 = measure.max(self.measures[at].1),
-                Err(at) => self.measures.insert(at, (operand, measure)),
-            }
-        }
-    }
-
-    /// Returns the minimum and maximum time from one of these tuples to a tuple of `right`.
-    pub(crate) fn gaps_to(&self, right: &TupleSummary) -> (i64, i64) {
-        (right.earliest.saturating_sub(self.latest), right.latest.saturating_sub(self.earliest))
-    }
-
-    /// Returns the largest measures of the pairs of these tuples with those of `right`, or `None` if they are unknown.
-    /// A single pair gives `None` too, since testing it here would only repeat the work of joining it.
-    pub(crate) fn measures_with(&self, right: &TupleSummary) -> Option<Measures> {
-        if self.has_unsummarised || right.has_unsummarised || self.count.max(right.count) == 1 {
-            return None;
-        }
-        let (mut measures, (min_gap, max_gap)) = (Measures::default(), self.gaps_to(right));
-        for (is_left, side) in [(false, right), (true, self)] {
-            measures
-                .0
-                .extend(side.measures.iter().map(|&(operand, measure)| (Dimension { is_left, operand }, measure)));
-        }
-        measures.add_gaps(min_gap, max_gap);
-        Some(measures)
-    }
-}
-
-/// All pairs of some left tuples with some right tuples.
+/// A node of an index, as a search sees it.
 #[derive(Clone, Copy)]
-pub(crate) struct SummaryPair<'s> {
-    pub(crate) left: &'s TupleSummary,
-    pub(crate) right: &'s TupleSummary,
-    pub(crate) values: &'s Values,
+pub(crate) struct IndexNode<'i> {
+    pub(crate) summary: &'i TupleSummary,
+    /// All leaves of the index.
+    pub(super) leaves: &'i [TupleSummary],
+    pub(super) columns: &'i Columns,
+    pub(super) level: usize,
+    pub(super) position: usize,
 }
 
-impl SummaryPair<'_> {
-    /// Returns false only if all conditions of a form, or of its family's `terms`, fail for every pair; see
-    /// [`Form::may_hold`]. The number is the cost of the test.
-    pub(crate) fn may_satisfy(
-        self,
-        form: &Form,
-        terms: Option<&TermTable>,
-        bounds: &[i64],
-        admits_unknown: bool,
-    ) -> (bool, u64) {
-        if self.left.has_unsummarised || self.right.has_unsummarised {
-            return (true, 0);
-        }
-        let summaries = form.inputs.iter().map(|input| {
-            let values = if input.is_left { &self.left.values } else { &self.right.values };
-            values.binary_search_by_key(&input.operand, |(operand, _)| *operand).ok().map(|at| &values[at].1)
-        });
-        let Some(summaries) = summaries.collect() else { return (false, 0) };
-        let (verbatim, pair_count) =
-            (&|id| self.values.try_verbatim(id), self.left.count.max(self.right.count) as usize);
-        let mut inputs = InputSummaries { summaries, verbatim, pair_count, admits_unknown, cost: 0 };
-        let may_hold = match terms {
-            Some(terms) => terms.may_hold(&mut inputs, bounds),
-            None => form.may_hold(&mut inputs, bounds),
-        };
-        (may_hold, inputs.cost)
+impl IndexNode<'_> {
+    /// The positions of the node's tuples.
+    pub(super) fn positions(&self) -> Range<usize> {
+        let width = FAN_OUT.pow(self.level as u32);
+        self.position * width..self.leaves.len().min((self.position + 1) * width)
     }
+}
+
+/// A left tuple whose open queries have been listed.
+pub(crate) struct Regrouping {
+    pub(crate) position: usize,
+    pub(crate) open: OpenQueries,
+    pub(crate) contested_until: i64,
 }
 
 /// The role in which tuples are searched. Each role has a separate index, because [`KeyIndex::narrow`] is valid only
@@ -137,9 +53,9 @@ pub(crate) enum IndexPurpose {
     /// Either side of `JOIN` and `FOLLOWED BY`.
     Pairs,
     /// The left sides that wait for the tuples of a source.
-    Awaiting(SourceId),
+    Awaiting(Awaited),
     /// The partners for which the tuples of a source wait.
-    AwaitedBy(SourceId),
+    AwaitedBy(SourceId, Awaited),
 }
 
 /// The index of the tuples that have one value under one operand. The state appends new tuples, which are summarised
@@ -154,10 +70,61 @@ pub(crate) struct KeyIndex {
     pub(super) tuples: Vec<(TupleId, u64)>,
     /// Level 0 has a summary for each tuple. Each further level combines [`FAN_OUT`] summaries, up to a single root.
     levels: Vec<Vec<TupleSummary>>,
+    columns: Columns,
+    /// The left tuples that have moved out of this index, by the queries that they had open at that time.
+    pub(crate) groups: Vec<(OpenQueries, KeyIndex)>,
 }
 
 impl KeyIndex {
-    fn push(&mut self, summary: TupleSummary) {
+    fn new(operand: OperandId, purpose: IndexPurpose, version: u64) -> KeyIndex {
+        let (tuples, columns, groups) = Default::default();
+        KeyIndex { operand, purpose, version, tuples, levels: vec![Vec::new()], columns, groups }
+    }
+
+    /// Returns `None` if the node has no tuples.
+    fn node(&self, level: usize, position: usize) -> Option<IndexNode<'_>> {
+        let summary = self.levels[level].get(position).filter(|summary| summary.count > 0)?;
+        Some(IndexNode { summary, leaves: &self.levels[0], columns: &self.columns, level, position })
+    }
+
+    pub(crate) fn idle_visits(&mut self, position: usize) -> &mut u32 {
+        &mut self.levels[0][position].idle_visits
+    }
+
+    /// Moves a tuple from the group with the number `origin`, or else from this index, to the group of its open queries.
+    pub(crate) fn regroup(
+        &mut self,
+        origin: Option<usize>,
+        Regrouping { position, open, contested_until }: Regrouping,
+    ) {
+        let target = self.groups.iter().position(|(known, _)| *known == open).unwrap_or(self.groups.len());
+        if Some(target) == origin || target == MAX_GROUPS {
+            return;
+        }
+        if target == self.groups.len() {
+            self.groups.push((open, KeyIndex::new(self.operand, self.purpose, self.version)));
+        }
+        let source = if let Some(number) = origin { &mut self.groups[number].1 } else { &mut *self };
+        let (tuple, summary) = (source.tuples[position], source.levels[0][position].clone());
+        source.narrow(position, None);
+        self.groups[target].1.push(tuple, TupleSummary { contested_until, idle_visits: 0, ..summary });
+    }
+
+    /// Drops the empty groups, and rebuilds those that most of their tuples have left.
+    pub(crate) fn compact_groups(&mut self) {
+        self.groups.retain_mut(|(_, group)| {
+            let count = group.node(group.levels.len() - 1, 0).map_or(0, |root| root.summary.count as usize);
+            if 2 * count < group.tuples.len() {
+                let mut former = std::mem::replace(group, KeyIndex::new(self.operand, self.purpose, self.version));
+                let leaves = former.tuples.into_iter().zip(former.levels.swap_remove(0));
+                leaves.filter(|(_, summary)| summary.count > 0).for_each(|(tuple, summary)| group.push(tuple, summary));
+            }
+            count > 0
+        });
+    }
+
+    fn push(&mut self, tuple: (TupleId, u64), summary: TupleSummary) {
+        self.tuples.push(tuple);
         let mut position = self.levels[0].len();
         for level in &mut self.levels[1..] {
             position /= FAN_OUT;
@@ -183,7 +150,10 @@ impl KeyIndex {
         match relevant_times.map(|(from, until)| (from.max(known.0), until.min(known.1))) {
             Some(relevant_times) if relevant_times == known => return,
             Some(relevant_times) => self.levels[0][position].relevant_times = relevant_times,
-            None => self.levels[0][position] = TupleSummary::empty(),
+            None => {
+                self.levels[0][position] = TupleSummary::empty();
+                self.columns.clear_position(position);
+            }
         }
         for level in 1..self.levels.len() {
             position /= FAN_OUT;
@@ -197,7 +167,7 @@ impl KeyIndex {
         &mut self,
         state: &State,
         mut from: usize,
-        mut test: impl FnMut(&TupleSummary) -> bool,
+        mut test: impl FnMut(IndexNode<'_>) -> bool,
     ) -> Option<(usize, TupleId)> {
         loop {
             let position = self.find(self.levels.len() - 1, 0, from, &mut test)?;
@@ -215,13 +185,12 @@ impl KeyIndex {
         state: &State,
         end: usize,
         limit: usize,
-        mut test: impl FnMut(&TupleSummary) -> bool,
+        mut test: impl FnMut(IndexNode<'_>) -> bool,
     ) -> (Vec<TupleId>, Option<usize>) {
         let (mut found, mut open) =
             (Vec::new(), SmallVec::<[(usize, usize); 32]>::from_elem((self.levels.len() - 1, 0), 1));
         while let Some((level, position)) = open.pop() {
-            let summary = self.levels[level].get(position).filter(|_| position * FAN_OUT.pow(level as u32) < end);
-            if !summary.is_some_and(|summary| summary.count > 0 && test(summary)) {
+            if !self.node(level, position).is_some_and(|node| node.positions().start < end && test(node)) {
                 continue;
             }
             if let Some(below) = level.checked_sub(1) {
@@ -251,14 +220,11 @@ impl KeyIndex {
         level: usize,
         position: usize,
         from: usize,
-        test: &mut impl FnMut(&TupleSummary) -> bool,
+        test: &mut impl FnMut(IndexNode<'_>) -> bool,
     ) -> Option<usize> {
-        let (summary, width) = (self.levels[level].get(position)?, FAN_OUT.pow(level as u32));
+        let (node, width) = (self.node(level, position)?, FAN_OUT.pow(level as u32));
         // A node that begins before `from` has passed the test in the search before.
-        if (position + 1) * width <= from
-            || summary.earliest > summary.latest
-            || (from <= position * width && !test(summary))
-        {
+        if (position + 1) * width <= from || (from <= position * width && !test(node)) {
             return None;
         }
         let Some(below) = level.checked_sub(1) else { return Some(position) };
@@ -267,31 +233,6 @@ impl KeyIndex {
 }
 
 impl State {
-    pub(crate) fn summary(&self, population: &Population, tuple: &Tuple) -> TupleSummary {
-        let mut summary = TupleSummary {
-            earliest: tuple.time,
-            latest: tuple.time,
-            count: 1,
-            max_version: tuple.version,
-            relevant_times: (i64::MIN, i64::MAX),
-            ..TupleSummary::empty()
-        };
-        summary.has_unsummarised = tuple.cells.len() > MAX_CELLS;
-        if summary.has_unsummarised {
-            return summary;
-        }
-        for cell in &tuple.cells {
-            let reading = population.parts().operands.get(cell.operand).map(|operand| operand.reading);
-            if let Some(Reading::Verbatim(path)) = reading {
-                let (value, is_typed) = (self.values.verbatim(cell.value), population.paths().get(path).is_typed());
-                summary.add_values(cell.operand, &ValueSummary::of(cell.value, value, is_typed));
-            }
-        }
-        let measures = Measures::of(tuple, None, population.parts(), &self.values).0;
-        summary.measures.extend(measures.into_iter().map(|(dimension, measure)| (dimension.operand, measure)));
-        summary
-    }
-
     /// Takes the index of a hot key out of the state, and builds or updates it with the new tuples for which
     /// `is_needed` holds. No tuple may be stored or removed before [`State::return_index`].
     pub(crate) fn take_index(
@@ -313,12 +254,11 @@ impl State {
             let mut tuples: Vec<_> =
                 postings.map(|posting| (posting.tuple, self.tuples[posting.tuple].serial)).collect();
             tuples.sort_unstable_by_key(|(id, serial)| (self.heads[*id as usize].time, *serial));
-            KeyIndex { operand, purpose, version, tuples, levels: vec![Vec::new()] }
+            KeyIndex { tuples, ..KeyIndex::new(operand, purpose, version) }
         });
         for (id, serial) in index.tuples.split_off(index.levels[0].len()) {
             if let Some(tuple) = self.tuples.get(id).filter(|tuple| tuple.serial == serial && is_needed(id, tuple)) {
-                index.tuples.push((id, serial));
-                index.push(self.summary(population, tuple));
+                index.push((id, serial), self.summary(population, tuple));
             }
         }
         index
