@@ -105,9 +105,10 @@ impl KeyIndex {
             self.groups.push((open, KeyIndex::new(self.operand, self.purpose, self.version)));
         }
         let source = if let Some(number) = origin { &mut self.groups[number].1 } else { &mut *self };
-        let (tuple, summary) = (source.tuples[position], source.levels[0][position].clone());
+        let (tuple, mut summary) = (source.tuples[position], source.levels[0][position].clone());
         source.narrow(position, None);
-        self.groups[target].1.push(tuple, TupleSummary { contested_until, idle_visits: 0, ..summary });
+        (summary.contested_until, summary.idle_visits) = (contested_until, 0);
+        self.groups[target].1.push(tuple, summary);
     }
 
     /// Drops the empty groups, and rebuilds those that most of their tuples have left.
