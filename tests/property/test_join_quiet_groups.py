@@ -47,7 +47,10 @@ def test_agrees_with_the_results_without_quiet(tmp_path, count):
                 quiet.register(name, f"{query} QUIET{{h, {periods[name]} s}}", language="xscl")
             documents = []
             for number in range(20 * batch, 20 * batch + 20):
-                host, second = random.choice("AAAaB" if "lower-case" in rule else "AAAAB"), number * 2 // 3 - random.randint(0, lateness)
+                host, second = (
+                    random.choice("AAAaB" if "lower-case" in rule else "AAAAB"),
+                    number * 2 // 3 - random.randint(0, lateness),
+                )
                 times[f"{host}{number}"] = second
                 documents.append(reading(second, random.randrange(20), host, f"{host}{number}"))
             for broker, published in reports.items():

@@ -311,6 +311,12 @@ impl Budget {
         for (resource, limit, excess) in resources {
             excluded.extend(resource.restart(limit, is_last).into_iter().map(|payer| (payer, excess)));
         }
+        // The members of a quiet group that is excluded now have not had their own first attempt yet.
+        if !is_last
+            && excluded.iter().any(|(payer, _)| matches!(payer, Payer::QuietGroup(_)) && !self.is_excluded(payer))
+        {
+            self.attempt = 1;
+        }
         self.exclude(population, excluded);
         false
     }
