@@ -1,4 +1,4 @@
-"""Any functions in `WHERE` and replies that answer in part: one hot key against copies that are too small for an index."""
+"""Any `WHERE`, and replies that answer in part: one hot key against copies that are too small for an index."""
 
 from collections import Counter
 from random import Random

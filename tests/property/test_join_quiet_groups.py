@@ -12,7 +12,7 @@ RULES = (
     "/r[@v > 15][@host->h][@v->v] FOLLOWED BY{h = g WHERE v > w + 1#, 200 s} /r[@host->g][@v->w]",
     "/r[@host->g][@v->w] JOIN{g = h WHERE v > w + 17, 9# s} /r[@host->h][@v->v]",
     "/r[@host->h][@v->v] NOT FOLLOWED BY{h = g, 1 s} /r[@host->g]",
-    "/r[@v > 12][@host->h][@v->v] FOLLOWED BY{lower-case(h) = lower-case(g) WHERE v > w + 14, 9# s} /r[@host->g][@v->w]",
+    "/r[@v > 9][@host->h][@v->v] FOLLOWED BY{lower-case(h) = lower-case(g) WHERE v > w + 14, 9# s} /r[@host->g][@v->w]",
 )
 CONTENTS = ("{string($v)}", "{string($v)}", "{1 idiv (xs:integer($v) mod 6)}")
 
