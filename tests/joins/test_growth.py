@@ -119,6 +119,11 @@ def test_a_partner_that_settles_only_some_subscriptions_visits_few_watches(rule:
     assert_flat("number", *(rule.replace("#", limit) for limit in ("1", "9", "9999")), join("NEXT", "", "1 h"))
 
 
+def test_a_key_that_many_patterns_share_has_an_index() -> None:
+    rule = join("FOLLOWED BY", "new < old", "1 h")
+    assert_flat("number", *(rule.replace("/l", f"/l[@k != 'x{n}']") for n in range(20)))
+
+
 def test_constants_on_both_sides_of_all_values_rule_them_out() -> None:
     assert_flat("number", *(join("FOLLOWED BY", f"old + 9 = {limit}", "1 h") for limit in (1, 9999)))
 

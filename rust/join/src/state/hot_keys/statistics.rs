@@ -18,6 +18,8 @@ use std::collections::BTreeSet;
 
 /// A value is a hot key while it has at least this many postings.
 pub(crate) const HOT_KEY_POSTINGS: usize = 64;
+/// A list may have this many groups, or twice the square root of its length. Scanning them then costs about as much as
+/// walking one of them.
 const MAX_GROUPS: usize = 16;
 /// Looking up the postings of one operand costs about as much as walking this many postings.
 const LOOKUP_POSTINGS: usize = 16;
@@ -39,7 +41,7 @@ pub(crate) const HOT_KEY_BYTES: usize = size_of::<HotKey>() + 16;
 /// tighten them. Everything is rebuilt once more postings have been removed than remain.
 #[derive(Debug)]
 pub(crate) struct HotKey {
-    /// The postings by operand and tuple class, or `None` if there are more than `MAX_GROUPS` combinations.
+    /// The postings by operand and tuple class, or `None` if there are too many combinations.
     pub(crate) groups: Option<SmallVec<[PostingGroup; 2]>>,
     /// Without `groups`, all postings in the order of their operands. Many sources then share the list, and a new tuple
     /// usually pairs with few of them.
@@ -48,6 +50,8 @@ pub(crate) struct HotKey {
     pub(crate) latest: i64,
     pub(crate) min_version: u64,
     removed_count: usize,
+    /// The length of the list at the last rebuild.
+    built_length: usize,
     /// The indexes that operators have built since the last rebuild.
     pub(super) indexes: Vec<KeyIndex>,
 }
@@ -62,9 +66,12 @@ impl HotKey {
             latest: i64::MIN,
             min_version: u64::MAX,
             removed_count: 0,
+            built_length: postings.len(),
             indexes: Vec::new(),
         };
-        postings.iter().for_each(|posting| hot_key.add(posting.operand, &heads[posting.tuple as usize]));
+        postings
+            .iter()
+            .for_each(|posting| hot_key.add(posting.operand, &heads[posting.tuple as usize], postings.len()));
         hot_key
     }
 
@@ -75,14 +82,14 @@ impl HotKey {
         new.len()
     }
 
-    fn add(&mut self, operand: OperandId, head: &TupleHead) {
+    fn add(&mut self, operand: OperandId, head: &TupleHead, length: usize) {
         self.earliest = self.earliest.min(head.time);
         self.latest = self.latest.max(head.time);
         self.min_version = self.min_version.min(head.version);
         let Some(groups) = &mut self.groups else { return };
         match groups.iter().position(|group| (group.operand, group.class) == (operand, head.class)) {
             Some(at) => groups[at].tuple_count += 1,
-            None if groups.len() < MAX_GROUPS => {
+            None if groups.len() < MAX_GROUPS.max(2 * length.isqrt()) => {
                 groups.push(PostingGroup { operand, class: head.class, tuple_count: 1 })
             }
             None => self.groups = None,
@@ -157,8 +164,13 @@ impl State {
             return;
         }
         match self.hot_keys.get_mut(&value) {
+            Some(hot_key) if hot_key.groups.is_none() && postings.len() >= 2 * hot_key.built_length => {
+                self.sorted_posting_count -= hot_key.by_operand.len();
+                *hot_key = HotKey::of(postings, &self.heads);
+                self.sorted_posting_count += hot_key.sort_new_postings(postings);
+            }
             Some(hot_key) => {
-                hot_key.add(operand, head);
+                hot_key.add(operand, head, postings.len());
                 self.sorted_posting_count += hot_key.sort_new_postings(postings);
                 hot_key
                     .indexes
