@@ -137,6 +137,7 @@ _MODERN: Grammar = {
         "({instant} - {instant}) div {duration} {op} #d",
         "{node} {op} (#z, #z)",
         "not({text} = (#w, #w))",
+        "not({text} = (#w, #w, #k))",
         "({quantifier} $v in p satisfies $v * #z {op} #d)",
         "({quantifier} $v in (@v + #z, q * #d) satisfies $v {op} #z)",
         "({quantifier} $v in tokenize(@w, 'c') satisfies $v {op} #w)",

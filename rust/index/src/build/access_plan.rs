@@ -35,6 +35,10 @@ const MAX_CHECKED_RUN: usize = 4;
 const MANY_ROWS: usize = 1024;
 /// If this many sampled rows share an access constant on average, columnar evaluation is faster than exclusions.
 const MIN_LONG_RUN: usize = 256;
+/// If the alternatives of an access predicate select one in this many rows, scanning all rows is faster.
+const SCANNED_DIVISOR: f64 = 8.0;
+/// The rows and the alternatives that are sampled to estimate that share.
+const SHARE_SAMPLE: (usize, usize) = (512, 16);
 /// With this many constants, even a single row repays searching a computed text for all of them at once.
 const MANY_CONSTANTS: u32 = 16;
 const SIGNATURES_PER_TASK: usize = 2048;
@@ -159,9 +163,11 @@ impl SegmentBuilder {
         let AccessPredicate { atoms, exact, .. } = offered.swap_remove(best);
         let mut plan =
             AccessPlan { number: best as u16, exact, is_looked_up, computed_hashes, ..AccessPlan::default() };
+        let is_zoned = !exact && prefers_zones(&pattern, &atoms, rows.len());
         match (&atoms[..], &pattern.conjunctions[..]) {
             _ if exact => {}
-            _ if prefers_zones(&pattern, &atoms, rows.len()) => {
+            _ if is_zoned || self.selects_many_scattered_rows(&atoms, rows) => {
+                plan.circuit = if is_zoned { None } else { circuit(None) };
                 let path = Some(&atoms[0].path).filter(|path| atoms.len() == 1 && !path.edges.is_empty());
                 plan.atoms.extend(path.map(|path| Atom { path: path.clone(), value: None, test: AtomTest::Exists }));
                 plan.guards = select_guards(pattern.shared(), &atoms, is_guard);
@@ -207,6 +213,20 @@ impl SegmentBuilder {
         let rows_with_same_constant = 2 * repeats * rows.len() / (sample * sample);
         let is_probe = access.test.is_posting() && access.test.is_looked_up();
         is_probe && 2 * repeats <= sample && rows_with_same_constant < MAX_CHECKED_RUN
+    }
+
+    /// Whether one value for each alternative of `access` selects a large share of many rows. The rows are sorted by
+    /// the first alternative only, so each would be a separate candidate.
+    fn selects_many_scattered_rows(&self, access: &[&Atom], rows: &[u32]) -> bool {
+        let alternatives = || {
+            access.iter().flat_map(|atom| atom.test.alternatives().map(move |test| Atom { test, ..(*atom).clone() }))
+        };
+        // The rows of a merged segment are sorted, so the sample has to be spread.
+        let sample = || rows.iter().copied().step_by(rows.len() / SHARE_SAMPLE.0).collect::<Vec<u32>>();
+        let share = |atom: Atom| 1.0 / self.distinct(&atom, &sample()) as f64;
+        rows.len() >= MANY_ROWS
+            && alternatives().nth(1).is_some()
+            && alternatives().take(SHARE_SAMPLE.1).map(share).sum::<f64>() * SCANNED_DIVISOR >= 1.0
     }
 
     /// Whether one hit of `access` selects many rows that exclude many different constants. Each would be a separate

@@ -68,6 +68,14 @@ pub(crate) fn access_predicates<'p>(pattern: &'p Pattern) -> Vec<AccessPredicate
                 offered.push(predicate);
             }
         }
+        // The planner ranks equalities and substring tests alike, so also offer the groups that mix them.
+        for skipped in (0..MAX_OFFERED_GROUPS).chain([usize::MAX - 1]) {
+            let looked_up = |conjunction: &'p Conjunction| {
+                conjunction.leaves.iter().filter(|leaf| leaf.atom.rank().0 <= 1).take(skipped + 1).last()
+            };
+            let Some(leaves) = conjunctions.iter().map(looked_up).collect::<Option<Vec<&Leaf>>>() else { break };
+            offered.extend(Some(access(&leaves)).filter(|predicate| !offered.contains(predicate)));
+        }
     }
     offered
 }

@@ -113,7 +113,7 @@ impl ColumnarEvaluator {
         let allowance = budget.allowance().saturating_mul(count as u64).min(budget.left() / 2);
         let (first, mut decided) = (signature.rows.start, count);
         self.candidates.clear();
-        self.candidates.extend(rows.map(|rows| rows.start - first..rows.end - first));
+        rows.for_each(|rows| append(&mut self.candidates, rows.start - first..rows.end - first));
         let mut passes = Passes {
             formula: &mut self.formula,
             scratch: &mut self.scratch,

@@ -26,6 +26,10 @@ const COMPARE_GATE_COST: u64 = 4;
 const ROWS_PER_UNIT: u64 = 8;
 /// A lower bound on the cost of running a circuit for one row.
 const MIN_ROW_COST: u64 = 4;
+/// The usual cost of a row that passes the test of its hit bits, so that its circuit reads the nodes of the hits.
+const SURVIVOR_COST: u64 = 16;
+/// One in this many candidates is sampled to estimate how many pass that test.
+const SAMPLE_STRIDE: usize = 256;
 /// Testing a hit bit costs much less than a step.
 const BIT_TESTS_PER_STEP: u64 = 8;
 /// Circuits stop when they have spent more than the columnar estimate for the rows done so far. Rows differ in cost, so
@@ -95,7 +99,10 @@ impl<'a> Decider<'a> {
         self.buffers.hit_lookup.clear(self.predicates.posting_count());
         let mut survivors = Vec::new();
         for group in &mut groups {
-            if group.column_cost.is_some_and(|cost| cost < MIN_ROW_COST * group.count) {
+            if group
+                .column_cost
+                .is_some_and(|cost| cost < MIN_ROW_COST * group.count || cost < self.survivor_cost(group))
+            {
                 remaining.extend_from_slice(group.runs);
             } else {
                 self.filter_by_hits(group, &mut survivors, &mut remaining);
@@ -134,6 +141,13 @@ impl<'a> Decider<'a> {
             let node_cost = gate_cost * group.circuit.gates.len() as u64 + group.count / ROWS_PER_UNIT;
             group.column_cost = Some(branch_nodes * node_cost);
         }
+    }
+
+    /// Estimates the cost of the circuits of the rows that pass [`may_hold`]. Returns 0 for few candidates.
+    fn survivor_cost(&self, group: &CircuitGroup<'_, 'a>) -> u64 {
+        let sample = group.runs.iter().flat_map(|(_, rows)| rows.clone()).step_by(SAMPLE_STRIDE).skip(1);
+        let survives = |row: &u32| may_hold(group.circuit.gates, ROOT_GATE, group.operands(*row), &self.walker.hit);
+        SURVIVOR_COST * (SAMPLE_STRIDE * sample.filter(survives).count()) as u64
     }
 
     /// Appends the rows that pass [`may_hold`] to `survivors`, and requests the hit nodes of their operands. Rows that

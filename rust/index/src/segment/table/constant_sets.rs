@@ -10,8 +10,9 @@ use hashbrown::HashTable;
 use sardonyx_query::ir::cells::{Expr, ExprId, Function, Query};
 use std::hash::{BuildHasher, Hash, Hasher};
 
+/// Evaluating one set at every record of a document costs about as much as parsing it twice.
 /// Sets are few if there are at most this many, and each has `MIN_SHARING_ROWS` rows on average.
-const MAX_FEW_SETS: usize = 64;
+const MAX_FEW_SETS: usize = 12;
 pub(super) const MIN_SHARING_ROWS: usize = 8;
 /// The inputs of a subexpression with more operands are not analysed.
 const MAX_OPERANDS: usize = 64;
@@ -82,7 +83,7 @@ pub(super) fn differing_slots(query: Query<'_>, differs: &[bool], expr: ExprId) 
 }
 
 /// Computes [`ConstantSets::inputs`].
-fn inputs_of(query: Query<'_>, differs: &[bool], root: ExprId) -> Option<Vec<ExprId>> {
+pub(super) fn inputs_of(query: Query<'_>, differs: &[bool], root: ExprId) -> Option<Vec<ExprId>> {
     let (mut pending, mut inputs) = (vec![root], Vec::new());
     for _ in 0..MAX_OPERANDS {
         let Some(expr) = pending.pop() else { return Some(inputs) };

@@ -170,6 +170,9 @@ impl Table {
         exceptions.sort_unstable();
         exceptions.dedup();
         let sets: Vec<OnceLock<Box<ConstantSets>>> = standalone.iter().map(|_| OnceLock::new()).collect();
+        if constants.levels() > 0 {
+            anchors::group_by_value(constants.query, &differs, &mut root);
+        }
         order_by_cost(constants.query, &mut root, &mut 0, &|opaque| {
             let new_sets = || Box::new(ConstantSets::new(constants, &differs, opaque.expr));
             opaque.standalone.map_or(constants.rows, |number| sets[number as usize].get_or_init(new_sets).evaluations())

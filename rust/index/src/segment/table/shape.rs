@@ -172,7 +172,14 @@ pub(crate) fn is_search(function: Function) -> bool {
     matches!(function, Function::Contains | Function::StartsWith | Function::EndsWith)
 }
 
-fn leaf(expr: ExprId, mode: EvaluationMode, class: ItemClass) -> Subexpr {
+/// Whether an expression is a path of child and attribute steps without predicates.
+pub(super) fn is_steps(query: Query<'_>, expr: ExprId) -> bool {
+    let Expr::Path(PathStart::Context | PathStart::Root, first) = query.expr(expr) else { return false };
+    let is_simple_axis = |axis| matches!(axis, Axis::Child | Axis::Attribute | Axis::SelfAxis);
+    query.steps(first).all(|step| step.predicates == NONE && is_simple_axis(step.axis))
+}
+
+pub(super) fn leaf(expr: ExprId, mode: EvaluationMode, class: ItemClass) -> Subexpr {
     Subexpr { expr, mode, class, standalone: None, cost: 0, number: 0, anchor: None, operands: Vec::new() }
 }
 
@@ -304,7 +311,7 @@ impl ShapeAnalysis<'_, '_> {
         if is_standalone && !reads.differing_slots {
             return leaf(
                 expr,
-                if self.is_steps(expr) { EvaluationMode::Steps } else { EvaluationMode::Uniform },
+                if is_steps(self.query, expr) { EvaluationMode::Steps } else { EvaluationMode::Uniform },
                 ItemClass::Known,
             );
         }
@@ -324,12 +331,6 @@ impl ShapeAnalysis<'_, '_> {
         let next_number = self.standalone.len() as u32;
         let standalone = is_standalone.then(|| *self.standalone.entry(subexpr.expr).or_insert(next_number));
         Subexpr { standalone, ..subexpr }
-    }
-
-    fn is_steps(&self, expr: ExprId) -> bool {
-        let Expr::Path(PathStart::Context | PathStart::Root, first) = self.query.expr(expr) else { return false };
-        let is_simple_axis = |axis| matches!(axis, Axis::Child | Axis::Attribute | Axis::SelfAxis);
-        self.query.steps(first).all(|step| step.predicates == NONE && is_simple_axis(step.axis))
     }
 
     /// Analyses an operand, and accepts it only if its class is at most `class`.

@@ -93,7 +93,7 @@ impl<'d> Specialiser<'_, 'd> {
             _ => return Ok(None),
         };
         let mut buffer = NodeBuffer::new();
-        let Some(nodes) = self.nodes_of_steps(path, context, &mut buffer)? else { return Ok(None) };
+        let Some(nodes) = self.nodes_of_steps(path.expr, context, &mut buffer)? else { return Ok(None) };
         let mut compare = |node: NodeId| -> Specialised<Condition> {
             let text = self.document.string_value(node);
             self.charge_text(text.len())?;

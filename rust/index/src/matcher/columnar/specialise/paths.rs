@@ -11,7 +11,7 @@ use crate::segment::table::{NumericType, Subexpr};
 use sardonyx_document::NodeId;
 use sardonyx_query::eval::NodeRef;
 use sardonyx_query::eval::tree_axes::{Spent, Visits, passes, walk, walk_children};
-use sardonyx_query::ir::cells::{Axis, CompareOp, Expr, NONE, NodeTest, PathStart, Step, StepId, Type};
+use sardonyx_query::ir::cells::{Axis, CompareOp, Expr, ExprId, NONE, NodeTest, PathStart, Step, StepId, Type};
 use sardonyx_query::library::Item;
 use smallvec::SmallVec;
 
@@ -68,11 +68,11 @@ impl<'d> Specialiser<'_, 'd> {
     #[inline]
     pub(super) fn nodes_of_steps<'n>(
         &mut self,
-        subexpr: &Subexpr,
+        path: ExprId,
         context: &RowFocus<'d>,
         nodes: &'n mut NodeBuffer,
     ) -> Specialised<Option<&'n [NodeId]>> {
-        let (start, first) = match (self.query.expr(subexpr.expr), &context.item) {
+        let (start, first) = match (self.query.expr(path), &context.item) {
             (Expr::Path(PathStart::Root, first), _) => (0, first),
             (Expr::Path(PathStart::Context, first), Item::Node(node)) => (*node, first),
             _ => return Ok(None),

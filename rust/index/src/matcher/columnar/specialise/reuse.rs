@@ -1,5 +1,6 @@
 //! Specialises a subexpression that has an [`Anchor`] only once for each node of that anchor.
 
+use super::paths::NodeBuffer;
 use super::sequences::RowSequence;
 use super::{RowFocus, Specialised, Specialiser};
 use crate::matcher::columnar::formula::{Condition, NEVER};
@@ -7,6 +8,7 @@ use crate::segment::table::{Anchor, Subexpr};
 use foldhash::fast::FixedState;
 use hashbrown::HashMap;
 use sardonyx_document::NodeId;
+use sardonyx_query::ir::cells::ExprId;
 use sardonyx_query::library::Item;
 
 /// The results are dropped when they exceed this size.
@@ -20,6 +22,7 @@ pub(super) struct ReusedResults<'d> {
     /// Each result with the condition under which strict evaluation raises an error.
     conditions: HashMap<ReuseKey, (Condition, Condition), FixedState>,
     values: HashMap<ReuseKey, (RowSequence<'d>, Condition), FixedState>,
+    first_nodes: HashMap<&'d str, NodeId, FixedState>,
     bytes: usize,
 }
 
@@ -35,7 +38,7 @@ impl ReusedResults<'_> {
 impl<'d> Specialiser<'_, 'd> {
     #[inline]
     pub(super) fn reuse_key(
-        &self,
+        &mut self,
         subexpr: &Subexpr,
         context: &RowFocus<'d>,
         wanted: Option<bool>,
@@ -44,9 +47,19 @@ impl<'d> Specialiser<'_, 'd> {
             (Anchor::Document, Item::Node(_)) => 0,
             (Anchor::Parent, Item::Node(node @ 1..)) => self.document.node(*node).parent,
             (Anchor::Context, Item::Node(node)) => *node,
+            (Anchor::Value(path), _) => self.first_equal_node(path, context)?,
             _ => return None,
         };
         Some((subexpr.number, node, wanted, self.errors.is_some()))
+    }
+
+    /// The node of an [`Anchor::Value`]. If the cost limit is reached, the next charge reports that.
+    #[inline(never)]
+    fn first_equal_node(&mut self, path: ExprId, context: &RowFocus<'d>) -> Option<NodeId> {
+        let &[node] = self.nodes_of_steps(path, context, &mut NodeBuffer::new()).ok()?? else { return None };
+        let text = self.document.string_value(node);
+        self.charge_text(text.len()).ok()?;
+        Some(*self.reused.first_nodes.entry(text).or_insert(node))
     }
 
     #[inline(never)]
