@@ -39,6 +39,15 @@ def fail(feed):
     feed.is_up = True
 
 
+def fail_entry(feed, monkeypatch):
+    async def with_broken_entry():
+        yield Batch(problem="an entry cannot be fetched")
+
+    with monkeypatch.context() as patch:
+        patch.setattr(feed, "batches", with_broken_entry)
+        feed.poll()
+
+
 def texts(rig, kind="join-order"):
     return [notice.text for notice in rig.notices_after(minutes=2) if notice.get("kind") == kind]
 
@@ -247,16 +256,23 @@ def test_a_window_within_the_polling_delay_gets_the_warning(rig):
 
 
 def test_an_entry_that_is_retried_for_a_tenth_of_the_window_gives_the_notice(rig, monkeypatch):
-    async def with_broken_entry():
-        yield Batch(problem="an entry cannot be fetched")
-
     (shop,) = running(rig, "shop")
     for window in ("40 min", "60 min"):
         rig.subscribe(f"{ORDER} JOIN{{a = b, {window}}} {SHIP}", window)
-    with monkeypatch.context() as patch:
-        patch.setattr(shop, "batches", with_broken_entry)
-        shop.poll()
+    fail_entry(shop, monkeypatch)
     rig.clock.move(timedelta(minutes=5))
     shop.poll(undated(order(1)))
     (text,) = texts(rig)
     assert ": '40 min'. " in text
+
+
+def test_a_retried_entry_that_its_successor_overtakes_in_the_only_input_gives_the_notice(rig, monkeypatch):
+    (shop,) = running(rig, "shop")
+    rig.subscribe(IN_ONE_STREAM)
+    shop.poll(replace(undated(ship(1, 0)), stream="shop"))
+    fail_entry(shop, monkeypatch)
+    rig.clock.move(timedelta(minutes=5))
+    shop.poll(undated(order(1)))
+    assert rig.told() == []
+    (text,) = texts(rig)
+    assert ": 'watch'. " in text

@@ -53,6 +53,8 @@ class Health:
         """All that the source had at this time is published; None from a start or a failure until it catches up."""
         self.failing_since: datetime | None = None
         """While it fails, or some of its entries do: when it had last caught up without an error, or was made."""
+        self.entry_failed_at: datetime | None = None
+        """When a single entry last failed."""
         self.is_answering = False
         """Whether it has brought documents, or ended a poll well, since its last error."""
         self.warnings: tuple[str, ...] = ()
@@ -77,6 +79,8 @@ class Health:
         self.is_disconnected = self._is_pushed and has_failed
         if error is not None:
             self.failing_since = self.failing_since or self.caught_up_at or self.started_at
+            if is_partial:
+                self.entry_failed_at = self._clock.now()
         self.caught_up_at = None if has_failed else self.caught_up_at
         self._resumed_at = None if has_failed else self._resumed_at
         self.log_duplicates()

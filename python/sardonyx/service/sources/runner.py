@@ -375,7 +375,17 @@ class Runner:
         for stream in dict.fromkeys((self.stream or None, *others)):
             own = outage and replace(outage, source=self.name, stream=stream)
             loss = None if lost is None else Outage("lost", *lost, self.name, stream)
-            yield SourceProgress(self.name, stream, caught_up_at, own, is_starting, loss, inputs, self._overdue_seconds)
+            yield SourceProgress(
+                self.name,
+                stream,
+                caught_up_at,
+                own,
+                is_starting,
+                loss,
+                inputs,
+                self._overdue_seconds,
+                health.entry_failed_at,
+            )
 
     @property
     def _overdue_seconds(self) -> float:

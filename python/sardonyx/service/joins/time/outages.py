@@ -57,6 +57,8 @@ class SourceProgress(NamedTuple):
     """The source's partitions, or one input for the whole source."""
     overdue_seconds: float = 0
     """How long documents can wait in the source before that counts as a backlog."""
+    entry_failed_at: datetime | None = None
+    """When a single entry last failed, so that later entries could overtake it."""
 
     @property
     def owner(self) -> str:

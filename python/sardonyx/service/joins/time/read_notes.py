@@ -27,8 +27,8 @@ class Wait(NamedTuple):
 
     since: datetime
     until: datetime
-    is_recovered: bool = False
-    """Whether it comes from an earlier run, whose inputs are unknown."""
+    is_unordered: bool = False
+    """Whether even a single input proves no order: entries were retried, or the wait comes from an earlier run."""
 
     def continues(self, earlier: Wait) -> bool:
         """Whether both periods belong to one backlog."""
@@ -38,7 +38,7 @@ class Wait(NamedTuple):
 def span(waits: Collection[Wait]) -> Wait:
     """The shortest wait that covers all given ones."""
     since, until = min(wait.since for wait in waits), max(wait.until for wait in waits)
-    return Wait(since, until, any(wait.is_recovered for wait in waits))
+    return Wait(since, until, any(wait.is_unordered for wait in waits))
 
 
 class ReadNotes:
@@ -55,7 +55,7 @@ class ReadNotes:
         """Load the notes of earlier runs, once the store is claimed."""
         with self._lock:
             for stream, period in self._conditions.notes(_BACKLOG).items():
-                self._waits.setdefault(stream, Wait(*period, is_recovered=True))
+                self._waits.setdefault(stream, Wait(*period, is_unordered=True))
             for stream, (published_at, _) in self._conditions.notes(_PUBLISHED).items():
                 if self._clock.now() - published_at < _PUBLISHER_RETENTION:
                     self._published_at[stream] = published_at

@@ -35,7 +35,7 @@ _LISTED, _NAME_CHARACTERS = 3, 60
 _HTTP = Input("HTTP")
 """Stands for all publishers that are not sources."""
 _UNKNOWN = Input("unknown", is_merged=True)
-"""Stands for the inputs of an earlier run."""
+"""Stands for the inputs of a wait that `is_unordered`."""
 _JoinsByLimit = Mapping[DelayLimit, Sequence[str]]
 _REMEDY = (
     "Time the documents by when they were sent (broker.joins.timestamps, without `clock: arrival`), "
@@ -106,9 +106,9 @@ class ReadOrder:
             if not is_last:
                 self._warn_of_new_inputs(inputs)
             if waits:
-                inputs.update({stream: {_UNKNOWN} for stream, wait in waits.items() if wait.is_recovered})
+                marked = self._mark_retries(waits)
                 for owner, _ in self._deadlines.engines():
-                    self._report_to(owner, waits, inputs)
+                    self._report_to(owner, marked, inputs)
                 self.notes.mark_reported(waits)  # after the events, so that every save has the one or the other
                 self._conditions.save()
             self._examined_at = now
@@ -127,12 +127,24 @@ class ReadOrder:
                     self._conditions.about(owner).event("join-warning", text, cause=cause)
         self._examined_inputs = examined
 
+    def _mark_retries(self, waits: Mapping[str, Wait]) -> dict[str, Wait]:
+        """Mark the waits in which an entry has failed as unordered, since its successors were read before it."""
+        marked = dict(waits)
+        for source in self._sources():
+            if source.entry_failed_at is not None:
+                for stream, wait in waits.items():
+                    if source.stream in (None, stream) and source.entry_failed_at >= wait.since:
+                        marked[stream] = wait._replace(is_unordered=True)
+        return marked
+
     def _report_to(self, owner: str, waits: Mapping[str, Wait], inputs: Mapping[str | None, set[Input]]) -> None:
         before = self._reported.get(owner, {})
         is_new = not before or not span(waits.values()).continues(span(before.values()))
         waits = dict(waits)
         for stream, wait in () if is_new else before.items():
             waits[stream] = span([wait, waits.get(stream, wait)])
+        inputs = dict(inputs)
+        inputs.update({stream: {_UNKNOWN} for stream, wait in waits.items() if wait.is_unordered})
         delays = {stream: max((wait.until - wait.since).total_seconds(), 0) for stream, wait in waits.items()}
         streams, joins, _ = self._affected(owner, delays, inputs, partial(self._all_limits, owner), share=_WINDOW_SHARE)
         if joins and (affected := {stream: waits[stream] for stream in streams}) != before:
