@@ -19,7 +19,7 @@ pub mod parallel;
 pub mod paths;
 pub mod pattern;
 pub mod population;
-mod prefetch;
+pub mod prefetch;
 mod priority;
 pub mod schema;
 pub mod segment;

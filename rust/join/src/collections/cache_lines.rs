@@ -1,6 +1,6 @@
 //! Asks the processor to load memory into its cache, without waiting for that memory.
-#![allow(unsafe_code)]
 
+use sardonyx_index::prefetch::prefetch_line;
 use std::sync::Arc;
 
 const LINE_BYTES: usize = 64;
@@ -24,21 +24,3 @@ pub(crate) fn prefetch_text(text: &Arc<str>) {
     prefetch_line(text.as_ptr().wrapping_sub(2 * size_of::<usize>()).cast());
     prefetch(&**text);
 }
-
-#[cfg(target_arch = "x86_64")]
-#[inline]
-fn prefetch_line(address: *const i8) {
-    use std::arch::x86_64::{_MM_HINT_T0, _mm_prefetch};
-    // SAFETY: every x86-64 processor has this instruction. It is a hint, which cannot fault or change memory.
-    unsafe { _mm_prefetch::<_MM_HINT_T0>(address) }
-}
-
-#[cfg(target_arch = "aarch64")]
-#[inline]
-fn prefetch_line(address: *const i8) {
-    // SAFETY: every AArch64 processor has this instruction. It is a hint, which cannot fault or change memory.
-    unsafe { std::arch::asm!("prfm pldl1keep, [{}]", in(reg) address, options(nostack, readonly, preserves_flags)) }
-}
-
-#[cfg(not(any(target_arch = "x86_64", target_arch = "aarch64")))]
-fn prefetch_line(_address: *const i8) {}

@@ -162,6 +162,7 @@ pub(super) fn within_budget(
 
 /// Runs attempts with one budget, and commits the first that succeeds. Fails with the serials of the deferred tuples
 /// that must be paired first.
+#[inline(always)] // saves copying the outcome
 fn run_attempts(
     population: &Population,
     engine: &mut Engine,
@@ -221,7 +222,9 @@ fn run_attempts(
                 engine.state.record_missing_results(population, &outcome.failures, time);
             }
             engine.commit(population);
-            outcome.warnings.extend(engine.state.ties.take_subscriptions(population).into_iter().map(Warning::Tie));
+            for id in engine.state.ties.take_subscriptions(population) {
+                outcome.warnings.push(Warning::Tie(id));
+            }
             if !engine.state.unreadable.unreported.is_empty() {
                 outcome.warnings.extend(engine.state.unreadable.unreported.drain(..).map(|(misreading, id)| {
                     match misreading {

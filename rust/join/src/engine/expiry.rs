@@ -43,7 +43,7 @@ impl Engine {
             .state
             .watermarks
             .commit(|watermarks, set| self.absences.open_from(&self.state.timers, watermarks, set));
-        for slot in moved.streams {
+        for slot in moved.streams.iter().copied() {
             self.state.seen.expire(slot, self.state.watermarks.remembered_from(slot));
             self.expire_tuples(population, slot, self.state.watermarks.slowest_reader(slot).unwrap_or(i64::MAX));
         }

@@ -10,7 +10,7 @@ use super::value_text::ValueText;
 use super::witnesses::{Binding, PublishedDocument, RootTexts, Witness, WitnessValue, Witnesses, normalized};
 use crate::collections::cache_lines::prefetch;
 use crate::plan::absences::doubts::DOUBT_FILTER_BIT;
-use crate::plan::parts::{OperandId, PatternNode, PatternNodeId, Reading, SourceId, SourceKind};
+use crate::plan::parts::{OperandId, PatternNode, PatternNodeId, Reading, SourceKind};
 use crate::plan::patterns::bounds::measure_text;
 use crate::plan::patterns::paths::{CompiledPath, PathId};
 use crate::plan::patterns::scratch::{BufferRanges, RootText, Scratch, SearchBuffers, SearchTarget};
@@ -93,7 +93,7 @@ fn list_targets(
     let parts = population.parts();
     let matches = population.match_filters(worker, published.document, published.stream, filter_budget);
     let Scratch { symbols, cache, buffers } = &mut *worker.scratch;
-    let (snapshot, targets) = (&worker.snapshot, &mut buffers.targets);
+    let (snapshot, targets, order) = (&worker.snapshot, &mut buffers.targets, &mut buffers.order);
     // A filter's name is the decimal id of its pattern node.
     let id_of = |segment: usize, number: u32| {
         let digits = snapshot.segments[segment].segment.ids().bytes_of(number);
@@ -125,22 +125,21 @@ fn list_targets(
             suspects.extend(is_certain.then_some(id));
             continue;
         }
-        let first = targets.len();
-        for pattern_node in std::iter::successors(Some(id), |at| parts.pattern_nodes[*at].key.parent) {
-            targets.push(SearchTarget { source, depth: 0, pattern_node, is_certain, parent: None, found: None });
-        }
-        targets[first..].reverse();
-        targets[first..].iter_mut().zip(0..).for_each(|(target, depth)| target.depth = depth);
-    }
-    targets.sort_unstable_by_key(|target| (target.sort_key(), !target.is_certain));
-    targets.dedup_by_key(|target| target.pattern_node);
-    for at in 0..targets.len() {
-        let SearchTarget { source, depth, pattern_node, .. } = targets[at];
-        if let Some(parent) = parts.pattern_nodes[pattern_node].key.parent {
-            targets[at].parent =
-                targets.binary_search_by_key(&(source, depth - 1, parent), SearchTarget::sort_key).ok();
+        let parent_of = |id: &PatternNodeId| parts.pattern_nodes[*id].key.parent;
+        let mut depth = std::iter::successors(Some(id), parent_of).count() as u32;
+        for pattern_node in std::iter::successors(Some(id), parent_of) {
+            depth -= 1;
+            order.push(((source, depth, pattern_node), !is_certain));
         }
     }
+    order.sort_unstable();
+    order.dedup_by_key(|(key, _)| *key);
+    for ((source, depth, pattern_node), is_uncertain) in order.iter().copied() {
+        let parent = parts.pattern_nodes[pattern_node].key.parent;
+        let parent = parent.and_then(|id| order.binary_search_by_key(&(source, depth - 1, id), |(key, _)| *key).ok());
+        targets.push(SearchTarget { source, pattern_node, is_certain: !is_uncertain, parent, found: None });
+    }
+    order.clear();
     suspects
 }
 
@@ -305,6 +304,7 @@ impl<'s> DocumentSearch<'s> {
         self.charge(1 + (value.len() / COPIED_BYTES_PER_UNIT) as u64).map(|()| value)
     }
 
+    #[inline(never)] // keeps the code of the usual search compact
     fn verbatim_value(&mut self, expression: &'s CompiledPath, node: NodeId) -> Option<Range<usize>> {
         let (document, symbols) = (self.document, self.symbols);
         if &*expression.text == "." {
@@ -390,7 +390,8 @@ impl<'s> DocumentSearch<'s> {
     }
 
     /// Builds one witness for each root. The values borrow from the document, which outlives the search.
-    fn witnesses<'d>(&self, document: &'d Document) -> Witnesses<'d> {
+    fn witnesses<'d>(&mut self, document: &'d Document) -> Witnesses<'d> {
+        let mut ranges = std::mem::take(&mut self.buffers.root_ranges);
         let targets = &self.buffers.targets;
         let unsearched =
             targets.iter().filter(|target| target.found.is_none()).map(|target| target.pattern_node).collect();
@@ -398,59 +399,60 @@ impl<'s> DocumentSearch<'s> {
         let mut tuples = Vec::with_capacity(roots.sum());
         let mut first = 0;
         for source_targets in targets.chunk_by(|_, next| next.parent.is_some()) {
-            // For each target, the number of its nodes that earlier roots have consumed.
-            let mut ends: SmallVec<[usize; 8]> = SmallVec::from_elem(0, source_targets.len());
+            ranges.clear();
+            ranges.resize(source_targets.len(), (0..0, 0));
             for root in 0..source_targets[0].nodes().len() {
-                tuples.push(self.witness(document, source_targets, first, root, &mut ends));
+                tuples.push(self.witness(document, source_targets, first, root, &mut ranges));
             }
             first += source_targets.len();
         }
+        self.buffers.root_ranges = ranges;
         Witnesses { tuples, unsearched, doubts: Vec::new(), cost: 0 }
     }
 
     /// Builds the witness of one root. `targets` are those of its source, and begin at position `first` among all
-    /// targets.
+    /// targets. `ranges` moves on from the previous root; see `SearchBuffers::root_ranges`.
     fn witness<'d>(
         &self,
         document: &'d Document,
         targets: &[SearchTarget],
         first: usize,
         root: usize,
-        ends: &mut [usize],
+        ranges: &mut [(Range<usize>, usize)],
     ) -> Witness<'d> {
         let parts = self.population.parts();
         let (mut bindings, mut values) = (SmallVec::new(), Vec::with_capacity(targets.len() - 1));
-        // For each target, the range of its nodes below this root, and the position of their first binding.
-        let mut ranges: SmallVec<[(Range<usize>, usize); 8]> = SmallVec::new();
-        for (target, end) in targets.iter().zip(ends) {
+        for (position, target) in targets.iter().enumerate() {
+            let end = ranges[position].0.end;
             let nodes = &self.buffers.nodes[target.nodes()];
             let above = target.parent.map(|parent| ranges[parent - first].clone());
             let count = match &above {
                 None => 1,
-                Some((above, _)) => nodes[*end..].iter().take_while(|(at, _)| (*at as usize) < above.end).count(),
+                Some((above, _)) => nodes[end..].iter().take_while(|(at, _)| (*at as usize) < above.end).count(),
             };
-            let (range, start) = (*end..*end + count, bindings.len());
-            *end += count;
+            let (range, start) = (end..end + count, bindings.len());
             for (parent, node) in &nodes[range.clone()] {
                 let parent = above.as_ref().map_or(0, |(above, start)| start + *parent as usize - above.start) as u32;
                 bindings.push(Binding { pattern_node: target.pattern_node, parent, node: *node });
             }
-            let measures =
-                target.found.as_ref().map_or(&[][..], |found| &self.buffers.measures[found.measures.clone()]);
-            let verbatim_values = target
-                .found
-                .as_ref()
-                .map_or(&[][..], |found| &self.buffers.verbatim_values[found.verbatim_values.clone()]);
+            let Some(found) = &target.found else {
+                ranges[position] = (range, start);
+                continue;
+            };
             let mut verbatim_index = 0;
             for operand in &parts.pattern_nodes[target.pattern_node].operands {
                 let reading = parts.operands[*operand].reading;
                 for (binding, at) in (start as u32..).zip(range.clone()) {
                     let value = match reading {
                         Reading::Text(normal) => normalized(document.string_value(nodes[at].1), normal).into(),
-                        Reading::Measure(number) => ValueText::Owned(measure_text(
-                            measures[at * (measures.len() / nodes.len()) + number as usize],
-                        )),
+                        Reading::Measure(number) => {
+                            let measures = &self.buffers.measures[found.measures.clone()];
+                            ValueText::Owned(measure_text(
+                                measures[at * (measures.len() / nodes.len()) + number as usize],
+                            ))
+                        }
                         Reading::Verbatim(_) => {
+                            let verbatim_values = &self.buffers.verbatim_values[found.verbatim_values.clone()];
                             let range = &verbatim_values[at * (verbatim_values.len() / nodes.len()) + verbatim_index];
                             ValueText::copy_of(&self.buffers.verbatim_text[range.clone()])
                         }
@@ -459,7 +461,7 @@ impl<'s> DocumentSearch<'s> {
                 }
                 verbatim_index += usize::from(matches!(reading, Reading::Verbatim(_)));
             }
-            ranges.push((range, start));
+            ranges[position] = (range, start);
         }
         values.sort_by_key(|witness| witness.operand);
         let text =
@@ -469,10 +471,6 @@ impl<'s> DocumentSearch<'s> {
 }
 
 impl SearchTarget {
-    fn sort_key(&self) -> (SourceId, u32, PatternNodeId) {
-        (self.source, self.depth, self.pattern_node)
-    }
-
     /// The target's range of `SearchBuffers::nodes`.
     fn nodes(&self) -> Range<usize> {
         self.found.as_ref().map_or(0..0, |found| found.nodes.clone())

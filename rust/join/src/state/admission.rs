@@ -13,7 +13,7 @@ use crate::plan::population::Population;
 use crate::plan::streams::stream_sets::StreamSetId;
 use crate::time::watermarks::StreamSlot;
 use smallvec::SmallVec;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 /// The timestamp, stream and id of a document.
@@ -54,23 +54,54 @@ pub(crate) enum Admission {
 /// duplicate of it would be late anyway.
 #[derive(Debug, Default)]
 pub(crate) struct SeenDocuments {
-    by_stream: Vec<BTreeMap<DocumentIdentity, u64>>,
+    by_stream: Vec<SeenInStream>,
     /// The documents of the current attempt, which `undo` removes.
     recent: Vec<(StreamSlot, DocumentIdentity)>,
+}
+
+/// The seen documents of one stream. Each is in one of the two collections.
+#[derive(Debug, Default)]
+struct SeenInStream {
+    /// The documents that have arrived in order, which need no search.
+    sorted: VecDeque<(DocumentIdentity, u64)>,
+    others: BTreeMap<DocumentIdentity, u64>,
+    /// An upper bound of the timestamps.
+    latest: Option<i64>,
+}
+
+impl SeenInStream {
+    fn position(&self, identity: &DocumentIdentity) -> Option<usize> {
+        self.sorted.binary_search_by(|(known, _)| known.cmp(identity)).ok()
+    }
+
+    fn get(&self, identity: &DocumentIdentity) -> Option<&u64> {
+        self.position(identity).map(|at| &self.sorted[at].1).or_else(|| self.others.get(identity))
+    }
 }
 
 impl SeenDocuments {
     pub(crate) fn insert(&mut self, slot: StreamSlot, identity: DocumentIdentity, digest: u64) {
         if self.by_stream.len() <= slot {
-            self.by_stream.resize_with(slot + 1, BTreeMap::new);
+            self.by_stream.resize_with(slot + 1, SeenInStream::default);
         }
-        self.by_stream[slot].insert(identity, digest);
+        let seen = &mut self.by_stream[slot];
+        if seen.latest < Some(identity.0) {
+            seen.latest = Some(identity.0);
+            seen.sorted.push_back((identity, digest));
+        } else if let Some(at) = seen.position(&identity) {
+            seen.sorted[at].1 = digest;
+        } else {
+            seen.others.insert(identity, digest);
+        }
     }
 
     pub(crate) fn expire(&mut self, slot: StreamSlot, before: i64) {
         let Some(seen) = self.by_stream.get_mut(slot) else { return };
-        while seen.first_key_value().is_some_and(|((time, ..), _)| *time < before) {
-            seen.pop_first();
+        while seen.sorted.front().is_some_and(|((time, ..), _)| *time < before) {
+            seen.sorted.pop_front();
+        }
+        while seen.others.first_key_value().is_some_and(|((time, ..), _)| *time < before) {
+            seen.others.pop_first();
         }
     }
 
@@ -84,7 +115,11 @@ impl SeenDocuments {
 
     pub(super) fn undo(&mut self) {
         for (slot, identity) in self.recent.drain(..) {
-            self.by_stream[slot].remove(&identity);
+            let seen = &mut self.by_stream[slot];
+            match seen.position(&identity) {
+                Some(at) => _ = seen.sorted.remove(at),
+                None => _ = seen.others.remove(&identity),
+            }
         }
     }
 }
@@ -164,7 +199,7 @@ impl State {
             return Admission::Late;
         }
         if let Some(seen) = self.seen.by_stream.get(arrived.slot)
-            && seen.last_key_value().is_some_and(|((last, ..), _)| *last >= arrived.time)
+            && seen.latest >= Some(arrived.time)
             && arrived.time >= self.watermarks.remembered_from(arrived.slot)
             && let Some(digest) = seen.get(&arrived.identity())
         {
@@ -188,7 +223,8 @@ impl State {
     pub(crate) fn seen(&self) -> Vec<(&DocumentIdentity, u64)> {
         let documents = self.seen.by_stream.iter().enumerate().flat_map(|(slot, seen)| {
             let from = self.watermarks.remembered_from(slot);
-            seen.iter().filter(move |((time, ..), _)| *time >= from).map(|(identity, digest)| (identity, *digest))
+            let all = seen.sorted.iter().map(|(identity, digest)| (identity, digest)).chain(&seen.others);
+            all.filter(move |((time, ..), _)| *time >= from).map(|(identity, digest)| (identity, *digest))
         });
         let mut documents: Vec<_> = documents.collect();
         documents.sort();

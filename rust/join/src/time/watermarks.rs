@@ -449,7 +449,7 @@ impl Watermarks {
             if time > set.time {
                 set.time = time;
                 moved.sets.push((set.id, time.saturating_sub(self.lateness)));
-                moved.streams.extend_from_slice(&set.streams);
+                set.streams.iter().for_each(|slot| moved.streams.push(*slot));
             }
         }
         if moved.sets.len() > 1 {

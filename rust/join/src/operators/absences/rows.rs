@@ -54,10 +54,45 @@ impl RowLayout {
         self.pattern_nodes().position(|node| node == pattern_node).map_or(0, |at| row.bindings[at] as usize)
     }
 
-    /// Starts with the root, extends the rows by one pattern node at a time, and then fills in the values. Rows that
-    /// lack a node or a value are dropped. Scanning eight bindings costs one unit. Returns `None` if the allowance runs
-    /// out.
+    /// Returns the rows that have all their nodes and values, or `None` if the allowance runs out.
+    #[inline]
     pub(super) fn rows(&self, tuple: &Tuple, allowance: &mut Allowance) -> Option<SmallVec<[TupleRow; 1]>> {
+        match self.only_row(tuple) {
+            Some(row) => {
+                allowance.charge((self.nodes.len() - 1 + 2 * self.operands.len()) as u64)?;
+                Some(SmallVec::from_buf([row]))
+            }
+            None => self.expand(tuple, allowance),
+        }
+    }
+
+    /// Returns the row of a small tuple that has exactly one node for each pattern node, as most have.
+    fn only_row(&self, tuple: &Tuple) -> Option<TupleRow> {
+        let (nodes, operands, mut bindings, mut values) = (&self.nodes[..], &self.operands[..], [0; 4], [0; 4]);
+        if tuple.bindings.len() >= 8 || tuple.cells.len() > 16 || nodes.len().max(operands.len()) > bindings.len() {
+            return None;
+        }
+        for (at, (pattern_node, parent)) in nodes.iter().enumerate().skip(1) {
+            let position = tuple.bindings.iter().position(|binding| binding.pattern_node == *pattern_node)?;
+            let has_others = tuple.bindings.get(position + 1).is_some_and(|next| next.pattern_node == *pattern_node);
+            if has_others || tuple.bindings[position].parent != bindings[*parent as usize] {
+                return None;
+            }
+            bindings[at] = position as u32;
+        }
+        for (value, (operand, node)) in values.iter_mut().zip(operands) {
+            let wanted = (*operand, bindings[*node as usize]);
+            *value = tuple.cells.iter().find(|cell| (cell.operand, cell.binding) == wanted)?.value;
+        }
+        Some(TupleRow {
+            bindings: SmallVec::from_buf_and_len(bindings, nodes.len()),
+            values: SmallVec::from_buf_and_len(values, operands.len()),
+        })
+    }
+
+    /// Starts with the root, extends the rows by one pattern node at a time, and then fills in the values. Scanning
+    /// eight bindings costs one unit.
+    fn expand(&self, tuple: &Tuple, allowance: &mut Allowance) -> Option<SmallVec<[TupleRow; 1]>> {
         let mut rows = SmallVec::from_buf([TupleRow::default()]);
         rows[0].bindings.push(0);
         for (pattern_node, parent) in &self.nodes[1..] {
@@ -84,12 +119,6 @@ impl RowLayout {
         }
         for (operand, node) in &self.operands {
             allowance.charge(1 + (rows.len() + tuple.bindings.len() / 8) as u64)?;
-            if let [row] = &mut rows[..]
-                && let Some(value) = tuple.value(*operand, row.bindings[*node as usize])
-            {
-                row.values.push(value);
-                continue;
-            }
             let mut column: SmallVec<[Option<ValueId>; 8]> = smallvec![None; tuple.bindings.len()];
             tuple.cells_of(*operand).for_each(|cell| column[cell.binding as usize] = Some(cell.value));
             rows.retain(|row| {

@@ -23,6 +23,11 @@ pub(crate) struct Scratch {
 pub(crate) struct SearchBuffers {
     /// Sorted by source, with parents before children.
     pub(crate) targets: Vec<SearchTarget>,
+    /// The source, depth and pattern node of each future target, and whether its filter ran out of budget.
+    pub(crate) order: Vec<((SourceId, u32, PatternNodeId), bool)>,
+    /// For each target of one source, the range of its nodes below the current root, and the position of their first
+    /// binding.
+    pub(crate) root_ranges: Vec<(Range<usize>, usize)>,
     /// Each document node, after the position of its parent among the nodes of the parent target.
     pub(crate) nodes: Vec<(u32, NodeId)>,
     /// The XML text of each root, if texts are asked for.
@@ -40,7 +45,7 @@ pub(crate) struct SearchBuffers {
 
 impl SearchBuffers {
     pub(crate) fn clear(&mut self) {
-        let longest = self.targets.capacity().max(self.nodes.capacity()).max(self.selected.capacity());
+        let longest = self.order.capacity().max(self.nodes.capacity()).max(self.selected.capacity());
         if longest.max(self.xml.capacity().max(self.verbatim_text.capacity()) / 16) > MAX_KEPT_ITEMS {
             *self = SearchBuffers::default();
         }
@@ -57,7 +62,6 @@ impl SearchBuffers {
 #[derive(Debug)]
 pub(crate) struct SearchTarget {
     pub(crate) source: SourceId,
-    pub(crate) depth: u32,
     pub(crate) pattern_node: PatternNodeId,
     /// True if the filter matched, and false if it ran out of budget.
     pub(crate) is_certain: bool,

@@ -8,6 +8,7 @@ use sardonyx_query::library::{Atomic, AtomicType, Failure, Item, Outcome, Sequen
 
 /// XML cannot contain NUL, so no ordinary value starts with this mark.
 pub(crate) const VERBATIM_MARK: char = '\0';
+const SHORT_TEXT_BYTES: usize = 16;
 
 pub(crate) fn encode_verbatim<'t>(texts: impl IntoIterator<Item = &'t str>) -> String {
     let mut value = String::new();
@@ -24,7 +25,18 @@ pub(crate) fn append_verbatim<'t>(texts: impl IntoIterator<Item = &'t str>, valu
 }
 
 pub(crate) fn verbatim_texts(value: &str) -> impl Iterator<Item = &str> {
-    value.split(VERBATIM_MARK).skip(1)
+    // Most texts are a few digits, for which setting up `str::split` costs more than the search.
+    let next_mark = |text: &str| {
+        let early = text.bytes().take(SHORT_TEXT_BYTES).position(|byte| char::from(byte) == VERBATIM_MARK);
+        early.or_else(|| (text.len() > SHORT_TEXT_BYTES).then(|| text.find(VERBATIM_MARK))?).unwrap_or(text.len())
+    };
+    let mut rest = &value[next_mark(value)..];
+    std::iter::from_fn(move || {
+        let unmarked = rest.get(1..)?;
+        let (text, later) = unmarked.split_at(next_mark(unmarked));
+        rest = later;
+        Some(text)
+    })
 }
 
 /// Starts the only text of a typed value whose evaluation raised an error. The message may follow.

@@ -109,5 +109,8 @@ pub(crate) fn streams_of(
 /// Returns the stream of a source's last block. The source's tuples expire with the slowest reader of that stream.
 #[inline]
 pub(crate) fn last_stream(population: &Population, source: SourceId) -> Option<&str> {
-    block_sources(population, [source]).next().and_then(|(_, stream)| stream.as_deref())
+    match &population.parts().sources.get(source)?.kind {
+        SourceKind::Pattern { stream, .. } => stream.as_deref(),
+        SourceKind::PartialMatches(query) => last_stream(population, population.queries()[*query].key.right),
+    }
 }

@@ -218,6 +218,9 @@ impl State {
 
 /// Returns the sorted slots of the pattern nodes that have several bindings.
 fn irregular_slots(population: &Population, bindings: &[Binding]) -> Box<[u32]> {
+    if bindings.windows(2).all(|pair| pair[0].pattern_node != pair[1].pattern_node) {
+        return Box::default();
+    }
     let mut slots: Vec<u32> = bindings
         .windows(2)
         .filter(|pair| pair[0].pattern_node == pair[1].pattern_node)
