@@ -15,6 +15,7 @@ use crate::state::StateFull;
 use crate::state::admission::ArrivedDocument;
 use crate::state::partition::FetchKind;
 use crate::state::tuples::deferred::continues_chain;
+use crate::state::tuples::lifecycle::KnownValues;
 use crate::state::tuples::tuple::Tuple;
 use std::collections::BTreeSet;
 
@@ -50,10 +51,18 @@ impl Engine {
         let document = self.state.add_document(arrived);
         let mut run = self.begin_run(population, budget, counts_only);
         self.pairs.swap_work_lists(&mut run);
+        let mut known = KnownValues::for_witnesses(&arrived.witnesses);
         for witness in &arrived.witnesses {
             let payer = Payer::for_source(population, witness.source);
             if run.budget.cost.charge(payer, TUPLE_COST + witness.bindings.len() as u64) {
-                let tuple = self.state.tuple_from_witness(population, arrived, witness, document, &mut run.budget.cost);
+                let tuple = self.state.tuple_from_witness(
+                    population,
+                    arrived,
+                    witness,
+                    document,
+                    known.as_mut(),
+                    &mut run.budget.cost,
+                );
                 rows.add_tuple(population, &self.state, &tuple, run.budget);
                 run.waiting.push_back(tuple);
             }

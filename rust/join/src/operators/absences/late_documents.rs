@@ -129,7 +129,8 @@ impl AbsenceOperator<'_> {
         };
         for witness in &arrived.witnesses {
             if population.watch_plan(witness.source).is_some_and(is_needed) {
-                let tuple = self.state.tuple_from_witness(population, arrived, witness, document, &mut budget.cost);
+                let tuple =
+                    self.state.tuple_from_witness(population, arrived, witness, document, None, &mut budget.cost);
                 let (serial, id) = (tuple.serial, self.state.store_until(population, tuple, WITHOUT_POSTINGS));
                 self.state.uncommitted.push((serial, id));
             }

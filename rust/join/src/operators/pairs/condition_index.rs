@@ -258,11 +258,12 @@ struct ConditionSearch<'s> {
 }
 
 impl ConditionSearch<'_> {
-    /// Fills `found`, and returns whether those queries hold without a proof. Returns `None` if an input is missing or
-    /// the budget runs out.
+    /// Fills `found`, and returns whether those queries hold without a proof. Returns `None` if an input is missing, the
+    /// whole clan is false, or the budget runs out.
     fn search_group(&mut self, group: &FormGroup) -> Option<bool> {
         let (pair, query) = (self.pair, &self.population.queries()[group.any_query]);
-        let form = &*query.key.condition.as_ref()?.form;
+        let condition = query.key.condition.as_ref()?;
+        let form = &*condition.form;
         let (mut values, mut has_choice) = (SmallVec::<[&str; 4]>::new(), false);
         for input in &form.inputs {
             let mut cells = pair.tuple(input.is_left).cells_of(input.operand);
@@ -271,6 +272,13 @@ impl ConditionSearch<'_> {
         }
         if has_choice {
             return self.search_choices(group, query, form).map(|()| false);
+        }
+        if let Some(cache) = pair.cache.filter(|_| group.terms.is_some()) {
+            let payer = Payer::Condition(group.form);
+            let allowance = self.budget.available_to(&payer);
+            let mut rest = allowance;
+            let is_ruled_out = self.population.forms().clans.rule_out(condition, &values, cache, &mut rest);
+            (self.budget.charge(payer, allowance - rest + FORM_COST) && !is_ruled_out).then_some(())?;
         }
         self.search_values(group, form, &values)?;
         let mut sides = [(pair.left, &query.left), (pair.right, &query.right)].into_iter();

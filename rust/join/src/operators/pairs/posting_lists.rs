@@ -101,12 +101,15 @@ impl PairOperator<'_> {
         let mut chosen = ListPlan::default();
         // The edges of the skipped lists, those of the counted list, and their union.
         let (mut skipped_edges, mut counted_edges, mut unwalked_edges) = (NO_EDGES, NO_EDGES, NO_EDGES);
+        let is_only_list = lists.len() == 1;
         for mut list in lists {
             if !self.pay_for_decisions(run, payer) {
                 return ListPlan::default();
             }
-            let Some(edges) = self.state.hot_keys.get(&list.value).and_then(|hot_key| hot_key.edges(list.partners))
-            else {
+            // Without groups, a list can only be skipped in favour of another.
+            let hot_key =
+                self.state.hot_keys.get(&list.value).filter(|hot_key| !is_only_list || hot_key.groups.is_some());
+            let Some(edges) = hot_key.and_then(|hot_key| hot_key.edges(list.partners)) else {
                 chosen.walked.push(list);
                 continue;
             };
@@ -210,7 +213,7 @@ impl PairOperator<'_> {
         let hot_key = &self.state.hot_keys[&list.value];
         let version = hot_key.min_version.min(tuple.version);
         let [from, to] = [hot_key.earliest, hot_key.latest].map(|time| gap_between(tuple.time, is_left, time));
-        let groups = hot_key.groups.iter().flatten().filter(|group| list.partners.contains_key(&group.operand));
+        let groups = hot_key.groups.as_ref()?.iter().filter(|group| list.partners.contains_key(&group.operand));
         let mut counted = Vec::new();
         for group in groups {
             let (left, right) = if is_left { (tuple.class, group.class) } else { (group.class, tuple.class) };

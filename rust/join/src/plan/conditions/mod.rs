@@ -8,6 +8,7 @@
 //! The values that a condition reads from the two documents are its *inputs*, which tuples store verbatim
 //! (`expression/`). The paper has only equalities between blocks.
 
+mod clans;
 mod comparisons;
 mod estimates;
 mod expression;

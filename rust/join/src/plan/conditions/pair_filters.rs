@@ -10,7 +10,7 @@ use crate::collections::kd_tree::Corners;
 use crate::collections::persistent::SharedMap;
 use crate::plan::patterns::verbatim::{typed_parts, verbatim_texts};
 use sardonyx_document::{Document, Limits, parse_str, push_escaped_text};
-use sardonyx_index::matcher::Inverted;
+use sardonyx_index::matcher::{Inverted, Matches};
 use sardonyx_index::{SegmentBuilder, Snapshot};
 use sardonyx_query::ir::cells::{Axis, Expr, Function, NONE, NodeTest, PathStart, QueryBuilder, Step};
 use sardonyx_query::library::AtomicType;
@@ -80,7 +80,16 @@ struct FilterIndex {
     matcher: Inverted,
 }
 
-/// The conditions of one [`TermTable`](super::TermTable) as filters.
+impl FilterIndex {
+    fn matches(&self, document: &Document, remaining: &mut u64) -> Matches {
+        let mut worker = self.matcher.worker(&self.snapshot);
+        let matches = self.matcher.match_within(&mut worker, &self.snapshot, document, None, remaining);
+        self.matcher.give_back(worker);
+        matches
+    }
+}
+
+/// The conditions of one [`TermTable`](super::TermTable) or clan as filters.
 #[derive(Clone, Debug, Default)]
 pub(super) struct PairFilters {
     /// The text of each condition and its number of queries, by its coordinates.
@@ -89,6 +98,7 @@ pub(super) struct PairFilters {
     index: OnceLock<Option<Arc<FilterIndex>>>,
     /// The conditions that have been added or removed since then. They are always selected.
     edited: Vec<Coordinates>,
+    index_of_added: OnceLock<Option<Arc<FilterIndex>>>,
     bytes: usize,
 }
 
@@ -106,6 +116,7 @@ impl PairFilters {
                 self.texts.insert_mut(coordinates.clone(), (text.clone(), 1));
             }
         }
+        self.index_of_added.take();
         if self.edited.len() == MAX_EDITS {
             (self.index, self.edited) = Default::default();
         } else if self.index.get().is_some() {
@@ -117,8 +128,32 @@ impl PairFilters {
         self.bytes
     }
 
-    fn build(&self) -> Option<Arc<FilterIndex>> {
-        let mut conditions: Vec<Coordinates> = self.texts.keys().cloned().collect();
+    pub(super) fn is_empty(&self) -> bool {
+        self.texts.is_empty()
+    }
+
+    fn main_index(&self) -> Option<&FilterIndex> {
+        self.index.get_or_init(|| self.build(self.texts.keys().cloned().collect())).as_deref()
+    }
+
+    /// Returns whether any condition may be true for a pair. The arguments are those of [`Self::select`].
+    pub(super) fn has_match(
+        &self,
+        references: &[ReferenceInput],
+        values: &[&str],
+        remaining: &mut u64,
+    ) -> Option<bool> {
+        let document = pair_document(references, values, remaining)?;
+        let mut has_match = |index: &FilterIndex| {
+            let matches = index.matches(&document, remaining);
+            !matches.failures.is_empty() || matches.iter().next().is_some()
+        };
+        let added = || self.edited.iter().filter(|coordinates| self.texts.contains_key(*coordinates));
+        let index_of_added = || self.index_of_added.get_or_init(|| self.build(added().cloned().collect())).as_deref();
+        Some(has_match(self.main_index()?) || (added().next().is_some() && has_match(index_of_added()?)))
+    }
+
+    fn build(&self, mut conditions: Vec<Coordinates>) -> Option<Arc<FilterIndex>> {
         conditions.sort_unstable();
         let (mut segment, mut parser) = (SegmentBuilder::default(), Parser::for_joins());
         let context = StaticContext { limits: QueryLimits::STORED, ..StaticContext::default() };
@@ -147,10 +182,8 @@ impl PairFilters {
         remaining: &mut u64,
     ) -> Option<Selection<'_>> {
         let document = pair_document(references, values, remaining)?;
-        let FilterIndex { conditions, snapshot, matcher } = self.index.get_or_init(|| self.build()).as_deref()?;
-        let mut worker = matcher.worker(snapshot);
-        let matches = matcher.match_within(&mut worker, snapshot, &document, None, remaining);
-        matcher.give_back(worker);
+        let index @ FilterIndex { conditions, snapshot, .. } = self.main_index()?;
+        let matches = index.matches(&document, remaining);
         let undecided = matches.failures.iter().map(|failure| failure.subscription);
         let mut selected: Vec<&[i64]> = self.edited.iter().map(|coordinates| &coordinates[..]).collect();
         for filter in matches.iter().map(|(_, filter)| filter).chain(undecided) {

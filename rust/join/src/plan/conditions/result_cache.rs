@@ -14,9 +14,11 @@ use std::sync::{Mutex, PoisonError};
 
 /// Most documents need no more evaluations, and never touch the table.
 const UNCACHED_EVALUATIONS: usize = 8;
-/// Together, these keep the table below 16 MB.
+/// Together, these keep each table below 16 MB.
 const MAX_ENTRIES: usize = 28_000;
 const MAX_KEY_BYTES: usize = 256;
+/// A clan is tested once this many pairs of tuples have had the same values.
+const FREQUENT: u32 = 16;
 const HIT_COST: u64 = 2;
 /// Ends a value in a key. UTF-8 does not have this byte.
 const SEPARATOR: u8 = 0xff;
@@ -56,7 +58,23 @@ struct Entries {
     evaluations: usize,
     /// A key is the digest of a computation, followed by the values that it reads.
     results: HashMap<Box<[u8]>, FormResult, RandomState>,
+    /// By clan and values: how many pairs have had them, and the result of the test.
+    clans: HashMap<Box<[u8]>, (u32, bool), RandomState>,
     key: Vec<u8>,
+}
+
+/// Returns false if the key would be too long.
+fn write_key<'v>(key: &mut Vec<u8>, prefix: &[u8], values: impl Iterator<Item = &'v str>) -> bool {
+    key.clear();
+    key.extend_from_slice(prefix);
+    for value in values {
+        if key.len() + value.len() >= MAX_KEY_BYTES {
+            return false;
+        }
+        key.extend_from_slice(value.as_bytes());
+        key.push(SEPARATOR);
+    }
+    true
 }
 
 /// The results of forms during one attempt.
@@ -64,6 +82,27 @@ struct Entries {
 pub(crate) struct ResultCache(Mutex<Entries>);
 
 impl ResultCache {
+    /// Returns false until a clan has often been asked about these values, and from then on the result of one `test`.
+    pub(super) fn test_if_frequent(&self, clan: u32, values: &[&str], test: impl FnOnce() -> bool) -> bool {
+        let Entries { evaluations, clans, key, .. } = &mut *self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        *evaluations += 1;
+        if *evaluations <= UNCACHED_EVALUATIONS || !write_key(key, &clan.to_le_bytes(), values.iter().copied()) {
+            return false;
+        }
+        let Some((count, result)) = clans.get_mut(&key[..]) else {
+            if clans.len() == MAX_ENTRIES {
+                clans.clear();
+            }
+            clans.insert(key[..].into(), (1, false));
+            return false;
+        };
+        *count = count.saturating_add(1);
+        if *count == FREQUENT {
+            *result = test();
+        }
+        *result
+    }
+
     #[inline]
     pub(crate) fn clear(&mut self) {
         let entries = self.0.get_mut().unwrap_or_else(PoisonError::into_inner);
@@ -82,20 +121,14 @@ impl Form {
         remaining: &mut u64,
     ) -> Option<FormResult> {
         let Some(cache) = cache else { return self.evaluate(values, remaining) };
-        let Entries { evaluations, results, key } = &mut *cache.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let Entries { evaluations, results, key, .. } = &mut *cache.0.lock().unwrap_or_else(PoisonError::into_inner);
         *evaluations += 1;
         if *evaluations <= UNCACHED_EVALUATIONS {
             return self.evaluate(values, remaining);
         }
         let Computation { digest, inputs } = self.computation.get_or_init(|| Computation::of(self));
-        if *remaining < HIT_COST || inputs.iter().map(|input| 1 + values[*input].len()).sum::<usize>() > MAX_KEY_BYTES {
+        if *remaining < HIT_COST || !write_key(key, digest, inputs.iter().map(|input| values[*input])) {
             return self.evaluate(values, remaining);
-        }
-        key.clear();
-        key.extend_from_slice(digest);
-        for input in inputs {
-            key.extend_from_slice(values[*input].as_bytes());
-            key.push(SEPARATOR);
         }
         if let Some(known) = results.get(&key[..]) {
             *remaining -= HIT_COST;

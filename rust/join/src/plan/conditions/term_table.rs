@@ -39,7 +39,9 @@ impl TermTable {
     }
 
     pub(crate) fn count(&mut self, condition: &Condition, is_added: bool) {
-        if let Some(text) = condition.split.as_ref().and_then(|split| split.filter.as_ref()) {
+        if let Some(text) =
+            condition.split.as_ref().filter(|split| split.has_variants()).and_then(|split| split.filter.as_ref())
+        {
             self.filters.count(condition.coordinates(), text, is_added);
         }
         for (variants, term) in self.variants.iter_mut().zip(condition.terms()) {

@@ -70,7 +70,7 @@ pub(crate) struct Family {
     pub(super) formula: Formula,
     pub(super) layouts: Vec<TermLayout>,
     inputs: Box<[ConditionInput]>,
-    /// Set if the family has variants, and its conditions can be filters (`pair_filters.rs`).
+    /// Set if the conditions can be filters (`pair_filters.rs`).
     pub(super) references: Option<Box<[ReferenceInput]>>,
 }
 
@@ -87,6 +87,8 @@ pub(super) struct SplitCondition {
     pub(super) terms: Vec<Term>,
     /// The text of the condition as a filter, if the family has `references`.
     pub(super) filter: Option<Arc<str>>,
+    /// `Forms::acquire` sets it.
+    pub(super) clan: Option<u32>,
 }
 
 impl SplitCondition {
@@ -96,11 +98,10 @@ impl SplitCondition {
             let mut splitter = Splitter { source, inputs, layouts: Vec::new(), terms: Vec::new() };
             let formula = splitter.split(source.query().root, false)?;
             let references = condition.references.iter().map(|reference| ReferenceInput::of(reference, source.specs()));
-            let references: Option<Box<[_]>> =
-                formula.has_variants(&splitter.layouts).then(|| references.collect()).flatten();
+            let references: Option<Box<[_]>> = references.collect();
             let filter = references.is_some().then(|| Arc::from(&*condition.expression));
             let family = Arc::new(Family { formula, layouts: splitter.layouts, inputs: inputs.into(), references });
-            Some(SplitCondition { family, terms: splitter.terms, filter })
+            Some(SplitCondition { family, terms: splitter.terms, filter, clan: None })
         })
     }
 

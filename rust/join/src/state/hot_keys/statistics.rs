@@ -96,10 +96,15 @@ impl HotKey {
         }
     }
 
-    /// Returns the edges that can hold with the tuples of this list, or `None` without groups. `partners` has the edges
+    /// Returns the edges that can hold with the tuples of this list, or `None` if there may be many. `partners` has the edges
     /// of the new tuple's operand, by their other end.
     pub(crate) fn edges(&self, partners: &HashMap<OperandId, EdgeId, FixedState>) -> Option<SmallVec<[EdgeId; 2]>> {
-        let groups = self.groups.as_ref()?;
+        let Some(groups) = &self.groups else {
+            let mut edges: SmallVec<_> =
+                (partners.len() <= MAX_GROUPS).then(|| partners.values().copied().collect())?;
+            edges.sort_unstable();
+            return Some(edges);
+        };
         let mut edges: SmallVec<[EdgeId; 2]> =
             groups.iter().filter_map(|group| partners.get(&group.operand).copied()).collect();
         edges.sort_unstable();

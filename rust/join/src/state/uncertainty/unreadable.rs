@@ -117,17 +117,28 @@ fn conversions_of(population: &Population, form: &Form) -> impl Iterator<Item = 
 }
 
 impl UnreadableValues {
-    /// Checks a verbatim value of a document with the timestamp `time`.
-    pub(crate) fn check(&mut self, population: &Population, operand: OperandId, value: &str, time: i64) {
+    /// Checks a verbatim value of a document with the timestamp `time`. `readable_as` remembers a conversion that the
+    /// value has passed.
+    pub(crate) fn check(
+        &mut self,
+        population: &Population,
+        operand: OperandId,
+        value: &str,
+        readable_as: &mut Option<Conversion>,
+        time: i64,
+    ) {
         self.checked_count += 1;
         if self.version != Some(population.version()) {
             self.sync_with(population);
         }
         let Some(conversions) = self.conversions.get(&operand) else { return };
         let found = conversions.iter().filter_map(|conversion| {
-            verbatim_texts(value)
-                .find_map(|text| misreading(*conversion, text))
-                .map(|misreading| (*conversion, misreading))
+            if *readable_as == Some(*conversion) {
+                return None;
+            }
+            let found = verbatim_texts(value).find_map(|text| misreading(*conversion, text));
+            *readable_as = readable_as.or(found.is_none().then_some(*conversion));
+            found.map(|misreading| (*conversion, misreading))
         });
         for (conversion, misreading) in found.collect::<Vec<_>>() {
             self.warn(population, (operand, conversion), misreading, time);
