@@ -175,7 +175,7 @@ def test_constants_windows_and_thresholds_are_searched(more: str) -> None:
 
 
 @pytest.mark.parametrize(
-    "condition", ["p mod {} = 1", "s > p * {} + 1 or p > 1", "contains(s, 'w{}')", "count(x/v[. > {}]) > p"]
+    "condition", ["p mod {} = 1", "s > p * {} + 1 or p > 1", "not(contains(s, 'w{}'))", "count(x/v[. > {}]) > p"]
 )
 def test_constants_that_are_not_searched_are_reported(condition: str) -> None:
     report = Broker().register_many((str(n), query(condition.format(n)), "xscl") for n in range(100))

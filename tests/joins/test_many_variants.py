@@ -7,7 +7,8 @@ from pathlib import Path
 import pytest
 
 from sardonyx import Broker, BrokerSettings, Document, Notification
-from tests.support.drivers.composed import Population, assert_growth
+from tests.support.drivers.composed import BUDGET, Population, assert_growth
+from tests.support.generators.composed import compose
 from tests.support.generators.composed.documents import NOW, events
 from tests.support.generators.composed.slots import Shape, Slot
 from tests.support.oracles.composed import assert_answers_agree
@@ -38,11 +39,13 @@ def answers(notifications: Iterable[Notification]) -> list[tuple[object, ...]]:
     [
         f"JOIN{{{DEARER} + «1», «1» min}} {SHIPMENT}",
         f"FOLLOWED BY{{{DEARER} * «0», -200 s TO «1» min}} {SECOND_ORDER}",
+        f"JOIN{{{DEARER} * «0» + 9 or contains($code1, «2»), «1» min}} {SHIPMENT}",
+        f"JOIN{{$code0 = $code1 AND $r0/@status = $r1/@status, «1» min}} {SHIPMENT}",
         f"NOT FOLLOWED BY{{{DEARER} * «0», «1» min}} {SHIPMENT}",
         f"NEXT{{{DEARER} * «0», «1» min}} {SHIPMENT}",
         f"FOLLOWED BY{{$code0 = $code1, «1» min}} {SHIPMENT} FOLLOWED BY{{$code1 = $code2, 4 min}} {PAYMENT}",
     ],
-    ids=["pair", "twins", "absence", "next", "chain"],
+    ids=["pair", "twins", "clan", "two keys", "absence", "next", "chain"],
 )
 def test_many_sources_on_one_key_agree_with_the_definition(rest: str) -> None:
     stream = events(18, lines=2, keys=1, gap=timedelta(minutes=1))
@@ -82,6 +85,16 @@ def test_filters_of_pairs_lose_no_condition(operator: str, condition: str) -> No
     assert answers(run(range(1, 13))) == answers(run(range(1, 7)) + run(range(7, 13))) != []
 
 
+def test_a_clan_does_not_rule_out_its_new_member() -> None:
+    template = f"{ORDER} FOLLOWED BY{{{DEARER} * «0» + 900, 1 h}} S/shipment[code->code1][price->price1]"
+    broker = Population(shape_of(template), 40).broker
+    stream = events(5, lines=8, keys=1, gap=timedelta(minutes=1))
+    assert not broker.publish_many(stream[:3]).notifications
+    query = template.replace("* «0» > 140", "* 2 > 140").replace("«0» + 900", "0.1 + 1")
+    broker.register_many([("new", query, "xscl")])
+    assert [item.subscription_id for item in broker.publish_many(stream[3:])] == ["new"]
+
+
 @pytest.mark.parametrize("operator", ["FOLLOWED BY", "NOT FOLLOWED BY"])
 def test_sources_share_the_text_of_a_root(operator: str, tmp_path: Path) -> None:
     shape = shape_of(f"{ORDER} {operator}{{$code0 = $code1, 5 min}} S/shipment[code->code1]")
@@ -116,3 +129,11 @@ def test_work_of_four_times_the_variants(template: str, factor: float) -> None:
     """The work is linear in the variants of blocks, and about constant in those of `WHERE`."""
     shape = shape_of(template)
     assert_growth(shape, *(Population(shape, count).cost(lines=2) for count in (60, 240)), factor, allowance=0)
+
+
+@pytest.mark.parametrize("seed", [5, 8, 12, 17])
+def test_generated_shapes_stay_within_their_share_of_the_budget(seed: int) -> None:
+    shape = compose("xscl", seed)
+    small, large = (Population(shape, count, BUDGET * 200 // 10_000).cost() for count in (50, 200))
+    assert not large.errors
+    assert_growth(shape, small, large, factor=4.5, allowance=5_000)

@@ -34,6 +34,10 @@ LINEAR = [
     ("xquery", "for $l in /o/l where $l/@c = 'a' and concat($l/s, 'w{n}') = $l/p return $l"),
     ("xquery", "let $t := sum(/o/l[q > 0.{n}]/xs:float(p)) where $t > 99 return $t"),
     ("xscl", "/o[k != 'k{n}'][k->a]" + PARTNER),
+    ("xscl", "/o[t > 3 or k = 'k{n}'][k->a]" + PARTNER),
+    ("xscl", "/o[substring(k, 1, 1{n}) = 'k'][k->a]" + PARTNER),
+    ("xscl", "/o[k->c] JOIN{{c = a, 1{n} s}} /p[k->a]" + PARTNER),
+    ("xscl", "/o[k != 'k{n}'][k->a] JOIN{{a = b WHERE a mod 1{n} = 1, 1 h}} /ship[k->b]"),
     ("xscl", "/o[t * 1.{n} > 3][k->a]" + PARTNER),
     ("xscl", "/o[t > 0.{n} or l/p > 0.{n}][k->a]" + PARTNER),
     ("xscl", "/o[l[p > 0.{n} and q > 0.{n}]][k->a]" + PARTNER),
@@ -43,6 +47,8 @@ LINEAR = [
     ("xscl", "//l[concat(., 'w{n}') = @c][s->a]" + PARTNER),
 ]
 SHARED_JOINS = [
+    "/o[k = 'k{n}'][k->c] JOIN{{c = a, 1{n} s}} /p[k->a]" + PARTNER,
+    "/o[k->a] JOIN{{a = b WHERE contains(b, 'w{n}'), 1 h}} /ship[k->b]",
     "/o[t > 0.{n}][k->a]" + PARTNER,
     "/o[t > 0.{n}][.//s->a]" + PARTNER,
     "/o[k = 'k{n}'][t > 0.{n}][l[s != 'z{n}']/s->a]" + PARTNER,
