@@ -140,7 +140,7 @@ def test_suppressed_pairs_are_skipped_with_several_keys_and_calculations(rule: s
     assert_flat("text", rule)
 
 
-@pytest.mark.parametrize("seed", [2, 5])
+@pytest.mark.parametrize("seed", [28, 58, 70, 78, 79])
 def test_generated_joins_are_flat_on_a_busy_key(seed: int) -> None:
     assert_flat_on_busy_key(compose("xscl", seed))
 

@@ -8,7 +8,7 @@ use super::saturation::SaturatedKeys;
 use super::{JoinRun, PairOperator};
 use crate::ids::{TupleId, ValueId};
 use crate::plan::budget::Payer;
-use crate::plan::parts::OperandId;
+use crate::plan::parts::{OperandId, Parts, SourceId};
 use crate::state::hot_keys::key_index::IndexPurpose;
 use crate::state::hot_keys::summary_pairs::NewTuple;
 use crate::state::tuples::classes::EdgeSetId;
@@ -20,28 +20,39 @@ use std::sync::Arc;
 const PARTNER_WEIGHT: usize = 16;
 const REBUILD_WEIGHT: usize = 4;
 
-pub(super) struct HotSearch {
-    /// The unfinished indexes, each with its payer and the position before which it has not been searched.
-    cursors: Vec<((ValueId, OperandId), Payer, usize)>,
+/// The unfinished search of one index.
+pub(super) struct IndexCursor {
+    key: (ValueId, OperandId),
+    payer: Payer,
+    /// The position before which the index has not been searched.
+    end: usize,
     edges: EdgeSetId,
     decision: Arc<Decision>,
     /// The decision without the saturated queries, and the distinct sets of keys for which those are saturated.
-    unsaturated: Option<(Decision, BTreeSet<SaturatedKeys>)>,
+    unsaturated: Option<Box<(Decision, BTreeSet<SaturatedKeys>)>>,
     round_size: usize,
-    new_tuple: Option<NewTuple>,
 }
 
-impl HotSearch {
-    /// `decision` has the queries of `edges`, which are all that the partners can satisfy.
+impl IndexCursor {
+    /// `decision` has the queries of `edges`, which are all that the tuples of the index can satisfy.
     pub(super) fn new(
-        keys: impl Iterator<Item = ((ValueId, OperandId), Payer)>,
+        key: (ValueId, OperandId),
+        payer: Payer,
         edges: EdgeSetId,
         decision: Arc<Decision>,
-    ) -> HotSearch {
-        let cursors = keys.map(|(key, payer)| (key, payer, usize::MAX)).collect();
+    ) -> IndexCursor {
         let round_size = if decision.has_quiet { 1 } else { usize::MAX };
-        HotSearch { cursors, edges, decision, unsaturated: None, round_size, new_tuple: None }
+        IndexCursor { key, payer, end: usize::MAX, edges, decision, unsaturated: None, round_size }
     }
+}
+
+pub(super) struct HotSearch {
+    pub(super) cursors: Vec<IndexCursor>,
+    pub(super) new_tuple: NewTuple,
+}
+
+pub(super) fn source_of(parts: &Parts, operand: OperandId) -> SourceId {
+    parts.pattern_nodes[parts.operands[operand].pattern_node].key.source
 }
 
 impl PairOperator<'_> {
@@ -53,37 +64,40 @@ impl PairOperator<'_> {
         tuple: &Tuple,
         is_left: bool,
     ) -> Option<Vec<TupleId>> {
-        let (key, payer, end) = search.cursors.pop().filter(|_| !run.budget.cost.is_exhausted())?;
-        let (population, saturated) = (run.population, &run.saturation.queries);
-        let remaining = search.decision.count.saturating_sub(saturated.len());
-        if !saturated.is_empty()
-            && search.round_size.saturating_mul(PARTNER_WEIGHT + saturated.len()) >= REBUILD_WEIGHT * remaining
-        {
-            let decision = self.decisions.decide_without(population, search.edges, |id| saturated.contains_key(id));
-            search.unsaturated = Some((decision, saturated.values().cloned().collect()));
+        let mut cursor = search.cursors.pop().filter(|_| !run.budget.cost.is_exhausted())?;
+        let (population, saturated, key) = (run.population, &run.saturation.queries, cursor.key);
+        let source = source_of(population.parts(), key.1);
+        let of_source = saturated.iter().filter_map(|(id, keys)| {
+            let query = &population.queries()[*id].key;
+            (if is_left { query.right == source } else { query.left == Some(source) }).then_some(keys)
+        });
+        let count = of_source.clone().count();
+        let remaining = cursor.decision.count.saturating_sub(count);
+        if count > 0 && cursor.round_size.saturating_mul(PARTNER_WEIGHT + count) >= REBUILD_WEIGHT * remaining {
+            let decision = self.decisions.decide_without(population, cursor.edges, |id| saturated.contains_key(id));
+            cursor.unsaturated = Some(Box::new((decision, of_source.cloned().collect())));
         }
-        let new_tuple = &*search.new_tuple.get_or_insert_with(|| NewTuple::new(population, self.state, tuple, is_left));
         let mut index = self.state.take_index(population, key, IndexPurpose::Pairs, |_, _| true);
-        let (mut found, rest) = index.last_matches(self.state, end, search.round_size, |node| {
+        let (mut found, rest) = index.last_matches(self.state, cursor.end, cursor.round_size, |node| {
             let other = node.summary;
             // Partners with the tuple's own timestamp are visited, for the warning about ties.
-            let decision = match &search.unsaturated {
+            let decision = match cursor.unsaturated.as_deref() {
                 Some((decision, keys))
                     if other.latest < tuple.time && keys.iter().all(|keys| keys.cover_all(tuple, other)) =>
                 {
                     decision
                 }
-                _ => &search.decision,
+                _ => &cursor.decision,
             };
-            let (pairs, budget) = (new_tuple.with(self.state, node), &mut run.budget.cost);
-            budget.charge(payer.clone(), 1) && decision.may_hold(population, pairs, budget)
+            let (pairs, budget) = (search.new_tuple.with(self.state, node), &mut run.budget.cost);
+            budget.charge(cursor.payer.clone(), 1) && decision.may_hold(population, pairs, budget)
         });
         self.state.return_index(key.0, index);
-        search.cursors.extend(rest.map(|end| (key, payer, end)));
-        search.round_size = search.round_size.saturating_mul(4);
-        if !search.decision.has_quiet {
+        if !cursor.decision.has_quiet {
             found.reverse();
         }
+        let round_size = cursor.round_size.saturating_mul(4);
+        search.cursors.extend(rest.map(|end| IndexCursor { end, round_size, ..cursor }));
         Some(found)
     }
 }

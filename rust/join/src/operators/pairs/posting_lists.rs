@@ -8,17 +8,19 @@
 //!   more time than the windows.
 
 use super::decisions::{NO_EDGES, gap_between};
-use super::hot_search::HotSearch;
+use super::hot_search::{HotSearch, IndexCursor, source_of};
 use super::{JoinRun, PairOperator};
 use crate::ids::{TupleId, ValueId};
 use crate::plan::budget::Payer;
 use crate::plan::parts::{EdgeId, OperandId};
 use crate::state::hot_keys::statistics::HOT_KEY_POSTINGS;
+use crate::state::hot_keys::summary_pairs::NewTuple;
 use crate::state::tuples::classes::{ClassId, EdgeSetId};
 use crate::state::tuples::tuple::{NOT_POSTED, Tuple};
 use foldhash::fast::FixedState;
 use hashbrown::HashMap;
 use smallvec::SmallVec;
+use std::collections::BTreeMap;
 
 const CELLS_PER_UNIT: usize = 8;
 
@@ -152,8 +154,8 @@ impl PairOperator<'_> {
         chosen
     }
 
-    /// Replaces the walk of hot lists by index searches, if those can rule out tuples. The search tests the queries
-    /// that these lists can satisfy together with `skipped_edges`.
+    /// Replaces the walk of hot lists by index searches, if those can rule out tuples. Each search tests the queries
+    /// that the tuples of its source can satisfy through these lists together with `skipped_edges`.
     fn search_indexes(
         &mut self,
         run: &mut JoinRun<'_>,
@@ -162,37 +164,37 @@ impl PairOperator<'_> {
         skipped_edges: EdgeSetId,
         lists: &mut ListPlan<'_>,
     ) {
-        let (population, mut edges, mut class) = (run.population, skipped_edges, None);
+        let (population, mut by_source) = (run.population, BTreeMap::new());
         let mut searched = SmallVec::<[(usize, OperandId); 2]>::new();
         for (position, list) in lists.walked.iter().enumerate() {
             let groups =
                 self.state.hot_keys.get(&list.value).into_iter().flat_map(|hot_key| hot_key.groups.iter().flatten());
             for (group, edge) in groups.filter_map(|group| Some((group, list.partners.get(&group.operand)?))) {
-                (edges, class) = (self.decisions.with_edge(edges, *edge), Some(group.class));
+                let source = source_of(population.parts(), group.operand);
+                let (edges, _) = by_source.entry(source).or_insert((skipped_edges, group.class));
+                *edges = self.decisions.with_edge(*edges, *edge);
                 searched.extend((!searched.contains(&(position, group.operand))).then_some((position, group.operand)));
             }
         }
-        let Some(class) = class else { return };
-        let (left, right) = if is_left { (tuple.class, class) } else { (class, tuple.class) };
-        let decision = self.decisions.decide(population, &self.state.classes, edges, left, right);
-        let outlasts_windows = |(position, _): &(usize, OperandId)| {
-            let hot_key = &self.state.hot_keys[&lists.walked[*position].value];
+        let (mut cursors, mut is_selective) = (Vec::new(), false);
+        for (position, operand) in searched.iter().copied() {
+            let (list, (edges, class)) = (&lists.walked[position], by_source[&source_of(population.parts(), operand)]);
+            let (left, right) = if is_left { (tuple.class, class) } else { (class, tuple.class) };
+            let decision = self.decisions.decide(population, &self.state.classes, edges, left, right);
+            let hot_key = &self.state.hot_keys[&list.value];
             let distances =
                 [hot_key.earliest, hot_key.latest].map(|time| time.saturating_sub(tuple.time).saturating_abs());
-            distances[0].max(distances[1]) / 2 > decision.longest_window()
-        };
-        if !decision.has_conditions()
-            && !decision.has_bounds()
-            && !decision.has_quiet
-            && !searched.iter().any(outlasts_windows)
-        {
+            is_selective |= decision.has_conditions()
+                || decision.has_bounds()
+                || decision.has_quiet
+                || distances[0].max(distances[1]) / 2 > decision.longest_window();
+            cursors.push(IndexCursor::new((list.value, operand), list.payer.clone(), edges, decision));
+        }
+        if !is_selective {
             return;
         }
-        let keys = searched.iter().map(|(position, operand)| {
-            let list = &lists.walked[*position];
-            ((list.value, *operand), list.payer.clone())
-        });
-        lists.search = Some(Box::new(HotSearch::new(keys, edges, decision)));
+        lists.search =
+            Some(Box::new(HotSearch { cursors, new_tuple: NewTuple::new(population, self.state, tuple, is_left) }));
         searched.dedup_by_key(|(position, _)| *position);
         lists.skipped.extend(searched.into_iter().rev().map(|(position, _)| lists.walked.remove(position)));
     }
