@@ -7,7 +7,7 @@ import pytest
 
 from sardonyx import _core
 from tests.property.profiles import SEED, rounds
-from tests.support.drivers.composed import Cost, Population, assert_growth
+from tests.support.drivers.composed import Cost, Population, assert_growth, assert_linear_in_document
 from tests.support.generators.composed import LANGUAGES, compose, library
 from tests.support.oracles.composed import assert_answers_agree
 
@@ -79,6 +79,14 @@ def test_answers_agree(language, count):
     size = 8 if language == "xscl" else 80
     answers = [assert_answers_agree(compose(language, seed, matching=True), size) for seed in range(SEED, SEED + count)]
     assert sum(len(set(numbers)) > 1 for numbers in answers) >= count / 3, "too few populations partly match"
+
+
+@pytest.mark.parametrize("language", LANGUAGES)
+@pytest.mark.parametrize("phrase", ["-sibling::line", "../line", "sum("])
+def test_one_subscription_is_linear_in_the_document(language, phrase):
+    """Takes the first shape that relates the lines of an order in this way."""
+    shapes = (compose(language, seed) for seed in range(len(library.features(language))))
+    assert_linear_in_document(next(shape for shape in shapes if phrase in shape.template))
 
 
 @pytest.mark.parametrize(

@@ -37,6 +37,7 @@ IN_XPATH = {
     "$l/following-sibling::p[2] = 'N1'": ROWS,
     "$l/following::h[@n = 2][1] = 'B'": ROWS,
     "$l/preceding-sibling::h": ROWS,
+    "not($l/x + 7 = $l/../l/x)": 7,
     "not(number($l/x) < $l/preceding-sibling::l/x)": ROWS,
     "not($l/following-sibling::l/x < number($l/x))": ROWS,
 }
@@ -102,6 +103,30 @@ def test_transformations_are_linear(query: str) -> None:
     broker = Broker(LINEAR)
     assert not broker.register_many([("s", written_out(query), "xquery")]).refused
     assert broker.transform(REPORT) == {"s": "<r/>" * TRANSFORMATIONS[query]}
+
+
+@pytest.mark.parametrize(
+    "block",
+    [
+        "/o/g[sum(l/x) > {}]/l[k->a]",
+        "/o/g[l/x > {}]/l[k->a]",
+        "/o/g[l[xs:decimal(x) > {}]]/l[k->a]",
+        "/o/g/l[../l/x > {}][k->a]",
+        "/o/g/l[x + sum(../l/x) > {}][k->a]",
+    ],
+)
+def test_a_block_of_a_join_measures_each_ancestor_once(block: str) -> None:
+    works = []
+    for count in (150, 300):
+        broker = Broker()
+        for limit in (1, 50):
+            broker.register(str(limit), block.format(limit) + " JOIN{a = b, 1 h} /s[k->b]", language="xscl")
+        rows = "<l><k>other</k><x>0</x></l>" * count
+        broker.publish("<o>" + "".join(f"<g>{rows}<l><k>{x}</k><x>{x}</x></l></g>" for x in (5, 70)) + "</o>")
+        works.append(broker.stats()["join_work"])
+        for key, expected in ((5, ["1"]), (70, ["1", "50"])):
+            assert sorted(found.subscription_id for found in broker.publish(f"<s><k>{key}</k></s>")) == expected
+    assert works[1] < 2.5 * works[0]
 
 
 def growth(query: str, language: str) -> float:

@@ -11,7 +11,7 @@ from typing import Any
 import pyarrow as pa
 
 from sardonyx import Broker, BrokerSettings, Document, Limits
-from tests.support.generators.composed.documents import LINES, NOW, events, order_of_each_country
+from tests.support.generators.composed.documents import KINDS, LINES, NOW, events, order_of_each_country
 from tests.support.generators.composed.slots import Shape
 
 BUDGET = Limits().cost_limit
@@ -103,7 +103,9 @@ def busy_key_costs(shape: Shape, count: int = 3, documents: int = 960) -> tuple[
 
 def large_document_costs(shape: Shape, count: int = 1, lines: int = 1000) -> tuple[Cost, Cost]:
     """The costs of a document with a quarter of the lines, and with all."""
-    return Population(shape, count).cost(lines // 4), Population(shape, count).cost(lines)
+    documents = len(KINDS) if shape.language == "xscl" else 1
+    small, large = (events(documents, size, keys=1, gap=timedelta(minutes=1)) for size in (lines // 4, lines))
+    return Population(shape, count).measure(small), Population(shape, count).measure(large)
 
 
 def assert_growth(shape: Shape, small: Cost, large: Cost, factor: float, allowance: float) -> None:

@@ -1,5 +1,6 @@
 //! Comparisons (§3.4), linear in the sizes of the node-sets compared.
 
+use super::derived::Derivation;
 use super::value::{NodeRef, Nodes};
 use super::{Context, Evaluation};
 use crate::ir::cells::{CompareOp, ExprId};
@@ -8,6 +9,7 @@ use crate::library::compare::satisfies;
 use crate::library::xpath1_number::to_number;
 use crate::library::{Atomic, Item, Outcome, Text};
 use hashbrown::HashSet;
+use std::rc::Rc;
 
 type Truth = Outcome<bool>;
 
@@ -69,12 +71,31 @@ impl<'d> Evaluation<'_, 'd> {
             let extreme = self.number_range(&nodes)?.map(|(least, most)| if is_less { least } else { most });
             return Ok(extreme.is_some_and(|extreme| compare_numbers(op, extreme, number)));
         }
+        if op == CompareOp::Equal
+            && self.nesting > 0
+            && let Some(numbers) = self.sorted_numbers(&nodes)?
+        {
+            return Ok(numbers.get(numbers.partition_point(|other| *other < number)) == Some(&number));
+        }
         for &node in nodes.iter() {
             if compare_numbers(op, self.number_of(node)?, number) {
                 return Ok(true);
             }
         }
         Ok(false)
+    }
+
+    /// The numbers of a long shared node-set in ascending order, without NaN, once they are worth keeping.
+    #[inline]
+    fn sorted_numbers(&mut self, nodes: &Nodes<'d>) -> Outcome<Option<Rc<[f64]>>> {
+        let Some(whole) = nodes.whole() else { return Ok(None) };
+        self.derived_from(Derivation::SortedNumbers, whole, None, |run| {
+            run.charge(nodes.len() as u64 * u64::from(nodes.len().ilog2()) / 4)?;
+            let mut numbers = nodes.iter().map(|node| run.number_of(*node)).collect::<Outcome<Vec<f64>>>()?;
+            numbers.retain(|number| !number.is_nan());
+            numbers.sort_unstable_by(f64::total_cmp);
+            Ok(numbers.into())
+        })
     }
 
     /// Whether some node is equal, or unequal, to a string.

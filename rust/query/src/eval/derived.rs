@@ -18,7 +18,7 @@ use sardonyx_document::{NodeId, NodeKind};
 use std::rc::Rc;
 
 /// Steps among fewer nodes are followed anew.
-pub(super) const WIDE: usize = 256;
+const WIDE: usize = 256;
 /// What a value may cost for each node or item that it is derived from.
 const ALLOWANCE: u64 = 128;
 /// No more steps are taken at once.
@@ -45,6 +45,7 @@ pub(super) enum Derivation {
     SortingIsDue,
     Partition,
     Extremes,
+    SortedNumbers,
     HasOneParent,
 }
 
@@ -269,10 +270,7 @@ impl<'d> Evaluation<'_, 'd> {
                 .any(|step| query.list(step.predicates).any(|id| query.facts(id).has_variables()))
         };
         match nodes[..] {
-            [node] => {
-                self.anchor(node, axis).is_some_and(|anchor| self.size_of(anchor) >= WIDE)
-                    && (!is_own || is_sideways(axis) || has_variables())
-            }
+            [node] => self.wide_anchor(node, axis).is_some() && (!is_own || is_sideways(axis) || has_variables()),
             _ => nodes.long().is_some(),
         }
     }
@@ -281,9 +279,15 @@ impl<'d> Evaluation<'_, 'd> {
         (self.document.node(node).last - node) as usize
     }
 
+    /// The anchor of an axis, if it has so many nodes that steps from it are worth deriving.
+    #[inline]
+    pub(super) fn wide_anchor(&self, node: NodeRef, axis: Axis) -> Option<NodeId> {
+        self.anchor(node, axis).filter(|anchor| self.size_of(*anchor) >= WIDE)
+    }
+
     /// The node below which an axis finds its nodes.
     #[inline]
-    pub(super) fn anchor(&self, node: NodeRef, axis: Axis) -> Option<NodeId> {
+    fn anchor(&self, node: NodeRef, axis: Axis) -> Option<NodeId> {
         let (id, entry) = (node.id(), self.document.node(node.id()));
         match axis {
             _ if !node.is_in_tree() => None,

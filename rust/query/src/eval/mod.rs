@@ -290,9 +290,22 @@ impl<'d> Evaluator<'d> {
     ) -> Result<Value, EvaluateError> {
         let context = Context { node, position, size };
         let value = self.lenient(query, constants, |run| {
+            // A caller that asks at one record of a large document will ask at the others too.
+            if node.id() > run.document.root_element() && run.is_large() {
+                run.nesting = 1;
+            }
+            // Copies of remembered values are charged here.
             Ok(match run.type_of(expr) {
-                Type::NodeSet => Value::Nodes(run.nodes(expr, context)?.to_vec()),
-                Type::String => Value::String(run.string(expr, context)?.as_str().to_owned()),
+                Type::NodeSet => {
+                    let nodes = run.nodes(expr, context)?;
+                    run.charge(nodes.long().map_or(0, |long| long.range.len() as u64))?;
+                    Value::Nodes(nodes.to_vec())
+                }
+                Type::String => {
+                    let text = run.string(expr, context)?;
+                    run.charge(text.len() as u64 / 256)?;
+                    Value::String(text.as_str().to_owned())
+                }
                 Type::Number => Value::Number(run.number(expr, context)?),
                 Type::Boolean => Value::Boolean(run.boolean(expr, context)?),
                 Type::NotNumeric | Type::Any => Value::of_items(&run.sequence(expr, context)?, run.document),

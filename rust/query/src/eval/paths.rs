@@ -233,7 +233,11 @@ impl<'d> Evaluation<'_, 'd> {
         let may_bisect = again && axes::is_sideways(step.axis);
         let mut found = NodeList::new();
         for &node in nodes {
-            let known = if may_bisect { self.sideways_by_position(node, step, needed)? } else { None };
+            let known = if may_bisect && let Some(anchor) = self.wide_anchor(node, step.axis) {
+                self.sideways_by_position(node, anchor, step, needed)?
+            } else {
+                None
+            };
             let (mut selected, applied) = match known {
                 Some(known) => known,
                 None => (self.axis_from_node(node, step.axis, step.test, needed)?, 0),

@@ -4,12 +4,13 @@
 //! to earlier or later nodes, the items are a part of one list that all context nodes share (`derived`). So
 //! `preceding-sibling::section[@level = 1][1]` takes one bisection, however far away the section is.
 
-use super::derived::{Derivation, WIDE};
+use super::derived::Derivation;
 use super::tree_axes::{Spent, Visits, passes, walk};
 use super::value::{LONG, NodeList, NodeRef, Nodes};
 use super::{Context, Evaluation};
 use crate::ir::cells::{Axis, CompareOp, Expr, ExprId, Function, Step};
 use crate::library::{Atomic, Failure, Item, Outcome};
+use sardonyx_document::NodeId;
 use std::ops::Range;
 
 /// Visiting so many nodes is faster than a bisection.
@@ -96,18 +97,16 @@ impl Evaluation<'_, '_> {
 
     /// The nodes of a sideways step from one node, in the order of the axis, and how many predicates they have passed.
     /// One of the step's predicates counts positions, and none after that is applied. `None` if the axis has to be followed.
-    /// The first predicate looks at no more than `needed` nodes.
+    /// The first predicate looks at no more than `needed` nodes. `anchor` is the step's [wide anchor](Self::wide_anchor).
     #[inline(never)]
     pub(super) fn sideways_by_position(
         &mut self,
         node: NodeRef,
+        anchor: NodeId,
         step: Step,
         needed: usize,
     ) -> Outcome<Option<(NodeList, usize)>> {
         let (query, document) = (self.query, self.document);
-        let Some(anchor) = self.anchor(node, step.axis).filter(|anchor| self.size_of(*anchor) >= WIDE) else {
-            return Ok(None);
-        };
         let is_shared = |id: ExprId| !query.facts(id).is_positional() && !query.facts(id).has_variables();
         let shared = query.list(step.predicates).take_while(|predicate| is_shared(*predicate)).count();
         if shared == 0

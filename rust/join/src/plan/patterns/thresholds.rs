@@ -12,11 +12,11 @@
 //! XPath 3.1 comparisons use [order keys](key), which are exact even for decimals that no double represents. Their
 //! shared path compares with a double just beyond the loosest threshold, so a selected node may reach no bound.
 
-use sardonyx_document::NodeId;
+use sardonyx_document::{Document, NodeId};
 use sardonyx_query::eval::{Evaluator, NodeRef, Value};
 use sardonyx_query::ir::cells::{
-    Axis, Cell, CompareOp, Constant, ConstantRef, Expr, ExprId, Function, NumberType, PathStart, Query, QueryBuilder,
-    Step, Type,
+    Axis, Cell, CompareOp, Constant, ConstantRef, Expr, ExprId, Function, NONE, NodeTest, NumberType, PathStart, Query,
+    QueryBuilder, Step, Type,
 };
 use sardonyx_query::library::key::{self, KeyKind};
 use sardonyx_query::library::number::parse_decimal;
@@ -62,6 +62,32 @@ pub(crate) struct Threshold {
     is_strict: bool,
     /// Whether the comparison stands under `not`.
     is_negated: bool,
+}
+
+/// The latest measures that depended only on an ancestor, such as the total of an order for each of its lines. Valid for
+/// one path with one set of constants, on one document.
+#[derive(Debug, Default)]
+pub(crate) struct AncestorMeasures(Vec<AncestorMeasure>);
+
+#[derive(Debug)]
+struct AncestorMeasure {
+    /// The comparison of the threshold, and the number of its moves that remained.
+    stage: (ExprId, usize),
+    ancestor: NodeId,
+    measure: i64,
+}
+
+/// Returns the ancestor that the leading `..` steps of a path reach from a node, or the root for an absolute path.
+fn start_above(query: Query<'_>, path: ExprId, document: &Document, node: NodeRef) -> Option<NodeId> {
+    let is_parent = |step: &Step| (step.axis, step.test, step.predicates) == (Axis::Parent, NodeTest::Node, NONE);
+    match query.expr(path) {
+        Expr::Path(PathStart::Root, _) => Some(0),
+        Expr::Path(PathStart::Context, first) if !node.is_namespace() => {
+            let parent = |child, _| (child != 0).then(|| document.node(child).parent);
+            query.steps(first).take_while(is_parent).try_fold(node.id(), parent).filter(|start| *start != node.id())
+        }
+        _ => None,
+    }
 }
 
 /// Returns the thresholds of a path, in an order that depends only on its structure.
@@ -240,46 +266,58 @@ impl Threshold {
         query: Query<'d>,
         constants: &[ConstantRef<'d>],
         node: NodeId,
+        known: &mut AncestorMeasures,
         remaining: &mut u64,
     ) -> Option<i64> {
-        let evaluate = |evaluator: &mut Evaluator<'d>, expr: ExprId, node: NodeRef, remaining: &mut u64| {
+        self.measure_after(evaluator, query, constants, (NodeRef::tree(node), &self.moves), known, remaining)
+    }
+
+    /// Returns the measure of the nodes to which `moves` lead. Recurses once for each nested predicate.
+    fn measure_after<'d>(
+        &self,
+        evaluator: &mut Evaluator<'d>,
+        query: Query<'d>,
+        constants: &[ConstantRef<'d>],
+        (mut node, mut moves): (NodeRef, &[Move]),
+        known: &mut AncestorMeasures,
+        remaining: &mut u64,
+    ) -> Option<i64> {
+        let (document, has_climbed) = (evaluator.document(), matches!(moves, [Move::Parent, ..]));
+        while let [Move::Parent, later @ ..] = moves {
+            (node, moves) = (NodeRef::tree(document.node(node.id()).parent), later);
+        }
+        let expr = if let [Move::Along(path), ..] = moves { *path } else { self.value };
+        let ancestor = if has_climbed { Some(node.id()) } else { start_above(query, expr, document, node) };
+        let stage = (self.comparison, moves.len());
+        if let Some(latest) = known.0.iter().find(|latest| latest.stage == stage && Some(latest.ancestor) == ancestor) {
+            *remaining = remaining.checked_sub(1 + known.0.len() as u64 / 16)?;
+            return Some(latest.measure);
+        }
+        let signed = |largest: i64| if self.is_negated { !largest } else { largest };
+        let measure = if moves.is_empty() && self.rules != ComparisonRules::XPath1 {
+            signed(self.largest_key(evaluator, query, constants, node.id(), remaining)?)
+        } else {
             evaluator.allow(*remaining);
             let value = evaluator.evaluate_expr(query, expr, constants, node, 1, 1);
             *remaining = remaining.saturating_sub(evaluator.cost());
-            value.ok()
-        };
-        let (mut best, mut open) = (NO_NUMBER, smallvec::SmallVec::<[_; 2]>::from_iter([(NodeRef::tree(node), 0)]));
-        while let Some((node, moves_done)) = open.pop() {
-            match self.moves.get(moves_done) {
-                Some(Move::Parent) => {
-                    open.push((NodeRef::tree(evaluator.document().node(node.id()).parent), moves_done + 1))
+            match (value.ok()?, moves) {
+                (Value::Nodes(nodes), [_, later @ ..]) => nodes.into_iter().try_fold(NO_NUMBER, |best, next| {
+                    Some(best.max(self.measure_after(evaluator, query, constants, (next, later), known, remaining)?))
+                })?,
+                (Value::Nodes(nodes), []) => {
+                    let numbers = nodes.into_iter().map(|node| to_number(evaluator.string_value(node)));
+                    signed(numbers.map(|number| self.measure_of(number)).max().unwrap_or(NO_NUMBER))
                 }
-                Some(Move::Along(path)) => {
-                    if let Value::Nodes(nodes) = evaluate(evaluator, *path, node, remaining)? {
-                        open.extend(nodes.into_iter().map(|node| (node, moves_done + 1)));
-                    }
-                }
-                None if self.rules != ComparisonRules::XPath1 => {
-                    let largest = self.largest_key(evaluator, query, constants, node.id(), remaining)?;
-                    best = best.max(if self.is_negated { !largest } else { largest });
-                }
-                None => {
-                    let value = evaluate(evaluator, self.value, node, remaining)?;
-                    let rank = |number: f64| self.measure_of(number);
-                    let largest = match value {
-                        Value::Nodes(nodes) => {
-                            let numbers = nodes.into_iter().map(|node| to_number(evaluator.string_value(node)));
-                            numbers.map(rank).max().unwrap_or(NO_NUMBER)
-                        }
-                        Value::String(text) => rank(to_number(&text)),
-                        Value::Number(number) => rank(number),
-                        Value::Boolean(held) => rank(f64::from(held)),
-                    };
-                    best = best.max(if self.is_negated { !largest } else { largest });
-                }
+                (Value::String(text), _) => signed(self.measure_of(to_number(&text))),
+                (Value::Number(number), _) => signed(self.measure_of(number)),
+                (Value::Boolean(held), _) => signed(self.measure_of(f64::from(held))),
             }
+        };
+        if let Some(ancestor) = ancestor {
+            known.0.retain(|latest| latest.stage != stage);
+            known.0.push(AncestorMeasure { stage, ancestor, measure });
         }
-        Some(best)
+        Some(measure)
     }
 
     /// Like [`Self::measure`], for a node that an error may have kept from being selected. Returns `Some(None)` if the
@@ -301,7 +339,7 @@ impl Threshold {
         if error.ok()?.is_some() {
             Some(None)
         } else {
-            self.measure(evaluator, query, constants, node, remaining).map(Some)
+            self.measure(evaluator, query, constants, node, &mut AncestorMeasures::default(), remaining).map(Some)
         }
     }
 
