@@ -14,6 +14,7 @@ use crate::plan::parts::{OperandId, PatternNode, PatternNodeId, Reading, SourceK
 use crate::plan::patterns::bounds::measure_text;
 use crate::plan::patterns::paths::{CompiledPath, PathId};
 use crate::plan::patterns::scratch::{BufferRanges, RootText, Scratch, SearchBuffers, SearchTarget};
+use crate::plan::patterns::thresholds::AncestorMeasures;
 use crate::plan::patterns::verbatim::{ERROR_MARK, append_verbatim, typed_text};
 use crate::plan::patterns::walks::Walk;
 use crate::plan::population::{Population, Worker};
@@ -240,6 +241,7 @@ impl<'s> DocumentSearch<'s> {
         let values = pattern_node.operands.len();
         let text_values =
             if has_many_targets { pattern_node.operands.iter().filter(reads_text).count() } else { values };
+        let mut known = AncestorMeasures::default();
         let above = parent.map_or(0..1, |parent| self.buffers.targets[parent].nodes());
         for (position, from) in (0..).zip(above) {
             self.buffers.selected.clear();
@@ -259,7 +261,14 @@ impl<'s> DocumentSearch<'s> {
                 if let Some(path) = path {
                     for threshold in &path.thresholds {
                         let evaluator = self.evaluator.get_or_insert_with(|| Evaluator::new(document, symbols, 0));
-                        let measure = threshold.measure(evaluator, path.query(), &constants, node, &mut self.remaining);
+                        let measure = threshold.measure(
+                            evaluator,
+                            path.query(),
+                            &constants,
+                            node,
+                            &mut known,
+                            &mut self.remaining,
+                        );
                         self.buffers.measures.push(measure?);
                     }
                 }

@@ -291,7 +291,7 @@ impl<'d> Evaluator<'d> {
         let context = Context { node, position, size };
         let value = self.lenient(query, constants, |run| {
             // A caller that asks at one record of a large document will ask at the others too.
-            if node.id() > run.document.root_element() && run.is_large() {
+            if run.is_large() && run.document.node(node.id()).depth > 1 {
                 run.nesting = 1;
             }
             // Copies of remembered values are charged here.
