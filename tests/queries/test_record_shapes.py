@@ -145,7 +145,15 @@ def test_results_and_errors_are_those_of_a_scan(count: int) -> None:
 
 _AXES = ("preceding-sibling::", "following-sibling::", "preceding::", "following::", "../", "ancestor::o//")
 _RESTS = ("", "/k", "/@n", "//k", "[@n > 3]/k", "/k[1]", "/..", "[2]", "[k][last()]", "/k/../@n")
-_TESTS = ("count({}) mod 3 = 1", "sum({}) mod 3 < 1", "k > {}", "@n * 4 >= {}", "string(k) = {}", "not({})", "@n * 4 = {}")
+_TESTS = (
+    "count({}) mod 3 = 1",
+    "sum({}) mod 3 < 1",
+    "k > {}",
+    "@n * 4 >= {}",
+    "string(k) = {}",
+    "not({})",
+    "@n * 4 = {}",
+)
 _VARIABLE_RESTS = ("[k = $v]", "[@n = $v][1]", "[k][@n = $v][last()]/k", "/k[. = $v][1]", "[3][@n = $v]", "/*[. = $v]")
 _VARIABLE_RESTS += ("[@n != $v][2]", "[@n <= number($v)][k][last() - 1]", "[not(@n = $v)][position() < 4][@n > 2][1]")
 
