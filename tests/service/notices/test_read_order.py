@@ -266,11 +266,15 @@ def test_an_entry_that_is_retried_for_a_tenth_of_the_window_gives_the_notice(rig
     assert ": '40 min'. " in text
 
 
-def test_a_retried_entry_that_its_successor_overtakes_in_the_only_input_gives_the_notice(rig, monkeypatch):
+@pytest.mark.parametrize("restarts", [False, True])
+def test_a_retried_entry_that_its_successor_overtakes_in_the_only_input_gives_the_notice(rig, monkeypatch, restarts):
     (shop,) = running(rig, "shop")
     rig.subscribe(IN_ONE_STREAM)
     shop.poll(replace(undated(ship(1, 0)), stream="shop"))
     fail_entry(shop, monkeypatch)
+    if restarts:
+        rig.stop()
+        start(rig, shop)
     rig.clock.move(timedelta(minutes=5))
     shop.poll(undated(order(1)))
     assert rig.told() == []

@@ -57,8 +57,9 @@ class Memory:
         """When a first poll began that does not notify, until it is complete."""
         self.first_polled_at: datetime | None = row.first_polled_at
         """When the first such poll began."""
-        has_partial_error = row.error is not None and not row.failures
-        self.was_polled = bool(row.succeeded_at or stored or has_partial_error or row.withheld_count is not None)
+        self.had_failed_entries = row.error is not None and not row.failures
+        """Whether single entries were failing when this was loaded."""
+        self.was_polled = bool(row.succeeded_at or stored or self.had_failed_entries or row.withheld_count is not None)
         """Whether a poll had found anything, even an empty source, when this was loaded."""
         self.has_had_backlog = row.withheld_count is not None
         """Whether a poll that does not notify had begun by then, since the feed was last added."""

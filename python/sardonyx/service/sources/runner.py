@@ -189,6 +189,8 @@ class Runner:
             async with self._workers:
                 memory = await _written(Memory, shared.store, shared.clock, self.name, self.stream)
             self.memory = memory
+            if memory.had_failed_entries:
+                self.health.entry_failed_at = shared.clock.now()
             self._masker.has_masked |= memory.has_masked and bool(self._masker.secrets)
             is_known = memory.has_had_backlog if self._is_added else memory.was_polled
             if memory.backlog_since is not None or not (self.notifies_backlog or is_known):
