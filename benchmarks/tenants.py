@@ -28,7 +28,7 @@ _ROOMY = {
 }
 _JOIN = "/order{0}->o[id->a] FOLLOWED BY{{a = b, 1 h}} /ship{0}->s[id->b]"
 _COSTLY = "//*[count(following::*[count(preceding::*[count(following::*[. = ../*]) > position()]) > position()]) < 0]"
-_MIDDLING = "/order/item[count(preceding-sibling::item[substring-after(sku, 'x{}') = ''][position() > 1]) = 999]"
+_MIDDLING = "/order/item[preceding-sibling::item[concat(position(), 'x{}') = sku]]"
 _DUPLICATE = "/order[@customer = {}]/item[sku = preceding-sibling::item/sku]"
 
 

@@ -92,7 +92,7 @@ def unpruned_columns() -> Case:
 def row_by_row() -> Case:
     """Each filter is evaluated on its own, on every element."""
     elements = "".join(f"<a k='{i}'>y{i}</a>" for i in range(3_000))
-    return Case((f'//a[substring-after(., "y{i}") = concat(@k, "z")]' for i in range(20_000)), f"<r>{elements}</r>")
+    return Case((f'//a[concat(., "y{i}") = concat(@k, "z")]' for i in range(20_000)), f"<r>{elements}</r>")
 
 
 @_case

@@ -2,7 +2,7 @@
 
 import pytest
 
-from sardonyx import Broker
+from sardonyx import Broker, BrokerSettings, Limits
 from tests.support.drivers.composed import assert_shared
 from tests.support.generators.composed import compose
 
@@ -44,12 +44,30 @@ def test_a_cheap_condition_goes_first_wherever_it_stands(form):
         pytest.param("//l[concat(@c, '{n}') = @c]", 0, 2 * COUNT, id="equal inputs"),
         pytest.param("//l[concat(s, '{n}') = @c and @n + @n = @n + {few}]", 0, COUNT, id="one node for each row"),
         pytest.param("//l[concat(s, '{n}') != @c]", COUNT, COUNT, id="the first node decides"),
+        pytest.param("//l[not(matches(s, '^[A-C]-[0-9]{{4}}|x{n}'))]", 0, 5 * LINES, id="patterns"),
+        pytest.param("//l[substring-after(s, '-{n}') = '7']", 4, 20 * LINES, id="substrings"),
     ],
 )
 def test_the_evaluator_runs_once_for_each_case(form, expected, evaluations):
     matches, work = measure(form)
     assert matches == expected
     assert work < EVALUATION * evaluations
+
+
+@pytest.mark.parametrize("limit", [300_000, 600_000, 1_000_000])
+def test_a_small_budget_decides_as_much_as_the_naive_matcher(limit):
+    undecided = []
+    for matcher in ("inverted", "naive"):
+        broker = Broker(BrokerSettings(matcher=matcher, limits=Limits(cost_limit=limit)))
+        broker.register_many((str(n), f"//l[concat(s, '{n}') = @c]", "xpath3") for n in range(200))
+        undecided.append(broker.match_batch([DOCUMENT]).errors.num_rows)
+    assert undecided[0] <= undecided[1]
+
+
+def test_a_condition_on_the_parent_is_evaluated_once_for_all_children():
+    matches, work = measure("//l[count(../l[@n > {n}]) > 38]")
+    assert matches == 1
+    assert work < 100 * LINES
 
 
 def test_lists_of_allowed_values_are_tested_once_for_each_value():

@@ -10,7 +10,7 @@ from tests.service.tenants.conftest import COSTLY, JOIN, on_both, order
 
 SMALL = {"broker": {"limits": {"cost_limit": 2_000_000}}, "quotas": {"cost_limit": 200_000}}
 DUPLICATE = "/order/item[sku = preceding-sibling::item/sku]"
-MIDDLING = "/order/item[count(preceding-sibling::item[substring-after(sku, 'x{}') = ''][position() != 1]) = 999]"
+MIDDLING = "/order/item[preceding-sibling::item[concat(position(), 'x{}') = sku]]"
 TRIPLES = "for $a in //*, $b in //*, $c in //* where count($a | $b | $c) > 3 return $a"
 ORDER = order(60)
 
