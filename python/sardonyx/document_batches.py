@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import os
 import time
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime, timedelta
 from itertools import islice
@@ -31,6 +31,8 @@ __all__ = ["Batches", "Routes", "documents_at_once", "processors"]
 
 _PUBLISH_DOCUMENTS = 1024
 """How many documents are published at a time; enough to keep all threads at work, little to hold."""
+_SMALL_DOCUMENTS, _SMALL_BYTES = 4096, 1 << 20
+"""So many rows of a table are published at a time if they fit into so many bytes, since each call has a fixed cost."""
 
 
 def processors() -> int:
@@ -44,6 +46,20 @@ def documents_at_once(shares: int) -> int:
     Python may take four bytes for each character, so that these results take little more than `output_bytes`.
     """
     return max(1, min(shares // 3, 32))
+
+
+def _slices(table: pa.Table) -> Iterator[pa.Table]:
+    """Divide a table of documents into the parts that are published at a time.
+
+    >>> [len(rows) for rows in _slices(pa.table({"payload": ["<a/>"] * 4096 + ["x" * 1000] * 1500}))]
+    [4096, 1024, 476]
+    """
+    for start in range(0, table.num_rows, _SMALL_DOCUMENTS):
+        rows = table.slice(start, _SMALL_DOCUMENTS)
+        if rows.num_rows <= _PUBLISH_DOCUMENTS or rows["payload"].nbytes <= _SMALL_BYTES:
+            yield rows
+        else:
+            yield from (rows.slice(first, _PUBLISH_DOCUMENTS) for first in range(0, rows.num_rows, _PUBLISH_DOCUMENTS))
 
 
 class Routing(Protocol):
@@ -214,9 +230,8 @@ class Batches:
     ) -> PublishTables:
         """As `Broker.publish_batch`."""
         table, found = document_columns(documents), BatchTables(ids, with_uncertainty)
-        step = max(table.num_rows, 1) if together else _PUBLISH_DOCUMENTS
-        for start in range(0, table.num_rows, step):
-            view, arrived = self._index.view(), self._reception.receive_table(table.slice(start, step))
+        for rows in [table] if together and table.num_rows else _slices(table):
+            view, arrived = self._index.view(), self._reception.receive_table(rows)
             if self._joins(view):
                 output = self._join(arrived, together, threads)
                 found.add_matches(output.matched, arrived.ids, arrived.streams)
