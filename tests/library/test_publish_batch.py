@@ -33,6 +33,12 @@ def _broker(subscriptions, **settings) -> Broker:
     return broker
 
 
+@pytest.fixture(autouse=True)
+def _short_slices(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Treat all documents as large, so that the longer tables here are published in several slices."""
+    monkeypatch.setattr("sardonyx.document_batches._SMALL_BYTES", 0)
+
+
 def _documents(count: int) -> list[Document]:
     """With late, repeated, broken and missing documents."""
     draw, documents = random.Random(count), []
