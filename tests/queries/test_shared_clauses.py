@@ -78,6 +78,14 @@ def test_exactly_the_plans_with_a_result_run(form: str) -> None:
         "for $l in //l[p > #] group by $k := (1, 1e0)[$l/q mod 2 + 1] where $k instance of xs:double return 1",
         "for $l in //l[p > #] order by $l/c for $x in $l/x group by $c := $l/c where count($x) > # return 1",
         "let $all := //l[p > #] for $l in $all where $l/c = 'none' group by $c := $l/c where $l/q > # return 1",
+        *(
+            f"for $l in //l[q > #] group by $c := $l/c where {total}($l/{value}) {op} # return $c"
+            for total, op in [("sum", ">="), ("sum", "<"), ("avg", "="), ("min", "<="), ("max", "gt")]
+            for value in ["p", "(# - xs:decimal(p))"]
+        ),
+        "for $l in (for $m in //l order by $m/p * # return $m)[position() < #] group by $c := $l/c return $l[q > #]",
+        "for $l in //l, $p in $l/p where $p > # group by $c := $l/c where count($l) >= # and $c != 'c#' return 1",
+        "if (count(for $l in //l[p > #] group by $c := $l/c return 1) > #) then 1 else ()",
         "if (count(for $l in //l[p > #] return <a>x{attribute b {1}}</a>) > 9#) then 1 else ()",
     ],
 )

@@ -7,11 +7,11 @@
 //! A filter ignores the errors inside predicates. Its values are therefore those of the query only where nothing fails,
 //! and whoever binds or filters a value also tests the errors of that value.
 
+use super::parameters::Parameter;
 use super::syntax::{
-    and, any_of, bind, call, compare, empty, has_value, is_error, or, path_prefix, reads_position, string, take, truth,
-    truth_of,
+    and, any_of, bind, call, compare, empty, has_value, integer, is_error, or, path_prefix, reads_position, string,
+    take, truth, truth_of,
 };
-use super::tuples::listed_key;
 use super::types::{Class, Count, STRING, ValueType, are_untyped, is_component};
 use super::{ErrorTests, Rewriter};
 use crate::analysis::selecting::is_non_positional;
@@ -229,8 +229,8 @@ impl Rewriter<'_> {
         or(self.operation_fails(comparison), selection_fails)
     }
 
-    /// Returns the screen of a call on a sequence that differs between queries, if the call allows a test of its superset.
-    fn sequence_call_screen(&mut self, function: Function, arguments: &[Expr]) -> Option<Expr> {
+    /// Returns the screen of a call whose first argument differs between queries, if samples would not remove its parameters.
+    fn call_screen(&mut self, function: Function, arguments: &[Expr]) -> Option<Expr> {
         use Function as F;
         match (function, arguments) {
             (F::Sum | F::Avg | F::Min | F::Max, [items]) => {
@@ -244,19 +244,29 @@ impl Rewriter<'_> {
             (F::Subsequence | F::Remove | F::InsertBefore | F::IndexOf | F::StringJoin, [items, others @ ..])
                 if *items != empty() =>
             {
-                let without_items: Vec<Expr> = [empty()].into_iter().chain(others.iter().cloned()).collect();
+                let without_items: Vec<Expr> = [empty()]
+                    .into_iter()
+                    .chain(others.iter().map(|other| {
+                        if self.parameter(other).is_some_and(Parameter::are_integers) {
+                            integer(1)
+                        } else {
+                            other.clone()
+                        }
+                    }))
+                    .collect();
                 Some(or(self.fails(items), self.call_fails(function, &without_items)))
             }
-            (F::SortedPositions, [_, lists @ ..]) | (F::GroupLeaders, lists) => {
-                // This also declares the variables that the keys read.
-                let fails = self.any_fails(lists);
-                for list in lists {
-                    let key =
-                        self.in_focus(Class::Unknown, |this| Some(this.type_of(listed_key(&mut list.clone())?)))?;
-                    let is_safe = key.class == STRING || key.class == Class::Double && function == F::SortedPositions;
-                    (is_safe && key.count != Count::Many).then_some(())?;
-                }
-                Some(fails)
+            // These fail for the time zone of a moment, which arithmetic keeps, or at the ends of the calendar.
+            (
+                F::DateTime | F::AdjustDateToTimezone | F::AdjustDateTimeToTimezone,
+                [moment @ Expr::Arithmetic(_, start, _), others @ ..],
+            ) if self.differs(moment)
+                && !self.differs(start)
+                && self.type_of(start).class == self.type_of(moment).class =>
+            {
+                let calls =
+                    self.corners(moment)?.into_iter().map(|corner| Expr::Call(function, [&[corner], others].concat()));
+                Some(or(self.fails(moment), any_of(calls.map(|corner| call(F::Fails, [corner])).collect())))
             }
             _ => None,
         }
@@ -286,7 +296,7 @@ impl Rewriter<'_> {
     fn call_fails(&mut self, function: Function, arguments: &[Expr]) -> Expr {
         use Function as F;
         if arguments.iter().any(|argument| self.differs(argument))
-            && let Some(screen) = self.sequence_call_screen(function, arguments)
+            && let Some(screen) = self.call_screen(function, arguments)
         {
             return screen;
         }
@@ -332,7 +342,8 @@ impl Rewriter<'_> {
         let formats = matches!(
             function,
             F::FormatNumber | F::FormatDate | F::FormatTime | F::FormatDateTime | F::NormalizeUnicode
-        );
+        ) || matches!(function, F::Round | F::RoundHalfToEven)
+            && self.type_of(&arguments[0]).class == Class::Double;
         let most_items = |index: usize| {
             counts.map(|counts| counts[index.min(1)]).or((formats && index == 0).then_some(Count::Optional))
         };

@@ -5,9 +5,9 @@
 //! fail, and has few of their constants or none.
 
 use super::parameters::{Parameter, extract_constants, fill_in, parameter_number, parameter_slot};
-use super::syntax::{truth, truth_of};
+use super::syntax::{and, truth, truth_of};
 use super::to_xpath::Usage;
-use super::types::{Count, STRING, ValueType};
+use super::types::{BOOLEAN, Count, STRING, ValueType};
 use super::{ErrorTests, Rewriter, without_results};
 use crate::analysis::tree::{any_operand, contains, reads_variable};
 use foldhash::fast::FixedState;
@@ -85,21 +85,44 @@ impl Form {
         });
         let rewriter_for = |expr: &Expr, slots, error_tests| {
             let mut rewriter = Rewriter { error_tests, parameters: &table.parameters, ..Rewriter::with_slots(slots) };
-            rewriter.variable_types.extend((0..).map(parameter_slot).zip(self.types.iter().copied()));
+            rewriter.variable_types.extend(
+                (0..)
+                    .map(parameter_slot)
+                    .zip(self.types.iter().copied().chain([ValueType { class: BOOLEAN, count: Count::One }])),
+            );
             rewriter.note_differing_variables(expr);
             rewriter
         };
         let mut rewriter = rewriter_for(&expr, self.slots, ErrorTests::Screen);
         rewriter.simplify_clauses(&mut expr);
-        rewriter.express_in_xpath(&mut expr, Usage::Counted);
-        let (expr, slots) = rewriter.renumber(&expr)?;
-        let [result_filter, error_screen] = [ErrorTests::Omitted, ErrorTests::Screen].map(|error_tests| {
-            let mut rewriter = rewriter_for(&expr, slots, error_tests);
-            let condition = if rewriter.is_screen() { rewriter.fails(&expr) } else { rewriter.yields_or_fails(&expr) };
-            rewriter.finish(&condition).filter(|condition| truth_of(condition) != Some(true))
-        });
-        let error_screen = Some(error_screen?).filter(|screen| truth_of(screen).is_none());
-        Some(FormConditions { result_filter: result_filter?, error_screen })
+        let translate = |makes_outline| {
+            let (mut expr, slots) = (expr.clone(), rewriter.next_slot);
+            let mut translator = Rewriter {
+                makes_outline,
+                copied_nodes: rewriter.copied_nodes,
+                ..rewriter_for(&expr, slots, ErrorTests::Screen)
+            };
+            translator.express_in_xpath(&mut expr, Usage::Counted);
+            translator.renumber(&expr)
+        };
+        let screen_of = |(expr, slots): &(Expr, Slot)| {
+            let mut builder = rewriter_for(expr, *slots, ErrorTests::Screen);
+            let screen = builder.fails(expr);
+            builder.finish(&screen).filter(|screen| truth_of(screen) != Some(true))
+        };
+        let exact = translate(false)?;
+        // A second blocking clause would postpone other conditions in the outline, so its screen might miss errors.
+        let outline = translate(true).filter(|outline| *outline != exact && !contains(&expr, &blocks_twice));
+        let (screen, precondition) = match outline.and_then(|outline| Some((screen_of(&outline)?, outline))) {
+            Some((screen, (outline, slots))) => {
+                (screen, rewriter_for(&outline, slots, ErrorTests::Omitted).precondition(&outline))
+            }
+            None => (screen_of(&exact)?, None),
+        };
+        let mut builder = rewriter_for(&exact.0, exact.1, ErrorTests::Omitted);
+        let yields = and(precondition.unwrap_or(truth(true)), builder.yields_or_fails(&exact.0));
+        let result_filter = builder.finish(&yields).filter(|filter| truth_of(filter) != Some(true))?;
+        Some(FormConditions { result_filter, error_screen: truth_of(&screen).is_none().then_some(screen) })
     }
 
     /// Whether the form requires a path to equal a string that few queries share, and `test` accepts that string of the
@@ -112,6 +135,11 @@ impl Form {
                 && matches!(&parameter.values[0], Expr::Literal(Literal::String(text)) if test(text))
         })
     }
+}
+
+fn blocks_twice(expr: &Expr) -> bool {
+    let blocks = |clause: &&Clause| matches!(clause, Clause::GroupBy(_) | Clause::OrderBy(_));
+    matches!(expr, Expr::Flwor(flwor) if flwor.clauses.iter().filter(blocks).count() > 1)
 }
 
 /// Whether `test` holds for a parameter that a path must equal.

@@ -11,12 +11,13 @@
 //! The first two steps keep one invariant: **the new expression fails wherever the old one fails, and wherever it
 //! succeeds, it gives the same answer.** So `error()` is a valid translation of anything, and means "run the plan".
 //!
-//! `form.rs` runs the same steps once for many queries, with the help of `parameters.rs`, `supersets.rs` and
-//! `overflows.rs`.
+//! `form.rs` runs the same steps once for many queries, with the help of `parameters.rs`, `supersets.rs`,
+//! `overflows.rs` and `outline.rs`.
 
 mod errors;
 mod form;
 mod outcomes;
+mod outline;
 mod overflows;
 mod parameters;
 mod simplify;
@@ -66,6 +67,12 @@ struct Rewriter<'p> {
     parameters: &'p [Parameter],
     /// The `let` variables whose values read a parameter.
     differing_variables: HashSet<Slot, FixedState>,
+    /// Whether blocking clauses are translated to their [outline].
+    makes_outline: bool,
+    /// The `let` variables whose values read the unknown of an outline, with those values.
+    unknown_variables: HashMap<Slot, Expr, FixedState>,
+    /// Whether a superset has the items of one group in place of many, so that they must not be counted.
+    has_merged_groups: bool,
     next_slot: Slot,
     copied_nodes: usize,
     /// The cost units that remain for evaluating constants.
@@ -87,6 +94,9 @@ impl<'p> Rewriter<'p> {
             error_tests: ErrorTests::Precise,
             parameters: &[],
             differing_variables: HashSet::default(),
+            makes_outline: false,
+            unknown_variables: HashMap::default(),
+            has_merged_groups: false,
             next_slot: slots,
             copied_nodes: 0,
             cost_left: CONSTANT_COST_LIMIT,
@@ -136,8 +146,12 @@ impl<'p> Rewriter<'p> {
     }
 
     /// Copies of an expression bind the same slots, whereas the index expects each slot to be bound once.
+    /// Returns `None` beyond the limits, or if a condition still reads the unknown of an outline.
     fn renumber(&self, expr: &Expr) -> Option<(Expr, Slot)> {
-        let free_slots = (0..self.parameters.len()).map(parameter_slot).chain([0]);
+        let free_slots = (0..self.parameters.len())
+            .map(parameter_slot)
+            .chain([0])
+            .chain(self.makes_outline.then(|| self.unknown_slot()));
         let unchanged: Substitutions = free_slots.map(|slot| (slot, Expr::Variable(slot))).collect();
         self.is_within_limits(expr).then(|| Canonicalizer::new(&unchanged, 1, Expr::Root).rewrite(expr))?
     }

@@ -9,7 +9,7 @@ use super::syntax::{
 use super::types::{Class, are_untyped};
 use super::{ErrorTests, Rewriter};
 use crate::analysis::selecting::is_non_positional;
-use crate::analysis::tree::{contains, reads_variable};
+use crate::analysis::tree::reads_variable;
 use crate::filters::collect_conjuncts;
 use sardonyx_query::syntax::xquery::ast::{Clause, CompareOp, Comparison, Expr, Flwor, Function, Slot, Step};
 
@@ -60,7 +60,7 @@ impl<'p> Rewriter<'p> {
         if truth_of(&then) == Some(false) { then } else { and(has_value(self.copy(condition), wanted), then) }
     }
 
-    fn has_value_or_fails(&mut self, condition: &Expr, wanted: bool) -> Expr {
+    pub(super) fn has_value_or_fails(&mut self, condition: &Expr, wanted: bool) -> Expr {
         match condition {
             Expr::And(a, b) | Expr::Or(a, b) => {
                 let is_or = matches!(condition, Expr::Or(..)) == wanted;
@@ -116,30 +116,20 @@ impl<'p> Rewriter<'p> {
         }
         let items = self.superset(sequence);
         let has_items = if self.differs(&items) { truth(true) } else { call(Function::Exists, [self.copy(&items)]) };
-        or(and(any_of(outer), has_items), some(slot, items, any_of(inner)))
+        or(and(any_of(outer), has_items), some_hoisted(slot, items, &any_of(inner)))
     }
 
-    /// Like [`some`], but moves the conditions that do not read the variable out of the loop.
-    fn some_without_errors(&mut self, slot: Slot, sequence: &Expr, test: &Expr) -> Expr {
-        let (mut conjuncts, mut inner, mut outer) = (Vec::new(), truth(true), truth(true));
-        collect_conjuncts(test, &mut conjuncts);
-        for conjunct in conjuncts {
-            let side = if reads_variable(conjunct, slot) { &mut inner } else { &mut outer };
-            *side = and(take(side), has_value(conjunct.clone(), true));
-        }
+    pub(super) fn some_without_errors(&mut self, slot: Slot, sequence: &Expr, test: &Expr) -> Expr {
         // Queries differ in the first occurrence of a value, so the index would run the loop for each occurrence.
         if let Expr::Call(Function::DistinctValues, nodes) = sequence
             && are_untyped(&nodes[0])
             && self.differs(sequence)
         {
             let occurs = compare(Comparison::General(CompareOp::Equal), self.copy(&nodes[0]), Expr::Variable(slot));
-            return and(outer, some(slot, self.superset(sequence), and(inner, occurs)));
+            return some_hoisted(slot, self.superset(sequence), &and(self.copy(test), occurs));
         }
-        // Sorting for each query is costly, and needless if no item at all passes the test.
-        if contains(sequence, &|expr| matches!(expr, Expr::Call(Function::SortedPositions, _)) && self.differs(expr)) {
-            outer = and(outer, some(slot, self.superset(sequence), self.copy(&inner)));
-        }
-        and(outer, some(slot, self.copy(sequence), inner))
+
+        some_hoisted(slot, self.copy(sequence), test)
     }
 
     /// Like [`some_item`]. A screen tests the items of all queries, unless their positions matter.
@@ -156,6 +146,17 @@ impl<'p> Rewriter<'p> {
         let answer = self.in_focus(class, |this| question(this, body));
         or(self.at_some_item(items, answer), self.fails(items))
     }
+}
+
+/// Like [`some`], but moves the conditions that do not read the variable out of the loop.
+fn some_hoisted(slot: Slot, sequence: Expr, test: &Expr) -> Expr {
+    let (mut conjuncts, mut inner, mut outer) = (Vec::new(), truth(true), truth(true));
+    collect_conjuncts(test, &mut conjuncts);
+    for conjunct in conjuncts {
+        let side = if reads_variable(conjunct, slot) { &mut inner } else { &mut outer };
+        *side = and(take(side), has_value(conjunct.clone(), true));
+    }
+    and(outer, some(slot, sequence, inner))
 }
 
 /// Removes the predicate with which an expression ends, unless it may be positional.

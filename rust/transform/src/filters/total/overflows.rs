@@ -48,7 +48,7 @@ impl Rewriter<'_> {
     }
 
     /// Returns expressions without parameters, between whose values the value of `expr` lies for every query.
-    fn corners(&mut self, expr: &Expr) -> Option<Vec<Expr>> {
+    pub(super) fn corners(&mut self, expr: &Expr) -> Option<Vec<Expr>> {
         use AtomicType::{Date, DateTime, DayTimeDuration, YearMonthDuration};
         match expr {
             _ if !self.differs(expr) => Some(vec![self.copy(expr)]),

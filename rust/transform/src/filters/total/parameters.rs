@@ -22,7 +22,7 @@ pub(super) fn parameter_number(expr: &Expr) -> Option<usize> {
     if let Expr::Variable(slot) = expr { slot.checked_sub(FIRST_SLOT).map(|number| number as usize) } else { None }
 }
 
-/// The value of a literal, possibly negated or cast. Numbers that exceed machine words give `None`.
+/// The value of a literal, possibly negated or cast. Floats, and numbers that exceed machine words, give `None`.
 fn value_of(expr: &Expr) -> Option<Atomic<'_>> {
     let value = match expr {
         Expr::Literal(literal) => literal.value(),
@@ -33,7 +33,7 @@ fn value_of(expr: &Expr) -> Option<Atomic<'_>> {
         },
         _ => None,
     };
-    value.filter(|value| !matches!(value, Atomic::BigInteger(_) | Atomic::BigDecimal(_)))
+    value.filter(|value| !matches!(value, Atomic::BigInteger(_) | Atomic::BigDecimal(_) | Atomic::Float(_)))
 }
 
 /// The type of a constant, or of a list of constants of one class.

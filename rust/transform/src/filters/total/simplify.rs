@@ -28,6 +28,15 @@ pub(in crate::filters) fn may_be_empty(expr: &Expr, is_optional: &dyn Fn(Slot) -
             (_, [argument]) if *function != Function::Tail => recurse(argument),
             _ => true,
         },
+        Expr::Flwor(flwor)
+            if flwor
+                .clauses
+                .iter()
+                .all(|clause| matches!(clause, Clause::Let { value, .. } if !may_be_empty(value, is_optional))) =>
+        {
+            let is_local = |slot| flwor.clauses.iter().any(|clause| clause.slots().contains(&slot));
+            may_be_empty(&flwor.result, &|slot| !is_local(slot) && is_optional(slot))
+        }
         Expr::If(_, a, b) | Expr::Arithmetic(_, a, b) => recurse(a) || recurse(b),
         Expr::Typed(_, operand, _) | Expr::Negate(operand) | Expr::ComputedText(operand) => recurse(operand),
         Expr::Path(path) => {
@@ -99,6 +108,11 @@ impl Rewriter<'_> {
 
     fn note_nonempty_variables(&mut self, clause: &Clause) {
         let is_optional = |slot| !self.nonempty_variables.contains(&slot);
+        // An aggregate is normally tested by a `where` clause.
+        if let Clause::Let { slot, value: Expr::Call(Function::Avg | Function::Min | Function::Max, _) } = clause {
+            self.nonempty_variables.insert(*slot);
+            return;
+        }
         if !matches!(clause, Clause::Let { value, .. } if may_be_empty(value, &is_optional)) {
             self.nonempty_variables.extend(clause.slots());
         }

@@ -5,8 +5,8 @@
 
 use super::Rewriter;
 use super::parameters::parameter_number;
-use super::syntax::{and, bind, call, compare, empty, flwor, has_value, integer, reads_position, truth, truth_of};
-use super::tuples::listed_key;
+use super::syntax::{and, bind, call, compare, empty, flwor, has_value, reads_position, truth, truth_of};
+
 use super::types::{Class, STRING, are_untyped};
 
 use crate::analysis::tree::{contains, for_each_operand, reads_variable};
@@ -32,6 +32,11 @@ impl Rewriter<'_> {
         for clause in if let Expr::Flwor(flwor) = expr { &flwor.clauses[..] } else { &[] } {
             if matches!(clause, Clause::Let { value, .. } if self.differs(value)) {
                 self.differing_variables.extend(clause.slots());
+            }
+            if let Clause::Let { slot, value } = clause
+                && self.is_unknown(value)
+            {
+                self.unknown_variables.insert(*slot, value.clone());
             }
         }
         for_each_operand(expr, |operand, _| self.note_differing_variables(operand));
@@ -85,6 +90,7 @@ impl Rewriter<'_> {
                 }
                 [Clause::For { slot, sequence, .. }] => {
                     self.declare(*slot, sequence, true);
+                    self.has_merged_groups |= *sequence == self.unknown_groups();
                     match (self.superset(sequence), self.superset(&outer.result)) {
                         (sequence, body) if body == Expr::Variable(*slot) => sequence,
                         (sequence, body) => flwor(Clause::For { slot: *slot, position: None, sequence }, body),
@@ -114,11 +120,7 @@ impl Rewriter<'_> {
                 let have_one_type = are_untyped(items) || self.type_of(items).class == STRING;
                 call(if have_one_type { *function } else { F::Data }, [self.superset(items)])
             }
-            Expr::Call(F::SortedPositions, arguments) => {
-                let mut tuples = self.copy(&arguments[1]);
-                *listed_key(&mut tuples)? = empty();
-                Expr::Range(Box::new(integer(1)), Box::new(call(F::Count, [tuples])))
-            }
+
             _ => return None,
         })
     }

@@ -28,6 +28,11 @@ pub(super) fn string(text: &str) -> Expr {
     Expr::Literal(Literal::String(text.into()))
 }
 
+/// A condition that is true, unless `expr` fails.
+pub(super) fn evaluating(expr: Expr) -> Expr {
+    call(Function::Exists, [Expr::Sequence(vec![call(Function::Count, [expr]), Expr::Root])])
+}
+
 pub(super) fn integer(value: i64) -> Expr {
     Expr::Literal(Literal::Integer(value))
 }

@@ -16,7 +16,7 @@
 //! ```
 
 use super::Rewriter;
-use super::syntax::{call, error, string};
+use super::syntax::{call, error, evaluating, string};
 use super::to_xpath::{Usage, nest};
 use super::types::Class;
 use crate::analysis::tree::{contains, has_literals};
@@ -25,20 +25,20 @@ use sardonyx_query::library::{AtomicType, ItemType, Occurrence, SequenceType};
 use sardonyx_query::syntax::xquery::ast::{Clause, Expr, Function, Grouping, OrderKey, Slot, TypeOp};
 
 /// The tuples that reach a blocking clause.
-struct Tuples {
+pub(super) struct Tuples {
     /// The clauses that produce the tuples, without the postponed conditions.
-    loops: Vec<Clause>,
+    pub(super) loops: Vec<Clause>,
     /// The `let` clauses that bind the variables of the tuple whose number is in the variable `position`.
     variables: Vec<Clause>,
     position: Slot,
-    postponed: Vec<Clause>,
+    pub(super) postponed: Vec<Clause>,
 }
 
-fn for_clause(slot: Slot, sequence: Expr) -> Clause {
+pub(super) fn for_clause(slot: Slot, sequence: Expr) -> Clause {
     Clause::For { slot, position: None, sequence }
 }
 
-fn is_for(clause: &Clause) -> bool {
+pub(super) fn is_for(clause: &Clause) -> bool {
     matches!(clause, Clause::For { .. })
 }
 
@@ -59,18 +59,26 @@ impl Rewriter<'_> {
                         && self.are_comparable(&keys, &output) =>
                 {
                     let checks = keys.into_iter().map(|key| call(Function::ZeroOrOne, [key.key]));
-                    let always = |check| call(Function::Exists, [Expr::Sequence(vec![check, Expr::Root])]);
-                    output.extend(checks.map(always).map(Clause::Where));
+
+                    output.extend(checks.map(evaluating).map(Clause::Where));
                 }
                 Clause::OrderBy(keys) => {
                     let tuples = self.list_tuples(&mut output, may_postpone);
-                    self.sort(tuples, keys, &mut output);
+                    if self.makes_outline {
+                        self.outline_sort(tuples, keys, &mut output);
+                    } else {
+                        self.sort(tuples, keys, &mut output);
+                    }
                 }
                 Clause::GroupBy(grouping) => {
                     // Postponing a condition can change the order of the groups.
                     let is_unordered = usage == Usage::Counted && last_grouping == Some(index);
                     let tuples = self.list_tuples(&mut output, may_postpone && is_unordered);
-                    self.group(tuples, grouping, &mut output);
+                    if self.makes_outline {
+                        self.outline_group(tuples, grouping, &mut output);
+                    } else {
+                        self.group(tuples, grouping, &mut output);
+                    }
                 }
                 _ => {
                     // An empty loop must not hide the error of a condition from before a blocking clause.
@@ -84,13 +92,17 @@ impl Rewriter<'_> {
         output
     }
 
-    /// Whether all values of each key have an order among each other.
-    fn are_comparable(&mut self, keys: &[OrderKey], earlier: &[Clause]) -> bool {
-        for clause in earlier {
+    pub(super) fn declare_all(&mut self, clauses: &[Clause]) {
+        for clause in clauses {
             if let Clause::For { slot, sequence: value, .. } | Clause::Let { slot, value } = clause {
                 self.declare(*slot, value, is_for(clause));
             }
         }
+    }
+
+    /// Whether all values of each key have an order among each other.
+    fn are_comparable(&mut self, keys: &[OrderKey], earlier: &[Clause]) -> bool {
+        self.declare_all(earlier);
         keys.iter()
             .all(|key| !matches!(self.type_of(&key.key).class, Class::Unknown | Class::Other(AtomicType::Duration)))
     }
@@ -140,7 +152,7 @@ impl Rewriter<'_> {
         Tuples { loops, variables, position, postponed }
     }
 
-    fn nest_copy(&mut self, clauses: &[Clause], result: Expr) -> Expr {
+    pub(super) fn nest_copy(&mut self, clauses: &[Clause], result: Expr) -> Expr {
         let copies = clauses.iter().map(|clause| match clause {
             Clause::For { slot, position, sequence } => {
                 Clause::For { slot: *slot, position: *position, sequence: self.copy(sequence) }
@@ -154,7 +166,7 @@ impl Rewriter<'_> {
     }
 
     /// Lists one key of all tuples, in the form that the internal functions take.
-    fn key_list(&mut self, tuples: &Tuples, key: &Expr) -> Expr {
+    pub(super) fn key_list(&mut self, tuples: &Tuples, key: &Expr) -> Expr {
         let terminated = Expr::Sequence(vec![call(Function::Data, [self.copy(key)]), Expr::Root]);
         self.nest_copy(&tuples.loops, terminated)
     }
@@ -190,16 +202,6 @@ impl Rewriter<'_> {
         for (slot, before) in grouping.others {
             output.push(Clause::Let { slot, value: self.at_tuples(&tuples, Expr::Variable(members), before) });
         }
-    }
-}
-
-/// Finds the key in an argument of the internal functions.
-pub(super) fn listed_key(list: &mut Expr) -> Option<&mut Expr> {
-    match list {
-        Expr::Flwor(flwor) => listed_key(&mut flwor.result),
-        Expr::If(_, inner, _) | Expr::Map(_, inner) => listed_key(inner),
-        Expr::Sequence(members) => members.first_mut(),
-        _ => None,
     }
 }
 

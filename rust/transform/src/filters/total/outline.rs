@@ -1,0 +1,200 @@
+//! Derives conditions on a form without grouping or sorting, which would have to be repeated for each distinct key.
+//!
+//! The *outline* of a form has an *unknown* condition in place of each blocking clause: a group is some subset of the
+//! tuples, and sorted tuples have some order. The unknown is a parameter without values, so supersets remove it. A
+//! condition that is derived from the outline, and is free of the unknown, holds for the real groups and order too.
+
+use super::Rewriter;
+use super::parameters::parameter_slot;
+use super::syntax::{
+    and, any_of, call, compare, evaluating, flwor, has_value, integer, junction, or, some_item, string, truth,
+};
+use super::tuples::{Tuples, for_clause, is_for};
+use super::types::{Class, Count, STRING, are_untyped};
+use crate::analysis::tree::contains;
+use sardonyx_query::library::{AtomicType, ItemType};
+use sardonyx_query::syntax::xquery::ast::{
+    ArithmeticOp, Clause, CompareOp, Comparison, Double, Expr, Function, Grouping, Literal, OrderKey, Slot,
+};
+
+impl Rewriter<'_> {
+    pub(super) fn unknown_slot(&self) -> Slot {
+        parameter_slot(self.parameters.len())
+    }
+
+    fn subset_of(&self, items: Expr) -> Expr {
+        Expr::Filter(Box::new(items), vec![Expr::Variable(self.unknown_slot())])
+    }
+
+    /// The sequence of the loop that stands for all groups. Its superset has only one item.
+    pub(super) fn unknown_groups(&self) -> Expr {
+        self.subset_of(integer(1))
+    }
+
+    /// Whether an expression reads the unknown, directly or through `let` variables.
+    pub(super) fn is_unknown(&self, expr: &Expr) -> bool {
+        contains(
+            expr,
+            &|inner| matches!(inner, Expr::Variable(slot) if *slot == self.unknown_slot() || self.unknown_variables.contains_key(slot)),
+        )
+    }
+
+    pub(super) fn outline_sort(&mut self, tuples: Tuples, keys: Vec<OrderKey>, output: &mut Vec<Clause>) {
+        let keys: Vec<&Expr> = keys.iter().map(|key| &key.key).collect();
+        self.check_keys(&tuples, &keys, Function::SortedPositions, output);
+        output.extend(tuples.loops.into_iter().chain(tuples.postponed));
+        output.push(Clause::Where(Expr::Variable(self.unknown_slot())));
+    }
+
+    pub(super) fn outline_group(&mut self, tuples: Tuples, grouping: Grouping, output: &mut Vec<Clause>) {
+        let keys: Vec<&Expr> = grouping.keys.iter().map(|(_, key)| key).collect();
+        self.check_keys(&tuples, &keys, Function::GroupLeaders, output);
+        let mut clauses: Vec<Clause> = tuples.loops.into_iter().chain(tuples.postponed).collect();
+        let members = match &clauses[..] {
+            [Clause::For { slot, position: None, .. }, later @ ..] if !later.iter().any(is_for) => {
+                let (slot, members) = (*slot, self.new_slot());
+                output.push(Clause::Let { slot: members, value: self.nest_copy(&clauses, Expr::Variable(slot)) });
+                clauses[0] = for_clause(slot, Expr::Variable(members));
+                clauses.retain(|clause| !matches!(clause, Clause::Where(_)));
+                Expr::Variable(members)
+            }
+            _ => self.nest_copy(&clauses, Expr::Root),
+        };
+        output.push(Clause::Where(call(Function::Exists, [members])));
+        output.push(for_clause(self.new_slot(), self.unknown_groups()));
+        for (slot, key) in grouping.keys {
+            let values = self.nest_copy(&clauses, call(Function::Data, [key]));
+            output.push(Clause::Let { slot, value: call(Function::Head, [self.subset_of(values)]) });
+        }
+        for (slot, before) in grouping.others {
+            let values = self.nest_copy(&clauses, before);
+            output.push(Clause::Let { slot, value: self.subset_of(values) });
+        }
+    }
+
+    /// Adds a clause that fails wherever the internal `function` would fail for the keys.
+    fn check_keys(&mut self, tuples: &Tuples, keys: &[&Expr], function: Function, output: &mut Vec<Clause>) {
+        self.declare_all(output);
+        self.declare_all(&tuples.loops);
+        let sorts = function == Function::SortedPositions;
+        let have_one_type = keys.iter().all(|key| match self.type_of(key).class {
+            STRING => true,
+            Class::Double | Class::Other(AtomicType::Date | AtomicType::DateTime | AtomicType::DayTimeDuration) => {
+                sorts
+            }
+            _ => are_untyped(key),
+        });
+        let check = if have_one_type {
+            let singles = keys.iter().map(|key| call(Function::ZeroOrOne, [self.copy(key)])).collect();
+            self.nest_copy(&tuples.loops, Expr::Sequence(singles))
+        } else {
+            let directions = sorts.then(|| string(&"a".repeat(keys.len())));
+            Expr::Call(
+                function,
+                directions.into_iter().chain(keys.iter().map(|key| self.key_list(tuples, key))).collect(),
+            )
+        };
+        output.push(Clause::Where(evaluating(check)));
+    }
+
+    /// Returns a condition that is true wherever an outline may return an item, unless its screen is true.
+    pub(super) fn precondition(&mut self, outline: &Expr) -> Option<Expr> {
+        // The bounds of aggregates allow only for the rounding of doubles.
+        let is_float =
+            |expr: &Expr| matches!(expr, Expr::Typed(_, _, to) if to.item == ItemType::Atomic(AtomicType::Float));
+        let condition = (!contains(outline, &is_float)).then(|| self.may_yield(outline))?;
+        self.finish(&condition).filter(|_| !self.has_merged_groups)
+    }
+
+    /// The value of a `let` variable that reads the unknown, if it means the same wherever the variable is in scope.
+    fn unknown_value(&mut self, expr: &Expr) -> Option<Expr> {
+        let Expr::Variable(slot) = expr else { return None };
+        let value = self.unknown_variables.get(slot).filter(|value| !value.uses_focus())?.clone();
+        Some(self.copy(&value))
+    }
+
+    fn may_yield(&mut self, expr: &Expr) -> Expr {
+        match expr {
+            _ if !self.is_unknown(expr) => self.yields_or_fails(expr),
+            _ if *expr == self.unknown_groups() => truth(true),
+            Expr::Sequence(members) => any_of(members.iter().map(|member| self.may_yield(member)).collect()),
+            // Later clauses go first, since a bound is cheaper than the conditions on each tuple.
+            Expr::If(condition, then_branch, else_branch) => {
+                or(and(self.may_yield(then_branch), self.may_hold(condition)), self.may_yield(else_branch))
+            }
+            Expr::Flwor(outer) => match &outer.clauses[..] {
+                [Clause::For { sequence, .. }] if *sequence == self.unknown_groups() => self.may_yield(&outer.result),
+                [Clause::For { slot, sequence, .. }] if self.is_unknown(sequence) => {
+                    self.declare(*slot, sequence, true);
+                    let (items, test) = (self.superset(sequence), self.may_yield(&outer.result));
+                    and(self.some_without_errors(*slot, &items, &test), self.may_yield(sequence))
+                }
+                _ => self.ask_in_clause(outer, &Rewriter::may_yield),
+            },
+            Expr::Filter(items, predicates) => {
+                let mut test = truth(true);
+                for predicate in predicates {
+                    if !self.is_unknown(predicate) && self.ignores_position(predicate) {
+                        test = and(test, has_value(self.copy(predicate), true));
+                    }
+                }
+                let passes = if test == truth(true) { test } else { some_item(self.superset(items), test) };
+                and(passes, self.may_yield(items))
+            }
+            Expr::Path(path) => self.may_yield(&path.start),
+            Expr::Call(Function::DistinctValues | Function::Head | Function::Subsequence, arguments) => {
+                self.may_yield(&arguments[0])
+            }
+            _ => self.unknown_value(expr).map_or(truth(true), |value| self.may_yield(&value)),
+        }
+    }
+
+    fn may_hold(&mut self, condition: &Expr) -> Expr {
+        match condition {
+            _ if !self.is_unknown(condition) => self.has_value_or_fails(condition, true),
+            Expr::And(a, b) | Expr::Or(a, b) => {
+                junction(matches!(condition, Expr::Or(..)), self.may_hold(a), self.may_hold(b))
+            }
+            Expr::Call(Function::Exists, arguments) => self.may_yield(&arguments[0]),
+            Expr::Compare(Comparison::General(op) | Comparison::Value(op), a, b) => {
+                self.may_reach(a, *op, b).or_else(|| self.may_reach(b, op.mirrored(), a)).unwrap_or(truth(true))
+            }
+            _ => self.may_yield(condition),
+        }
+    }
+
+    /// Compares a limit with the bound that an aggregate has over all subsets of its superset.
+    fn may_reach(&mut self, aggregate: &Expr, op: CompareOp, limit: &Expr) -> Option<Expr> {
+        use Function as F;
+        let value = self.unknown_value(aggregate);
+        let Expr::Call(function, arguments) = value.as_ref().unwrap_or(aggregate) else { return None };
+        let [items] = &arguments[..] else { return None };
+        (op != CompareOp::NotEqual && !self.is_unknown(limit) && self.type_of(limit).class.is_numeric())
+            .then_some(())?;
+        let is_upper = !matches!(op, CompareOp::Less | CompareOp::LessEqual);
+        let are_numbers = are_untyped(items) || self.type_of(items).class.is_numeric();
+        let (items, limit, slot) = (self.superset(items), self.copy(limit), self.new_slot());
+        let magnitude = call(F::Abs, [Expr::Variable(slot)]);
+        let bound = match function {
+            _ if self.is_unknown(&items) || self.type_of(&limit).count != Count::One => return None,
+            F::Count if is_upper => {
+                return Some(compare(Comparison::General(CompareOp::GreaterEqual), call(F::Count, [items]), limit));
+            }
+            F::Sum if is_upper && are_numbers => call(F::Sum, [flwor(for_clause(slot, items), magnitude.clone())]),
+            F::Min | F::Max | F::Avg if are_numbers => call(if is_upper { F::Max } else { F::Min }, [items]),
+            _ => return None,
+        };
+        // The margin covers rounding. Its first product is infinite wherever a sum of the items might be.
+        let margin = [(ArithmeticOp::Multiply, 1e30), (ArithmeticOp::Multiply, 1e-36), (ArithmeticOp::Add, 1e-9)]
+            .into_iter()
+            .fold(magnitude, |margin, (op, number)| {
+                Expr::Arithmetic(op, Box::new(margin), Box::new(Expr::Literal(Literal::Double(Double(number)))))
+            });
+        let (widen, misses) =
+            if is_upper { (ArithmeticOp::Add, CompareOp::Less) } else { (ArithmeticOp::Subtract, CompareOp::Greater) };
+        let widened = Expr::Arithmetic(widen, Box::new(Expr::Variable(slot)), Box::new(margin));
+        // The negation keeps a bound that is NaN. A loop, unlike a `let`, is not inlined at both uses of its variable.
+        let bound = flwor(for_clause(slot, bound), widened);
+        Some(call(F::Not, [compare(Comparison::General(misses), bound, limit)]))
+    }
+}
