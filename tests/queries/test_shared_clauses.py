@@ -113,6 +113,9 @@ EXTREMES += ["2026-01-31", "999999999-12-28", "-999999999-01-03", "PT1H", "P5000
         "sum(../l[q > #]/xs:decimal(p))",
         "avg(../l/(xs:decimal(p) + #))",
         "max((p, #))",
+        "count(for $n in 1 to # return p idiv (7 - $n))",
+        "count(insert-before(q, #, p)[. > #])",
+        "count(dateTime(xs:date(p) + xs:dayTimeDuration('P#D'), current-time()))",
         "sum(../l[position() <= #]/p)",
         "count(xs:date(p) + xs:dayTimeDuration('P#D') - xs:dayTimeDuration('P#D'))",
         "days-from-duration(xs:dayTimeDuration(p) * #)",
@@ -153,7 +156,7 @@ def test_derived_filters_are_charged_to_the_budget_of_the_document() -> None:
 @pytest.mark.parametrize("seed", [3, 9, 31])
 def test_the_work_for_a_composed_shape_hardly_grows_with_its_subscriptions(seed: int) -> None:
     shape = compose("xquery", seed)
-    assert_growth(shape, Population(shape, 200).cost(), Population(shape, 2000).cost(), factor=3, allowance=100_000)
+    assert_growth(shape, Population(shape, 100).cost(), Population(shape, 1000).cost(), factor=3, allowance=10_000)
 
 
 def test_plans_with_a_result_share_their_groups_and_totals() -> None:

@@ -77,6 +77,7 @@ impl Rewriter<'_> {
             Expr::Map(items, mapping) => self.ask_at_items(items, mapping, &Rewriter::fails),
             Expr::Filter(primary, predicates) => self.filter_fails(primary, predicates),
             Expr::Path(path) => self.path_fails(path),
+            Expr::Range(..) if self.differs(expr) => call(Function::Fails, [self.superset(expr)]),
             Expr::Combine(_, a, b) if [a, b].iter().all(|operand| self.type_of(operand).class == Class::Node) => {
                 or(self.fails(a), self.fails(b))
             }

@@ -116,7 +116,13 @@ impl<'p> Rewriter<'p> {
         }
         let items = self.superset(sequence);
         let has_items = if self.differs(&items) { truth(true) } else { call(Function::Exists, [self.copy(&items)]) };
-        or(and(any_of(outer), has_items), some_hoisted(slot, items, &any_of(inner)))
+        // An error of an outer loop's item must not be tested again for each item that only its guards read.
+        let mut alternatives = vec![and(any_of(outer), has_items)];
+        let has_outer_error = |test: &mut Expr| matches!(test, Expr::And(fails, _) if !reads_variable(fails, slot));
+        for guarded in inner.extract_if(.., has_outer_error) {
+            alternatives.push(some_hoisted(slot, self.copy(&items), &guarded));
+        }
+        or(any_of(alternatives), some_hoisted(slot, items, &any_of(inner)))
     }
 
     pub(super) fn some_without_errors(&mut self, slot: Slot, sequence: &Expr, test: &Expr) -> Expr {

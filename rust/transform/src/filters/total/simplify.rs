@@ -19,7 +19,10 @@ const MAX_INLINED_NODES: usize = 8;
 pub(in crate::filters) fn may_be_empty(expr: &Expr, is_optional: &dyn Fn(Slot) -> bool) -> bool {
     let recurse = |operand| may_be_empty(operand, is_optional);
     match expr {
-        Expr::Literal(_) | Expr::Root | Expr::Context | Expr::Call(Function::Count | Function::Sum, _) => false,
+        Expr::Literal(_)
+        | Expr::Root
+        | Expr::Context
+        | Expr::Call(Function::Count | Function::Sum | Function::Error, _) => false,
         Expr::Variable(slot) => is_optional(*slot),
         Expr::Sequence(members) => members.iter().all(recurse),
         Expr::Call(function, arguments) => match (function.returns(), &arguments[..]) {
@@ -127,7 +130,7 @@ impl Rewriter<'_> {
                 for index in (0..flwor.clauses.len()).rev() {
 if matches!(&flwor.clauses[index], Clause::For { sequence, .. } if !binding_predicates(sequence).is_empty()) {
 self.move_predicates_to_where(&mut flwor.clauses, index); } }
-                self.inline_lets(flwor);
+                self.inline_lets(flwor); hoist_lets(&mut flwor.clauses);
                 flwor.clauses.dedup_by(|next, previous| {
                     let (Clause::Where(first), Clause::Where(second)) = (previous, next) else { return false };
                     *first = Expr::And(Box::new(take(first)), Box::new(take(second)));
@@ -200,6 +203,17 @@ self.move_predicates_to_where(&mut flwor.clauses, index); } }
         }
         if let Expr::Flwor(rest) = rest {
             *flwor = *rest;
+        }
+    }
+}
+
+/// Moves each `let` that directly follows an inner `for`, and does not read its variables, before that `for`.
+fn hoist_lets(clauses: &mut [Clause]) {
+    for index in 2..clauses.len() {
+        if let (inner @ Clause::For { .. }, Clause::Let { value, .. }) = (&clauses[index - 1], &clauses[index])
+            && !inner.slots().into_iter().any(|slot| reads_variable(value, slot))
+        {
+            clauses.swap(index - 1, index);
         }
     }
 }

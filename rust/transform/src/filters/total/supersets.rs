@@ -5,7 +5,9 @@
 
 use super::Rewriter;
 use super::parameters::parameter_number;
-use super::syntax::{and, bind, call, compare, empty, flwor, has_value, reads_position, truth, truth_of};
+use super::syntax::{
+    and, bind, call, compare, empty, flwor, has_value, is_never_false, reads_position, truth, truth_of,
+};
 
 use super::types::{Class, STRING, are_untyped};
 
@@ -45,6 +47,7 @@ impl Rewriter<'_> {
     /// Returns a boolean without parameters that is true wherever `condition` is `wanted`.
     pub(super) fn common_part(&mut self, condition: &Expr, wanted: bool) -> Expr {
         match (condition, wanted) {
+            (_, true) if is_never_false(condition) => truth(true),
             _ if !self.differs(condition) => has_value(self.copy(condition), wanted),
             (Expr::And(a, b), true) | (Expr::Or(a, b), false) => {
                 and(self.common_part(a, wanted), self.common_part(b, wanted))
@@ -107,6 +110,10 @@ impl Rewriter<'_> {
                 if kept.is_empty() { items } else { Expr::Filter(Box::new(items), kept) }
             }
             Expr::Path(path) => self.path_superset(path)?,
+            Expr::Range(first, last) => Expr::Range(Box::new(self.copy(first)), Box::new(self.greatest_integer(last)?)),
+            Expr::Call(F::InsertBefore, arguments) => {
+                Expr::Sequence(vec![self.superset(&arguments[0]), self.copy(&arguments[2])])
+            }
             Expr::Combine(op, a, b) if [a, b].iter().all(|side| self.type_of(side).class == Class::Node) => match op {
                 SetOp::Union => Expr::Combine(*op, Box::new(self.superset(a)), Box::new(self.superset(b))),
                 SetOp::Intersect | SetOp::Except => self.superset(a),
@@ -173,8 +180,11 @@ impl Rewriter<'_> {
             ) if **a == position => b,
             _ => predicate,
         };
-        let [_, greatest] = self.parameter(limit).filter(|limit| limit.are_integers())?.extremes()?;
-        Some(compare(Comparison::General(LessEqual), position, greatest))
+        Some(compare(Comparison::General(LessEqual), position, self.greatest_integer(limit)?))
+    }
+
+    fn greatest_integer(&self, parameter: &Expr) -> Option<Expr> {
+        self.parameter(parameter).filter(|parameter| parameter.are_integers())?.extremes().map(|[_, greatest]| greatest)
     }
 
     /// For an XQuery expression that returns distinct nodes, returns a superset without parameters in which those nodes

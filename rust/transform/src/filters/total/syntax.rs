@@ -33,6 +33,11 @@ pub(super) fn evaluating(expr: Expr) -> Expr {
     call(Function::Exists, [Expr::Sequence(vec![call(Function::Count, [expr]), Expr::Root])])
 }
 
+/// Recognises the conditions that [`evaluating`] builds.
+pub(super) fn is_never_false(condition: &Expr) -> bool {
+    matches!(condition, Expr::Call(Function::Exists, items) if matches!(&items[0], Expr::Sequence(members) if members.contains(&Expr::Root)))
+}
+
 pub(super) fn integer(value: i64) -> Expr {
     Expr::Literal(Literal::Integer(value))
 }
