@@ -143,11 +143,16 @@ impl Segment {
         self.plan(plan).subscriptions.first().map(|number| self.subscription(*number).module())
     }
 
-    /// Derives the filters of the pending plans.
-    pub(super) fn index_forms(&mut self) {
+    /// Derives the filters of the pending plans. Returns their fingerprints, with one group for each form.
+    pub(super) fn index_forms(&mut self) -> HashMap<PlanId, Fingerprint, FixedState> {
+        let mut fingerprints = HashMap::default();
         let mut forms: Vec<(Form, PendingPlans)> = std::mem::take(&mut self.pending_forms).into_iter().collect();
         forms.sort_unstable_by_key(|(_, pending)| pending.plans[0]);
         for (form, pending) in forms {
+            let group = self.hasher.hash_one(&form);
+            for (&plan, &variant) in pending.plans.iter().zip(&pending.variants) {
+                fingerprints.insert(plan, Fingerprint { group, variant });
+            }
             if !self.index_with_screen(&form, &pending) {
                 for plan in pending.plans {
                     if let Some(module) = self.module_of(plan) {
@@ -163,6 +168,7 @@ impl Segment {
                 None => _ = self.precise_filters(form),
             }
         }
+        fingerprints
     }
 
     /// Returns `false`, having done nothing, if the plans are better off with precise filters.

@@ -85,18 +85,28 @@ impl FilterIndex {
     }
 
     /// Returns the plan and fingerprint of each filter that the index must evaluate row by row, sorted.
-    pub(super) fn row_wise(&self) -> Vec<(PlanId, Fingerprint)> {
+    ///
+    /// The result filter of a plan with a form depends on the size of its segment, so it gets the fingerprint `of_form`.
+    pub(super) fn row_wise(&self, of_form: impl Fn(PlanId) -> Option<Fingerprint>) -> Vec<(PlanId, Fingerprint)> {
         let Some(entry) = self.filters.segments.first() else { return Vec::new() };
         let (segment, view, mut constants, mut fingerprints) =
             (&entry.segment, entry.segment.view(), Vec::new(), Vec::new());
         for signature in (0..view.signature_count()).map(|number| view.signature(number)) {
             let Some(key) = segment.row_wise_key(&signature) else { continue };
+            let look_ups = key.without_form();
             for row in signature.rows.clone() {
                 view.constants(&signature, row, &mut constants);
-                for group in segment.unselective_groups_of(&key, &signature, row) {
-                    let fingerprint = Fingerprint::of_row(group, &constants);
-                    fingerprints
-                        .extend(view.subscriptions_of(row).map(|number| (self.plans[number as usize], fingerprint)));
+                for number in view.subscriptions_of(row).map(|number| number as usize) {
+                    let plan = self.plans[number];
+                    let form = of_form(plan).filter(|_| self.numbers[number] == 0);
+                    for group in
+                        segment.unselective_groups_of(if form.is_some() { &look_ups } else { &key }, &signature, row)
+                    {
+                        fingerprints.push((
+                            plan,
+                            form.map_or_else(|| Fingerprint::of_row(group, &constants), |form| form.narrowed(group)),
+                        ));
+                    }
                 }
             }
         }

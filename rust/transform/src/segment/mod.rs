@@ -372,7 +372,7 @@ impl Segment {
 
     /// Builds the shared selections, the path automaton and the filter index, once all plans are known.
     fn finish(&mut self) {
-        self.index_forms();
+        let of_forms = self.index_forms();
         for id in 0..self.operators.conditions().len() {
             let (stream, constant) = match &self.operators.condition(id as u32).kind {
                 ConditionKind::Compare(stream, CompareOp::Equal, constant) => (stream, constant),
@@ -403,7 +403,7 @@ impl Segment {
         self.unfiltered_plans.dedup();
         self.automaton = PathAutomaton::new(&self.operators);
         self.filters = std::mem::take(&mut self.filter_builder).finish();
-        self.row_wise = self.filters.row_wise();
+        self.row_wise = self.filters.row_wise(|plan| of_forms.get(&plan).copied());
     }
 }
 

@@ -47,6 +47,11 @@ impl Fingerprint {
         Fingerprint { group, variant }
     }
 
+    /// Narrows the group to the queries with the same hash of `looked_up` constants.
+    pub(super) fn narrowed(self, looked_up: u64) -> Fingerprint {
+        Fingerprint { group: FixedState::default().hash_one((self.group, looked_up)), ..self }
+    }
+
     /// For a query with derived filters, given [`hash_selecting_parts`]. Queries with equal filters form a group.
     pub(super) fn of_filtered_query(variant: u64, filters: &[DerivedFilter], symbols: &Symbols) -> Fingerprint {
         Fingerprint { group: hash_filters(filters, symbols), variant }
