@@ -85,6 +85,20 @@ def test_filters_of_pairs_lose_no_condition(operator: str, condition: str) -> No
     assert answers(run(range(1, 13))) == answers(run(range(1, 7)) + run(range(7, 13))) != []
 
 
+@pytest.mark.parametrize(
+    "term",
+    [
+        "(xs:date($r#/due) - xs:date(xs:dateTime($r#/sent)))",
+        "adjust-date-to-timezone(xs:date($r#/due))",
+        "adjust-time-to-timezone(xs:time(xs:dateTime($r#/sent)))",
+    ],
+)
+def test_a_duration_is_added_to_any_computed_value(term: str) -> None:
+    condition = f"{term.replace('#', '1')} > {term.replace('#', '0')} + xs:dayTimeDuration('PT«1»7H')"
+    template = f"S/order->r0[code->code0] JOIN{{$code0 = $code1 WHERE {condition}, 9 min}} S/shipment->r1[code->code1]"
+    assert len(set(assert_answers_agree(shape_of(template), 8))) > 1
+
+
 def test_a_clan_does_not_rule_out_its_new_member() -> None:
     template = f"{ORDER} FOLLOWED BY{{{DEARER} * «0» + 900, 1 h}} S/shipment[code->code1][price->price1]"
     broker = Population(shape_of(template), 40).broker

@@ -242,8 +242,9 @@ impl View {
         if self.joins.unselective_count() < MANY {
             return;
         }
-        for (place, id) in ids.iter().enumerate() {
-            let (Some(group), Some(join)) = (self.joins.unselective_group_of(id), self.joins.find(id)) else {
+        let groups_at = |place: usize| self.joins.unselective_groups_of(ids[place]).map(move |group| (place, group));
+        for (place, group) in (0..ids.len()).flat_map(groups_at) {
+            let Some(join) = self.joins.find(ids[place]) else {
                 continue;
             };
             let form = form_of_text(&join.query);

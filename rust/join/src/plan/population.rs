@@ -258,8 +258,8 @@ impl Population {
         self.unselective.len()
     }
 
-    pub fn unselective_group_of(&self, id: &str) -> Option<u64> {
-        self.unselective.unselective_group_of(*self.ids.get(id)?)
+    pub fn unselective_groups_of(&self, id: &str) -> impl Iterator<Item = u64> {
+        self.ids.get(id).into_iter().flat_map(|number| self.unselective.groups_of(*number))
     }
 
     /// The variants of an unselective group that have subscriptions whose ids start with `prefix`.

@@ -168,7 +168,7 @@ impl Splitter<'_> {
             _ => true,
         };
         self.layouts.push(TermLayout {
-            is_lookup: is_test && !is_negated && selective_slots(query, id, 0).len() == slots_below(query, id).len(),
+            is_lookup: is_test && !is_negated && selective_slots(query, id, None).len() == slots_below(query, id).len(),
             signature: form.signature().into(),
             has_variants: form.has_unindexed_constants(),
             is_complement: is_indexed && is_negated != is_inverted,

@@ -1,7 +1,7 @@
 //! Tracks the joins that differ only in constants which no index can share, so that registration can warn of large
 //! groups.
 //!
-//! `unshared.rs` assigns such a join a *group* (the hash of its structure) and a *variant* (the hash of its constants).
+//! `unshared.rs` assigns such a join *groups* (hashes of its structure), each with a *variant* (a hash of constants).
 //! The crate `index` keeps the same data for each segment. Joins have no segments, so this set is updated with each
 //! subscription.
 
@@ -15,28 +15,34 @@ use std::ops::Bound;
 #[derive(Clone, Debug, Default)]
 pub(crate) struct UnselectiveJoins {
     members: RedBlackTreeSetSync<Member>,
-    by_subscription: SharedMap<SubscriptionId, Member>,
+    by_subscription: SharedMap<SubscriptionId, Vec<Member>>,
 }
 
 impl UnselectiveJoins {
-    pub(crate) fn insert(&mut self, member: Member) {
-        self.members.insert_mut(member);
-        self.by_subscription.insert_mut(member.subscription, member);
+    /// Sets the groups of a subscription, each with its variant.
+    pub(crate) fn insert(&mut self, subscription: SubscriptionId, groups: Vec<(u64, u64)>) {
+        self.remove(subscription);
+        if !groups.is_empty() {
+            let members: Vec<Member> =
+                groups.into_iter().map(|(group, variant)| Member { group, variant, subscription }).collect();
+            members.iter().for_each(|member| self.members.insert_mut(*member));
+            self.by_subscription.insert_mut(subscription, members);
+        }
     }
 
     pub(crate) fn remove(&mut self, subscription: SubscriptionId) {
-        if let Some(member) = self.by_subscription.get(&subscription).copied() {
-            self.members.remove_mut(&member);
+        if let Some(members) = self.by_subscription.get(&subscription) {
+            members.iter().for_each(|member| _ = self.members.remove_mut(member));
             self.by_subscription.remove_mut(&subscription);
         }
     }
 
     pub(crate) fn len(&self) -> usize {
-        self.members.size()
+        self.by_subscription.size()
     }
 
-    pub(crate) fn unselective_group_of(&self, subscription: SubscriptionId) -> Option<u64> {
-        self.by_subscription.get(&subscription).map(|member| member.group)
+    pub(crate) fn groups_of(&self, subscription: SubscriptionId) -> impl Iterator<Item = u64> {
+        self.by_subscription.get(&subscription).into_iter().flatten().map(|member| member.group)
     }
 
     /// Returns each variant of `group` that has a subscription for which `is_counted` holds.

@@ -5,7 +5,7 @@
 //! an *unselective group*, and each distinct choice of constants is a *variant*.
 
 use crate::plan::conditions::{Condition, Form};
-use crate::plan::parts::{PatternNode, PatternNodeId, Reading, SourceKind};
+use crate::plan::parts::{PatternNode, PatternNodeId, QueryId, Reading, SourceKind};
 use crate::plan::patterns::paths::CompiledPath;
 use crate::plan::patterns::selectivity::selective_slots;
 use crate::plan::population::Population;
@@ -17,61 +17,68 @@ use std::hash::{BuildHasher, Hash, Hasher};
 
 /// A variant of a join costs more than a filter that is tried alone, so up to this many of its queries count as separate
 /// variants. The second weight applies if a document may have many roots of a block, each with its tuple.
-const WEIGHT: u64 = 4;
+const WEIGHT: u64 = 6;
 const WEIGHT_OF_RECORDS: u64 = 32;
 
 impl Population {
-    /// Returns the hashes of a join's group and variant, or `None` if all its constants are indexed or selective.
-    pub(crate) fn unselective_group_and_variant(&self, subscription: &Subscription) -> Option<(u64, u64)> {
-        let queries = || subscription.steps.iter().map(|step| &self.queries()[*step]);
-        let [mut group, mut variant] = [(); 2].map(|()| FixedState::default().build_hasher());
-        let nodes = || {
-            let ids = queries().flat_map(|query| query.left.nodes.iter().chain(&query.right.nodes));
-            ids.filter_map(|id| {
-                let node = &self.parts().pattern_nodes[*id];
-                let SourceKind::Pattern { stream, .. } = &self.parts().sources[node.key.source].kind else {
-                    return None;
-                };
-                Some((*id, node, stream))
-            })
-        };
-        let mut is_linear = false;
-        for (id, pattern_node, stream) in nodes() {
-            if !self.paths_to_root(pattern_node).any(CompiledPath::has_unindexed_constants) {
-                continue;
+    /// Returns the hashes of a group and a variant for each reason why a join is not shared: a pattern node, an earlier
+    /// step of a chain, or a `WHERE`.
+    pub(crate) fn unselective_groups_and_variants(&self, subscription: &Subscription) -> Vec<(u64, u64)> {
+        let (steps, mut found) = (&subscription.steps[..], Vec::new());
+        for (id, pattern_node, stream) in self.block_nodes(steps) {
+            let has_constants = self.paths().get(pattern_node.key.path).has_unindexed_constants();
+            if pattern_node.has_filter && self.paths_to_root(pattern_node).any(CompiledPath::has_unindexed_constants) {
+                found.extend(self.group_of_filter(id).map(|group| (hash_of((group, stream)), hash_of(id))));
             }
-            if let Some(of_filter) = pattern_node.has_filter.then(|| self.group_of_filter(id)).flatten() {
-                of_filter.hash(&mut group);
-            } else if !unselective_slots(self.paths().get(pattern_node.key.path)).is_empty() {
+            if has_constants && !unselective_slots(self.paths().get(pattern_node.key.path)).is_empty() {
+                let mut group = FixedState::default().build_hasher();
                 self.paths_to_root(pattern_node).for_each(|path| hash_selective(path, &mut group));
-            } else {
-                continue;
+                found.push((hash_of((group.finish(), stream)), hash_of(id)));
             }
-            is_linear = true;
-            stream.hash(&mut group);
-            id.hash(&mut variant);
         }
         // Each earlier step of a chain has partial matches of its own, even if only its window differs.
-        let earlier_steps = &subscription.steps[..subscription.steps.len() - 1];
-        earlier_steps.hash(&mut variant);
-        let mut is_linear_in_pairs = !earlier_steps.is_empty();
+        for count in 1..steps.len() {
+            found.push((self.hash_blocks(&steps[..count]).finish(), hash_of(steps[count - 1])));
+        }
         for condition in self.linear_conditions(subscription) {
-            is_linear_in_pairs = true;
+            let (mut group, mut variant) = (self.hash_blocks(steps), FixedState::default().build_hasher());
             condition.form.signature().hash(&mut group);
             self.expressions(&condition.form).for_each(|expression| expression.parts().0.hash(&mut group));
             condition.hash_unindexed(&mut variant);
+            found.push((group.finish(), variant.finish()));
         }
-        if is_linear_in_pairs && !is_linear {
-            for (_, pattern_node, stream) in nodes() {
-                stream.hash(&mut group);
-                hash_selective(self.paths().get(pattern_node.key.path), &mut group);
-            }
-        }
-        let mut roots = nodes().filter(|(_, node, _)| node.key.parent.is_none());
+        let mut roots = self.block_nodes(steps).filter(|(_, node, _)| node.key.parent.is_none());
         let may_repeat = roots.any(|(_, root, _)| !self.paths().get(root.key.path).walk.is_of_document_element());
         let weight = if may_repeat { WEIGHT_OF_RECORDS } else { WEIGHT };
-        (FixedState::default().hash_one(&subscription.query) % weight).hash(&mut variant);
-        (is_linear || is_linear_in_pairs).then(|| (group.finish(), variant.finish()))
+        for (_, variant) in &mut found {
+            *variant = hash_of((*variant, hash_of(&subscription.query) % weight));
+        }
+        found.sort_unstable();
+        found.dedup_by_key(|(group, _)| *group);
+        found
+    }
+
+    /// Returns the pattern nodes in the blocks of some steps, each with its id and stream.
+    fn block_nodes<'p>(
+        &'p self,
+        steps: &'p [QueryId],
+    ) -> impl Iterator<Item = (PatternNodeId, &'p PatternNode, Option<&'p str>)> {
+        let queries = steps.iter().map(|step| &self.queries()[*step]);
+        queries.flat_map(|query| query.left.nodes.iter().chain(&query.right.nodes)).filter_map(|id| {
+            let node = &self.parts().pattern_nodes[*id];
+            let SourceKind::Pattern { stream, .. } = &self.parts().sources[node.key.source].kind else { return None };
+            Some((*id, node, stream.as_deref()))
+        })
+    }
+
+    /// Hashes the blocks of some steps without their unselective constants.
+    fn hash_blocks(&self, steps: &[QueryId]) -> impl Hasher + use<> {
+        let mut state = FixedState::default().build_hasher();
+        for (_, pattern_node, stream) in self.block_nodes(steps) {
+            stream.hash(&mut state);
+            hash_selective(self.paths().get(pattern_node.key.path), &mut state);
+        }
+        state
     }
 
     /// Whether a `WHERE` of the join has constants that are not indexed, and so costs an evaluation for every pair.
@@ -117,6 +124,10 @@ impl Population {
     }
 }
 
+fn hash_of(value: impl Hash) -> u64 {
+    FixedState::default().hash_one(value)
+}
+
 /// Hashes a path without its unselective constants.
 fn hash_selective(path: &CompiledPath, state: &mut impl Hasher) {
     let ((cells, _, constants), unselective) = (path.parts(), unselective_slots(path));
@@ -132,7 +143,7 @@ fn hash_selective(path: &CompiledPath, state: &mut impl Hasher) {
 /// Returns the sorted positions of the constants that are neither selective nor thresholds.
 fn unselective_slots(path: &CompiledPath) -> Vec<u32> {
     let query = path.query();
-    let mut others = selective_slots(query, query.root, FixedState::default().hash_one(&path.text));
+    let mut others = selective_slots(query, query.root, Some(hash_of(&path.text)));
     others.extend(path.thresholds.iter().map(|threshold| threshold.slot));
     others.sort_unstable();
     (0..path.parts().2.len() as u32).filter(|slot| others.binary_search(slot).is_err()).collect()

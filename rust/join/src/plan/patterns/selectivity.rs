@@ -11,15 +11,28 @@ pub(crate) fn slots_below(query: Query<'_>, root: ExprId) -> Vec<u32> {
     cells.into_iter().filter_map(|cell| cell.slot()).collect()
 }
 
-/// Returns the positions of the selective constants. One operand of an `or` is enough to pass, so only one counts, and
-/// the bits of `choice` say which.
-pub(crate) fn selective_slots(query: Query<'_>, id: ExprId, choice: u64) -> Vec<u32> {
+/// Returns the positions of the selective constants. One operand of an `or` or member of a list is enough to pass. So
+/// with a `choice`, only the one that it picks counts.
+pub(crate) fn selective_slots(query: Query<'_>, id: ExprId, choice: Option<u64>) -> Vec<u32> {
     let below = |id| selective_slots(query, id, choice);
-    let tested = |id| if is_constant(query, id) { slots_below(query, id) } else { below(id) };
+    let tested = |id| {
+        if !is_constant(query, id) {
+            return below(id);
+        }
+        let slots = slots_below(query, id);
+        match choice.and_then(|choice| choice.checked_rem(slots.len() as u64)) {
+            Some(position) => vec![slots[position as usize]],
+            None => slots,
+        }
+    };
     match query.expr(id) {
         Expr::Or(a, b) => {
-            let sides = [a, b].map(|side| selective_slots(query, side, choice >> 1));
-            if sides.iter().any(Vec::is_empty) { Vec::new() } else { sides[choice as usize & 1].clone() }
+            let sides = [a, b].map(|side| selective_slots(query, side, choice.map(|bits| bits >> 1)));
+            if sides.iter().any(Vec::is_empty) {
+                Vec::new()
+            } else {
+                choice.map_or_else(|| sides.concat(), |bits| sides[bits as usize & 1].clone())
+            }
         }
         Expr::Compare(op, a, b) | Expr::General(op, a, b) | Expr::Value(op, a, b) => match op {
             _ if query.facts(a).kind() == Type::Boolean => Vec::new(),

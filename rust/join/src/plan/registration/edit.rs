@@ -17,7 +17,6 @@ use crate::plan::subscription::{RegisterError, Registration, ResultTemplate, Sub
 use foldhash::fast::FixedState;
 use hashbrown::{HashMap, HashSet};
 use sardonyx_index::SegmentBuilder;
-use sardonyx_index::population::Member;
 use sardonyx_query::ir::cells::{Cell, QueryBuilder};
 use sardonyx_query::ir::symbols::SymbolTable;
 use sardonyx_query::syntax::xscl::ast::{Normal, OperatorKind, Select};
@@ -296,12 +295,9 @@ impl Population {
         self.update_filters();
         for subscription in std::mem::take(&mut self.unclassified) {
             // The subscription may have been replaced within the same version.
-            if let Some((group, variant)) = self
-                .subscriptions
-                .get(subscription)
-                .and_then(|registered| self.unselective_group_and_variant(registered))
-            {
-                self.unselective.insert(Member { group, variant, subscription });
+            if let Some(registered) = self.subscriptions.get(subscription) {
+                let groups = self.unselective_groups_and_variants(registered);
+                self.unselective.insert(subscription, groups);
             }
         }
     }

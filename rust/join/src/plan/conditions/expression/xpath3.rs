@@ -118,8 +118,24 @@ impl Lowering<'_> {
             (ConstantType::Months, _) => scaling != ArithmeticOp::Multiply,
             (ConstantType::Duration, Expr::Cast(to, ..)) => to != AtomicType::Time,
             (ConstantType::Duration, Expr::Apply(Function::ParseDateTime | Function::ParseIetfDate, _)) => true,
-            (ConstantType::Duration, _) => scaling == ArithmeticOp::Multiply,
+            // Indexing more constants in whole conditions would change stable names.
+            (ConstantType::Duration, _) => {
+                scaling == ArithmeticOp::Multiply || (self.is_term && !self.may_be_time(operand))
+            }
         }
+    }
+
+    /// Whether anything in a subexpression can give an `xs:time`. `unordered` marks the references with typed values.
+    fn may_be_time(&self, root: ExprId) -> bool {
+        let mut cells = Vec::new();
+        let root = Query { root, ..self.query }.extract(&mut cells);
+        (0..=root).filter_map(|id| Query { cells: &cells, root }.as_expr(id)).any(|expr| match expr {
+            Expr::Cast(to, ..) => to == AtomicType::Time,
+            Expr::Apply(function, _) => {
+                function == Function::Unordered || function.name().split('-').any(|word| word == "time")
+            }
+            _ => false,
+        })
     }
 
     /// Lowers a conjunct of the form `value op constant` or `value op (operand scaling constant)`, and records it as a
