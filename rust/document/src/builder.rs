@@ -44,7 +44,7 @@ const NAMES_EXPECTED: usize = 56;
 static EMPTY_NAME: LazyLock<Name> = LazyLock::new(|| Name::new("", "", ""));
 
 #[inline]
-fn name_bytes(name: &Name) -> usize {
+pub(super) fn name_bytes(name: &Name) -> usize {
     NAME_BYTES + name.prefix.len() + name.local.len() + name.uri.len()
 }
 
@@ -124,13 +124,14 @@ impl TreeBuilder {
         if let Some(id) = self.name_ids.find(hasher.hash_one((prefix, local, uri)), same) {
             return *id;
         }
-        self.push_name(Name::new(prefix, local, uri))
+        let name = Name::new(prefix, local, uri);
+        self.push_name(name_bytes(&name), name)
     }
 
-    /// Adds a name that the document does not have yet.
+    /// Adds a name that the document does not have yet, with its [`name_bytes`].
     #[inline]
-    pub(super) fn push_name(&mut self, name: Name) -> u32 {
-        self.set_name_bytes(self.name_bytes + name_bytes(&name));
+    pub(super) fn push_name(&mut self, bytes: usize, name: Name) -> u32 {
+        self.set_name_bytes(self.name_bytes + bytes);
         self.document.names.push(name);
         (self.document.names.len() - 1) as u32
     }

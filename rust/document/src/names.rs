@@ -8,7 +8,7 @@ use std::hash::BuildHasher;
 use foldhash::fast::RandomState;
 use hashbrown::{HashMap, HashTable};
 
-use super::builder::TreeBuilder;
+use super::builder::{TreeBuilder, name_bytes};
 use super::chars::qname_colon;
 use super::json::is_own_name;
 use super::search::{Padded, common_prefix, unlikely};
@@ -92,6 +92,8 @@ struct Binding {
     name: Name,
     /// A copy of `name` from a recycled document. Reusing it saves two atomic updates of the reference count.
     spare: Option<Name>,
+    /// The [`name_bytes`] of `name`, which saves reading its parts for each document.
+    bytes: usize,
     /// A namespace is identified by its first binding.
     namespace: u32,
     /// Its number in the last document that had it.
@@ -415,7 +417,7 @@ impl NameCache {
         }
         let bound = &mut self.bindings[binding as usize];
         if builder.names().get(bound.number as usize).is_none_or(|name| !name.is_copy_of(&bound.name)) {
-            bound.number = builder.push_name(bound.spare.take().unwrap_or_else(|| bound.name.clone()));
+            bound.number = builder.push_name(bound.bytes, bound.spare.take().unwrap_or_else(|| bound.name.clone()));
             self.lent.truncate(bound.number as usize - 1);
             self.lent.push(binding);
         }
@@ -467,7 +469,7 @@ impl NameCache {
     fn bind(&mut self, at: u32, namespace: u32, name: Name) -> u32 {
         let binding = self.bindings.len() as u32;
         self.bytes += ITEM_BYTES + self.text(at).len() + name.uri.len();
-        self.bindings.push(Binding { name, spare: None, namespace, number: 0 });
+        self.bindings.push(Binding { bytes: name_bytes(&name), name, spare: None, namespace, number: 0 });
         let last = &mut self.entries[at as usize].bindings;
         match self.bindings.get(last[0] as usize) {
             None => *last = [binding; 2],

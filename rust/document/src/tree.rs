@@ -206,8 +206,9 @@ impl Document {
     #[inline]
     pub fn padded_value(&self, id: NodeId) -> (&[u8], usize) {
         let node = self.node(id);
-        let is_text = matches!(node.kind, NodeKind::Root | NodeKind::Element | NodeKind::Text);
-        let source = std::hint::select_unpredictable(is_text, &self.text, &self.values);
+        // A `match` would become a table in memory.
+        let text_kinds = 1u32 << NodeKind::Root as u8 | 1 << NodeKind::Element as u8 | 1 << NodeKind::Text as u8;
+        let source = std::hint::select_unpredictable(text_kinds >> node.kind as u8 & 1 != 0, &self.text, &self.values);
         (&source.as_bytes()[node.start as usize..], (node.end - node.start) as usize)
     }
 

@@ -4,7 +4,19 @@
 /// Starts to load `items[at]` into the CPU cache, without waiting for it. `at` may be out of bounds.
 #[inline(always)]
 pub(crate) fn prefetch<T>(items: &[T], at: usize) {
-    prefetch_line(items.as_ptr().wrapping_add(at).cast());
+    // An unmapped address, such as that of an empty vector, would cost a walk of the page tables every time.
+    if let Some(item) = items.get(at) {
+        prefetch_line(std::ptr::from_ref(item).cast());
+    }
+}
+
+/// Starts to load all cache lines of a value.
+#[inline(always)]
+pub(crate) fn prefetch_whole<T>(value: &T) {
+    const LINE_BYTES: usize = 64;
+    for line in 0..size_of::<T>().div_ceil(LINE_BYTES) {
+        prefetch_line(std::ptr::from_ref(value).cast::<i8>().wrapping_add(line * LINE_BYTES));
+    }
 }
 
 /// Starts to load the cache line at any address. Does nothing on CPUs other than x86-64 and AArch64.

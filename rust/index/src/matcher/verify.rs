@@ -251,3 +251,32 @@ impl<'a> DepthFirstSearch<'a, '_> {
         })
     }
 }
+
+/// A [`Verifier`] that is created on first use. Most documents need none, and for a small document its creation is a
+/// large part of the match.
+pub(crate) struct LazyVerifier<'a> {
+    document: &'a Document,
+    symbols: &'a DocumentSymbols,
+    verifier: std::cell::OnceCell<Box<Verifier<'a>>>,
+}
+
+impl<'a> LazyVerifier<'a> {
+    pub(crate) fn new(document: &'a Document, symbols: &'a DocumentSymbols) -> LazyVerifier<'a> {
+        LazyVerifier { document, symbols, verifier: Default::default() }
+    }
+}
+
+impl<'a> std::ops::Deref for LazyVerifier<'a> {
+    type Target = Verifier<'a>;
+
+    fn deref(&self) -> &Verifier<'a> {
+        self.verifier.get_or_init(|| Box::new(Verifier::new(self.document, self.symbols)))
+    }
+}
+
+impl std::ops::DerefMut for LazyVerifier<'_> {
+    fn deref_mut(&mut self) -> &mut Self::Target {
+        let _created: &Verifier<'_> = self;
+        self.verifier.get_mut().expect("just created")
+    }
+}

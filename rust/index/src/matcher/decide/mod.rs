@@ -31,7 +31,7 @@ use super::routing::TargetTally;
 use super::structural::checks::BoundCheck;
 use super::structural::hit_nodes::{DocumentHits, HitLookup};
 use super::structural::joins::{JoinRunner, PairJoin, RunOperands, run_pair_join};
-use super::verify::{DOCUMENT_NODE, Verifier};
+use super::verify::{DOCUMENT_NODE, LazyVerifier};
 use super::walk::flat_runs::FlatRun;
 use super::walk::posting_cache::{CandidateRun, QuickTest};
 use super::walk::{SegmentReader, Walker};
@@ -231,7 +231,7 @@ pub(super) struct Decider<'a> {
     all_values_known: bool,
     document: &'a Document,
     buffers: &'a mut DeciderBuffers,
-    verifier: Verifier<'a>,
+    verifier: LazyVerifier<'a>,
     budget: &'a mut Budget,
     /// The signature and row of each candidate that awaits verification.
     to_verify: Vec<(u32, u32)>,
@@ -264,7 +264,7 @@ impl<'a> Decider<'a> {
             all_values_known: walker.computed_state.unknown().is_empty(),
             document,
             buffers,
-            verifier: Verifier::new(document, symbols),
+            verifier: LazyVerifier::new(document, symbols),
             budget,
             to_verify: Vec::new(),
             batch: Vec::new(),

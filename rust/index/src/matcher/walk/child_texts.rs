@@ -370,6 +370,9 @@ impl ChildTexts {
         reached: &ReachedNodes,
         mut read: impl FnMut(&TextLookup, ChildText<'d>),
     ) {
+        for number in set_bits(reached.found) {
+            self.paths[number as usize].1.iter().for_each(|lookup| lookup.searches.prefetch());
+        }
         for number in set_bits((reached.found | self.paths_read_if_missing) & !reached.failed) {
             let is_found = reached.found >> number & 1 != 0;
             let node = is_found.then_some(reached.nodes[number as usize]);

@@ -19,8 +19,9 @@ use crate::segment::computed::ComputeMode;
 use crate::segment::predicates::{NO_POSTING, Posting, PredicateIndex, ProbeKind, constant_key, flags};
 use foldhash::fast::FixedState;
 use hashbrown::{HashMap, HashSet};
-use sardonyx_document::NodeId;
+use sardonyx_document::{Document, NodeId};
 use sardonyx_query::eval::{Computed, EvaluateError, Evaluator};
+use sardonyx_query::ir::symbols::DocumentSymbols;
 use smallvec::SmallVec;
 
 /// Over all nodes, one value may spend 1/16 of the budget, and all values together 1/4. Fewer than four values divide
@@ -43,7 +44,10 @@ pub(crate) struct ComputePlan {
 }
 
 pub(crate) struct ComputeContext<'a, 'b> {
-    pub(crate) evaluator: Evaluator<'a>,
+    pub(crate) document: &'a Document,
+    pub(crate) symbols: &'a DocumentSymbols,
+    /// Created on first use, since most walks need none.
+    pub(crate) evaluator: &'b mut Option<Evaluator<'a>>,
     pub(crate) budget: &'b mut Budget,
 }
 
@@ -191,13 +195,12 @@ impl Walker {
         node: NodeId,
         context: &mut ComputeContext<'_, '_>,
     ) {
-        let ComputeContext { evaluator, budget } = context;
+        let (document, symbols, budget) = (context.document, context.symbols, &mut *context.budget);
         if self.computed_state.left(budget) == 0 {
             return texts.lookups().for_each(|lookup| self.give_up(lookup.state));
         }
         let mut scratch = self.computed_state.scratch.take().unwrap_or_default();
         let (reached, buffers) = &mut *scratch;
-        let (document, symbols) = (evaluator.document(), evaluator.symbols());
         let (element_classes, attribute_classes) = (&self.element_classes[..], &self.attribute_classes[..]);
         texts.reach(&ClassifiedDocument { document, symbols, element_classes, attribute_classes }, node, reached);
         self.paths.charge(reached.added_bytes);
@@ -268,7 +271,7 @@ impl Walker {
         node: NodeId,
         context: &mut ComputeContext<'a, '_>,
     ) {
-        let (mode, document) = (index.computed.mode(number), context.evaluator.document());
+        let (mode, document) = (index.computed.mode(number), context.document);
         if mode == ComputeMode::PerDocument && self.paths.attached(state).last_document == self.document_number {
             return;
         }
@@ -289,10 +292,11 @@ impl Walker {
         }
         let allowance = self.computed_state.allowance(index, number, context.budget);
         let (query, constants) = index.computed.get(number, &index.strings);
-        context.evaluator.allow(allowance);
+        let evaluator = context.evaluator.get_or_insert_with(|| Evaluator::new(document, context.symbols, 0));
+        evaluator.allow(allowance);
         let (value, mut cost) = match allowance {
             0 => (Err(EvaluateError::CostLimit { limit: 0 }), 0),
-            _ => (context.evaluator.computed(query, query.root, &constants, node), context.evaluator.cost()),
+            _ => (evaluator.computed(query, query.root, &constants, node), evaluator.cost()),
         };
         match &value {
             // A value that raises a dynamic error hits nothing, not even its existence posting.

@@ -23,6 +23,7 @@ use super::routing::SegmentTargets;
 use super::structural::hit_nodes::{HitNodes, NodeListId, PostingGroup};
 use crate::budget::Budget;
 use crate::paths::{Class, DEAD, Edge, PathCache, StateId, Trie, TrieNode};
+use crate::prefetch::prefetch_whole;
 use crate::segment::computed::ComputedValues;
 use crate::segment::predicates::{NO_POSTING, Posting, PredicateIndex, RangeList, Strings, SubstringIndex, flags};
 use crate::segment::{Segment, SegmentView};
@@ -32,7 +33,6 @@ use posting_cache::{
 };
 use probes::{StateSearchers, ValueCache};
 use sardonyx_document::{Document, Node, NodeId, NodeKind};
-use sardonyx_query::eval::Evaluator;
 use sardonyx_query::ir::symbols::DocumentSymbols;
 use std::hint::select_unpredictable;
 use std::sync::OnceLock;
@@ -203,7 +203,8 @@ impl Walker {
         self.attribute_classes[0] = self.paths.text_class();
         let start = self.start(index);
         self.open_states[0] = start;
-        let mut context = ComputeContext { evaluator: Evaluator::new(document, symbols, 0), budget };
+        let mut evaluator = None;
+        let mut context = ComputeContext { document, symbols, evaluator: &mut evaluator, budget };
         if self.paths.attached(start).flags & flags::COMPUTED != 0 {
             self.compute(index, start, 0, &mut context);
         }
@@ -279,8 +280,13 @@ impl Walker {
     /// Does the work of the first `count` visits.
     #[inline]
     fn visit<'a>(&mut self, index: &SegmentReader<'a>, count: usize, context: &mut ComputeContext<'a, '_>) {
-        let document = context.evaluator.document();
+        let document = context.document;
         for at in 0..count {
+            if let Some((next_state, _)) = self.visits[..count].get(at + 1) {
+                let next = &*self.paths.attached(*next_state);
+                prefetch_whole(&next.exists);
+                next.computed.as_deref().into_iter().for_each(prefetch_whole);
+            }
             let (state, node) = self.visits[at];
             let state_flags = self.enter_state(state, node);
             if state_flags & flags::PROBES != 0 {

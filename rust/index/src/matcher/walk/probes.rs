@@ -11,7 +11,7 @@ use super::posting_cache::CachedPostings;
 use super::{SegmentReader, Walker};
 use crate::matcher::structural::hit_nodes::{NodeListId, PostingGroup};
 use crate::paths::{StateId, TrieNode};
-use crate::prefetch::prefetch;
+use crate::prefetch::{prefetch, prefetch_line};
 use crate::segment::predicates::{Posting, ProbeKind, SubstringIndex, SubstringSearcher, constant_key, flags};
 use foldhash::fast::FixedState;
 use hashbrown::HashMap;
@@ -31,6 +31,14 @@ const MAX_PENDING_MATCHES: usize = 256;
 pub(crate) struct StateSearchers(SmallVec<[(ProbeKind, Arc<SubstringSearcher>); 1]>);
 
 impl StateSearchers {
+    /// Starts to load the first searcher.
+    #[inline]
+    pub(crate) fn prefetch(&self) {
+        if let Some((_, searcher)) = self.0.first() {
+            prefetch_line(Arc::as_ptr(searcher).cast());
+        }
+    }
+
     /// `nodes` are the state's trie nodes that have substring tests.
     pub(crate) fn new(index: &SegmentReader<'_>, nodes: &[TrieNode]) -> StateSearchers {
         if nodes.is_empty() {
@@ -88,8 +96,8 @@ const VALUE_HIT_BYTES: usize = size_of::<ValueHit>() + 40;
 /// lazy DFA. Also holds the queues of the current batch.
 #[derive(Debug, Default)]
 pub(crate) struct ValueCache {
-    /// Maps a state and a [`constant_key`] to an index into `hits`.
-    hit_numbers: HashMap<(StateId, u64), u32, FixedState>,
+    /// Maps a state and the halves of a [`constant_key`] to an index into `hits`. Four entries fill a cache line.
+    hit_numbers: HashMap<(StateId, u32, u32), u32, FixedState>,
     hits: Vec<ValueHit>,
     /// Scratch space for building a [`ValueHit`].
     postings: Vec<Posting>,
@@ -99,6 +107,11 @@ pub(crate) struct ValueCache {
     /// The queue of values that may equal a string constant, with their hashes.
     strings: Vec<(u64, QueuedString)>,
     computed_bytes: Vec<u8>,
+}
+
+#[inline]
+fn hit_key(state: StateId, constant: u64) -> (StateId, u32, u32) {
+    (state, (constant >> u32::BITS) as u32, constant as u32)
 }
 
 impl ValueCache {
@@ -201,7 +214,7 @@ impl Walker {
         self.values.find_strings(index, document);
         let matched = std::mem::take(&mut self.values.matched);
         for (state, _, constant) in &matched {
-            let hit = match self.values.hit_numbers.get(&(*state, *constant)) {
+            let hit = match self.values.hit_numbers.get(&hit_key(*state, *constant)) {
                 Some(number) => *number,
                 None => self.cache_value_hit(index, *state, *constant),
             };
@@ -274,7 +287,7 @@ impl Walker {
         self.paths.charge(bytes + VALUE_HIT_BYTES);
         let number = hits.len() as u32;
         hits.push(ValueHit { last_document: 0, cached, recorded_postings, hit_nodes: 0 });
-        hit_numbers.insert((state, constant), number);
+        hit_numbers.insert(hit_key(state, constant), number);
         number
     }
 

@@ -374,10 +374,27 @@ impl<'a> PredicateIndex<'a> {
             return &[];
         }
         match list.operator() {
-            CompareOp::Less => &runs[values.partition_point(|constant| *constant <= value)..],
-            CompareOp::LessEqual => &runs[values.partition_point(|constant| *constant < value)..],
-            CompareOp::Greater => &runs[..values.partition_point(|constant| *constant < value)],
-            _ => &runs[..values.partition_point(|constant| *constant <= value)],
+            CompareOp::Less => &runs[start_of_trailing(values, |constant| *constant <= value)..],
+            CompareOp::LessEqual => &runs[start_of_trailing(values, |constant| *constant < value)..],
+            CompareOp::Greater => &runs[..count_leading(values, |constant| *constant < value)],
+            _ => &runs[..count_leading(values, |constant| *constant <= value)],
         }
     }
+}
+
+/// Most values satisfy fewer entries of a range list than this. Searching those first reads fewer cache lines.
+const FEW_ENTRIES: usize = 16;
+
+/// Like `partition_point`, for a point that is usually near the start.
+#[inline]
+fn count_leading(values: &[f64], is_before: impl Fn(&f64) -> bool) -> usize {
+    let end = if values.get(FEW_ENTRIES).is_none_or(&is_before) { values.len() } else { FEW_ENTRIES };
+    values[..end].partition_point(is_before)
+}
+
+/// Like `partition_point`, for a point that is usually near the end.
+#[inline]
+fn start_of_trailing(values: &[f64], is_before: impl Fn(&f64) -> bool) -> usize {
+    let start = values.len().checked_sub(FEW_ENTRIES).filter(|at| is_before(&values[*at])).unwrap_or(0);
+    start + values[start..].partition_point(is_before)
 }
