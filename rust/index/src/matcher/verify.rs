@@ -254,14 +254,14 @@ impl<'a> DepthFirstSearch<'a, '_> {
 
 /// A [`Verifier`] that is created on first use. Most documents need none, and for a small document its creation is a
 /// large part of the match.
-pub(crate) struct LazyVerifier<'a> {
+pub(super) struct LazyVerifier<'a> {
     document: &'a Document,
     symbols: &'a DocumentSymbols,
     verifier: std::cell::OnceCell<Box<Verifier<'a>>>,
 }
 
 impl<'a> LazyVerifier<'a> {
-    pub(crate) fn new(document: &'a Document, symbols: &'a DocumentSymbols) -> LazyVerifier<'a> {
+    pub(super) fn new(document: &'a Document, symbols: &'a DocumentSymbols) -> LazyVerifier<'a> {
         LazyVerifier { document, symbols, verifier: Default::default() }
     }
 }
