@@ -158,6 +158,13 @@ def test_alternatives_ranges_and_groups_are_linear(value: str) -> None:
     assert growth(f"for $l in //l return <r>{{{value}}}</r>", "xquery") < 2.5
 
 
+def test_a_sliding_window_does_not_filter_all_rows() -> None:
+    """Each value of `$v` comes twice, which does not pay for testing the rows outside its windows."""
+    window = "(//l)[position() >= $i and position() < $i + 32]"
+    query = f"for $l at $i in //l let $v := $i mod (count(//l) idiv 2) return count({window}[x != $v])"
+    assert growth(query, "xquery") < 2.5
+
+
 @pytest.mark.parametrize("path", ["../p[@no = 5]", "/o/p[@no = 5]", "concat(k, /o/p[@no = 5])", "sum(../p/@no)"])
 def test_a_shared_error_is_reported_for_each_row(path: str) -> None:
     report = read(REPORT, path, "xpath3", Broker(LINEAR))

@@ -1,7 +1,7 @@
 //! Comparisons (§3.4), linear in the sizes of the node-sets compared.
 
 use super::derived::Derivation;
-use super::value::{NodeRef, Nodes};
+use super::value::{Long, NodeRef, Nodes};
 use super::{Context, Evaluation};
 use crate::ir::cells::{CompareOp, ExprId};
 use crate::ir::semantics::Type;
@@ -66,7 +66,9 @@ impl<'d> Evaluation<'_, 'd> {
             return self.compare_texts(op, &nodes, &text);
         }
         let number = self.number(other, context)?;
-        if !equality(op) && nodes.long().is_some() && self.nesting > 0 {
+        // The extremes of a part in the middle are not shared, and a scan of it may end early.
+        let reaches_an_end = |long: Long<'_, 'd>| long.range.start == 0 || long.range.end == long.whole.len();
+        if !equality(op) && nodes.long().is_some_and(reaches_an_end) && self.nesting > 0 {
             let is_less = matches!(op, CompareOp::Less | CompareOp::LessEqual);
             let extreme = self.number_range(&nodes)?.map(|(least, most)| if is_less { least } else { most });
             return Ok(extreme.is_some_and(|extreme| compare_numbers(op, extreme, number)));

@@ -53,6 +53,8 @@ pub(super) enum Derivation {
 enum State<'d> {
     /// With the work that had been done on the document by then.
     Asked(u64),
+    /// With the total length of the parts for which it was wanted.
+    AskedForParts(usize),
     Known(Known<'d>),
     Refused,
 }
@@ -122,20 +124,40 @@ impl<'d> Evaluation<'_, 'd> {
             Some(State::Refused) => return Ok(None),
             Some(State::Asked(since)) if !is_due && now.abs_diff(*since) < size as u64 => return Ok(None),
             None if !is_due => State::Asked(now),
-            Some(State::Asked(_)) | None => {
+            Some(State::Asked(_) | State::AskedForParts(_)) | None => {
                 let value = self.attempt(ALLOWANCE * size as u64, compute)?;
                 value.map_or(State::Refused, |value| State::Known(value.keep()))
             }
         };
-        let known = if let State::Known(known) = &state { Some(known) } else { None };
-        let (value, bytes) = (known.and_then(T::give), 96 + size_of_val(&key[..]) + known.map_or(0, Known::bytes));
+        let value = if let State::Known(known) = &state { T::give(known) } else { None };
+        self.set_state(key, state);
+        Ok(value)
+    }
+
+    /// Records that the value of a key is wanted for a part of a sequence. Returns whether such parts add up to the whole,
+    /// so that deriving the value costs about as much as doing without it has.
+    pub(super) fn parts_add_up(&mut self, key: &Key, part: &Long<'_, 'd>) -> bool {
+        match self.evaluator.memo.derived.values.get_mut(&key[..]) {
+            Some(State::AskedForParts(total)) => {
+                *total += part.range.len();
+                *total >= part.whole.len()
+            }
+            Some(_) => true,
+            None => {
+                self.set_state(key, State::AskedForParts(part.range.len()));
+                false
+            }
+        }
+    }
+
+    fn set_state(&mut self, key: &Key, state: State<'d>) {
+        let bytes = 96 + size_of_val(&key[..]) + if let State::Known(known) = &state { known.bytes() } else { 0 };
         let derived = &mut self.evaluator.memo.derived;
         if derived.bytes + bytes > BYTES.0 + BYTES.1 * self.document.len() {
             *derived = Derived::default();
         }
         derived.bytes += bytes;
         derived.values.insert(key[..].into(), state);
-        Ok(value)
     }
 
     /// What some expressions without variables derive from a whole sequence.

@@ -307,7 +307,7 @@ impl<'d> Evaluation<'_, 'd> {
         }
         if let (Whole::Nodes(all), usize::MAX) = (long.whole, most) {
             let collect = |places: Vec<usize>| Nodes::Own(places.into_iter().map(|place| all.nodes[place]).collect());
-            if let Some(kept) = self.partition(long.whole, predicate, &candidates, collect)? {
+            if let Some(kept) = self.partition(&long, predicate, &candidates, collect)? {
                 let start = kept.partition_point(|node| *node < nodes[0]);
                 let end = kept.partition_point(|node| *node <= nodes[nodes.len() - 1]);
                 return Ok(Some(kept.narrowed(start..end)));

@@ -247,8 +247,8 @@ impl<'d> Evaluation<'_, 'd> {
             }
             let collect =
                 |places: Vec<usize>| Items::Own(places.into_iter().map(|place| items[place].clone()).collect());
-            if let Some(whole) = items.whole()
-                && let Some(kept) = self.partition(whole, predicate, &candidates, collect)?
+            if items.whole().is_some()
+                && let Some(kept) = self.partition(&long, predicate, &candidates, collect)?
             {
                 return Ok(kept);
             }

@@ -228,6 +228,13 @@ impl<'d> Evaluation<'_, 'd> {
         code: &'static str,
         message: &'static str,
     ) -> Outcome<Nodes<'d>> {
+        // Most paths in a loop start from its variable. The charge is that of the general case.
+        if let Expr::Variable(slot) = self.query.expr(expr)
+            && let Some(binding) = self.evaluator.variables.get(slot as usize)
+            && let Ok(&[Item::Node(node)]) = binding.value.as_deref()
+        {
+            return self.charge(3).map(|()| Nodes::Own(NodeList::from_slice(&[NodeRef::tree(node)])));
+        }
         if self.type_of(expr) == Type::NodeSet {
             return self.nodes(expr, context);
         }
