@@ -145,6 +145,18 @@ def test_a_document_that_matches_the_screen_runs_only_the_failing_plans() -> Non
     assert index.profile_transformations([_core.Document.parse(payload)], "text")["candidates"] == 1
 
 
+def test_a_switch_finds_the_case_nan_among_the_constants_of_a_form() -> None:
+    query = "for $l in //l return switch (number($l)) case xs:double('{}') return 1 default return ()"
+    rows = [{"subscription_id": case, "query": query.format(case)} for case in [*"12345678", "NaN"]]
+    assert engine.transformations(rows).transform(b"<l>x</l>") == [("NaN", "1")]
+
+
+def test_nested_sums_do_not_double_the_work_of_registration() -> None:
+    total = "sum(for $a in " * 25 + "count(//l) + {}" + " return $a + 1)" * 25
+    rows = [{"subscription_id": str(n), "query": f"//l[{total.format(n)} = 29]"} for n in range(8)]
+    assert engine.transformations(rows).transform(b"<l/>") == [("3", "<l/>")]
+
+
 def test_derived_filters_are_charged_to_the_budget_of_the_document() -> None:
     query = "//l[translate(c, 'c', '{}') = string-join(../l/p)]"
     rows = [{"subscription_id": str(n), "query": query.format(f"x{n}")} for n in range(100)]
@@ -177,10 +189,12 @@ def test_a_long_list_is_not_scanned_for_each_line(prolog: str, length: int) -> N
     assert index.transform(payload) == [("q", "<c>k7</c>")]
 
 
-@pytest.mark.parametrize("value", ["$l" + "/a" * 500, f"'{'a' * 30_000}'"], ids=["path", "string"])
-def test_a_long_value_is_not_copied_to_each_use(value: str) -> None:
+@pytest.mark.parametrize("plans", [1, 8])
+@pytest.mark.parametrize("value", ["$l" + "/a" * 500, f"'{'a' * 30_000}#'"], ids=["path", "string"])
+def test_a_long_value_is_not_copied_to_each_use(value: str, plans: int) -> None:
     """The query gets no total filter, so its plan runs although it has no result."""
-    query = f"for $l at $i in //l let $v := {value} where count(({'$v, ' * 100}$i)) > 200 return 1"
-    index = engine.transformations([{"subscription_id": "q", "query": query}])
+    query = f"for $l at $i in //l let $v := {value} where count(({'$v, ' * 100}$i)) > 20# return 1"
+    rows = [{"subscription_id": str(n), "query": query.replace("#", str(n))} for n in range(plans)]
+    index = engine.transformations(rows)
     profile = index.profile_transformations([_core.Document.parse(b"<l/>")], "text")
-    assert (profile["candidates"], profile["results"]) == (1, 0)
+    assert (profile["candidates"], profile["results"]) == (plans, 0)

@@ -68,7 +68,9 @@ impl Segment {
             return (0..self.plans.len() as PlanId).collect();
         }
         let (mut candidates, mut suspects, left_before) = (self.unfiltered_plans.clone(), Vec::new(), budget.left());
-        self.filters.find(document, budget, |plan, number| match number {
+        // All indexes together leave a quarter for the plans.
+        let reserve = left_before / 4;
+        self.filters.find(document, budget, reserve, |plan, number| match number {
             SCREEN => suspects.push(self.screened_forms.by_plan[&plan]),
             _ => candidates.push(plan),
         });
@@ -77,13 +79,13 @@ impl Segment {
         for form in suspects.into_iter().map(|number| &self.screened_forms.forms[number]) {
             // Each index walks the document again.
             let walk_cost = u64::from(document.node(0).last);
-            if walk_cost > budget.left() / 2 {
+            if walk_cost > budget.left().saturating_sub(reserve) / 2 {
                 candidates.extend(&form.plans);
                 continue;
             }
             budget.charge(walk_cost);
             let (filters, unfiltered) = self.precise_filters(form);
-            filters.find(document, budget, |plan, _| candidates.push(plan));
+            filters.find(document, budget, reserve, |plan, _| candidates.push(plan));
             candidates.extend(unfiltered);
         }
         self.add_work(left_before - budget.left());

@@ -68,12 +68,19 @@ pub(super) struct FilterIndex {
 
 impl FilterIndex {
     /// Reports the plan and the number of each filter that matches the document or is undecided, and charges the budget.
-    pub(super) fn find(&self, document: &Document, budget: &mut Budget, mut report: impl FnMut(PlanId, u8)) {
+    /// At least `reserve` units of the budget remain.
+    pub(super) fn find(
+        &self,
+        document: &Document,
+        budget: &mut Budget,
+        reserve: u64,
+        mut report: impl FnMut(PlanId, u8),
+    ) {
         if self.plans.is_empty() {
             return;
         }
-        // A quarter always remains for the plans.
-        let cost_limit = (COST_PER_FILTER * self.plans.len() as u64).clamp(budget.left() / 64, budget.left() / 4 * 3);
+        let available = budget.left().saturating_sub(reserve);
+        let cost_limit = (COST_PER_FILTER * self.plans.len() as u64).max(budget.left() / 64).min(available);
         let mut worker = self.matcher.worker(&self.filters);
         let mut cost_left = cost_limit;
         let matches = self.matcher.match_within(&mut worker, &self.filters, document, None, &mut cost_left);

@@ -8,8 +8,8 @@ use super::parameters::{Parameter, extract_constants, fill_in, parameter_number,
 use super::syntax::{and, truth, truth_of};
 use super::to_xpath::Usage;
 use super::types::{BOOLEAN, Count, STRING, ValueType};
-use super::{ErrorTests, Rewriter, without_results};
-use crate::analysis::tree::{any_operand, contains, reads_variable};
+use super::{ErrorTests, MAX_COPIED_NODES, Rewriter, without_results};
+use crate::analysis::tree::{any_operand, contains, for_each_operand, reads_variable};
 use foldhash::fast::FixedState;
 use hashbrown::HashSet;
 use sardonyx_query::syntax::xquery::ast::{Clause, CompareOp, Comparison, Expr, Function, Literal, Slot};
@@ -44,6 +44,13 @@ impl ConstantTable {
         let mut instance = condition.clone();
         fill_in(&mut instance, &self.parameters, row);
         instance
+    }
+
+    /// Bounds the size of the constants that an [instance](Self::instance) of a condition copies.
+    fn copied_size(&self, condition: &Expr) -> usize {
+        let mut total = parameter_number(condition).map_or(0, |number| self.parameters[number].largest_size);
+        for_each_operand(condition, |operand, _| total += self.copied_size(operand));
+        total
     }
 
     /// Returns the first row with each combination of the constants that a condition reads.
@@ -122,6 +129,9 @@ impl Form {
         let mut builder = rewriter_for(&exact.0, exact.1, ErrorTests::Omitted);
         let yields = and(precondition.unwrap_or(truth(true)), builder.yields_or_fails(&exact.0));
         let result_filter = builder.finish(&yields).filter(|filter| truth_of(filter) != Some(true))?;
+        if table.copied_size(&result_filter) + table.copied_size(&screen) > MAX_COPIED_NODES {
+            return None;
+        }
         Some(FormConditions { result_filter, error_screen: truth_of(&screen).is_none().then_some(screen) })
     }
 

@@ -3,9 +3,9 @@
 //! Integers and decimals overflow only if an operand has hundreds of digits. Arithmetic on dates and durations is
 //! monotonic, so it succeeds for all constants if it does for the least and the greatest.
 
-use super::Rewriter;
-use super::syntax::{any_of, call, compare, integer, or, path_prefix, truth};
+use super::syntax::{any_of, call, compare, integer, or, path_prefix, size, truth};
 use super::types::{Class, Count, is_component};
+use super::{MAX_COPIED_NODES, Rewriter};
 use sardonyx_query::library::AtomicType;
 use sardonyx_query::syntax::xquery::ast::{ArithmeticOp, CompareOp, Comparison, Expr, Function, Step};
 
@@ -65,7 +65,9 @@ impl Rewriter<'_> {
 
     /// True wherever `numbers` succeeds, and has an item with which arithmetic might overflow.
     pub(super) fn may_overflow(&mut self, numbers: &Expr) -> Expr {
-        self.exceeds_digits(numbers, SAFE_DIGITS)
+        // The caller analyses `numbers` too, so nesting doubles the work. Counting it as a copy bounds that work.
+        self.copied_nodes += size(numbers);
+        if self.copied_nodes > MAX_COPIED_NODES { truth(true) } else { self.exceeds_digits(numbers, SAFE_DIGITS) }
     }
 
     fn exceeds_digits(&mut self, numbers: &Expr, digits: i64) -> Expr {

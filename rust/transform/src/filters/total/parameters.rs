@@ -2,7 +2,7 @@
 //!
 //! In a form, a *parameter* stands for each constant. It is a free variable with a reserved slot.
 
-use super::syntax::take;
+use super::syntax::{size, take};
 use super::types::{Class, Count, ValueType};
 use foldhash::fast::FixedState;
 use hashbrown::HashSet;
@@ -61,6 +61,8 @@ pub(super) struct Parameter {
     /// One for each query.
     pub(super) values: Vec<Expr>,
     longest_list: usize,
+    /// The greatest [`size`] of a value.
+    pub(super) largest_size: usize,
 }
 
 impl Parameter {
@@ -68,6 +70,7 @@ impl Parameter {
         if let Expr::Sequence(members) = &value {
             self.longest_list = self.longest_list.max(members.len());
         }
+        self.largest_size = self.largest_size.max(size(&value));
         self.values.push(value);
     }
 

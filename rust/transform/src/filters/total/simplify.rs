@@ -128,9 +128,14 @@ impl Rewriter<'_> {
             if let Expr::Flwor(flwor) = inner {
                 // This comes first, since the predicates that inlining brings to a `for` do not act like `where`.
                 for index in (0..flwor.clauses.len()).rev() {
-if matches!(&flwor.clauses[index], Clause::For { sequence, .. } if !binding_predicates(sequence).is_empty()) {
-self.move_predicates_to_where(&mut flwor.clauses, index); } }
-                self.inline_lets(flwor); hoist_lets(&mut flwor.clauses);
+                    if let Clause::For { sequence, .. } = &flwor.clauses[index]
+                        && !binding_predicates(sequence).is_empty()
+                    {
+                        self.move_predicates_to_where(&mut flwor.clauses, index);
+                    }
+                }
+                self.inline_lets(flwor);
+                hoist_lets(&mut flwor.clauses);
                 flwor.clauses.dedup_by(|next, previous| {
                     let (Clause::Where(first), Clause::Where(second)) = (previous, next) else { return false };
                     *first = Expr::And(Box::new(take(first)), Box::new(take(second)));

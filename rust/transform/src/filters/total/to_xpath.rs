@@ -4,7 +4,6 @@
 use super::Rewriter;
 use super::parameters::Parameter;
 use super::syntax::{any_of, bind, call, compare, empty, error, flwor, has_value, take, variable_to_context};
-use super::types::Count;
 use crate::analysis::tree::{is_constructor, reads_variable};
 use sardonyx_query::library::{ItemType, Occurrence, SequenceType};
 use sardonyx_query::syntax::xquery::ast::{
@@ -73,9 +72,9 @@ impl Rewriter<'_> {
         let key = |value| call(Function::ZeroOrOne, [call(Function::Data, [value])]);
         let mut chain = take(&mut switch.default);
         for (values, result) in std::mem::take(&mut switch.cases).into_iter().rev() {
+            // Unlike `eq`, `switch` finds NaN equal to itself. A parameter with extremes is never NaN or a list.
             let are_literals = values.iter().all(|value| {
-                matches!(value, Expr::Literal(_))
-                    || self.parameter(value).is_some() && self.type_of(value).count == Count::One
+                matches!(value, Expr::Literal(_)) || self.parameter(value).and_then(Parameter::extremes).is_some()
             });
             let tests = values.into_iter().map(|value| match self.copy(&switch.operand) {
                 operand if are_literals => compare(Comparison::Value(CompareOp::Equal), operand, value),

@@ -15,10 +15,10 @@
 //! let $c := data($lines[$leader]/cat), $l := for $p in $members return $lines[$p]
 //! ```
 
-use super::Rewriter;
 use super::syntax::{call, error, evaluating, string};
 use super::to_xpath::{Usage, nest};
 use super::types::Class;
+use super::{MAX_COPIED_NODES, Rewriter};
 use crate::analysis::tree::{contains, has_literals};
 use crate::filters::collect_conjuncts;
 use sardonyx_query::library::{AtomicType, ItemType, Occurrence, SequenceType};
@@ -162,7 +162,14 @@ impl Rewriter<'_> {
             blocking => blocking.clone(),
         });
         let nested = nest(copies.collect(), result);
-        if self.is_within_limits(&nested) { nested } else { error() }
+        if self.is_within_limits(&nested) {
+            return nested;
+        }
+        if self.is_screen() {
+            // The screen of an outline would miss this error, so the translation of a form is discarded.
+            self.copied_nodes = MAX_COPIED_NODES + 1;
+        }
+        error()
     }
 
     /// Lists one key of all tuples, in the form that the internal functions take.

@@ -246,9 +246,11 @@ impl Rewriter<'_> {
 
     /// Whether an expression lists untyped nodes and constant numbers, as in `max((price, 5))`.
     pub(super) fn is_list_of_numbers(&mut self, expr: &Expr) -> bool {
-        matches!(expr, Expr::Sequence(members) if members.iter().all(|member| {
-        are_untyped(member) || matches!(member, Expr::Literal(_) | Expr::Variable(_)) && self.type_of(member).class.is_numeric()
-        }))
+        let Expr::Sequence(members) = expr else { return false };
+        members.iter().all(|member| {
+            are_untyped(member)
+                || matches!(member, Expr::Literal(_) | Expr::Variable(_)) && self.type_of(member).class.is_numeric()
+        })
     }
 }
 
