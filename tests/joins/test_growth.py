@@ -67,6 +67,7 @@ def assert_flat(kind: str, *queries: str) -> None:
     broker = broker_with(*queries)
     _, early, _, late = (work(broker, kind, *span) for span in ((0, 130), (130, 162), (162, 450), (450, 482)))
     assert late < 1.5 * early, queries
+    assert all(warning.kind != "hot_key" for warning in broker.joins.for_owners), queries
 
 
 def rules(operator: str, kind: str) -> Iterator[str]:
@@ -160,6 +161,31 @@ def test_generated_joins_are_flat_on_a_busy_key(seed: int) -> None:
 def test_registration_warns_of_a_join_that_needs_every_pair(rule: str, reason: str | None) -> None:
     warnings = Broker().register_many([("q", rule, "xscl")]).warnings
     assert [reason and reason in warning for warning in warnings] == [True] * bool(reason), warnings
+
+
+def test_suppressed_pairs_are_skipped_after_next() -> None:
+    steps = ("FOLLOWED BY", "PRECEDED BY")
+    assert_flat("number", *(f"{join('NEXT', '', '1 h')} {step}{{b = c, 1 h}} /l[@k->c]{QUIET}" for step in steps))
+
+
+@pytest.mark.parametrize(
+    "rule",
+    [
+        join("FOLLOWED BY", "abs(number(substring(new, 6)) - number(substring(old, 6))) < 0.01", "1 h"),
+        join("NOT FOLLOWED BY", "ends-with(new, old)", "1 h"),
+        join("NOT PRECEDED BY", "ends-with(new, old)", "1 h"),
+        join("FOLLOWED BY", "", "270 s") + " QUIET{old, 1 h}",
+        join("FOLLOWED BY", "", "270 s") + " NOT FOLLOWED BY{a = c, 1 h} /end[@k->c]",
+    ],
+)
+def test_only_the_join_that_is_slow_on_a_busy_key_is_warned_of(rule: str, caplog: pytest.LogCaptureFixture) -> None:
+    indexed = (join(operator, "new = old", "1 h") for operator in ("FOLLOWED BY", "NOT FOLLOWED BY", "NEXT"))
+    broker = broker_with(rule, *indexed)
+    work(broker, "code", 0, 200)
+    assert not [warning for warning in broker.joins.for_owners if warning.kind == "hot_key"]
+    work(broker, "code", 200, 300 if "270 s" in rule else 640)
+    assert {subject for kind, subject in broker.joins.for_owners if kind == "hot_key"} == {"q0"}
+    assert caplog.text.count("Add an equality to the key") == 1
 
 
 def costs(rule: str, kind: str, count: int) -> tuple[float, int]:

@@ -6,13 +6,16 @@ from sardonyx import Broker, BrokerSettings, Document, Limits
 from tests.joins.readings import at, broker_with, reading
 
 
-@pytest.mark.parametrize("limits", [Limits(output_bytes=40_000), Limits(cost_limit=450_000)])
-def test_a_costly_member_does_not_leave_its_group_undecided(limits: Limits) -> None:
+@pytest.mark.parametrize("values", [range(40), range(39, -1, -1)])
+@pytest.mark.parametrize(
+    "limits", [Limits(output_bytes=40_000), Limits(cost_limit=300_000), Limits(cost_limit=450_000)]
+)
+def test_a_costly_member_does_not_leave_its_group_undecided(limits: Limits, values: range) -> None:
     broker = Broker(BrokerSettings(limits=limits))
     thresholds = {"strict": 38, **{f"loose{n}": n / 100 for n in range(60)}}
     for name, threshold in thresholds.items():
         broker.register(name, f"/all/r->r[@v > {threshold}][@v->v] QUIET{{v, 1 h}}", language="xscl")
-    xml = f"<all>{''.join(f'<r v={str(n)!r}/>' for n in range(39, -1, -1))}</all>"
+    xml = f"<all>{''.join(f'<r v={str(n)!r}/>' for n in values)}</all>"
     report = broker.publish_many([Document("d", xml, timestamp=at(0))])
     undecided = {letter.subscription_id for letter in report.dead_letters}
     notified = [result.subscription_id for result in broker.advance(at(9))]

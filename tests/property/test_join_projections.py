@@ -36,7 +36,8 @@ def queries(random):
         where = random.choice(("", *[f" WHERE {condition}"] * 5))
         lower = random.choice(("", "", "# s TO ", "-# s TO ")) * ("FOLLOWED" in operator)
         block, window = random.choice(("", "", "[@n > #]", "[@n = #]")), random.choice(("1 h", "#0 s"))
-        template = f"/l[@k->a][v->p] {operator}{{a = b{where}, {lower}{window}}} /r{block}[@k->b][v->q]"
+        source = random.choice(("/l", "/l[@n != #]"))
+        template = f"{source}[@k->a][v->p] {operator}{{a = b{where}, {lower}{window}}} /r{block}[@k->b][v->q]"
         for _ in range(random.choice((1, 3, 11))):
             yield "".join(str(random.randint(1, 9)) if letter == "#" else letter for letter in template)
 

@@ -13,6 +13,8 @@ RULES = (
     "/r[@host->g][@v->w] JOIN{g = h WHERE v > w + 17, 9# s} /r[@host->h][@v->v]",
     "/r[@host->h][@v->v] NOT FOLLOWED BY{h = g, 1 s} /r[@host->g]",
     "/r[@v > 9][@host->h][@v->v] FOLLOWED BY{lower-case(h) = lower-case(g) WHERE v > w + 14, 9# s} /r[@host->g][@v->w]",
+    "/r[@host->h][@v->v] NEXT{h = g, 9 s} /r[@host->g] FOLLOWED BY{g = f WHERE v > w + 14, 99 s} /r[@host->f][@v->w]",
+    "/r[@v mod 11 != #][@host->h][@v->v] FOLLOWED BY{h = g WHERE v > w + 15, 200 s} /r[@host->g][@v->w]",
 )
 CONTENTS = ("{string($v)}", "{string($v)}", "{1 idiv (xs:integer($v) mod 6)}")
 
@@ -30,7 +32,7 @@ def first_of_bursts(results, periods, times):
     return sorted(ids)
 
 
-@rounds(6, 200)
+@rounds(8, 200)
 def test_agrees_with_the_results_without_quiet(tmp_path, count):
     notified = suppressed = 0
     for seed in range(SEED, SEED + count):

@@ -224,7 +224,8 @@ class JoinEngine:
             self.for_owners.update(
                 each
                 for each in output.warnings
-                if each.kind in ("tie", "belated_reply", "date_as_number", "unreadable_value", "uncertain_result")
+                if each.kind
+                in ("tie", "belated_reply", "date_as_number", "hot_key", "unreadable_value", "uncertain_result")
             )
             self.has_conflict |= any(each.kind == "conflict" for each in output.warnings)
         return output

@@ -19,6 +19,7 @@ from sardonyx.model import DeadLetter, Document, Notification, from_microseconds
 
 __all__ = [
     "DATE_AS_NUMBER",
+    "HOT_KEY",
     "JOIN_ERRORS",
     "UNCERTAIN_RESULT",
     "UNREADABLE_VALUE",
@@ -36,6 +37,10 @@ JOIN_ERRORS = ("late_document", "future_timestamp", "state_limit", "timestamp")
 DATE_AS_NUMBER = (
     "Its WHERE has compared a date or a time as a number, which is always false. Cast both sides, as in "
     "xs:date(day) <= xs:date(due), or with xs:dateTime, xs:time or sx:parse-dateTime"
+)
+HOT_KEY = (
+    "Many documents in its window have the same key, and each new one is compared or paired with over a hundred of "
+    "them. Add an equality to the key, or shorten the window. In a chain, use NEXT if the first partner is enough"
 )
 UNCERTAIN_RESULT = (
     "Another join counts that result like any document, in an absence, NEXT, QUIET or HAVING, and may therefore omit a "
@@ -56,6 +61,7 @@ _WARNINGS = {
         "timestamp: %s, such as %r. Give each event its own id"
     ),
     "date_as_number": f"joins that may give wrong answers: %s, such as %r. {DATE_AS_NUMBER}",
+    "hot_key": f"joins that get slower with each document of a key: %s, such as %r. {HOT_KEY}",
     "lagging": (
         "documents of joins with deadlines that are older than the documents of other streams: %s, such as %r. Those "
         "streams fire their deadlines, perhaps before their partners come. Raise JoinSettings.lateness, or join the "
@@ -102,6 +108,7 @@ class JoinWarning(NamedTuple):
         "belated_reply",
         "conflict",
         "date_as_number",
+        "hot_key",
         "lagging",
         "nearly_full",
         "tie",
@@ -131,7 +138,7 @@ class WarningLog:
     def add(self, warnings: Counter[JoinWarning]) -> None:
         """Log one line for each kind of warning. A stream that lags goes on lagging, so that is logged once."""
         new = Counter({each: count for each, count in warnings.items() if each not in self._logged})
-        self._logged.update(each for each in new if each.kind in ("tie", "date_as_number"))
+        self._logged.update(each for each in new if each.kind in ("tie", "date_as_number", "hot_key"))
         for (kind, subject), count in summarised(new).items():
             if kind != "lagging" or not self._has_lagged:
                 _log.warning(_WARNINGS[kind], f"{count:,}", subject)

@@ -9,7 +9,7 @@ from dataclasses import replace
 from datetime import datetime
 from xml.sax.saxutils import escape, quoteattr
 
-from sardonyx.joins.output import DATE_AS_NUMBER, UNCERTAIN_RESULT, UNREADABLE_VALUE, JoinWarning
+from sardonyx.joins.output import DATE_AS_NUMBER, HOT_KEY, UNCERTAIN_RESULT, UNREADABLE_VALUE, JoinWarning
 from sardonyx.model import Document, notification_id
 from sardonyx.publishing.conditions import CONDITION_ID
 from sardonyx.publishing.subscriptions import LiveSubscriptions
@@ -46,6 +46,7 @@ _JOIN_WARNINGS = {
         "only after it was reported. Raise joins.grace to the delay of that document's publisher."
     ),
     "date_as_number": f"The subscription {{}} may give wrong answers. {DATE_AS_NUMBER}.",
+    "hot_key": f"The subscription {{}} is getting slow. {HOT_KEY}.",
     "tie": f"The subscription {{}} may miss documents. {TIE}",
     "uncertain_result": f"The subscription {{}} has published an uncertain result. {UNCERTAIN_RESULT}.",
     "unreadable_value": f"The subscription {{}} may have given a wrong answer. {UNREADABLE_VALUE}.",

@@ -225,6 +225,10 @@ fn run_attempts(
             for id in engine.state.ties.take_subscriptions(population) {
                 outcome.warnings.push(Warning::Tie(id));
             }
+            if !engine.state.slow_searches.unreported.is_empty() {
+                let slow = engine.state.slow_searches.take_subscriptions(population);
+                outcome.warnings.extend(slow.into_iter().map(Warning::HotKey));
+            }
             if !engine.state.unreadable.unreported.is_empty() {
                 outcome.warnings.extend(engine.state.unreadable.unreported.drain(..).map(|(misreading, id)| {
                     match misreading {

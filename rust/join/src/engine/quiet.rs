@@ -32,6 +32,7 @@ impl Attempt<'_> {
             return results;
         }
         let (mut individual, mut holding, mut expanded) = (Vec::new(), HeldKeys::new(), BTreeSet::new());
+        let mut separate_members = BTreeMap::new();
         for result in results.iter() {
             let query = &population.queries()[result.query];
             if result.for_group.is_none() && query.key.is_matched_by_group(population.parts()) {
@@ -40,8 +41,11 @@ impl Attempt<'_> {
                     let group = population.subscriptions()[*number].quiet_group;
                     group.is_some_and(|id| self.budget.is_excluded(&Payer::QuietGroup(id)))
                 };
-                let members: BTreeSet<_> = query.subscriptions.iter().copied().filter(is_separate).collect();
-                individual.push(QueryResult { only_for: Some(members.into_iter().collect()), ..result.clone() });
+                let members = separate_members.entry(result.query).or_insert_with(|| {
+                    let members: BTreeSet<_> = query.subscriptions.iter().copied().filter(is_separate).collect();
+                    members.into_iter().collect::<Arc<[_]>>()
+                });
+                individual.push(QueryResult { only_for: Some(members.clone()), ..result.clone() });
                 continue;
             }
             let is_shared = result.for_group.is_some()

@@ -229,7 +229,8 @@ pub(crate) struct BudgetLimits {
 /// The budget of one document or timer, including the documents that its results publish on derived streams.
 ///
 /// Operators charge the three resources as they work, and the engine calls `finish_attempt` after each attempt. An
-/// attempt may use half of the remaining work, so all attempts together stay within the limit.
+/// attempt may use half of the remaining work, so all attempts together stay within the limit. Only the
+/// exclusion of a quiet group renews the budget, at most twice.
 #[derive(Debug)]
 pub(crate) struct Budget {
     /// One unit stands for about 10 ns of work, or for 8 bytes of temporary memory.
@@ -244,6 +245,10 @@ pub(crate) struct Budget {
     /// The work that this attempt and all later attempts may do together.
     remaining_cost: u64,
     attempt: u32,
+    /// The value of `remaining_cost` before the first attempt.
+    full_cost: u64,
+    /// The quiet groups whose members pay for themselves in all further attempts.
+    dissolved: Vec<QuietGroupId>,
     /// The pattern nodes that extraction could not afford. They are excluded from every attempt.
     unsearched: Vec<PatternNodeId>,
     excluded: HashMap<Payer, ExceededLimit, FixedState>,
@@ -276,6 +281,8 @@ impl Budget {
             limits,
             remaining_cost: limits.cost,
             attempt: 1,
+            full_cost: limits.cost,
+            dissolved: Vec::new(),
             unsearched,
             excluded: HashMap::default(),
             excluded_queries: Vec::new(),
@@ -288,7 +295,7 @@ impl Budget {
 
     pub(crate) fn raise_cost_limit(&mut self, cost: u64) {
         if cost > self.remaining_cost {
-            (self.remaining_cost, self.cost.limit) = (cost, cost / 2);
+            (self.full_cost, self.remaining_cost, self.cost.limit) = (cost, cost, cost / 2);
         }
     }
 
@@ -311,21 +318,35 @@ impl Budget {
         for (resource, limit, excess) in resources {
             excluded.extend(resource.restart(limit, is_last).into_iter().map(|payer| (payer, excess)));
         }
-        // The members of a quiet group that is excluded now have not had their own first attempt yet.
-        if !is_last
-            && excluded.iter().any(|(payer, _)| matches!(payer, Payer::QuietGroup(_)) && !self.is_excluded(payer))
-        {
-            self.attempt = 1;
+        let new_group = |(payer, _): &(Payer, _)| match payer {
+            Payer::QuietGroup(id) if !self.is_excluded(payer) => Some(*id),
+            _ => None,
+        };
+        let groups: Vec<_> = excluded.iter().filter_map(new_group).collect();
+        if groups.is_empty() {
+            self.exclude(population, excluded);
+        } else {
+            self.dissolve(population, groups);
         }
-        self.exclude(population, excluded);
         false
+    }
+
+    /// Starts again with the whole budget, so that no subscription is undecided because sharing was tried first. The
+    /// second call dissolves all quiet groups, and so is the last.
+    fn dissolve(&mut self, population: &Population, groups: Vec<QuietGroupId>) {
+        let dissolved = if self.dissolved.is_empty() { groups } else { population.quiet_groups.ids().collect() };
+        let (full_cost, unsearched) = (self.full_cost, std::mem::take(&mut self.unsearched));
+        *self = Budget { dissolved, unsearched, ..Budget::new(population, self.limits, Vec::new()) };
+        self.raise_cost_limit(full_cost);
+        self.exclude(population, Vec::new());
     }
 
     /// Sets the excluded payers, and adds the queries and subscriptions that depend on them.
     fn exclude(&mut self, population: &Population, payers: Vec<(Payer, ExceededLimit)>) {
         let cost_exceeded = ExceededLimit::Cost(self.limits.cost);
         let unsearched = self.unsearched.iter().map(|id| (Payer::PatternNode(*id), cost_exceeded));
-        self.excluded = unsearched.chain(payers).collect();
+        let dissolved = self.dissolved.iter().map(|id| (Payer::QuietGroup(*id), cost_exceeded));
+        self.excluded = unsearched.chain(dissolved).chain(payers).collect();
         exclude_dependent_queries(population, &mut self.excluded);
         exclude_dependent_subscriptions(population, &mut self.excluded);
         let query = |payer: &Payer| if let Payer::Query(id) = payer { Some(*id) } else { None };

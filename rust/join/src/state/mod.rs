@@ -25,6 +25,7 @@ use crate::time::watermarks::Watermarks;
 use admission::SeenDocuments;
 use foldhash::fast::FixedState;
 use hashbrown::{HashMap, HashSet, HashTable};
+use hot_keys::slow_searches::SlowSearches;
 use hot_keys::statistics::{HOT_KEY_BYTES, HotKey, SORTED_POSTING_BYTES};
 use partition::Partition;
 use settings::Settings;
@@ -117,6 +118,7 @@ pub(crate) struct State {
     pub(crate) missed: MissedDocuments,
     /// Warnings about pairs that only equal timestamps have prevented.
     pub(crate) ties: TieWarnings,
+    pub(crate) slow_searches: SlowSearches,
     /// Warnings about values that a `WHERE` cannot convert.
     pub(crate) unreadable: UnreadableValues,
     pub(crate) watermarks: Watermarks,
@@ -178,6 +180,7 @@ impl State {
             reader_histories: ReaderHistories::default(),
             missed: MissedDocuments::default(),
             ties: TieWarnings::default(),
+            slow_searches: SlowSearches::default(),
             unreadable: UnreadableValues::default(),
             expiry: ExpiryQueues::default(),
             seen: SeenDocuments::default(),

@@ -64,6 +64,7 @@ pub(crate) fn outcome_dict(py: Python<'_>, tables: Tables) -> PyResult<Bound<'_,
         Warning::UnreadableValue(subscription_id) => ("unreadable_value", &**subscription_id),
         Warning::BelatedReply(subscription_id) => ("belated_reply", &**subscription_id),
         Warning::UncertainResult(subscription_id) => ("uncertain_result", &**subscription_id),
+        Warning::HotKey(subscription_id) => ("hot_key", &**subscription_id),
         Warning::Tie(subscription_id) => ("tie", &**subscription_id),
     });
     dict.set_item("warnings", warnings.collect::<Vec<_>>())?;

@@ -38,10 +38,20 @@ impl<'p> QueriesBetween<'p> {
         (!shapes.is_empty()).then_some(QueriesBetween { awaited, shapes, absences })
     }
 
-    /// Returns false only if no pair with a gap in the given range matters to these queries.
-    fn may_match(&self, state: &State, pairs: SummaryPair<'_>, (shortest, longest): (i64, i64)) -> bool {
+    /// Returns false only if no pair with a gap in the given range matters to these queries. `open_shape` is
+    /// the shape for which the watches need the pairs, if that is known.
+    fn may_match(
+        &self,
+        state: &State,
+        pairs: SummaryPair<'_>,
+        (shortest, longest): (i64, i64),
+        open_shape: Option<&Shape>,
+    ) -> bool {
         state.add_work(1);
         let (min_gap, max_gap) = pairs.left.gaps_to(pairs.right);
+        if max_gap < shortest || longest < min_gap {
+            return false;
+        }
         let may_satisfy = |shape: &Arc<Shape>| {
             if shape.is_look_back && shape.is_reflexive && min_gap >= 0 {
                 return false;
@@ -54,7 +64,11 @@ impl<'p> QueriesBetween<'p> {
             })
         };
         // Any right tuple settles a `NEXT`, whatever its condition says.
-        shortest <= max_gap && min_gap <= longest && (self.awaited.is_next || self.absences.iter().any(may_satisfy))
+        let shape = self.shapes.iter().find(|shape| self.awaited.is_next || may_satisfy(shape));
+        if let Some(shape) = shape {
+            pairs.enter_for(|| open_shape.unwrap_or(shape).members.any_item().query);
+        }
+        shape.is_some()
     }
 }
 
@@ -157,11 +171,16 @@ impl AbsenceOperator<'_> {
         let test = |operator: &Self, open: Option<&OpenQueries>, node: IndexNode<'_>| {
             let (pairs, (first, last)) = (reply.with(operator.state, node), node.summary.relevant_times);
             let is_reached = |shape: &Shape| !unreached.contains(&std::ptr::from_ref(shape));
-            let may_settle = |open| operator.may_settle((open, queries.awaited.is_next), pairs, is_reached);
+            let may_match = |open_shape| queries.may_match(operator.state, pairs, gaps, open_shape);
             (first..=last).contains(&time)
-                && (time <= node.summary.contested_until || open.is_none_or(may_settle))
-                && queries.may_match(operator.state, pairs, gaps)
+                && match open.filter(|_| time > node.summary.contested_until) {
+                    Some(open) => operator
+                        .shape_to_settle((open, queries.awaited.is_next), pairs, is_reached)
+                        .is_some_and(|shape| may_match(Some(shape))),
+                    None => may_match(None),
+                }
         };
+        let mut matches = 0;
         // The groups come first, so that a watch which joins one is not visited again.
         for origin in (0..index.groups.len()).map(Some).chain([None]) {
             let (open, searched) = match origin.map(|number| &mut index.groups[number]) {
@@ -171,10 +190,14 @@ impl AbsenceOperator<'_> {
             let (mut from, mut moved) = (0, Vec::new());
             while let Some(found) = searched.next_match(self.state, from, |node| test(self, open, node)) {
                 moved.extend(self.visit_hot_watch(population, queries, searched, found, right));
+                let watch = self.watches.find(found.1, queries.awaited).map(|id| &self.watches.by_id[id]);
+                matches +=
+                    usize::from(watch.is_none_or(|watch| watch.partners.iter().any(|partner| partner.tuple == right)));
                 from = found.0 + 1;
             }
             moved.into_iter().for_each(|regrouping| index.regroup(origin, regrouping));
         }
+        self.state.slow_searches.check_tests(population, reply, matches);
         index.compact_groups();
         self.state.return_index(key.0, index);
     }
@@ -228,10 +251,15 @@ impl AbsenceOperator<'_> {
         while let Some(until) = self.waits_until(left, queries) {
             let test = |node: IndexNode<'_>| {
                 let pairs = request.with(self.state, node);
+                let may_match = |open_shape| queries.may_match(self.state, pairs, (shortest, longest), open_shape);
                 node.summary.earliest <= until
                     && time <= node.summary.relevant_times.1
-                    && open.as_ref().is_none_or(|open| self.may_settle((open, false), pairs, |_| true))
-                    && queries.may_match(self.state, pairs, (shortest, longest))
+                    && match &open {
+                        Some(open) => self
+                            .shape_to_settle((open, false), pairs, |_| true)
+                            .is_some_and(|shape| may_match(Some(shape))),
+                        None => may_match(None),
+                    }
             };
             let Some((position, right)) = index.next_match(self.state, from, test) else { break };
             if self.state.is_committed(right) {
@@ -249,6 +277,7 @@ impl AbsenceOperator<'_> {
             }
             from = position + 1;
         }
+        self.state.slow_searches.check_tests(population, request, 0);
         self.state.return_index(key.0, index);
     }
 

@@ -53,16 +53,16 @@ impl AbsenceOperator<'_> {
         Some(OpenQueries { by_shape: shapes.iter().map(members).collect(), admits_unknown })
     }
 
-    /// Returns false only if no pair settles an open query of the shapes that pass `is_reached`, or makes it uncertain.
-    /// For `NEXT`, the right tuples must be later than all partners.
-    pub(super) fn may_settle(
+    /// Returns a shape that passes `is_reached`, and has an open query that a pair may settle or make uncertain. For
+    /// `NEXT`, the right tuples must be later than all partners.
+    pub(super) fn shape_to_settle<'o>(
         &self,
-        (open, is_next): (&OpenQueries, bool),
+        (open, is_next): (&'o OpenQueries, bool),
         pairs: SummaryPair<'_>,
         is_reached: impl Fn(&Shape) -> bool,
-    ) -> bool {
+    ) -> Option<&'o Shape> {
         let (min_gap, max_gap) = pairs.left.gaps_to(pairs.right);
-        open.by_shape.iter().filter(|members| is_reached(&members.shape)).any(|members| {
+        open.by_shape.iter().filter(|members| is_reached(&members.shape)).find_map(|members| {
             let shape = &*members.shape;
             let mut limits = Point::from_elem(i64::MAX, FIRST_BOUND_AXIS + shape.left.measure_count());
             let measures = &shape.right.operands[shape.right.key_count..][..shape.right.measure_count()];
@@ -81,7 +81,7 @@ impl AbsenceOperator<'_> {
                     })
             });
             self.state.add_work(cost);
-            may_settle
+            may_settle.then_some(shape)
         })
     }
 }

@@ -214,6 +214,9 @@ impl ConditionIndex {
                         )
                     })
                 });
+            if may_hold {
+                pairs.enter_for(|| group.any_query);
+            }
             budget.spend(Payer::Condition(group.form), cost + refinement_cost) && may_hold
         })
     }

@@ -25,10 +25,12 @@ use crate::operators::quiet::log::QuietLog;
 use crate::plan::absences::member_tree::VERSION_AXIS;
 use crate::plan::budget::{Budget, Payer};
 use crate::plan::parts::{EdgeId, QueryId, Source, SourceId};
-use crate::plan::patterns::bounds::Measures;
+use crate::plan::patterns::bounds::{BoundIndex, Measures};
 use crate::plan::population::Population;
 use crate::plan::query::{Query, STRICTLY_LATER};
+use crate::plan::quiet::groups::QuietGroupId;
 use crate::state::State;
+use crate::state::hot_keys::slow_searches::{SLOW_PAIRS, SlowCause};
 use crate::state::results::query_result::{OutputNodes, QueryResult};
 use crate::state::tuples::classes::EdgeSetId;
 use crate::state::tuples::tuple::{DocumentId, Tuple};
@@ -41,7 +43,7 @@ use posting_lists::ListPlan;
 use saturation::Saturation;
 use smallvec::SmallVec;
 use std::borrow::Cow;
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 
 /// The state that this operator owns. It has only caches and heuristics, and is not saved.
@@ -113,6 +115,8 @@ pub(crate) struct JoinRun<'p> {
     saturation: Saturation,
     /// For each source, the queries of one block that the budget has not excluded.
     single_block_queries: HashMap<SourceId, Arc<[QueryId]>, FixedState>,
+    /// The same for each quiet group with thresholds whose members pay for themselves.
+    member_queries: HashMap<QuietGroupId, BoundIndex<QueryId>, FixedState>,
     /// The results so far of the queries that may repeat results, each with whether subscriptions have got it.
     emitted: HashMap<(QueryId, DocumentIds, OutputNodes), bool, FixedState>,
 }
@@ -131,6 +135,7 @@ impl<'p> JoinRun<'p> {
             is_sample: false,
             saturation: Saturation::default(),
             single_block_queries: singles,
+            member_queries: HashMap::default(),
             emitted,
         }
     }
@@ -235,12 +240,15 @@ impl PairOperator<'_> {
                 continue;
             }
             if run.budget.is_excluded(&payer) {
-                let Some(point) = group.result_point(population, 0..=tuple.version, Some(&measures)) else { continue };
-                members.search(&point, &[], |member, _| {
-                    let query = population.subscriptions()[member].last_step();
-                    separate.extend((!run.budget.is_excluded(&Payer::Query(query))).then_some(query));
-                    i64::MAX
+                let queries = run.member_queries.entry(id).or_insert_with(|| {
+                    let steps = group.members().map(|member| population.subscriptions()[member].last_step());
+                    let steps: BTreeSet<_> =
+                        steps.filter(|step| !run.budget.is_excluded(&Payer::Query(*step))).collect();
+                    BoundIndex::new(
+                        steps.into_iter().map(|step| (step, 0, population.queries()[step].key.bounds.iter().copied())),
+                    )
                 });
+                queries.find(&measures, 0, separate);
                 continue;
             }
             let step = population.subscriptions()[members.any_item()].last_step();
@@ -272,17 +280,30 @@ impl PairOperator<'_> {
         let touched = self.collect_edges(run, &lists, &payer);
         self.state.ties.begin(run.population);
         run.saturation = Saturation::default();
+        let (first_pair, first_result, first_waiting) =
+            (self.state.counters.pairs, run.output.results.len(), run.waiting.len());
         self.add_skipped_edges(run, &mut lists, &touched, &payer);
         self.pair_with(run, tuple, is_left, &touched, &payer);
-        let Some(mut search) = lists.search.take() else { return };
-        while let Some(mut partners) = self.next_round(run, &mut search, tuple, is_left) {
-            partners.retain(|id| {
-                let head = &mut self.state.heads[*id as usize];
-                head.edges = NO_EDGES;
-                std::mem::replace(&mut head.search_stamp, *self.search_stamp) != *self.search_stamp
-            });
-            self.add_skipped_edges(run, &mut lists, &partners, &payer);
-            self.pair_with(run, tuple, is_left, &partners, &payer);
+        if let Some(mut search) = lists.search.take() {
+            let match_count =
+                |run: &JoinRun<'_>| run.output.results.len() + run.waiting.len() + run.output.count as usize;
+            let earlier_matches = match_count(run);
+            while let Some(mut partners) = self.next_round(run, &mut search, tuple, is_left) {
+                partners.retain(|id| {
+                    let head = &mut self.state.heads[*id as usize];
+                    head.edges = NO_EDGES;
+                    std::mem::replace(&mut head.search_stamp, *self.search_stamp) != *self.search_stamp
+                });
+                self.add_skipped_edges(run, &mut lists, &partners, &payer);
+                self.pair_with(run, tuple, is_left, &partners, &payer);
+            }
+            self.state.slow_searches.check_tests(run.population, search.new_tuple, match_count(run) - earlier_matches);
+        }
+        if self.state.counters.pairs - first_pair >= SLOW_PAIRS as u64 {
+            let queries = run.output.results[first_result..].iter().map(|result| result.query);
+            let quiet = queries.filter(|id| run.population.queries()[*id].key.quiet.is_some()).map(SlowCause::Quiet);
+            let chains = run.waiting.range(first_waiting..).map(|partial_match| SlowCause::Chain(partial_match.source));
+            self.state.slow_searches.check_pairs(run.population, quiet.chain(chains));
         }
     }
 

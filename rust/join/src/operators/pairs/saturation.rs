@@ -22,31 +22,39 @@ const MAX_KEYS: usize = 16;
 
 type KeyValues = SmallVec<[ValueId; 4]>;
 
+/// The first and the last version of the subscriptions that get a pair.
+type Versions = (u64, u64);
+
+fn includes(outer: Versions, inner: Versions) -> bool {
+    outer.0 <= inner.0 && inner.1 <= outer.1
+}
+
 /// The quiet keys for which a query is saturated.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct SaturatedKeys {
     /// The parts of the key that differ between the pairs: whether the partner has the value, and its operand.
     varying: SmallVec<[(bool, OperandId); 2]>,
-    /// The values of these parts, each with the newest version of a pair that is redundant.
-    versions: SmallVec<[(KeyValues, u64); 1]>,
+    /// The values of these parts, each with the versions for which further pairs are redundant.
+    versions: SmallVec<[(KeyValues, Versions); 1]>,
 }
 
 impl SaturatedKeys {
     /// Whether all combinations of values are saturated. `of_partner` gives no values if they are unknown.
-    fn cover(&self, tuple: &Tuple, version: u64, of_partner: impl Fn(OperandId) -> KeyValues) -> bool {
+    fn cover(&self, tuple: &Tuple, (since, version): Versions, of_partner: impl Fn(OperandId) -> KeyValues) -> bool {
         let choices = |&(is_of_partner, operand): &(bool, OperandId)| {
             if is_of_partner { of_partner(operand) } else { distinct_values(tuple, operand) }
         };
         let choices: SmallVec<[KeyValues; 2]> = self.varying.iter().map(choices).collect();
-        let covered = self.versions.iter().filter(|(key, newest)| {
-            version.min(tuple.version) <= *newest && key.iter().zip(&choices).all(|(value, all)| all.contains(value))
+        let of_pairs = (since.max(tuple.since), version.min(tuple.version));
+        let covered = self.versions.iter().filter(|(key, saturated)| {
+            includes(*saturated, of_pairs) && key.iter().zip(&choices).all(|(value, all)| all.contains(value))
         });
         covered.count() == choices.iter().map(KeyValues::len).fold(1, usize::saturating_mul).max(1)
     }
 
     /// Whether all pairs with these earlier partners are redundant.
     pub(super) fn cover_all(&self, tuple: &Tuple, partners: &TupleSummary) -> bool {
-        self.cover(tuple, partners.max_version, |operand| partners.listed_values(operand).into())
+        self.cover(tuple, (partners.min_since, partners.max_version), |operand| partners.listed_values(operand).into())
     }
 }
 
@@ -65,16 +73,17 @@ fn distinct_values(tuple: &Tuple, operand: OperandId) -> KeyValues {
 #[derive(Debug, Default)]
 pub(super) struct Saturation {
     pub(super) queries: HashMap<QueryId, SaturatedKeys, FixedState>,
-    /// The newest version of a pair that has been checked, for each query and key.
-    checked: HashMap<(QueryId, KeyValues), u64, FixedState>,
+    /// The versions of the last pair that has been checked, for each query and key.
+    checked: HashMap<(QueryId, KeyValues), Versions, FixedState>,
 }
 
 impl Saturation {
     /// Whether the pair of a new tuple and a stored partner would change nothing.
     #[inline]
     pub(super) fn covers(&self, query: QueryId, tuple: &Tuple, partner: &Tuple) -> bool {
-        let cover =
-            |keys: &SaturatedKeys| keys.cover(tuple, partner.version, |operand| distinct_values(partner, operand));
+        let cover = |keys: &SaturatedKeys| {
+            keys.cover(tuple, (partner.since, partner.version), |operand| distinct_values(partner, operand))
+        };
         !self.queries.is_empty() && partner.time <= tuple.time && self.queries.get(&query).is_some_and(cover)
     }
 }
@@ -106,8 +115,7 @@ impl PairOperator<'_> {
         let (population, query) = (run.population, &run.population.queries()[result.query].key);
         let Some(keys) = query.quiet.as_deref() else { return };
         let mut documents = partner.roots.iter().map(|root| &self.state.documents[root.document]);
-        if result.since > 0
-            || result.time() != tuple.time
+        if result.time() != tuple.time
             || run.saturation.queries.get(&result.query).is_some_and(|known| known.versions.len() == MAX_KEYS)
             || self
                 .state
@@ -124,16 +132,16 @@ impl PairOperator<'_> {
             varying.push((is_of_partner, key.operand));
             values.push(value);
         }
-        let checked = (result.query, values.clone());
-        if run.saturation.checked.get(&checked) >= Some(&result.version) {
+        let (checked, versions) = ((result.query, values.clone()), (result.since, result.version));
+        if run.saturation.checked.get(&checked).is_some_and(|known| includes(*known, versions)) {
             return;
         }
-        run.saturation.checked.insert(checked, result.version);
+        run.saturation.checked.insert(checked, versions);
         if self.is_suppressed(run, result, &result.quiet_values(keys)) {
             let saturated = run.saturation.queries.entry(result.query).or_default();
             saturated.varying = varying;
             saturated.versions.retain(|(known, _)| *known != values);
-            saturated.versions.push((values, result.version));
+            saturated.versions.push((values, versions));
         }
     }
 
@@ -142,14 +150,14 @@ impl PairOperator<'_> {
         let (population, time) = (run.population, result.time());
         population.quiet_groups.of_query(result.query).iter().all(|id| {
             let Some(group) = population.quiet_groups.get(*id) else { return true };
-            let Some(point) = group.result_point(population, 0..=result.version, None) else { return true };
+            let Some(point) = group.result_point(population, result.since..=result.version, None) else { return true };
             if group.may_fail(self.state.settings.results) {
                 return false;
             }
             if let Some(bucket) = self.state.streaming_partition() {
                 let members = group.members().map(|number| &population.subscriptions()[number]);
                 return members
-                    .filter(|member| member.since <= result.version)
+                    .filter(|member| (result.since..=result.version).contains(&member.since))
                     .all(|member| bucket.is_suppressed(member, values, time));
             }
             let (notified, cost) = self.quiet.count_notified(population, (*id, group), values, (time, &point));

@@ -156,6 +156,10 @@ impl QuietGroups {
         self.groups.get(&id)
     }
 
+    pub(crate) fn ids(&self) -> impl Iterator<Item = QuietGroupId> {
+        self.groups.keys().copied()
+    }
+
     /// The groups that get the results of a query, unless it [is matched by group](QueryKey::is_matched_by_group).
     pub(crate) fn of_query(&self, query: QueryId) -> &[QuietGroupId] {
         self.by_query.get(&query).map_or(&[], |ids| ids)

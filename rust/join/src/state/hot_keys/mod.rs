@@ -3,6 +3,7 @@
 
 mod columns;
 pub(crate) mod key_index;
+pub(crate) mod slow_searches;
 pub(crate) mod statistics;
 pub(crate) mod summaries;
 pub(crate) mod summary_pairs;

@@ -18,6 +18,7 @@ pub(crate) struct TupleSummary {
     pub(crate) earliest: i64,
     pub(crate) latest: i64,
     pub(super) count: u32,
+    pub(crate) min_since: u64,
     pub(crate) max_version: u64,
     /// The largest measure of each threshold, sorted by operand.
     measures: SmallVec<[(OperandId, i64); 1]>,
@@ -40,6 +41,7 @@ impl TupleSummary {
             latest: i64::MIN,
             relevant_times: (i64::MAX, i64::MIN),
             count: 0,
+            min_since: u64::MAX,
             max_version: 0,
             measures: SmallVec::new(),
             values: SmallVec::new(),
@@ -61,6 +63,7 @@ impl TupleSummary {
         (self.earliest, self.latest) = (self.earliest.min(other.earliest), self.latest.max(other.latest));
         self.relevant_times =
             (self.relevant_times.0.min(other.relevant_times.0), self.relevant_times.1.max(other.relevant_times.1));
+        self.min_since = self.min_since.min(other.min_since);
         self.has_unsummarised |= other.has_unsummarised;
         (self.count, self.max_version) = (self.count + other.count, self.max_version.max(other.max_version));
         other.values.iter().for_each(|(operand, values)| self.add_values(*operand, values));
@@ -118,6 +121,7 @@ impl State {
             earliest: tuple.time,
             latest: tuple.time,
             count: 1,
+            min_since: tuple.since,
             max_version: tuple.version,
             relevant_times: (i64::MIN, i64::MAX),
             ..TupleSummary::empty()

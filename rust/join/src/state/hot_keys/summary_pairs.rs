@@ -8,10 +8,12 @@ use crate::ids::ValueId;
 use crate::plan::conditions::{
     Fingerprint, Fingerprints, Form, InputSummaries, ProjectedValues, Projection, ProjectionSummary, TermTable,
 };
+use crate::plan::parts::QueryId;
 use crate::plan::population::Population;
 use crate::state::State;
 use crate::state::tuples::tuple::Tuple;
-use std::cell::Cell;
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 use std::sync::atomic::Ordering::Relaxed;
 
@@ -32,12 +34,20 @@ pub(crate) struct NewTuple {
     columns: Columns,
     /// The budget units that this search has spent on columns.
     column_cost: Cell<u64>,
+    /// The stored tuples that were tested one by one, counted under the query that kept them from being ruled out.
+    pub(super) tested: RefCell<BTreeMap<QueryId, usize>>,
 }
 
 impl NewTuple {
     pub(crate) fn new(population: &Population, state: &State, tuple: &Tuple, is_left: bool) -> NewTuple {
         let summary = state.summary(population, tuple);
-        NewTuple { summary, is_left, columns: Columns::default(), column_cost: Cell::new(0) }
+        NewTuple {
+            summary,
+            is_left,
+            columns: Columns::default(),
+            column_cost: Cell::new(0),
+            tested: RefCell::default(),
+        }
     }
 
     pub(crate) fn with<'s>(&'s self, state: &'s State, stored: IndexNode<'s>) -> SummaryPair<'s> {
@@ -60,6 +70,13 @@ pub(crate) struct SummaryPair<'s> {
 impl SummaryPair<'_> {
     pub(crate) fn count(&self) -> usize {
         self.stored.summary.count as usize
+    }
+
+    /// Notes that the search enters this node for the sake of a query (`slow_searches.rs`).
+    pub(crate) fn enter_for(&self, query: impl FnOnce() -> QueryId) {
+        if self.stored.level == 1 {
+            *self.new.tested.borrow_mut().entry(query()).or_default() += self.count();
+        }
     }
 
     /// Returns the inputs of a form, or `None` if a side lacks one.

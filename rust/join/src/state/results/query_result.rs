@@ -47,7 +47,7 @@ pub(crate) struct QueryResult {
     pub(crate) key: Box<[Option<Arc<str>>]>,
     pub(crate) uncertainty: Option<Uncertainty>,
     /// If several tuples begin the same silence: the sorted subscriptions for which this result reports it.
-    pub(crate) only_for: Option<Box<[SubscriptionId]>>,
+    pub(crate) only_for: Option<Arc<[SubscriptionId]>>,
     /// Set if the result is for all queries of a quiet group whose thresholds these measures reach. `query` is any of the
     /// group's queries.
     pub(crate) for_group: Option<Arc<(QuietGroupId, Measures)>>,
