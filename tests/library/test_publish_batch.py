@@ -11,6 +11,7 @@ import pyarrow as pa
 import pytest
 
 from sardonyx import Broker, BrokerSettings, DeadLetter, Document, JoinSettings, Notification, _core
+from sardonyx.joins.batches import _CONVERTED_TOGETHER
 
 NOON = datetime(2026, 5, 1, 12, tzinfo=UTC)
 SHIPPED = "/order[id->a] FOLLOWED BY{a = b, 1 h} /ship[id->b]"
@@ -147,3 +148,15 @@ def test_wrong_columns_are_refused(given, message):
 def test_streams_that_share_notification_ids_are_warned_of(caplog):
     _broker([("all", "/a")]).publish_batch({"payload": ["<a/>"] * 2, "document_id": ["1"] * 2, "stream": ["x", "y"]})
     assert "the streams 'x' and 'y' both have a document '1'" in caplog.text
+
+
+def test_long_slices_and_many_short_ones_give_the_same_tables(monkeypatch):
+    table = _table(_documents(1100))
+    monkeypatch.setattr("sardonyx.document_batches._PUBLISH_DOCUMENTS", 50)
+    short = _broker(JOINS[:3]).publish_batch(table)
+    monkeypatch.setattr("sardonyx.document_batches._SMALL_BYTES", table.nbytes)
+    long = _broker(JOINS[:3]).publish_batch(table)
+    assert long.notifications["kind"].num_chunks == 1
+    assert short.notifications["kind"].num_chunks > _CONVERTED_TOGETHER
+    assert short.notifications.to_pylist() == long.notifications.to_pylist()
+    assert (short.derived, short.repetitions) == (long.derived, long.repetitions)
