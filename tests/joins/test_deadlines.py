@@ -272,7 +272,7 @@ def test_a_damaged_state_with_deadlines_is_refused() -> None:
     broker = broker_of({"s": UNSHIPPED})
     broker.publish(doc("o", 0, "order", id=1))
     saved = broker.joins.save()
-    for damaged in (saved[:-1], saved.replace(b"SDXJOIN5", b"SDXJOIN4")):
+    for damaged in (saved[:-1], b"SDXJOIN5" + saved[8:], b"SDXJOIN4" + saved[8:]):
         with pytest.raises(IndexFormatError, match="damaged"):
             broker.joins.restore(damaged)
 

@@ -2,6 +2,7 @@
 
 from collections.abc import Iterable
 from datetime import timedelta
+from itertools import permutations
 from pathlib import Path
 
 import pytest
@@ -85,6 +86,33 @@ def test_filters_of_pairs_lose_no_condition(operator: str, condition: str) -> No
     assert answers(run(range(1, 13))) == answers(run(range(1, 7)) + run(range(7, 13))) != []
 
 
+def holding(conditions: list[str], first: str, second: str) -> set[str]:
+    """Returns the conditions that hold for a pair of documents with these values."""
+    broker, query = Broker(), "/e->x[@k->a][v->p] FOLLOWED BY{a = b WHERE #, 2 s} /e->y[@k->b][v->q]"
+    assert not broker.register_many((text, query.replace("#", text), "xscl") for text in conditions).refused
+    stream = [
+        Document(str(number), f"<e k='1'><v>{value}</v></e>", timestamp=NOW + timedelta(seconds=number))
+        for number, value in enumerate((first, second))
+    ]
+    return {item.subscription_id for item in broker.publish_many(stream)}
+
+
+def test_variants_that_differ_only_in_their_inputs() -> None:
+    conditions = [f"a + b + p + q > 900 or {first} - {second} > 2" for first, second in permutations("abpq", 2)]
+    assert holding(conditions, "1", "9") == {text for text in conditions if "or q" in text}
+
+
+def test_a_predicate_that_both_versions_of_xpath_read() -> None:
+    conditions = [f"y/v[. > '2'] = 'z{number}' or string-join(y/v[. > '2'], '-') = 'x3'" for number in range(10)]
+    assert holding(conditions, "1", "x3") == set(conditions)
+
+
+def test_an_error_beside_an_empty_operand_is_not_false() -> None:
+    conditions = [f"not(xs:decimal(y/w) {rest} + 1)" for rest in ("> xs:decimal(p)", "gt xs:decimal(p)", "> p")]
+    assert holding(conditions, "1", "1") == set(conditions)
+    assert not holding(conditions, "x", "1")
+
+
 @pytest.mark.parametrize(
     "term",
     [
@@ -117,6 +145,7 @@ def test_sources_share_the_text_of_a_root(operator: str, tmp_path: Path) -> None
     original.publish_many([first] if operator == "FOLLOWED BY" else [first, shipment, second])
     original.save_state(tmp_path / "state")
     restored.restore_state(tmp_path / "state")
+    assert len(restored.joins.save()) - len(original.joins.save()) < len(first.payload) // 2
     results = []
     for broker in (original, restored):
         assert max(broker.stats()["join_state_bytes"], (tmp_path / "state").stat().st_size) < 12 * len(first.payload)

@@ -36,7 +36,9 @@ use smallvec::SmallVec;
 use std::sync::Arc;
 use xxhash_rust::xxh3::xxh3_128_with_seed;
 
-const MAGIC: &[u8; 8] = b"SDXJOIN5";
+const MAGIC: &[u8; 8] = b"SDXJOIN6";
+/// Format 5 is format 6 without shared texts and the section [`QUIET_LOG`].
+const MAGIC_UNSHARED: &[u8; 8] = b"SDXJOIN5";
 /// Format 4 has one watermark for all streams, no digests of documents, and at least one section.
 const MAGIC_SINGLE_WATERMARK: &[u8; 8] = b"SDXJOIN4";
 /// Format 3 is format 4 without sections.
@@ -46,7 +48,7 @@ const MAGIC_AS_WRITTEN: &[u8; 8] = b"SDXJOIN2";
 /// Format 1 is format 2 without the checksum.
 const MAGIC_UNCHECKED: &[u8; 8] = b"SDXJOIN1";
 /// Seeds the checksum, so that a damaged magic string does not pass for that of an earlier format.
-const SEED: u64 = 5;
+const SEED: u64 = 6;
 const CHECKSUM_BYTES: usize = 16;
 /// The tags of sections.
 const WATCHES: u32 = 1;
@@ -234,7 +236,13 @@ fn verify_header(bytes: &[u8]) -> Read<&[u8]> {
     if let Some(content) = bytes.strip_prefix(MAGIC_UNCHECKED) {
         return Ok(content);
     }
-    let formats = [(MAGIC, SEED), (MAGIC_SINGLE_WATERMARK, 3), (MAGIC_WITHOUT_SECTIONS, 3), (MAGIC_AS_WRITTEN, 0)];
+    let formats = [
+        (MAGIC, SEED),
+        (MAGIC_UNSHARED, 5),
+        (MAGIC_SINGLE_WATERMARK, 3),
+        (MAGIC_WITHOUT_SECTIONS, 3),
+        (MAGIC_AS_WRITTEN, 0),
+    ];
     let Some((rest, seed)) = formats.into_iter().find_map(|(magic, seed)| Some((bytes.strip_prefix(magic)?, seed)))
     else {
         return Err(Malformed(if bytes.starts_with(&MAGIC[..7]) && bytes > MAGIC.as_slice() {
@@ -279,7 +287,8 @@ pub(crate) fn restore(
 ) -> Result<DroppedSubscriptions, RestoreError> {
     let mut reader = Reader::new(verify_header(bytes).map_err(RestoreError::Header)?);
     let version = reader.read_u64()?;
-    let (clock, is_current) = (reader.option(Reader::read_i64)?, bytes.starts_with(MAGIC));
+    let clock = reader.option(Reader::read_i64)?;
+    let is_current = bytes.starts_with(MAGIC) || bytes.starts_with(MAGIC_UNSHARED);
     let watermarks = if is_current { Some(reader.block()?) } else { None };
     let saved_subscriptions = reader.list(|reader| {
         let id = reader.text()?;

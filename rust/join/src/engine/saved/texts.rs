@@ -1,7 +1,7 @@
 //! Writes the XML of roots into a saved state, once for all tuples that share it (`state/tuples/shared_texts.rs`).
 //!
 //! A text is a byte of flags and a block. The block of a repeated text is the byte `REFERENCE` and the number of its
-//! first occurrence. That is not UTF-8, so a release without references refuses it.
+//! first occurrence. UTF-8 does not have that byte.
 
 use crate::plan::patterns::scratch::RootText;
 use foldhash::fast::FixedState;
@@ -23,12 +23,10 @@ pub(super) struct TextWriter {
 impl TextWriter {
     pub(super) fn write(&mut self, writer: &mut Writer, text: &RootText, may_repeat: bool) {
         let first = may_repeat.then(|| *self.numbers.entry(text.xml.as_ptr().addr()).or_insert(self.written));
-        let flags = WRAPPED * u8::from(text.is_wrapped);
+        writer.bytes.push((WRAPPED * u8::from(text.is_wrapped)) | (SHARED * u8::from(text.is_shared)));
         if let Some(number) = first.filter(|number| *number < self.written) {
-            writer.bytes.push(flags | (SHARED * u8::from(text.is_shared)));
             writer.block(&[&[REFERENCE][..], &number.to_le_bytes()].concat());
         } else {
-            writer.bytes.push(flags);
             writer.block(text.xml.as_bytes());
             self.written += 1;
         }

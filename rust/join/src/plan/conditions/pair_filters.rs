@@ -48,7 +48,10 @@ impl ReferenceInput {
             .map(|(position, spec)| paths.iter().position(|path| *path == spec.path).map(|rank| (rank, position)));
         // `None` is the minimum.
         let (_, position) = ranked.min()??;
-        Some(ReferenceInput { position, is_typed: specs[position].is_typed })
+        // A predicate can select other nodes in XPath 3.1 than in XPath 1.0, so one input cannot serve both.
+        let is_typed = specs[position].is_typed;
+        let is_mixed = specs.iter().any(|spec| spec.at == reference.at && spec.is_typed != is_typed);
+        (!is_mixed || !reference.path.contains('[')).then_some(ReferenceInput { position, is_typed })
     }
 }
 

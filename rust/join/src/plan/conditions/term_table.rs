@@ -109,7 +109,9 @@ impl PairTest<'_> {
     /// `allowance`.
     pub(crate) fn preselect(&mut self, allowance: u64) -> u64 {
         let (TermTable { family, variants, filters }, mut remaining) = (self.table, allowance / 2);
+        // Variants that differ only in which inputs they read have no filters.
         if let Some(references) = &family.references
+            && !filters.is_empty()
             && variants.iter().any(|variants| variants.size() >= MIN_FILTERED_VARIANTS)
         {
             self.selection = filters.select(references, &self.values, &mut remaining);

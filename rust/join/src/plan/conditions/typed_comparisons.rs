@@ -127,11 +127,11 @@ impl TypedComparison {
     /// Appends the two measures for one pair, and returns whether any constant satisfies the comparison. Returns `None`
     /// if the budget runs out.
     pub(super) fn add_measures(&self, evaluation: &mut Evaluation<'_>, measures: &mut Coordinates) -> Option<bool> {
-        let Some(value) = evaluation.items(self.value)?.filter(|items| !items.is_empty()) else { return Some(false) };
-        let mut guess = approximate(&value);
+        let Some(value) = evaluation.items(self.value)? else { return Some(false) };
+        let (mut guess, mut has_empty_side) = (approximate(&value), value.is_empty());
         evaluation.bind(self.slots[0], Ok(value));
         if let Some((scaling, operand)) = self.scaled {
-            let Some(operand) = evaluation.items(operand)?.filter(|items| !items.is_empty()) else {
+            let Some(operand) = evaluation.items(operand)? else {
                 return Some(false);
             };
             guess = match scaling {
@@ -140,7 +140,13 @@ impl TypedComparison {
                 ArithmeticOp::Subtract => approximate(&operand) - guess,
                 _ => guess / approximate(&operand),
             };
+            has_empty_side |= operand.is_empty();
             evaluation.bind(self.slots[1], Ok(operand));
+        }
+        if has_empty_side {
+            // No constant passes, but an error on the other side makes the comparison unknown rather than false.
+            evaluation.bind(self.slots[2], Ok(single(self.constant_type.value(1)?)));
+            return evaluation.truth(self.probes[0]).map(|_| false);
         }
         let guess = ((guess * MILLION as f64) as i64).clamp(-MAX_MILLIONTHS, MAX_MILLIONTHS);
         let (mut first, mut last) = (-MAX_MILLIONTHS, MAX_MILLIONTHS);
