@@ -301,6 +301,8 @@ def test_opaque_operations_judge_as_the_exact_evaluator(language: str, count: in
 SHARED_TESTS = [
     "matches(@w, #p, #g)",
     "matches(k, #p)",
+    "matches(@w, concat('[a-c]', #r))",
+    "@v * #d > 9 and replace(@w, #r, '') = k",
     "matches(@w, concat(#r, substring('(', #i)))",
     "replace(@w, concat(#p, ''), 'a') = #w",
     "count(tokenize(@w, #r)) > 1",

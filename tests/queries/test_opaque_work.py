@@ -64,6 +64,18 @@ def test_a_small_budget_decides_as_much_as_the_naive_matcher(limit):
     assert undecided[0] <= undecided[1]
 
 
+def test_patterns_that_occur_are_evaluated_only_for_the_rows_that_other_conditions_leave():
+    matches, work = measure("//l[(@n + 1) * {n} < @n + 3 and replace(s, '-10{few}|A.{{{few}}}|x{n}', '') = @c]")
+    assert matches == 0
+    assert work < 30 * COUNT
+
+
+def test_a_pattern_is_not_preceded_by_a_search_for_each_of_its_literals():
+    form = "//l[matches(s, '[w-{last}]{{{{2,1{{few}}}}}}') or @n * {{n}} < -@n]"
+    with_literals, without = (measure(form.format(last=last))[1] for last in "z~")
+    assert with_literals < 1.5 * without
+
+
 def test_a_condition_on_the_parent_is_evaluated_once_for_all_children():
     matches, work = measure("//l[count(../l[@n > {n}]) > 38]")
     assert matches == 1

@@ -22,6 +22,7 @@ FORMS = {
     f"//s[@k = 'a' and @m > 3 and {SLOW}]": True,
     f"//s[@k = 'a{{n}}' or {SLOW}]": True,
     "//s[not(matches(., 'w{n}|t'))]": False,
+    "//s[replace(., 'w{n}|t', '') = @b]": True,
     f"//s[@k = 'a' and @m < 1{{n}} and {SLOW}]": True,
     f"//s[(@k = 'a' or @k = 'b{{n}}') and {SLOW}]": True,
     "//s[@m > 3 and string(x{n}) = @b]": True,

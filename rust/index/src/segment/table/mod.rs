@@ -196,6 +196,15 @@ impl Table {
         Some(self.sets[subexpr.standalone? as usize].get_or_init(new_sets))
     }
 
+    /// The most runs of the evaluator that one operation within `subexpr` may need at a node.
+    fn most_evaluations(&self, subexpr: &Subexpr) -> usize {
+        let number = subexpr.standalone.filter(|_| subexpr.mode == EvaluationMode::Opaque);
+        match number.and_then(|number| self.sets[number as usize].get()) {
+            Some(sets) if sets.sieve.as_ref().is_some_and(Sieve::may_pass_all) => sets.count(),
+            _ => subexpr.operands.iter().map(|operand| self.most_evaluations(operand)).fold(subexpr.cost, usize::max),
+        }
+    }
+
     /// The number under which [`Self::series`] has the codes of the sets that [`Self::sets_of`] has returned.
     pub(crate) fn column_of_sets(&self, subexpr: &Subexpr) -> u32 {
         self.columns.len() as u32 + subexpr.standalone.expect("only standalone subexpressions have sets")
@@ -403,7 +412,7 @@ impl<'a> SegmentView<'a> {
     pub(crate) fn is_row_wise(&self, signature: &Signature) -> bool {
         let rows = signature.rows.len();
         match (rows >= 2 * MIN_SHARING_ROWS).then(|| self.table(signature)).flatten() {
-            Some(table) => !constant_sets::are_few(table.root.cost, rows),
+            Some(table) => !constant_sets::are_few(table.most_evaluations(&table.root), rows),
             None => !Shape::of_form(self.query(signature), &vec![true; signature.slots as usize]).root.is_complete(),
         }
     }

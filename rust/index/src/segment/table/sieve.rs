@@ -58,6 +58,17 @@ impl Sieve {
         None
     }
 
+    /// Whether the sets that a search has found have one answer. `is_certain` means that they do occur in the text.
+    pub(crate) fn shares_answer(&self, is_certain: bool) -> bool {
+        is_certain && self.function == Function::Matches
+    }
+
+    /// Whether one short text can require an evaluation for each set. It has few substrings, but any number of
+    /// patterns may occur in it.
+    pub(super) fn may_pass_all(&self) -> bool {
+        matches!(self.function, Function::Replace | Function::Tokenize)
+    }
+
     /// The automaton, which is built on first use. It has one pattern for each constant set of `coded`.
     pub(crate) fn patterns(&self, constants: &SignatureConstants<'_>, coded: &CodedRows) -> &PatternSet {
         let pattern_of = |set: u32| {

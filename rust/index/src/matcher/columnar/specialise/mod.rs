@@ -323,7 +323,9 @@ impl<'s, 'd> Specialiser<'s, 'd> {
             (Expr::Call(Function::Not, _) | Expr::Apply(Function::Not, _), [operand]) => {
                 return self.condition(operand, context, !wanted);
             }
-            (Expr::Hinted(..), [operand, hint]) if wanted && self.errors.is_none() => {
+            (Expr::Hinted(..), [operand, hint])
+                if wanted && self.errors.is_none() && !self.is_hint_dearer(hint, operand) =>
+            {
                 let may_hold = self.condition(hint, context, true)?;
                 if may_hold == NEVER {
                     return Ok(NEVER);

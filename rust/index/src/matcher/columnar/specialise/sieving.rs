@@ -2,17 +2,21 @@
 
 use super::{NoFormula, Specialised, Specialiser};
 use crate::matcher::columnar::formula::Condition;
-use crate::segment::table::{ConstantSets, Sieve, Subexpr};
+use crate::matcher::columnar::{BATCH_SETS, scan};
+use crate::segment::table::{ConstantSets, EvaluationMode, Sieve, Subexpr};
 use foldhash::fast::FixedState;
 use hashbrown::HashMap;
 use sardonyx_query::eval::Focus;
-use sardonyx_query::ir::cells::Function;
+use sardonyx_query::ir::cells::{Expr, Function};
+use std::ops::Range;
 use std::rc::Rc;
 
 /// Fewer sets are evaluated separately.
 const MIN_SIEVED_SETS: usize = 4;
 /// A sieve serves all rows, so the candidates must be this many, or one in this many rows.
 const MIN_SIEVED_CANDIDATES: usize = 64;
+/// If more sets need an evaluation of their own, the rows that the premises select are counted first.
+const MAX_UNCHECKED_SETS: usize = 16;
 /// The remembered groups are dropped when they have more states and groups than this.
 const MAX_REMEMBERED: usize = 1 << 16;
 
@@ -27,6 +31,27 @@ pub(super) struct SievedGroups {
 }
 
 impl<'d> Specialiser<'_, 'd> {
+    fn worthwhile_sieve<'a>(&self, sets: &'a ConstantSets) -> Option<&'a Sieve> {
+        let candidates = self.candidates.1;
+        let is_worthwhile = sets.count().min(candidates) >= MIN_SIEVED_SETS
+            && candidates >= MIN_SIEVED_CANDIDATES.min(self.constants.rows / MIN_SIEVED_CANDIDATES);
+        sets.sieve.as_ref().filter(|_| is_worthwhile)
+    }
+
+    /// Whether testing a hint costs more than its condition. The hint of `[0-3]{2}` searches for 16 strings in turn.
+    pub(super) fn is_hint_dearer(&self, hint: &Subexpr, condition: &Subexpr) -> bool {
+        let is_certain = |sets: &ConstantSets, sieve: &Sieve| {
+            sieve.patterns(self.constants, &sets.coded).patterns_of(&[]).all(|(omitted, _)| omitted.is_empty())
+        };
+        let is_or = |expr| matches!(self.query.expr(expr), Expr::Or(..));
+        // A sieve costs about as much as two searches.
+        matches!(self.query.expr(hint.expr), Expr::Or(a, b) if is_or(a) || is_or(b))
+            && condition.mode == EvaluationMode::Opaque
+            && self.table.sets_of(self.constants, condition).is_some_and(|sets| {
+                sets.count() <= BATCH_SETS && self.worthwhile_sieve(sets).is_some_and(|sieve| is_certain(sets, sieve))
+            })
+    }
+
     /// The groups of sets at a node. Returns `None` if there is no sieve, or if it saves too little.
     pub(super) fn sieved_groups(
         &mut self,
@@ -34,10 +59,7 @@ impl<'d> Specialiser<'_, 'd> {
         sets: &ConstantSets,
         focus: &Focus<'d>,
     ) -> Specialised<Option<SetGroups>> {
-        let candidates = self.candidates.1;
-        let is_worthwhile = sets.count().min(candidates) >= MIN_SIEVED_SETS
-            && candidates >= MIN_SIEVED_CANDIDATES.min(self.constants.rows / MIN_SIEVED_CANDIDATES);
-        let Some(sieve) = sets.sieve.as_ref().filter(|_| is_worthwhile) else { return Ok(None) };
+        let Some(sieve) = self.worthwhile_sieve(sets) else { return Ok(None) };
         // An error in the subject is the same for all sets, so any groups are right for it.
         let items = self.run_evaluator(|evaluator, query, row| evaluator.items_in(query, sieve.subject, row, focus))?;
         let (items, patterns) = (items.unwrap_or_default(), sieve.patterns(self.constants, &sets.coded));
@@ -51,6 +73,14 @@ impl<'d> Specialiser<'_, 'd> {
         }
         states.sort_unstable();
         states.dedup();
+        let unshared = patterns.patterns_of(&states).filter(|(_, is_certain)| !sieve.shares_answer(*is_certain));
+        let evaluations = unshared.map(|(list, _)| list.len()).sum::<usize>().min(sets.count());
+        if evaluations > MAX_UNCHECKED_SETS
+            && let Some(rows) = self.selected_rows(scan::steps_to_avoid(evaluations as u64))?
+            && 2 * rows.iter().map(Range::len).sum::<usize>() < evaluations
+        {
+            return Ok(None);
+        }
         let key = (self.table.column_of_sets(subexpr), states);
         if let Some(groups) = self.sieved.by_states.get(&key) {
             return Ok(groups.clone());
@@ -74,7 +104,7 @@ impl<'d> Specialiser<'_, 'd> {
         let (mut matching, mut single) = (Vec::new(), Vec::new());
         for (list, is_certain) in sieve.patterns(self.constants, &sets.coded).patterns_of(states) {
             self.charge(1 + list.len() as u64 / 4)?;
-            if is_certain && sieve.function == Function::Matches { &mut matching } else { &mut single }.extend(list);
+            if sieve.shares_answer(is_certain) { &mut matching } else { &mut single }.extend(list);
         }
         let matching = sets.coded.sorted_codes(matching.iter().copied(), matching.len());
         let mut single = sets.coded.sorted_codes(single.iter().copied(), single.len());
