@@ -24,18 +24,31 @@ impl Limits {
 pub(super) struct Budgets {
     pub(super) cost: Budget,
     pub(super) output: Budget,
+    limits: Limits,
+    plans: usize,
 }
 
 impl Budgets {
     pub(super) fn new(limits: Limits, plans: usize) -> Budgets {
-        Budgets { cost: Budget::new(limits.cost, plans), output: Budget::new(limits.output_bytes, plans) }
+        Budgets {
+            cost: Budget::new(limits.cost, plans),
+            output: Budget::new(limits.output_bytes, plans),
+            limits,
+            plans,
+        }
+    }
+
+    /// Starts the first round of a segment with the cost that its filters have left. Allowances of the whole limit
+    /// would let expensive plans spend that remainder before the cheap plans have had their turn.
+    pub(super) fn divide_remaining_cost(&mut self) {
+        self.cost = Budget::new(self.cost.left(), self.plans);
     }
 
     /// Replaces the allowance in an error with the limit of the whole document, which the user has configured.
     pub(super) fn with_document_limit(&self, error: TransformError) -> TransformError {
         match error {
-            TransformError::CostLimit { .. } => TransformError::CostLimit { limit: self.cost.limit() },
-            TransformError::OutputLimit { .. } => TransformError::OutputLimit { limit: self.output.limit() },
+            TransformError::CostLimit { .. } => TransformError::CostLimit { limit: self.limits.cost },
+            TransformError::OutputLimit { .. } => TransformError::OutputLimit { limit: self.limits.output_bytes },
             dynamic @ TransformError::Dynamic { .. } => dynamic,
         }
     }

@@ -40,8 +40,11 @@ fn transform_segment(
     let segment = &*entry.segment;
     let mut transformed = Transformed::default();
     let mut candidates = if plans.is_none() { segment.candidates(document, &mut budgets.cost) } else { Vec::new() };
-    if plans.is_none() && candidates.is_empty() && segment.skeleton_checks.is_empty() {
-        return transformed;
+    if plans.is_none() {
+        if candidates.is_empty() && segment.skeleton_checks.is_empty() {
+            return transformed;
+        }
+        budgets.divide_remaining_cost();
     }
     let mut execution = Execution::new(segment, worker, document, budgets.cost.left());
     execution.add_failing_plans(&mut candidates);
@@ -208,6 +211,7 @@ impl Transformer for Snapshot {
             };
             let mut pending = execution.candidates();
             budgets.cost.charge(execution.cost());
+            budgets.divide_remaining_cost();
             while !pending.is_empty() {
                 let mut exceeded = Vec::new();
                 pending.retain(|plan| {
@@ -222,7 +226,7 @@ impl Transformer for Snapshot {
                             outcomes.push((ids(*plan), Ok(groups)));
                         }
                         Err(TransformError::CostLimit { .. }) => {
-                            exceeded.push((*plan, TransformError::CostLimit { limit: budgets.cost.limit() }));
+                            exceeded.push((*plan, TransformError::CostLimit { limit: limits.cost }));
                             return true;
                         }
                         Err(TransformError::OutputLimit { .. }) => {
