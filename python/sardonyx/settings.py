@@ -241,8 +241,9 @@ class Limits(Settings, OldLimits, frozen=True):
         100_000_000,
         "node visits",
         "How much work all filters together may spend on one document; transformations may spend the same again, and "
-        "so may joins. Comparing values and writing text count, too. If that is not enough, the most expensive queries "
-        "are undecided: they fail on this document with `cost_limit`, and all others are evaluated.",
+        "so may joins, or three times as much with `QUIET`. Comparing values and writing text count, too. If that is "
+        "not enough, the most expensive queries are undecided: they fail on this document with `cost_limit`, and all "
+        "others are evaluated.",
     )
     output_bytes: Whole = _count(
         64 * 1024 * 1024,

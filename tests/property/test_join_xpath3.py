@@ -40,7 +40,7 @@ XPATH3 = [
     "xs:date(r/day) {op} xs:date(d) - {T} * {N}",
     "xs:date(e) {op} xs:date(d) + {M}",
     "days-from-duration(xs:date(e) - xs:date(d)) {op} {N}",
-    "lower-case(q) {op} {S}",
+    "lower-case(xs:string(q)) {op} {S}",
 ]
 XPATH = ["p {op} q", "q {op} 1", "q {op} p * 2 - 1", "p {op} {S}", "contains(q, {S})"]
 FORMULAS = ["{0}", "{0}", "{0} and {1}", "{0} or {1}", "not({0})", "not({0} and {1})"]

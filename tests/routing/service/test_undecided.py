@@ -16,7 +16,8 @@ from sardonyx.settings import BrokerSettings, Limits
 @pytest.mark.parametrize(("prefix", "matched"), [("service:1:", [b"large"]), ("", [])])
 def test_costly_filters_keep_no_document_from_a_service(prefix: str, matched: list[bytes], shards: int) -> None:
     broker = Broker(BrokerSettings(limits=Limits(cost_limit=200_000)))
-    broker.register_many(Subscription(f"{prefix}{n}", f"//i[count(//i[count(//i) > {n}]) = -1]") for n in range(50))
+    costly = "//i[count(following::*[count(preceding::*) > position() + {}]) = -1]"
+    broker.register_many(Subscription(f"{prefix}{n}", costly.format(n)) for n in range(50))
     router = Router("a", Sites([("a", "b")]), broker)
     payloads = {"small": b"<a><i/></a>", "large": b"<a>" + b"<i/>" * 2000 + b"</a>"}
     route = router.route if shards == 1 else ShardedRouter(router, shards).route

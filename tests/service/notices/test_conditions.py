@@ -444,3 +444,14 @@ def test_a_document_that_joins_take_for_a_deleted_one_is_told(rig):
     rig.publish(Document(first.document_id, order(2).payload, first.stream, first.timestamp))
     rig.run(rig.service.stages.publishing.report_warnings())
     assert ["its own id" in each for each in texts(rig, "stream-warning")] == [True]
+
+
+def test_the_owner_is_told_of_a_join_that_a_hot_key_slows(rig):
+    rig.start()
+    rig.subscribe("/l[@k->a][@v->x] FOLLOWED BY{a = b WHERE ends-with(y, x), 1 h} /r[@k->b][@v->y]")
+    began = rig.clock.now() - timedelta(seconds=1)
+    payloads = [f"<{side} k='A' v='{side}{n}'/>" for side, count in (("l", 400), ("r", 40)) for n in range(count)]
+    rig.publish(*(Document(f"{n}", xml, "shop", began + timedelta(milliseconds=n)) for n, xml in enumerate(payloads)))
+    rig.run(rig.service.stages.publishing.report_warnings())
+    (text,) = texts(rig, "subscription-hot-key")
+    assert "Add an equality to the key" in text
