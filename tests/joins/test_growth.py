@@ -149,7 +149,6 @@ def test_generated_joins_are_flat_on_a_busy_key(seed: int) -> None:
 @pytest.mark.parametrize(
     ("rule", "reason"),
     [
-        (join("JOIN", "contains(new, old) or new > old + 5", "1 h"), "no index can search"),
         (join("JOIN", "contains(new, old) and new > old + 5", "1 h"), None),
         (join("NEXT", "contains(new, old)", "1 h"), None),
         (join("JOIN", NEVER["code"].replace("#", "1"), "1 h") + QUIET, None),
@@ -174,6 +173,7 @@ def test_suppressed_pairs_are_skipped_after_next() -> None:
         join("FOLLOWED BY", "abs(number(substring(new, 6)) - number(substring(old, 6))) < 0.01", "1 h"),
         join("NOT FOLLOWED BY", "ends-with(new, old)", "1 h"),
         join("NOT PRECEDED BY", "ends-with(new, old)", "1 h"),
+        join("JOIN", "contains(new, old) or new > old + 5", "1 h"),
         join("FOLLOWED BY", "", "270 s") + " QUIET{old, 1 h}",
         join("FOLLOWED BY", "", "270 s") + " NOT FOLLOWED BY{a = c, 1 h} /end[@k->c]",
     ],

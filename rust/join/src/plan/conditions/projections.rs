@@ -233,21 +233,4 @@ impl Form {
             _ => estimated_operands(&self.expression, root).iter().any(|operand| self.reads_indexed_constant(*operand)),
         }
     }
-
-    /// Whether no summary can rule out a pair, because functions without an estimate combine the two sides.
-    pub(crate) fn needs_every_pair(&self) -> bool {
-        self.is_opaque(self.expression.query().root, true)
-    }
-
-    /// Whether estimates can never show that a subexpression differs from `truth`.
-    fn is_opaque(&self, root: ExprId, truth: bool) -> bool {
-        let (query, operands) = (self.expression.query(), estimated_operands(&self.expression, root));
-        match (query.expr(root), truth) {
-            (Expr::Variable(_) | Expr::StringConstant(_) | Expr::Literal(..), _) => false,
-            (Expr::And(a, b), true) | (Expr::Or(a, b), false) => self.is_opaque(a, truth) && self.is_opaque(b, truth),
-            (Expr::Call(Function::Not, _), _) => self.is_opaque(operands[0], !truth),
-            _ if operands.is_empty() => self.reads_both_sides(root),
-            _ => operands.iter().any(|operand| self.is_opaque(*operand, truth)),
-        }
-    }
 }

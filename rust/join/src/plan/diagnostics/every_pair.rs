@@ -1,12 +1,13 @@
 //! Detects the joins that must visit every pair of a hot key even if few pairs notify, so that registration can warn.
+//!
+//! A `WHERE` that no index can search is common with keys that never become hot, such as an invoice's number. It gets
+//! a warning only once it is slow.
 
 use crate::plan::population::Population;
 use crate::plan::query::{QueryKey, QuietOperand};
 use crate::plan::subscription::Subscription;
 use sardonyx_query::syntax::xscl::ast::OperatorKind;
 
-const OPAQUE_CONDITION: &str = "WHERE passes values of both documents to a function that no index can search, and \
-    these values are many. Apply functions to each document's values separately, or add a selective comparison";
 const FALLIBLE_CONSTRUCTOR: &str = "pairs are frequent, because SELECT may fail, and so is evaluated even for the \
     pairs that QUIET suppresses. Select only nodes and texts, and write number($x) in calculations";
 const UNDETERMINED_KEY: &str = "a key of QUIET that the operator does not compare has more than 8 values there. \
@@ -23,11 +24,6 @@ impl Population {
     }
 
     fn reason_for_every_pair(&self, subscription: &Subscription) -> Option<&'static str> {
-        let keys = subscription.steps.iter().map(|step| &self.queries()[*step].key);
-        let mut conditions = keys.filter(|key| key.kind != OperatorKind::Next).flat_map(|key| &key.condition);
-        if conditions.any(|condition| condition.form.needs_every_pair()) {
-            return Some(OPAQUE_CONDITION);
-        }
         let last = &self.queries()[subscription.last_step()].key;
         let is_pair = last.left.is_some() && !matches!(last.kind, OperatorKind::Next | OperatorKind::Absence);
         let quiet_keys = last.quiet.as_deref().filter(|_| is_pair)?;
