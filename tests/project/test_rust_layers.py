@@ -18,7 +18,11 @@ LAYERS = {
     QUERY: re.findall(r"^//! \| \[`(\w+)`\] \|", (QUERY / "lib.rs").read_text(), re.MULTILINE)[::-1],
 }
 # The files beside `lib.rs` that every folder may use.
-UTILITIES = {INDEX: {"budget", "bytes", "parallel", "priority", "schema"}, TRANSFORM: {"error"}, JOIN: {"ids"}}
+UTILITIES = {
+    INDEX: {"budget", "bytes", "parallel", "prefetch", "priority", "schema"},
+    TRANSFORM: {"error"},
+    JOIN: {"ids"},
+}
 
 
 def used_modules(source, file):

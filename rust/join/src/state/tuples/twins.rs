@@ -12,9 +12,11 @@ use crate::ids::TupleId;
 use crate::plan::parts::{OperandId, SourceId};
 use crate::plan::population::Population;
 use crate::state::State;
-use crate::state::hot_keys::statistics::HOT_KEY_POSTINGS;
 use smallvec::SmallVec;
 use std::collections::BTreeSet;
+
+/// A document with this many tuples is too large to scan for each pair.
+const CROWDED_TUPLES: usize = 64;
 
 /// The operands of a source with more pattern nodes are not looked up separately.
 const MAX_PATTERN_NODES: usize = 16;
@@ -39,7 +41,7 @@ impl State {
         }
         let cells = || operands.iter().flat_map(|operand| partner.cells_of(*operand));
         let parts = population.parts();
-        let is_crowded = self.documents[partner.roots[0].document].tuple_count as usize >= HOT_KEY_POSTINGS;
+        let is_crowded = self.documents[partner.roots[0].document].tuple_count as usize >= CROWDED_TUPLES;
         let nodes = parts.sources.get(source).filter(|_| is_crowded).map(|source| &source.pattern_nodes);
         let left_operands: Option<SmallVec<[OperandId; 8]>> =
             nodes.filter(|nodes| nodes.len() <= MAX_PATTERN_NODES).map(|nodes| {
