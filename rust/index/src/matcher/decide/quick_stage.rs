@@ -1,13 +1,13 @@
 //! The first stage of the decider, which reads only the posting cache: quick tests, and then flat runs.
 
 use super::{DECIDE_BATCH, Decider, GuardVerdict, PairCandidate, QueuedRuns};
-use crate::EncodedConstant as _;
 use crate::matcher::results::append;
 use crate::matcher::structural::checks::BoundCheck;
 use crate::matcher::structural::hit_nodes::DocumentHits;
 use crate::matcher::walk::flat_runs::{FlatRun, LastStep};
 use crate::matcher::walk::posting_cache::{CandidateRun, QuickTest, Shortcut};
 use crate::prefetch::prefetch;
+use crate::segment::constants::EncodedConstant as _;
 use sardonyx_query::ir::cells::ConstantRef;
 use std::ops::Range;
 

@@ -4,8 +4,8 @@
 //! and a column. Each of these reads may miss the CPU cache.
 
 use super::{SegmentReader, Walker};
-use crate::StoredConstant;
 use crate::matcher::structural::joins::RunOperands;
+use crate::segment::constants::StoredConstant;
 use crate::segment::predicates::{Posting, RowRun};
 use sardonyx_query::ir::cells::CompareOp;
 use std::ops::Range;
