@@ -8,6 +8,8 @@ import pytest
 
 def imported_tests(code: str) -> list[str]:
     """The test files, and tests, that this code imports."""
+    if "test_" not in code.replace("def test_", ""):  # parsing every file would take seconds
+        return []
     names = []
     for node in ast.walk(ast.parse(code)):
         if isinstance(node, ast.Import):

@@ -68,8 +68,14 @@ def test_the_service_continues(data, tmp_path, request):
     assert_continued(found, json.loads((FIXTURE / "expected.json").read_text()), data == "restored")
 
 
-@pytest.mark.parametrize("data", ["data", "restored", "moved"])
-@pytest.mark.parametrize("release", ["9a070ee", "65502f1", "be2618e"])
+@pytest.mark.parametrize(
+    ("release", "data"),
+    [
+        pytest.param(release, data, marks=[] if release == "be2618e" or data == "data" else [pytest.mark.soak])
+        for release in ("9a070ee", "65502f1", "be2618e")
+        for data in ("data", "restored", "moved")
+    ],
+)
 def test_tenants_and_channels_continue(release, data, tmp_path, request, monkeypatch):
     """With their keys, quotas, open joins, suspensions, undelivered mail, and links that were mailed before."""
 

@@ -93,6 +93,7 @@ def kill_at_random(flow: Flow, times: int, seed: int) -> None:
     flow.check_after_stopping(*(process for _, process in workers))
 
 
+@pytest.mark.soak
 def test_killed_at_any_moment(cluster: tuple[str, kafka.Line], tmp_path: Path) -> None:
     kill_at_random(
         Flow(Sites(tmp_path, cluster[0], [("a", "b")], partitions=2, stale_after_seconds=STALE_AFTER_SECONDS)),

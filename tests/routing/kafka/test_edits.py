@@ -141,9 +141,10 @@ def test_a_transit_site_starts_with_the_new_table(cluster, tmp_path, runner):
             assert results(sites, "c", 6) == sorted(RESULTS + RESULTS[2:])
 
 
+@pytest.mark.soak
 @pytest.mark.usefixtures("spark_with_kafka")
 @pytest.mark.timeout(1300)
-@pytest.mark.parametrize("stages", [2, pytest.param(1, marks=pytest.mark.soak)])
+@pytest.mark.parametrize("stages", [2, 1])
 def test_on_spark(cluster, tmp_path, stages):
     """Without transformations, a site has no second stage."""
     sites = Sites(tmp_path, cluster[0], [("a", "b")])

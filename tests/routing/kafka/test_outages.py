@@ -98,6 +98,7 @@ class Scene(contextlib.ExitStack):
         assert not any(self.sites.read(site, "dead-letters") for site in names)
 
 
+@pytest.mark.soak
 def test_a_triangle_with_a_cut_link_a_stopped_site_and_a_removed_site(cluster, tmp_path):
     servers, line = cluster
     ways = {("a", "c"): line.settings, ("c", "a"): line.settings}

@@ -307,6 +307,7 @@ def test_the_webhook_gets_the_notifications_of_a_single_service(pair: Pair, pref
     assert f"document '{pair.topic}-0-{2 * len(documents(0)) + 3}' is not handed over" in prefilter.errors()
 
 
+@pytest.mark.soak
 def test_absences_wait_for_a_stopped_prefilter(pair: Pair, prefilter: SharedSessionPrefilter) -> None:
     def absent() -> list[str]:
         told = client.get("/notifications", params={"subscription_id": "unshipped"}).raise_for_status().json()

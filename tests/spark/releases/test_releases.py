@@ -98,7 +98,9 @@ def test_a_new_checkpoint_does_not_overwrite_the_results(spark, folder):
 
 
 @pytest.mark.parametrize("joins_on", ["driver", pytest.param("executors", marks=STATE_STORE)])
-@pytest.mark.parametrize(("release", "version"), [("65502f1", "0.3.0"), ("be2618e", "0.4.0")])
+@pytest.mark.parametrize(
+    ("release", "version"), [pytest.param("65502f1", "0.3.0", marks=pytest.mark.soak), ("be2618e", "0.4.0")]
+)
 def test_open_deadlines_and_totals_fire_under_the_ids_of_the_release(spark, tmp_path, release, version, joins_on):
     """First by a tick, then by documents. The results have typed fields.
 

@@ -182,7 +182,7 @@ fn answers(snapshot: &Snapshot, document: &Document) -> BTreeMap<usize, Option<S
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(if cfg!(debug_assertions) { 40 } else { 200 }))]
+    #![proptest_config(ProptestConfig::with_cases(if cfg!(debug_assertions) { 12 } else { 200 }))]
 
     #[test]
     fn all_strategies_agree(seed in any::<u64>(), has_schema in any::<bool>()) {

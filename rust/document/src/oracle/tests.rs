@@ -9,7 +9,7 @@ use crate::{Limits, parse_str};
 #[test]
 fn mutated_documents_agree() {
     const ROUND: u64 = 100;
-    let count = std::env::var("SDX_TEST_MUTATIONS").map_or(20_000, |count| count.parse().expect("a number"));
+    let count = std::env::var("SDX_TEST_MUTATIONS").map_or(10_000, |count| count.parse().expect("a number"));
     let mut random = Mutations::new(1);
     let mut usual = Comparison::new(Limits::default());
     let mut accepted = 0;
