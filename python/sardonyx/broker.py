@@ -33,6 +33,7 @@ from sardonyx.explanation import Explanation
 from sardonyx.fields import FieldTally, GivenFields, given_fields
 from sardonyx.inputs import payloads
 from sardonyx.inputs.element_graph import read_schema
+from sardonyx.inputs.repair import Repairer
 from sardonyx.joins.engine import JoinEngine
 from sardonyx.joins.reception import Reception, dated
 from sardonyx.joins.restarts import dropped_state_warnings
@@ -109,7 +110,21 @@ class Broker(OldBroker):
         self._matcher: MatcherName = settings.matcher if matcher is None else matcher
         if self._matcher not in get_args(MatcherName):
             raise SettingsError(f"matcher is {matcher!r}; it must be one of {', '.join(get_args(MatcherName))}")
-        self._batches = Batches(self._joins, Reception(settings.joins), self._matcher, settings.threads)
+        self._repairer = Repairer(settings.limits, logs=True)
+        self._batches = Batches(self._joins, Reception(settings.joins), self._repairer, self._matcher, settings.threads)
+
+    def _repaired(self, document: Document | bytes | str, error: DocumentError) -> Document | bytes | str:
+        """The document to try again after the core's `error`; raises that error unless the document is repaired."""
+        payload, _, error.document_id, _ = payloads.single(document)
+        repaired = self._repairer.payload(payload, error.document_id)
+        if repaired == payload:
+            self._repairer.advise(error, payload)
+            raise error
+        return replace(document, payload=repaired) if isinstance(document, Document) else repaired
+
+    def _checked(self, document: Document | bytes | str) -> Document | bytes | str:
+        """A document that is read more than once, repaired beforehand."""
+        return self._repairer.document(document) if isinstance(document, Document) else self._repairer.payload(document)
 
     @classmethod
     def open(cls, *sources: Any, settings: BrokerSettings | None = None) -> Broker:
@@ -163,6 +178,16 @@ class Broker(OldBroker):
     def settings(self) -> BrokerSettings:
         """The settings of this broker."""
         return self._settings
+
+    @property
+    def repairs(self) -> dict[str, int]:
+        """By kind of repair, how many documents have needed it under `Limits.repair`. The counts are logged too.
+
+        >>> broker = Broker(BrokerSettings(limits={"repair": True}))
+        >>> broker.match("<name>Q&A</name>"), broker.repairs
+        ([], {'bare_ampersand': 1})
+        """
+        return dict(self._repairer.tally.kinds)
 
     @property
     def refused(self) -> tuple[DeadLetter, ...]:
@@ -325,9 +350,11 @@ class Broker(OldBroker):
         >>> broker.transform("<shop><item><name>pen</name><price>50</price></item></shop>")
         {}
         """
-        payload, stream, name, arrival = payloads.single(document)
-        with payloads.named(name):
+        payload, stream, _, arrival = payloads.single(document)
+        try:
             return dict(self._index.transform(payload, stream, arrival))
+        except DocumentError as error:
+            return self.transform(self._repaired(document, error))
 
     @overload
     def match(self, document: Document | bytes | str, nodes: Literal[False] = False) -> list[str]: ...
@@ -346,14 +373,14 @@ class Broker(OldBroker):
         >>> broker.match("<shop><item><price>5</price></item></shop>", nodes=True)[0].nodes[0].path
         '/shop/item'
         """
-        payload, stream, name, arrival = payloads.single(document)
-        try:  # `payloads.named` would cost as much as a small document
+        payload, stream, _, arrival = payloads.single(document)
+        try:
             if not nodes:
                 return self._index.match(payload, stream, self._matcher, arrival)
             found = self._index.match_nodes(payload, stream, self._matcher, self._settings.node_limit, arrival)
         except DocumentError as error:
-            error.document_id = name
-            raise
+            repaired = self._repaired(document, error)
+            return self.match(repaired, nodes=True) if nodes else self.match(repaired)
         results = [MatchResult(who, tuple(MatchedNode(**node) for node in own), more) for who, own, more in found]
         if "node_limit" not in self._settings.model_fields_set and (warning := omitted_nodes(results)):
             warn(warning, stacklevel=2)
@@ -370,12 +397,11 @@ class Broker(OldBroker):
         >>> broker.results("<book><title>Emma</title></book>")
         [('all', None), ('titles', '<titles><title>Emma</title></titles>')]
         """
-        payload, stream, name, arrival = payloads.single(document)
+        payload, stream, _, arrival = payloads.single(document)
         try:
             return self._index.results(payload, stream, self._matcher, self._index.view(), arrival, shares)
         except DocumentError as error:
-            error.document_id = name
-            raise
+            return self.results(self._repaired(document, error), shares=shares)
 
     def match_batch(
         self,
@@ -553,7 +579,7 @@ class Broker(OldBroker):
         known = self[subscription]
         unindexed = tuple(reason for *_, reason in self._index.unindexed(pa.array([subscription])))
         if known.language == "xscl":
-            given = [] if document is None else [document, *others]
+            given = [] if document is None else list(map(self._checked, (document, *others)))
             joined = self._index.explain_join(subscription, dated(given))
             hints = unreadable.hints(self._index, subscription, given)
             pending = self._joins.pending(subscription, _SHOWN_DEADLINES)
@@ -563,8 +589,8 @@ class Broker(OldBroker):
         if others or document is None:
             count = len(others) + (document is not None)
             raise TypeError(f"subscription {subscription!r} is not a join, so it needs one document, not {count}")
-        payload, stream, name, arrival = payloads.single(document)
-        with payloads.named(name):
+        payload, stream, _, arrival = payloads.single(document)
+        try:
             if known.language == "xquery":
                 said = self._index.explain_transformation(subscription, payload, stream, arrival)
                 details = {**said, "stream_matched": known.stream in (None, stream)}
@@ -572,6 +598,8 @@ class Broker(OldBroker):
             filtered = self._index.explain(subscription, payload, stream, arrival)
             hints = unreadable.hints(self._index, subscription, [document])
             return Explanation.of_filter(known, stream, filtered, payload, hints + unindexed)._with(filtered)
+        except DocumentError as error:
+            return self.explain(subscription, self._repaired(document, error))
 
     def groups(self, document: Document | bytes | str) -> dict[str, list[list[list[str]]]]:
         """The nodes that transformations select from a document, by subscription id, before any XML is written.
@@ -585,9 +613,11 @@ class Broker(OldBroker):
         >>> broker.groups("<d><i><a>1</a><a>2</a></i><i><b>3</b></i></d>")
         {'t': [[['<a>1</a>', '<a>2</a>'], []], [[], ['<b>3</b>']]]}
         """
-        payload, stream, name, arrival = payloads.single(document)
-        with payloads.named(name):
+        payload, stream, _, arrival = payloads.single(document)
+        try:
             groups, failed = self._index.transformation_groups(payload, stream, arrival)
+        except DocumentError as error:
+            return self.groups(self._repaired(document, error))
         if failed:
             who, reason = failed[0]
             warn(f"failed transformations are left out: {len(failed):,}, such as {who!r}: {reason}", stacklevel=2)

@@ -7,6 +7,7 @@ import time
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime, timedelta
+from functools import partial
 from itertools import islice
 from typing import Any, Protocol
 
@@ -17,6 +18,7 @@ from sardonyx import _core
 from sardonyx.errors import EncodingError
 from sardonyx.fields import Fields
 from sardonyx.inputs import payloads
+from sardonyx.inputs.repair import Repairer
 from sardonyx.joins.batches import BatchTables, DerivedMatches
 from sardonyx.joins.engine import JoinEngine, Matching
 from sardonyx.joins.output import Joined, JoinOutput, sharing
@@ -136,9 +138,11 @@ class _Report:
 class Batches:
     """Matches and publishes for one `Broker`, whose methods describe the arguments. Thread-safe."""
 
-    def __init__(self, engine: JoinEngine, reception: Reception, matcher: MatcherName, threads: int | None) -> None:
+    def __init__(
+        self, engine: JoinEngine, reception: Reception, repairer: Repairer, matcher: MatcherName, threads: int | None
+    ) -> None:
         self._index, self._engine, self._reception = engine.index, engine, reception
-        self._matcher, self._threads = matcher, threads
+        self._repairer, self._matcher, self._threads = repairer, matcher, threads
 
     def _workers(self, threads: int | None) -> int:
         return threads or self._threads or processors()
@@ -169,10 +173,16 @@ class Batches:
         reader = None if fields is None else fields._reader
         checker = None if search is None else search.checker
         parts, records, count = [], [], batch.documents
+
+        def ask(part: payloads.Part, column: pa.Array) -> Sequence[Any]:
+            given = (column, part.streams, workers, self._matcher, view, shares, routing, part.arrivals_us)
+            trees = part.trees if column is part.payloads else None
+            return self._index.match_batch(*given, trees, reader, size_limit, checker)
+
         for part in batch.parts:
-            given = (part.payloads, part.streams, workers, self._matcher, view, shares, routing, part.arrivals_us)
-            matches, errors, *others = self._index.match_batch(*given, part.trees, reader, size_limit, checker)
-            matched, size = (0, 0) if size_limit is None else others.pop()
+            (matches, errors, *others), _, repairs = self._repairer.answer(part.payloads, partial(ask, part), workers)
+            matched, size = (len(part.payloads), 0) if size_limit is None else others.pop()
+            self._repairer.count({row: kinds for row, kinds in repairs.items() if row < matched})
             if search is not None:
                 search.add(part.start, others.pop())
             parts.append((part.start, (matches, errors)))
@@ -215,11 +225,12 @@ class Batches:
             if not self._joins(view):
                 found.add_matches(self.match(chunk, None, now, threads, view, shares, routes), chunk)
                 continue
+            chunk = list(map(self._repairer.document, chunk)) if self._repairer.is_on else chunk
             arrived = self._reception.receive(chunk, now)
             output = self._join(arrived, together, threads, shares, routes)
             is_text = arrived.texts is not None and output.matched[1].num_rows
             unreadable = payloads.unreadable_texts(each.payload for each in chunk) if is_text else {}
-            found.add_tables(output.matched, chunk, unreadable)
+            found.add_tables(self._repairer.advised(output.matched, arrived.payloads, arrived.texts), chunk, unreadable)
             if arrived.ids.null_count:
                 found.letters += unnamed(chunk)
             found.add_joined(output.objects(arrived), self._match_derived(output, arrived.now_us, threads, shares))
@@ -233,14 +244,21 @@ class Batches:
         for rows in [table] if together and table.num_rows else _slices(table):
             view, arrived = self._index.view(), self._reception.receive_table(rows)
             if self._joins(view):
-                output = self._join(arrived, together, threads)
-                found.add_matches(output.matched, arrived.ids, arrived.streams)
+                repaired, repairs = self._repairer.column(arrived.payloads, self._workers(threads))
+                output = self._join(arrived := arrived._replace(payloads=repaired), together, threads)
+                found.add_matches(self._repairer.advised(output.matched, repaired), arrived.ids, arrived.streams)
                 found.add_joined(output, arrived, self._match_derived(output, arrived.now_us, threads))
             else:
-                given = (arrived.payloads, arrived.streams, self._workers(threads), self._matcher, view)
-                matched = self._index.match_batch(*given, arrivals_us=arrived.now_us)
+                ask = partial(self._match_arrived, arrived, view, self._workers(threads))
+                matched, _, repairs = self._repairer.answer(arrived.payloads, ask, self._workers(threads))
                 found.add_matches(matched, arrived.ids, arrived.streams)
+            self._repairer.count(repairs, arrived.ids)
         return found.report(table.num_rows)
+
+    def _match_arrived(self, arrived: Arrived, view: _core.View, workers: int, column: pa.Array) -> Sequence[Any]:
+        return self._index.match_batch(
+            column, arrived.streams, workers, self._matcher, view, arrivals_us=arrived.now_us
+        )
 
     def advance(self, time_us: int, ids: NotificationIds) -> PublishReport:
         """As `Broker.advance`."""

@@ -232,6 +232,11 @@ class Limits(Settings, OldLimits, frozen=True):
         "Whether a document that begins with `{` or `[` is read as JSON: keys are elements below `/json`, and arrays "
         "repeat them. XML is read as before. If not, JSON documents are dead letters.",
     )
+    repair: bool = _setting(
+        False,
+        "Whether faults such as control characters, a bare `&` and stray bytes are repaired, and reported by kind. "
+        "A truncated document, or one with unbalanced tags, stays a dead letter. Well-formed documents never change.",
+    )
     query_bytes: Whole = _count(1024 * 1024, "bytes", "Length of one query.")
     query_depth: Whole = _count(200, "levels", "Nesting of one query: parentheses, predicates, arguments.", most=1000)
     query_parts: Whole = _count(
@@ -271,9 +276,9 @@ class Limits(Settings, OldLimits, frozen=True):
     )
 
     def for_core(self) -> dict[str, int | str]:
-        """The limits as the core takes them: without `cost_limit` and those of unpacking."""
+        """The limits as the core takes them: without `cost_limit`, `repair` and those of unpacking."""
         unpacking = {"unpacked_bytes", "unpacked_ratio", "archive_members", "archive_depth"}
-        return self.model_dump(exclude={"cost_limit", *unpacking})
+        return self.model_dump(exclude={"cost_limit", "repair", *unpacking})
 
 
 class XPushSettings(Settings, OldXPushSettings, frozen=True):

@@ -22,6 +22,9 @@ from sardonyx.inputs.entities import Entities
 from sardonyx.inputs.extraction import Extracted, Link, check_extract, extracted
 from sardonyx.inputs.items import Dump, Item, Records, each_document, each_item
 from sardonyx.inputs.json_records import JSON_IS_OFF, begins_like_json, is_commented_json, json_records
+from sardonyx.inputs.repair import Repairer
+from sardonyx.inputs.repair.encodings import with_repaired_encoding
+from sardonyx.inputs.repair.repairer import POSSIBLE_REPAIR
 from sardonyx.inputs.streams import Stream, unreadable
 from sardonyx.inputs.trimmed import untrimmed, with_origins
 from sardonyx.model import DeadLetter, Document
@@ -45,6 +48,7 @@ _OPEN_SECTION = (
     "the records up to the end of that one"
 )
 _ARRAY_OF_OBJECTS = re.compile(rb"\[\s*\{")
+_REPAIRABLE_ENCODING = re.compile("not well-formed UTF-8|bytes are not UTF-16|at the very start")
 _STEP = r"(?:\{[^{}]*\})?(?:\*|[^\s/|{}\[\]()<>@*,=]+)"
 _PATH = rf"\s*/{{0,2}}{_STEP}(?:/{_STEP})*\s*"
 
@@ -77,8 +81,9 @@ def read_documents(
 
     What cannot be read or exceeds `limits` is a `DeadLetter`; well-formedness is checked later, by matching. `on_skip`
     gets a message for each member that is not XML, each file without records, and each file with text or broken markup
-    between its records; by default it is logged as a warning. Raises `SettingsError` for a wrong `record`, `dtd`
-    or `extract`. Use each iterator from one thread at a time.
+    between its records; by default it is logged as a warning. With `limits.repair`, documents come repaired, and a last
+    message counts the repairs. Raises `SettingsError` for a wrong `record`, `dtd` or `extract`.
+    Use each iterator from one thread at a time.
 
     >>> import gzip
     >>> dump = gzip.compress(b"<all><paper n='1'/><paper n='2'/></all>")
@@ -90,7 +95,20 @@ def read_documents(
     if name is None:
         path = source if isinstance(source, str | os.PathLike) else getattr(source, "name", None)
         name = os.path.basename(path) if isinstance(path, str | os.PathLike) else "-"
-    return FileReader.of(record, dtd, limits, extract).documents(source, name, stream, on_skip)
+    reader = FileReader.of(record, dtd, limits, extract)
+    documents = reader.documents(source, name, stream, on_skip)
+    return _repaired(documents, reader.limits, on_skip or _logger.warning) if reader.limits.repair else documents
+
+
+def _repaired(
+    documents: Iterable[Document | DeadLetter], limits: Limits, warn: Callable[[str], None]
+) -> Iterator[Document | DeadLetter]:
+    repairer = Repairer(limits)
+    try:
+        yield from repairer.documents(documents)
+    finally:
+        for warning in repairer.tally.warnings():
+            warn(warning)
 
 
 def check_record(record: str) -> str:
@@ -235,13 +253,15 @@ class FileReader:
     ) -> Iterator[Item | Records]:
         runs: Iterator[Item | Records]
         is_json, splitter = begins_like_json(member.content.peek(HEAD_BYTES)), None
-        is_commented = is_commented_json(member.content)
+        is_commented, repairs = is_commented_json(member.content), set[str]()
         if is_json and self.limits.json_documents and self.has_ancestors:
             runs = iter([Item(member.suffix, 0, unreadable(f"it is JSON, but the record {record!r} is for XML"))])
         elif is_json and self.limits.json_documents:
             runs = _numbered(member.suffix, json_records(member.content, record, self.limits, run_bytes))
         else:  # also for JSON, since a log of JSON lines may quote XML
-            splitter = _core.Splitter(member.content, record, run_bytes, self.limits.for_core())
+            # The splitter decodes, so the encoding cannot be repaired record by record, as other faults are.
+            content = Stream(with_repaired_encoding(member.content, repairs)) if self.limits.repair else member.content
+            splitter = _core.Splitter(content, record, run_bytes, self.limits.for_core())
             runs = self._xml_records(splitter, member.suffix, name, warn)
         count, failure, has_objects = 0, None, False
         try:
@@ -251,7 +271,9 @@ class FileReader:
                 yield run
                 count += 1 if isinstance(run, Item) else len(run.payloads)
         except DocumentError as error:
-            failure = error
+            failure = error if splitter is None else self._advised(error)
+        if repairs:
+            warn(f"{name!r} is malformed, and was repaired before it was split: {', '.join(sorted(repairs))}")
         if count == 0 and is_json and not self.limits.json_documents:
             failure = NotWellFormedError(f"it is {JSON_IS_OFF}")
         elif count == 0 and is_commented:
@@ -283,8 +305,14 @@ class FileReader:
                 if start < end:
                     yield from self._trimmed_or_whole(records.slice(start, end - start))
                 if end < len(batch):
-                    yield Item(member, records.first + end, _error(batch, end))
+                    yield Item(member, records.first + end, self._advised(_error(batch, end)))
                 start = end + 1
+
+    def _advised(self, error: DocumentError) -> DocumentError:
+        """An error of the splitter, which names the setting that may avoid it."""
+        if error.kind == "encoding" and not self.limits.repair and _REPAIRABLE_ENCODING.search(error.message):
+            error.message += POSSIBLE_REPAIR
+        return error
 
     def _trimmed_or_whole(self, records: Records) -> Iterable[Item | Records]:
         """Whole records come one by one, since each may be far larger than what the splitter gave."""

@@ -5,8 +5,7 @@ from __future__ import annotations
 import mmap
 import reprlib
 import uuid
-from collections.abc import Iterable, Iterator, Sequence
-from contextlib import contextmanager
+from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, replace
 from datetime import UTC, datetime
 from itertools import groupby, repeat
@@ -17,7 +16,7 @@ import pyarrow as pa
 import pyarrow.compute as pc
 
 from sardonyx import _core
-from sardonyx.errors import DocumentError, EncodingError, MissingPayloadError
+from sardonyx.errors import EncodingError, MissingPayloadError
 from sardonyx.inputs.columns import DocumentColumns
 from sardonyx.inputs.items import numbers
 from sardonyx.inputs.parsed import PARSED, trees_of
@@ -32,7 +31,6 @@ __all__ = [
     "collect_fields",
     "ids_by_row",
     "many",
-    "named",
     "payload_array",
     "published",
     "single",
@@ -129,16 +127,6 @@ def _new(document: object) -> Document:
     if not isinstance(document, str | bytes | bytearray | memoryview):
         raise TypeError(f"{type(document).__name__} cannot be published; a Document, bytes or text is needed")
     return Document(uuid.uuid4().hex, document if isinstance(document, str) else bytes(document))
-
-
-@contextmanager
-def named(document_id: str | None) -> Iterator[None]:
-    """Errors of the block say which document they are about."""
-    try:
-        yield
-    except DocumentError as error:
-        error.document_id = document_id
-        raise
 
 
 def arrivals_us(moments: Sequence[datetime | None], now: datetime) -> pa.Array | int:

@@ -16,6 +16,7 @@ import pyarrow.compute as pc
 
 from sardonyx.errors import SettingsError
 from sardonyx.inputs import payloads
+from sardonyx.inputs.repair import Repairer
 from sardonyx.model import DeadLetter, Document, from_microseconds
 from sardonyx.notification_ids import NotificationIds
 from sardonyx.relational.databases import Connection, Reader, connected
@@ -93,6 +94,7 @@ class Matcher:
         self._seen: tuple[int, ...] = (0, 0)
         self._joins_reported_up_to = 0
         self._shredder = Shredder(self._reader, settings.limits)
+        self._repairer = Repairer(settings.limits, logs=True)
         self._verifier = Verifier(self._reader, settings)
 
     @property
@@ -243,7 +245,10 @@ class Matcher:
         steps: list[StepReport] | None,
     ) -> Iterator[tuple[pa.RecordBatch, pa.RecordBatch]]:
         """Matches and errors, counted from the first of these documents."""
-        errors = self._shredder.shred(given, streams, threads)
+        (_, errors), given, repairs = self._repairer.answer(
+            given, lambda column: (None, self._shredder.shred(column, streams, threads)), threads
+        )
+        self._repairer.count(repairs)
         for step in STEPS:
             self._reader.fill(step.table, step.select)
             if steps is not None:

@@ -12,6 +12,7 @@ from typing import Any, NamedTuple
 from sardonyx.inputs.bodies import contents, is_plain
 from sardonyx.inputs.documents import FileReader
 from sardonyx.inputs.messages import SERVICE, Message, MessageReader, header_texts
+from sardonyx.inputs.repair import Repairer
 from sardonyx.joins.extraction import stated_times
 from sardonyx.kafka.records import Received, Record, read_record
 from sardonyx.model import DeadLetter, Document, Notification, join_fields_as_text, to_microseconds
@@ -49,12 +50,14 @@ def arrivals(
     limits: Limits | None = None,
     key_is_id: bool = True,
     dated_streams: Collection[str] = (),
+    repairer: Repairer | None = None,
 ) -> tuple[list[Arrival], list[Record]]:
     """The documents that records hold, and dead letters for what is wrong with some.
 
     Besides the headers of `MessageReader`, a site reads `source`, which must be among its `sources`, and on links
     `root-site`, `origin-site` and `parts`. The header `SERVICE` travels on as the source `sardonyx-service:MARK`.
-    Only the site where a record is published decodes its value. `limits` and `key_is_id` are that site's settings.
+    Only the site where a record is published decodes and repairs its value. `limits` and `key_is_id` are that site's
+    settings, and a `repairer` with these limits counts the repairs.
 
     A document of the `dated_streams` has no timestamp unless its publisher gave one, so that joins read it from the
     document. Routing names no such streams: the record's time travels on, for the sites that declare no timestamp.
@@ -68,6 +71,8 @@ def arrivals(
     b'm1'
     """
     accepted, refused, dated = [], [], frozenset(dated_streams)
+    if repairer is None and limits is not None:
+        repairer = Repairer(limits)
     for record in records:
         said, neighbour = header_texts(record.headers), record.neighbour
         of_source = sources.get(said["source"], {}).get("stream") if "source" in said and neighbour is None else None
@@ -96,6 +101,8 @@ def arrivals(
                 refused.append(refusal(replace(payload, document_id=name + suffix)))
                 continue
             document = Document(name + suffix, payload, stream, message.timestamp, arrival=arrived_at)
+            if repairer is not None and neighbour is None:
+                document = repairer.document(document)
             arrival = Arrival(document, root, source, parts)
             if origin is not None:
                 arrival = RerootedArrival(*arrival)

@@ -209,10 +209,19 @@ class Router:
         """
         records: list[Record] = []
         watermarks = self.watermarks  # from before the table is asked, and its withdrawals from afterwards
-        for in_part, run in groupby(arrivals, lambda arrival: bool(arrival.parts)):
+        for in_part, run in groupby(self._repaired(arrivals), lambda arrival: bool(arrival.parts)):
             version_for = cache(lambda sites: TableVersion.of(watermarks, self.table.withdrawn_at, sites))
             records += (self._pass_on if in_part else self._route_whole)(list(run), version_for)
         return records
+
+    def _repaired(self, arrivals: Sequence[Arrival]) -> Sequence[Arrival]:
+        """Documents are repaired where they are published, so that other sites need no `limits.repair`."""
+        if not (repairer := self.broker._repairer).is_on:
+            return arrivals
+        return [
+            arrival if arrival.root else arrival._replace(document=repairer.document(arrival.document))
+            for arrival in arrivals
+        ]
 
     def _stale_ids(self) -> list[str]:
         """A stale site counts like a site that has announced nothing."""

@@ -35,6 +35,7 @@ class ShardedRouter:
             self._partition()
         if self._has_joined:
             return self._router.route(arrivals)
+        arrivals = self._router._repaired(arrivals)
         records = forwarder(self._router).route(arrivals)
         queues: defaultdict[str, list[Received]] = defaultdict(list)
 

@@ -7,10 +7,8 @@ from contextlib import suppress
 
 from sardonyx.errors import EncodingError
 from sardonyx.inputs.charsets import apply_charset, header_codec, own_codec, to_utf8
+from sardonyx.inputs.repair.encodings import ESCAPED_BYTES, WINDOWS_1252
 from sardonyx.inputs.splitting import decode
-
-_WINDOWS_1252 = "".join(bytes([byte]).decode("cp1252", "ignore") or chr(byte) for byte in range(256))
-_ESCAPED_BYTES = {0xDC00 + byte: _WINDOWS_1252[byte] for byte in range(128, 256)}
 
 
 def apply_header(payload: bytes, content_type: str | None) -> bytes:
@@ -47,11 +45,11 @@ def decode_leniently(payload: bytes, content_type: str | None) -> tuple[str, boo
         return _decode(payload, "utf-8"), False
     if specific := [codec for codec in named if codec not in ("utf-8", "ascii", "iso8859-1")]:
         return payload.decode(specific[-1], "replace"), False
-    return payload.decode("utf-8-sig", "surrogateescape").translate(_ESCAPED_BYTES), False
+    return payload.decode("utf-8-sig", "surrogateescape").translate(ESCAPED_BYTES), False
 
 
 def _decode(payload: bytes, codec: str) -> str:
     if codec in ("iso8859-1", "cp1252"):
         # As on the web: in a feed, bytes 80 to 9F are quotation marks and dashes, never control characters.
-        return codecs.charmap_decode(payload, "strict", dict(enumerate(map(ord, _WINDOWS_1252))))[0]
+        return codecs.charmap_decode(payload, "strict", dict(enumerate(map(ord, WINDOWS_1252))))[0]
     return payload.decode(codec).removeprefix("\ufeff")

@@ -9,7 +9,7 @@ from xml.etree.ElementTree import Element, SubElement, tostring
 
 from sardonyx.errors import NotWellFormedError
 from sardonyx.inputs.feeds.formats import EXTENSIONS
-from sardonyx.inputs.feeds.repair import FORBIDDEN_CHARACTERS
+from sardonyx.inputs.repair.references import FORBIDDEN_CHARACTERS
 
 __all__ = ["as_atom"]
 

@@ -16,7 +16,7 @@ from xml.sax.saxutils import quoteattr
 from sardonyx._core import tag_attributes
 from sardonyx.errors import NotWellFormedError
 from sardonyx.inputs.feeds.decoding import decode_leniently
-from sardonyx.inputs.feeds.repair import FORBIDDEN_CHARACTERS
+from sardonyx.inputs.repair.references import FORBIDDEN_CHARACTERS
 
 __all__ = ["Outline", "read_opml", "write_opml"]
 

@@ -1,4 +1,4 @@
-"""Repair the markup of a feed that is not well-formed.
+"""Repair the markup of a feed that is not well-formed. Unlike `sardonyx.inputs.repair`, this also balances tags.
 
 Well-formed parts keep every character, so an entry's fingerprint does not depend on faults in other entries; a
 recovering parser would rewrite them, and drop text. Time is linear: every pattern either stops at the next `<` or
@@ -10,33 +10,23 @@ from __future__ import annotations
 import re
 from collections import Counter
 from contextlib import suppress
-from html.entities import html5
 from typing import NamedTuple
 
 from sardonyx import _core
 from sardonyx.errors import DocumentError
 from sardonyx.inputs.feeds.formats import EXTENSIONS
 from sardonyx.inputs.feeds.pages import HTML_ELEMENTS
+from sardonyx.inputs.repair.references import FORBIDDEN_CHARACTERS, NAME, SECTION, ReferenceRepair
 
-__all__ = ["FORBIDDEN_CHARACTERS", "repair_markup"]
+__all__ = ["repair_markup"]
 
-FORBIDDEN_CHARACTERS = re.compile("[\0-\x08\x0b\x0c\x0e-\x1f\ud800-\udfff\ufffe\uffff]")
-"""What XML 1.0 allows nowhere."""
-
-_LETTERS = (
-    "A-Za-z_\xc0-\xd6\xd8-\xf6\xf8-\u02ff\u0370-\u037d\u037f-\u1fff\u200c\u200d\u2070-\u218f\u2c00-\u2fef"
-    "\u3001-\ud7ff\uf900-\ufdcf\ufdf0-\ufffd\U00010000-\U000effff"
-)
-_NAME = f"[{_LETTERS}][-.0-9{_LETTERS}\xb7\u0300-\u036f\u203f\u2040]*+"
-_QNAME = f"{_NAME}(?::{_NAME})?"
+_QNAME = f"{NAME}(?::{NAME})?"
 _ATTRIBUTE = re.compile(rf"""\s++({_QNAME})\s*+=\s*+(?:"[^"<]*+"|'[^'<]*+')""", re.ASCII)
 _MARKUP = re.compile(
-    r"<!--.*?(?:-->|\Z)|<!\[CDATA\[.*?(?:\]\]>|\Z)|<\?.*?(?:\?>|\Z)|<!DOCTYPE[^<>\[]*+\[.*?(?:\]\s*+>|\Z)"
+    f"{SECTION}"
     rf"|<(?P<start>{_QNAME})(?P<attributes>(?:{_ATTRIBUTE.pattern})*)(?P<close>\s*+/?>)|</(?P<end>{_QNAME})\s*+>",
     re.DOTALL | re.ASCII,
 )
-_REFERENCE = re.compile(rf"&(?:(?:#0*([0-9]{{1,8}})|#[xX]0*([0-9a-fA-F]{{1,8}})|({_NAME}));)?")
-_SURROGATES = re.compile("&#(5[56][0-9]{3}|xd[89ab][0-9a-f]{2});&#(5[67][0-9]{3}|xd[c-f][0-9a-f]{2});", re.IGNORECASE)
 _ENTRY_TAG = re.compile(r"<(/?)(?:\w++:)?(?:item|entry)[\s>]")
 _INTERNAL_ENTITY = re.compile(r"""<!ENTITY\s++([^\s<]++)\s++["']""")
 _ROOTS = ("rss", "feed", "RDF", "Channel")
@@ -103,7 +93,7 @@ class _Writer:
     def __init__(self, entities: set[str]) -> None:
         self.parts: list[str] = []
         self.repairs: set[str] = set()
-        self._entities = entities | {"amp", "lt", "gt", "quot", "apos"}
+        self._references = ReferenceRepair(self.repairs, entities)
         self._stack: list[_Open] = []
         self._open: Counter[str] = Counter()
         self._in_scope = Counter(("", "xml", "xmlns"))
@@ -141,35 +131,6 @@ class _Writer:
         self.repairs.add("stray_markup")
         first = _ENTRY_TAG.search(markup)
         return first is None or not first[1]
-
-    def _surrogates(self, references: re.Match[str]) -> str:
-        """Some programs write an emoji as references to its two UTF-16 code units."""
-        high, low = (int(each[1:], 16) if each[0] in "xX" else int(each) for each in references.groups())
-        if not 0xD800 <= high < 0xDC00 <= low < 0xE000:
-            return references[0]
-        self.repairs.add("control_character")
-        return f"&#{0x10000 + (high - 0xD800) * 0x400 + low - 0xDC00};"
-
-    def _references(self, text: str) -> str:
-        return _REFERENCE.sub(self._reference, _SURROGATES.sub(self._surrogates, text)) if "&" in text else text
-
-    def _reference(self, reference: re.Match[str]) -> str:
-        decimal, hexadecimal, name = reference.groups()
-        if decimal or hexadecimal:
-            code = int(decimal) if decimal else int(hexadecimal, 16)
-            if code > 0x10FFFF or FORBIDDEN_CHARACTERS.match(chr(code)):
-                self.repairs.add("control_character")
-                return ""
-            if "X" in reference[0]:
-                self.repairs.add("html_entity")
-            return reference[0].replace("X", "x")
-        if name in self._entities:
-            return reference[0]
-        if name and f"{name};" in html5:
-            self.repairs.add("html_entity")
-            return "".join(f"&#{ord(character)};" for character in html5[f"{name};"])
-        self.repairs.add("bare_ampersand")
-        return f"&amp;{reference[0][1:]}"
 
     def _start(self, tag: re.Match[str]) -> None:
         name = tag["start"]

@@ -19,6 +19,7 @@ from sardonyx.inputs.envelopes import envelope_rows
 from sardonyx.inputs.feeds import Entry
 from sardonyx.inputs.messages import Message, MessageReader
 from sardonyx.inputs.parsed import parsed
+from sardonyx.inputs.repair import Repairer
 from sardonyx.inputs.trimmed import forms
 from sardonyx.joins.extraction import stated_times, with_tree_for_time
 from sardonyx.model import DeadLetter, Document
@@ -43,8 +44,10 @@ from sardonyx.store.documents import LONGEST_NAME, Origin, is_storable, quaranti
 from sardonyx.store.lookup import Lookup
 from sardonyx.store.records import Published
 
-__all__ = ["Brought", "Reader", "letter_times", "whole"]
+__all__ = ["REPAIRED", "Brought", "Reader", "letter_times", "whole"]
 
+REPAIRED = "repaired "
+"""Precedes the kind of a repair in the topic of its warning."""
 _LABEL_CHARACTERS = 4096
 
 
@@ -65,6 +68,7 @@ class Reader:
     def __init__(self, population: LiveSubscriptions, tenants: Owners[Owner], joins: Joins) -> None:
         self._store, self._settings, self._tenants, self._joins = population.store, tenants.settings, tenants, joins
         self._limits = self._settings.broker.limits
+        self.repairer = Repairer(self._limits)
         self._envelopes = EnvelopeMatcher(population, tenants)
         self.repeats = Repeats(self._store, population.streams)
         self.events = Events(self._store, population.streams, joins, tenants.now)
@@ -80,6 +84,9 @@ class Reader:
         Publishing may still lengthen an id that is taken. `limits` replace the broker's for unwrapping. Raises
         `DocumentError` if the stream's profile cannot read the payload.
         """
+        if self.repairer.is_on:
+            named = Document(message.document_id or message.name, message.payload, message.stream or stream)
+            message = message._replace(payload=self.repaired(named).payload)
         stream, payload, given = message.stream or stream, message.payload, message.document_id
         profile = self.profile(stream)
         if profile is None or stream is None or payload is None or len(payload) > self._limits.document_bytes:
@@ -112,6 +119,19 @@ class Reader:
         except DocumentError:
             return [whole(message, message.stream or stream, policy)]
 
+    def repaired(self, document: Document) -> Document:
+        """A document as `limits.repair` leaves it. Its repairs are reported."""
+        if not self.repairer.is_on:
+            return document
+        payload, kinds = self.repairer.check(document.payload)
+        self.report_repairs(document, kinds)
+        return replace(document, payload=payload)
+
+    def report_repairs(self, document: Document, kinds: Collection[str]) -> None:
+        """Count each kind of a document's repairs as a warning of its stream."""
+        for kind in sorted(kinds):
+            self.references.streams.warn(document, f"{REPAIRED}{kind}", f"a malformed document was repaired: {kind}")
+
     def takes_columns(self, stream: str) -> bool:
         """Whether uploads may stay in Arrow. Joins and references need single documents. Does not block."""
         profile = self.profile(stream)
@@ -122,8 +142,17 @@ class Reader:
         profile, are_events = self.profile(documents.stream), documents.stream in self.events.streams
         if profile and (profile.document.references or envelope_rows(documents.payloads, profile.envelopes)):
             return None
+        if self.repairer.is_on:
+            documents = self._repaired_columns(documents.with_trees(self._limits))
         named = identified(documents, are_events=are_events, retry_key=retry_key)
         return named if profile is None else with_stated_ids(named, documents.ids.is_null(), profile, self._limits)
+
+    def _repaired_columns(self, documents: DocumentColumns) -> DocumentColumns:
+        payloads, repairs = self.repairer.column(documents.payloads, trees=documents.trees)
+        for row, kinds in repairs.items():
+            self.report_repairs(Document(documents.ids[row].as_py() or "", None, documents.stream), kinds)
+        trees = documents.trees and [None if row in repairs else tree for row, tree in enumerate(documents.trees)]
+        return replace(documents, payloads=payloads, trees=trees)
 
     def may_be_envelope(self, stream: str, payload: bytes | str) -> bool:
         """Whether the first element has the name of an envelope that the stream may unwrap. Does not block."""
@@ -212,7 +241,7 @@ class Reader:
         refused: list[tuple[Message, DeadLetter]] = []
         for position, message in enumerate(messages, first):
             if isinstance(message, Document):
-                found.append(Brought(self._with_tree(message), 0, None))
+                found.append(Brought(self._with_tree(self.repaired(message)), 0, None))
             elif letter := self._fault(message):
                 refused.append((message, letter))
             elif message.content_type == OUTLINE_TYPE:

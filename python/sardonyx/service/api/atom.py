@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 from urllib.parse import quote
 from xml.etree.ElementTree import Element, SubElement, tostring
 
-from sardonyx.inputs.feeds.repair import FORBIDDEN_CHARACTERS
+from sardonyx.inputs.repair.references import FORBIDDEN_CHARACTERS
 from sardonyx.service.delivery import timed
 from sardonyx.service.delivery.facts import summary
 from sardonyx.store.records import StoredNotification

@@ -1,4 +1,4 @@
-"""From the body of a publish request to its documents: unpack, split, take out of envelopes. Nothing is repaired."""
+"""From the body of a publish request to its documents: unpack, split, repair, take out of envelopes."""
 
 from __future__ import annotations
 
@@ -82,7 +82,8 @@ class Upload:
         may_lack_entities = self._has_dtd and b"&" in start
         if _may_be_large(start) or may_lack_entities or not self._is_final(self._document_id, start):
             return None
-        return self._document(self._decoded(start))
+        payload, is_malformed = self._service.intake.repairer.parse(self._decoded(start))
+        return None if is_malformed else self._document(payload)  # a repair must not hold up the event loop
 
     async def _receive(self) -> bytes:
         """The rest of the body, or just over `LARGE_BYTES` of it; cheaper than `Request.stream`'s generator."""
@@ -267,7 +268,9 @@ class Upload:
 
     def _contents(self, document: Document) -> list[Document]:
         """The documents in an envelope, or the document itself."""
-        intake, payload = self._service.intake, document.payload or b""
+        intake = self._service.intake
+        document = intake.repaired(document)
+        payload = document.payload or b""
         if self._is_final(document.document_id, payload):
             return [document]
         name = ""

@@ -366,7 +366,7 @@ class FolderSource(Source):
         if self._has_messages:
             return ends_as_json(last.payload)
         try:
-            whole = Message(last.payload, "-")
+            whole = Message(self._intake.repairer.check(last.payload)[0], "-")  # publishing counts the repairs
             for document in [] if last.suffix else self._intake.read(whole, self._memory.stream, FILES):
                 self._broker.match(document)
         except DocumentError:

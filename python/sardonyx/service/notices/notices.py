@@ -12,6 +12,7 @@ from xml.sax.saxutils import escape, quoteattr
 from sardonyx.joins.output import DATE_AS_NUMBER, HOT_KEY, UNCERTAIN_RESULT, UNREADABLE_VALUE, JoinWarning
 from sardonyx.model import Document, notification_id
 from sardonyx.publishing.conditions import CONDITION_ID
+from sardonyx.publishing.intake.reader import REPAIRED
 from sardonyx.publishing.subscriptions import LiveSubscriptions
 from sardonyx.service.clock import Clock
 from sardonyx.service.notices.condition_texts import feed_titles, name_of, text_of, title_of
@@ -76,7 +77,7 @@ class Notices:
             text = text.replace(subscription_id, self._tenants.owner_of(subscription_id).scope.shown(subscription_id))
             kind = "subscription-repeat" if topic == "once_per" else "subscription-warning"
             self.conditions.about(subscription_id).event(kind, text, cause=topic, logs=False)
-        elif topic in _STREAM_TOPICS:
+        elif topic in _STREAM_TOPICS or topic.startswith(REPAIRED):
             self.conditions.about("", document.stream or "").event("stream-warning", text, cause=topic, logs=False)
 
     async def report_conditions(self, timestamp: Callable[[], datetime | None]) -> None:

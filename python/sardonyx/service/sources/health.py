@@ -9,7 +9,7 @@ from collections.abc import Iterable
 from datetime import datetime, timedelta
 
 from sardonyx.inputs.feeds.links import mask_tokens
-from sardonyx.inputs.feeds.repair import FORBIDDEN_CHARACTERS
+from sardonyx.inputs.repair.references import FORBIDDEN_CHARACTERS
 from sardonyx.service.clock import Clock
 from sardonyx.service.notices.conditions import Reporter
 

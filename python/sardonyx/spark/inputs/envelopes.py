@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import logging
 from collections.abc import Iterable, Iterator
 from functools import partial
 from typing import Any
@@ -13,9 +14,11 @@ from pyspark.sql import DataFrame
 from sardonyx.inputs.columns import stretches
 from sardonyx.inputs.envelopes import envelope_rows
 from sardonyx.inputs.items import numbers
+from sardonyx.inputs.repair import Repairer
 from sardonyx.model import Document
 from sardonyx.profiles import Profile
 from sardonyx.settings import Limits
+from sardonyx.spark.accumulators import logging_on_driver
 from sardonyx.spark.column.compressed import unpacked
 from sardonyx.spark.interpreters import for_workers
 from sardonyx.spark.task_overhead import reduce_task_overhead
@@ -32,7 +35,8 @@ def unwrapped(documents: DataFrame, profile: Profile, limits: Limits) -> DataFra
         return documents
     # As plain data: executors need not have the profile's folder.
     unwrap = partial(_unwrap, profile.model_dump(), limits.model_dump())
-    return documents.mapInArrow(for_workers(unwrap), documents.schema)
+    task = logging_on_driver(unwrap, documents.sparkSession) if limits.repair else unwrap
+    return documents.mapInArrow(for_workers(task), documents.schema)
 
 
 def _unwrap(
@@ -40,6 +44,7 @@ def _unwrap(
 ) -> Iterator[pa.RecordBatch]:
     reduce_task_overhead()
     profile, limits = Profile(**profile_fields), Limits(**limit_fields)
+    repairer = Repairer(limits)
     for batch in batches:
         start = 0
         for part, failed in unpacked(batch, limit_fields):
@@ -50,14 +55,16 @@ def _unwrap(
                 payloads = pc.if_else(has_failed, given["payload"], payloads)
             given = _with_columns(given, {"payload": payloads})
             for rows, is_long in stretches(len(given), envelope_rows(payloads, profile.envelopes)):
-                yield given[rows] if is_long else _contents(given[rows], profile, limits)
+                yield given[rows] if is_long else _contents(given[rows], profile, limits, repairer)
+    for warning in repairer.tally.warnings(" in a task that unwraps envelopes"):
+        logging.getLogger("sardonyx").warning("%s", warning)
 
 
-def _contents(batch: pa.RecordBatch, profile: Profile, limits: Limits) -> pa.RecordBatch:
+def _contents(batch: pa.RecordBatch, profile: Profile, limits: Limits, repairer: Repairer) -> pa.RecordBatch:
     rows, ids, payloads = [], [], []
     given = zip(batch["document_id"].to_pylist(), batch["payload"].to_pylist(), strict=True)
     for row, (name, payload) in enumerate(given):
-        for each in profile._contents(Document(name or "", payload), limits):
+        for each in profile._contents(repairer.document(Document(name or "", payload)), limits):
             rows.append(row)
             ids.append(None if name is None else each.document_id)
             payloads.append(each.payload)

@@ -45,6 +45,7 @@ from sardonyx.routing.kafka.progress import Progress
 from sardonyx.routing.kafka.topics import require_topics
 from sardonyx.routing.records import notification, refusal
 from sardonyx.routing.shards import Handover
+from sardonyx.spark.accumulators import logging_on_driver
 from sardonyx.spark.column.shipping import ShippedIndex
 from sardonyx.spark.interpreters import for_workers
 from sardonyx.spark.joins.batch import BatchJoins, only_of_joins
@@ -358,7 +359,8 @@ class SparkRunner:
             is_whole = False
             while not is_whole:
                 task = self._task(has_joins=has_joins)
-                routed, *earliest = to_arrow(batch.mapInArrow(for_workers(task.records), ROUTED)).columns
+                route = logging_on_driver(task.records, self._spark) if task.limits.repair else task.records
+                routed, *earliest = to_arrow(batch.mapInArrow(for_workers(route), ROUTED)).columns
                 self._confirm_inputs()
                 streams, times_us = (pc.list_flatten(each).to_pylist() for each in earliest)
                 self._input_progress.note_documents(zip(streams, times_us, strict=True))

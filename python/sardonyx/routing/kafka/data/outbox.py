@@ -44,7 +44,14 @@ def route(
     `INELIGIBLE` is only a count for `Outbox.commit`.
     """
     routes, limits = source_routes(router.site, router.sites), router.broker.settings.limits
-    read = partial(arrivals, site=router.site, sources=dict(sources), limits=limits, key_is_id=key_is_id)
+    read = partial(
+        arrivals,
+        site=router.site,
+        sources=dict(sources),
+        limits=limits,
+        key_is_id=key_is_id,
+        repairer=router.broker._repairer,
+    )
     records: list[Record] = []
     for detour, group in groupby(received, routes.detour):
         run = list(group)

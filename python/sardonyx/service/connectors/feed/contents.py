@@ -92,6 +92,7 @@ class ContentsReader:
         contents = self._read(response, name, may_be_feed=False)
         if contents.errors:
             raise DocumentError(contents.errors[0])
+        self._intake.report_repairs(Document(name, None, self._stream), contents.repairs)
         return list(contents.documents.values())
 
     def _other_format(self, response: Response) -> str | None:
@@ -110,7 +111,8 @@ class ContentsReader:
         def add(payload: bytes, suffix: str, content_type: str | None = None) -> None:
             if may_be_feed and not has_records and self._add_feed(contents, payload, response.url, content_type):
                 return
-            decoded = apply_charset(payload, content_type)
+            decoded, repairs = self._intake.repairer.check(apply_charset(payload, content_type))
+            contents.repairs |= repairs
             documents = self._intake.read(Message(decoded, name + suffix), self._stream, FILES)
             contents.is_document = not suffix and [each.payload for each in documents] == [decoded]
             keys = [fingerprint(payload if contents.is_document else each.payload or b"") for each in documents]
@@ -156,10 +158,14 @@ class ContentsReader:
         """Whether the payload is a feed."""
         try:
             feed = read_feed(payload, url=url, content_type=content_type, repair=self._repair, limits=self._feed_limits)
-        except DocumentError:
-            if self.linked_format is None:
-                raise
-            return False  # the profile decides: an envelope may have several roots
+        except DocumentError as error:
+            if self.linked_format is not None:
+                return False  # the profile decides: an envelope may have several roots
+            if self._repair:
+                if self._intake.repairer.check(decoded := apply_charset(payload, content_type))[1]:
+                    return False  # it is a document of another format, which `limits.repair` makes readable
+                self._intake.repairer.advise(error, decoded)
+            raise
         if feed is None:
             return False
         profile = Profile.load(feed.format)
