@@ -11,21 +11,36 @@ in process, `sardonyx.spark` in Spark jobs and streams, and the command `sardony
 ['expensive']
 """
 
+import importlib
 import typing
 
 from sardonyx import errors
 from sardonyx._core import __version__
-from sardonyx.broker import Broker, check
 from sardonyx.compat.modules import install as _install_old_modules
 from sardonyx.compat.names import old_names as _old_names
 from sardonyx.errors import SardonyxError
-from sardonyx.explanation import Explanation
-from sardonyx.fields import Fields
-from sardonyx.inputs.documents import read_documents
-from sardonyx.inputs.json_mapping import json_as_xml
-from sardonyx.model import DeadLetter, Document, MatchedNode, Notification, Subscription
-from sardonyx.reports import MatchReport, MatchResult, PublishReport, PublishTables, RegisterReport
-from sardonyx.settings import BrokerSettings, JoinSettings, Limits, XPushSettings
+
+if typing.TYPE_CHECKING:
+    from sardonyx.broker import Broker, check
+    from sardonyx.explanation import Explanation
+    from sardonyx.fields import Fields
+    from sardonyx.inputs.documents import read_documents
+    from sardonyx.inputs.json_mapping import json_as_xml
+    from sardonyx.model import DeadLetter, Document, MatchedNode, Notification, Subscription
+    from sardonyx.reports import MatchReport, MatchResult, PublishReport, PublishTables, RegisterReport
+    from sardonyx.settings import BrokerSettings, JoinSettings, Limits, XPushSettings
+
+_DEFERRED = {
+    "broker": ("Broker", "check"),
+    "explanation": ("Explanation",),
+    "fields": ("Fields",),
+    "inputs.documents": ("read_documents",),
+    "inputs.json_mapping": ("json_as_xml",),
+    "model": ("DeadLetter", "Document", "MatchedNode", "Notification", "Subscription"),
+    "reports": ("MatchReport", "MatchResult", "PublishReport", "PublishTables", "RegisterReport"),
+    "settings": ("BrokerSettings", "JoinSettings", "Limits", "XPushSettings"),
+}
+"""The public names of each module. They are imported on first use, so that `sardonyx --help` needs no PyArrow."""
 
 __all__ = [
     "Broker",
@@ -53,7 +68,30 @@ __all__ = [
     "read_documents",
 ]
 
+
+def _import_library() -> None:
+    """Import all deferred names. The order is fixed, so that threads wait for each other at the first module."""
+    for path, names in _DEFERRED.items():
+        module = importlib.import_module(f"{__name__}.{path}")
+        for name in names:
+            globals().setdefault(name, getattr(module, name))
+
+
+def _find(name: str) -> object:
+    """A deferred name, a module that comes with these (such as `sardonyx.model`), or a deprecated name."""
+    if name == "registering":  # `broker` asks for it while that module is still incomplete
+        return importlib.import_module(f"{__name__}.{name}")
+    if not name.startswith("_"):
+        _import_library()
+    return globals()[name] if name in globals() else _old_names(__name__)(name)
+
+
+def __dir__() -> list[str]:
+    _import_library()
+    return list(globals())
+
+
 _install_old_modules()
 
 if not typing.TYPE_CHECKING:  # type checkers would accept any name
-    __getattr__ = _old_names(__name__)
+    __getattr__ = _find

@@ -36,3 +36,10 @@ def test_each_option_of_match_is_in_one_section():
     options = [each for each in main.commands["match"].params if isinstance(each, click.Option) and not each.hidden]
     expected = ["--help", *(option.opts[-1] for option in options)]
     assert sorted(flag for flags in listed.values() for flag in flags) == sorted(expected)
+
+
+def test_the_list_has_the_name_and_summary_of_each_command_itself():
+    for section in main.sections.values():
+        for listed in section:
+            command = main.commands[listed.name]
+            assert (listed.name, listed.summary) == (command.name, command.get_short_help_str(limit=200))

@@ -115,6 +115,7 @@ def test_importing_the_package_loads_neither_spark_nor_the_command_line() -> Non
     import subprocess
     import sys
 
-    code = "import sys, sardonyx; print([m for m in ('pyspark', 'rich', 'click', 'pandas') if m in sys.modules])"
+    code = "import sys; from sardonyx import *; "
+    code += "print([m for m in ('pyspark', 'rich', 'click', 'pandas') if m in sys.modules])"
     done = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, timeout=60, check=True)
     assert done.stdout.strip() == "[]"

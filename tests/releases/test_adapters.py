@@ -142,7 +142,8 @@ def test_workloads_name_ids_as_their_release_did(tmp_path: Path) -> None:
 
 
 def test_todays_programs_load_no_generators_and_no_large_adapters() -> None:
-    code = "import sys, sardonyx.cli, sardonyx.spark; from sardonyx import *; print(*sys.modules)"
+    code = "import sys, sardonyx.cli, sardonyx.spark; from sardonyx import *; "
+    code += "list(sardonyx.cli.main.commands.values()); print(*sys.modules)"
     loaded = subprocess.check_output([sys.executable, "-W", "error", "-c", code], text=True)
     assert re.findall(r"sardonyx\.(?:workloads|compat\.spark|compat\.explanations)\S*", loaded) == []
 

@@ -25,7 +25,6 @@ from pathlib import Path
 from typing import Any
 
 _PRELOADED = (
-    "sardonyx.cli",
     "sardonyx.routing.kafka.worker",
     "sardonyx.service.operations.server",
     "alembic.script",
@@ -108,6 +107,7 @@ def _serve(connection: socket.socket) -> list[str]:
     """Answer requests. It returns only in a new process, with the arguments for Python."""
     for name in _PRELOADED:
         importlib.import_module(name)
+    list(importlib.import_module("sardonyx.cli").main.commands.values())  # imports each command
     gc.freeze()
     connection.send(b"ready")
     while True:

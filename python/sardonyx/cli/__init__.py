@@ -11,23 +11,14 @@ from typing import Any
 import click
 
 from sardonyx import __version__
-from sardonyx.cli import codes
-from sardonyx.cli.archive import archive
-from sardonyx.cli.check import check
-from sardonyx.cli.demo import demo
-from sardonyx.cli.draft import draft_fields
-from sardonyx.cli.explain import explain
-from sardonyx.cli.help import SectionedGroup
-from sardonyx.cli.index import index
-from sardonyx.cli.match import match
-from sardonyx.cli.publish import publish
-from sardonyx.cli.relational import relational
-from sardonyx.cli.route import route
-from sardonyx.cli.run import run
-from sardonyx.cli.serve import backup, restore, serve
-from sardonyx.cli.workload import workload
+from sardonyx.cli import codes, startup
+from sardonyx.cli.help import LazyCommand, SectionedGroup
+from sardonyx.compat.cli import keep_command_attributes
 
 __all__ = ["main"]
+
+_WITHOUT_ARRAY_LIBRARIES = ("match", "convert", "explain", "fields", "check", "publish")
+"""The commands that use neither NumPy nor pandas with any option."""
 
 
 class Commands(SectionedGroup):
@@ -39,25 +30,66 @@ class Commands(SectionedGroup):
         if not standalone_mode:
             return call(*args, standalone_mode=False, **extra)
         try:
+            if not args and "args" not in extra and startup.is_whole_process():
+                self._preload(sys.argv[1])
             code = call(*args, standalone_mode=False, **extra)
         except click.ClickException as error:
             error.show()
             code = codes.FAILED
-        except click.Abort:
+        except (click.Abort, KeyboardInterrupt):
             click.echo("Interrupted.", err=True)
             code = codes.INTERRUPTED
-        except SystemExit:
-            # Click leaves this way when the reader of the output went away.
-            code = codes.OUTPUT_CLOSED
+        except SystemExit as leaving:
+            # Click leaves this way when the reader of the output went away, and with 0 after shell completion.
+            code = codes.OUTPUT_CLOSED if leaving.code else codes.FOUND
         sys.exit(code if isinstance(code, int) else codes.FOUND)
+
+    def _preload(self, name: str) -> None:
+        if name in _WITHOUT_ARRAY_LIBRARIES:
+            startup.hide_array_libraries()
+        with startup.permanent_objects():
+            self.commands.get(name)
 
 
 _SECTIONS = {
-    "Match files": (match, explain, draft_fields, check, index, workload),
-    "Run the service": (serve, publish, backup, restore),
-    "Run on Spark": (run, demo, archive),
-    "Run between Kafka clusters, or in a database": (route, relational),
+    "Match files": (
+        LazyCommand("match", "match:match", "Show which subscriptions each DOCUMENT satisfies."),
+        LazyCommand("explain", "explain:explain", "Show why a DOCUMENT does or does not satisfy a subscription."),
+        LazyCommand("fields", "draft:draft_fields", "Print a draft of typed fields for documents like these."),
+        LazyCommand("check", "check:check", "Find subscriptions that cannot be registered."),
+        LazyCommand("index", "index:index", "Build, change and inspect saved indexes."),
+        LazyCommand(
+            "workload",
+            "workload:workload",
+            "Generate documents and subscriptions that match each other, for tests and benchmarks.",
+        ),
+    ),
+    "Run the service": (
+        LazyCommand(
+            "serve",
+            "serve:serve",
+            "Publish and subscribe over HTTP and in the browser, with one process and one folder.",
+        ),
+        LazyCommand("publish", "publish:publish", "Send documents to a running service, in their order."),
+        LazyCommand("backup", "serve:backup", "Back up the service's store to FILE, also while it runs."),
+        LazyCommand(
+            "restore",
+            "serve:restore",
+            "Restore the service's store from the backup FILE; the store must not exist yet.",
+        ),
+    ),
+    "Run on Spark": (
+        LazyCommand("run", "run:run", "Run subscriptions over documents with Spark."),
+        LazyCommand("demo", "demo:demo", "Match a week of orders against 100,000 subscriptions on Spark."),
+        LazyCommand("archive", "archive:archive", "Pack Sardonyx and its dependencies for a Spark cluster."),
+    ),
+    "Run between Kafka clusters, or in a database": (
+        LazyCommand("route", "route:route", "Route documents by content between sites, each with its own Kafka."),
+        LazyCommand("relational", "relational:relational", "Keep subscriptions in a database, and match there."),
+    ),
 }
+
+keep_command_attributes(sys.modules[__name__], [command.place for section in _SECTIONS.values() for command in section])
 
 
 @click.group(cls=Commands, sections=_SECTIONS, context_settings={"help_option_names": ["-h", "--help"]})

@@ -15,10 +15,6 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 import click
-from rich.console import Console
-from rich.progress import BarColumn, MofNCompleteColumn, Progress, SpinnerColumn, TextColumn, TimeElapsedColumn
-from rich.table import Table
-from rich.text import Text
 
 from sardonyx.broker import Broker, open_broker
 from sardonyx.errors import MissingPayloadError, SardonyxError
@@ -30,6 +26,9 @@ from sardonyx.subscriptions.tabular import Defaults
 from sardonyx.system import folders
 
 if TYPE_CHECKING:
+    from rich.console import Console
+    from rich.table import Table
+
     from sardonyx.profiles import Profile
 
 SOURCES = click.Path(exists=True, readable=False, path_type=Path)  # the reader reports what it cannot open
@@ -188,6 +187,8 @@ def failures() -> Iterator[None]:
 
 def console(stderr: bool = False) -> Console:
     """A console; where the output is no terminal it is wide, so that rows stay on one line for other programs."""
+    from rich.console import Console  # slow to import, and output for other programs needs none
+
     stream = sys.stderr if stderr else sys.stdout
     width = None if stream.isatty() or "COLUMNS" in os.environ else 240
     return Console(stderr=stderr, width=width, highlight=False)
@@ -196,6 +197,12 @@ def console(stderr: bool = False) -> Console:
 @contextmanager
 def progress(what: str, total: int | None = None) -> Iterator[Callable[[int], None]]:
     """A progress bar on stderr, only on a terminal; gives a function that takes how many are done."""
+    # Rich lets these two variables declare any stream a terminal.
+    if not (sys.stderr.isatty() or "FORCE_COLOR" in os.environ or "TTY_COMPATIBLE" in os.environ):
+        yield lambda _done: None
+        return
+    from rich.progress import BarColumn, MofNCompleteColumn, Progress, SpinnerColumn, TextColumn, TimeElapsedColumn
+
     out = console(stderr=True)
     columns = (
         SpinnerColumn(),
@@ -251,6 +258,9 @@ def unreadable(name: str, error: OSError) -> DeadLetter:
 
 def refusals(title: str, letters: Sequence[DeadLetter]) -> Table:
     """Dead letters as a table; of very many the first."""
+    from rich.table import Table
+    from rich.text import Text
+
     table = Table(title=title, title_justify="left", title_style="bold red", border_style="dim")
     for heading in ("what", "where", "kind", "why"):
         table.add_column(heading, overflow="fold")

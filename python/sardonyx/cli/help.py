@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
-from typing import Any
+from collections.abc import Iterator, Mapping, MutableMapping, Sequence
+from pkgutil import resolve_name
+from typing import Any, NamedTuple
 
 import click
 
@@ -26,22 +27,62 @@ class SectionedCommand(click.Command):
                 formatter.write_dl([row for option in listed if (row := option.get_help_record(ctx))])
 
 
+class LazyCommand(NamedTuple):
+    """What a help page needs to list a command without importing it."""
+
+    name: str
+    place: str
+    """`module:function` below `sardonyx.cli`."""
+    summary: str
+    """The first sentence of the command's help."""
+
+
+class _CommandTable(MutableMapping[str, click.Command]):
+    """Commands by name. Looking one up imports it."""
+
+    def __init__(self, entries: dict[str, click.Command | LazyCommand]) -> None:
+        self._entries = entries
+
+    def __getitem__(self, name: str) -> click.Command:
+        entry = self._entries[name]
+        return resolve_name(f"sardonyx.cli.{entry.place}") if isinstance(entry, LazyCommand) else entry
+
+    def __setitem__(self, name: str, command: click.Command) -> None:
+        self._entries[name] = command
+
+    def __delitem__(self, name: str) -> None:
+        del self._entries[name]
+
+    def __iter__(self) -> Iterator[str]:
+        return iter(self._entries)
+
+    def __len__(self) -> int:
+        return len(self._entries)
+
+
 class SectionedGroup(click.Group):
     """A group whose `sections` map headings to its commands."""
 
-    def __init__(self, *args: Any, sections: Mapping[str, Sequence[click.Command]], **extra: Any) -> None:
+    def __init__(self, *args: Any, sections: Mapping[str, Sequence[click.Command | LazyCommand]], **extra: Any) -> None:
         super().__init__(*args, **extra)
         self.sections = sections
-        for commands in sections.values():
-            for command in commands:
-                self.add_command(command)
+        self._entries = {str(command.name): command for commands in sections.values() for command in commands}
+        self._entries.update(self.commands)
+        self.commands = _CommandTable(self._entries)
+
+    def _listed(self) -> dict[str, click.Command]:
+        """The commands, with stand-ins for the lazy ones that have only a summary."""
+        return {
+            name: click.Command(name, help=entry.summary) if isinstance(entry, LazyCommand) else entry
+            for name, entry in self._entries.items()
+        }
 
     def format_commands(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:  # noqa: ARG002
         """Write each visible command with its summary. Commands that were added later come last."""
         width = max(map(len, self.commands))
         headings = {command.name: heading for heading, commands in self.sections.items() for command in commands}
         rows: dict[str, list[tuple[str, str]]] = {}
-        for name, command in self.commands.items():
+        for name, command in self._listed().items():
             if not command.hidden:
                 row = (name.ljust(width), command.get_short_help_str(limit=2 * formatter.width))
                 rows.setdefault(headings.get(name, "Other commands"), []).append(row)

@@ -150,7 +150,16 @@ def _parquet(name: str) -> Iterator[pa.RecordBatch]:
         columns = [column for column in file.schema_arrow.names if column in Document.__slots__]
         for batch in file.iter_batches(_ROWS, columns=columns):
             batch.validate(full=True)  # writers such as Spark do not check that strings are UTF-8
-            yield batch
+            yield _in_microseconds(batch)
+
+
+def _in_microseconds(batch: pa.RecordBatch) -> pa.RecordBatch:
+    """The batch without the nanoseconds of its times, which PyArrow cannot convert without pandas."""
+    for position, field in enumerate(batch.schema):
+        if pa.types.is_timestamp(field.type) and field.type.unit == "ns":
+            times = batch[position].cast(pa.timestamp("us", field.type.tz), safe=False)
+            batch = batch.set_column(position, field.name, times)
+    return batch
 
 
 def _gathered(batches: Iterator[pa.RecordBatch]) -> Iterator[pa.RecordBatch]:

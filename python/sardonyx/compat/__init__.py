@@ -1,7 +1,7 @@
 """Adapters that keep programs written for earlier releases running; docs/upgrading.md lists them.
 
 They translate names, arguments and results, and leave the work to today's code. This module, `names`, `members` and
-`settings` are imported with the package; the others load when an old name is first used.
+`settings` are imported with the library; the others load when an old name is first used.
 """
 
 from __future__ import annotations

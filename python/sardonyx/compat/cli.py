@@ -1,9 +1,11 @@
-"""Old flags and JSON keys of the command line."""
+"""Old flags, attributes and JSON keys of the command line."""
 
 from __future__ import annotations
 
 import json
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
+from pkgutil import resolve_name
+from types import ModuleType
 from typing import Any
 
 import click
@@ -30,3 +32,16 @@ def old_flag(old: str, new: str, choices: tuple[str, ...] = ()) -> Callable[[F],
 
     kind = click.Choice(choices) if choices else None
     return click.option(old, type=kind, hidden=True, is_eager=True, expose_value=bool(choices), callback=used)
+
+
+def keep_command_attributes(package: ModuleType, places: Iterable[str]) -> None:
+    """Let `from sardonyx.cli import match` give the command, as it did when the package imported all commands.
+
+    `places` are `module:function`. Importing a module assigns it to its package, which the properties ignore.
+    """
+
+    def attribute(place: str) -> property:
+        return property(lambda _: resolve_name(f"{package.__name__}.{place}"), lambda _, _module: None)
+
+    attributes = {place.partition(":")[2]: attribute(place) for place in places}
+    package.__class__ = type("CommandPackage", (ModuleType,), attributes)

@@ -1,0 +1,79 @@
+"""Commands import only what they need, and deferred imports change nothing for programs."""
+
+import ast
+import inspect
+import subprocess
+import sys
+
+import pyarrow as pa
+import pyarrow.parquet as pq
+import pytest
+from click.testing import CliRunner
+
+import sardonyx
+from sardonyx.cli import main
+
+_COMMAND = """
+import atexit, sys
+atexit.register(lambda: print(*(name for name, module in sys.modules.items() if module), file=sys.stderr))
+from sardonyx.cli import main
+main()
+"""
+_THREADS = """
+import operator, pickle, sardonyx
+from concurrent.futures import ThreadPoolExecutor
+names = ["inputs.documents.read_documents", "joins.engine.JoinEngine", "registering", *sardonyx.__all__]
+with ThreadPoolExecutor(len(names)) as pool:
+    list(pool.map(lambda name: operator.attrgetter(name)(sardonyx), names))
+assert pickle.loads(pickle.dumps(sardonyx.Limits(depth=7))).depth == 7
+assert set(sardonyx.__all__) <= set(dir(sardonyx)) and not hasattr(sardonyx, "nothing")
+"""
+
+
+def run(program, *arguments, folder=None):
+    done = subprocess.run([sys.executable, "-c", program, *arguments], cwd=folder, capture_output=True, text=True)
+    assert done.returncode == 0, done.stderr
+    return done
+
+
+def imported_by(*arguments, folder=None):
+    modules = set(run(_COMMAND, *arguments, folder=folder).stderr.splitlines()[-1].split())
+    assert "click" in modules
+    return modules
+
+
+@pytest.mark.parametrize("flag", ["--version", "--help"])
+def test_version_and_help_import_no_command_and_no_library(flag):
+    assert not imported_by(flag) & {"pyarrow", "pydantic", "rich", "yaml", "sardonyx.model", "sardonyx.cli.common"}
+
+
+def test_match_imports_only_what_it_needs(tmp_path):
+    (tmp_path / "queries.txt").write_text("/a")
+    (tmp_path / "a.xml").write_text("<a/>")
+    nanoseconds = pa.array([1_700_000_000_123_456_789], pa.timestamp("ns", "UTC"))  # PyArrow needs pandas for these
+    pq.write_table(pa.table({"payload": ["<a/>"], "timestamp": nanoseconds}), tmp_path / "a.parquet")
+    modules = imported_by("match", "-s", "queries.txt", "--json", "--nodes", "a.xml", "a.parquet", folder=tmp_path)
+    assert not modules & {"numpy", "pandas", "rich.progress", "xmlschema", "sardonyx.cli.run"}
+
+
+def test_several_threads_may_be_the_first_to_use_the_package():
+    run(_THREADS)
+
+
+def test_type_checkers_see_the_deferred_names():
+    block = next(node for node in ast.parse(inspect.getsource(sardonyx)).body if isinstance(node, ast.If))
+    seen = {line.module.removeprefix("sardonyx."): tuple(alias.name for alias in line.names) for line in block.body}
+    assert seen == sardonyx._DEFERRED
+
+
+def test_commands_are_attributes_of_their_package():
+    from sardonyx.cli import backup, match
+
+    assert (backup, match) == (main.commands["backup"], main.commands["match"])
+
+
+@pytest.mark.parametrize(("words", "completed"), [("ma", "match"), ("match --js", "--json"), ("index bu", "build")])
+def test_the_shell_completes_commands_and_options(words, completed):
+    asked = {"COMP_WORDS": f"sardonyx {words}", "COMP_CWORD": str(len(words.split()))}
+    result = CliRunner().invoke(main, prog_name="sardonyx", env={"_SARDONYX_COMPLETE": "bash_complete", **asked})
+    assert (result.exit_code, result.output) == (0, f"plain,{completed}\n")
