@@ -15,7 +15,7 @@ from sardonyx.cli import main
 
 _COMMAND = """
 import atexit, sys
-atexit.register(lambda: print(*(name for name, module in sys.modules.items() if module), file=sys.stderr))
+atexit.register(lambda: print(*sys.modules, file=sys.stderr))
 from sardonyx.cli import main
 main()
 """

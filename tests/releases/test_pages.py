@@ -20,6 +20,7 @@ from tests.docs.examples import run
 from tests.releases.pages import FIXTURES, blocks, frozen, has_changed, label, write_inputs
 from tests.support.shared_data import DATA, needs_data
 
+PACKAGE = {name: getattr(sardonyx, name) for name in dir(sardonyx)}
 ELSEWHERE = {
     "relational.md": "tests/relational/test_release_page.py",
     "service.md": "tests/service/test_release_page.py",
@@ -77,7 +78,7 @@ def test_examples_in_their_full_sizes(page: Path) -> None:
 def check_examples(page: Path, text: str) -> None:
     """Warnings are errors, so examples of f61aa92 use nothing deprecated."""
     # Docstrings count on the names of their module.
-    names = {**vars(sardonyx), "datetime": datetime, "timedelta": timedelta} if page.name == "api.md" else {}
+    names = {**PACKAGE, "datetime": datetime, "timedelta": timedelta} if page.name == "api.md" else {}
     names |= {"QuerySyntaxError": sardonyx.errors.QuerySyntaxError, "pa": pa} if names else {}
     if page == frozen("be2618e", "api.md"):  # this page has the packages too
         for package in ("spark", "routing", "store", "relational"):
@@ -86,12 +87,12 @@ def check_examples(page: Path, text: str) -> None:
     if page.name == "spark-api.md":
         names = vars(pytest.importorskip("sardonyx.spark.pipeline.settings"))
     if page.name == "store-api.md":
-        names = {**vars(sardonyx), **vars(pytest.importorskip("sardonyx.store")), "timedelta": timedelta}
+        names = {**PACKAGE, **vars(pytest.importorskip("sardonyx.store")), "timedelta": timedelta}
     if page.name == "relational-api.md":
         names = {**vars(pytest.importorskip("sardonyx.store")), **vars(pytest.importorskip("sardonyx.relational"))}
         names["Document"] = sardonyx.Document
     if page.name == "routing-api.md":
-        names = {**vars(sardonyx), **vars(sardonyx.routing), "pa": pa}
+        names = {**PACKAGE, **vars(sardonyx.routing), "pa": pa}
     if page.name == "workloads.md":
         write_inputs()
     if "3cc8c1a" in page.parts:

@@ -14,13 +14,20 @@ def is_whole_process() -> bool:
     return sys.orig_argv[-len(arguments) :] == arguments and "pyarrow" not in sys.modules
 
 
+class _WithoutArrayLibraries:
+    """An import finder. `None` in `sys.modules` would not do, because Cython takes that for the module."""
+
+    def find_spec(self, name: str, _path: object = None, _target: object = None, /) -> None:
+        if name in ("numpy", "pandas"):
+            raise ModuleNotFoundError(f"this command runs without {name}", name=name)
+
+
 def hide_array_libraries() -> None:
     """Make NumPy and pandas unimportable, as they are in an installation without extras.
 
     PyArrow imports both if it can, which takes about as long as the rest of a command's start.
     """
-    for name in ("numpy", "pandas"):
-        sys.modules.setdefault(name, None)  # type: ignore[arg-type]
+    sys.meta_path.insert(0, _WithoutArrayLibraries())
 
 
 @contextmanager
