@@ -216,7 +216,7 @@ def test_a_drafted_name_suggests_no_other_path() -> None:
 
 
 def test_a_draft_has_namespaces_arrays_and_distinct_names() -> None:
-    first = "<o xmlns='urn:1' no='a'><id>1</id><l><id>x</id><t c='1'>2</t><t/></l><l/><p>a <b>b</b>\u2028#</p></o>"
+    first = "<o xmlns='urn:1' no='a'><id>1</id><l><id>x</id><t c='1'>2</t><t/></l><l/><p>a b\u2028#</p></o>"
     second = (
         "<c:k xmlns:c='urn:1' xml:lang='de'><documentId xmlns='urn:2'>2</documentId><n xmlns=''>a</n><n>b</n></c:k>"
     )

@@ -2,17 +2,16 @@
 
 from __future__ import annotations
 
-from itertools import islice
+from dataclasses import replace
 
 import click
 
 from sardonyx.cli import codes, common
 from sardonyx.cli.documents import EXTRACT, RECORD, read_all, with_hints
 from sardonyx.cli.fields import OWN_COLUMNS
-from sardonyx.errors import DocumentError, MissingPayloadError, SettingsError
-from sardonyx.fields.drafts import Draft
+from sardonyx.errors import SettingsError
+from sardonyx.fields.drafts import SAMPLES, Draft, Outline, find_dump
 from sardonyx.inputs.documents import FileReader
-from sardonyx.model import DeadLetter, Document
 
 
 @click.command("fields")
@@ -21,8 +20,8 @@ from sardonyx.model import DeadLetter, Document
 @click.option("--dtd", type=click.Path(exists=True, dir_okay=False), metavar="FILE",
               help="The DTD from which the files get their entities.")  # fmt: skip
 @common.LIMITS
-@click.option("--samples", type=click.IntRange(1), default=1000, show_default=True,
-              help="How many of the first documents to read.")  # fmt: skip
+@click.option("--samples", type=click.IntRange(1), default=SAMPLES, show_default=True,
+              help="How many of the first documents to read, up to 8 MiB for each 1000.")  # fmt: skip
 @click.argument("documents", nargs=-1, required=True, metavar="DOCUMENT...")
 @click.pass_context
 def draft_fields(
@@ -37,8 +36,9 @@ def draft_fields(
     """Print a draft of typed fields for documents like these.
 
     The draft is YAML, with a path, a type and an example for each element and attribute that has a value. An element
-    that a sample repeats becomes an array. Codes stay text. Delete the fields that you do not need, check the others,
-    and give the file to `sardonyx match --fields` or `Fields.read`, or paste it into a pipeline.
+    that a sample repeats becomes an array. Codes stay text. The last field, `rescued`, takes each value that no other
+    field does. For a large dump, the draft describes the records, and names them under `record`. Check the fields, and
+    give the file to `sardonyx convert --fields` or `Fields.read`, or paste it into a pipeline.
 
     DOCUMENT is as for `sardonyx match`.
 
@@ -50,29 +50,34 @@ def draft_fields(
     with common.failures():
         settings = common.settings_from(limits=limits, dtd=dtd)
         reader, draft = FileReader.of(record, settings.dtd, settings.limits, extract), Draft(settings.limits)
-        given = read_all(common.expand(documents), None, reader)
-        letters = [letter for each in islice(given, samples) if (letter := _add(draft, each, reader)) is not None]
+        names = list(common.expand(documents))
+        reader = _for_dumps(reader, [name for name in names if isinstance(name, str)])
+        given = read_all(names, None, reader)
+        letters = [with_hints(letter, reader) for letter in draft.sample(given, samples)]
         if letters:
             common.console(stderr=True).print(common.refusals("Dead letters", letters))
         if not draft.documents:
             raise SettingsError("no document could be read, so there is nothing to draft")
-        click.echo(draft.yaml(OWN_COLUMNS.names).encode(), nl=False)
+        _print(draft.outline(reader.record if record is None else None))
         if next(given, None) is not None:
-            common.warn(f"the draft knows only the first {common.counted(samples, 'document')}; --samples reads more")
-        if draft.is_cut_short:
-            common.warn("the draft leaves out paths, because these are too many or too long; --record reads parts")
+            known = common.counted(draft.documents + len(letters), "document")
+            common.warn(f"the draft knows only the first {known}; --samples reads more")
     context.exit(codes.REFUSED if letters else codes.FOUND)
 
 
-def _add(draft: Draft, document: Document | DeadLetter, reader: FileReader) -> DeadLetter | None:
-    """Add a document to the draft, or give its dead letter."""
-    if isinstance(document, DeadLetter):
-        return document
-    try:
-        if document.payload is None:
-            raise MissingPayloadError("the payload is null")
-        draft.add(document.payload)
-    except DocumentError as error:
-        error.document_id = document.document_id
-        return with_hints(DeadLetter.of(error), reader)
-    return None
+def _for_dumps(reader: FileReader, files: list[str]) -> FileReader:
+    """A reader that splits the files if they are large dumps. Small ones stay whole, as `sardonyx match` reads them."""
+    if (dump := find_dump(files, reader)) is None:
+        return reader
+    if not dump.is_large:
+        common.warn(f"the input looks like a dump; for a row for each <{dump.element}>, add --record '{dump.record}'")
+        return reader
+    common.warn(dump.note)
+    return replace(reader, record=dump.record)
+
+
+def _print(outline: Outline) -> None:
+    """Print the draft, and warn of what it leaves out."""
+    click.echo(outline.yaml(OWN_COLUMNS.names).encode(), nl=False)
+    for note in outline.notes:
+        common.warn(note)

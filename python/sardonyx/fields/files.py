@@ -10,7 +10,7 @@ import yaml
 
 from sardonyx.errors import SettingsError
 
-__all__ = ["read_fields"]
+__all__ = ["read_fields", "read_record"]
 
 _OPTIONS = {"namespaces": dict, "ignore_namespaces": bool, "language": str}
 
@@ -31,16 +31,13 @@ class _Loader(yaml.SafeLoader):
 def read_fields(path: str | os.PathLike[str]) -> tuple[dict[Any, Any], dict[str, Any]]:
     """The `fields` and the `field_options` of a file. Raises `SettingsError`."""
     name = os.fspath(path)
-    try:
-        with open(path, "rb") as file:
-            said = yaml.load(file, _Loader)  # noqa: S506
-    except (OSError, yaml.YAMLError, RecursionError) as error:
-        raise SettingsError(f"the fields in {name} cannot be read: {error}") from None
-    match said:
-        case {"fields": dict(fields), **others} if others.keys() <= {"field_options"}:
+    match _loaded(path):
+        case {"fields": dict(fields), **others} if others.keys() <= {"field_options", "record"}:
             options = others.get("field_options") or {}
         case _:
-            raise SettingsError(f"{name} must be a mapping with the key fields, and optionally field_options")
+            raise SettingsError(
+                f"{name} must be a mapping with the key fields, and optionally field_options and record"
+            )
     if not isinstance(options, Mapping) or not all(
         isinstance(each, _OPTIONS.get(key, ())) for key, each in options.items()
     ):
@@ -49,3 +46,21 @@ def read_fields(path: str | os.PathLike[str]) -> tuple[dict[Any, Any], dict[str,
             "false) and language"
         )
     return fields, dict(options)
+
+
+def read_record(path: str | os.PathLike[str]) -> str | None:
+    """The `record` of a file: the pattern that cuts the documents for its fields from dumps. Raises `SettingsError`."""
+    match _loaded(path):
+        case {"record": str(record)}:
+            return record
+        case {"record": other} if other is not None:
+            raise SettingsError(f"{os.fspath(path)}: record is {other!r}; it must be a pattern such as /posts/row")
+    return None
+
+
+def _loaded(path: str | os.PathLike[str]) -> object:
+    try:
+        with open(path, "rb") as file:
+            return yaml.load(file, _Loader)  # noqa: S506
+    except (OSError, yaml.YAMLError, RecursionError) as error:
+        raise SettingsError(f"the fields in {os.fspath(path)} cannot be read: {error}") from None

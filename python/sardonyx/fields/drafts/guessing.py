@@ -1,0 +1,169 @@
+"""The type of a field, guessed from its name and from sample values. Where a type could change a value, it is text."""
+
+from __future__ import annotations
+
+import re
+from contextlib import suppress
+from datetime import date, datetime
+
+from sardonyx.fields.drafts.outline import ValueType
+from sardonyx.model import parse_time
+
+__all__ = ["TypeGuess", "shortened"]
+
+_NUMBER = re.compile(r"-?(0|[1-9][0-9]*)(?:\.([0-9]+))?([eE][+-]?[0-9]{1,2})?")
+_WITH_COMMA = re.compile(r"-?[0-9][0-9.]*,[0-9]+")
+_MAY_BE_GROUPED = re.compile(r"-?[1-9][0-9]{0,2}\.[0-9]{3}")
+_DATE = re.compile(r"([0-9]{4}-[0-9]{2}-[0-9]{2})(?:Z|[+-][0-9]{2}:[0-9]{2})?")
+_ISO_TIME = re.compile(
+    r"[0-9]{4}-[0-9]{2}-[0-9]{2}[T ][0-9]{2}:[0-9]{2}(?::[0-9]{2}(?:\.[0-9]{1,6}0*)?)?(Z|[+-][0-9:]+)?"
+)
+_MAIL_TIME = re.compile(r"[A-Z][a-z]{2}, [0-9]{1,2} [A-Z][a-z]{2} [0-9]{4} [0-9:]{5,8} (?:[+-][0-9]{4}|GMT|UTC?|Z)")
+_CODE = re.compile(
+    r"(?:^|_)(?:id|uid|identifier|code|cd|number|nb|no|nr|ref|reference|key|zip|zone|postcode|postalcode|zipcode|phone"
+    r"|telephone|fax|iban|isbn|issn|ean|gtin|sku|version|format|name)$"
+)
+"""Names of codes. Their samples may happen to lack a leading zero or a letter."""
+_FRACTIONAL = re.compile(r"(?:^|_)(?:amount|amt|price|cost|fee|balance|discount|percent|rate)$")
+"""Names of values with fractions. Their samples may happen to be whole."""
+_BIGINT_DIGITS, _DECIMAL_DIGITS, _USUAL_SCALE, _GROWTH_DIGITS = 18, 38, 2, 4
+_QUANTITY = re.compile(
+    r"(?:^|_)(?:count|quantity|qty|total|sum|size|length|width|height|weight|volume|area|distance|duration|population"
+    r"|salary|revenue|score|views|shares|bytes|seconds|millis|time|timestamp|year)(?:_|$)"
+)
+"""Names of quantities. Their samples may happen to have one width."""
+_YEAR_OR_ROUND = re.compile(r"1[0-9]{3}|20[0-9]{2}|[0-9]{1,4}000")
+_TELLING_VALUES = {4: 8, 5: 3, 6: 3, 7: 3, 8: 1}
+"""For a number of digits, how many different values of just that width suggest a code. Longer ones count as 8."""
+_YEAR, _MONTH, _DAY = "(?P<year>[12][0-9]{3})", "(?P<month>[0-9]{2})", "(?P<day>[0-9]{2})"
+_SHORT_MONTH, _SHORT_DAY = "(?P<month>[0-9]{1,2})", "(?P<day>[0-9]{1,2})"
+_DATE_FORMATS = {
+    "yyyy-MM-dd": re.compile(f"{_YEAR}-{_MONTH}-{_DAY}"),
+    "yyyy/MM/dd": re.compile(f"{_YEAR}/{_MONTH}/{_DAY}"),
+    "dd.MM.yyyy": re.compile(rf"{_DAY}\.{_MONTH}\.{_YEAR}"),
+    "d/M/yyyy": re.compile(f"{_SHORT_DAY}/{_SHORT_MONTH}/{_YEAR}"),
+    "M/d/yyyy": re.compile(f"{_SHORT_MONTH}/{_SHORT_DAY}/{_YEAR}"),
+    "yyyyMMdd": re.compile(f"{_YEAR}{_MONTH}{_DAY}"),
+    "yyyy-MM": re.compile(f"{_YEAR}-{_MONTH}"),
+    "yyyy": re.compile(_YEAR),
+}
+_SHOWN_CHARACTERS = 40
+
+
+class TypeGuess:
+    """Collects the values of one element or attribute.
+
+    >>> guess = TypeGuess("amount")
+    >>> guess.add("12"), guess.add("0.125"), guess.type().name
+    (None, None, 'decimal(18,3)')
+    >>> guess.add("007"), guess.type().name
+    (None, 'string')
+    """
+
+    def __init__(self, name: str, commas: set[str] | None = None) -> None:
+        """`name` is in snake case. The guesses for the same samples share `commas`: the names with a decimal comma."""
+        self._name, self._commas = name, set() if commas is None else commas
+        self._has_decimal_point = False
+        """Whether some value has a point that cannot separate thousands."""
+        self._is_code, self._is_date = _CODE.search(name) is not None, "date" in name.split("_")
+        self._kinds: set[str] = set()
+        self._digits = self._scale = 0
+        self._same_width: set[str] | None = set()
+        """A few different values, as long as all are digits of one width."""
+        self._fitting_formats: set[tuple[str, ...]] = set()
+        """For each value, the date formats that read it."""
+        self.example: str | None = None
+        """The first value that is not blank."""
+
+    def add(self, text: str) -> None:
+        """Count a value."""
+        if text := text.strip(" \t\r\n"):
+            self.example = self.example or text
+            if "," in text and _WITH_COMMA.fullmatch(text):
+                self._commas.add(self._name)
+            if "string" not in self._kinds:
+                self._kinds.add(self._kind(text))
+            if () not in self._fitting_formats:
+                self._fitting_formats.add(tuple(name for name in _DATE_FORMATS if _is_date(text, name)))
+            if not text.isdecimal() or len(text) != len(self.example):
+                self._same_width = None
+            elif self._same_width is not None and len(self._same_width) < max(_TELLING_VALUES.values()):
+                self._same_width.add(text)
+
+    def _kind(self, text: str) -> str:
+        if text in ("true", "false"):
+            return "boolean"
+        with suppress(ValueError):
+            if day := _DATE.fullmatch(text) or (self._is_date and re.fullmatch(r"([12][0-9]{7})", text)):
+                datetime.fromisoformat(day[1])
+                parse_time(text)
+                return "date"
+            if time := _ISO_TIME.fullmatch(text) or _MAIL_TIME.fullmatch(text):
+                parse_time(text)
+                return "timestamp_ntz" if time.re is _ISO_TIME and time[1] is None else "timestamp"
+        if self._is_code or (number := _NUMBER.fullmatch(text)) is None:
+            return "string"
+        self._digits, self._scale = max(self._digits, len(number[1])), max(self._scale, len(number[2] or ""))
+        self._has_decimal_point |= bool(number[2]) and not _MAY_BE_GROUPED.fullmatch(text)
+        return "double" if number[3] else "number"
+
+    @property
+    def _needs_decimal_mark(self) -> bool:
+        """Whether it has a decimal comma, or has only points as in `20.000` beside another value with a comma."""
+        is_ambiguous = self._kinds == {"number"} and self._scale > 0 and not self._has_decimal_point
+        return bool(self._commas) if is_ambiguous else _WITH_COMMA.fullmatch(self.example or "") is not None
+
+    def _has_width_of_code(self) -> bool:
+        """Whether the values are digits of one width, as postcodes are, so that later ones may begin with a zero."""
+        values = self._same_width
+        if not values or _QUANTITY.search(self._name) or all(map(_YEAR_OR_ROUND.fullmatch, values)):
+            return False
+        width = min(len(min(values)), max(_TELLING_VALUES))
+        return width in _TELLING_VALUES and len(values) >= _TELLING_VALUES[width]
+
+    def _date_formats(self) -> tuple[str, ...]:
+        """The formats that read all values as dates; none if these may be no dates, or day and month are ambiguous."""
+        needed = {formats[0] for formats in self._fitting_formats if len(formats) == 1}
+        if self._is_code or {"d/M/yyyy", "M/d/yyyy"} <= needed or any(map(needed.isdisjoint, self._fitting_formats)):
+            return ()
+        doubtful = {"yyyy"} if self._is_date else {"yyyy", "yyyy-MM", "yyyyMMdd"}
+        return () if needed <= doubtful else tuple(name for name in _DATE_FORMATS if name in needed)
+
+    def type(self) -> ValueType:
+        """The type of a field for these values, with an example as its remark."""
+        name, remark = self.plain_type(), shortened(self.example or "")
+        if name == "bigint" and self._has_width_of_code():
+            return ValueType(remark=f"{remark}; digits of constant width, so probably a code")
+        if name == "string" and (formats := self._date_formats()):
+            is_partial = any("d" not in pattern for pattern in formats)
+            return ValueType("date", formats, remark + "; a missing month or day becomes 1" * is_partial)
+        return ValueType(name, remark=remark + "; as a number, it needs a decimal_mark" * self._needs_decimal_mark)
+
+    def plain_type(self) -> str:
+        """Spark's name of a type that holds all values so far without a format, with room for larger ones."""
+        if self._needs_decimal_mark:
+            return "string"
+        if self._kinds - {"number"} == {"double"}:
+            return "double" if self._digits <= _BIGINT_DIGITS else "string"
+        if self._kinds != {"number"}:
+            return next(iter(self._kinds)) if len(self._kinds) == 1 else "string"
+        if not self._scale and not _FRACTIONAL.search(self._name):
+            return "bigint" if self._digits <= _BIGINT_DIGITS else "string"
+        scale = max(self._scale, _USUAL_SCALE)
+        needed = self._digits + _GROWTH_DIGITS + scale
+        fitting = (f"decimal({digits},{scale})" for digits in (_BIGINT_DIGITS, _DECIMAL_DIGITS) if needed <= digits)
+        return next(fitting, "string")
+
+
+def shortened(example: str) -> str:
+    """The start of a value, on one line."""
+    line = " ".join(example.lstrip()[: 4 * _SHOWN_CHARACTERS].split())
+    return line if len(line) <= _SHOWN_CHARACTERS else f"{line[:_SHOWN_CHARACTERS]}..."
+
+
+def _is_date(text: str, date_format: str) -> bool:
+    if found := _DATE_FORMATS[date_format].fullmatch(text):
+        with suppress(ValueError):
+            date(*(int(found.groupdict().get(part, 1)) for part in ("year", "month", "day")))
+            return True
+    return False

@@ -1,0 +1,295 @@
+"""The outline of sample documents: which paths they have, which elements repeat, and the types of their values."""
+
+from __future__ import annotations
+
+import re
+from collections import Counter
+from collections.abc import Callable, Iterator
+from dataclasses import dataclass, field
+from enum import Enum, auto
+from itertools import islice
+from typing import NamedTuple
+from xml.etree import ElementTree
+
+from sardonyx import _core
+from sardonyx.errors import DocumentError, MissingPayloadError
+from sardonyx.fields.declarations import MOST_LEVELS
+from sardonyx.fields.drafts.guessing import TypeGuess, shortened
+from sardonyx.fields.drafts.naming import snake_case
+from sardonyx.fields.drafts.outline import MOST_NODES, Node, Outline, ValueType
+from sardonyx.model import DeadLetter, Document
+from sardonyx.settings import Limits
+
+__all__ = ["SAMPLES", "Draft", "Value"]
+
+SAMPLES = 1000
+"""How many documents a draft reads by default."""
+
+_SAMPLE_BYTES = 8 * 1024 * 1024
+"""How much a draft reads of one document, and of each `SAMPLES` documents."""
+_XML, _XSI = "http://www.w3.org/XML/1998/namespace", "http://www.w3.org/2001/XMLSchema-instance"
+_PARSER_HINTS = {f"{{{_XSI}}}{name}" for name in ("nil", "schemaLocation", "noNamespaceSchemaLocation")}
+_FORMATTING = re.compile(
+    r"b|i|u|em|strong|sub|sup|inf|tt|small|big|strike|span|bold|italic|underline|sc|monospace|emph|emphasis|hi"
+    r"|subscript|superscript"
+)
+"""Names of elements that only style text, in HTML, JATS, DocBook and TEI."""
+_STRAY_WORDS, _STRAY_PUNCTUATION = 0.1, 0.5
+"""Text beside child elements is stray if at most this share of the elements has any."""
+_NAMED_PATHS = 3
+_TOO_MANY = "paths, because these are too many or too long (--record reads parts); their values will be rescued"
+_STRAY = "rare text between elements, which will be rescued"
+_STYLES = "formatting elements, whose text stays in the field around them"
+
+
+class _Content(Enum):
+    """What the elements with one path hold."""
+
+    TEXT = auto()
+    ELEMENTS = auto()
+    """Child elements, and at most stray text."""
+    FORMATTED = auto()
+    """Text with plain formatting, which is one value."""
+    PROSE = auto()
+    """Sentences that run through other elements. Only XML keeps their order without gluing those elements' texts."""
+    MIXED = auto()
+    """A text of their own beside child elements."""
+
+
+@dataclass
+class _Seen:
+    """What the samples have at one path."""
+
+    step: str
+    path: str
+    """From the root element, which is `.`."""
+    values: TypeGuess
+    children: dict[str, _Seen] = field(default_factory=dict)
+    is_repeated: bool = False
+    with_text: int = 0
+    with_elements: int = 0
+    has_words: bool = False
+    """Whether its own text is more than punctuation."""
+    has_sentences: bool = False
+    """Whether some element has words of its own on both sides of a child element, and text in its children."""
+    whole_text: str = ""
+    """The string-value of the first element that has both text and child elements."""
+
+    def path_of(self, step: str) -> str:
+        return step if self.path == "." else f"{self.path}/{step}"
+
+    def add_text(self, text: str) -> None:
+        if text.strip(" \t\r\n"):
+            self.with_text += 1
+            self.has_words = self.has_words or _has_words(text)
+            self.values.add(text)
+
+    def add_texts_between_children(self, element: ElementTree.Element) -> None:
+        texts = (element.text, *(child.tail for child in element))
+        if own_texts := [_unmasked(text.strip()) for text in texts if text and not text.isspace()]:
+            self.add_text(" ".join(own_texts))
+            self.whole_text = self.whole_text or _unmasked("".join(element.itertext()))
+            if not self.has_sentences and sum(map(_has_words, own_texts)) > 1:
+                self.has_sentences = any(text.strip() for child in element for text in child.itertext())
+
+    def is_formatting(self) -> bool:
+        """Whether it is an element that only styles text, without attributes or other elements inside."""
+        is_styling = not self.step.startswith("@") and _FORMATTING.fullmatch(snake_case(self.step)) is not None
+        return is_styling and all(child.is_formatting() for child in self.children.values())
+
+    def content(self) -> _Content:
+        if not self.with_elements:
+            return _Content.TEXT
+        if self.with_text <= self.with_elements * (_STRAY_WORDS if self.has_words else _STRAY_PUNCTUATION):
+            return _Content.ELEMENTS
+        elements = [child for step, child in self.children.items() if not step.startswith("@")]
+        if self.has_words and elements and all(child.is_formatting() for child in elements):
+            return _Content.FORMATTED
+        return _Content.PROSE if self.has_sentences else _Content.MIXED
+
+    def drafted_children(self) -> list[_Seen]:
+        """The children, without the formatting that is part of this element's value."""
+        has_whole_text = self.content() in (_Content.FORMATTED, _Content.PROSE)
+        return [child for child in self.children.values() if not (has_whole_text and child.is_formatting())]
+
+
+class Value(NamedTuple):
+    """An element or attribute that has a value, or is empty."""
+
+    path: str
+    """From the root element, which is `.`."""
+    type: str
+    """Spark's name of its type."""
+    example: str
+    repeated: str
+    """The path of the innermost element at or above it that a document repeats; empty if there is none."""
+
+
+class Draft:
+    """Collects the structure of documents. The same documents give the same outline. Not thread-safe."""
+
+    def __init__(self, limits: Limits, prefix_of: Callable[[str, str], str] = lambda _uri, own: own) -> None:
+        """`prefix_of` chooses the prefix of a namespace, given its URI and the prefix in the document."""
+        self._limits, self._prefix_of = limits.for_core(), prefix_of
+        self._commas: set[str] = set()
+        self._root, self._nodes = _Seen("", ".", TypeGuess("", self._commas)), 0
+        self._root_steps: set[str] = set()
+        self._prefixes = {_XML: "xml"}
+        self._used: set[str] = set()
+        self._cut_paths: list[str] = []
+        """The first few paths that were left out."""
+        self._has_cut_document = False
+        self.documents = 0
+        """How many were added."""
+
+    def sample(self, documents: Iterator[Document | DeadLetter], most: int = SAMPLES) -> list[DeadLetter]:
+        """Add the first `most` documents, or fewer if they are large, and return the dead letters among them.
+
+        The iterator keeps all further documents.
+        """
+        letters, bytes_left = [], _SAMPLE_BYTES * max(most, SAMPLES) // SAMPLES
+        for document in islice(documents, most):
+            if isinstance(document, DeadLetter):
+                letters.append(document)
+                continue
+            try:
+                if document.payload is None:
+                    raise MissingPayloadError("the payload is null")
+                bytes_left -= len(document.payload)
+                self.add(document.payload)
+            except DocumentError as error:
+                error.document_id = document.document_id
+                letters.append(DeadLetter.of(error))
+            if bytes_left <= 0:
+                break
+        return letters
+
+    def add(self, payload: bytes | str) -> None:
+        """Look at a document; raises `DocumentError`."""
+        # The core decodes the document and applies the limits. What it writes has no DTD and no entities.
+        parser: ElementTree.XMLPullParser[ElementTree.Element] = ElementTree.XMLPullParser(("start-ns", "start"))
+        xml = _core.Document.parse(payload, self._limits).serialize()
+        end = xml.find("<", _SAMPLE_BYTES)
+        parser.feed(_masked(xml if end < 0 else xml[:end]))
+        root = None
+        for _, found in parser.read_events():  # type: ignore[misc]
+            if isinstance(found, tuple):
+                if (uri := _unmasked(found[1])) and uri not in self._prefixes:
+                    self._prefixes[uri] = self._prefix_of(uri, _unmasked(found[0]) or "ns")
+            elif root is None:
+                root = found
+        self._has_cut_document |= end >= 0
+        if not isinstance(root, ElementTree.Element):  # the part that was read has only comments
+            return
+        self._root_steps.add(self._step(root.tag))
+        self._add(self._root, root, 1, _core.is_json(payload if isinstance(payload, bytes) else payload.encode()))
+        self.documents += 1
+
+    def _step(self, name: str) -> str:
+        """The name test for a name in Clark's notation."""
+        uri, _, local = map(_unmasked, name.removeprefix("{").rpartition("}"))
+        self._used.add(uri)
+        return f"{self._prefixes[uri]}:{local}" if uri else local
+
+    def _child(self, parent: _Seen, step: str, depth: int) -> _Seen | None:
+        if step not in parent.children:
+            path = parent.path_of(step)
+            if self._nodes < MOST_NODES and (depth <= MOST_LEVELS or step.startswith("@")):
+                parent.children[step] = _Seen(step, path, TypeGuess(snake_case(step), self._commas))
+                self._nodes += 1
+            elif len(self._cut_paths) <= _NAMED_PATHS and path not in self._cut_paths:
+                self._cut_paths.append(path)
+        return parent.children.get(step)
+
+    def _add(self, seen: _Seen, element: ElementTree.Element, depth: int, is_json: bool) -> None:
+        for name, value in () if is_json else element.attrib.items():  # JSON has attributes only as markers
+            if name not in _PARSER_HINTS and (attribute := self._child(seen, f"@{self._step(name)}", depth)):
+                attribute.add_text(_unmasked(value))
+        if not len(element):
+            seen.add_text(_unmasked(element.text or ""))
+            return
+        seen.with_elements += 1
+        seen.add_texts_between_children(element)
+        steps = [self._step(child.tag) for child in element]
+        counts = Counter(steps)
+        for step, child in zip(steps, element, strict=True):
+            if seen_child := self._child(seen, step, depth):
+                seen_child.is_repeated |= counts[step] > 1
+                self._add(seen_child, child, depth + 1, is_json)
+
+    @property
+    def is_cut_short(self) -> bool:
+        """Whether nodes were left out, because there are too many paths, or these are too long."""
+        return bool(self._cut_paths)
+
+    @property
+    def roots(self) -> list[str]:
+        """The name tests of the root elements."""
+        return sorted(self._root_steps)
+
+    def values(self) -> Iterator[Value]:
+        """The values that get a field, without nesting."""
+        return _values(self._root, "")
+
+    def outline(self, record: str | None = None) -> Outline:
+        """The outline of the documents so far, which the pattern `record` has cut from their files."""
+        self._root.step = self.roots[0] if len(self._root_steps) == 1 else "*"
+        left_out: dict[str, list[str]] = {_TOO_MANY: self._cut_paths, _STRAY: [], _STYLES: []}
+        outline = Outline(_node(self._root, left_out), record=record)
+        outline.notes = [_note(what, self._root.step, paths) for what, paths in left_out.items() if paths]
+        if self._has_cut_document:
+            outline.notes.append(f"the draft knows only the first {_SAMPLE_BYTES >> 20} MiB of a larger document")
+        for uri, prefix in self._prefixes.items():
+            if uri in self._used and uri not in (_XML, ""):
+                outline.namespaces.setdefault(prefix, []).append(uri)
+        return outline
+
+
+def _masked(xml: str) -> str:
+    """XML for expat, which refuses `}` in a namespace, and in names the letters that XML allows since 2008.
+
+    >>> _masked("<județ/>"), _unmasked(_masked("<județ/>"))
+    ('<judeéc89bé/>', '<județ/>')
+    """
+    return re.sub(r"[^\0-|~]+", lambda found: f"é{found[0].encode().hex()}é", xml)
+
+
+def _unmasked(text: str) -> str:
+    return text if text.isascii() else re.sub("é([0-9a-f]+)é", lambda found: bytes.fromhex(found[1]).decode(), text)
+
+
+def _has_words(text: str) -> bool:
+    return any(map(str.isalnum, text))
+
+
+def _node(seen: _Seen, left_out: dict[str, list[str]]) -> Node:
+    """The node of a path and all below it. Paths that get no field are added to `left_out`, under the reason."""
+    children = {child.step: _node(child, left_out) for child in seen.drafted_children()}
+    left_out[_STYLES] += [child.path for step, child in seen.children.items() if step not in children]
+    node = Node(seen.step, children=list(children.values()), is_repeated=seen.is_repeated)
+    example = shortened(seen.whole_text or seen.values.example or "")
+    match seen.content():
+        case _Content.TEXT if seen.with_text:
+            node.value = seen.values.type()
+        case _Content.ELEMENTS if seen.with_text:
+            left_out[_STRAY].append(seen.path)
+        case _Content.FORMATTED:
+            node.value, node.text = ValueType(remark=example), "all"
+        case _Content.PROSE:
+            node.value = ValueType("xml", remark=f"{example}; for plain text, replace the type with text: all")
+        case _Content.MIXED:
+            node.value, node.text = seen.values.type(), "own"
+    return node
+
+
+def _note(what: str, root: str, paths: list[str]) -> str:
+    named = ", ".join(f"/{root}/{path}".removesuffix("/.") for path in paths[:_NAMED_PATHS])
+    return f"the draft leaves out {what}: {named}{' and more' if len(paths) > _NAMED_PATHS else ''}"
+
+
+def _values(seen: _Seen, repeated: str) -> Iterator[Value]:
+    if not seen.children or (seen.with_text and seen.content() is not _Content.ELEMENTS):
+        kind = "string" if seen.with_elements else seen.values.plain_type()
+        yield Value(seen.path, kind, seen.whole_text.strip() or seen.values.example or "", repeated)
+    for child in seen.drafted_children():
+        yield from _values(child, child.path if child.is_repeated else repeated)
