@@ -204,6 +204,7 @@ class Batches:
             threads=workers,
             fields=values,
             field_errors=field_errors,
+            document_ids=batch.ids,
         )
 
     def publish_many(

@@ -146,6 +146,8 @@ class MatchReport(OldDuration):
 
     Columns: `document`, `field`, `value` (the text, if there is one), `kind`, `message`.
     """
+    document_ids: Sequence[str | None] | None = field(default=None, repr=False, compare=False)
+    """The id of each document, or None for plain bytes and text; None altogether if no document has an id."""
 
     def ids(self) -> list[list[str]]:
         """A list for each document, with the ids of the subscriptions that it satisfies, sorted."""
@@ -204,15 +206,16 @@ class MatchReport(OldDuration):
     def dead_letters(self, document_ids: Sequence[str] | None = None) -> list[DeadLetter]:
         """The errors, and then those of fields, as dead letters.
 
-        `document_ids` names the documents; without it, their row numbers do.
+        `document_ids` names the documents; without it, their own ids do, or else their row numbers.
         """
         errors = self.errors.to_pylist() if self.errors.num_rows else []
         if self.field_errors is not None:
             errors += self.field_errors.select(["document", "kind", "message"]).to_pylist()
-        letters = []
+        letters, names = [], self.document_ids if document_ids is None else document_ids
         for error in errors:
             row = error.pop("document")
-            letters.append(DeadLetter(document_id=str(row) if document_ids is None else document_ids[row], **error))
+            name = None if names is None else names[row]
+            letters.append(DeadLetter(document_id=str(row) if name is None else name, **error))
         return letters
 
 

@@ -97,7 +97,8 @@ class TestMatch:
                 raise PermissionError(13, "Permission denied", name)
             return open(name, mode, **options)
 
-        monkeypatch.setattr("sardonyx.cli.documents.open", refuse, raising=False)
+        monkeypatch.setattr("sardonyx.inputs.files._SMALL_FILE_BYTES", 0)
+        monkeypatch.setattr("sardonyx.inputs.files.open", refuse, raising=False)
         result = sardonyx("match", "-s", "q.txt", "--json", "c.xml", "a.xml")
         assert [line.get("subscription_id") or line["error"]["kind"] for line in lines(result)] == [
             "missing_payload",
@@ -350,5 +351,5 @@ def test_interrupts_have_their_own_code(place: Path, monkeypatch: pytest.MonkeyP
     def interrupt(*_: object) -> None:
         raise KeyboardInterrupt
 
-    monkeypatch.setattr("sardonyx.cli.documents._file_runs", interrupt)
+    monkeypatch.setattr("sardonyx.inputs.small_files.SmallFiles.add", interrupt)
     assert sardonyx("match", "-s", "q.txt", "a.xml").exit_code == codes.INTERRUPTED

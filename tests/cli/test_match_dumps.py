@@ -14,8 +14,9 @@ import pytest
 from click.testing import CliRunner
 
 from sardonyx import Broker, Document, _core, read_documents
-from sardonyx.cli import codes, documents, main, match_batches
+from sardonyx.cli import codes, main
 from sardonyx.cli.matched import BatchMatcher
+from sardonyx.inputs import file_batches, files
 from sardonyx.inputs.documents import FileReader
 
 NAME = os.fsdecode(b'd\xc3\xbcmp "\xff.xml')
@@ -41,15 +42,15 @@ def record(n):
 @pytest.fixture(autouse=True)
 def folder(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
-    monkeypatch.setattr(documents, "_RUN_BYTES", 30_000)
+    monkeypatch.setattr(files, "_RUN_BYTES", 30_000)
     (tmp_path / NAME).write_text(f"<orders>{''.join(map(record, range(RECORDS)))}</orders>")
     (tmp_path / "few.xml").write_text(f"<orders>{record(6)}</orders>")
     (tmp_path / "rules.jsonl").write_text("\n".join(map(json.dumps, SUBSCRIPTIONS)))
 
 
 def match(*options):
-    files = ("few.xml", NAME, "few.xml")
-    result = CliRunner().invoke(main, ["match", "-s", "rules.jsonl", "--record", "order", *options, *files])
+    names = ("few.xml", NAME, "few.xml")
+    result = CliRunner().invoke(main, ["match", "-s", "rules.jsonl", "--record", "order", *options, *names])
     assert result.exception is None or isinstance(result.exception, SystemExit), result.exception
     return result.exit_code, result.stdout, result.stderr
 
@@ -80,7 +81,7 @@ def test_json_lines_have_the_answers_of_the_library():
 @pytest.mark.parametrize("options", [["--json"], ["--json", *FIELDS], ["--json", "--nodes", "--stream", "shop"]])
 def test_arrays_give_the_output_of_objects(monkeypatch, options, threads):
     in_arrow = match("--threads", threads, *options)
-    monkeypatch.setattr(match_batches, "_FEW_RECORDS", RECORDS + 1)
+    monkeypatch.setattr(file_batches, "_FEW_RECORDS", RECORDS + 1)
     assert in_arrow == match("--threads", "1", *options)
 
 
@@ -126,7 +127,7 @@ def test_records_with_a_dtd_or_errors_between_them_stay_in_arrow(tmp_path, monke
     assert len(made) < 200
     assert in_arrow[1].count('"who": "M\\u00fcller plain"') >= RECORDS - 1
     assert '#300", "error": {"kind": "encoding"' in in_arrow[1]
-    monkeypatch.setattr(match_batches, "_FEW_RECORDS", RECORDS + 1)
+    monkeypatch.setattr(file_batches, "_FEW_RECORDS", RECORDS + 1)
     assert in_arrow == match(*options)
 
 
@@ -155,7 +156,7 @@ def test_rows_of_parquet_give_the_output_of_objects(monkeypatch, made, columns, 
 
     in_arrow = run()
     assert (len(made) < 100) == stays
-    monkeypatch.setattr(match_batches, "_FEW_RECORDS", RECORDS + 1)
+    monkeypatch.setattr(file_batches, "_FEW_RECORDS", RECORDS + 1)
     assert in_arrow == run()
 
 
@@ -184,18 +185,18 @@ def test_batches_are_long_only_if_their_output_is_small(tmp_path, monkeypatch, q
         return match_all(self, batch)
 
     monkeypatch.setattr(BatchMatcher, "match", noting)
-    monkeypatch.setattr(documents, "_RUN_BYTES", 10**6)
+    monkeypatch.setattr(files, "_RUN_BYTES", 10**6)
     row = {"query": query.replace("/order", "/none"), "language": "xquery" if "{" in query else "xpath"}
     (tmp_path / "rules.jsonl").write_text(
         "\n".join(json.dumps(row | {"subscription_id": f"s{n}"}) for n in range(count))
     )
     match("-o", "out.parquet")
-    assert max(sizes) == (RECORDS if is_long else match_batches.DOCUMENTS)
+    assert max(sizes) == (RECORDS if is_long else file_batches.DOCUMENTS)
 
 
 def test_an_interrupt_stops_the_reader_in_a_file_without_records(tmp_path, monkeypatch):
     (tmp_path / "rare.xml").write_text(f"<all>{'<other/>' * 500_000}</all>")
-    reads, is_reading, read = [], threading.Event(), documents._StoppableFile.read
+    reads, is_reading, read = [], threading.Event(), files._StoppableFile.read
 
     def waiting(self, size):
         is_reading.set()
@@ -207,8 +208,8 @@ def test_an_interrupt_stops_the_reader_in_a_file_without_records(tmp_path, monke
         assert is_reading.wait(60)
         raise KeyboardInterrupt
 
-    monkeypatch.setattr(documents, "_RUN_BYTES", 10**6)
-    monkeypatch.setattr(documents._StoppableFile, "read", waiting)
+    monkeypatch.setattr(files, "_RUN_BYTES", 10**6)
+    monkeypatch.setattr(files._StoppableFile, "read", waiting)
     monkeypatch.setattr(BatchMatcher, "match", interrupt)
     arguments = ["match", "-s", "rules.jsonl", "--record", "order", "--threads", "2", NAME, "rare.xml"]
     assert CliRunner().invoke(main, arguments).exit_code == codes.INTERRUPTED
@@ -225,7 +226,7 @@ def test_joins_take_arrays_and_give_the_output_of_objects(tmp_path, monkeypatch,
     rules = [*SUBSCRIPTIONS[:3], {"subscription_id": "join", "query": join, "language": "xscl"}]
     (tmp_path / "rules.jsonl").write_text("\n".join(map(json.dumps, rules)))
     (tmp_path / "all.xml").write_text((tmp_path / "all.xml").read_text().replace(".0<", "<"))
-    monkeypatch.setattr(documents, "_RUN_BYTES", 1_000_000)
+    monkeypatch.setattr(files, "_RUN_BYTES", 1_000_000)
 
     def run():
         result = CliRunner().invoke(main, ["match", "-s", "rules.jsonl", "--json", *options, *given])
@@ -235,7 +236,7 @@ def test_joins_take_arrays_and_give_the_output_of_objects(tmp_path, monkeypatch,
     in_arrow = run()
     assert len(made) < 1000
     assert "in.parquet" in given or in_arrow[0].count('"subscription_id": "join"') > 100
-    monkeypatch.setattr(match_batches, "_FEW_RECORDS", 3001)
+    monkeypatch.setattr(file_batches, "_FEW_RECORDS", 3001)
     assert in_arrow == run()
 
 

@@ -15,7 +15,7 @@ from click.testing import CliRunner, Result
 from pyarrow import parquet
 
 from sardonyx.cli import codes, main
-from sardonyx.cli.fields import json_objects
+from sardonyx.tables.texts import json_objects
 
 FIELDS = ["-f", "who=/o/who", "-f", "total:decimal(20,2)=/o/total", "-f", "days:array<date>=//day[@on = 'y']"]
 LARGE = "123456789012345678.90"

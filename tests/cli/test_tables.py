@@ -12,7 +12,7 @@ from click.testing import CliRunner
 from pyarrow import parquet
 
 from sardonyx.cli import codes, main
-from sardonyx.cli.tables import read_many
+from sardonyx.inputs.rows import read_many
 from sardonyx.model import Document
 
 NOON = datetime(2026, 5, 1, 12, tzinfo=UTC)

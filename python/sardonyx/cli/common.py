@@ -17,13 +17,13 @@ from typing import TYPE_CHECKING, Any
 import click
 
 from sardonyx.broker import Broker, open_broker
-from sardonyx.errors import MissingPayloadError, SardonyxError
+from sardonyx.errors import SardonyxError
 from sardonyx.explanation import printable
+from sardonyx.inputs.files import find_files
 from sardonyx.model import DeadLetter, Namespaces, parse_time
 from sardonyx.reports import RegisterReport
 from sardonyx.settings import BrokerSettings
 from sardonyx.subscriptions.tabular import Defaults
-from sardonyx.system import folders
 
 if TYPE_CHECKING:
     from rich.console import Console
@@ -216,44 +216,12 @@ def progress(what: str, total: int | None = None) -> Iterator[Callable[[int], No
         yield lambda done: bar.update(task, completed=done)
 
 
-def _warn_of_hidden(folder: str, paths: Sequence[str]) -> None:
-    """Not of `._a.xml`, in which macOS keeps the attributes of `a.xml`."""
-    for kind in ("XML", "JSON"):
-        named = (path for path in paths if path.upper().endswith(f".{kind}"))
-        if own := sorted(path for path in named if not os.path.basename(path).startswith("._")):
-            warn(f"{folder}: hidden {kind} files are left out unless you name them: {len(own):,}, such as {own[0]}")
-
-
 def expand(names: Iterable[str]) -> list[str | DeadLetter]:
-    """The documents that arguments name, as given: files, those below folders, those that fit patterns, `-`.
-
-    What is there and cannot be read is a dead letter: folders, links to nothing. Names that start with a dot are left
-    out of folders. Raises `click.UsageError` for a name of nothing, and warns of a folder without documents
-    and of hidden XML and JSON files.
-    """
-    found: list[str | DeadLetter] = []
-    for name in names:
-        if os.path.isdir(name):
-            inside = folders.below(name)
-            if not inside.files and not inside.faults:
-                warn(f"{name}: the folder holds no document (hidden ones do not count)")
-            else:
-                _warn_of_hidden(name, inside.hidden)
-        elif name == "-" or os.path.lexists(name):
-            found.append(name)
-            continue
-        else:
-            inside = folders.matching(name)
-            if not inside.files and not inside.faults:
-                raise click.UsageError(f"no such document: {name}")
-        found += inside.files
-        found += [unreadable(fault.filename, fault) for fault in inside.faults]
-    return found
-
-
-def unreadable(name: str, error: OSError) -> DeadLetter:
-    """The dead letter of a file that cannot be opened."""
-    return DeadLetter.of(MissingPayloadError(str(error), document_id=name))
+    """The files that arguments name; see `find_files`. Raises `click.UsageError` for a name of nothing."""
+    try:
+        return find_files(names, warn)
+    except FileNotFoundError as error:
+        raise click.UsageError(str(error)) from None
 
 
 def refusals(title: str, letters: Sequence[DeadLetter]) -> Table:

@@ -2,37 +2,28 @@
 
 from __future__ import annotations
 
-import io
 import os
 import re
-import stat
-import sys
-import threading
 from collections.abc import Iterable, Iterator
 from dataclasses import asdict, replace
 from itertools import islice
-from typing import TYPE_CHECKING, TypeAlias
+from typing import TYPE_CHECKING
 
 import click
 
-from sardonyx.cli import common, tables
+from sardonyx.cli import common
 from sardonyx.errors import from_core
 from sardonyx.inputs.columns import stretches
 from sardonyx.inputs.documents import FileReader
 from sardonyx.inputs.envelopes import envelope_rows
+from sardonyx.inputs.files import Run, file_runs, read_runs
 from sardonyx.inputs.items import Dump, each_document
 from sardonyx.inputs.parsed import parsed
+from sardonyx.inputs.rows import Rows
 from sardonyx.model import DeadLetter, Document
 
 if TYPE_CHECKING:
     from sardonyx.profiles import Profile
-
-Run: TypeAlias = Document | DeadLetter | Dump | tables.Rows
-"""A document, or many that stay in Arrow."""
-
-_SMALL_FILE_BYTES = 256 * 1024
-"""A file up to this size is read in one piece."""
-_RUN_BYTES = 4 * 1024 * 1024
 
 RECORD = click.option(
     "--record", metavar="NAME",
@@ -60,17 +51,6 @@ def load_profile(name: str | None) -> Profile | None:
     return Profile.load(name)
 
 
-def with_hints(letter: DeadLetter, reader: FileReader) -> DeadLetter:
-    """The dead letter of a document that was read but cannot be parsed, with hints about the options."""
-    message = letter.message
-    if letter.kind == "unread_entity" and reader.entities is None:
-        message += "; if a DTD declares its text, name a local copy with --dtd"
-    is_record = reader.record is not None and re.search(r"#\d+$", letter.document_id or "")
-    if is_record and letter.line is not None and letter.subscription_id is None:
-        message += " (the position is relative to the record, not the file)"
-    return replace(letter, message=message)
-
-
 def unwrapped(
     documents: Iterable[Document | DeadLetter], profile: Profile | None, reader: FileReader
 ) -> Iterator[Document | DeadLetter]:
@@ -90,7 +70,7 @@ def unwrapped_runs(runs: Iterable[Run], profile: Profile, reader: FileReader) ->
             yield from profile._contents(replace(run, payload=parsed(run.payload, reader.limits)), reader.limits)
         elif isinstance(run, Document | DeadLetter):
             yield run
-        elif isinstance(run, tables.Rows) and not run.are_documents():
+        elif isinstance(run, Rows) and not run.are_documents():
             yield from unwrapped_runs(run.documents(), profile, reader)
         else:
             payloads = run.records.payloads if isinstance(run, Dump) else run.columns["payload"]
@@ -99,74 +79,27 @@ def unwrapped_runs(runs: Iterable[Run], profile: Profile, reader: FileReader) ->
                 yield from [part] if is_long else unwrapped_runs(part.documents(), profile, reader)
 
 
-class _StoppableFile(io.BufferedReader):
-    """Reading raises `KeyboardInterrupt` once an event is set, which is how another thread learns of Ctrl-C."""
-
-    def __init__(self, file: io.FileIO, stop: threading.Event | None) -> None:
-        super().__init__(file)
-        self._stop = stop
-
-    def read(self, size: int | None = -1) -> bytes:
-        if self._stop is not None and self._stop.is_set():
-            raise KeyboardInterrupt
-        return super().read(size)
-
-
-def read_runs(
-    names: Iterable[str | DeadLetter], stream: str | None, reader: FileReader, stop: threading.Event | None = None
-) -> Iterator[Run]:
-    """The documents in the files that `common.expand` found; those of dumps and Parquet files stay in Arrow.
-
-    Once `stop` is set, reading ends soon, also where it finds no document.
-    """
-    for name in names:
-        if stop is not None and stop.is_set():
-            return
-        if isinstance(name, DeadLetter):
-            yield name
-        elif tables.holds_many(name, reader):
-            yield from tables.read_runs(name, stream)
-        else:
-            yield from _file_runs(name, stream, reader, stop)
-
-
 def read_all(
     names: Iterable[str | DeadLetter], stream: str | None, reader: FileReader
 ) -> Iterator[Document | DeadLetter]:
-    """The same, one by one."""
-    return each_document(read_runs(names, stream, reader))
+    """The documents in the files that `common.expand` found, one by one."""
+    return each_document(read_runs(names, stream, reader, common.warn))
 
 
 def read_file(name: str, stream: str | None, reader: FileReader) -> Iterator[Document | DeadLetter]:
     """The documents of one file, or of standard input for `-`."""
-    return each_document(_file_runs(name, stream, reader))
-
-
-def _file_runs(
-    name: str, stream: str | None, reader: FileReader, stop: threading.Event | None = None
-) -> Iterator[Document | DeadLetter | Dump]:
-    if name == "-":
-        yield from reader.document_runs(sys.stdin.buffer, name, stream, common.warn)
-        return
-    try:
-        with open(name, "rb", buffering=0) as file:
-            status = os.fstat(file.fileno())
-            if not stat.S_ISREG(status.st_mode):  # the records of a pipe do not wait for a long run
-                yield from reader.document_runs(io.BufferedReader(file), name, stream, common.warn)
-            else:
-                source = file.readall() if status.st_size <= _SMALL_FILE_BYTES else _StoppableFile(file, stop)
-                yield from reader.document_runs(source, name, stream, common.warn, _RUN_BYTES)
-    except OSError as error:
-        yield common.unreadable(name, error)
+    return each_document(file_runs(name, stream, reader, common.warn))
 
 
 def read_one(name: str, stream: str | None, reader: FileReader, profile: Profile | None = None) -> Document:
-    """The only document of a file, or the one with an id such as `a.zip!/b.xml#3`.
+    """The only document of a file, or the one with an id such as `a.zip!/b.xml#3` or `dump.xml@1207`.
 
     Raises `click.ClickException` if there is none, and `DocumentError` if it is refused.
     """
-    files = [name, *(name[: mark.start()] for mark in re.finditer(r"!/|#\d+$", name))]
+    files = [name, *(name[: mark.start()] for mark in re.finditer(r"!/|[#@]\d+$", name))]
     file = next((each for each in files if each == "-" or (os.path.exists(each) and not os.path.isdir(each))), name)
+    if file != name and re.search(r"@\d+$", name):
+        reader = replace(reader, by_offset=True)
     documents = unwrapped(read_file(file, stream, reader), profile, reader)
     if file != name:
         # An error of the whole file explains why its member is missing.
@@ -181,5 +114,5 @@ def read_one(name: str, stream: str | None, reader: FileReader, profile: Profile
             return only
         case [first, _]:
             raise click.UsageError(f"{name} holds several documents; name one by its id: {first.document_id!r}")
-    advice = "; the id of a record needs --record" if "#" in name and reader.record is None else ""
+    advice = "; the id of a record needs --record" if re.search(r"#|@\d+$", name) and reader.record is None else ""
     raise click.UsageError(f"no such document: {name}{advice}")

@@ -7,11 +7,12 @@ from dataclasses import replace
 import click
 
 from sardonyx.cli import codes, common
-from sardonyx.cli.documents import EXTRACT, RECORD, read_all, with_hints
-from sardonyx.cli.fields import OWN_COLUMNS
+from sardonyx.cli.documents import EXTRACT, RECORD, read_all
 from sardonyx.errors import SettingsError
 from sardonyx.fields.drafts import SAMPLES, Draft, Outline, find_dump
 from sardonyx.inputs.documents import FileReader
+from sardonyx.inputs.files import with_hints
+from sardonyx.tables.layouts import OWN_COLUMNS
 
 
 @click.command("fields")

@@ -10,11 +10,12 @@ from pathlib import Path
 import click
 
 from sardonyx.cli import codes, common
-from sardonyx.cli.documents import EXTRACT, PROFILE, RECORD, load_profile, read_one, with_hints
+from sardonyx.cli.documents import EXTRACT, PROFILE, RECORD, load_profile, read_one
 from sardonyx.cli.joined import TIMESTAMP, Clock
 from sardonyx.compat.cli import json_line, old_flag
 from sardonyx.errors import DocumentError, EvaluationError, TimestampError, UnknownSubscriptionError
 from sardonyx.inputs.documents import FileReader
+from sardonyx.inputs.files import with_hints
 from sardonyx.model import DeadLetter, Document
 
 

@@ -13,8 +13,8 @@ import pyarrow.compute as pc
 
 from sardonyx.broker import Broker
 from sardonyx.cli import common
-from sardonyx.cli.match_batches import Batch
 from sardonyx.errors import TimestampError
+from sardonyx.inputs.file_batches import Batch
 from sardonyx.inputs.items import numbers
 from sardonyx.joins.engine import JoinEngine
 from sardonyx.joins.extraction import Extractor

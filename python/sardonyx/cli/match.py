@@ -3,19 +3,19 @@
 from __future__ import annotations
 
 import functools
-import os
 import threading
-from collections.abc import Sequence
-from contextlib import ExitStack, closing
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import ExitStack, closing, contextmanager
 from datetime import UTC, datetime
 from itertools import chain
 from pathlib import Path
 from typing import get_args
 
 import click
+import pyarrow as pa
 
 from sardonyx.cli import codes, common
-from sardonyx.cli.documents import EXTRACT, PROFILE, RECORD, load_profile, read_runs, unwrapped_runs
+from sardonyx.cli.documents import EXTRACT, PROFILE, RECORD, load_profile, unwrapped_runs
 from sardonyx.cli.fields import (
     EXPLODE,
     FIELD,
@@ -23,25 +23,26 @@ from sardonyx.cli.fields import (
     FIELDS_FILE,
     OUTPUT,
     OVERWRITE,
-    check_not_read,
     fields_of,
-    table_file,
 )
 from sardonyx.cli.help import SectionedCommand
 from sardonyx.cli.joined import TIMESTAMP, Clock, Joiner
 from sardonyx.cli.likely_causes import LikelyCauses
-from sardonyx.cli.match_batches import ListBatch, batches, read_ahead
 from sardonyx.cli.match_output import JsonLines, NodeList, ResultTable
 from sardonyx.cli.matched import BatchMatcher, Matched
 from sardonyx.document_batches import processors
 from sardonyx.explanation import printable
 from sardonyx.inputs.documents import FileReader
+from sardonyx.inputs.file_batches import ListBatch, batches, read_ahead
+from sardonyx.inputs.files import has_pipes, read_runs
 from sardonyx.inputs.items import each_document
 from sardonyx.joins.output import Joined
 from sardonyx.model import DeadLetter
 from sardonyx.settings import MatcherName
 from sardonyx.subscriptions.streams import StreamTally
 from sardonyx.subscriptions.unreadable import CUT_SHORT, UnreadableTally
+from sardonyx.tables.layouts import OWN_COLUMNS, OneTable
+from sardonyx.tables.writing import check_new, table_files
 
 _SHOWN_UNREADABLE = 20
 
@@ -172,8 +173,8 @@ def match(
         names = common.expand(documents)
         write = None
         if table_path is not None:
-            check_not_read(table_path, [*sources, *(name for name in names if isinstance(name, str))])
-            write = files.enter_context(table_file(table_path, fields, explode, overwrite))
+            check_new([table_path], [*sources, *names], overwrite)
+            write = files.enter_context(_table_file(table_path, OneTable(fields, explode, OWN_COLUMNS)))
         stats = population.broker.stats()
         has_results = stats["transformations"] + stats["joins"] > 0
         index = population.broker.index
@@ -211,12 +212,12 @@ def match(
                 report(derived)
 
         stop = threading.Event()
-        runs = read_runs(names, stream, reader, stop)
+        runs = read_runs(names, stream, reader, common.warn, stop)
         if profile:  # as objects, documents keep their trees for nodes and joins
             runs = unwrapped_runs(each_document(runs) if nodes or joiner else runs, profile, reader)
         # The lines of joins follow their batch, so its size must not vary.
         given = batches(runs, are_even=joiner is not None)
-        if (settings.threads or processors()) > 1 and not nodes and not any(map(_may_block, documents)):
+        if (settings.threads or processors()) > 1 and not nodes and not has_pipes(names):
             given = files.enter_context(closing(read_ahead(given, stop)))
         is_split = record or extract or profile
         is_one_each = not is_split and all(str(name).lower().endswith((".xml", ".json")) for name in names)
@@ -249,9 +250,11 @@ def match(
     context.exit(codes.of(found if sources else parsed, letters + len(population.report.refused)))
 
 
-def _may_block(name: str) -> bool:
-    """Whether an argument is a pipe or a device, so that reading may wait without end."""
-    return name == "-" or (os.path.exists(name) and not os.path.isfile(name) and not os.path.isdir(name))
+@contextmanager
+def _table_file(path: Path, layout: OneTable) -> Iterator[Callable[[pa.Table], None]]:
+    """A function that adds the rows of documents to the file of `--output`."""
+    with common.interruptible(), table_files(dict.fromkeys(layout.schemas, path), layout.schemas, common.warn) as write:
+        yield lambda rows: write(layout.tables(rows))
 
 
 def _warn_of(unreadable: UnreadableTally) -> None:

@@ -16,7 +16,6 @@ from rich.text import Text
 
 from sardonyx._core import Index, concatenated, json_texts
 from sardonyx.cli import common
-from sardonyx.cli.fields import json_objects
 from sardonyx.cli.matched import Matched
 from sardonyx.compat.cli import json_line
 from sardonyx.explanation import printable
@@ -24,6 +23,7 @@ from sardonyx.inputs.items import joined_bytes
 from sardonyx.joins.outline import outline_of
 from sardonyx.model import DeadLetter, Notification, join_fields_as_text
 from sardonyx.reports import MatchResult
+from sardonyx.tables.texts import json_objects
 
 _TABLE_ROWS = 1000
 """A longer table is printed in parts, so that a dump need not fit in memory."""

@@ -11,21 +11,20 @@ from functools import cached_property
 from typing import TYPE_CHECKING, Any, cast
 
 import pyarrow as pa
-import pyarrow.compute as pc
 
 from sardonyx.broker import Broker
 from sardonyx.cli import common
-from sardonyx.cli.documents import with_hints
-from sardonyx.cli.fields import OWN_COLUMNS, as_texts
-from sardonyx.cli.match_batches import DOCUMENTS, Batch
 from sardonyx.errors import DocumentError, EvaluationError
-from sardonyx.fields import Fields, FieldTally
-from sardonyx.inputs.documents import WITH_ANCESTORS, FileReader
-from sardonyx.inputs.items import numbers
+from sardonyx.fields import Fields
+from sardonyx.inputs.documents import FileReader
+from sardonyx.inputs.file_batches import DOCUMENTS, Batch
+from sardonyx.inputs.files import with_hints
 from sardonyx.inputs.payloads import sorted_matches, subscription_lists
 from sardonyx.model import DeadLetter, Document
 from sardonyx.reports import MatchReport, MatchResult, omitted_nodes
 from sardonyx.subscriptions.unreadable import UnreadableTally
+from sardonyx.tables.converter import document_letters, document_rows, field_tally, parsed_rows
+from sardonyx.tables.texts import as_texts
 
 if TYPE_CHECKING:
     from sardonyx.profiles import Profile
@@ -68,8 +67,7 @@ class Matched:
 
     def parsed(self) -> pa.Array:
         """The rows that could be parsed."""
-        rows = numbers(0, len(self.batch))
-        return rows.filter(pc.invert(pc.is_in(rows, pa.array(self.failed, pa.int64())))) if self.failed else rows
+        return parsed_rows(self.report)
 
     def rows_with_errors(self) -> list[int]:
         """The rows that have a dead letter, or an error of a field; ascending."""
@@ -93,10 +91,7 @@ class Matched:
 
     def table(self) -> pa.Table:
         """The rows of `--output`: for each parsed document its id, its subscriptions and its fields."""
-        fields = self.report.fields
-        names, columns = ([], []) if fields is None else (fields.column_names, fields.columns)
-        table = pa.table([self.batch.ids(), self._subscription_ids(), *columns], [*OWN_COLUMNS.names, *names])
-        return table.take(self.parsed()) if self.failed else table
+        return document_rows(self.batch, self.report, subscription_ids=self._subscription_ids())
 
     def _subscription_ids(self) -> pa.Array:
         """For each row, the list of its subscriptions."""
@@ -137,10 +132,7 @@ class BatchMatcher:
             self._formats = FormatCheck(profile)
         self._broker, self._reader, self._fields, self._nodes, self._now = broker, reader, fields, nodes, now
         self.unreadable = UnreadableTally(broker.index)
-        options = "--namespace or --ignore-namespaces"
-        if reader.record is not None and not reader.has_ancestors:
-            options += f"; to read the attributes around a record, write --record '{reader.record}{WITH_ANCESTORS}'"
-        self.tally = None if fields is None else FieldTally(fields, options)
+        self.tally = None if fields is None else field_tally(fields, reader, "--namespace or --ignore-namespaces")
         has_texts = nodes or broker.stats()["transformations"] > 0
         self._rows = DOCUMENTS if has_texts else min(max(_MOST_MATCHES // max(len(broker), 1), DOCUMENTS), _MOST_ROWS)
 
@@ -160,12 +152,10 @@ class BatchMatcher:
                 common.warn(formats.warning(batch.name(row), cast("Document", batch[row]).payload or b""))
         if self.tally is not None:
             self.tally.add(report.fields, report.errors, report.field_errors)
-        matched, unread = Matched(batch, report), batch.unread()
-        for error in report.errors.to_pylist():
-            row = error.pop("document")
-            letter = unread.get(row) or with_hints(DeadLetter(document_id=batch.name(row), **error), self._reader)
+        matched = Matched(batch, report)
+        for row, letter in document_letters(batch, report, self._reader):
             matched.letters[row].append(letter)
-            if error["subscription_id"] is None:
+            if letter.subscription_id is None:
                 matched.failed.add(row)
         for error in [] if report.field_errors is None else report.field_errors.to_pylist():
             matched.field_errors[error["document"]].append(error)

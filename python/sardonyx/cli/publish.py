@@ -19,12 +19,13 @@ from typing import IO, Any
 
 import click
 
-from sardonyx.cli import codes, common, tables
+from sardonyx.cli import codes, common
 from sardonyx.cli.documents import EXTRACT, RECORD, read_file
 from sardonyx.cli.service_client import Line, ServiceClient, line_of
 from sardonyx.errors import DocumentError
 from sardonyx.explanation import printable
 from sardonyx.inputs.documents import FileReader
+from sardonyx.inputs.rows import RowName, holds_many, read_lines, read_many
 from sardonyx.model import DeadLetter, Document
 
 _BATCH_BYTES = 4 * 1024 * 1024
@@ -161,14 +162,14 @@ def _lines(
             yield name
             continue
         documents: Iterator[Document | DeadLetter]
-        are_rows = reader.extract is None if has_lines else tables.holds_many(name, reader)
+        are_rows = reader.extract is None if has_lines else holds_many(name, reader)
         if has_lines and not are_rows:
             lines = ((line, f"{name}:{number}") for number, line in enumerate(_standard_input(), 1) if line.strip())
             documents = (each for line, place in lines for each in reader.documents(line, place, stream, common.warn))
         elif has_lines:
-            documents = tables.read_lines(_standard_input(), name, stream, has_rows=reader.record is None)
+            documents = read_lines(_standard_input(), name, stream, has_rows=reader.record is None)
         elif are_rows:
-            documents = tables.read_many(name, stream)
+            documents = read_many(name, stream)
         elif name == "-":
             documents = reader.documents(_standard_input(), name, stream, common.warn)
         else:
@@ -178,7 +179,7 @@ def _lines(
                 yield each
                 continue
             place = own = each.document_id
-            if not are_rows or isinstance(place, tables.RowName):
+            if not are_rows or isinstance(place, RowName):
                 own = {"content": "", "names": place, "unique": f"{run}-{next(numbers)}"}[ids]
             try:
                 yield line_of(replace(each, document_id=own), place)

@@ -49,6 +49,11 @@ _OPEN_SECTION = (
 )
 _ARRAY_OF_OBJECTS = re.compile(rb"\[\s*\{")
 _REPAIRABLE_ENCODING = re.compile("not well-formed UTF-8|bytes are not UTF-16|at the very start")
+_NO_VALUES = re.compile(
+    rb"""(?> \s | \xef\xbb\xbf | \[\s*\] | <[?!](?!\[)[^<>]*>
+    | <[^\s<>!]++ (?>\s+(?:xmlns|xsi:)[^=]*=(?:"[^"]*"|'[^']*'))* [\s/]*> )*""",
+    re.VERBOSE,
+)
 _STEP = r"(?:\{[^{}]*\})?(?:\*|[^\s/|{}\[\]()<>@*,=]+)"
 _PATH = rf"\s*/{{0,2}}{_STEP}(?:/{_STEP})*\s*"
 
@@ -138,6 +143,10 @@ class FileReader:
     extract: str | None = None
     trims: bool = True
     """False keeps the whole DOCTYPE in records, for another process that identifies them by their bytes."""
+    by_offset: bool = False
+    """Whether ids end in `@` and the record's byte offset, which a reader knows without counting earlier records."""
+    needs_records: bool = False
+    """Whether a file that has content but no `record` is a dead letter, and not only a warning."""
 
     @classmethod
     def of(
@@ -252,7 +261,8 @@ class FileReader:
         self, member: Member, record: str, name: str, warn: Callable[[str], None], run_bytes: int
     ) -> Iterator[Item | Records]:
         runs: Iterator[Item | Records]
-        is_json, splitter = begins_like_json(member.content.peek(HEAD_BYTES)), None
+        head = member.content.peek(HEAD_BYTES)
+        is_json, splitter = begins_like_json(head), None
         is_commented, repairs = is_commented_json(member.content), set[str]()
         if is_json and self.limits.json_documents and self.has_ancestors:
             runs = iter([Item(member.suffix, 0, unreadable(f"it is JSON, but the record {record!r} is for XML"))])
@@ -278,8 +288,10 @@ class FileReader:
             failure = NotWellFormedError(f"it is {JSON_IS_OFF}")
         elif count == 0 and is_commented:
             failure = NotWellFormedError("it begins with a comment, which JSON does not allow: remove the comment")
+        elif count == 0 and failure is None and self.needs_records and not _is_empty_dump(head):
+            failure = unreadable(f"it has no element {record!r}; read it separately, or with another record (--record)")
         if failure is not None:
-            yield Item(member.suffix, count, failure)
+            yield Item(member.suffix, None if self.by_offset else count, failure)
         elif count == 0:
             warn(f"{name!r} is skipped: it has no element {record!r}")
         elif count == 1 and has_objects:
@@ -297,15 +309,17 @@ class FileReader:
         entities = None if self.limits.doctype == "forbid" else self.entities
         for batch, origins in with_origins(splitter, self.declared):
             payloads = batch["payload"] if entities is None else entities.declare_each(batch["payload"])
-            records = Records(member, batch["record"][0].as_py(), payloads, origins)
+            offsets = batch["offset"] if self.by_offset else None
+            records = Records(member, batch["record"][0].as_py(), payloads, origins, offsets)
             for row in _rows(batch["has_open_section"]):
-                warn(f"{f'{name}#{records.first + row}'!r} {_OPEN_SECTION}")
+                warn(f"{f'{name}{records.mark}{records.place(row)}'!r} {_OPEN_SECTION}")
             start = 0
             for end in (*(_rows(payloads.is_null()) if payloads.null_count else ()), len(batch)):
                 if start < end:
                     yield from self._trimmed_or_whole(records.slice(start, end - start))
                 if end < len(batch):
-                    yield Item(member, records.first + end, self._advised(_error(batch, end)))
+                    offset = records.place(end) if self.by_offset else None
+                    yield Item(member, records.first + end, self._advised(_error(batch, end)), offset)
                 start = end + 1
 
     def _advised(self, error: DocumentError) -> DocumentError:
@@ -325,6 +339,11 @@ class FileReader:
         if self.entities is None or self.limits.doctype == "forbid" or _core.is_json(payload):
             return payload
         return self.entities.declare(payload)
+
+
+def _is_empty_dump(head: bytes) -> bool:
+    """Whether the head of a file is all of it, and is an empty JSON array, or XML without texts and attributes."""
+    return len(head) < HEAD_BYTES and _NO_VALUES.fullmatch(head) is not None
 
 
 def _numbered(member: str, runs: Iterable[pa.BinaryArray | DocumentError]) -> Iterator[Item | Records]:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
 from dataclasses import replace
+from itertools import count, repeat
 from typing import NamedTuple, Protocol
 
 import pyarrow as pa
@@ -25,10 +26,14 @@ class Item(NamedTuple):
     record: int | None
     """Its number in the member, from 0, if that is split."""
     payload: bytes | DocumentError
+    offset: int | None = None
+    """Where the record begins in the member, if that identifies it instead of its number."""
 
     @property
     def suffix(self) -> str:
         """What its id adds to the name of the file."""
+        if self.offset is not None:
+            return f"{self.member}@{self.offset}"
         return self.member if self.record is None else f"{self.member}#{self.record}"
 
     def document(self, name: str, stream: str | None) -> Document | DeadLetter:
@@ -48,6 +53,21 @@ class Records(NamedTuple):
     payloads: pa.BinaryArray
     origins: Origins | None = None
     """Set if a record leaves out declarations of its DOCTYPE."""
+    offsets: pa.Array | None = None
+    """`Item.offset` of each record."""
+
+    @property
+    def mark(self) -> str:
+        """The character before the place in a record's id."""
+        return "#" if self.offsets is None else "@"
+
+    def place(self, row: int) -> int:
+        """The offset or the number that ends the id of a record."""
+        return self.first + row if self.offsets is None else int(self.offsets[row].as_py())
+
+    def places(self) -> pa.Array:
+        """The `place` of each record."""
+        return self.numbers() if self.offsets is None else self.offsets
 
     def numbers(self) -> pa.Array:
         """The number of each record."""
@@ -56,15 +76,15 @@ class Records(NamedTuple):
     def slice(self, start: int, length: int) -> Records:
         """At most `length` of the records, without a copy."""
         origins = None if self.origins is None else self.origins.slice(start, length)
-        return Records(self.member, self.first + start, self.payloads.slice(start, length), origins)
+        offsets = None if self.offsets is None else self.offsets.slice(start, length)
+        return Records(self.member, self.first + start, self.payloads.slice(start, length), origins, offsets)
 
     def items(self) -> Iterator[Item]:
         """The records as objects."""
         payloads = self.payloads.to_pylist()
-        for number, payload in enumerate(
-            payloads if self.origins is None else self.origins.marked(payloads), self.first
-        ):
-            yield Item(self.member, number, payload)
+        marked = payloads if self.origins is None else self.origins.marked(payloads)
+        offsets: Iterable[int | None] = repeat(None) if self.offsets is None else self.offsets.to_pylist()
+        return map(Item, repeat(self.member), count(self.first), marked, offsets)
 
 
 class Dump(NamedTuple):

@@ -5,7 +5,7 @@ from __future__ import annotations
 import mmap
 import reprlib
 import uuid
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from datetime import UTC, datetime
 from itertools import groupby, repeat
@@ -20,7 +20,7 @@ from sardonyx.errors import EncodingError, MissingPayloadError
 from sardonyx.inputs.columns import DocumentColumns
 from sardonyx.inputs.items import numbers
 from sardonyx.inputs.parsed import PARSED, trees_of
-from sardonyx.model import Document, check_stream, to_microseconds
+from sardonyx.model import DeadLetter, Document, check_stream, to_microseconds
 from sardonyx.reports import ERRORS_SCHEMA, FIELD_ERRORS_SCHEMA, MATCHES_SCHEMA
 
 __all__ = [
@@ -71,8 +71,10 @@ class Batch:
     """How many documents there are."""
     payload_bytes: int
     """Their size in bytes."""
-    unreadable: dict[int, EncodingError]
-    """Rows whose text is not Unicode (lone surrogates), which Arrow cannot hold; they are null in the parts."""
+    unreadable: dict[int, EncodingError | DeadLetter]
+    """Rows that are dead letters, or text with lone surrogates, which Arrow cannot hold; they are null in the parts."""
+    ids: list[str | None] | None = None
+    """The id of each row, if any row has one."""
 
 
 def single(document: Document | bytes | str) -> tuple[bytes | str, str | None, str | None, int | None]:
@@ -164,14 +166,18 @@ def many(
     if streams is not None and len(streams) != len(items):
         raise ValueError(f"there are {len(items)} documents and {len(streams)} streams")
     _check_count(len(items), moments)
-    payloads = items
-    if any(issubclass(each, Document) for each in set(map(type, items))):
+    payloads, ids, given_types = items, None, set(map(type, items))
+    unreadable: dict[int, EncodingError | DeadLetter] = {}
+    if any(issubclass(each, Document | DeadLetter) for each in given_types):
+        ids = [getattr(item, "document_id", None) for item in items]
+        for row, item in enumerate(items if DeadLetter in given_types else ()):
+            if isinstance(item, DeadLetter):
+                unreadable[row], items[row] = item, None
         rows = [(it.payload, it.stream, it.arrival) if isinstance(it, Document) else (it, None, None) for it in items]
         payloads, own_streams, own = map(list, zip(*rows, strict=True))
         streams = own_streams if streams is None else streams
         if any(own):
             moments = own if moments is None else [first or second for first, second in zip(own, moments, strict=True)]
-    unreadable: dict[int, EncodingError] = {}
     parts: list[Part] = []
     start = 0
     types = set(map(type, payloads))
@@ -190,7 +196,7 @@ def many(
             replace(each, trees=trees_of(payloads[each.start : each.start + len(each.payloads)])) for each in parts
         ]
     size = sum(part.payloads.nbytes for part in parts)
-    return Batch(tuple(parts), len(items), size, unreadable)
+    return Batch(tuple(parts), len(items), size, unreadable, ids)
 
 
 def _names(streams: Any) -> list[str | None]:
@@ -273,7 +279,7 @@ def _parts(
 
 
 def collect(
-    parts: Sequence[tuple[int, tuple[Any, Any]]], unreadable: dict[int, EncodingError]
+    parts: Sequence[tuple[int, tuple[Any, Any]]], unreadable: Mapping[int, EncodingError | DeadLetter]
 ) -> tuple[pa.Table, pa.Table]:
     """The tables of matches and errors, from what the core says of each part; rows are counted over the whole batch."""
     matches = [_shift(found, start, MATCHES_SCHEMA) for start, (found, _) in parts]
@@ -287,7 +293,8 @@ def collect(
         for row in rows:
             error = unreadable.get(row["document"])
             if error is not None:
-                row.update(kind=error.kind, message=error.message)
+                row.update(line=error.line, column=error.column, offset=error.offset)
+                row.update(kind=error.kind, message=error.message.encode(errors="backslashreplace").decode())
         failures = pa.Table.from_pylist(rows, ERRORS_SCHEMA)
     return table, failures
 

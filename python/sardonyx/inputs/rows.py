@@ -11,7 +11,6 @@ from collections.abc import Iterable, Iterator
 from typing import Any, NamedTuple
 
 import pyarrow as pa
-import pyarrow.parquet
 
 from sardonyx.errors import MissingPayloadError
 from sardonyx.inputs.documents import FileReader
@@ -19,6 +18,7 @@ from sardonyx.inputs.items import each_document
 from sardonyx.model import DeadLetter, Document, parse_time
 
 _JSON = (".jsonl", ".ndjson", ".jsonl.gz", ".ndjson.gz")
+_TABLES = (*_JSON, ".parquet")
 _LINES_ADVICE = "; if each line is a JSON document, use --record '*' --limit json_documents=true"
 _ROWS = 256
 """Rows of Parquet that are read at a time."""
@@ -34,7 +34,7 @@ class RowName(str):
 
 
 class Rows(NamedTuple):
-    """Consecutive rows of a Parquet file."""
+    """Consecutive rows of a Parquet file, or small files with their names as `document_id`."""
 
     name: str
     stream: str | None
@@ -72,7 +72,7 @@ def holds_many(name: str, reader: FileReader | None = None) -> bool:
     (True, False)
     """
     splits_json = reader is not None and (reader.extract or (reader.record and reader.limits.json_documents))
-    return name.lower().endswith(".parquet" if splits_json else (*_JSON, ".parquet"))
+    return name.lower().endswith(".parquet" if splits_json else _TABLES)
 
 
 def read_many(name: str, stream: str | None) -> Iterator[Document | DeadLetter]:
@@ -142,6 +142,8 @@ def _json(line: bytes) -> Any:
 
 
 def _parquet(name: str) -> Iterator[pa.RecordBatch]:
+    import pyarrow.parquet  # slow to import
+
     # As bytes, because names need not be UTF-8. Spark writes times that count nanoseconds, which Python's do not.
     with (
         pa.OSFile(os.fsencode(name)) as raw,

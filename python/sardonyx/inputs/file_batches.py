@@ -1,4 +1,4 @@
-"""The batches in which `sardonyx match` reads documents: objects, or records and rows that stay in Arrow."""
+"""The batches in which the documents of files are read: objects, or records and rows that stay in Arrow."""
 
 from __future__ import annotations
 
@@ -13,12 +13,12 @@ import pyarrow as pa
 import pyarrow.compute as pc
 
 from sardonyx._core import concatenated, json_texts
-from sardonyx.cli.documents import Run
-from sardonyx.cli.tables import Rows
+from sardonyx.inputs.files import Run
 from sardonyx.inputs.items import Dump, numbers
+from sardonyx.inputs.rows import Rows
 from sardonyx.model import DeadLetter, Document, is_unicode
 
-__all__ = ["DOCUMENTS", "Batch", "DumpBatch", "ListBatch", "RowBatch", "batches", "read_ahead"]
+__all__ = ["DOCUMENTS", "Batch", "DumpBatch", "ListBatch", "RowBatch", "batches", "escaped", "read_ahead"]
 
 DOCUMENTS = 256
 """How many documents a batch of objects has."""
@@ -27,7 +27,7 @@ _FEW_RECORDS = 64
 """A shorter run of records shares a batch with its neighbours, because each batch has a fixed cost."""
 
 
-def _escaped(name: str) -> str:
+def escaped(name: str) -> str:
     """Bytes of a file name that are not UTF-8 are escaped."""
     return name.encode(errors="backslashreplace").decode()
 
@@ -52,7 +52,7 @@ class ListBatch:
 
     def ids(self) -> pa.Array:
         """The ids as text."""
-        return pa.array([_escaped(each.document_id or "") for each in self.items], pa.large_string())
+        return pa.array([escaped(each.document_id or "") for each in self.items], pa.large_string())
 
     def json_ids(self) -> pa.Array:
         """The ids as JSON strings."""
@@ -95,19 +95,19 @@ class DumpBatch:
 
     @property
     def _prefix(self) -> str:
-        return f"{self.dump.name}{self.dump.records.member}#"
+        return f"{self.dump.name}{self.dump.records.member}{self.dump.records.mark}"
 
     def name(self, row: int) -> str:
         """The id of a row."""
-        return f"{self._prefix}{self.dump.records.first + row}"
+        return f"{self._prefix}{self.dump.records.place(row)}"
 
     def ids(self) -> pa.Array:
         """The ids as text."""
-        return concatenated([_escaped(self._prefix), self.dump.records.numbers().cast(pa.large_string())])
+        return concatenated([escaped(self._prefix), self.dump.records.places().cast(pa.large_string())])
 
     def json_ids(self) -> pa.Array:
         """The ids as JSON strings."""
-        return concatenated([json.dumps(self._prefix)[:-1], self.dump.records.numbers().cast(pa.large_string()), '"'])
+        return concatenated([json.dumps(self._prefix)[:-1], self.dump.records.places().cast(pa.large_string()), '"'])
 
     def unread(self) -> dict[int, DeadLetter]:
         """Nothing: all records were read."""
@@ -134,7 +134,7 @@ class DumpBatch:
 
 @dataclass(frozen=True, slots=True)
 class RowBatch:
-    """Rows of Parquet that all are documents, with the methods of `ListBatch`."""
+    """`Rows` that all are documents, with the methods of `ListBatch`."""
 
     rows: Rows
 
@@ -161,12 +161,15 @@ class RowBatch:
 
     def ids(self) -> pa.Array:
         """The ids as text."""
-        return pc.coalesce(self._texts("document_id"), self._places(_escaped(f"{self.rows.name}:")))
+        given = self._texts("document_id")
+        return pc.coalesce(given, self._places(escaped(f"{self.rows.name}:"))) if given.null_count else given
 
     def json_ids(self) -> pa.Array:
         """The ids as JSON strings."""
-        own, places = self._texts("document_id"), self._places(json.dumps(f"{self.rows.name}:")[:-1], '"')
-        return pc.if_else(own.is_valid(), json_texts(own), places)
+        given = self._texts("document_id")
+        if not given.null_count:
+            return json_texts(given)
+        return pc.if_else(given.is_valid(), json_texts(given), self._places(json.dumps(f"{self.rows.name}:")[:-1], '"'))
 
     def unread(self) -> dict[int, DeadLetter]:
         """Nothing: all rows were read."""
@@ -174,6 +177,8 @@ class RowBatch:
 
     def streams(self) -> set[str | None]:
         """The streams that its documents have."""
+        if "stream" not in self.rows.columns.schema.names:
+            return {self.rows.stream}
         return {each or self.rows.stream for each in self._texts("stream").unique().to_pylist()}
 
     def for_matching(self) -> tuple[pa.Array, list[str | None] | None]:

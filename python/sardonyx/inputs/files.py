@@ -1,0 +1,166 @@
+"""From the names of files, folders and patterns to their documents, in runs that stay in Arrow."""
+
+from __future__ import annotations
+
+import io
+import os
+import re
+import stat
+import sys
+import threading
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from dataclasses import replace
+from typing import TypeAlias
+
+from sardonyx.errors import MissingPayloadError
+from sardonyx.inputs import rows
+from sardonyx.inputs.documents import FileReader
+from sardonyx.inputs.items import Dump
+from sardonyx.inputs.small_files import SmallFiles
+from sardonyx.model import DeadLetter, Document
+from sardonyx.system import folders
+
+__all__ = ["Run", "Warn", "file_runs", "find_files", "has_pipes", "read_runs", "with_hints"]
+
+Warn: TypeAlias = Callable[[str], None]
+Run: TypeAlias = Document | DeadLetter | Dump | rows.Rows
+"""A document, or many that stay in Arrow."""
+
+_SMALL_FILE_BYTES = 256 * 1024
+"""A file up to this size is read in one piece."""
+_RUN_BYTES = 4 * 1024 * 1024
+
+
+class _RegularFile(str):
+    """The name of a file that is no pipe or device, so that it can be opened more than once."""
+
+    __slots__ = ()
+
+
+def find_files(names: Iterable[str], warn: Warn) -> list[str | DeadLetter]:
+    """The files that `names` stand for, as given: files, those below folders, those that fit patterns, `-`.
+
+    What is there and cannot be read is a dead letter: folders, links to nothing. Names that start with a dot are left
+    out of folders. Raises `FileNotFoundError` for a name of nothing, and warns of a folder without documents
+    and of hidden XML and JSON files.
+    """
+    found: list[str | DeadLetter] = []
+    for name in names:
+        if name != "-" and os.path.isfile(name):
+            found.append(_RegularFile(name))
+        elif name == "-" or (os.path.lexists(name) and not os.path.isdir(name)):
+            found.append(name)
+        else:
+            inside = _in_folder(name, warn) if os.path.isdir(name) else _matching(name)
+            found += map(_RegularFile, inside.files)
+            found += [_unreadable(fault.filename, fault) for fault in inside.faults]
+    return found
+
+
+def _in_folder(folder: str, warn: Warn) -> folders.Found:
+    inside = folders.below(folder)
+    if inside.files or inside.faults:
+        _warn_of_hidden(folder, inside.hidden, warn)
+    else:
+        warn(f"{folder}: the folder holds no document (hidden ones do not count)")
+    return inside
+
+
+def _matching(pattern: str) -> folders.Found:
+    found = folders.matching(pattern)
+    if not found.files and not found.faults:
+        raise FileNotFoundError(f"no such document: {pattern}")
+    return found
+
+
+def _warn_of_hidden(folder: str, paths: Sequence[str], warn: Warn) -> None:
+    """Not of `._a.xml`, in which macOS keeps the attributes of `a.xml`."""
+    for kind in ("XML", "JSON"):
+        named = (path for path in paths if path.upper().endswith(f".{kind}"))
+        if own := sorted(path for path in named if not os.path.basename(path).startswith("._")):
+            warn(f"{folder}: hidden {kind} files are left out unless you name them: {len(own):,}, such as {own[0]}")
+
+
+def _unreadable(name: str, error: OSError) -> DeadLetter:
+    """The dead letter of a file that cannot be opened."""
+    return DeadLetter.of(MissingPayloadError(str(error), document_id=name))
+
+
+def has_pipes(names: Iterable[str | DeadLetter]) -> bool:
+    """Whether some result of `find_files` is a pipe or a device: it can be read only once, and reading may block."""
+    others = (name for name in names if not isinstance(name, (_RegularFile, DeadLetter)))
+    return any(name == "-" or os.path.exists(name) for name in others)
+
+
+class _StoppableFile(io.BufferedReader):
+    """Reading raises `KeyboardInterrupt` once an event is set, which is how another thread learns of Ctrl-C."""
+
+    def __init__(self, file: io.FileIO, stop: threading.Event | None) -> None:
+        super().__init__(file)
+        self._stop = stop
+
+    def read(self, size: int | None = -1) -> bytes:
+        if self._stop is not None and self._stop.is_set():
+            raise KeyboardInterrupt
+        return super().read(size)
+
+
+def read_runs(
+    names: Iterable[str | DeadLetter],
+    stream: str | None,
+    reader: FileReader,
+    warn: Warn,
+    stop: threading.Event | None = None,
+) -> Iterator[Run]:
+    """The documents in the results of `find_files`; those of dumps, Parquet and many small files stay in Arrow.
+
+    Once `stop` is set, reading ends soon, also where it finds no document.
+    """
+    small_files = SmallFiles(stream, min(_SMALL_FILE_BYTES, reader.limits.document_bytes))
+    are_unchanged = reader.record is None and reader.extract is None and reader.entities is None
+    for name in names:
+        if stop is not None and stop.is_set():
+            return
+        has_rows = isinstance(name, str) and rows.holds_many(name, reader)
+        if are_unchanged and isinstance(name, _RegularFile) and not has_rows and small_files.add(name):
+            if small_files.is_full:
+                yield from small_files.take()
+            continue
+        yield from small_files.take()
+        if isinstance(name, DeadLetter):
+            yield name
+        elif has_rows:
+            yield from rows.read_runs(name, stream)
+        else:
+            yield from file_runs(name, stream, reader, warn, stop)
+    yield from small_files.take()
+
+
+def file_runs(
+    name: str, stream: str | None, reader: FileReader, warn: Warn, stop: threading.Event | None = None
+) -> Iterator[Document | DeadLetter | Dump]:
+    """The documents of one file, or of standard input for `-`."""
+    if name == "-":
+        yield from reader.document_runs(sys.stdin.buffer, name, stream, warn)
+        return
+    try:
+        with open(name, "rb", buffering=0) as file:
+            status = os.fstat(file.fileno())
+            if not stat.S_ISREG(status.st_mode):  # the records of a pipe do not wait for a long run
+                yield from reader.document_runs(io.BufferedReader(file), name, stream, warn)
+            else:
+                source = file.readall() if status.st_size <= _SMALL_FILE_BYTES else _StoppableFile(file, stop)
+                yield from reader.document_runs(source, name, stream, warn, _RUN_BYTES)
+    except OSError as error:
+        yield _unreadable(name, error)
+
+
+def with_hints(letter: DeadLetter, reader: FileReader) -> DeadLetter:
+    """The dead letter of a document that was read but cannot be parsed, with hints about the options."""
+    message = letter.message
+    if letter.kind == "unread_entity" and reader.entities is None:
+        message += "; if a DTD declares its text, name a local copy with --dtd"
+    is_record = reader.record is not None and re.search(r"[#@]\d+$", letter.document_id or "")
+    if is_record and letter.line is not None and letter.subscription_id is None:
+        message += " (the position is relative to the record, not the file)"
+    return replace(letter, message=message)

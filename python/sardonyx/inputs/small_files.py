@@ -1,0 +1,73 @@
+"""Small files that each hold one plain document, read straight into one Arrow array."""
+
+from __future__ import annotations
+
+import os
+from array import array
+from collections.abc import Iterator
+from itertools import pairwise
+
+import pyarrow as pa
+
+from sardonyx.inputs.containers import HEAD_BYTES, container_format
+from sardonyx.inputs.rows import Rows
+from sardonyx.model import Document, is_unicode
+
+__all__ = ["SmallFiles"]
+
+_RUN_BYTES = 4 * 1024 * 1024
+_RUN_FILES = 8192
+_FEW_FILES = 64
+"""Fewer files become objects, because each Arrow array has a fixed cost."""
+_TAG_START = ord("<")
+
+
+class SmallFiles:
+    """Collects a run of consecutive files. Not thread-safe."""
+
+    def __init__(self, stream: str | None, most_bytes: int) -> None:
+        """`most_bytes` is the size of the largest file that it takes."""
+        self._stream, self._most_bytes = stream, most_bytes
+        self._start_run()
+
+    def _start_run(self) -> None:
+        self._buffer = pa.allocate_buffer(_RUN_BYTES + self._most_bytes)
+        self._bytes = memoryview(self._buffer).cast("B")
+        self._names, self._ends = list[str](), [0]
+        self.is_full = False
+        """Whether `take` must be called before the next `add`."""
+
+    def add(self, name: str) -> bool:
+        """Read a regular file. False if it needs the general reader: it is large, packed, empty or unreadable."""
+        start = self._ends[-1]
+        room = self._bytes[start : start + self._most_bytes]
+        try:
+            descriptor = os.open(name, os.O_RDONLY)
+            try:
+                size = os.readv(descriptor, [room])
+                if not size or os.read(descriptor, 1):
+                    return False
+            finally:
+                os.close(descriptor)
+        except OSError:
+            return False
+        if room[0] != _TAG_START and container_format(bytes(room[: min(size, HEAD_BYTES)])) is not None:
+            return False
+        self._names.append(name)
+        self._ends.append(start + size)
+        self.is_full = start + size >= _RUN_BYTES or len(self._names) >= _RUN_FILES
+        return True
+
+    def take(self) -> Iterator[Document | Rows]:
+        """The documents that were added since the last call, with the names of their files as ids."""
+        if not self._names:
+            return
+        names, ends, buffer = self._names, self._ends, self._buffer
+        self._start_run()
+        if len(names) < _FEW_FILES or not is_unicode("".join(names)):
+            for name, (start, end) in zip(names, pairwise(ends), strict=True):
+                yield Document(str(name), buffer[start:end].to_pybytes(), self._stream)
+            return
+        payloads = pa.Array.from_buffers(pa.binary(), len(names), [None, pa.py_buffer(array("i", ends)), buffer])
+        columns = pa.record_batch({"document_id": pa.array(names, pa.large_string()), "payload": payloads})
+        yield Rows("", self._stream, 1, columns)
