@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import os
 import time
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime, timedelta
 from functools import partial
@@ -159,10 +159,11 @@ class Batches:
         fields: Fields | None = None,
         size_limit: int | None = None,
         search: Search | None = None,
+        name: Callable[[int], str] | None = None,
     ) -> MatchReport:
         """As `Broker.match_batch`. With `size_limit` (see `Index.match_batch`), only the first may be matched.
 
-        `search` gets the unreadable values, from the same parse.
+        `search` gets the unreadable values, from the same parse. `name` gives the id of a row, to report its repair.
         """
         started = time.perf_counter()
         workers = self._workers(threads)
@@ -182,7 +183,7 @@ class Batches:
         for part in batch.parts:
             (matches, errors, *others), _, repairs = self._repairer.answer(part.payloads, partial(ask, part), workers)
             matched, size = (len(part.payloads), 0) if size_limit is None else others.pop()
-            self._repairer.count({row: kinds for row, kinds in repairs.items() if row < matched})
+            self._repairer.count({part.start + row: kinds for row, kinds in repairs.items() if row < matched}, name)
             if search is not None:
                 search.add(part.start, others.pop())
             parts.append((part.start, (matches, errors)))

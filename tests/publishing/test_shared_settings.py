@@ -31,7 +31,7 @@ COPIED = {
         subscription_bytes notification_bytes_per_day buffered_bytes""",
     "broker.": "matcher strategy node_limit notification_ids",
     "broker.limits.": """document_bytes depth attributes name_bytes text_bytes nodes entity_amplification
-        entity_floor_bytes entity_bytes entity_depth doctype json_documents query_bytes query_depth query_parts
+        entity_floor_bytes entity_bytes entity_depth doctype json_documents repair query_bytes query_depth query_parts
         cost_limit output_bytes unpacked_bytes unpacked_ratio archive_members archive_depth""",
     "broker.xpush.": "top_down early training precompute_values store_bytes",
     "broker.joins.": """lateness grace hold_timeout ahead ahead_by_stream state_bytes memory_bytes results timestamps
@@ -74,7 +74,8 @@ def stored(**fields: Any) -> SharedSettings:
 def test_every_setting_is_classified() -> None:
     copied = {prefix + name for prefix, names in COPIED.items() for name in names.split()}
     assert set(keys_of(PublishingSettings)) == copied | FILES | SECRET | LOCAL
-    assert set(paths_of(stored(streams={"x": {}}, lookups={"x": {"query": "SELECT 1, 2"}}).values)) == copied
+    shared = stored(streams={"x": {}}, lookups={"x": {"query": "SELECT 1, 2"}}, broker={"limits": {"repair": True}})
+    assert set(paths_of(shared.values)) == copied
     assert ServiceSettings.model_fields.keys() - PublishingSettings.model_fields.keys() == CONNECTIONS | SERVICE_ONLY
     assert StreamSettings.model_fields.keys() - StreamRules.model_fields.keys() == {"sources"}
     of_sources = {*TopicSettings.model_fields, *JobSettings.model_fields}

@@ -78,8 +78,8 @@ UNTIL = click.option(
 
 LIMITS = click.option(
     "--limit", "limits", multiple=True, callback=pairs("NAME=VALUE"), metavar="NAME=VALUE",
-    help="Change a limit on documents or queries, such as depth=2000, or json_documents=true to read JSON; "
-    "docs/reference/settings.md lists them. May be repeated.",
+    help="Change a limit on documents or queries, such as depth=2000, json_documents=true to read JSON, or "
+    "repair=true to repair malformed XML; docs/reference/settings.md lists them. May be repeated.",
 )  # fmt: skip
 """The option that changes `Limits`."""
 

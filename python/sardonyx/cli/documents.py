@@ -19,6 +19,7 @@ from sardonyx.inputs.envelopes import envelope_rows
 from sardonyx.inputs.files import Run, file_runs, read_runs
 from sardonyx.inputs.items import Dump, each_document
 from sardonyx.inputs.parsed import parsed
+from sardonyx.inputs.repair import Repairer
 from sardonyx.inputs.rows import Rows
 from sardonyx.model import DeadLetter, Document
 
@@ -51,6 +52,19 @@ def load_profile(name: str | None) -> Profile | None:
     return Profile.load(name)
 
 
+def reported(repairer: Repairer) -> Repairer:
+    """The same repairer, whose counts are a warning when the current command ends."""
+
+    def report() -> None:
+        for warning in repairer.tally.warnings():
+            common.warn(warning)
+
+    if repairer.is_on:
+        repairer.logs = False
+        click.get_current_context().call_on_close(report)
+    return repairer
+
+
 def unwrapped(
     documents: Iterable[Document | DeadLetter], profile: Profile | None, reader: FileReader
 ) -> Iterator[Document | DeadLetter]:
@@ -63,27 +77,28 @@ def unwrapped(
             yield from profile.documents(document, limits=reader.limits, on_warning=common.warn)
 
 
-def unwrapped_runs(runs: Iterable[Run], profile: Profile, reader: FileReader) -> Iterator[Run]:
+def unwrapped_runs(runs: Iterable[Run], profile: Profile, reader: FileReader, repairer: Repairer) -> Iterator[Run]:
     """As `unwrapped`, without the warnings. Records and rows stay in Arrow, except those around an envelope."""
     for run in runs:
         if isinstance(run, Document) and run.payload:
-            yield from profile._contents(replace(run, payload=parsed(run.payload, reader.limits)), reader.limits)
+            payload = repairer.payload(parsed(run.payload, reader.limits), run.document_id)
+            yield from profile._contents(replace(run, payload=payload), reader.limits)
         elif isinstance(run, Document | DeadLetter):
             yield run
         elif isinstance(run, Rows) and not run.are_documents():
-            yield from unwrapped_runs(run.documents(), profile, reader)
+            yield from unwrapped_runs(run.documents(), profile, reader, repairer)
         else:
             payloads = run.records.payloads if isinstance(run, Dump) else run.columns["payload"]
             for rows, is_long in stretches(len(payloads), envelope_rows(payloads, profile.envelopes)):
                 part = run.slice(rows.start, rows.stop - rows.start)
-                yield from [part] if is_long else unwrapped_runs(part.documents(), profile, reader)
+                yield from [part] if is_long else unwrapped_runs(part.documents(), profile, reader, repairer)
 
 
 def read_all(
     names: Iterable[str | DeadLetter], stream: str | None, reader: FileReader
 ) -> Iterator[Document | DeadLetter]:
-    """The documents in the files that `common.expand` found, one by one."""
-    return each_document(read_runs(names, stream, reader, common.warn))
+    """The documents in the files that `common.expand` found, one by one, and repaired if the limits say so."""
+    return reported(Repairer(reader.limits)).documents(each_document(read_runs(names, stream, reader, common.warn)))
 
 
 def read_file(name: str, stream: str | None, reader: FileReader) -> Iterator[Document | DeadLetter]:
@@ -100,7 +115,7 @@ def read_one(name: str, stream: str | None, reader: FileReader, profile: Profile
     file = next((each for each in files if each == "-" or (os.path.exists(each) and not os.path.isdir(each))), name)
     if file != name and re.search(r"@\d+$", name):
         reader = replace(reader, by_offset=True)
-    documents = unwrapped(read_file(file, stream, reader), profile, reader)
+    documents = unwrapped(reported(Repairer(reader.limits)).documents(read_file(file, stream, reader)), profile, reader)
     if file != name:
         # An error of the whole file explains why its member is missing.
         ids = {Document: [name], DeadLetter: [name, file]}

@@ -66,7 +66,10 @@ class LikelyCauses:
             # What is too costly to explain gets no hint.
             with suppress(SardonyxError):
                 said = broker.index.explain(
-                    subscription.subscription_id, payload, stream, arrival or to_microseconds(now)
+                    subscription.subscription_id,
+                    broker._repairer.check(payload)[0],
+                    stream,
+                    arrival or to_microseconds(now),
                 )
                 if said["matched"]:
                     return []

@@ -15,7 +15,7 @@ import click
 import pyarrow as pa
 
 from sardonyx.cli import codes, common
-from sardonyx.cli.documents import EXTRACT, PROFILE, RECORD, load_profile, unwrapped_runs
+from sardonyx.cli.documents import EXTRACT, PROFILE, RECORD, load_profile, reported, unwrapped_runs
 from sardonyx.cli.fields import (
     EXPLODE,
     FIELD,
@@ -213,8 +213,11 @@ def match(
 
         stop = threading.Event()
         runs = read_runs(names, stream, reader, common.warn, stop)
+        repairer = reported(population.broker._repairer)
+        if repairer.is_on and (nodes or joiner):  # these read a document again after it is matched
+            runs = repairer.documents(each_document(runs))
         if profile:  # as objects, documents keep their trees for nodes and joins
-            runs = unwrapped_runs(each_document(runs) if nodes or joiner else runs, profile, reader)
+            runs = unwrapped_runs(each_document(runs) if nodes or joiner else runs, profile, reader, repairer)
         # The lines of joins follow their batch, so its size must not vary.
         given = batches(runs, are_even=joiner is not None)
         if (settings.threads or processors()) > 1 and not nodes and not has_pipes(names):

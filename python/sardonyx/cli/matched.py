@@ -145,11 +145,20 @@ class BatchMatcher:
         (documents, streams), formats = batch.for_matching(), None if is_derived else self._formats
         view, search = self._broker.index.view(), self.unreadable.search(batch.name)
         report = self._broker._batches.match(
-            documents, streams, self._now, None, view, routes=formats, fields=self._fields, search=search
+            documents,
+            streams,
+            self._now,
+            None,
+            view,
+            routes=formats,
+            fields=self._fields,
+            search=search,
+            name=batch.name,
         )
         if formats is not None:
             for row in formats.take_others(report.errors).to_pylist():
-                common.warn(formats.warning(batch.name(row), cast("Document", batch[row]).payload or b""))
+                payload, _ = self._broker._repairer.check(cast("Document", batch[row]).payload or b"")
+                common.warn(formats.warning(batch.name(row), payload))
         if self.tally is not None:
             self.tally.add(report.fields, report.errors, report.field_errors)
         matched = Matched(batch, report)

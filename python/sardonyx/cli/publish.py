@@ -20,11 +20,12 @@ from typing import IO, Any
 import click
 
 from sardonyx.cli import codes, common
-from sardonyx.cli.documents import EXTRACT, RECORD, read_file
+from sardonyx.cli.documents import EXTRACT, RECORD, read_file, reported
 from sardonyx.cli.service_client import Line, ServiceClient, line_of
 from sardonyx.errors import DocumentError
 from sardonyx.explanation import printable
 from sardonyx.inputs.documents import FileReader
+from sardonyx.inputs.repair import Repairer
 from sardonyx.inputs.rows import RowName, holds_many, read_lines, read_many
 from sardonyx.model import DeadLetter, Document
 
@@ -157,6 +158,7 @@ def _lines(
     names: list[str | DeadLetter], stream: str, reader: FileReader, has_lines: bool, ids: str
 ) -> Iterator[Line | DeadLetter]:
     run, numbers = secrets.token_hex(8), itertools.count(1)
+    repairer = reported(Repairer(reader.limits))
     for name in names:
         if isinstance(name, DeadLetter):
             yield name
@@ -174,7 +176,7 @@ def _lines(
             documents = reader.documents(_standard_input(), name, stream, common.warn)
         else:
             documents = read_file(name, stream, reader)
-        for each in documents:
+        for each in repairer.documents(documents):
             if isinstance(each, DeadLetter):
                 yield each
                 continue

@@ -227,9 +227,16 @@ def match_waiting(store: str, schema: str | None) -> None:
 @click.argument("documents", nargs=-1, required=True, metavar="DOCUMENT...")
 @click.option("--stream", metavar="NAME", help="The stream that the documents belong to.")
 @RECORD
+@common.LIMITS
 @click.option("--json", "as_json", is_flag=True, help="One JSON object per step.")
 def explain(
-    store: str, schema: str | None, documents: tuple[str, ...], stream: str | None, record: str | None, as_json: bool
+    store: str,
+    schema: str | None,
+    documents: tuple[str, ...],
+    stream: str | None,
+    record: str | None,
+    limits: dict[str, str],
+    as_json: bool,
 ) -> None:
     """Show the SQL, query plan and row count of each step of matching a DOCUMENT.
 
@@ -240,13 +247,14 @@ def explain(
     with _opened(store, schema, _check_matching) as opened:
         from sardonyx.relational import Matcher
 
+        settings = common.settings_from(limits=limits)
         read: list[Document] = []
-        for document in read_all(common.expand(documents), stream, FileReader.of(record, None, None)):
+        for document in read_all(common.expand(documents), stream, FileReader.of(record, None, settings.limits)):
             if isinstance(document, Document):
                 read.append(document)
             else:
                 common.warn(str(document))
-        matcher = Matcher(opened)
+        matcher = Matcher(opened, settings=settings)
         for step in matcher.explain(read):
             if as_json:
                 click.echo(json.dumps({"step": step.name, "rows": step.rows, "sql": step.sql, "plan": step.plan}))

@@ -347,6 +347,10 @@ def counted(counts: Mapping[str, int]) -> str:
         parts.append(common.counted(undecided, "undecided pair"))
     if unread := counts.get("field_errors"):
         parts.append(common.counted(unread, "field error"))
+    if rescued := counts.get("rescued_values"):
+        parts.append(common.counted(rescued, "rescued value"))
+    if repaired := counts.get("repaired_documents"):
+        parts.append(common.counted(repaired, "repaired document"))
     if oversized := counts.get("oversized_records"):
         parts.append(f"{common.counted(oversized, 'result')} too large for Kafka")
     if still_open := counts.get("open_deadlines"):

@@ -140,7 +140,10 @@ def make(
             query_shape=_parameters(query_shape),
             dtd=dtd,
             root=root,
-            samples=[_sample(each) for each in read_all(common.expand(samples), None, FileReader())]
+            samples=[
+                _sample(each)
+                for each in read_all(common.expand(samples), None, FileReader(limits=common.settings_from().limits))
+            ]
             if samples
             else None,
             records=records,

@@ -17,6 +17,7 @@ from sardonyx.fields.declarations import MOST_LEVELS
 from sardonyx.fields.drafts.guessing import TypeGuess, shortened
 from sardonyx.fields.drafts.naming import snake_case
 from sardonyx.fields.drafts.outline import MOST_NODES, Node, Outline, ValueType
+from sardonyx.inputs.repair import Repairer
 from sardonyx.model import DeadLetter, Document
 from sardonyx.settings import Limits
 
@@ -130,6 +131,7 @@ class Draft:
 
     def __init__(self, limits: Limits, prefix_of: Callable[[str, str], str] = lambda _uri, own: own) -> None:
         """`prefix_of` chooses the prefix of a namespace, given its URI and the prefix in the document."""
+        self._repairer = Repairer(limits)
         self._limits, self._prefix_of = limits.for_core(), prefix_of
         self._commas: set[str] = set()
         self._root, self._nodes = _Seen("", ".", TypeGuess("", self._commas)), 0
@@ -159,6 +161,7 @@ class Draft:
                 self.add(document.payload)
             except DocumentError as error:
                 error.document_id = document.document_id
+                self._repairer.advise(error, document.payload)
                 letters.append(DeadLetter.of(error))
             if bytes_left <= 0:
                 break

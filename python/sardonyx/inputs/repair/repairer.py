@@ -118,10 +118,10 @@ class Repairer:
         self._expects_faults = bool(repairs)
         return Answer(tables, payloads, repairs)
 
-    def count(self, repairs: Kinds, ids: pa.Array | None = None) -> None:
-        """Count the repairs of `column` or `answer`."""
+    def count(self, repairs: Kinds, ids: pa.Array | Callable[[int], str] | None = None) -> None:
+        """Count the repairs of `column` or `answer`. `ids` has or gives the id of each row."""
         for row, kinds in repairs.items():
-            self._count(kinds, None if ids is None else ids[row].as_py())
+            self._count(kinds, None if ids is None else ids(row) if callable(ids) else ids[row].as_py())
 
     def advice(self, payload: bytes | str | None, kind: str) -> str:
         """The end of the message of a payload's error; empty unless turning repair on would avoid that error."""

@@ -23,6 +23,7 @@ from sardonyx.inputs.feeds.entries import ParsedFeed
 from sardonyx.inputs.feeds.formats import evaluate
 from sardonyx.inputs.feeds.links import feed_address, first_link, public_url, split_credentials
 from sardonyx.inputs.feeds.pages import advertised_feeds, is_html
+from sardonyx.inputs.repair import Repairer
 from sardonyx.profiles import Profile
 from sardonyx.service.connectors.feed.contents import is_served_as_page
 from sardonyx.service.sources.fetching import ACCEPT_XML, Fetcher, FetchError, Response, origin
@@ -86,6 +87,7 @@ class Previewer:
         self._fetcher, self._profiles, self._work = fetcher, profiles, work
         size = max(limits.document_bytes, Limits().document_bytes)
         self._limits = Limits(document_bytes=size, json_documents=limits.json_documents)
+        self._repairer = Repairer(limits)
 
     async def look(self, url: str, choice: str | None, *, expects_links: bool) -> Finding:
         """Raises `FetchError`. The links of entries are tried if they seem to lead to XML, or with `expects_links`."""
@@ -135,21 +137,25 @@ class Previewer:
         except DocumentError as error:
             if is_html(payload):
                 return None
+            if self._repairer.check(decoded := apply_charset(payload, content_type))[1]:
+                return self._document(response, secrets), []
+            self._repairer.advise(error, decoded)
             raise FetchError(f"{response.url} is neither a feed nor a web page: {error}") from None
         repairs = (*feed.repairs, MASKED) if mask.has_masked else feed.repairs
         return Finding(None, (), _cut(title, TITLE_CHARACTERS), own, True, count, excerpts, repairs), first
 
     def _document(self, response: Response, secrets: Secrets) -> Finding:
         mask = Masker(secrets)
-        payload = mask(apply_charset(response.payload, response.headers.get("Content-Type")))
+        repaired, kinds = self._repairer.check(apply_charset(response.payload, response.headers.get("Content-Type")))
+        payload, repairs = mask(repaired), tuple(sorted(kinds))
         if (profile := self._format_of(payload)) is None:
-            return Finding(None)
+            return Finding(None, repairs=repairs)
         contents = profile.unwrap(payload) or [payload]
         excerpts = tuple(
             Excerpt(_cut(it.title, TITLE_CHARACTERS), _cut(" ".join(it.summary), _TEXT_CHARACTERS), it.timestamp)
             for it in map(profile.facts, contents[:_ENTRIES])
         )
-        repairs = (MASKED,) if mask.has_masked else ()
+        repairs += (MASKED,) if mask.has_masked else ()
         return Finding(None, profile=profile, entry_count=len(contents), entries=excerpts, repairs=repairs)
 
     def _format_of(self, payload: bytes | str) -> Profile | None:
