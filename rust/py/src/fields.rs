@@ -1,24 +1,33 @@
 //! `FieldReader`, and the fields of a batch as Arrow.
 
 use crate::index::Index;
-use arrow_array::builder::{LargeStringBuilder, StringBuilder, UInt32Builder};
+use arrow_array::cast::AsArray;
 use arrow_array::types::{
     Date32Type, Decimal128Type, Float32Type, Float64Type, Int8Type, Int16Type, Int32Type, Int64Type,
     TimestampMicrosecondType,
 };
-use arrow_array::{ArrayRef, ArrowPrimitiveType, BooleanArray, ListArray, PrimitiveArray, RecordBatch, StructArray};
-use arrow_buffer::{NullBuffer, OffsetBuffer};
+use arrow_array::{
+    ArrayRef, ArrowPrimitiveType, BooleanArray, LargeStringArray, ListArray, PrimitiveArray, RecordBatch, StringArray,
+    StructArray, UInt32Array,
+};
+use arrow_buffer::{BooleanBuffer, Buffer, NullBuffer, OffsetBuffer};
 use arrow_pyarrow::PyArrowType;
-use arrow_schema::{ArrowError, DataType, Fields as ArrowFields, Schema, SchemaRef, TimeUnit};
+use arrow_schema::{ArrowError, DataType, Schema, SchemaRef, TimeUnit};
 use pyo3::exceptions::{PyTypeError, PyValueError};
 use pyo3::prelude::*;
-use sardonyx_core::fields::{Cell, Field, Fields, Kind, Notation, Record, Scalar, TimeZone};
+use sardonyx_core::fields::{
+    Column, Content, Field, FieldError, Fields, Kind, Misreading, Notation, Prefixes, Scalar, Table, TimeZone, Values,
+};
 use sardonyx_document::timestamps::DateFormat;
-use std::collections::BTreeMap;
+use sardonyx_query::ir::alternatives::namespace;
+use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
-/// By the name of a field: its format, the transitions of its time zone, and its decimal mark.
-type Notations = BTreeMap<String, (Option<String>, Option<Vec<(i64, i64)>>, Option<char>)>;
+/// The formats of a field, the transitions of its time zone, its decimal mark, and its content.
+type GivenNotation = (Vec<String>, Option<Vec<(i64, i64)>>, Option<char>, Option<String>);
+
+/// The name of the rescued column, the URIs of each prefix, and whether namespaces are ignored.
+type GivenRescued = (String, Vec<(String, Vec<String>)>, bool);
 
 /// Reads typed fields in the pass that matches documents.
 #[pyclass(frozen, module = "sardonyx._core")]
@@ -31,9 +40,13 @@ pub(crate) struct FieldReader {
 #[pymethods]
 impl FieldReader {
     #[new]
-    #[pyo3(signature = (index, schema, notations=None))]
-    fn new(index: &Index, schema: PyArrowType<Schema>, notations: Option<Notations>) -> PyResult<FieldReader> {
-        let (schema, mut notations) = (Arc::new(schema.0), notations.unwrap_or_default());
+    fn new(
+        index: &Index,
+        schema: PyArrowType<Schema>,
+        mut notations: BTreeMap<String, GivenNotation>,
+        mut rescued: Option<GivenRescued>,
+    ) -> PyResult<FieldReader> {
+        let schema = Arc::new(schema.0);
         let mut named: Vec<_> =
             schema.fields().iter().map(|column| (column.name().clone(), column.data_type())).collect();
         let mut fields = Vec::new();
@@ -42,22 +55,38 @@ impl FieldReader {
                 DataType::List(element) => (element.data_type(), true),
                 kind => (kind, false),
             };
-            let kind = if let DataType::Struct(members) = kind {
+            let kind = if let Some((_, bindings, ignore_namespaces)) = rescued.take_if(|rescued| rescued.0 == name) {
+                let bind = |(prefix, uris): (String, Vec<String>)| {
+                    Some((prefix, namespace(uris.iter().map(String::as_str)).ok()?))
+                };
+                Kind::Rescued(Prefixes { bindings: bindings.into_iter().filter_map(bind).collect(), ignore_namespaces })
+            } else if let DataType::Struct(members) = kind {
                 named.extend(members.iter().map(|member| (format!("{name}.{}", member.name()), member.data_type())));
                 Kind::Struct(named.len() - members.len()..named.len())
             } else {
                 let scalar =
                     scalar(kind).ok_or_else(|| PyTypeError::new_err(format!("no field has the type {kind}")))?;
-                let (format, transitions, decimal_mark) = notations.remove(&name).unwrap_or_default();
-                let format = format.as_deref().map(DateFormat::new).transpose();
-                let format = format.map_err(|fault| PyValueError::new_err((name.clone(), fault)))?;
-                Kind::Scalar(scalar, Notation { format, time_zone: transitions.map(TimeZone::new), decimal_mark })
+                Kind::Scalar(scalar, notation(&name, notations.remove(&name).unwrap_or_default())?)
             };
             fields.push(Field { name, kind, is_array });
         }
         let fields = Fields::new(index.subscriptions().view().filters, fields, schema.fields().len());
         Ok(FieldReader { fields: fields.ok_or_else(|| PyTypeError::new_err("a field has no filter"))?, schema })
     }
+}
+
+fn notation(field: &str, (formats, transitions, decimal_mark, content): GivenNotation) -> PyResult<Notation> {
+    let format = |pattern: String| {
+        DateFormat::new(&pattern).map_err(|fault| PyValueError::new_err((field.to_owned(), pattern, fault)))
+    };
+    let formats = formats.into_iter().map(format).collect::<PyResult<_>>()?;
+    let content = match content.as_deref() {
+        Some("all") => Content::All,
+        Some("own") => Content::Own,
+        Some("xml") => Content::Xml,
+        _ => Content::Single,
+    };
+    Ok(Notation { content, formats, time_zone: transitions.map(TimeZone::new), decimal_mark })
 }
 
 fn scalar(kind: &DataType) -> Option<Scalar> {
@@ -78,117 +107,79 @@ fn scalar(kind: &DataType) -> Option<Scalar> {
     })
 }
 
-/// Collects the fields of a batch. Those of a document without a record are null.
-pub(crate) struct FieldTable<'f> {
-    reader: &'f FieldReader,
-    /// By document.
-    records: Vec<Option<Record>>,
-    failed_documents: UInt32Builder,
-    /// The field, value, kind and message of each error.
-    failures: [StringBuilder; 4],
-}
-
-/// A cell with its record; `None` if what would hold the cell is null.
-type Slot<'r> = Option<(&'r Record, &'r Cell)>;
-
-impl<'f> FieldTable<'f> {
-    /// A table of nulls.
-    pub(crate) fn new(reader: &'f FieldReader, documents: usize) -> FieldTable<'f> {
-        let records = (0..documents).map(|_| None).collect();
-        FieldTable { reader, records, failed_documents: UInt32Builder::new(), failures: Default::default() }
+impl FieldReader {
+    /// The values and the errors. The metadata of the errors has a key `kind:field` for each misreading.
+    pub(crate) fn to_arrow(&self, table: Table) -> Result<[RecordBatch; 2], ArrowError> {
+        let rows = array(&DataType::Struct(self.schema.fields().clone()), table.rows)?;
+        let values = RecordBatch::try_new(self.schema.clone(), rows.as_struct().columns().to_vec())?;
+        let misreadings = table.misreadings.iter().map(|(field, misreading)| {
+            let kind = match misreading {
+                Misreading::MergedGroup => "merged_group",
+                Misreading::JoinedTexts => "joined_texts",
+                Misreading::LeadingZeros => "leading_zeros",
+            };
+            (format!("{kind}:{}", self.fields.fields()[*field].name), String::new())
+        });
+        let errors = self.error_table(&table.errors)?;
+        let schema =
+            Schema::new_with_metadata(errors.schema().fields().clone(), misreadings.collect::<HashMap<_, _>>());
+        Ok([values, errors.with_schema(Arc::new(schema))?])
     }
 
-    /// Fills the row of a document.
-    pub(crate) fn set(&mut self, document: u32, record: Record) {
-        for error in &record.errors {
-            self.failed_documents.append_value(document);
-            let name = self.reader.fields.fields()[error.field].name.as_str();
-            let texts = [Some(name), error.value.as_deref(), Some(error.kind), Some(error.message.as_str())];
-            self.failures.iter_mut().zip(texts).for_each(|(builder, text)| builder.append_option(text));
-        }
-        self.records[document as usize] = Some(record);
-    }
-
-    /// The values and the errors.
-    pub(crate) fn finish(mut self) -> Result<[RecordBatch; 2], ArrowError> {
-        let rows: Vec<_> = self.records.iter().map(|record| record.as_ref().map(|record| (record, 0))).collect();
-        let values = RecordBatch::try_new(self.reader.schema.clone(), members(self.reader.schema.fields(), &rows)?)?;
-        let mut errors: Vec<(&str, ArrayRef, bool)> =
-            vec![("document", Arc::new(self.failed_documents.finish()), true)];
-        for (name, builder) in ["field", "value", "kind", "message"].into_iter().zip(&mut self.failures) {
-            errors.push((name, Arc::new(builder.finish()), true));
-        }
-        Ok([values, RecordBatch::try_from_iter_with_nullable(errors)?])
+    fn error_table<'a>(&'a self, errors: &'a [FieldError]) -> Result<RecordBatch, ArrowError> {
+        let texts = |text: &dyn Fn(&'a FieldError) -> Option<&'a str>| -> ArrayRef {
+            Arc::new(errors.iter().map(text).collect::<StringArray>())
+        };
+        let documents: ArrayRef = Arc::new(UInt32Array::from_iter_values(errors.iter().map(|error| error.row as u32)));
+        RecordBatch::try_from_iter_with_nullable([
+            ("document", documents, true),
+            ("field", texts(&|error| Some(&self.fields.fields()[error.field].name)), true),
+            ("value", texts(&|error| error.value.as_deref()), true),
+            ("kind", texts(&|error| Some(error.kind)), true),
+            ("message", texts(&|error| Some(&error.message)), true),
+        ])
     }
 }
 
-/// A column for each member of some structs, each of which is given as a record and its first cell there.
-fn members(fields: &ArrowFields, structs: &[Option<(&Record, usize)>]) -> Result<Vec<ArrayRef>, ArrowError> {
-    let columns = fields.iter().enumerate().map(|(at, field)| {
-        let slots = structs.iter().map(|own| own.map(|(record, first)| (record, &record.cells[first + at])));
-        column(field.data_type(), &slots.collect::<Vec<_>>())
-    });
-    columns.collect()
-}
-
-fn column(kind: &DataType, slots: &[Slot<'_>]) -> Result<ArrayRef, ArrowError> {
-    let nulls = || slots.iter().map(|slot| !matches!(slot, None | Some((_, Cell::Null)))).collect::<NullBuffer>();
-    let floating =
-        slots.iter().map(|slot| if let Some((_, Cell::Floating(number))) = slot { Some(*number) } else { None });
-    Ok(match kind {
-        DataType::List(element) => {
-            let (mut elements, mut offsets) = (Vec::new(), vec![0]);
-            for slot in slots {
-                if let Some((record, Cell::Array(cells))) = *slot {
-                    elements.extend(record.cells[cells.clone()].iter().map(|cell| Some((record, cell))));
-                }
-                offsets
-                    .push(i32::try_from(elements.len()).map_err(|_| ArrowError::OffsetOverflowError(elements.len()))?);
-            }
-            let (offsets, elements) = (OffsetBuffer::new(offsets.into()), column(element.data_type(), &elements)?);
-            Arc::new(ListArray::try_new(element.clone(), offsets, elements, Some(nulls()))?)
+/// Hands the buffers of a column to Arrow. Only those of narrow types are copied.
+fn array(kind: &DataType, Column { valid, values }: Column) -> Result<ArrayRef, ArrowError> {
+    let nulls =
+        valid.contains(&false).then(|| NullBuffer::new(BooleanBuffer::collect_bool(valid.len(), |row| valid[row])));
+    Ok(match (values, kind) {
+        (Values::Words(words), _) => from_words(kind, words, nulls),
+        (Values::Decimals(decimals), _) => primitive::<Decimal128Type>(kind, decimals, nulls),
+        (Values::Texts(offsets, bytes), _) => {
+            Arc::new(LargeStringArray::try_new(OffsetBuffer::new(offsets.into()), Buffer::from_vec(bytes), nulls)?)
         }
-        DataType::Struct(fields) => {
-            let structs = slots.iter().map(|slot| {
-                if let Some((record, Cell::Struct(first))) = *slot { Some((record, *first)) } else { None }
-            });
-            Arc::new(StructArray::try_new(
-                fields.clone(),
-                members(fields, &structs.collect::<Vec<_>>())?,
-                Some(nulls()),
-            )?)
+        (Values::Arrays(offsets, elements), DataType::List(element)) => {
+            let count = elements.valid.len();
+            i32::try_from(count).map_err(|_| ArrowError::OffsetOverflowError(count))?;
+            let offsets = OffsetBuffer::new(offsets.iter().map(|offset| *offset as i32).collect());
+            Arc::new(ListArray::try_new(element.clone(), offsets, array(element.data_type(), *elements)?, nulls)?)
         }
-        DataType::LargeUtf8 => {
-            let texts = slots.iter().map(|slot| {
-                if let Some((record, Cell::Text(place))) = slot { Some(&record.text[place.clone()]) } else { None }
-            });
-            let bytes = texts.clone().flatten().map(str::len).sum();
-            let mut builder = LargeStringBuilder::with_capacity(slots.len(), bytes);
-            builder.extend(texts);
-            Arc::new(builder.finish())
+        (Values::Structs(columns), DataType::Struct(members)) => {
+            let arrays = members.iter().zip(columns).map(|(member, column)| array(member.data_type(), column));
+            Arc::new(StructArray::try_new(members.clone(), arrays.collect::<Result<_, _>>()?, nulls)?)
         }
-        DataType::Boolean => {
-            let truths =
-                slots.iter().map(|slot| if let Some((_, Cell::Boolean(truth))) = slot { Some(*truth) } else { None });
-            Arc::new(truths.collect::<BooleanArray>())
-        }
-        DataType::Float32 => {
-            Arc::new(floating.map(|number| number.map(|wide| wide as f32)).collect::<PrimitiveArray<Float32Type>>())
-        }
-        DataType::Float64 => Arc::new(floating.collect::<PrimitiveArray<Float64Type>>()),
-        DataType::Int8 => whole::<Int8Type>(kind, slots),
-        DataType::Int16 => whole::<Int16Type>(kind, slots),
-        DataType::Int32 => whole::<Int32Type>(kind, slots),
-        DataType::Int64 => whole::<Int64Type>(kind, slots),
-        DataType::Decimal128(..) => whole::<Decimal128Type>(kind, slots),
-        DataType::Date32 => whole::<Date32Type>(kind, slots),
-        _ => whole::<TimestampMicrosecondType>(kind, slots),
+        _ => return Err(ArrowError::SchemaError(format!("a field does not have the type {kind}"))),
     })
 }
 
-fn whole<T: ArrowPrimitiveType<Native: TryFrom<i128>>>(kind: &DataType, slots: &[Slot<'_>]) -> ArrayRef {
-    let number = |slot: &Slot<'_>| {
-        if let Some((_, Cell::Whole(number))) = slot { T::Native::try_from(*number).ok() } else { None }
-    };
-    Arc::new(slots.iter().map(number).collect::<PrimitiveArray<T>>().with_data_type(kind.clone()))
+fn from_words(kind: &DataType, words: Vec<i64>, nulls: Option<NullBuffer>) -> ArrayRef {
+    let (words, double) = (words.into_iter(), |word: i64| f64::from_bits(word as u64));
+    match kind {
+        DataType::Boolean => Arc::new(BooleanArray::new(words.map(|word| word != 0).collect(), nulls)),
+        DataType::Float32 => primitive::<Float32Type>(kind, words.map(|word| double(word) as f32).collect(), nulls),
+        DataType::Float64 => primitive::<Float64Type>(kind, words.map(double).collect(), nulls),
+        DataType::Int8 => primitive::<Int8Type>(kind, words.map(|word| word as i8).collect(), nulls),
+        DataType::Int16 => primitive::<Int16Type>(kind, words.map(|word| word as i16).collect(), nulls),
+        DataType::Int32 => primitive::<Int32Type>(kind, words.map(|word| word as i32).collect(), nulls),
+        DataType::Date32 => primitive::<Date32Type>(kind, words.map(|word| word as i32).collect(), nulls),
+        DataType::Int64 => primitive::<Int64Type>(kind, words.collect(), nulls),
+        _ => primitive::<TimestampMicrosecondType>(kind, words.collect(), nulls),
+    }
+}
+
+fn primitive<T: ArrowPrimitiveType>(kind: &DataType, values: Vec<T::Native>, nulls: Option<NullBuffer>) -> ArrayRef {
+    Arc::new(PrimitiveArray::<T>::new(values.into(), nulls).with_data_type(kind.clone()))
 }

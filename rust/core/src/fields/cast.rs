@@ -1,7 +1,7 @@
 //! From text to the types of Spark's columns. A text that a type cannot hold is refused; exact types never round.
 
-use super::Cell;
 use super::notation::{Notation, plain_number};
+use super::usual;
 use sardonyx_document::timestamps::{MOMENTS, TimeError, Written, parse_written};
 use sardonyx_query::library::number::{parse_double, parse_float};
 use std::borrow::Cow;
@@ -56,18 +56,23 @@ impl fmt::Display for Scalar {
 }
 
 impl Scalar {
-    /// The value of a text. A string is appended to `strings`. For the other types, surrounding white space is ignored,
-    /// and a blank text is null.
-    pub(super) fn cast(self, text: &str, notation: &Notation, strings: &mut String) -> Result<Cell, Reason> {
+    pub(super) fn is_number(self) -> bool {
+        matches!(self, Scalar::Integer(_) | Scalar::Float | Scalar::Double | Scalar::Decimal(..))
+    }
+
+    /// The value of a text as [a column](super::Values) holds it, for all types but strings. Surrounding white space is
+    /// ignored, and a blank text is `None`.
+    pub(super) fn cast(self, text: &str, notation: &Notation) -> Result<Option<i128>, Reason> {
         let trimmed = text.trim_ascii();
-        match (self, notation.decimal_mark) {
-            (Scalar::String, _) => {
-                strings.push_str(text);
-                Ok(Cell::Text(strings.len() - text.len()..strings.len()))
-            }
-            _ if trimmed.is_empty() => Ok(Cell::Null),
-            (Scalar::Boolean, _) if trimmed == "1" || trimmed.eq_ignore_ascii_case("true") => Ok(Cell::Boolean(true)),
-            (Scalar::Boolean, _) if trimmed == "0" || trimmed.eq_ignore_ascii_case("false") => Ok(Cell::Boolean(false)),
+        if notation.is_usual()
+            && let Some(number) = usual::cast(self, trimmed.as_bytes())
+        {
+            return Ok(Some(number.into()));
+        }
+        let value = match (self, notation.decimal_mark) {
+            _ if trimmed.is_empty() => return Ok(None),
+            (Scalar::Boolean, _) if trimmed == "1" || trimmed.eq_ignore_ascii_case("true") => Ok(1),
+            (Scalar::Boolean, _) if trimmed == "0" || trimmed.eq_ignore_ascii_case("false") => Ok(0),
             (Scalar::Boolean, _) => Err("is no boolean: write true, false, 1 or 0".into()),
             (Scalar::Date | Scalar::Timestamp | Scalar::LocalTimestamp, _) => self.time(trimmed, notation),
             (_, Some(mark)) => self.number(&plain_number(trimmed, mark)?).map_err(|reason| match &*reason {
@@ -83,20 +88,18 @@ impl Scalar {
                     [false, true] => format!("{reason}, or give the field the decimal_mark '.'").into(),
                 }
             }),
-        }
+        };
+        value.map(Some)
     }
 
-    fn number(self, text: &str) -> Result<Cell, Reason> {
+    fn number(self, text: &str) -> Result<i128, Reason> {
         match self {
             Scalar::Integer(bits) => {
                 let (least, greatest) = (-(1 << (bits - 1)), (1 << (bits - 1)) - 1);
                 let plain = text.parse::<i64>().ok().map(i128::from).filter(|it| (least..=greatest).contains(it));
-                plain.map_or_else(|| self.exact(text, 0, least, greatest), |number| Ok(Cell::Whole(number)))
+                plain.map_or_else(|| self.exact(text, 0, least, greatest), Ok)
             }
             Scalar::Decimal(precision, scale) => {
-                if let Some(number) = short_decimal(text, precision, scale) {
-                    return Ok(Cell::Whole(number.into()));
-                }
                 let largest = 10i128.pow(precision.into()) - 1;
                 self.exact(text, scale, -largest, largest)
             }
@@ -106,7 +109,7 @@ impl Scalar {
     }
 
     /// A number such as `-12.50` or `1.25e1`, in units of its `scale`th decimal place.
-    fn exact(self, text: &str, scale: u8, least: i128, greatest: i128) -> Result<Cell, Reason> {
+    fn exact(self, text: &str, scale: u8, least: i128, greatest: i128) -> Result<i128, Reason> {
         let unsigned = text.strip_prefix(['+', '-']).unwrap_or(text);
         let (mantissa, exponent) = unsigned.split_once(['e', 'E']).unwrap_or((unsigned, "0"));
         let (whole, decimals) = mantissa.split_once('.').unwrap_or((mantissa, ""));
@@ -116,7 +119,7 @@ impl Scalar {
         let count = whole.len() + decimals.len();
         let zeros = digits().rev().take_while(|byte| *byte == b'0').count();
         if zeros == count {
-            return Ok(Cell::Whole(0));
+            return Ok(0);
         }
         let shift = i64::from(exponent) + i64::from(scale) + zeros as i64 - decimals.len() as i64;
         if shift < 0 {
@@ -126,11 +129,11 @@ impl Scalar {
         let factor = u32::try_from(shift).ok().and_then(|shift| 10i128.checked_pow(shift));
         let size = digits().take(count - zeros).try_fold(0, add).and_then(|size| size.checked_mul(factor?));
         let number = size.map(|size| if text.starts_with('-') { -size } else { size });
-        number.filter(|number| (least..=greatest).contains(number)).map(Cell::Whole).ok_or_else(|| self.out_of_range())
+        number.filter(|number| (least..=greatest).contains(number)).ok_or_else(|| self.out_of_range())
     }
 
     /// The number that was read from a text, unless it has become infinite or zero.
-    fn floating(self, text: &str, number: Option<f64>) -> Result<Cell, Reason> {
+    fn floating(self, text: &str, number: Option<f64>) -> Result<i128, Reason> {
         let number = match text {
             "Infinity" => f64::INFINITY,
             "-Infinity" => f64::NEG_INFINITY,
@@ -140,13 +143,16 @@ impl Scalar {
         if (number.is_infinite() || number == 0.0) && mantissa.any(|byte| matches!(byte, b'1'..=b'9')) {
             return Err(self.out_of_range());
         }
-        Ok(Cell::Floating(number))
+        Ok(number.to_bits().into())
     }
 
-    fn time(self, text: &str, notation: &Notation) -> Result<Cell, Reason> {
-        let Written { local, zone } = match &notation.format {
-            Some(format) => format.read(text).ok_or_else(|| format!("is no date in the format \"{format}\""))?,
-            None => parse_written(text).map_err(|error| match error {
+    fn time(self, text: &str, notation: &Notation) -> Result<i128, Reason> {
+        let Written { local, zone } = match &notation.formats[..] {
+            formats @ [_, ..] => formats.iter().find_map(|format| format.read(text)).ok_or_else(|| {
+                let quoted: Vec<String> = formats.iter().map(|format| format!("\"{format}\"")).collect();
+                format!("is no date in the format {}", quoted.join(" or "))
+            })?,
+            [] => parse_written(text).map_err(|error| match error {
                 TimeError::NoDate | TimeError::Ambiguous(_) if may_have_format(text) => {
                     format!("{error}; or give the field a format, such as dd/MM/yyyy")
                 }
@@ -162,26 +168,12 @@ impl Scalar {
                 .ok_or("is no timestamp of the years 1 to 9999"),
             _ => Ok(local - zone.unwrap_or(0)),
         };
-        Ok(Cell::Whole(time?.into()))
+        Ok(time?.into())
     }
 
     fn out_of_range(self) -> Reason {
         format!("is outside the range of {self}; use a wider type").into()
     }
-}
-
-/// [`Scalar::exact`] for the usual amount: digits and a point, which fit the type and 64 bits as they are written.
-fn short_decimal(text: &str, precision: u8, scale: u8) -> Option<i64> {
-    let unsigned = text.strip_prefix('-').unwrap_or(text).as_bytes();
-    let (whole, rest) = unsigned.split_at(unsigned.iter().position(|byte| *byte == b'.').unwrap_or(unsigned.len()));
-    let decimals = rest.get(1..).unwrap_or_default();
-    let padding = usize::from(scale).checked_sub(decimals.len())?;
-    if whole.is_empty() || whole.len() + usize::from(scale) > usize::from(precision.min(18)) {
-        return None;
-    }
-    let add = |sum: i64, byte: &u8| byte.is_ascii_digit().then(|| sum * 10 + i64::from(byte - b'0'));
-    let size = whole.iter().chain(decimals).try_fold(0, add)? * 10i64.pow(padding as u32);
-    Some(if unsigned.len() < text.len() { -size } else { size })
 }
 
 /// Whether some format may read a text. Counts of seconds or milliseconds since 1970 have none.

@@ -62,9 +62,6 @@ impl Workers {
         idle.filter(|worker| worker.snapshot.as_ptr() == Arc::as_ptr(snapshot)).unwrap_or_else(|| Worker {
             snapshot: Arc::downgrade(snapshot),
             names: snapshot.segments.iter().map(|_| Default::default()).collect(),
-            items: Vec::new(),
-            cells: 0,
-            text_bytes: 0,
         })
     }
 
@@ -75,15 +72,10 @@ impl Workers {
 
 /// What one thread needs to evaluate the expressions of one snapshot.
 #[derive(Debug)]
-pub struct Worker {
+pub(super) struct Worker {
     snapshot: Weak<Snapshot>,
     /// By segment: the name tests that the names of earlier documents passed, and those of the current document.
     pub(super) names: Vec<(SymbolCache, DocumentSymbols)>,
-    /// Room for the items of values.
-    pub(super) items: Vec<Selected>,
-    /// The room for cells and for texts that the next record begins with.
-    pub(super) cells: usize,
-    pub(super) text_bytes: usize,
 }
 
 impl Worker {
@@ -133,6 +125,15 @@ impl Context {
     pub(super) const ROOT: Context = Context { node: 0, position: 1, size: 1 };
 }
 
+/// The expression of a filter as it was written, and its constants.
+pub(super) fn source(snapshot: &Snapshot, (segment, subscription): (usize, u32)) -> (Query<'_>, Vec<ConstantRef<'_>>) {
+    let (view, mut constants) = (snapshot.segments[segment].segment.view(), Vec::new());
+    let row = view.row_of(subscription);
+    let signature = view.signature_of(row);
+    view.constants(&signature, row, &mut constants);
+    (view.source(&signature), constants)
+}
+
 /// One expression on one document. Its evaluator remembers the values that several contexts share.
 pub(super) struct Evaluation<'d> {
     pub(super) evaluator: Evaluator<'d>,
@@ -143,15 +144,12 @@ pub(super) struct Evaluation<'d> {
 impl<'d> Evaluation<'d> {
     pub(super) fn new(
         snapshot: &'d Snapshot,
-        (segment, subscription): (usize, u32),
+        place: (usize, u32),
         document: &'d Document,
         symbols: &'d DocumentSymbols,
     ) -> Evaluation<'d> {
-        let (view, mut constants) = (snapshot.segments[segment].segment.view(), Vec::new());
-        let row = view.row_of(subscription);
-        let signature = view.signature_of(row);
-        view.constants(&signature, row, &mut constants);
-        Evaluation { evaluator: Evaluator::new(document, symbols, 0), query: view.source(&signature), constants }
+        let (query, constants) = source(snapshot, place);
+        Evaluation { evaluator: Evaluator::new(document, symbols, 0), query, constants }
     }
 
     /// Appends the items of the value. The evaluator then knows the cost, and any dynamic error.

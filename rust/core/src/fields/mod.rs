@@ -1,25 +1,35 @@
 //! Fields: values that expressions read from a document, from the tree that matching uses too.
 //!
 //! [`Fields`] gives typed values for the columns of a table, and [`FirstNodes`] the texts that profiles read.
+//!
+//! For each struct, one pass finds the nodes of all members with plain paths (`path_tree`); the evaluator finds those
+//! of the others. `reading` casts each value and appends it to its column (`columns`). If there is a rescued column, it
+//! also marks the nodes that it has read, and then stores the other values there (`rescue`).
 
+mod batch;
 mod cast;
+mod columns;
 mod expressions;
 mod first_nodes;
 mod nodes;
 mod notation;
+mod path_tree;
 mod paths;
 mod reading;
+mod rescue;
+mod usual;
 
+pub use batch::{Batch, Place, Reader, Table};
 pub use cast::Scalar;
-pub use expressions::Worker;
+pub use columns::{Column, Values};
 pub use first_nodes::{FirstNode, FirstNodes};
-pub use notation::{Notation, TimeZone};
+pub use notation::{Content, Notation, TimeZone};
+pub use rescue::Prefixes;
 
 use expressions::Workers;
+use path_tree::PathTree;
 use paths::{Anchor, Path};
-use sardonyx_document::Document;
 use sardonyx_index::Snapshot;
-use sardonyx_transform::transformer::Limits;
 use std::ops::Range;
 use std::sync::Arc;
 
@@ -41,30 +51,16 @@ pub enum Kind {
     Scalar(Scalar, Notation),
     /// Members, whose expressions are evaluated at the item. The range has their numbers among all fields.
     Struct(Range<usize>),
-}
-
-/// The value of a field. Ranges and numbers are places in its [`Record`].
-#[derive(Clone, Debug, PartialEq)]
-pub enum Cell {
-    /// It is missing, or could not be cast.
-    Null,
-    /// A string.
-    Text(Range<usize>),
-    /// A truth value.
-    Boolean(bool),
-    /// An integer, a decimal in units of its last digit, or days or microseconds since 1970. It fits its type.
-    Whole(i128),
-    /// A floating-point number that fits its type.
-    Floating(f64),
-    /// The cells of the elements of an array.
-    Array(Range<usize>),
-    /// The cell of the first member of a struct, which the others follow.
-    Struct(usize),
+    /// The path and text of each value that no field has read. Its expression selects the nodes to ignore. Only one
+    /// column may have this kind, and it is an array.
+    Rescued(Prefixes),
 }
 
 /// Why a field, or an element of its array, is null although the document may have a value.
 #[derive(Clone, Debug)]
 pub struct FieldError {
+    /// The row of the document.
+    pub row: usize,
     /// The number of the field.
     pub field: usize,
     /// The start of the text that could not be cast.
@@ -75,25 +71,49 @@ pub struct FieldError {
     pub message: String,
 }
 
-/// The fields of one document.
-#[derive(Debug)]
-pub struct Record {
-    /// A value for each column, and then the values inside these.
-    pub cells: Vec<Cell>,
-    /// The strings of all cells.
-    pub text: String,
-    /// In the order of the fields.
-    pub errors: Vec<FieldError>,
+/// How a field has probably changed the meaning of a value, without an error. A rescued column prevents these.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Misreading {
+    /// The row has values from several elements of a group.
+    MergedGroup,
+    /// A string joins the texts of child elements.
+    JoinedTexts,
+    /// A number has lost its leading zeros.
+    LeadingZeros,
 }
 
 /// How the items of a field are found.
 #[derive(Debug)]
-struct Expression {
+struct Plan {
     /// The segment and the subscription.
     place: (usize, u32),
     path: Option<Path>,
     /// Set if the elements of an array may share the value.
     shared_by: Option<Anchor>,
+    /// The number of the path tree of the struct around the field.
+    tree: usize,
+    /// The branch where the path ends, if it is in that tree.
+    branch: Option<usize>,
+    /// The type, if the field is a single value to which the shortcuts for usual values apply.
+    usual: Option<Scalar>,
+}
+
+impl Plan {
+    /// A plan outside any path tree; `None` if the snapshot lacks the field's expression.
+    fn new(snapshot: &Snapshot, field: &Field, is_member: bool) -> Option<Plan> {
+        let mut parts = snapshot.segments.iter().enumerate();
+        let place = parts.find_map(|(segment, part)| Some((segment, part.find(&field.name)?)))?;
+        let (query, constants) = expressions::source(snapshot, place);
+        let path = Path::of(query, &constants);
+        let anchor = path.as_ref().map(|path| path.anchor);
+        let anchor = anchor.or(query.facts(query.root).is_closed().then_some(Anchor::Root));
+        let shared_by = anchor.filter(|anchor| is_member && *anchor != Anchor::Above(0));
+        let usual = match &field.kind {
+            Kind::Scalar(scalar, notation) if notation.is_usual() && !field.is_array => Some(*scalar),
+            _ => None,
+        };
+        Some(Plan { place, path, shared_by, tree: 0, branch: None, usual })
+    }
 }
 
 /// Reads typed fields from documents; to be shared between threads.
@@ -103,7 +123,11 @@ pub struct Fields {
     fields: Vec<Field>,
     columns: usize,
     /// By field.
-    expressions: Vec<Expression>,
+    plans: Vec<Plan>,
+    /// The tree of the columns, and then one for each struct.
+    trees: Vec<PathTree>,
+    /// The number of the rescued column.
+    rescued: Option<usize>,
     workers: Workers,
 }
 
@@ -111,39 +135,35 @@ impl Fields {
     /// The first fields are the `columns`, and the others members of structs. The expression of each field is the filter
     /// of its name in `snapshot`; `None` if one is missing.
     pub fn new(snapshot: Arc<Snapshot>, fields: Vec<Field>, columns: usize) -> Option<Fields> {
-        let expression = |(number, field): (usize, &Field)| {
-            let mut parts = snapshot.segments.iter().enumerate();
-            let place = parts.find_map(|(segment, part)| Some((segment, part.find(&field.name)?)))?;
-            let view = snapshot.segments[place.0].segment.view();
-            let query = view.source(&view.signature_of(view.row_of(place.1)));
-            let path = Path::of(query);
-            let anchor = path.as_ref().map(|path| path.anchor);
-            let anchor = anchor.or(query.facts(query.root).is_closed().then_some(Anchor::Root));
-            let shared_by = anchor.filter(|anchor| number >= columns && *anchor != Anchor::Above(0));
-            Some(Expression { place, path, shared_by })
-        };
-        let expressions = fields.iter().enumerate().map(expression).collect::<Option<_>>()?;
-        Some(Fields { snapshot, fields, columns, expressions, workers: Workers::default() })
+        let plan = |(number, field)| Plan::new(&snapshot, field, number >= columns);
+        let plans = fields.iter().enumerate().map(plan).collect::<Option<_>>()?;
+        let rescued = fields.iter().position(|field| matches!(field.kind, Kind::Rescued(_)));
+        let mut planned =
+            Fields { snapshot, fields, columns, plans, trees: Vec::new(), rescued, workers: Workers::default() };
+        planned.add_trees(0..columns);
+        Some(planned)
+    }
+
+    /// Adds the path tree of the columns or of a struct's members, and then the trees of the structs among them.
+    fn add_trees(&mut self, members: Range<usize>) {
+        let mut tree = PathTree::default();
+        for number in members.clone().filter(|number| Some(*number) != self.rescued) {
+            let (plan, symbols) = (&mut self.plans[number], self.snapshot.segments[0].segment.symbols());
+            let starts_here = |anchor| anchor == Anchor::Above(0) || (anchor == Anchor::Root && number < self.columns);
+            let path = plan.path.as_ref().filter(|path| plan.place.0 == 0 && starts_here(path.anchor));
+            plan.branch = path.and_then(|path| tree.add(number, self.fields[number].is_array, &path.steps, symbols));
+            plan.tree = self.trees.len();
+        }
+        self.trees.push(tree);
+        for number in members {
+            if let Kind::Struct(inner) = &self.fields[number].kind {
+                self.add_trees(inner.clone());
+            }
+        }
     }
 
     /// All fields, by their numbers.
     pub fn fields(&self) -> &[Field] {
         &self.fields
-    }
-
-    /// What one thread needs; return it with [`Fields::give_back`].
-    pub fn worker(&self) -> Worker {
-        self.workers.take(&self.snapshot)
-    }
-
-    /// Keeps a worker for later calls.
-    pub fn give_back(&self, worker: Worker) {
-        self.workers.give_back(worker);
-    }
-
-    /// The fields of a document. `limits` bound the cost and the size of all fields together.
-    pub fn read(&self, worker: &mut Worker, document: &Document, limits: Limits) -> Record {
-        worker.begin(&self.snapshot, document);
-        reading::read(self, worker, document, limits)
     }
 }

@@ -1,8 +1,11 @@
 //! What a node is beyond its string-value: a null, or several values.
 
 use sardonyx_document::{Document, Node, NodeId, NodeKind};
+use std::borrow::Cow;
 
 const XSI: &str = "http://www.w3.org/2001/XMLSchema-instance";
+/// A warning costs nothing of the budget, so it looks at no more nodes than these.
+const NODES_FOR_WARNING: usize = 64;
 
 /// Whether it is an element without text that has `xsi:nil="true"`, or a `null` in a JSON array.
 #[inline]
@@ -20,6 +23,78 @@ pub(super) fn is_null(document: &Document, id: NodeId) -> bool {
         && document.attributes(id).any(says_null)
 }
 
+/// Whether it is null, and has no further attribute that the members of a struct could read.
+#[inline]
+pub(super) fn is_null_struct(document: &Document, id: NodeId) -> bool {
+    document.attributes(id).nth(1).is_none() && is_null(document, id)
+}
+
+fn is_blank(document: &Document, id: NodeId) -> bool {
+    document.value_bytes(id).iter().all(u8::is_ascii_whitespace)
+}
+
+/// Whether it is a text or an attribute with data, which the rescued column gets unless a field reads it.
+#[inline]
+pub(super) fn is_value(document: &Document, id: NodeId) -> bool {
+    let is_marker = || {
+        let name = document.name(id);
+        document.is_json()
+            || (&*name.uri == XSI && matches!(&*name.local, "nil" | "schemaLocation" | "noNamespaceSchemaLocation"))
+    };
+    match document.node(id).kind {
+        NodeKind::Text => !is_blank(document, id),
+        NodeKind::Attribute => !is_blank(document, id) && !is_marker(),
+        _ => false,
+    }
+}
+
+/// The text that is the only child of an element. An attribute or a text gives itself.
+#[inline(always)]
+pub(super) fn only_text(document: &Document, id: NodeId) -> Option<NodeId> {
+    let node = document.node(id);
+    if node.kind != NodeKind::Element {
+        return matches!(node.kind, NodeKind::Attribute | NodeKind::Text).then_some(id);
+    }
+    let is_own_attribute = |node: &Node| node.kind == NodeKind::Attribute && node.parent == id;
+    let is_first_child = node.last == id + 1 || is_own_attribute(document.node(node.last - 1));
+    (is_first_child && document.node(node.last).kind == NodeKind::Text).then_some(node.last)
+}
+
+/// The attributes and children of an element.
+pub(super) fn own_nodes(document: &Document, id: NodeId) -> impl Iterator<Item = NodeId> {
+    document.attributes(id).chain(document.children(id))
+}
+
+/// The text of an element outside its child elements. If there are such, the pieces between them are trimmed and joined
+/// by spaces, and the result is `None` if all are blank.
+pub(super) fn own_text(document: &Document, id: NodeId) -> Option<Cow<'_, str>> {
+    let (whole, offset) = (document.string_value(id), document.node(id).start);
+    let (mut pieces, mut start) = (Vec::new(), 0);
+    for child in document.children(id).map(|child| document.node(child)).filter(|child| child.kind == NodeKind::Element)
+    {
+        pieces.push(whole[start..(child.start - offset) as usize].trim_ascii());
+        start = (child.end - offset) as usize;
+    }
+    if pieces.is_empty() {
+        return Some(whole.into());
+    }
+    pieces.push(whole[start..].trim_ascii());
+    pieces.retain(|piece| !piece.is_empty());
+    (!pieces.is_empty()).then(|| pieces.join(" ").into())
+}
+
+/// Removes the `roots` and all nodes inside them from some nodes in document order.
+pub(super) fn remove_subtrees(document: &Document, mut roots: Vec<NodeId>, nodes: &mut Vec<NodeId>) {
+    roots.sort_unstable();
+    let (mut roots, mut end) = (roots.into_iter().peekable(), 0);
+    nodes.retain(|node| {
+        while let Some(root) = roots.next_if(|root| root <= node) {
+            end = end.max(document.node(root).last + 1);
+        }
+        *node >= end
+    });
+}
+
 fn inside(document: &Document, id: NodeId) -> &[Node] {
     &document.nodes()[id as usize + 1..document.node(id).last as usize + 1]
 }
@@ -30,18 +105,37 @@ pub(super) fn is_json_container(document: &Document, id: NodeId) -> bool {
     document.is_json() && inside(document, id).iter().any(is_member)
 }
 
-/// Whether its string-value joins texts that have a tag between them. Also gives the number of nodes visited.
-pub(super) fn joins_texts(document: &Document, id: NodeId) -> (bool, u64) {
+/// Whether an element begins with texts in several elements and has no text of its own there, as a paragraph would.
+pub(super) fn looks_like_record(document: &Document, id: NodeId) -> bool {
+    let nodes = (id + 1..).zip(inside(document, id)).take(NODES_FOR_WARNING);
+    let texts = nodes.filter(|(text, node)| node.kind == NodeKind::Text && !is_blank(document, *text));
+    let mut parents = texts.map(|(_, node)| node.parent);
+    parents.clone().all(|parent| parent != id)
+        && parents.next().is_some_and(|first| parents.any(|parent| parent != first))
+}
+
+/// Where the text of an element is, apart from white space.
+pub(super) enum Spread {
+    /// In one piece in the element itself, or nowhere.
+    Own,
+    /// In one piece in an inner element.
+    Nested,
+    /// In pieces that have a tag between them.
+    Joined,
+}
+
+/// The spread of an element's text, and the number of nodes visited.
+pub(super) fn spread(document: &Document, id: NodeId) -> (Spread, u64) {
     let (mut parent_of_text, mut has_tag, mut visits) = (None, false, 0);
     for (own, node) in (id + 1..).zip(inside(document, id)) {
         visits += 1;
         has_tag |= node.kind == NodeKind::Element;
-        if node.kind == NodeKind::Text && !document.string_value(own).trim_ascii().is_empty() {
+        if node.kind == NodeKind::Text && !is_blank(document, own) {
             if parent_of_text.is_some_and(|parent| has_tag || parent != node.parent) {
-                return (true, visits);
+                return (Spread::Joined, visits);
             }
             (parent_of_text, has_tag) = (Some(node.parent), false);
         }
     }
-    (false, visits)
+    (if parent_of_text.is_none_or(|parent| parent == id) { Spread::Own } else { Spread::Nested }, visits)
 }

@@ -1,4 +1,4 @@
-//! How the documents write the numbers and times of a field.
+//! How the documents write the texts, numbers and times of a field.
 
 use super::cast::Reason;
 use sardonyx_document::timestamps::DateFormat;
@@ -12,11 +12,27 @@ const CYCLE: i64 = 146_097 * DAY;
 /// The start of the year 2101. From then on, all zones follow yearly rules.
 const REGULAR_SINCE: i64 = 4_133_980_800;
 
+/// Which text of an element a field reads.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Content {
+    /// The string-value, which is expected to be a single text.
+    #[default]
+    Single,
+    /// The string-value, with the texts of all inner elements.
+    All,
+    /// The text outside the child elements.
+    Own,
+    /// The element as XML.
+    Xml,
+}
+
 /// The options of a field. Without them, numbers and times are read as XML Schema and other standards write them.
 #[derive(Clone, Debug, Default)]
 pub struct Notation {
-    /// The only form of dates and times.
-    pub format: Option<DateFormat>,
+    /// Which text of an element is read.
+    pub content: Content,
+    /// If there are any, the only forms of dates and times. The first that fits is taken.
+    pub formats: Vec<DateFormat>,
     /// The zone of times that state none, in place of UTC.
     pub time_zone: Option<TimeZone>,
     /// `.` or `,`. With it, digits may also be grouped.
@@ -24,6 +40,11 @@ pub struct Notation {
 }
 
 impl Notation {
+    /// Whether the shortcuts for values in their usual form apply.
+    pub(super) fn is_usual(&self) -> bool {
+        self.formats.is_empty() && self.decimal_mark.is_none() && self.content != Content::Xml
+    }
+
     /// What of it applies to the numbers and times that XPath writes.
     pub(super) fn for_computed(&self) -> Notation {
         Notation { time_zone: self.time_zone.clone(), ..Notation::default() }

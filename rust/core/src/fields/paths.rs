@@ -1,18 +1,25 @@
-//! Paths without predicates, such as `/order/@id` and `../customer/name`, followed without an evaluator.
+//! Plain paths, such as `/order/@id` and `../customer[1]/name`, followed without an evaluator.
 //!
 //! Most fields are such paths, and on a small record setting up an evaluator takes longer than they do.
 
 use super::expressions::Selected;
 use sardonyx_document::{Document, NodeId, NodeKind};
 use sardonyx_query::eval::NodeRef;
-use sardonyx_query::ir::cells::{Axis, Expr, NONE, NodeTest, PathStart, Query};
+use sardonyx_query::ir::cells::{Axis, ConstantRef, Expr, NONE, NodeTest, PathStart, Query};
 use sardonyx_query::ir::symbols::{DocumentSymbols, Symbol};
 
 /// A longer path is left to the evaluator, which bounds the recursion here.
 const MOST_STEPS: usize = 32;
 
-/// The kind of the children or attributes that a step selects, and their name test.
-type Step = (NodeKind, Option<Symbol>);
+/// A step to children or attributes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Step {
+    pub(super) kind: NodeKind,
+    /// The name test.
+    pub(super) symbol: Option<Symbol>,
+    /// Whether it has the predicate `[1]`, the only one that a plain path may have.
+    pub(super) is_first_only: bool,
+}
 
 /// The node on which alone the value of an expression depends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -35,27 +42,34 @@ impl Anchor {
 #[derive(Debug)]
 pub(super) struct Path {
     pub(super) anchor: Anchor,
-    steps: Vec<Step>,
+    pub(super) steps: Vec<Step>,
 }
 
 impl Path {
     /// The expression as such a path, if it is one.
-    pub(super) fn of(query: Query<'_>) -> Option<Path> {
+    pub(super) fn of(query: Query<'_>, constants: &[ConstantRef<'_>]) -> Option<Path> {
         let (mut anchor, mut at) = match query.expr(query.root) {
             Expr::Path(PathStart::Root, first) => (Anchor::Root, first),
             Expr::Path(PathStart::Context, first) => (Anchor::Above(0), first),
             _ => return None,
         };
+        let is_one = |predicate| match query.expr(predicate) {
+            Expr::NumberConstant(slot) => constants[slot as usize] == ConstantRef::Number(1.0),
+            Expr::Literal(_, slot) => constants[slot as usize] == ConstantRef::String("1"),
+            _ => false,
+        };
         let mut steps = Vec::new();
         while at != NONE {
-            let step = Some(query.step(at)).filter(|step| step.predicates == NONE && steps.len() < MOST_STEPS)?;
+            let step = Some(query.step(at))
+                .filter(|step| query.list(step.predicates).all(is_one) && steps.len() < MOST_STEPS)?;
+            let down = |kind, symbol| Step { kind, symbol, is_first_only: step.predicates != NONE };
             let principal = if step.axis == Axis::Attribute { NodeKind::Attribute } else { NodeKind::Element };
             match (step.axis, step.test, &mut anchor) {
                 (Axis::SelfAxis, NodeTest::Node, _) => {}
                 (Axis::Parent, NodeTest::Node, Anchor::Above(levels)) if steps.is_empty() => *levels += 1,
-                (Axis::Child | Axis::Attribute, NodeTest::Name(symbol), _) => steps.push((principal, Some(symbol))),
-                (Axis::Child | Axis::Attribute, NodeTest::Any, _) => steps.push((principal, None)),
-                (Axis::Child, NodeTest::Text, _) => steps.push((NodeKind::Text, None)),
+                (Axis::Child | Axis::Attribute, NodeTest::Name(symbol), _) => steps.push(down(principal, Some(symbol))),
+                (Axis::Child | Axis::Attribute, NodeTest::Any, _) => steps.push(down(principal, None)),
+                (Axis::Child, NodeTest::Text, _) => steps.push(down(NodeKind::Text, None)),
                 _ => return None,
             }
             at = step.next;
@@ -76,7 +90,7 @@ impl Path {
 }
 
 fn descend(steps: &[Step], document: &Document, names: &DocumentSymbols, from: NodeId, out: &mut Vec<Selected>) -> u64 {
-    let Some((&(kind, symbol), further)) = steps.split_first() else {
+    let Some((&Step { kind, symbol, is_first_only }, further)) = steps.split_first() else {
         out.push(Selected::Node(NodeRef::tree(from)));
         return 0;
     };
@@ -86,6 +100,9 @@ fn descend(steps: &[Step], document: &Document, names: &DocumentSymbols, from: N
         if node.kind == kind {
             if symbol.is_none_or(|symbol| names.passes(node.name, symbol)) {
                 visits += descend(further, document, names, id, out);
+                if is_first_only {
+                    return visits + 1;
+                }
             }
         } else if kind == NodeKind::Attribute {
             break;

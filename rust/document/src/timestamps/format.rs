@@ -13,7 +13,7 @@ enum Part {
     Letters(u8, usize),
 }
 
-/// A pattern of a date with an optional time and zone.
+/// A pattern of a date with an optional time and zone. A year or a month alone stands for its first day.
 #[derive(Clone, Debug)]
 pub struct DateFormat {
     pattern: String,
@@ -62,10 +62,11 @@ impl DateFormat {
             }
         }
         let has = |letter: u8| seen.contains(&letter);
+        let is_year_or_month = seen.iter().all(|letter| matches!(letter, b'y' | b'M' | b'X' | b'Z' | b'z'));
         let fault = if is_quoted {
             "has a quote that is not closed"
-        } else if !(has(b'y') && has(b'M') && has(b'd')) {
-            "needs a year (yyyy), a month (MM; mm is the minute) and a day (dd)"
+        } else if !(has(b'y') && (is_year_or_month || (has(b'M') && has(b'd')))) {
+            "needs a year (yyyy), a month (MM; mm is the minute) and a day (dd), or only a year, or a year and a month"
         } else if has(b'h') != has(b'a') || (has(b'h') && has(b'H')) {
             "needs either HH for 24 hours, or hh with a for AM and PM"
         } else {
@@ -77,7 +78,7 @@ impl DateFormat {
     /// The time in a text; `None` if it has another form, or names a day or time that does not exist.
     pub fn read(&self, text: &str) -> Option<Written> {
         let mut reader = Reader::new(text);
-        let (mut year, mut month, mut day, mut weekday, mut time) = (0, 0, 0, None, 0);
+        let (mut year, mut month, mut day, mut weekday, mut time) = (0, 1, 1, None, 0);
         for part in &self.parts {
             match *part {
                 Part::Literal(byte) => _ = reader.one_of(&[byte])?,

@@ -5,7 +5,7 @@ use super::conversion_errors::{ConversionChecker, Reported, reported};
 use crate::arrow::Row;
 use crate::document::MatchedNode;
 use crate::errors::{Failed, Fields, arrow_error};
-use crate::fields::{FieldReader, FieldTable};
+use crate::fields::FieldReader;
 use crate::matchers::Matcher;
 use crate::matches::{ErrorTable, MatchTable};
 use crate::settings::Payload;
@@ -14,7 +14,7 @@ use arrow_array::RecordBatch;
 use pyo3::prelude::*;
 use pyo3::types::PyString;
 use sardonyx_core::conversion_errors::{self, Findings};
-use sardonyx_core::fields::Record;
+use sardonyx_core::fields::{Batch, Place};
 use sardonyx_core::subscriptions::View;
 use sardonyx_document::{Document, Locator, Parsed, Source};
 use sardonyx_index::Snapshot;
@@ -63,7 +63,7 @@ pub(crate) struct Also<'a> {
 
 /// What is found out about a document of a batch: matches, results of transformations, the targets that want it, its
 /// fields, what joins need of it, and its unreadable values.
-type Found = (Matches, Vec<Transformed>, Option<Matches>, Option<Record>, Option<Extraction>, Option<Box<Findings>>);
+type Found = (Matches, Vec<Transformed>, Option<Matches>, Option<Place>, Option<Extraction>, Option<Box<Findings>>);
 
 /// The tables of a batch, how many rows they cover, what joins need of each readable document, with its row, and the
 /// documents with unreadable values.
@@ -284,7 +284,7 @@ impl Index {
         let limits = self.transform_limits().shared_by(sharing);
         let (snapshot, transformations) = (&*view.filters, &*view.transformations);
         let routes = routing.map(|index| (&index.matchers.routing, index.subscriptions.view().filters));
-        let (present, fields) = (present(rows), field_reader.map(|reader| &reader.fields));
+        let (present, fields) = (present(rows), field_reader.map(|reader| Batch::new(&reader.fields)));
         let outcomes = process_first_documents(
             &present,
             &self.limits.document,
@@ -296,7 +296,7 @@ impl Index {
                     self.matchers.worker(matcher, snapshot),
                     transformations.workers(),
                     router,
-                    fields.map(|fields| fields.worker()),
+                    fields.as_ref().map(Batch::reader),
                     joins.map(|_| view.joins.worker()),
                     conversion_errors::Worker::default(),
                 )
@@ -305,7 +305,7 @@ impl Index {
                 let routed = routes.as_ref().zip(router.as_mut());
                 let wanted = routed.map(|((routing, snapshot), own)| routing.route(own, snapshot, document, stream));
                 let matches = self.matchers.match_document(worker, snapshot, document, stream, sharing);
-                let record = fields.zip(reader.as_mut()).map(|(fields, own)| fields.read(own, document, limits));
+                let place = reader.as_mut().map(|reader| reader.read(document, limits));
                 let transformed = transformations.transform(transformers, document, limits);
                 if let Some(size_limit) = size_limit {
                     size_limit.add(size_of_answer(&matches, &transformed, transformations, stream));
@@ -314,13 +314,13 @@ impl Index {
                     .zip(joiner.as_mut())
                     .map(|(session, own)| session.extract(&view.joins, own, document, stream));
                 let findings = checker.and_then(|checker| checker.find(checking, document, stream));
-                (matches, transformed, wanted, record, extract, findings)
+                (matches, transformed, wanted, place, extract, findings)
             },
             |(worker, transformers, router, reader, joiner, _)| {
                 if let Some(own) = joiner {
                     view.joins.return_worker(own);
                 }
-                if let Some((fields, own)) = fields.zip(reader) {
+                if let Some((fields, own)) = fields.as_ref().zip(reader) {
                     fields.give_back(own);
                 }
                 if let Some(((routing, _), own)) = routes.as_ref().zip(router) {
@@ -336,7 +336,7 @@ impl Index {
         let rows = present_rows.nth(outcomes.len()).map_or(rows, |(first_left, _)| &rows[..first_left]);
         let mut table = MatchTable::new(snapshot);
         let mut wanted_by = routes.as_ref().map(|(_, snapshot)| MatchTable::new(snapshot));
-        let mut records = field_reader.map(|reader| FieldTable::new(reader, rows.len()));
+        let mut places = vec![None; field_reader.map_or(0, |_| rows.len())];
         let mut unreadable = Vec::new();
         let mut errors = ErrorTable::default();
         let mut extracts = Vec::with_capacity(joins.map_or(0, |_| rows.len()));
@@ -355,11 +355,11 @@ impl Index {
                 }
             };
             match outcome {
-                Some(Ok((matches, transformed, wanted, record, extract, findings))) => {
+                Some(Ok((matches, transformed, wanted, place, extract, findings))) => {
                     unreadable.extend(findings.map(|findings| reported(number as usize, *findings)));
                     extracts.extend(extract.map(|extract| (number, extract)));
-                    if let Some((table, record)) = records.as_mut().zip(record) {
-                        table.set(number, record);
+                    if place.is_some() {
+                        places[number as usize] = place;
                     }
                     if let Some((table, wanted)) = wanted_by.as_mut().zip(wanted) {
                         table.add(number, wanted.with_failures());
@@ -381,7 +381,9 @@ impl Index {
         let matches = if transformations.is_empty() { matches } else { results.join(&matches).map_err(arrow_error)? };
         let mut tables = vec![matches, errors.finish().map_err(arrow_error)?];
         tables.extend(wanted_by.map(|table| table.finish(threads)).transpose().map_err(arrow_error)?);
-        tables.extend(records.map(FieldTable::finish).transpose().map_err(arrow_error)?.into_iter().flatten());
+        if let Some((reader, fields)) = field_reader.zip(fields) {
+            tables.extend(reader.to_arrow(fields.finish(&places)).map_err(arrow_error)?);
+        }
         Ok((tables, rows.len(), extracts, unreadable))
     }
 }

@@ -1,0 +1,215 @@
+//! The plain paths of the members of one struct, merged into a tree, so that one pass finds the nodes of all of them.
+//!
+//! No node of a document passes two branches with the same parent, so the pass visits each node at most once. A path
+//! that would break this rule, such as `*` beside `a`, is not added.
+
+use super::paths::Step;
+use foldhash::fast::FixedState;
+use hashbrown::HashMap;
+use sardonyx_document::{Document, NodeId, NodeKind};
+use sardonyx_query::ir::alternatives::is_several;
+use sardonyx_query::ir::symbols::{DocumentSymbols, NO_SYMBOL, NameTest, Symbol, SymbolTable};
+
+/// A step that one or more paths share.
+#[derive(Debug, Default)]
+struct Branch {
+    /// The next steps, each with the number of its branch.
+    children: Vec<(Step, usize)>,
+    /// The same numbers by [`key`].
+    by_test: HashMap<u64, usize, FixedState>,
+    /// The kinds of nodes that the next steps select, as a bit set.
+    kinds: u8,
+    /// The kinds that they select without a name test.
+    unnamed_kinds: u8,
+    /// Whether the step has the predicate `[1]`.
+    is_first_only: bool,
+    /// The fields whose paths end here or below, each with the branch where it ends.
+    fields: Vec<(usize, usize)>,
+    /// Whether one of these fields is no array.
+    leads_to_single: bool,
+    /// Whether the path of a field that is no array ends here.
+    ends_single: bool,
+    ends_array: bool,
+}
+
+impl Branch {
+    /// Whether several fields expect to read from the same element here.
+    fn is_group(&self) -> bool {
+        self.leads_to_single && !self.ends_array && self.fields.len() > 1
+    }
+
+    /// The number of the next branch that selects a node of this kind and name.
+    #[inline]
+    fn child(&self, kind: NodeKind, name: usize, names: &DocumentSymbols) -> Option<usize> {
+        let find = |symbol: &Symbol| self.by_test.get(&key(kind, *symbol)).copied();
+        if self.unnamed_kinds & bit(kind) != 0 {
+            return find(&NO_SYMBOL);
+        }
+        find(&names.expanded[name]).or_else(|| names.others(name).iter().find_map(find))
+    }
+}
+
+fn key(kind: NodeKind, symbol: Symbol) -> u64 {
+    (kind as u64) << 32 | u64::from(symbol)
+}
+
+fn bit(kind: NodeKind) -> u8 {
+    1 << kind as u8
+}
+
+/// Whether some node may pass the tests of both steps.
+fn may_overlap(a: Step, b: Step, symbols: &impl SymbolTable) -> bool {
+    a.kind == b.kind
+        && a.symbol.zip(b.symbol).is_none_or(|(a, b)| match (symbols.resolve(a), symbols.resolve(b)) {
+            (NameTest::Expanded(uri, local), NameTest::Expanded(other_uri, other_local)) => {
+                local == other_local && (uri == other_uri || is_several(uri) || is_several(other_uri))
+            }
+            (NameTest::Expanded(_, a) | NameTest::Local(a), NameTest::Expanded(_, b) | NameTest::Local(b)) => a == b,
+            _ => true,
+        })
+}
+
+/// The nodes that each branch of a tree selects, in document order.
+pub(super) type Selections = Vec<Vec<NodeId>>;
+
+/// The outcome of a pass, apart from its selections.
+#[derive(Default)]
+pub(super) struct Pass {
+    pub(super) visits: u64,
+    pub(super) has_repeated_group: bool,
+}
+
+/// Branch 0 is the struct's own node, and each branch comes after its parent. A tree without paths has no branches.
+#[derive(Debug, Default)]
+pub(super) struct PathTree(Vec<Branch>);
+
+impl PathTree {
+    /// Adds the path of a field, if possible, and returns the branch where it ends.
+    pub(super) fn add(
+        &mut self,
+        field: usize,
+        is_array: bool,
+        steps: &[Step],
+        symbols: &impl SymbolTable,
+    ) -> Option<usize> {
+        self.0.resize_with(self.0.len().max(1), Branch::default);
+        let (mut end, mut passed) = (0, Vec::new());
+        for step in steps {
+            end = match self.0[end].children.iter().find(|(known, _)| may_overlap(*known, *step, symbols)) {
+                Some((known, branch)) => (known == step).then_some(*branch)?,
+                None => self.add_branch(end, *step),
+            };
+            passed.push(end);
+        }
+        for branch in passed {
+            self.0[branch].fields.push((field, end));
+            self.0[branch].leads_to_single |= !is_array;
+        }
+        self.0[end].ends_array |= is_array;
+        self.0[end].ends_single |= !is_array;
+        Some(end)
+    }
+
+    fn add_branch(&mut self, parent: usize, step: Step) -> usize {
+        let (number, parent) = (self.0.len(), &mut self.0[parent]);
+        parent.children.push((step, number));
+        parent.by_test.insert(key(step.kind, step.symbol.unwrap_or(NO_SYMBOL)), number);
+        parent.kinds |= bit(step.kind);
+        parent.unnamed_kinds |= if step.symbol.is_none() { bit(step.kind) } else { 0 };
+        self.0.push(Branch { is_first_only: step.is_first_only, ..Branch::default() });
+        number
+    }
+
+    /// Replaces the selections by those from the node `from`.
+    pub(super) fn select(
+        &self,
+        document: &Document,
+        names: &DocumentSymbols,
+        from: NodeId,
+        out: &mut Selections,
+    ) -> Pass {
+        let mut pass = Pass::default();
+        out.resize_with(self.0.len(), Vec::new);
+        out.iter_mut().for_each(Vec::clear);
+        if let Some(root) = self.0.first() {
+            out[0].push(from);
+            self.descend(root, document, names, from, out, &mut pass);
+        }
+        pass
+    }
+
+    fn descend(
+        &self,
+        parent: &Branch,
+        document: &Document,
+        names: &DocumentSymbols,
+        from: NodeId,
+        out: &mut [Vec<NodeId>],
+        pass: &mut Pass,
+    ) {
+        let (last, mut next) = (document.node(from).last, from + 1);
+        let needs_children = parent.kinds & !bit(NodeKind::Attribute) != 0;
+        while next <= last {
+            let (id, node) = (next, document.node(next));
+            (next, pass.visits) = (node.last + 1, pass.visits + 1);
+            if parent.kinds & bit(node.kind) == 0 {
+                if needs_children {
+                    continue;
+                }
+                break;
+            }
+            let Some(number) = parent.child(node.kind, node.name as usize, names) else { continue };
+            let (branch, selected) = (&self.0[number], &mut out[number]);
+            if let Some(previous) = selected.last() {
+                if branch.is_first_only && *previous > from {
+                    continue;
+                }
+                pass.has_repeated_group |= branch.is_group();
+            }
+            selected.push(id);
+            if branch.kinds != 0 {
+                self.descend(branch, document, names, id, out, pass);
+            }
+        }
+    }
+
+    /// Keeps, of each repeated group, only the values in the first element that has any.
+    pub(super) fn separate_groups(&self, document: &Document, selections: &mut Selections) {
+        for group in 0..self.0.len() {
+            let Some(last) = self.end_of_first_element(group, document, selections) else { continue };
+            for (_, end) in self.fields_with_values(group, selections).collect::<Vec<_>>() {
+                selections[end].retain(|node| *node <= last);
+            }
+        }
+    }
+
+    /// The fields that read from a later element of a repeated group than another field does.
+    pub(super) fn merged_fields(&self, document: &Document, selections: &Selections) -> Vec<usize> {
+        let mut merged = Vec::new();
+        for group in 0..self.0.len() {
+            let Some(last) = self.end_of_first_element(group, document, selections) else { continue };
+            let fields = || self.fields_with_values(group, selections);
+            if fields().count() > 1 {
+                merged
+                    .extend(fields().filter(|(_, end)| selections[*end].last() > Some(&last)).map(|(field, _)| field));
+            }
+        }
+        merged
+    }
+
+    /// If a branch is a group that repeats: the last node inside the first of its elements that has a value.
+    fn end_of_first_element(&self, group: usize, document: &Document, selections: &Selections) -> Option<NodeId> {
+        let elements = Some(&selections[group]).filter(|elements| elements.len() > 1 && self.0[group].is_group())?;
+        let first_value = self.fields_with_values(group, selections).map(|(_, end)| selections[end][0]).min()?;
+        Some(document.node(elements[elements.partition_point(|element| *element <= first_value) - 1]).last)
+    }
+
+    /// The fields of a group, without those that select nothing, or that fail because they select several nodes.
+    fn fields_with_values(&self, group: usize, selections: &Selections) -> impl Iterator<Item = (usize, usize)> {
+        self.0[group].fields.iter().copied().filter(|(_, end)| match selections[*end].len() {
+            0 => false,
+            1 => true,
+            _ => !self.0[*end].ends_single,
+        })
+    }
+}

@@ -1,0 +1,436 @@
+//! Reading the fields of one document into a row of a table.
+
+mod scalars;
+
+use super::columns::Column;
+use super::expressions::{Context, Evaluation, Selected, Worker, within_budget};
+use super::path_tree::Selections;
+use super::rescue::{PathWriter, ReadNodes};
+use super::{Content, FieldError, Fields, Kind, Misreading, Plan, Prefixes, Table, nodes};
+use sardonyx_document::{Document, NodeId};
+use sardonyx_query::eval::{EvaluateError, NodeRef};
+use sardonyx_query::ir::symbols::{DocumentSymbols, SymbolCache};
+use sardonyx_query::library::DynamicError;
+use sardonyx_transform::transformer::Limits;
+use scalars::{Unstored, refused};
+use std::collections::BTreeSet;
+use std::ops::Range;
+
+/// An error quotes at most so many characters of a value.
+const QUOTED_CHARACTERS: usize = 200;
+/// The bytes that a value or a null takes in most columns, apart from its text.
+const VALUE_BYTES: usize = 8;
+
+/// Why a column is given up.
+enum Stop {
+    Evaluation(EvaluateError),
+    Output,
+}
+
+const SPENT: Stop = Stop::Evaluation(EvaluateError::CostLimit { limit: 0 });
+
+/// What a member keeps from one struct to the next.
+#[derive(Default)]
+struct Kept<'d> {
+    evaluation: Option<Box<Evaluation<'d>>>,
+    /// The items at the last anchor.
+    shared: Option<(NodeId, Vec<Selected>)>,
+}
+
+/// The memory that a reader reuses from one document to the next.
+#[derive(Debug)]
+pub(super) struct Scratch {
+    /// By path tree.
+    selections: Vec<Selections>,
+    /// The items of the fields that are being read, the innermost last.
+    items: Vec<Selected>,
+    /// The position of the current element in each array of structs around it.
+    positions: Vec<usize>,
+    read: ReadNodes,
+}
+
+impl Scratch {
+    pub(super) fn new(fields: &Fields) -> Scratch {
+        let selections = vec![Selections::new(); fields.trees.len()];
+        Scratch { selections, items: Vec::new(), positions: Vec::new(), read: ReadNodes::default() }
+    }
+}
+
+struct Reading<'d> {
+    fields: &'d Fields,
+    document: &'d Document,
+    names: &'d [(SymbolCache, DocumentSymbols)],
+    scratch: &'d mut Scratch,
+    /// The document's row in the table.
+    row: usize,
+    errors: &'d mut Vec<FieldError>,
+    misreadings: &'d mut BTreeSet<(usize, Misreading)>,
+    limits: Limits,
+    /// By field; empty until a member needs it.
+    kept: Vec<Kept<'d>>,
+    /// What the current column has cost, and may cost.
+    cost: u64,
+    allowance: u64,
+    bytes_left: u64,
+}
+
+/// Appends the fields of the document that the worker has begun.
+pub(super) fn append_row(
+    fields: &Fields,
+    worker: &Worker,
+    scratch: &mut Scratch,
+    document: &Document,
+    limits: Limits,
+    table: &mut Table,
+) {
+    let (row, earlier_errors) = (table.rows.valid.len(), table.errors.len());
+    if fields.rescued.is_some() {
+        scratch.read.begin(document);
+    }
+    Reading {
+        fields,
+        document,
+        names: &worker.names,
+        scratch,
+        row,
+        errors: &mut table.errors,
+        misreadings: &mut table.misreadings,
+        limits,
+        kept: Vec::new(),
+        cost: 0,
+        allowance: 0,
+        bytes_left: limits.output_bytes,
+    }
+    .columns(table.rows.set_struct(row));
+    table.errors[earlier_errors..].sort_by_key(|error| error.field);
+}
+
+impl<'d> Reading<'d> {
+    fn columns(&mut self, columns: &mut [Column]) {
+        let (fields, cost_limit) = (self.fields, self.limits.cost);
+        // This pass is not charged: it belongs to no single column, and takes less time than the parse.
+        let (selections, _) = self.follow_tree(0, 0);
+        let mut failures = within_budget(columns.len(), cost_limit, |number, allowance| {
+            let column = &mut columns[number];
+            if self.usual_field(&fields.plans[number], &selections, column, self.row) || fields.rescued == Some(number)
+            {
+                return (0, Ok(()));
+            }
+            let outcome = self.column(number, allowance, &selections, column);
+            (self.cost, outcome)
+        });
+        if let Some(number) = fields.rescued
+            && let Err(error) = self.column(number, cost_limit, &selections, &mut columns[number])
+        {
+            failures.push((number, error.of_budget(cost_limit)));
+        }
+        self.scratch.selections[0] = selections;
+        for (number, error) in failures {
+            match error {
+                EvaluateError::CostLimit { .. } => self.report_limit(number, &error.to_string()),
+                _ => self.report(number, None, "dynamic_error", &error.to_string()),
+            }
+        }
+    }
+
+    /// Reads a column. One that is given up stays null, takes no bytes, and has read no value.
+    #[inline(never)]
+    fn column(
+        &mut self,
+        number: usize,
+        allowance: u64,
+        selections: &Selections,
+        column: &mut Column,
+    ) -> Result<(), EvaluateError> {
+        let (errors, read, bytes_left) = (self.errors.len(), self.scratch.read.count(), self.bytes_left);
+        (self.cost, self.allowance) = (0, allowance);
+        let outcome = match &self.fields.fields[number].kind {
+            Kind::Rescued(prefixes) => self.rescue(number, prefixes, selections, column),
+            _ => self.field(number, Context::ROOT, selections, column, self.row),
+        };
+        let Err(stop) = outcome else { return Ok(()) };
+        column.resize(self.row);
+        self.errors.truncate(errors);
+        self.scratch.read.truncate(read);
+        self.bytes_left = bytes_left;
+        self.scratch.items.clear();
+        self.kept.clear();
+        self.scratch.positions.clear();
+        if let Stop::Evaluation(error) = stop {
+            return Err(error);
+        }
+        let limit = self.limits.output_bytes;
+        self.report_limit(
+            number,
+            &format!("the fields exceed {limit} bytes, the limit of one document (output_bytes)"),
+        );
+        Ok(())
+    }
+
+    /// Stores the values that no field has read, except those in the nodes that the column's own expression selects.
+    fn rescue(
+        &mut self,
+        number: usize,
+        prefixes: &Prefixes,
+        selections: &Selections,
+        column: &mut Column,
+    ) -> Result<(), Stop> {
+        let document = self.document;
+        let mut values = self.scratch.read.unread_values(document);
+        if !values.is_empty() {
+            self.select(number, Context::ROOT, selections)?;
+            nodes::remove_subtrees(
+                document,
+                self.scratch.items.drain(..).filter_map(|item| item.node()).collect(),
+                &mut values,
+            );
+        }
+        if values.is_empty() {
+            return Ok(());
+        }
+        let (mut writer, (elements, first)) =
+            (PathWriter::new(document, prefixes), column.set_array(self.row, values.len()));
+        for (row, value) in (first..).zip(values) {
+            for (member, text) in
+                elements.set_struct(row).iter_mut().zip([writer.path(value), document.string_value(value)])
+            {
+                self.take_bytes(VALUE_BYTES + text.len())?;
+                member.set_text(row, text.as_bytes());
+            }
+        }
+        Ok(())
+    }
+
+    /// The selections of a path tree from a node, and the number of nodes visited. The caller puts the selections back
+    /// into the scratch memory.
+    fn follow_tree(&mut self, number: usize, from: NodeId) -> (Selections, u64) {
+        let (tree, mut selections) = (&self.fields.trees[number], std::mem::take(&mut self.scratch.selections[number]));
+        let pass = tree.select(self.document, &self.names[0].1, from, &mut selections);
+        if pass.has_repeated_group && self.fields.rescued.is_some() {
+            tree.separate_groups(self.document, &mut selections);
+        } else if pass.has_repeated_group {
+            let merged = tree.merged_fields(self.document, &selections);
+            self.misreadings.extend(merged.into_iter().map(|field| (field, Misreading::MergedGroup)));
+        }
+        (selections, pass.visits)
+    }
+
+    /// Stores a struct with these members.
+    fn members(
+        &mut self,
+        members: Range<usize>,
+        context: Context,
+        column: &mut Column,
+        row: usize,
+    ) -> Result<(), Stop> {
+        let plans = &self.fields.plans[members.clone()];
+        let (selections, visits) = self.follow_tree(plans[0].tree, context.node);
+        self.charge(visits + plans.len() as u64)?;
+        self.take_bytes(VALUE_BYTES * plans.len())?;
+        for ((number, plan), column) in members.zip(plans).zip(column.set_struct(row)) {
+            if !self.usual_field(plan, &selections, column, row) {
+                self.field(number, context, &selections, column, row)?;
+            }
+        }
+        self.scratch.selections[plans[0].tree] = selections;
+        Ok(())
+    }
+
+    /// The shortcut for a field whose plain path selects nothing, or one usual value. Returns whether the field is done.
+    #[inline(always)]
+    fn usual_field(&mut self, plan: &Plan, selections: &Selections, column: &mut Column, row: usize) -> bool {
+        match (plan.branch.map(|branch| &selections[branch][..]), plan.usual) {
+            (Some([]), _) => true,
+            (Some([node]), Some(scalar)) => self.usual_scalar(scalar, *node, column, row),
+            _ => false,
+        }
+    }
+
+    #[inline(never)]
+    fn field(
+        &mut self,
+        number: usize,
+        context: Context,
+        selections: &Selections,
+        column: &mut Column,
+        row: usize,
+    ) -> Result<(), Stop> {
+        let first = self.scratch.items.len();
+        let outcome = match self.select(number, context, selections)? {
+            Some(error) => self.refuse(number, None, "dynamic_error", &format!("{}: {}", error.code, error.message)),
+            None => self.store(number, first..self.scratch.items.len(), column, row),
+        };
+        self.scratch.items.truncate(first);
+        outcome
+    }
+
+    /// Appends the items of a field. Gives the dynamic error, if one has left out any.
+    fn select(
+        &mut self,
+        number: usize,
+        context: Context,
+        selections: &Selections,
+    ) -> Result<Option<DynamicError>, Stop> {
+        let plan = &self.fields.plans[number];
+        if let Some(nodes) = plan.branch.map(|branch| &selections[branch]) {
+            self.scratch.items.extend(nodes.iter().map(|node| Selected::Node(NodeRef::tree(*node))));
+            return self.charge(nodes.len() as u64).map(|()| None);
+        }
+        let Some(anchor) = plan.shared_by.and_then(|anchor| anchor.node(self.document, context.node)) else {
+            return self.evaluate(number, context);
+        };
+        if let Some((_, items)) = self.kept(number).shared.take().filter(|(known, _)| *known == anchor) {
+            self.scratch.items.extend_from_slice(&items);
+            let cost = 1 + items.len() as u64;
+            self.kept(number).shared = Some((anchor, items));
+            return self.charge(cost).map(|()| None);
+        }
+        let first = self.scratch.items.len();
+        let error = self.evaluate(number, context)?;
+        if error.is_none() {
+            self.kept(number).shared = Some((anchor, self.scratch.items[first..].to_vec()));
+        }
+        Ok(error)
+    }
+
+    fn evaluate(&mut self, number: usize, context: Context) -> Result<Option<DynamicError>, Stop> {
+        let (fields, document) = (self.fields, self.document);
+        let plan = &fields.plans[number];
+        let names = &self.names[plan.place.0].1;
+        if let Some(path) = &plan.path {
+            self.charge(1)?;
+            if let Some(from) = path.anchor.node(document, context.node) {
+                let visits = path.follow(document, names, from, &mut self.scratch.items);
+                self.charge(visits)?;
+            }
+            return Ok(None);
+        }
+        let mut evaluation = (self.kept.get_mut(number).and_then(|kept| kept.evaluation.take()))
+            .unwrap_or_else(|| Box::new(Evaluation::new(&fields.snapshot, plan.place, document, names)));
+        if number >= fields.columns {
+            evaluation.evaluator.repeat_one_query();
+        }
+        let first = self.scratch.items.len();
+        let outcome = evaluation.select(context, self.allowance.saturating_sub(self.cost), &mut self.scratch.items);
+        self.cost += evaluation.evaluator.cost();
+        outcome.map_err(Stop::Evaluation)?;
+        let error = evaluation.evaluator.ignored_error().cloned();
+        if number >= fields.columns {
+            self.kept(number).evaluation = Some(evaluation);
+        }
+        // The evaluator does not charge for copies of the nodes that it remembers.
+        self.charge((self.scratch.items.len() - first) as u64).map(|()| error)
+    }
+
+    fn kept(&mut self, number: usize) -> &mut Kept<'d> {
+        self.kept.resize_with(self.fields.fields.len(), Kept::default);
+        &mut self.kept[number]
+    }
+
+    /// Stores the value of a field, which has some of [`Scratch::items`].
+    fn store(&mut self, number: usize, items: Range<usize>, column: &mut Column, row: usize) -> Result<(), Stop> {
+        let (field, size) = (&self.fields.fields[number], items.len());
+        match size {
+            0 => Ok(()),
+            _ if field.is_array => {
+                self.take_bytes(VALUE_BYTES * size)?;
+                let (elements, first) = column.set_array(row, size);
+                for (position, (item, row)) in (1..).zip(items.zip(first..)) {
+                    self.scratch.positions.extend(matches!(field.kind, Kind::Struct(_)).then_some(position));
+                    self.store_item(number, item, (position, size), elements, row)?;
+                    self.scratch.positions.pop_if(|_| matches!(field.kind, Kind::Struct(_)));
+                }
+                Ok(())
+            }
+            1 => self.store_item(number, items.start, (1, 1), column, row),
+            _ => {
+                let [first, second] =
+                    [0, 1].map(|at| start_of(self.scratch.items[items.start + at].text(self.document)));
+                let remedy = match &field.kind {
+                    Kind::Scalar(_, notation) if notation.content == Content::Xml => {
+                        "use the type array<xml>".to_owned()
+                    }
+                    Kind::Scalar(scalar, _) => format!("use the type array<{scalar}>"),
+                    _ => "write each in place of path".to_owned(),
+                };
+                let reason = format!(
+                    "there are {size} values, beginning with {first:?} and {second:?}; {remedy}, or select one value, as \
+                     in (path)[1]"
+                );
+                self.refuse(number, Some(first), "cast", &reason)
+            }
+        }
+    }
+
+    /// Stores one item, which has a `position` among `size` items.
+    fn store_item(
+        &mut self,
+        number: usize,
+        item: usize,
+        (position, size): (usize, usize),
+        column: &mut Column,
+        row: usize,
+    ) -> Result<(), Stop> {
+        let item = std::mem::replace(&mut self.scratch.items[item], Selected::NotANumber);
+        let outcome = match (&self.fields.fields[number].kind, item.node()) {
+            (Kind::Scalar(scalar, notation), _) => self.scalar(number, (*scalar, notation), &item, column, row),
+            (Kind::Struct(_), Some(node)) if nodes::is_null_struct(self.document, node) => Ok(()),
+            (Kind::Struct(members), Some(node)) => {
+                return self.members(members.clone(), Context { node, position, size }, column, row);
+            }
+            _ => refused("is a computed value, but the path of a struct must select nodes"),
+        };
+        match outcome {
+            Ok(()) | Err(Unstored::Null) => Ok(()),
+            Err(Unstored::Stopped(stop)) => Err(stop),
+            Err(Unstored::Refused(reason)) => {
+                let value = start_of(item.text(self.document));
+                let reason = format!("{value:?} {reason}");
+                self.refuse(number, Some(value), "cast", &reason)
+            }
+        }
+    }
+
+    fn charge(&mut self, cost: u64) -> Result<(), Stop> {
+        self.cost += cost;
+        if self.cost > self.allowance { Err(SPENT) } else { Ok(()) }
+    }
+
+    fn take_bytes(&mut self, bytes: usize) -> Result<(), Stop> {
+        self.bytes_left = self.bytes_left.checked_sub(bytes as u64).ok_or(Stop::Output)?;
+        Ok(())
+    }
+
+    /// Reports why a value is null.
+    #[cold]
+    fn refuse(&mut self, field: usize, value: Option<String>, kind: &'static str, reason: &str) -> Result<(), Stop> {
+        // A column has one error at most, unless it holds many values.
+        if field >= self.fields.columns || self.fields.fields[field].is_array {
+            self.take_bytes(reason.len())?;
+        }
+        self.report(field, value, kind, reason);
+        Ok(())
+    }
+
+    /// Reports a column that exceeds a limit of one document.
+    fn report_limit(&mut self, column: usize, reason: &str) {
+        let advice = "; if the file is a dump of many records, name their element with --record, or the option record";
+        let advice = if self.fields.fields[column].is_array { advice } else { "" };
+        self.report(column, None, "cost_limit", &format!("{reason}{advice}"));
+    }
+
+    fn report(&mut self, field: usize, value: Option<String>, kind: &'static str, reason: &str) {
+        let positions: Vec<String> = self.scratch.positions.iter().map(usize::to_string).collect();
+        let place = if positions.is_empty() { String::new() } else { format!(" in element {}", positions.join(".")) };
+        let message = format!("field {:?}{place}: {reason}", self.fields.fields[field].name);
+        self.errors.push(FieldError { row: self.row, field, value, kind, message });
+    }
+}
+
+/// A text as errors quote it.
+fn start_of(text: &str) -> String {
+    match text.char_indices().nth(QUOTED_CHARACTERS) {
+        Some((end, _)) => format!("{}…", &text[..end]),
+        None => text.to_owned(),
+    }
+}

@@ -1,0 +1,155 @@
+//! Reading one string, number or time: which text of a node is cast, and which nodes then count as read.
+
+use super::{Reading, Stop};
+use crate::fields::cast::Reason;
+use crate::fields::columns::Column;
+use crate::fields::expressions::Selected;
+use crate::fields::{Content, Misreading, Notation, Scalar, nodes, usual};
+use sardonyx_document::{NodeId, NodeKind, Serializer};
+use std::borrow::Cow;
+
+/// Why a value is not stored.
+pub(super) enum Unstored {
+    /// It is null without an error: it is missing, or left to the rescued column.
+    Null,
+    Refused(Reason),
+    Stopped(Stop),
+}
+
+impl From<Stop> for Unstored {
+    fn from(stop: Stop) -> Unstored {
+        Unstored::Stopped(stop)
+    }
+}
+
+pub(super) fn refused<T>(reason: &'static str) -> Result<T, Unstored> {
+    Err(Unstored::Refused(reason.into()))
+}
+
+impl<'d> Reading<'d> {
+    /// The shortcut for a node that has a single text in its usual form. Returns whether it has stored the value.
+    #[inline(always)]
+    pub(super) fn usual_scalar(&mut self, scalar: Scalar, node: NodeId, column: &mut Column, row: usize) -> bool {
+        let Some(value) = nodes::only_text(self.document, node) else { return false };
+        let text = self.document.value_bytes(value);
+        let Some(bytes_left) = self.bytes_left.checked_sub(text.len() as u64) else { return false };
+        if matches!(scalar, Scalar::String) {
+            let may_be_nil = value > node + 1 && text.first().is_some_and(u8::is_ascii_whitespace);
+            if may_be_nil {
+                return false;
+            }
+            column.set_text(row, text);
+        } else {
+            let Some(number) = usual::cast(scalar, text) else { return false };
+            column.set_number(row, number.into());
+        }
+        self.bytes_left = bytes_left;
+        self.scratch.read.mark(value);
+        true
+    }
+
+    /// Stores an item of the field with this number.
+    pub(super) fn scalar(
+        &mut self,
+        number: usize,
+        (scalar, notation): (Scalar, &Notation),
+        item: &Selected,
+        column: &mut Column,
+        row: usize,
+    ) -> Result<(), Unstored> {
+        let text = match (item.node(), item) {
+            (Some(node), _) => self.text_of(number, scalar, notation.content, node)?,
+            (_, Selected::NotANumber) => refused("was computed from a value that is missing or is no number")?,
+            _ if notation.content == Content::Xml => refused("is a computed value, but the type xml needs nodes")?,
+            _ => item.text(self.document).into(),
+        };
+        self.take_bytes(text.len())?;
+        if scalar == Scalar::String {
+            column.set_text(row, text.as_bytes());
+        } else {
+            let cast = match item {
+                Selected::Typed(_) => scalar.cast(&text, &notation.for_computed()),
+                _ => scalar.cast(&text, notation),
+            };
+            column.set_number(row, cast.map_err(Unstored::Refused)?.ok_or(Unstored::Null)?);
+        }
+        let Some(node) = item.node() else { return Ok(()) };
+        let loses_zeros = scalar.is_number() && usual::has_leading_zero(text.trim_ascii_start().as_bytes());
+        match (self.fields.rescued, loses_zeros) {
+            (Some(_), false) => self.mark_read(node, notation.content),
+            (None, true) => _ = self.misreadings.insert((number, Misreading::LeadingZeros)),
+            _ => {}
+        }
+        Ok(())
+    }
+
+    fn text_of(
+        &mut self,
+        number: usize,
+        scalar: Scalar,
+        content: Content,
+        node: NodeId,
+    ) -> Result<Cow<'d, str>, Unstored> {
+        let document = self.document;
+        let size = u64::from(document.node(node).last - node);
+        if content == Content::Xml {
+            self.charge(size + document.scope_count(node) as u64)?;
+            let mut serializer = Serializer::default();
+            serializer.limit(self.bytes_left);
+            serializer.copy(document, node);
+            return Ok(serializer.into_text().into());
+        }
+        if nodes::is_null(document, node) {
+            return Err(Unstored::Null);
+        }
+        if size > 0 && nodes::only_text(document, node).is_none() {
+            if content == Content::Own {
+                self.charge(nodes::own_nodes(document, node).count() as u64)?;
+                return nodes::own_text(document, node).ok_or(Unstored::Null);
+            }
+            if content == Content::Single {
+                self.check_single_text(number, scalar, node)?;
+            }
+            // The nodes inside will be marked as read.
+            self.charge(self.fields.rescued.map_or(0, |_| size))?;
+        }
+        Ok(document.string_value(node).into())
+    }
+
+    /// Checks that the string-value of an element is one value, rather than the texts of its children.
+    fn check_single_text(&mut self, number: usize, scalar: Scalar, node: NodeId) -> Result<(), Unstored> {
+        let (document, is_rescuing) = (self.document, self.fields.rescued.is_some());
+        if nodes::is_json_container(document, node) {
+            return refused(
+                "is the text of a JSON object or array; select one of its members, or make the field a struct",
+            );
+        }
+        if scalar == Scalar::String && !is_rescuing {
+            if nodes::looks_like_record(document, node) {
+                self.misreadings.insert((number, Misreading::JoinedTexts));
+            }
+            return Ok(());
+        }
+        let (spread, visits) = nodes::spread(document, node);
+        self.charge(visits)?;
+        match spread {
+            nodes::Spread::Joined if scalar != Scalar::String => {
+                refused("is the text of several elements; select one of them, or make the field a struct")
+            }
+            nodes::Spread::Joined | nodes::Spread::Nested if is_rescuing => Err(Unstored::Null),
+            _ => Ok(()),
+        }
+    }
+
+    fn mark_read(&mut self, node: NodeId, content: Content) {
+        let (document, read) = (self.document, &mut self.scratch.read);
+        let inside = node + 1..=document.node(node).last;
+        let is_text = |id: &NodeId| document.node(*id).kind == NodeKind::Text;
+        read.mark(node);
+        match content {
+            Content::Xml => inside.for_each(|id| read.mark(id)),
+            Content::Own => document.children(node).filter(is_text).for_each(|id| read.mark(id)),
+            Content::Single | Content::All => inside.filter(is_text).for_each(|id| read.mark(id)),
+        }
+    }
+}

@@ -1,0 +1,169 @@
+//! The parts of the rescued column: the values that no field has read, and their paths.
+
+use super::nodes;
+use hashbrown::HashMap;
+use sardonyx_document::{Document, Name, NodeId, NodeKind, XML_URI};
+use sardonyx_query::ir::alternatives::admits;
+
+/// The nodes of one document that fields have read.
+#[derive(Debug, Default)]
+pub(super) struct ReadNodes {
+    /// By node. It stays empty without a rescued column, and marking then does nothing.
+    is_read: Vec<bool>,
+    /// In the order of their marking, so that the marks of a failed column can be taken back.
+    marked: Vec<NodeId>,
+}
+
+impl ReadNodes {
+    pub(super) fn begin(&mut self, document: &Document) {
+        self.marked.clear();
+        self.is_read.clear();
+        self.is_read.resize(document.len(), false);
+    }
+
+    #[inline]
+    pub(super) fn mark(&mut self, node: NodeId) {
+        if let Some(is_read @ false) = self.is_read.get_mut(node as usize) {
+            *is_read = true;
+            self.marked.push(node);
+        }
+    }
+
+    pub(super) fn count(&self) -> usize {
+        self.marked.len()
+    }
+
+    /// Takes back all marks but the first `count`.
+    pub(super) fn truncate(&mut self, count: usize) {
+        self.marked.drain(count..).for_each(|node| self.is_read[node as usize] = false);
+    }
+
+    /// The values without a mark, in document order.
+    pub(super) fn unread_values(&self, document: &Document) -> Vec<NodeId> {
+        let mut unread = Vec::new();
+        for (id, (node, is_read)) in document.nodes().iter().zip(&self.is_read).enumerate() {
+            if !is_read & (node.kind != NodeKind::Element) && nodes::is_value(document, id as NodeId) {
+                unread.push(id as NodeId);
+            }
+        }
+        unread
+    }
+}
+
+/// How the paths of the fields write names. Rescued paths write them in the same way.
+#[derive(Clone, Debug)]
+pub struct Prefixes {
+    /// Each prefix with its [namespace](sardonyx_query::ir::alternatives::namespace).
+    pub bindings: Vec<(String, String)>,
+    /// Whether names need no prefix.
+    pub ignore_namespaces: bool,
+}
+
+impl Prefixes {
+    /// The pieces of the name test for an element or attribute.
+    fn name_test<'a>(&'a self, name: &'a Name, kind: NodeKind) -> [&'a str; 4] {
+        let usable = || self.bindings.iter().filter(|(prefix, _)| kind == NodeKind::Element || !prefix.is_empty());
+        let has_default = || usable().any(|(prefix, _)| prefix.is_empty());
+        let prefix = if &*name.uri == XML_URI {
+            Some("xml")
+        } else if self.ignore_namespaces || (name.uri.is_empty() && !has_default()) {
+            Some("")
+        } else {
+            usable().find(|(_, namespace)| admits(namespace, &name.uri)).map(|(prefix, _)| prefix.as_str())
+        };
+        match prefix {
+            Some(prefix) => ["", prefix, if prefix.is_empty() { "" } else { ":" }, &name.local],
+            None => ["Q{", &name.uri, "}", &name.local],
+        }
+    }
+}
+
+/// In place of a position: no sibling has the same step.
+const ALONE: u32 = u32::MAX;
+
+/// Writes the paths of values, which must come in document order. The time is linear in the document and the paths.
+pub(super) struct PathWriter<'d> {
+    document: &'d Document,
+    prefixes: &'d Prefixes,
+    /// By name: the first name that has the same name test. Texts have the name 0.
+    same_test: Vec<usize>,
+    /// By such a name: a counter of siblings, which is 0 between uses.
+    counts: Vec<u32>,
+    /// By node: its position among the siblings with the same step, or 0 if they have not been numbered.
+    positions: Vec<u32>,
+    path: String,
+    /// The nodes of the steps in `path`, each with the length of the path before it.
+    steps: Vec<(NodeId, usize)>,
+}
+
+impl<'d> PathWriter<'d> {
+    pub(super) fn new(document: &'d Document, prefixes: &'d Prefixes) -> PathWriter<'d> {
+        let names = document.names();
+        let mut same_test: Vec<usize> = (0..names.len()).collect();
+        if names.iter().any(|name| !name.uri.is_empty()) {
+            let mut first_names = HashMap::with_capacity(names.len());
+            for (name, number) in names.iter().zip(&mut same_test) {
+                *number = *first_names.entry(prefixes.name_test(name, NodeKind::Element)).or_insert(*number);
+            }
+        }
+        let (counts, positions) = (vec![0; names.len()], vec![0; document.len()]);
+        PathWriter { document, prefixes, same_test, counts, positions, path: String::new(), steps: Vec::new() }
+    }
+
+    /// The path of an attribute or text. A text without siblings has the path of its element.
+    pub(super) fn path(&mut self, value: NodeId) -> &str {
+        let document = self.document;
+        while let Some((_, length)) = self.steps.pop_if(|(node, _)| document.node(*node).last < value) {
+            self.path.truncate(length);
+        }
+        let (kept, ancestor) = (self.steps.len(), self.steps.last().map_or(0, |(node, _)| *node));
+        let parent = document.node(value).parent;
+        let mut node = if nodes::only_text(document, parent) == Some(value) { parent } else { value };
+        while node != ancestor {
+            self.steps.push((node, 0));
+            node = document.node(node).parent;
+        }
+        self.steps[kept..].reverse();
+        for step in kept..self.steps.len() {
+            self.steps[step].1 = self.path.len();
+            self.write_step(self.steps[step].0);
+        }
+        &self.path
+    }
+
+    fn write_step(&mut self, id: NodeId) {
+        let node = self.document.node(id);
+        if node.kind == NodeKind::Text {
+            self.path.push_str("/text()");
+        } else {
+            self.path.push_str(if node.kind == NodeKind::Attribute { "/@" } else { "/" });
+            let pieces = self.prefixes.name_test(self.document.name(id), node.kind);
+            self.path.extend(pieces.into_iter().filter(|piece| !piece.is_empty()));
+        }
+        if node.kind != NodeKind::Attribute {
+            if self.positions[id as usize] == 0 {
+                self.number_children(node.parent);
+            }
+            if self.positions[id as usize] != ALONE {
+                self.path.extend(["[", itoa::Buffer::new().format(self.positions[id as usize]), "]"]);
+            }
+        }
+    }
+
+    fn number_children(&mut self, parent: NodeId) {
+        let children = || {
+            let nodes = self.document.children(parent).map(|id| (id as usize, self.document.node(id)));
+            let steps = nodes.filter(|(_, node)| matches!(node.kind, NodeKind::Element | NodeKind::Text));
+            steps.map(|(id, node)| (id, self.same_test[node.name as usize]))
+        };
+        for (child, test) in children() {
+            self.counts[test] += 1;
+            self.positions[child] = self.counts[test];
+        }
+        for (child, test) in children() {
+            if std::mem::take(&mut self.counts[test]) == 1 {
+                self.positions[child] = ALONE;
+            }
+        }
+    }
+}
