@@ -58,6 +58,6 @@ pub use scopes::Scope;
 pub use serialize::own_declarations;
 pub use serialize::{Serializer, push_escaped_attribute, push_escaped_text, serialize};
 pub use simd::Backend;
-pub use splitter::{Record, Selection, Splitter, SplitterError, SplitterErrorKind, Trimmed};
+pub use splitter::{Record, Selection, Sibling, Splitter, SplitterError, SplitterErrorKind, Trimmed};
 pub use tree::is_same;
 pub use tree::{Document, Name, NameParts, Node, NodeId, NodeKind, XML_URI, XMLNS_URI};

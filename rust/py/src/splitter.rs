@@ -10,7 +10,7 @@ use pyo3::prelude::*;
 use pyo3::pybacked::PyBackedBytes;
 use pyo3::types::PyMapping;
 use sardonyx_document::{self as core, Selection, SplitterError, SplitterErrorKind};
-use std::io::{self, Read};
+use std::io::{self, Read, Write};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 
 impl From<SplitterError> for Fields {
@@ -131,6 +131,17 @@ impl Splitter {
         let (mut lines, mut bytes) = (UInt64Builder::new(), 0);
         let (mut kept, mut doctypes) = (UInt64Builder::new(), BinaryBuilder::new());
         while bytes < self.batch_bytes {
+            if let Some(core::Sibling { number, offset, end, payload: [opening, rest] }) = state.records.next_sibling()
+            {
+                bytes += opening.len() + rest.len();
+                payloads.write_all(opening).map_err(Failed::File)?;
+                payloads.append_value(rest);
+                numbers.append_value(number - 1);
+                offsets.append_value(offset);
+                ends.append_value(end);
+                open_sections.append_value(false);
+                continue;
+            }
             let (number, offset, trimmed) = match state.records.next() {
                 None => break,
                 Some(Ok(record)) => {

@@ -32,6 +32,42 @@ fn texts(source: &str, name: &str) -> Vec<String> {
 }
 
 #[test]
+fn siblings_are_the_records_that_the_iterator_gives() {
+    let pieces = [
+        "<r a='>'><rr/>x</r>\n",
+        "<r/>",
+        "<r xmlns='v'/>",
+        "<r><r/></r>",
+        "<r><!-- </r> --></r>",
+        "<r>cut",
+        "<r a='",
+        "<s xmlns='v'>",
+        "</s>",
+        "</r>",
+        "<r>a text that makes this record larger than the limit of the test</r>",
+    ];
+    let mut siblings = 0;
+    for choice in 0..pieces.len().pow(3) {
+        let chosen = [0, 1, 2].map(|place| pieces[choice / pieces.len().pow(place) % pieces.len()]).concat();
+        let source = format!("<all xmlns='u'><r/>{chosen}<r>y</r><r>z</r>{:40}</all>", "");
+        let limits = || Limits { document_bytes: 64, ..Limits::default() };
+        let [mut mixed, iterator] = [(); 2].map(|()| Splitter::new(source.as_bytes(), "{u}r", limits()));
+        for expected in iterator {
+            if let Some(sibling) = mixed.next_sibling() {
+                let record = expected.unwrap();
+                assert_eq!((sibling.number, sibling.offset, sibling.end), (record.number, record.offset, record.end));
+                assert_eq!(sibling.payload.concat(), record.payload, "{source}");
+                siblings += 1;
+            } else {
+                assert_eq!(mixed.next(), Some(expected), "{source}");
+            }
+        }
+        assert!(mixed.next_sibling().is_none() && mixed.next().is_none(), "{source}");
+    }
+    assert!(siblings > 500);
+}
+
+#[test]
 fn records_are_cut_where_they_are() {
     let source = "<?xml version='1.0'?>\n<all><!-- <r>no</r> --><r a='1>'>x<r>in</r></r>y<![CDATA[<r>]]><?p <r> ?>\
                   <r/><s><r ><![CDATA[</r>]]>&amp;</r ></s></all>\n";

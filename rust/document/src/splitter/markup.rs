@@ -5,6 +5,7 @@ use quick_xml::parser::{ElementParser, Parser};
 use super::super::attributes::{name_bytes, scan};
 use super::super::chars::{is_name_start, is_space, predefined};
 use super::super::error::DocumentError;
+use super::super::simd::{Backend, Kernel, LANES, Simd};
 
 /// How CDATA sections, comments and processing instructions begin and end.
 pub(super) const SECTIONS: [(&[u8], &[u8]); 3] = [(b"<![CDATA[", b"]]>"), (b"<!--", b"-->"), (b"<?", b"?>")];
@@ -20,31 +21,54 @@ pub(super) fn tag_end(bytes: &[u8]) -> Option<TagEnd> {
 /// How many bytes at the start of `bytes` cannot end the open record with a `name`: text, and tags of other names. They
 /// end before a `<`, so that no tag is cut.
 pub(super) fn bytes_without_name(bytes: &[u8], name: &[u8]) -> usize {
-    const LANES: usize = 32;
-    let may_matter = |tag: &[u8]| {
-        let rest = tag[1..].strip_prefix(b"/").unwrap_or(&tag[1..]);
-        matches!(tag[1], b'!' | b'?') || rest.len() < name.len() || rest.starts_with(name)
-    };
-    // The first and the last byte, since many names share a prefix.
-    let (initial, last, mut start) = (name[0], name.len() - 1, 0);
-    while let Some(block) = bytes[start..].first_chunk::<{ LANES + 2 }>()
-        && let Some(ends) = bytes.get(start + last..).and_then(<[u8]>::first_chunk::<{ LANES + 2 }>)
-    {
-        // Without branches, so that the compiler compares all lanes at once.
-        let is_candidate = |at: usize| {
-            let is_named = |at: usize| (block[at] == initial) & (ends[at] == name[last]);
-            let next = block[at + 1];
-            (block[at] == b'<')
-                & (is_named(at + 1) | ((next == b'/') & is_named(at + 2)) | (next == b'!') | (next == b'?'))
-        };
-        if (0..LANES).fold(false, |any, at| any | is_candidate(at))
-            && let Some(at) = (0..LANES).find(|at| block[*at] == b'<' && may_matter(&bytes[start + at..]))
+    Backend::default().run(BytesWithoutName { bytes, name })
+}
+
+struct BytesWithoutName<'a> {
+    bytes: &'a [u8],
+    name: &'a [u8],
+}
+
+impl Kernel for BytesWithoutName<'_> {
+    type Output = usize;
+
+    #[inline(always)]
+    fn run<S: Simd>(self, simd: S) -> usize {
+        let BytesWithoutName { bytes, name } = self;
+        // The first and the last byte of the name are compared, since many names share a prefix.
+        let (first, last, mut start) = (name[0], name[name.len() - 1], 0);
+        while let Some(block) = bytes[start..].first_chunk::<{ LANES + 2 }>()
+            && let Some(ends) = bytes.get(start + name.len() - 1..).and_then(<[u8]>::first_chunk::<{ LANES + 2 }>)
         {
-            return start + at;
+            let start_tags = lanes_with(simd, &block[1..], first) & lanes_with(simd, &ends[1..], last);
+            let end_tags = lanes_with(simd, &block[2..], first) & lanes_with(simd, &ends[2..], last);
+            let sections = lanes_with(simd, &block[1..], b'!') | lanes_with(simd, &block[1..], b'?');
+            let mut candidates = lanes_with(simd, block, b'<') & (start_tags | end_tags | sections);
+            while candidates != 0 {
+                let at = start + candidates.trailing_zeros() as usize;
+                if may_end_record(&bytes[at..], name) {
+                    return at;
+                }
+                candidates &= candidates - 1;
+            }
+            start += LANES;
         }
-        start += LANES;
+        memchr::memrchr(b'<', &bytes[..start]).unwrap_or(0)
     }
-    memchr::memrchr(b'<', &bytes[..start]).unwrap_or(0)
+}
+
+/// A bit for each of the first [`LANES`] of `bytes` that is the `wanted` byte.
+#[inline(always)]
+fn lanes_with<S: Simd>(simd: S, bytes: &[u8], wanted: u8) -> u32 {
+    let Some(block) = bytes.first_chunk::<LANES>() else { return 0 };
+    simd.mask(simd.equal(simd.load(block), simd.load(&[wanted; LANES])))
+}
+
+/// Whether `markup` begins with a section, or with a tag that may have the record's `name`.
+fn may_end_record(markup: &[u8], name: &[u8]) -> bool {
+    let rest = markup[1..].strip_prefix(b"/").unwrap_or(&markup[1..]);
+    let is_longer = rest.get(name.len()).is_some_and(u8::is_ascii_alphanumeric);
+    matches!(markup[1], b'!' | b'?') || (rest.starts_with(name) && !is_longer)
 }
 
 /// Where a tag ends.

@@ -18,6 +18,7 @@ mod doctype;
 mod markup;
 mod record;
 mod selection;
+mod siblings;
 mod window;
 
 use std::io::Read;
@@ -32,6 +33,8 @@ use markup::{
 };
 use record::Open;
 pub use selection::Selection;
+use siblings::Opening;
+pub use siblings::Sibling;
 use window::Window;
 
 /// A record document.
@@ -102,6 +105,7 @@ pub struct Splitter<R> {
     /// Set while the current document declares another encoding than the source has: only ASCII can be trusted.
     wrong_encoding: Option<SplitterError>,
     record: Option<Open>,
+    opening: Opening,
     ready: Option<Result<Record, SplitterError>>,
     records: u64,
     /// The room that the payload of the next record begins with.
@@ -160,6 +164,7 @@ impl<R: Read> Splitter<R> {
             skipped_declaration: None,
             wrong_encoding: None,
             record: None,
+            opening: Opening::default(),
             ready: None,
             records: 0,
             payload_bytes: 0,
@@ -466,6 +471,7 @@ impl<R: Read> Splitter<R> {
 
     /// A start tag outside of records.
     fn start_tag(&mut self, TagEnd { end, is_whole }: TagEnd) -> Step {
+        self.opening.forget();
         let tag = &self.window.rest()[..end];
         let Some(name) = name_of(tag, 1).map(Box::<str>::from) else {
             self.pass_over(end);
@@ -519,6 +525,9 @@ impl<R: Read> Splitter<R> {
         if !self.selection.has_ancestors {
             let outer = self.ancestors.iter().rev().map(|ancestor| &ancestor.declarations);
             declarations.push_missing(outer, &mut payload);
+            if declarations.is_empty() && !self.ancestors.is_empty() && self.selection.is_by_name() {
+                self.opening.set(&payload, name_bytes);
+            }
         }
         if self.names.len() < KNOWN_NAMES && !self.names.contains(&name) {
             self.names.push(name.clone());
@@ -538,6 +547,7 @@ impl<R: Read> Splitter<R> {
 
     /// An end tag outside of records. As in SGML, it also closes the elements inside that have no end tag.
     fn end_tag(&mut self, end: usize) {
+        self.opening.forget();
         let name = raw_name(&self.window.rest()[..end], 2);
         let (open, closed) =
             (self.ancestors.len(), self.ancestors.iter().rposition(|open| open.name.as_bytes() == name));

@@ -57,6 +57,11 @@ impl Selection {
         }
     }
 
+    /// Whether siblings with the same name and namespace are either all records, or none is.
+    pub(super) fn is_by_name(&self) -> bool {
+        matches!(self.rule, Rule::Paths(_))
+    }
+
     /// Whether a path ends in this name, whatever its namespace. A wildcard names nothing.
     pub(super) fn names(&self, name: &[u8]) -> bool {
         let Rule::Paths(paths) = &self.rule else { return false };

@@ -80,6 +80,12 @@ impl<R: Read> Window<R> {
         self.at += bytes;
     }
 
+    /// Consumes bytes, and gives them.
+    pub(super) fn consumed(&mut self, bytes: usize) -> &[u8] {
+        self.consume(bytes);
+        &self.text[self.at - bytes..self.at]
+    }
+
     /// The line of the first byte of [`Self::rest`], from 1.
     pub(super) fn line(&mut self) -> u64 {
         let (from, line) = self.counted;
