@@ -2,7 +2,7 @@
 
 use crate::errors::{arrow_error, work};
 use arrow_array::builder::{ArrayBuilder, BinaryBuilder};
-use arrow_array::{Array, LargeStringArray};
+use arrow_array::{Array, LargeStringArray, UInt64Array};
 use arrow_buffer::OffsetBuffer;
 use arrow_data::ArrayData;
 use arrow_pyarrow::PyArrowType;
@@ -13,7 +13,11 @@ use sardonyx_document::{JsonLayout, json_strings};
 /// Collects consecutive records of a JSON dump.
 #[pyclass(module = "sardonyx._core")]
 #[derive(Default)]
-pub(crate) struct JsonRun(BinaryBuilder);
+pub(crate) struct JsonRun {
+    records: BinaryBuilder,
+    /// Where each record begins in its file.
+    offsets: Vec<u64>,
+}
 
 #[pymethods]
 impl JsonRun {
@@ -24,19 +28,30 @@ impl JsonRun {
 
     #[getter]
     fn size(&self) -> usize {
-        self.0.values_slice().len()
+        self.records.values_slice().len()
     }
 
-    fn append(&mut self, record: &[u8]) -> PyResult<()> {
+    #[pyo3(signature = (record, offset=0))]
+    fn append(&mut self, record: &[u8], offset: u64) -> PyResult<()> {
         i32::try_from(self.size() + record.len()).map_err(|_| PyOverflowError::new_err("the records exceed 2 GiB"))?;
-        self.0.append_value(record);
+        self.records.append_value(record);
+        self.offsets.push(offset);
         Ok(())
     }
 
-    fn extend(&mut self, text: &[u8], mut at: usize, in_array: bool, has_lines: bool, most_bytes: usize) -> usize {
+    #[pyo3(signature = (text, at, in_array, has_lines, most_bytes, offset=0))]
+    fn extend(
+        &mut self,
+        text: &[u8],
+        mut at: usize,
+        in_array: bool,
+        has_lines: bool,
+        most_bytes: usize,
+        offset: u64,
+    ) -> usize {
         let layout = JsonLayout { in_array, has_lines, most_bytes };
         while let Some(record) = layout.next_record(text, at) {
-            if self.append(&text[record.clone()]).is_err() {
+            if self.append(&text[record.clone()], offset + record.start as u64).is_err() {
                 break;
             }
             at = record.end;
@@ -44,8 +59,13 @@ impl JsonRun {
         at
     }
 
+    fn offsets(&self) -> PyArrowType<ArrayData> {
+        PyArrowType(UInt64Array::from(self.offsets.clone()).into_data())
+    }
+
     fn take(&mut self) -> Option<PyArrowType<ArrayData>> {
-        (!self.0.is_empty()).then(|| PyArrowType(self.0.finish().into_data()))
+        self.offsets.clear();
+        (!self.records.is_empty()).then(|| PyArrowType(self.records.finish().into_data()))
     }
 }
 
