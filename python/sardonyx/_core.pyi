@@ -520,15 +520,18 @@ class FieldReader:
     """Reads typed fields for `Index.match_batch`.
 
     Each field of the Arrow `schema` is the value of the filter in `index` that has the field's name as its id. The id
-    of a struct's member is `struct.member`. By id, `notations` has the format, the transitions of the time zone (since
-    when which offset holds, in seconds) and the decimal mark. A wrong format raises `ValueError(id, fault)`.
+    of a struct's member is `struct.member`. By id, `notations` has the formats, the transitions of the time zone (since
+    when which offset holds, in seconds), the decimal mark, and the content (`all`, `own` or `xml`). A wrong format
+    raises `ValueError(id, format, fault)`. `rescued` has the name of the rescued column, the URIs of each prefix, and
+    whether namespaces are ignored; the filter of that column selects the nodes to ignore.
     """
 
     def __new__(
         cls,
         index: Index,
         schema: Any,
-        notations: Mapping[str, tuple[str | None, Sequence[tuple[int, int]] | None, str | None]] | None = None,
+        notations: Mapping[str, tuple[Sequence[str], Sequence[tuple[int, int]] | None, str | None, str | None]],
+        rescued: tuple[str, Sequence[tuple[str, Sequence[str]]], bool] | None,
     ) -> FieldReader: ...
 
 @final

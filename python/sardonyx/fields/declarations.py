@@ -5,18 +5,19 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import Any, TypeAlias
+from typing import Any, TypeAlias, TypeGuard
 
 import pyarrow as pa
 
 from sardonyx.errors import SettingsError
 from sardonyx.model import is_unicode
 
-__all__ = ["MOST_LEVELS", "Field", "FieldSpec", "declared", "each_field"]
+__all__ = ["MOST_LEVELS", "Field", "FieldSpec", "as_list", "declared", "each_field"]
 
 FieldSpec: TypeAlias = str | Sequence[str] | Mapping[str, Any]
-"""A path, whose value is a string; a pair of path and type; a mapping with `path`, and optionally `type`, `format`,
-`time_zone` and `decimal_mark`; or a mapping with `fields`, and `path` (a struct) or `each` (an array of structs)."""
+"""A path, whose value is a string; a pair of path and type; a mapping with `path`, and optionally `type`, `text`,
+`format`, `time_zone` and `decimal_mark`; a mapping with `fields`, and `path` (a struct) or `each` (an array of
+structs); or a mapping with the `type` `rescued`, and optionally `ignore`."""
 
 MOST_LEVELS = 16
 """How deep structs may be nested."""
@@ -33,7 +34,9 @@ _SCALARS: dict[str, pa.DataType] = {
     "date": pa.date32(),
     "timestamp": pa.timestamp("us", "UTC"),
     "timestamp_ntz": pa.timestamp("us"),
+    "xml": pa.large_string(),
 }
+_RESCUED_VALUE = pa.struct([("path", pa.large_string()), ("text", pa.large_string())])
 _ALIASES = {
     "byte": "tinyint",
     "short": "smallint",
@@ -43,6 +46,7 @@ _ALIASES = {
     "timestamp_ltz": "timestamp",
 }
 _OPTIONS = {
+    "text": (lambda _kind: True, "all types but xml"),
     "format": (pa.types.is_temporal, "dates and timestamps"),
     "time_zone": (_SCALARS["timestamp"].equals, "the type timestamp"),
     "decimal_mark": (
@@ -63,11 +67,16 @@ class Field:
     names: tuple[str, ...]
     """Those of the structs around it, and its own."""
     path: str
+    """That of the rescued column selects the nodes to ignore."""
     type: pa.DataType
     spec: FieldSpec
     """What declares it, in plain types."""
-    options: Mapping[str, str] = field(default_factory=dict)
+    options: Mapping[str, Any] = field(default_factory=dict)
     members: tuple[Field, ...] = ()
+    content: str | None = None
+    """Which text of an element it reads, if it says so: `all`, `own` or `xml`."""
+    is_rescued: bool = False
+    """Whether it is the column of the values that no other field reads."""
 
     @property
     def name(self) -> str:
@@ -85,6 +94,15 @@ class Field:
         return bool(pa.types.is_list(self.type))
 
 
+def as_list(texts: str | Sequence[str]) -> list[str]:
+    """The texts of an option that takes one text or several."""
+    return [texts] if isinstance(texts, str) else list(texts)
+
+
+def _are_texts(given: object) -> TypeGuard[str | Sequence[str]]:
+    return isinstance(given, str | list | tuple) and all(isinstance(text, str) for text in given)
+
+
 def each_field(fields: Sequence[Field]) -> Iterator[Field]:
     """Each field, followed by its members."""
     for each in fields:
@@ -99,6 +117,8 @@ def declared(fields: Mapping[Any, Any]) -> tuple[Field, ...]:
         if each.full_name in seen:
             raise SettingsError(f"field {each.full_name!r}: a member of a struct has this name too; rename one of them")
         seen.add(each.full_name)
+    if len(rescued := [column for column in columns if column.is_rescued]) > 1:
+        raise _refusal(rescued[1].names, f"{rescued[0].name!r} is the rescued column already; remove one of them")
     return columns
 
 
@@ -121,6 +141,8 @@ def _field(names: tuple[str, ...], given: object) -> Field:
             return _scalar(names, given, "string", {})
         case [str(path), str(kind)]:
             return _scalar(names, path, kind, {})
+        case {"type": "rescued", **others}:
+            return _rescued(names, others)
         case {"each": str(path), "fields": Mapping() as members, **others} if not others:
             return _struct(names, "each", path, members)
         case {"path": str(path), "fields": Mapping() as members, **others} if not others:
@@ -128,7 +150,8 @@ def _field(names: tuple[str, ...], given: object) -> Field:
         case {"fields": Mapping() as members, **others} if not others:
             return _struct(names, "path", ".", members)
         case {"path": str(path), **others} if all(
-            key in ("type", *_OPTIONS) and isinstance(value, str) for key, value in others.items()
+            key in ("type", *_OPTIONS) and (isinstance(value, str) or (key == "format" and value and _are_texts(value)))
+            for key, value in others.items()
         ):
             options: dict[Any, Any] = dict(others)
             return _scalar(names, path, options.pop("type", "string"), options)
@@ -153,7 +176,19 @@ def _struct(names: tuple[str, ...], key: str, path: str, given: Mapping[Any, Any
     return Field(names, path, _array(kind) if key == "each" else kind, spec, members=members)
 
 
-def _scalar(names: tuple[str, ...], path: str, written: str, options: dict[str, str]) -> Field:
+def _rescued(names: tuple[str, ...], options: Mapping[Any, Any]) -> Field:
+    if len(names) > 1:
+        raise _refusal(names, "the rescued column covers the whole document; move it out of the struct")
+    ignored = options.get("ignore") or ()
+    if options.keys() - {"ignore"} or not _are_texts(ignored):
+        raise _refusal(names, f"it has {options!r}; the type rescued takes only ignore, a list of paths")
+    paths = as_list(ignored)
+    spec = {"type": "rescued", "ignore": paths}
+    # The document node has no parent, so `..` selects nothing.
+    return Field(names, " | ".join(paths) or "..", _array(_RESCUED_VALUE), spec, is_rescued=True)
+
+
+def _scalar(names: tuple[str, ...], path: str, written: str, options: dict[str, Any]) -> Field:
     name = written.strip().lower()
     if array := _ARRAY.fullmatch(name):
         name = array[1]
@@ -165,16 +200,19 @@ def _scalar(names: tuple[str, ...], path: str, written: str, options: dict[str, 
         kind = pa.decimal128(precision, scale)
     elif (kind := _SCALARS.get(_ALIASES.get(name, name))) is None:
         advice = "; for a struct, write {path, fields}, and for an array of structs {each, fields}" * ("struct" in name)
+        advice += "; for the rescued column, write {type: rescued}" * ("rescued" in name)
         types = f"{', '.join(_SCALARS)}, decimal(p,s), or array<one of these>"
         raise _refusal(names, f"{written!r} is no type; use {types}{advice}")
     for option in options:
         takes, types = _OPTIONS[option]
-        if not takes(kind):
+        if not takes(kind) or name == "xml":
             raise _refusal(names, f"{option} is for {types}, but the type is {written}")
     if (mark := options.get("decimal_mark", ".")) not in (".", ","):
         raise _refusal(names, f"decimal_mark is {mark!r}; it must be '.' or ','")
+    if (text := options.get("text")) not in (None, "all", "own"):
+        raise _refusal(names, f"text is {text!r}; it must be all or own")
     spec = {"path": path, "type": written, **options} if options else (path, written)
-    return Field(names, path, _array(kind) if array else kind, spec, options)
+    return Field(names, path, _array(kind) if array else kind, spec, options, content="xml" if name == "xml" else text)
 
 
 def _array(kind: pa.DataType) -> pa.DataType:

@@ -13,6 +13,7 @@ from sardonyx.errors import SettingsError
 __all__ = ["read_fields", "read_record"]
 
 _OPTIONS = {"namespaces": dict, "ignore_namespaces": bool, "language": str}
+_QUOTING = '\nPut a path in quotes if it has brackets or commas, or begins with @ or *, as in {path: "(//a)[1]"}'
 
 
 class _Loader(yaml.SafeLoader):
@@ -63,4 +64,5 @@ def _loaded(path: str | os.PathLike[str]) -> object:
         with open(path, "rb") as file:
             return yaml.load(file, _Loader)  # noqa: S506
     except (OSError, yaml.YAMLError, RecursionError) as error:
-        raise SettingsError(f"the fields in {os.fspath(path)} cannot be read: {error}") from None
+        advice = _QUOTING if isinstance(error, yaml.parser.ParserError | yaml.scanner.ScannerError) else ""
+        raise SettingsError(f"the fields in {os.fspath(path)} cannot be read: {error}{advice}") from None

@@ -175,41 +175,44 @@ impl PathTree {
 
     /// Keeps, of each repeated group, only the values in the first element that has any.
     pub(super) fn separate_groups(&self, document: &Document, selections: &mut Selections) {
-        for group in 0..self.0.len() {
-            let Some(last) = self.end_of_first_element(group, document, selections) else { continue };
-            for (_, end) in self.fields_with_values(group, selections).collect::<Vec<_>>() {
-                selections[end].retain(|node| *node <= last);
+        for (number, group) in self.groups() {
+            let first_values = group.fields.iter().filter_map(|(_, end)| selections[*end].first());
+            if let Some(last) = end_of_first_element(document, &selections[number], first_values) {
+                group.fields.iter().for_each(|(_, end)| selections[*end].retain(|node| *node <= last));
             }
         }
     }
 
     /// The fields that read from a later element of a repeated group than another field does.
     pub(super) fn merged_fields(&self, document: &Document, selections: &Selections) -> Vec<usize> {
+        // A field that is no array fails if it selects several nodes.
+        let has_value =
+            |end: usize| selections[end].len() == 1 || !(selections[end].is_empty() || self.0[end].ends_single);
         let mut merged = Vec::new();
-        for group in 0..self.0.len() {
-            let Some(last) = self.end_of_first_element(group, document, selections) else { continue };
-            let fields = || self.fields_with_values(group, selections);
-            if fields().count() > 1 {
-                merged
-                    .extend(fields().filter(|(_, end)| selections[*end].last() > Some(&last)).map(|(field, _)| field));
+        for (number, group) in self.groups() {
+            let fields = || group.fields.iter().filter(|(_, end)| has_value(*end));
+            let last =
+                end_of_first_element(document, &selections[number], fields().map(|(_, end)| &selections[*end][0]));
+            if last.is_some() && fields().count() > 1 {
+                merged.extend(
+                    fields().filter(|(_, end)| selections[*end].last() > last.as_ref()).map(|(field, _)| field),
+                );
             }
         }
         merged
     }
 
-    /// If a branch is a group that repeats: the last node inside the first of its elements that has a value.
-    fn end_of_first_element(&self, group: usize, document: &Document, selections: &Selections) -> Option<NodeId> {
-        let elements = Some(&selections[group]).filter(|elements| elements.len() > 1 && self.0[group].is_group())?;
-        let first_value = self.fields_with_values(group, selections).map(|(_, end)| selections[end][0]).min()?;
-        Some(document.node(elements[elements.partition_point(|element| *element <= first_value) - 1]).last)
+    fn groups(&self) -> impl Iterator<Item = (usize, &Branch)> {
+        self.0.iter().enumerate().filter(|(_, branch)| branch.is_group())
     }
+}
 
-    /// The fields of a group, without those that select nothing, or that fail because they select several nodes.
-    fn fields_with_values(&self, group: usize, selections: &Selections) -> impl Iterator<Item = (usize, usize)> {
-        self.0[group].fields.iter().copied().filter(|(_, end)| match selections[*end].len() {
-            0 => false,
-            1 => true,
-            _ => !self.0[*end].ends_single,
-        })
-    }
+/// If there are several elements: the last node inside the first one that holds any of the values.
+fn end_of_first_element<'a>(
+    document: &Document,
+    elements: &[NodeId],
+    values: impl Iterator<Item = &'a NodeId>,
+) -> Option<NodeId> {
+    let first_value = if elements.len() > 1 { values.min()? } else { return None };
+    Some(document.node(elements[elements.partition_point(|element| element <= first_value) - 1]).last)
 }

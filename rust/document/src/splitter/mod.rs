@@ -282,7 +282,16 @@ impl<R: Read> Splitter<R> {
             Some(b'<') => return self.markup(),
             Some(_) => {
                 let bytes = memchr::memchr(b'<', rest).unwrap_or(rest.len());
-                if self.at_top_level() { self.outer_text(bytes) } else { self.take(bytes) }
+                let is_stray = self.record.is_none()
+                    && !rest[..bytes].iter().copied().all(is_space)
+                    && self.selection.takes_children_of(&self.ancestors);
+                if self.at_top_level() {
+                    self.outer_text(bytes)
+                } else if is_stray {
+                    self.pass_over(bytes)
+                } else {
+                    self.take(bytes)
+                }
             }
         }
         Ok(())

@@ -22,6 +22,13 @@ struct Path {
     steps: Vec<String>,
 }
 
+impl Path {
+    /// Whether it is like `/export/*`.
+    fn takes_all_children(&self) -> bool {
+        self.absolute && self.steps.len() > 1 && self.steps.last().is_some_and(|step| step == "*")
+    }
+}
+
 /// A pattern: paths separated by `|`, of steps separated by `/`. A path that starts with `/` starts at a document
 /// element. A step is `*`, a qualified name as written, a local name whatever the prefix, or `{uri}local`.
 /// The pattern may end with ` with ancestors`.
@@ -53,8 +60,19 @@ impl Selection {
                 let Some(above) = open.len().checked_sub(path.steps.len()) else { return false };
                 (above == 0 || !path.absolute)
                     && path.steps.iter().enumerate().all(|(at, step)| matches(step, &open[..=above + at]))
+                    && !(path.takes_all_children() && self.takes_children_of(open))
             }),
         }
+    }
+
+    /// Whether a path selects all children of the last of the open elements. A wildcard then does not select the element.
+    pub(super) fn takes_children_of(&self, open: &[Element]) -> bool {
+        let Rule::Paths(paths) = &self.rule else { return false };
+        paths.iter().any(|path| {
+            path.takes_all_children()
+                && path.steps.len() == open.len() + 1
+                && (0..open.len()).all(|at| matches(&path.steps[at], &open[..=at]))
+        })
     }
 
     /// Whether siblings with the same name and namespace are either all records, or none is.

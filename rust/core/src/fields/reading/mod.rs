@@ -47,12 +47,20 @@ pub(super) struct Scratch {
     /// The position of the current element in each array of structs around it.
     positions: Vec<usize>,
     read: ReadNodes,
+    /// The values that did not fit their fields. They are rescued even if they are ignored, or read by another field.
+    misfits: Vec<NodeId>,
 }
 
 impl Scratch {
     pub(super) fn new(fields: &Fields) -> Scratch {
         let selections = vec![Selections::new(); fields.trees.len()];
-        Scratch { selections, items: Vec::new(), positions: Vec::new(), read: ReadNodes::default() }
+        Scratch {
+            selections,
+            items: Vec::new(),
+            positions: Vec::new(),
+            read: ReadNodes::default(),
+            misfits: Vec::new(),
+        }
     }
 }
 
@@ -86,6 +94,7 @@ pub(super) fn append_row(
     let (row, earlier_errors) = (table.rows.valid.len(), table.errors.len());
     if fields.rescued.is_some() {
         scratch.read.begin(document);
+        scratch.misfits.clear();
     }
     Reading {
         fields,
@@ -143,6 +152,7 @@ impl<'d> Reading<'d> {
         column: &mut Column,
     ) -> Result<(), EvaluateError> {
         let (errors, read, bytes_left) = (self.errors.len(), self.scratch.read.count(), self.bytes_left);
+        let misfits = self.scratch.misfits.len();
         (self.cost, self.allowance) = (0, allowance);
         let outcome = match &self.fields.fields[number].kind {
             Kind::Rescued(prefixes) => self.rescue(number, prefixes, selections, column),
@@ -152,6 +162,7 @@ impl<'d> Reading<'d> {
         column.resize(self.row);
         self.errors.truncate(errors);
         self.scratch.read.truncate(read);
+        self.scratch.misfits.truncate(misfits);
         self.bytes_left = bytes_left;
         self.scratch.items.clear();
         self.kept.clear();
@@ -167,7 +178,7 @@ impl<'d> Reading<'d> {
         Ok(())
     }
 
-    /// Stores the values that no field has read, except those in the nodes that the column's own expression selects.
+    /// Stores the misfits, and the unread values outside the nodes that the column's own expression selects.
     fn rescue(
         &mut self,
         number: usize,
@@ -185,9 +196,12 @@ impl<'d> Reading<'d> {
                 &mut values,
             );
         }
+        values.append(&mut self.scratch.misfits);
         if values.is_empty() {
             return Ok(());
         }
+        values.sort_unstable();
+        values.dedup();
         let (mut writer, (elements, first)) =
             (PathWriter::new(document, prefixes), column.set_array(self.row, values.len()));
         for (row, value) in (first..).zip(values) {
@@ -342,7 +356,10 @@ impl<'d> Reading<'d> {
                 }
                 Ok(())
             }
-            1 => self.store_item(number, items.start, (1, 1), column, row),
+            // The rescued column gets the further nodes of a plain path.
+            _ if size == 1 || (self.fields.rescued.is_some() && self.fields.plans[number].branch.is_some()) => {
+                self.store_item(number, items.start, (1, 1), column, row)
+            }
             _ => {
                 let [first, second] =
                     [0, 1].map(|at| start_of(self.scratch.items[items.start + at].text(self.document)));
@@ -383,6 +400,7 @@ impl<'d> Reading<'d> {
         match outcome {
             Ok(()) | Err(Unstored::Null) => Ok(()),
             Err(Unstored::Stopped(stop)) => Err(stop),
+            Err(Unstored::Refused(_)) if self.rescue_misfit(number, &item)? => Ok(()),
             Err(Unstored::Refused(reason)) => {
                 let value = start_of(item.text(self.document));
                 let reason = format!("{value:?} {reason}");

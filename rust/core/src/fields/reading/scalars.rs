@@ -4,14 +4,15 @@ use super::{Reading, Stop};
 use crate::fields::cast::Reason;
 use crate::fields::columns::Column;
 use crate::fields::expressions::Selected;
-use crate::fields::{Content, Misreading, Notation, Scalar, nodes, usual};
-use sardonyx_document::{NodeId, NodeKind, Serializer};
+use crate::fields::{Content, Kind, Misreading, Notation, Scalar, nodes, usual};
+use sardonyx_document::{Document, NodeId, NodeKind, Serializer};
 use std::borrow::Cow;
 
 /// Why a value is not stored.
 pub(super) enum Unstored {
-    /// It is null without an error: it is missing, or left to the rescued column.
+    /// It is nil or blank.
     Null,
+    /// It does not fit the field.
     Refused(Reason),
     Stopped(Stop),
 }
@@ -76,7 +77,7 @@ impl<'d> Reading<'d> {
         let Some(node) = item.node() else { return Ok(()) };
         let loses_zeros = scalar.is_number() && usual::has_leading_zero(text.trim_ascii_start().as_bytes());
         match (self.fields.rescued, loses_zeros) {
-            (Some(_), false) => self.mark_read(node, notation.content),
+            (Some(_), false) => for_each_source(self.document, node, notation.content, |id| self.scratch.read.mark(id)),
             (None, true) => _ = self.misreadings.insert((number, Misreading::LeadingZeros)),
             _ => {}
         }
@@ -133,23 +134,38 @@ impl<'d> Reading<'d> {
         let (spread, visits) = nodes::spread(document, node);
         self.charge(visits)?;
         match spread {
-            nodes::Spread::Joined if scalar != Scalar::String => {
-                refused("is the text of several elements; select one of them, or make the field a struct")
-            }
-            nodes::Spread::Joined | nodes::Spread::Nested if is_rescuing => Err(Unstored::Null),
-            _ => Ok(()),
+            nodes::Spread::Own => Ok(()),
+            nodes::Spread::Nested if !is_rescuing => Ok(()),
+            _ => refused("is the text of several elements; select one of them, or make the field a struct"),
         }
     }
 
-    fn mark_read(&mut self, node: NodeId, content: Content) {
-        let (document, read) = (self.document, &mut self.scratch.read);
-        let inside = node + 1..=document.node(node).last;
-        let is_text = |id: &NodeId| document.node(*id).kind == NodeKind::Text;
-        read.mark(node);
-        match content {
-            Content::Xml => inside.for_each(|id| read.mark(id)),
-            Content::Own => document.children(node).filter(is_text).for_each(|id| read.mark(id)),
-            Content::Single | Content::All => inside.filter(is_text).for_each(|id| read.mark(id)),
-        }
+    /// Leaves an item that does not fit its field to the rescued column. Returns whether that column will show it.
+    #[cold]
+    pub(super) fn rescue_misfit(&mut self, number: usize, item: &Selected) -> Result<bool, Stop> {
+        let (Kind::Scalar(_, notation), Some(node), Some(_)) =
+            (&self.fields.fields[number].kind, item.node(), self.fields.rescued)
+        else {
+            return Ok(false);
+        };
+        let (document, before) = (self.document, self.scratch.misfits.len());
+        self.charge((document.node(node).last - node).into())?;
+        for_each_source(document, node, notation.content, |id| {
+            self.scratch.misfits.extend(nodes::is_value(document, id).then_some(id))
+        });
+        let added = self.scratch.misfits.len() - before;
+        self.take_bytes(added * size_of::<NodeId>()).map(|()| added > 0)
+    }
+}
+
+/// Visits a node, and the nodes inside it that this content is made of.
+fn for_each_source(document: &Document, node: NodeId, content: Content, mut visit: impl FnMut(NodeId)) {
+    let inside = node + 1..=document.node(node).last;
+    let is_text = |id: &NodeId| document.node(*id).kind == NodeKind::Text;
+    visit(node);
+    match content {
+        Content::Xml => inside.for_each(visit),
+        Content::Own => document.children(node).filter(is_text).for_each(visit),
+        Content::Single | Content::All => inside.filter(is_text).for_each(visit),
     }
 }

@@ -1,0 +1,173 @@
+"""What a run has to report about its fields: missing fields, misread values, and the paths of rescued values."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Collection, Iterator, Mapping, Sequence
+from functools import reduce
+from typing import Any, Protocol
+
+import pyarrow.compute as pc
+
+from sardonyx.fields.declarations import Field, each_field
+
+__all__ = ["FieldTally"]
+
+_TELLING_FIELDS = 3
+"""Fewer fields may all be optional."""
+_NAMED_FIELDS = 10
+"""Further missing fields are only counted."""
+_TELLING_DOCUMENTS = 20
+"""Fewer documents than these may well lack an optional value."""
+_COUNTED_PATHS = 5000
+"""With twice as many rescued paths, the rarest are forgotten."""
+_PATH_CHARACTERS = 1000
+"""A longer rescued path is counted by its start."""
+_SUMMARIZED_PATHS = 5
+_MISREADINGS = {
+    "merged_group": "an element on the path repeats, so one row has values from several of them; read it with each",
+    "joined_texts": "the texts of child elements were joined into one; select one child, or confirm it with text: all",
+    "leading_zeros": "a number lost its leading zeros; use the type string if it is a code",
+}
+"""By the kind that the core reports, in the metadata of the table of errors."""
+
+
+class _Declared(Protocol):
+    """`Fields`, whose module imports this one."""
+
+    _columns: tuple[Field, ...]
+
+
+class FieldTally:
+    """Finds missing fields and misread values, and counts rescued paths. It can be pickled. Not thread-safe."""
+
+    def __init__(self, fields: _Declared, options: str = "namespaces or ignore_namespaces of Fields") -> None:
+        """`options` says where the user binds prefixes."""
+        self._columns = [column for column in fields._columns if not column.is_rescued]
+        self._rescued = next((column.name for column in fields._columns if column.is_rescued), None)
+        self.unseen = list(each_field(self._columns))
+        """The fields and members that have had no value, no error and no warning so far."""
+        self._options, self._documents, self._has_values = options, 0, False
+        self._blank = 0
+        """Parsed documents without any value or error."""
+        self.rescued_values = 0
+        """The number of values in the rescued column."""
+        self._paths: Counter[str] = Counter()
+        self._misread: set[str] = set()
+        """The kinds of misreadings with their fields, as in `leading_zeros:postcode`."""
+        self._reported: set[str] = set()
+
+    def add(self, values: Any, errors: Any, field_errors: Any) -> None:
+        """Count documents by the Arrow tables that `MatchReport` calls `fields`, `errors` and `field_errors`."""
+        self._misread.update(key.decode() for key in field_errors.schema.metadata or ())
+        if self._rescued is not None:
+            counts = _path_counts(values.column(self._rescued))
+            self._count_rescued(counts.total(), counts)
+            values = values.drop_columns([self._rescued])
+        if len(self._columns) >= _TELLING_FIELDS and all(each.null_count for each in values.columns):
+            self._blank += _blank_documents(values, errors, field_errors)
+        if self.unseen:
+            seen = set(_with_values(self._columns, values.columns))
+            seen.update(_failed(self._columns, field_errors) if len(field_errors) else ())
+            self.count(len(values) - errors.column("subscription_id").null_count, seen)
+
+    def count(self, documents: int, seen: Collection[str]) -> None:
+        """Count parsed documents, in some of which the fields with the full names `seen` had a value or an error."""
+        self._documents += documents
+        self._has_values |= bool(seen)
+        self.unseen = [each for each in self.unseen if each.full_name not in seen]
+
+    def merge(self, other: FieldTally) -> None:
+        """Add the counts of another tally of the same fields."""
+        unseen = {field.names for field in other.unseen}
+        self.unseen = [field for field in self.unseen if field.names in unseen]
+        self._documents += other._documents
+        self._has_values |= other._has_values
+        self._blank += other._blank
+        self._misread |= other._misread
+        self._count_rescued(other.rescued_values, other._paths)
+
+    def _count_rescued(self, values: int, paths: Mapping[str, int]) -> None:
+        self.rescued_values += values
+        self._paths.update(paths)
+        if len(self._paths) > 2 * _COUNTED_PATHS:
+            self._paths = Counter(dict(self.rescued_paths(_COUNTED_PATHS)))
+
+    def rescued_paths(self, most: int | None = 10) -> list[tuple[str, int]]:
+        """The most frequent paths of rescued values, without positions, and their counts."""
+        return sorted(self._paths.items(), key=lambda entry: (-entry[1], entry[0]))[:most]
+
+    def rescued_summary(self) -> str | None:
+        """A sentence on the rescued values for the end of a run; None if there are none."""
+        if not self.rescued_values:
+            return None
+        values = f"{self.rescued_values:,} values are" if self.rescued_values > 1 else "1 value is"
+        paths = ", ".join(f"{path} ({count:,})" for path, count in self.rescued_paths(_SUMMARIZED_PATHS))
+        return f"{values} in the column {self._rescued!r}, most often from {paths}"
+
+    def warnings(self, *, is_complete: bool = False) -> list[str]:
+        """Names each unseen or misread field, once. Unless the input `is_complete`, a few documents may lack some."""
+        return [*self._missing(is_complete), *self._misreadings()]
+
+    def _misreadings(self) -> Iterator[str]:
+        new = [key.split(":", 1) for key in sorted(self._misread - self._reported)]
+        self._reported |= self._misread
+        for kind, reason in _MISREADINGS.items():
+            if names := [repr(name) for found, name in new if found == kind]:
+                more = f" and {len(names) - _NAMED_FIELDS:,} more" if len(names) > _NAMED_FIELDS else ""
+                fields = f"field{'s' * (len(names) > 1)} {', '.join(names[:_NAMED_FIELDS])}{more}"
+                yield f"{fields}: {reason}. A field {{type: rescued}} would keep such values"
+
+    def _missing(self, is_complete: bool) -> list[str]:
+        least = 1 if is_complete or not self._has_values else _TELLING_DOCUMENTS
+        if self._documents < least:
+            return []
+        unseen, self.unseen = {each.names: each for each in self.unseen}, []
+        where = "no document" if is_complete else "no document of a batch"
+        paths = {each.names: each.path for each in each_field(self._columns)}
+        messages = []
+        for names, each in unseen.items():
+            if names[:-1] not in unseen:  # that a struct is missing explains its members
+                start = f"which starts from {paths[names[:-1]]}, " if len(names) > 1 else ""
+                messages.append(f"field {each.full_name!r} is in {where}; check its path, {start}and {self._options}")
+        if (more := len(messages) - _NAMED_FIELDS) > 1:
+            del messages[_NAMED_FIELDS:]
+            messages[-1] += f". The same holds for {more:,} more fields"
+        if is_complete and self._blank and self._has_values:
+            count = f"{self._blank:,} documents have" if self._blank > 1 else "1 document has"
+            messages.append(f"{count} none of the fields, as documents of another format would")
+        return messages
+
+
+def _path_counts(rescued: Any) -> Counter[str]:
+    """How often each path occurs in the rescued column, without its positions."""
+    counts: Counter[str] = Counter()
+    if rescued.null_count < len(rescued):
+        distinct, frequencies = pc.value_counts(pc.struct_field(pc.list_flatten(rescued), "path")).flatten()
+        paths = pc.replace_substring_regex(distinct, r"\[\d+\]", "")
+        for path, count in zip(paths.to_pylist(), frequencies.to_pylist(), strict=True):
+            counts[path[:_PATH_CHARACTERS]] += count
+    return counts
+
+
+def _failed(columns: Sequence[Field], field_errors: Any) -> Iterator[str]:
+    """The full names of the fields that have an error, and of their members, which that error explains."""
+    names = set(field_errors.column("field").unique().to_pylist())
+    failed = [field for field in each_field(columns) if field.full_name in names]
+    return (field.full_name for field in each_field(failed))
+
+
+def _blank_documents(values: Any, errors: Any, field_errors: Any) -> int:
+    failed = errors.column("document").filter(errors.column("subscription_id").is_null())
+    explained = {*failed.to_pylist(), *field_errors.column("document").unique().to_pylist()}
+    is_blank = reduce(pc.and_, (each.is_null() for each in values.columns))
+    return len(set(pc.indices_nonzero(is_blank).to_pylist()) - explained)
+
+
+def _with_values(fields: Sequence[Field], columns: Sequence[Any]) -> Iterator[str]:
+    """The full names of the fields and members that are not all null."""
+    for each, values in zip(fields, columns, strict=True):
+        if values.null_count < len(values):
+            yield each.full_name
+            if each.members:
+                yield from _with_values(each.members, (pc.list_flatten(values) if each.is_array else values).flatten())
