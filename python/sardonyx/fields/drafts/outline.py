@@ -65,7 +65,7 @@ class Outline:
 
     def fields(self, reserved: Collection[str] = ()) -> Fields:
         """The fields that `yaml` writes."""
-        return Fields(_specs(self._columns(reserved)), self.namespaces or None)
+        return Fields({**_specs(self._columns(reserved)), _RESCUED: {"type": "rescued"}}, self.namespaces or None)
 
     def yaml(self, reserved: Collection[str] = ()) -> str:
         """A file for `Fields.read`, with the notes and remarks as comments. No field has a `reserved` name."""
@@ -77,6 +77,7 @@ class Outline:
         for prefix, uris in self.namespaces.items():
             lines.append(f"    {_key(prefix)}: {_quoted(uris if len(uris) > 1 else uris[0])}")
         lines += ["fields:", *_lines(self._columns(reserved), "  ")]
+        lines.append(f'  {_RESCUED}: {{type: "rescued"}}  # each value that no other field takes')
         return "".join(f"{line}\n" for line in lines)
 
     def _columns(self, reserved: Collection[str]) -> list[DraftedField]:
