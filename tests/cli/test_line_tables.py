@@ -45,12 +45,15 @@ def run(*arguments: Any) -> Result:
     return CliRunner().invoke(main, list(map(str, arguments)), catch_exceptions=False)
 
 
-def draft(*documents: str, options: tuple[str, ...] = ()) -> dict[str, Any]:
+def draft(*documents: str, options: tuple[str, ...] = (), warning: str = "") -> dict[str, Any]:
     for number, document in enumerate(documents):
         Path(f"sample{number}").write_text(document, encoding="utf-8")
     result = run("fields", *options, "sample*")
-    assert (result.exit_code, result.stderr) == (codes.FOUND, "")
-    return yaml.safe_load(result.stdout)
+    assert (result.exit_code, bool(result.stderr)) == (codes.FOUND, bool(warning))
+    assert warning in result.stderr
+    drafted = yaml.safe_load(result.stdout)
+    assert drafted["fields"].pop("rescued") == {"type": "rescued"}
+    return drafted
 
 
 @needs_data
@@ -216,7 +219,7 @@ def test_a_drafted_name_suggests_no_other_path() -> None:
 
 
 def test_a_draft_has_namespaces_arrays_and_distinct_names() -> None:
-    first = "<o xmlns='urn:1' no='a'><id>1</id><l><id>x</id><t c='1'>2</t><t/></l><l/><p>a b\u2028#</p></o>"
+    first = "<o xmlns='urn:1' no='a'><id>1</id><l><id>x</id><t c='1'>2</t><t/></l><l/><p>a <b>b</b>\u2028#</p></o>"
     second = (
         "<c:k xmlns:c='urn:1' xml:lang='de'><documentId xmlns='urn:2'>2</documentId><n xmlns=''>a</n><n>b</n></c:k>"
     )
@@ -224,14 +227,14 @@ def test_a_draft_has_namespaces_arrays_and_distinct_names() -> None:
         "each": "ns:t",
         "fields": {"t_value": {"path": ".", "type": "bigint"}, "c": {"path": "@c", "type": "bigint"}},
     }
-    assert draft(first, second) == {
+    assert draft(first, second, warning="/*/ns:p/ns:b") == {
         "field_options": {"namespaces": {"ns": ["urn:1", "urn:2"]}},
         "fields": {
             "root": "local-name(/*)",
             "no": "/*/@no",
             "id": "/*/ns:id",
             "l": {"each": "/*/ns:l", "fields": {"l_id": "ns:id", "t": taxes}},
-            "p": "/*/ns:p",
+            "p": {"path": "/*/ns:p", "text": "all"},
             "lang": "/*/@xml:lang",
             "root_document_id": "/*/ns:documentId",
             "n": {"path": "/*/n", "type": "array<string>"},
