@@ -439,6 +439,7 @@ class Broker(OldBroker):
             tally.add(report.fields, report.errors, report.field_errors)
             for warning in tally.warnings():
                 warnings.warn(warning, stacklevel=2)
+            report.rescued_paths.update(tally.rescued_paths(None))
         return report
 
     def publish(

@@ -148,6 +148,8 @@ class MatchReport(OldDuration):
     """
     document_ids: Sequence[str | None] | None = field(default=None, repr=False, compare=False)
     """The id of each document, or None for plain bytes and text; None altogether if no document has an id."""
+    rescued_paths: dict[str, int] = field(default_factory=dict, repr=False, compare=False)
+    """How many values of the rescued column have each path, without positions; the most frequent first."""
 
     def ids(self) -> list[list[str]]:
         """A list for each document, with the ids of the subscriptions that it satisfies, sorted."""

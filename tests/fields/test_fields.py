@@ -20,7 +20,7 @@ from tests.support import field_oracle
 pytestmark = pytest.mark.filterwarnings("ignore:field .* is in no document")
 
 
-def read(document: str, path: str, kind: str | dict[str, str], **options: Any) -> tuple[Any, list[dict[str, Any]]]:
+def read(document: str, path: str, kind: str | dict[str, Any], **options: Any) -> tuple[Any, list[dict[str, Any]]]:
     """The value of one field, and its errors."""
     spec = (path, kind) if isinstance(kind, str) else {"path": path, **kind}
     broker = Broker(BrokerSettings(limits=Limits(json_documents=True)))
@@ -146,6 +146,7 @@ def test_a_value_that_does_not_fit_is_null_and_reported(kind: str, text: str, re
     assert read(f"<r><a>{text}</a></r>", "//a", f"array<{kind}>") == ([None], [error])
 
 
+@pytest.mark.filterwarnings("ignore:.*leading zeros")
 def test_decimals_are_exact_or_refused() -> None:
     draw = random.Random(7)
 
@@ -161,6 +162,28 @@ def test_decimals_are_exact_or_refused() -> None:
         wanted = [each if abs(each) < 10**5 and each * 1000 % 1 == 0 else None for each in map(Decimal, texts)]
     assert report.fields["f"].to_pylist() == wanted
     assert report.field_errors["document"].to_pylist() == [row for row, each in enumerate(wanted) if each is None]
+
+
+def test_usual_dates_and_doubles_are_those_of_python() -> None:
+    draw = random.Random(7)
+    days = [date(year, 1, 1) + timedelta(day) for year in (1, 1900, 2000, 2023, 2024, 9999) for day in range(365)]
+    numbers = [f"{draw.uniform(-1, 1) * 10 ** draw.randrange(10):.{draw.randrange(10)}f}" for _ in days]
+    document = f"<r>{''.join(f'<d>{day}</d><n>{number}</n>' for day, number in zip(days, numbers, strict=True))}</r>"
+    assert read(document, "/r/d", "array<date>") == (days, [])
+    assert repr(read(document, "/r/n", "array<double>")[0]) == repr(list(map(float, numbers)))
+
+
+def test_several_formats_also_without_a_day() -> None:
+    kind = {"type": "array<date>", "format": ["yyyy-MM-dd", "yyyy-MM", "yyyy"]}
+    values, [error] = read("<r><a>1974-12-25</a><a>1974-12</a><a>1974</a><a>1974-13</a></r>", "/r/a", kind)
+    assert values == [date(1974, 12, 25), date(1974, 12, 1), date(1974, 1, 1), None]
+    assert 'the format "yyyy-MM-dd" or "yyyy-MM" or "yyyy"' in error["message"]
+
+
+def test_an_element_as_xml_has_its_namespaces() -> None:
+    document = "<r xmlns='urn:r' xmlns:p='urn:p'><a type='p:T'>1</a></r>"
+    assert read(document, "/*/*", "array<xml>") == (['<a xmlns="urn:r" xmlns:p="urn:p" type="p:T">1</a>'], [])
+    assert "needs nodes" in read(document, "name(/*)", "xml")[1][0]["message"]
 
 
 def test_several_values_need_an_array() -> None:
@@ -346,6 +369,7 @@ def test_a_field_beyond_the_limits_spoils_no_other(limits: Limits, path: str, se
         ({"path": "/order", "type": "timestamp", "time_zone": "Berlin"}, "a name such as Europe/Berlin"),
         ({"path": "/order", "type": "int", "decimal_mark": ";"}, "decimal_mark is ';'"),
         ({"path": "/order", "type": "date", "format": "dd/mm/yyyy"}, "mm is the minute"),
+        ({"path": "/order", "type": "date", "format": ["yyyy", "yyyy-mm"]}, "mm is the minute"),
         ({"path": "/order", "type": "date", "format": "%d/%m/%Y"}, "unknown letters Y"),
         ({"path": "/order", "type": "timestamp", "format": "yyyyMMdd hh"}, "AM and PM"),
     ],

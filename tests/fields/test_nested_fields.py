@@ -10,6 +10,7 @@ from lxml import etree
 
 from sardonyx import Broker, BrokerSettings, Fields, Limits, MatchReport
 from sardonyx.errors import SettingsError
+from sardonyx.fields import FieldTally
 from tests.support import business_tables
 from tests.support.shared_data import needs_data
 
@@ -70,6 +71,8 @@ def test_each_value_stays_with_its_element(language: str) -> None:
         "*/text()",
         "b/..",
         "b[2]",
+        "*/b[1]",
+        "../*[1]",
         "//b",
         "@k/b",
     ],
@@ -96,6 +99,20 @@ def test_structs() -> None:
     several, computed = report.field_errors["message"].to_pylist()
     assert "write each in place of path" in several
     assert "must select nodes" in computed
+
+
+def test_a_nil_element_keeps_its_attributes() -> None:
+    document = "<o xmlns:i='http://www.w3.org/2001/XMLSchema-instance'><l n='B' i:nil='true'/><l i:nil='true'/></o>"
+    assert read(document, lines(n="@n", v=".")).fields["lines"][0].as_py() == [{"n": "B", "v": None}, None]
+
+
+def test_a_dump_that_is_read_as_one_document() -> None:
+    document, fields = f"<o>{'<l><a>1</a></l>' * 100}</o>", lines(**{name: name for name in "abcdefghij"})
+    assert read(document, fields, output_bytes=10_000).dead_letters() == []
+    report, tally = read(document, fields, output_bytes=5_000), FieldTally(Fields(fields))
+    assert "--record" in report.dead_letters()[0].message
+    tally.add(report.fields, report.errors, report.field_errors)
+    assert tally.warnings(is_complete=True) == []
 
 
 def test_json_keeps_its_nulls_and_its_inner_arrays() -> None:
@@ -166,6 +183,7 @@ def test_a_wrong_member_is_named() -> None:
         ("fields: {a: /a}\nfield_options: {namespace: {}}\n", "it may have namespaces"),
         ("fields: {a: /a}\nfield_options: {namespaces: {p: 7}}\n", "field 'a'"),
         ("fields: {a: {path: /a, type: int, decimal_mark: ,}}\n", "put a text with a comma in quotes"),
+        ("fields: {a: {path: (/a)[1]}}", "Put a path in quotes"),
         ("fields: [", "cannot be read"),
     ],
 )

@@ -46,7 +46,7 @@ impl<R: Read> Splitter<R> {
             return None;
         }
         let rest = self.window.rest();
-        let start = rest.iter().position(|byte| *byte == b'<')?;
+        let start = rest.iter().position(|byte| !byte.is_ascii_whitespace()).filter(|at| rest[*at] == b'<')?;
         let length = plain_element_end(&rest[start..], &self.opening.bytes[1..name_end])?;
         if self.opening.bytes.len() + length - name_end > self.limits.document_bytes {
             return None;

@@ -1,0 +1,178 @@
+"""The rescued column has every value that no other column has. Without it, a misread value gets a warning."""
+
+import itertools
+import pickle
+import random
+import re
+from typing import Any
+
+import pytest
+from lxml import etree
+
+from sardonyx import Broker, BrokerSettings, Fields, Limits
+from sardonyx.errors import SettingsError
+from sardonyx.fields import FieldTally
+
+pytestmark = pytest.mark.filterwarnings("ignore:field .* is in no document")
+
+RESCUED = {"rest": {"type": "rescued"}}
+XSI = "xmlns:i='http://www.w3.org/2001/XMLSchema-instance'"
+GROUP = {"amount": "/r/tx/amount", "fee": "/r/tx/fee"}
+TWO_GROUPS = "<r><tx/><tx><amount>5</amount></tx><tx><fee>1</fee></tx></r>"
+
+
+def read(document: str, fields: dict[str, Any], **options: Any) -> tuple[list[Any], dict[str, str]]:
+    """The values of the fields, and the rescued texts by path."""
+    typed = pickle.loads(pickle.dumps(Fields(RESCUED | fields, **options)))
+    report = Broker(BrokerSettings(limits=Limits(json_documents=True))).match_batch([document], fields=typed)
+    assert report.dead_letters() == []
+    rescued, *values = report.fields.to_pylist()[0].values()
+    return values, {entry["path"]: entry["text"] for entry in rescued or ()}
+
+
+@pytest.mark.parametrize(
+    ("content", "options", "value", "rescued"),
+    [
+        ("x", {"type": "int"}, None, {"/a": "x"}),
+        ("0131", {"type": "int"}, 131, {"/a": "0131"}),
+        ("0.5", {"type": "double"}, 0.5, {}),
+        ("<n>Zed</n> <c>9</c>", {}, None, {"/a/n": "Zed", "/a/c": "9"}),
+        ("<n>9</n>", {"type": "int"}, None, {"/a/n": "9"}),
+        ("x<br/>y", {}, None, {"/a/text()[1]": "x", "/a/text()[2]": "y"}),
+        ("x<!---->y<ref to='1' blank=' '/>", {}, "xy", {"/a/ref/@to": "1"}),
+        ("x <b k='1'>y</b>", {"text": "all"}, "x y", {"/a/b/@k": "1"}),
+        (" D<!---->r <b>Bo</b>jr.", {"text": "own"}, "Dr jr.", {"/a/b": "Bo"}),
+        (" <b>Bo</b>", {"text": "own"}, None, {"/a/b": "Bo"}),
+        ("7<unit>m</unit>", {"text": "own", "type": "int"}, 7, {"/a/unit": "m"}),
+        ("&lt;<b k='1'>y</b>", {"type": "xml"}, '<a>&lt;<b k="1">y</b></a>', {}),
+    ],
+)
+def test_the_value_of_an_element(content: str, options: dict[str, str], value: Any, rescued: dict[str, str]) -> None:
+    assert read(f"<a>{content}</a>", {"a": {"path": "/a", **options}}) == ([value], rescued)
+
+
+@pytest.mark.parametrize("language", ["xpath", "xpath3"])
+def test_a_row_has_one_element_of_a_group(language: str) -> None:
+    assert read(TWO_GROUPS, GROUP, language=language) == (["5", None], {"/r/tx[3]/fee": "1"})
+    document = "<r><tx><fee>1</fee><fee>2</fee></tx><tx><amount>5</amount><fee>3</fee></tx></r>"
+    for fields, values, texts in [
+        (GROUP, [None, "1"], "253"),
+        (GROUP | {"fee": ("/r/tx/fee", "array<int>")}, [None, [1, 2]], "53"),
+        ({"fee": ("/r/tx/fee", "array<int>")}, [[1, 2, 3]], "5"),
+        ({"fee": ("/r/tx[1]/fee", "int")}, [1], "253"),
+    ]:
+        found, rescued = read(document, fields, language=language)
+        assert (found, "".join(rescued.values())) == (values, texts)
+
+
+def test_ignored_nodes_are_left_out_unless_they_do_not_fit() -> None:
+    document = "<r d='1'><s><k d='2'>3</k></s><n>x</n><z>01</z><new>4</new></r>"
+    ignore = ["/r/s", "//@d", "/r/n", "/r/z", *(f"/r/old{number}" for number in range(300))]
+    fields = {"n": ("/r/n", "int"), "z": ("/r/z", "int"), "rest": {"type": "rescued", "ignore": ignore}}
+    assert read(document, fields) == ([None, 1], {"/r/n": "x", "/r/new": "4"})
+
+
+def test_markers_are_no_values() -> None:
+    document = f"<r {XSI} i:schemaLocation='u s.xsd'><a i:nil='true' i:type='T'/></r>"
+    assert read(document, {}, ignore_namespaces=True)[1] == {"/r/a/@type": "T"}
+    assert read('{"a": [null, 1], "b": null}', {})[1] == {"/json/a[2]": "1"}
+
+
+@pytest.mark.parametrize(
+    "options",
+    [{}, {"ignore_namespaces": True}, {"namespaces": {"": "urn:1"}}, {"namespaces": {"n": ["urn:1", "urn:2"]}}],
+)
+def test_a_rescued_path_is_the_path_of_a_field_for_that_value(options: dict[str, Any]) -> None:
+    children = "<a k='2'>3</a><p:a p:k='4'>5</p:a><a xmlns='urn:2'>6</a><a xmlns=''>7</a>"
+    document = f"<r xmlns='urn:1' xmlns:p='urn:1' xml:lang='1'>{children}</r>"
+    paths = {text: path for path, text in read(document, {}, **options)[1].items()}
+    assert read(document, paths, language="xpath3", **options) == (list("1234567"), {})
+
+
+def test_the_values_of_a_column_beyond_the_limits_are_rescued() -> None:
+    members = {"n": ".", "long": f"'{'x' * 600}'"}
+    broker = Broker(BrokerSettings(limits=Limits(output_bytes=1000)))
+    documents = ["<r><a>1</a><a>2</a></r>", "<r><a>3</a></r>", f"<r>{'x' * 1000}</r>"]
+    report = broker.match_batch(documents, fields={"a": {"each": "/r/a", "fields": members}} | RESCUED)
+    assert report.fields["a"].to_pylist() == [None, [{"n": "3", "long": "x" * 600}], None]
+    assert report.rescued_paths == {"/r/a": 2}
+    assert report.field_errors["field"].to_pylist() == ["a", "rest"]
+
+
+@pytest.mark.parametrize("seed", range(15))
+def test_each_value_is_in_a_column_or_is_rescued(seed: int) -> None:
+    draw, numbers, namespaces = random.Random(seed), itertools.count(100_000), {"p": "urn:p"}
+
+    def value() -> str:
+        return f"{draw.choice(['', '', 'x', '0'])}{next(numbers)} "
+
+    def element(name: str, depth: int) -> str:
+        children = [element(draw.choice(["a", "b", "p:a"]), depth - 1) for _ in range(draw.randint(0, depth))]
+        content = "".join(child + draw.choice(["", " ", "<!---->", value()]) for child in children) or value().strip()
+        return f"<{name} xmlns:p='urn:p' k='{value()}'>{content}</{name}> "
+
+    def field(start: str, depth: int) -> dict[str, Any]:
+        path = start + "/".join(draw.choices(["a", "a", "b", "p:a", "*", "b[1]", "a[2]", "."], k=draw.randint(1, 2)))
+        if depth and draw.random() < 0.4:
+            return {draw.choice(["each", "path"]): path, "fields": {name: field("", depth - 1) for name in "uvw"}}
+        options = [{}, {"text": "own"}, {"text": "all"}, *({"type": kind} for kind in ("int", "array<int>", "xml"))]
+        return {"path": path + draw.choice(["", "", "/@k", "/text()"]), **draw.choice(options)}
+
+    documents = [element("r", 3) for _ in range(40)]
+    fields = Fields({name: field("/r/", 2) for name in "uvwxyz"} | RESCUED, namespaces)
+    rows = Broker().match_batch(["<broken", *documents], fields=fields, threads=2).fields.to_pylist()
+    for document, row in zip(documents, rows[1:], strict=True):
+        tree, rescued = etree.fromstring(document), row.pop("rest") or []
+        for entry in rescued:
+            assert len(tree.xpath(entry["path"], namespaces=namespaces)) == 1
+            assert tree.xpath(f"string({entry['path']})", namespaces=namespaces) == entry["text"]
+        kept = {entry["text"].strip() for entry in rescued} | set(re.findall(r"x?\d+", str(row)))
+        assert set(re.findall(r"x?\d+", document)) <= kept
+
+
+@pytest.mark.parametrize(
+    ("document", "fields", "values", "message"),
+    [
+        (TWO_GROUPS, GROUP, ["5", "1"], "field 'fee': an element on the path repeats"),
+        ("<a><n>Zed</n><c>9</c></a>", {"a": "/a"}, ["Zed9"], "field 'a': the texts of child elements were joined"),
+        ("<a>0131</a>", {"a": ("/a", "int")}, [131], "field 'a': a number lost its leading zeros"),
+    ],
+)
+def test_without_the_column_the_row_stays_and_gets_a_warning(
+    document: str, fields: dict[str, Any], values: list[Any], message: str
+) -> None:
+    with pytest.warns(UserWarning, match=message):
+        report = Broker().match_batch([document], fields=fields)
+    assert (list(report.fields.to_pylist()[0].values()), report.dead_letters()) == (values, [])
+    tally = FieldTally(Fields(fields))
+    for expected in (1, 0):
+        tally.add(report.fields, report.errors, report.field_errors)
+        assert len(tally.warnings()) == expected
+
+
+def test_tallies_count_paths_without_positions() -> None:
+    fields = Fields(RESCUED)
+    report = Broker().match_batch(["<r k='1'><a>1</a><a>2</a></r>", "<r><a>3</a></r>", "<r/>"], fields=fields)
+    assert list(report.rescued_paths.items()) == [("/r/a", 3), ("/r/@k", 1)]
+    tally = FieldTally(fields)
+    assert tally.rescued_summary() is None
+    tally.add(report.fields, report.errors, report.field_errors)
+    tally.merge(pickle.loads(pickle.dumps(tally)))
+    assert tally.rescued_summary() == "8 values are in the column 'rest', most often from /r/a (6), /r/@k (2)"
+    assert tally.warnings(is_complete=True) == []
+
+
+@pytest.mark.parametrize(
+    ("fields", "message"),
+    [
+        (RESCUED | {"more": {"type": "rescued"}}, "'rest' is the rescued column already"),
+        ({"a": {"each": "/a", "fields": RESCUED}}, "move it out of the struct"),
+        ({"a": {"type": "rescued", "path": "/a"}}, "takes only ignore"),
+        ({"a": {"type": "rescued", "ignore": "/a["}}, "field 'a': "),
+        ({"a": {"path": "/a", "text": "some"}}, "must be all or own"),
+        ({"a": {"path": "/a", "text": "own", "type": "xml"}}, "all types but xml"),
+    ],
+)
+def test_a_wrong_declaration(fields: dict[str, Any], message: str) -> None:
+    with pytest.raises(SettingsError, match=message):
+        Fields(fields)
