@@ -41,6 +41,7 @@ __all__ = [
 
 Moments = list[datetime | None]
 
+_MANY_IDS = 4096
 _NO_ERRORS = pa.table([pa.nulls(0, field.type) for field in ERRORS_SCHEMA], schema=ERRORS_SCHEMA)
 """`Schema.empty_table` would import pandas."""
 
@@ -319,6 +320,9 @@ def ids_by_row(matches: Any, rows: int) -> list[list[str]]:
 def sorted_matches(matches: pa.Table) -> pa.RecordBatch:
     """`MatchReport.matches`, sorted by document and subscription."""
     rows, ids, results = (each.combine_chunks() for each in matches.columns)
+    if len(ids.dictionary) > _MANY_IDS:  # it may hold all subscriptions, which take long to rank
+        used = pc.dictionary_encode(ids.indices)
+        ids = pa.DictionaryArray.from_arrays(used.indices.view(pa.uint32()), ids.dictionary.take(used.dictionary))
     ranks = pc.rank(ids.dictionary, tiebreaker="dense").take(ids.indices)
     order = pc.sort_indices(pc.add(pc.shift_left(rows.cast(pa.uint64()), pa.scalar(32, pa.uint64())), ranks))
     return pa.record_batch({"document": rows, "subscription_id": ids, "result": results}).take(order)

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 from datetime import datetime
 from typing import NamedTuple
@@ -12,6 +12,7 @@ import pyarrow.compute as pc
 
 from sardonyx.broker import Broker
 from sardonyx.fields import Fields, FieldTally
+from sardonyx.fields.declarations import each_field
 from sardonyx.inputs.documents import WITH_ANCESTORS, FileReader
 from sardonyx.inputs.file_batches import Batch, escaped
 from sardonyx.inputs.files import with_hints
@@ -22,6 +23,9 @@ from sardonyx.tables.layouts import DEAD_LETTERS, Layout, NamedRows
 
 __all__ = ["Converted", "Converter", "document_letters", "document_rows", "field_tally", "parsed_rows"]
 
+_BATCH_CELLS = 2_000_000
+"""A batch has at most so many documents times fields, since a null takes memory too."""
+_BATCH_DOCUMENTS = 16_384
 _DEAD_LETTERS_SCHEMA = pa.schema(
     [
         *((name, pa.string()) for name in ("document_id", "kind", "message", "field", "value")),
@@ -54,8 +58,14 @@ class Converter:
         """The schema of each table, by its name."""
         return {**self.layout.schemas, DEAD_LETTERS: _DEAD_LETTERS_SCHEMA}
 
-    def convert(self, batch: Batch, broker: Broker) -> Converted:
-        """Convert a batch with the limits and threads of a broker, which counts the repairs."""
+    def convert(self, batches: Iterable[Batch], broker: Broker) -> Iterator[Converted]:
+        """Convert batches, large ones in parts, with the limits and threads of a broker, which counts the repairs."""
+        most_rows = min(_BATCH_CELLS // len(list(each_field(self.fields._columns))) + 1, _BATCH_DOCUMENTS)
+        for batch in batches:
+            for start in range(0, len(batch), most_rows):
+                yield self._convert(batch.slice(start, most_rows), broker)
+
+    def _convert(self, batch: Batch, broker: Broker) -> Converted:
         documents, streams = batch.for_matching()
         report = broker._batches.match(documents, streams, self.arrival, None, broker.index.view(), fields=self.fields)
         return Converted(report, self._tables(batch, report))

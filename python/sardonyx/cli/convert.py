@@ -1,0 +1,124 @@
+"""`sardonyx convert`: XML files to tables, through `read_tables`."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from pathlib import Path
+from typing import Literal
+
+import click
+
+from sardonyx.cli import codes, common
+from sardonyx.cli.documents import EXTRACT, RECORD
+from sardonyx.cli.fields import EXPLODE, FIELD, FIELD_LANGUAGE, FIELDS_FILE, fields_of
+from sardonyx.cli.help import SectionedCommand
+from sardonyx.explanation import printable
+from sardonyx.fields.drafts import SAMPLES
+from sardonyx.fields.drafts.schemas import is_schema
+from sardonyx.tables.layouts import DEAD_LETTERS, DOCUMENTS
+from sardonyx.tables.reading import TablesReport, read_tables
+from sardonyx.tables.writing import check_new, table_paths
+
+_SHOWN_TABLES = 20
+_SECTIONS = {
+    "Tables": ("--output", "--format", "--linked", "--explode", "--overwrite"),
+    "Fields": ("--fields", "--field", "--field-language", "--ignore-namespaces", "--samples", "--save-fields"),
+    "Documents": ("--record", "--extract", "--dtd", "--repair"),
+}
+
+
+@click.command(cls=SectionedCommand, sections=_SECTIONS)
+@click.option("-o", "--output", "target", required=True, metavar="PATH",
+              help="A folder, or a .parquet, .csv or .jsonl file, beside which any further tables go.")  # fmt: skip
+@click.option("--format", "format_name", type=click.Choice(["parquet", "csv", "jsonl"]),
+              help="The format of the files in a folder.  [default: parquet]")  # fmt: skip
+@click.option("--linked", is_flag=True, help="Write a table for each array, with the keys of its parent.")
+@EXPLODE
+@click.option("--overwrite", is_flag=True, help="Replace files that exist.")
+@FIELDS_FILE
+@FIELD
+@FIELD_LANGUAGE
+@click.option("--ignore-namespaces", is_flag=True, help="Ignore namespaces in the paths of --field and --fields.")
+@click.option("--samples", type=click.IntRange(1), default=SAMPLES, show_default=True,
+              help="From how many of the first documents to draft.")  # fmt: skip
+@click.option("--save-fields", "draft_path", type=click.Path(dir_okay=False, path_type=Path), metavar="FILE",
+              help="Save the draft, so that --fields gives later files the same columns.")  # fmt: skip
+@RECORD
+@EXTRACT
+@click.option("--dtd", type=click.Path(exists=True, dir_okay=False), metavar="FILE",
+              help="The DTD from which the files get their entities.")  # fmt: skip
+@click.option("--repair", is_flag=True, help="Repair wrong characters, as --limit repair=true does.")
+@common.LIMITS
+@click.option("--threads", type=click.IntRange(1, 1024), help="Threads to read with.  [default: all CPUs]")
+@click.argument("documents", nargs=-1, required=True, metavar="DOCUMENT...")
+@click.pass_context
+def convert(
+    context: click.Context,
+    target: str,
+    format_name: Literal["parquet", "csv", "jsonl"] | None,
+    linked: bool,
+    explode: str | None,
+    overwrite: bool,
+    fields_path: Path | None,
+    field_specs: dict[str, tuple[str, str]],
+    field_language: str | None,
+    ignore_namespaces: bool,
+    samples: int,
+    draft_path: Path | None,
+    record: str | None,
+    extract: str | None,
+    dtd: str | None,
+    repair: bool,
+    limits: dict[str, str],
+    threads: int | None,
+    documents: tuple[str, ...],
+) -> None:
+    """Turn XML files, folders, archives or dumps into tables.
+
+    Without fields, it drafts them from the first documents and from any argument that ends in .xsd, and finds the
+    records of a dump. Values that no drafted field takes are in `rescued`. What cannot be read is in the table
+    dead_letters, and gives the exit code 3. DOCUMENT is as for `sardonyx match`.
+
+    \b
+    Examples:
+      sardonyx convert posts.xml.gz -o posts.parquet
+      sardonyx convert invoice.xsd january/ --linked --save-fields invoice.yaml -o tables/
+      sardonyx convert february.zip --fields invoice.yaml --explode line -o lines.csv
+    """
+    with common.failures(), common.plain_warnings(), common.interruptible():
+        fields = fields_of(field_specs, fields_path, {}, ignore_namespaces, field_language)
+        schemas = [name for name in documents if is_schema(name)]
+        tables = read_tables(
+            [name for name in documents if name not in schemas],
+            fields,
+            linked=linked,
+            explode=explode,
+            record=record,
+            xsd=schemas,
+            samples=samples,
+            repair=repair,
+            dtd=dtd,
+            extract=extract,
+            limits=common.settings_from(limits=limits).limits,
+            threads=threads,
+        )
+        if draft_path is not None:  # a refused output must leave no draft behind
+            check_new(table_paths(target, tables, format_name).values(), (), overwrite)
+            tables.save_fields(draft_path, overwrite=overwrite)
+        with common.progress("documents") as advance:
+            paths = tables.write(target, format=format_name, overwrite=overwrite, on_progress=advance)
+    _print_summary(tables.report, paths, tables.record if record is None else None)
+    context.exit(codes.of(tables.report.rows[DOCUMENTS], tables.report.rows[DEAD_LETTERS]))
+
+
+def _print_summary(report: TablesReport, paths: Mapping[str, Path], found_record: str | None) -> None:
+    """The counts, and the files that have rows. The warnings have named the rescued paths and the repairs."""
+    split = "" if found_record is None else f" (--record '{found_record}')"
+    letters = common.counted(report.rows[DEAD_LETTERS], "dead letter")
+    rescued = common.counted(report.rescued_values, "rescued value")
+    click.echo(printable(f"{common.counted(report.documents, 'document')}{split}: {letters}, {rescued}"))
+    filled = [name for name in paths if report.rows[name]]
+    for name in filled[:_SHOWN_TABLES]:
+        click.echo(printable(f"{paths[name]}: {common.counted(report.rows[name], 'row')}"))
+    if more := filled[_SHOWN_TABLES:]:
+        click.echo(f"and {common.counted(len(more), 'more table')}")

@@ -1,0 +1,247 @@
+"""`read_tables`: from files to Arrow tables in one call."""
+
+from __future__ import annotations
+
+import os
+import warnings
+from collections.abc import Callable, Generator, Iterator, Mapping
+from contextlib import closing
+from dataclasses import replace
+from datetime import UTC, datetime
+from pathlib import Path
+from typing import Literal
+
+import pyarrow as pa
+
+from sardonyx.broker import Broker
+from sardonyx.compat import caller_level
+from sardonyx.document_batches import processors
+from sardonyx.errors import SettingsError
+from sardonyx.fields import Fields, FieldSpec, given_fields
+from sardonyx.fields.declarations import each_field
+from sardonyx.inputs.documents import FileReader
+from sardonyx.inputs.rows import holds_many
+from sardonyx.settings import BrokerSettings, Limits
+from sardonyx.system import durable
+from sardonyx.tables.converter import Converter
+from sardonyx.tables.layouts import DEAD_LETTERS, DOCUMENTS, OWN_COLUMNS, LinkedTables, NamedRows, OneTable
+from sardonyx.tables.sources import GivenSource, Paths, Source, path_list
+from sardonyx.tables.summary import Summary, TablesReport
+from sardonyx.tables.writing import check_new, table_files, table_paths
+
+__all__ = ["Tables", "TablesReport", "read_tables"]
+
+
+def read_tables(
+    source: GivenSource,
+    fields: Fields | Mapping[str, FieldSpec] | str | os.PathLike[str] | None = None,
+    *,
+    linked: bool = False,
+    explode: str | None = None,
+    record: str | None = None,
+    xsd: Paths = (),
+    samples: int = 1000,
+    repair: bool = False,
+    dtd: str | os.PathLike[str] | None = None,
+    extract: str | None = None,
+    limits: Limits | None = None,
+    threads: int | None = None,
+) -> Tables:
+    """Read XML files, folders, archives or dumps as Arrow tables.
+
+    `source` is a path, a folder or a glob pattern, several of these, the bytes of a file, or a binary file. `fields` is
+    a `Fields`, its mapping or its YAML file. Without it, the fields and a dump's `record` are drafted from the first
+    `samples` documents, and from the schema `xsd` if you give one. `record`, `dtd`, `extract` and `limits` are as for
+    `read_documents`, and `repair` sets `Limits.repair`.
+
+    The table `documents` has a row for each document, or for each element of the array `explode`. With `linked`, each
+    array is a table of its own instead. What cannot be read is in the table `dead_letters`.
+
+    This call reads only the sample. Raises `FileNotFoundError` if a path names nothing, and `SettingsError` for a wrong
+    argument or if there is nothing to draft from.
+
+    >>> tables = read_tables(b"<order id='A7'><item>Pen</item><item>Ink</item></order>", linked=True)
+    >>> tables["item"].to_pydict()
+    {'document_id': ['-', '-'], 'item_index': [0, 1], 'item': ['Pen', 'Ink']}
+    """
+    typed = Fields.read(os.path.expanduser(fields)) if isinstance(fields, str | os.PathLike) else given_fields(fields)
+    schemas = path_list(xsd or ())
+    if typed is not None and schemas:
+        raise SettingsError("a schema is for drafting the fields; give either xsd or fields")
+    if explode is not None and (linked or not isinstance(explode, str)):
+        raise SettingsError("explode takes one array, for one table; for a table for each array, use only linked")
+    if record is None and typed is not None:
+        record = typed._record
+    settings = _settings(limits, threads, repair)
+    reader = FileReader.of(record, dtd or settings.dtd, settings.limits, extract)
+    reader = replace(reader, by_offset=True, needs_records=True)
+    files, draft = Source(source, _warn), None
+    if typed is None:
+        from sardonyx.tables.drafting import draft_outline  # most programs start without drafts
+
+        outline = draft_outline(files, reader, schemas, samples)
+        for note in outline.notes:
+            _warn(note)
+        typed, draft = outline.fields(OWN_COLUMNS.names), outline.yaml(OWN_COLUMNS.names)
+        typed._record, reader = outline.record, replace(reader, record=outline.record)
+    layout = LinkedTables(typed) if linked else OneTable(typed, explode)
+    return Tables(files, Converter(typed, layout, reader, datetime.now(UTC)), settings, draft)
+
+
+def _settings(limits: Limits | None, threads: int | None, repair: bool) -> BrokerSettings:
+    """The settings of the environment, with the arguments in their place."""
+    given = {name: value for name, value in (("limits", limits), ("threads", threads)) if value is not None}
+    settings = BrokerSettings.from_environment(**given)
+    if not repair:
+        return settings
+    return settings.model_copy(update={"limits": settings.limits.model_copy(update={"repair": True})})
+
+
+def _warn(message: str) -> None:
+    warnings.warn(message, stacklevel=caller_level())
+
+
+class Tables(Mapping[str, pa.Table]):
+    """The result of `read_tables`: Arrow tables by their names. Not thread-safe.
+
+    The first look-up, such as `tables["documents"]`, reads all tables into memory. `write`, `stream` and `batches` read
+    the files in constant memory instead. A pass parses each document once, and ends with Python warnings of dead
+    letters, rescued values and repairs. An open file or a pipe allows only one pass.
+    """
+
+    def __init__(self, source: Source, converter: Converter, settings: BrokerSettings, draft: str | None) -> None:
+        """Use `read_tables` instead."""
+        self._source, self._converter, self._settings, self._draft = source, converter, settings, draft
+        self._loaded: dict[str, pa.Table] = {}
+        self._report: TablesReport | None = None
+
+    @property
+    def schemas(self) -> dict[str, pa.Schema]:
+        """The schema of each table, which is known without a pass."""
+        return self._converter.schemas
+
+    @property
+    def fields(self) -> Fields:
+        """The fields that were given or drafted."""
+        return self._converter.fields
+
+    @property
+    def record(self) -> str | None:
+        """The pattern that splits the files, if one was given or found."""
+        return self._converter.reader.record
+
+    @property
+    def report(self) -> TablesReport:
+        """The counts of the last complete pass. If there was none, it reads all tables into memory."""
+        if self._report is None:
+            self._load()
+        assert self._report is not None
+        return self._report
+
+    def __getitem__(self, name: str) -> pa.Table:
+        """A whole table. Raises `KeyError`."""
+        self._check_name(name)
+        if not self._loaded:
+            self._load()
+        return self._loaded[name]
+
+    def __iter__(self) -> Iterator[str]:
+        """The names: `documents`, each linked table after its parent, and `dead_letters`."""
+        return iter(self.schemas)
+
+    def __len__(self) -> int:
+        """How many tables there are."""
+        return len(self.schemas)
+
+    def __contains__(self, name: object) -> bool:
+        """Whether there is a table of this name."""
+        return name in self.schemas
+
+    def __repr__(self) -> str:
+        """The tables with the names of their columns."""
+        tables = "".join(f"\n  {name}: {', '.join(schema.names)}" for name, schema in self.schemas.items())
+        return f"<Tables{tables}>"
+
+    def batches(self) -> Iterator[tuple[str, pa.Table]]:
+        """Yield all rows in parts, each with the name of its table. A row comes after its parent."""
+        return self._rows(None)
+
+    def stream(self, name: str = DOCUMENTS) -> pa.RecordBatchReader:
+        """One table as a stream, which DuckDB, Polars and PyArrow take. Raises `KeyError`."""
+        self._check_name(name)
+        parts = (batch for table, rows in self.batches() if table == name for batch in rows.to_batches())
+        return pa.RecordBatchReader.from_batches(self.schemas[name], parts)
+
+    def write(
+        self,
+        target: str | os.PathLike[str],
+        *,
+        format: Literal["parquet", "csv", "jsonl"] | None = None,
+        overwrite: bool = False,
+        on_progress: Callable[[int], None] | None = None,
+    ) -> dict[str, Path]:
+        """Write all tables, and return the file of each. No file appears or changes until all are complete.
+
+        A folder gets a file for each table, in Parquet or another `format`. A `target` such as `shop.csv` gets
+        `documents`, with `shop.lines.csv` and so on beside it, but no file for dead letters if there is none.
+        `on_progress` gets the number of documents so far. Raises `OSError`, and `SettingsError` if a file is an
+        input, or exists without `overwrite`.
+        """
+        target = os.path.expanduser(target)
+        paths = table_paths(target, self, format)
+        check_new(paths.values(), self._source.names, overwrite)
+        with table_files(paths, self.schemas, _warn) as write, closing(self._rows(on_progress)) as rows:
+            write(rows)
+        if paths[DOCUMENTS] != Path(target):
+            for other in sorted(set(Path(target).glob(f"*{paths[DOCUMENTS].suffix}")) - set(paths.values()))[:1]:
+                _warn(f"the folder also holds files that are not from this conversion, such as {other}")
+        elif not self.report.rows[DEAD_LETTERS]:
+            paths.pop(DEAD_LETTERS).unlink()
+        return paths
+
+    def save_fields(self, path: str | os.PathLike[str], *, overwrite: bool = False) -> None:
+        """Save the draft with its `record` as YAML. As `fields`, that file gives the same tables again.
+
+        Raises `SettingsError` if the fields were given, or if the file exists without `overwrite`.
+        """
+        if self._draft is None:
+            raise SettingsError("the fields were given, so there is no draft to save")
+        check_new([file := Path(path).expanduser()], self._source.names, overwrite)
+        durable.write_bytes(file, self._draft.encode())
+
+    def _check_name(self, name: str) -> None:
+        if name not in self:
+            advice = "" if isinstance(self._converter.layout, LinkedTables) else "; linked=True adds one for each array"
+            raise KeyError(f"there is no table {name!r}, only {', '.join(self)}{advice}")
+
+    def _load(self) -> None:
+        parts: dict[str, list[pa.RecordBatch]] = {name: [] for name in self}
+        for name, rows in self.batches():
+            parts[name] += rows.to_batches()
+        self._loaded = {name: pa.Table.from_batches(parts[name], schema) for name, schema in self.schemas.items()}
+
+    def _rows(self, on_progress: Callable[[int], None] | None) -> Generator[NamedRows, None, None]:
+        """The rows from memory, if they are there, or else from a pass over the files."""
+        if self._loaded:
+            for name, table in self._loaded.items():
+                yield from ((name, pa.Table.from_batches([batch])) for batch in table.to_batches())
+        else:
+            yield from self._read(on_progress)
+
+    def _read(self, on_progress: Callable[[int], None] | None) -> Iterator[NamedRows]:
+        converter, broker = self._converter, Broker(self._settings)
+        broker._repairer.logs = False
+        has_own_ids = (holds_many(name, converter.reader) for name in self._source.names if isinstance(name, str))
+        checks_ids = isinstance(converter.layout, LinkedTables) and any(has_own_ids)
+        summary = Summary(converter, broker._repairer.tally, is_drafted=bool(self._draft), checks_ids=checks_ids)
+        with closing(self._source.batches(converter.reader, self._settings.threads or processors())) as batches:
+            for converted in converter.convert(batches, broker):
+                summary.add_documents(converted.report)
+                for name, rows in converted.tables:
+                    summary.add_rows(name, rows)
+                    yield name, rows
+                if on_progress is not None:
+                    on_progress(summary.documents)
+        self._report = summary.report()
+        for message in summary.warnings():
+            _warn(message)

@@ -1,0 +1,115 @@
+"""The input of a conversion. It is looked at up to three times: for a dump's records, for a sample, and in full."""
+
+from __future__ import annotations
+
+import io
+import os
+import sys
+import threading
+from collections import deque
+from collections.abc import Generator, Iterable, Iterator
+from contextlib import closing
+from typing import IO, Any, TypeAlias, cast
+
+from sardonyx.errors import SettingsError
+from sardonyx.inputs.documents import FileReader
+from sardonyx.inputs.file_batches import Batch, batches, read_ahead
+from sardonyx.inputs.files import Run, Warn, find_files, has_pipes, read_runs
+from sardonyx.inputs.streams import Stream, chunks
+from sardonyx.model import DeadLetter
+
+__all__ = ["GivenSource", "Paths", "Source", "path_list"]
+
+Paths: TypeAlias = str | os.PathLike[str] | Iterable[str | os.PathLike[str]]
+GivenSource: TypeAlias = Paths | bytes | IO[bytes]
+
+_HEAD_BYTES = 5 * 1024 * 1024
+"""How much of an open file is held to recognise a dump."""
+
+
+def path_list(paths: Paths) -> list[str]:
+    """One path or several, as texts without `~`. Raises `TypeError` for anything else."""
+    given = [paths] if isinstance(paths, str | os.PathLike) or not isinstance(paths, Iterable) else list(paths)
+    for path in given:
+        if not isinstance(path, str | os.PathLike):
+            raise TypeError(f"a path is needed, not {type(path).__name__}; for a list of documents, use match_batch")
+        if isinstance(path, str) and path.lstrip().startswith("<"):
+            raise TypeError("a text is taken for a path; give the content of a file as bytes")
+    return [os.path.expanduser(path) for path in given]
+
+
+class _PeekedFile(io.RawIOBase):
+    """An open file whose head can be looked at before it is read."""
+
+    def __init__(self, file: IO[bytes]) -> None:
+        self._content = Stream(chunks(file.read))
+        self.peek = self._content.peek
+
+    def read(self, size: int = -1) -> bytes:
+        return self._content.read(size)
+
+
+class Source:
+    """Files by their names, or the content of one file. Not thread-safe."""
+
+    def __init__(self, given: GivenSource, warn: Warn) -> None:
+        """Find the files. Raises `FileNotFoundError` and `TypeError`."""
+        self.names: list[str | DeadLetter] = []
+        self._warn, self._content_name = warn, "-"
+        self._content: Any = None
+        if isinstance(given, io.TextIOBase):
+            raise TypeError("source is a text file; open it in binary mode")
+        if isinstance(given, bytes | bytearray | memoryview):
+            self._content = bytes(given)
+        elif hasattr(given, "read"):
+            self._content = _PeekedFile(cast("IO[bytes]", given))
+            if isinstance(name := getattr(given, "name", None), str):
+                self._content_name, self.names = name, [name]
+        elif (paths := path_list(given)) == ["-"]:
+            self._content = _PeekedFile(sys.stdin.buffer)
+        else:  # a file that is named twice would repeat its keys
+            self.names = list(dict.fromkeys(find_files(paths, warn)))
+        self._is_pipe = isinstance(self._content, _PeekedFile) or has_pipes(self.names)
+        self._sampled: deque[Run] = deque()
+        self._after_sample: Iterator[Run] | None = None
+        self._was_read = False
+
+    def heads(self) -> list[str] | list[bytes]:
+        """The argument for `find_dump`."""
+        if self._content is None:
+            return [name for name in self.names if isinstance(name, str)]
+        return [self._content if isinstance(self._content, bytes) else self._content.peek(_HEAD_BYTES)]
+
+    def sample(self, reader: FileReader) -> Iterator[Run]:
+        """The first runs, which `batches` gives again. Those of a pipe are kept until then."""
+        if not self._is_pipe:
+            yield from self._runs(reader, lambda _message: None)
+            return
+        self._after_sample = self._runs(reader, self._warn)
+        for run in self._after_sample:
+            self._sampled.append(run)
+            yield run
+
+    def batches(self, reader: FileReader, threads: int) -> Generator[Batch, None, None]:
+        """All documents. Raises `SettingsError` if they come from a pipe that has been read."""
+        if self._is_pipe:
+            yield from batches(self._pipe_runs(reader))
+        elif threads == 1:
+            yield from batches(self._runs(reader, self._warn))
+        else:
+            stop = threading.Event()
+            with closing(read_ahead(batches(self._runs(reader, self._warn, stop)), stop)) as ahead:
+                yield from ahead
+
+    def _pipe_runs(self, reader: FileReader) -> Iterator[Run]:
+        if self._was_read:
+            raise SettingsError("an open file or a pipe can be read only once; give a path to read it again")
+        self._was_read = True
+        while self._sampled:
+            yield self._sampled.popleft()
+        yield from self._after_sample or self._runs(reader, self._warn)
+
+    def _runs(self, reader: FileReader, warn: Warn, stop: threading.Event | None = None) -> Iterator[Run]:
+        if self._content is None:
+            return read_runs(self.names, None, reader, warn, stop)
+        return reader.document_runs(self._content, self._content_name, None, warn)

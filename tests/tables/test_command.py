@@ -1,0 +1,103 @@
+"""`sardonyx convert`: its files, summary and exit codes."""
+
+import json
+import os
+from pathlib import Path
+
+import pytest
+from click.testing import CliRunner
+
+from sardonyx.cli import codes, main
+from sardonyx.tables import writing
+from sardonyx.tables.summary import Summary
+
+DUMP = "<posts><post><a>x</a><a>y</a><b>u</b><b>v</b></post><post><a>z</a></post></posts>"
+
+
+@pytest.fixture(autouse=True)
+def _dump(tmp_path):
+    (tmp_path / "in.xml").write_text(DUMP)
+
+
+def run(line, **options):
+    return CliRunner().invoke(main, line.split(), catch_exceptions=False, **options)
+
+
+def contents(folder):
+    return {path.name: path.read_bytes() for path in Path(folder).iterdir()}
+
+
+def test_a_saved_draft_serves_convert_and_match():
+    result = run("convert in.xml --linked --save-fields f.yaml -o first")
+    assert (result.exit_code, result.stderr) == (codes.FOUND, "")
+    assert result.stdout.splitlines() == [
+        "2 documents (--record '/posts/*'): 0 dead letters, 0 rescued values",
+        "first/documents.parquet: 2 rows",
+        "first/a.parquet: 3 rows",
+        "first/b.parquet: 2 rows",
+    ]
+    run("convert in.xml --linked --fields f.yaml -o second")
+    assert contents("first") == contents("second")
+    lines = run("match --fields f.yaml --json in.xml").stdout.splitlines()
+    assert [json.loads(line)["document_id"] for line in lines] == ["in.xml#0", "in.xml#1"]
+
+
+def test_explain_takes_an_id_with_an_offset():
+    Path("q.txt").write_text("/post[b]")
+    found = [run(f"explain -s q.txt --record post 1 in.xml@{offset}").exit_code for offset in (7, 52, 8)]
+    assert found == [codes.FOUND, codes.NOTHING, codes.FAILED]
+
+
+def test_dead_letters_are_beside_the_file_only_while_there_are_any():
+    result = run("convert - -o out/p.csv", input=DUMP[:-20])
+    assert (result.exit_code, sorted(contents("out"))) == (codes.REFUSED, ["p.csv", "p.dead_letters.csv"])
+    assert "the source ends inside record 2" in result.stderr
+    assert "exists already" in run("convert in.xml --save-fields out/f.yaml -o out/p.csv").stderr
+    assert (run("convert in.xml -o out/p.csv --overwrite").exit_code, list(contents("out"))) == (codes.FOUND, ["p.csv"])
+
+
+def test_no_document_gives_an_empty_table():
+    os.mkdir("empty")
+    assert run("convert empty -f n=/a -o out.csv").exit_code == codes.NOTHING
+    assert Path("out.csv").read_text("utf-8-sig") == "document_id,n\n"
+
+
+def test_a_second_run_names_stale_tables_and_spares_its_input():
+    run("convert in.xml --linked -o out")
+    assert "such as out/a.parquet" in run("convert in.xml -o out --overwrite").stderr
+    assert "is read by this command" in run("convert . -o out --overwrite").stderr
+
+
+@pytest.mark.parametrize(
+    ("options", "message"),
+    [
+        ("-o out.xlsx", "must end in .parquet, .csv, .jsonl"),
+        ("-o out.csv --format jsonl", "must end in .jsonl"),
+        ("-o -", "local file or folder"),
+        ("-o out -f n=/a --save-fields f.yaml", "no draft to save"),
+        ("-o out --save-fields in.xml --overwrite", "is read by this command"),
+    ],
+)
+def test_a_refused_command_writes_nothing(options, message):
+    result = run(f"convert in.xml {options}")
+    assert (result.exit_code, contents(".")) == (codes.FAILED, {"in.xml": DUMP.encode()})
+    assert message in result.stderr
+
+
+@pytest.mark.parametrize("command", ["convert", "match"])
+def test_a_second_explode_is_reported(command):
+    result = run(f"{command} -f a:array<string>=//a -f b:array<string>=//b --explode a --explode b -o o.csv in.xml")
+    assert "--explode a has no effect" in result.stderr
+
+
+def test_an_interrupt_leaves_the_earlier_tables(monkeypatch):
+    def interrupt(_summary):
+        assert any(path.stat().st_size for path in Path("out").glob(".*"))
+        raise KeyboardInterrupt
+
+    run("convert in.xml -o out")
+    before = contents("out")
+    monkeypatch.setattr(writing, "_WAITING_BYTES", 1)
+    monkeypatch.setattr(writing, "_BUFFER_BYTES", 1)
+    monkeypatch.setattr(Summary, "report", interrupt)
+    assert (run("convert in.xml --linked -o out --overwrite").exit_code, contents("out")) == (codes.INTERRUPTED, before)
