@@ -304,7 +304,9 @@ def collect_fields(parts: Sequence[tuple[int, Sequence[Any]]], schema: pa.Schema
     """The same for the values of fields, which have this `schema`, and their errors."""
     values = [found for _, (found, _) in parts]
     errors = [_shift(failed, start, FIELD_ERRORS_SCHEMA) for start, (_, failed) in parts]
-    return pa.Table.from_batches(values, schema), pa.Table.from_batches(errors, FIELD_ERRORS_SCHEMA)
+    misreadings = {key: b"" for _, (_, failed) in parts for key in failed.schema.metadata or ()}  # for `FieldTally`
+    errors_schema = FIELD_ERRORS_SCHEMA.with_metadata(misreadings)
+    return pa.Table.from_batches(values, schema), pa.Table.from_batches(errors, errors_schema)
 
 
 def ids_by_row(matches: Any, rows: int) -> list[list[str]]:
