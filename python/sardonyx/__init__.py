@@ -29,6 +29,7 @@ if typing.TYPE_CHECKING:
     from sardonyx.model import DeadLetter, Document, MatchedNode, Notification, Subscription
     from sardonyx.reports import MatchReport, MatchResult, PublishReport, PublishTables, RegisterReport
     from sardonyx.settings import BrokerSettings, JoinSettings, Limits, XPushSettings
+    from sardonyx.tables.reading import Tables, TablesReport, read_tables
 
 _DEFERRED = {
     "broker": ("Broker", "check"),
@@ -39,6 +40,7 @@ _DEFERRED = {
     "model": ("DeadLetter", "Document", "MatchedNode", "Notification", "Subscription"),
     "reports": ("MatchReport", "MatchResult", "PublishReport", "PublishTables", "RegisterReport"),
     "settings": ("BrokerSettings", "JoinSettings", "Limits", "XPushSettings"),
+    "tables.reading": ("Tables", "TablesReport", "read_tables"),
 }
 """The public names of each module. They are imported on first use, so that `sardonyx --help` needs no PyArrow."""
 
@@ -60,12 +62,15 @@ __all__ = [
     "RegisterReport",
     "SardonyxError",
     "Subscription",
+    "Tables",
+    "TablesReport",
     "XPushSettings",
     "__version__",
     "check",
     "errors",
     "json_as_xml",
     "read_documents",
+    "read_tables",
 ]
 
 

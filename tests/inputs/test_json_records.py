@@ -51,7 +51,7 @@ class Dribble:
 def split(content, record, size):
     found = []
     try:
-        for each in json_records(Dribble(content, size), record, ON):
+        for each, _ in json_records(Dribble(content, size), record, ON):
             found += [each.line] if isinstance(each, DocumentError) else each.to_pylist()
     except DocumentError as error:
         found.append(error.message)

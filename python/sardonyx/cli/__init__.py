@@ -55,6 +55,7 @@ _SECTIONS = {
     "Match files": (
         LazyCommand("match", "match:match", "Show which subscriptions each DOCUMENT satisfies."),
         LazyCommand("explain", "explain:explain", "Show why a DOCUMENT does or does not satisfy a subscription."),
+        LazyCommand("convert", "convert:convert", "Turn XML files, folders, archives or dumps into tables."),
         LazyCommand("fields", "draft:draft_fields", "Print a draft of typed fields for documents like these."),
         LazyCommand("check", "check:check", "Find subscriptions that cannot be registered."),
         LazyCommand("index", "index:index", "Build, change and inspect saved indexes."),
@@ -102,6 +103,7 @@ def main() -> None:
       sardonyx match -s queries.txt message.xml
       sardonyx match -s alerts.yaml --json inbox/ | jq -r .subscription_id
       sardonyx match -s titles.xq --json inbox/ | jq -r .result
+      sardonyx convert inbox/ -o inbox.parquet
       sardonyx check alerts.yaml
       sardonyx index build -s queries.txt.gz -o queries.sdx
       sardonyx demo

@@ -78,11 +78,13 @@ def fields_of(
     language: str | None,
 ) -> Fields | None:
     """The fields of `--fields` and then those of `--field`, if there are any. Raises `SettingsError`."""
-    in_file, options = ({}, {}) if path is None else read_fields(path)
+    in_file, options, record = ({}, {}, None) if path is None else read_fields(path)
     if both := in_file.keys() & specs.keys():
         raise SettingsError(f"field {min(both)!r}: both --field and {path} declare it")
     options["namespaces"] = {**prefixes, **options.get("namespaces", {})}
     options |= {"ignore_namespaces": True} if ignore_namespaces else {}
     options |= {"language": language} if language else {}
+    if not specs and path is None:
+        return None
     with common.plain_warnings():
-        return Fields({**in_file, **specs}, **options) if specs or path else None
+        return Fields({**in_file, **specs}, **options)._for_records(record)

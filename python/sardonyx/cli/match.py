@@ -165,10 +165,11 @@ def match(
         raise click.UsageError("--explode is for the table of --output.")
     with common.failures(), ExitStack() as files:
         settings = common.settings_from(limits=limits, dtd=dtd, matcher=matcher, threads=threads)
-        reader = FileReader.of(record, settings.dtd, settings.limits, extract)
         profile = load_profile(profile_name)
         prefixes = {**(profile.prefixes() if profile else {}), **namespaces}
         fields = fields_of(field_specs, fields_path, prefixes, ignore_namespaces, field_language)
+        record = fields._record if record is None and fields is not None else record
+        reader = FileReader.of(record, settings.dtd, settings.limits, extract)
         population = common.load_population(sources, namespaces, ignore_namespaces, settings, profile)
         names = common.expand(documents)
         write = None

@@ -21,7 +21,7 @@ from sardonyx.inputs.containers import HEAD_BYTES, Member, unpack
 from sardonyx.inputs.entities import Entities
 from sardonyx.inputs.extraction import Extracted, Link, check_extract, extracted
 from sardonyx.inputs.items import Dump, Item, Records, each_document, each_item
-from sardonyx.inputs.json_records import JSON_IS_OFF, begins_like_json, is_commented_json, json_records
+from sardonyx.inputs.json_records import JSON_IS_OFF, Located, begins_like_json, is_commented_json, json_records
 from sardonyx.inputs.repair import Repairer
 from sardonyx.inputs.repair.encodings import with_repaired_encoding
 from sardonyx.inputs.repair.repairer import POSSIBLE_REPAIR
@@ -267,7 +267,7 @@ class FileReader:
         if is_json and self.limits.json_documents and self.has_ancestors:
             runs = iter([Item(member.suffix, 0, unreadable(f"it is JSON, but the record {record!r} is for XML"))])
         elif is_json and self.limits.json_documents:
-            runs = _numbered(member.suffix, json_records(member.content, record, self.limits, run_bytes))
+            runs = _numbered(member.suffix, json_records(member.content, record, self.limits, run_bytes), self.by_offset)
         else:  # also for JSON, since a log of JSON lines may quote XML
             # The splitter decodes, so the encoding cannot be repaired record by record, as other faults are.
             content = Stream(with_repaired_encoding(member.content, repairs)) if self.limits.repair else member.content
@@ -346,10 +346,13 @@ def _is_empty_dump(head: bytes) -> bool:
     return len(head) < HEAD_BYTES and _NO_VALUES.fullmatch(head) is not None
 
 
-def _numbered(member: str, runs: Iterable[pa.BinaryArray | DocumentError]) -> Iterator[Item | Records]:
+def _numbered(member: str, runs: Iterable[Located], by_offset: bool) -> Iterator[Item | Records]:
     count = 0
-    for run in runs:
-        yield Item(member, count, run) if isinstance(run, DocumentError) else Records(member, count, run)
+    for run, offsets in runs:
+        if isinstance(run, DocumentError):
+            yield Item(member, count, run, offsets if by_offset else None)
+        else:
+            yield Records(member, count, run, offsets=offsets if by_offset else None)
         count += 1 if isinstance(run, DocumentError) else len(run)
 
 

@@ -10,7 +10,7 @@ import codecs
 import json
 import re
 from collections.abc import Iterator, Sequence
-from typing import NamedTuple
+from typing import NamedTuple, TypeAlias
 
 import pyarrow as pa
 
@@ -19,10 +19,13 @@ from sardonyx.errors import DocumentError, EncodingError, LimitError, NotWellFor
 from sardonyx.inputs.streams import CHUNK_BYTES, Stream, chunks
 from sardonyx.settings import Limits
 
-__all__ = ["JSON_IS_OFF", "begins_like_json", "is_commented_json", "json_records"]
+__all__ = ["JSON_IS_OFF", "Located", "begins_like_json", "is_commented_json", "json_records"]
 
 JSON_IS_OFF = "JSON, which is read only with limits.json_documents"
 """Completes a message that begins with "it is"."""
+
+Located: TypeAlias = tuple[pa.BinaryArray, pa.Array] | tuple[DocumentError, int]
+"""Records with their offsets in the file as UTF-8, or the error and the offset of one record."""
 
 _STRING = rb'"[^"\\\n]*+(?:\\.[^"\\\n]*+)*+"'
 _LITERAL = rb"(?:true|false|null|-?[0-9][0-9.eE+-]*+)"
@@ -70,14 +73,15 @@ def is_commented_json(content: Stream) -> bool:
 
 def json_records(
     content: Stream, record: str, limits: Limits, run_bytes: int = CHUNK_BYTES
-) -> Iterator[pa.BinaryArray | DocumentError]:
+) -> Iterator[Located]:
     """The outermost values that a pattern selects, as written and in UTF-8, or why one is no document.
 
     Consecutive values come in arrays of about `run_bytes`.
     In JSON Lines a malformed line is one error. Otherwise malformed JSON between the records raises `DocumentError`.
 
-    >>> next(json_records(Stream([b'{"at": 7, "quakes": [{"mag": 5}, {"mag": 6}]}']), "quakes", Limits())).to_pylist()
-    [b'{"mag": 5}', b'{"mag": 6}']
+    >>> (run,) = json_records(Stream([b'{"at": 7, "quakes": [{"mag": 5}, {"mag": 6}]}']), "quakes", Limits())
+    >>> [column.to_pylist() for column in run]
+    [[b'{"mag": 5}', b'{"mag": 6}'], [21, 33]]
     """
     if codec := _wide_codec(content.peek(2)):
         content = Stream(_as_utf8(content, codec))
@@ -151,36 +155,39 @@ class _Splitter:
         """Where the record begins that is being read."""
         self._lines, self._counted = 1, 0
         """The number of the line at an offset of the buffer, and that offset."""
+        self._buffer_offset = self._value_offset = 0
+        """Where the buffer and the current value begin in the file."""
         self._run = JsonRun()
 
-    def runs(self, run_bytes: int) -> Iterator[pa.BinaryArray | DocumentError]:
+    def runs(self, run_bytes: int) -> Iterator[Located]:
         try:
             for found in self._records():
                 if isinstance(found, bytes):
-                    self._run.append(found)
+                    self._run.append(found, self._value_offset)
                     yield from self._taken() if self._run.size >= run_bytes else ()
                 else:
-                    yield from (*self._taken(), found)
+                    yield from (*self._taken(), (found, self._value_offset))
         except (DocumentError, OSError):
             yield from self._taken()
             raise
         yield from self._taken()
 
-    def _taken(self) -> list[pa.BinaryArray]:
-        return [] if (records := self._run.take()) is None else [records]
+    def _taken(self) -> list[Located]:
+        offsets = self._run.offsets()
+        return [] if (records := self._run.take()) is None else [(records, offsets)]
 
     def _extend_run(self, *, in_array: bool) -> None:
-        self._at = self._run.extend(self._buffer, self._at, in_array, self._has_lines, self._limits.document_bytes)
+        self._at = self._run.extend(self._buffer, self._at, in_array, self._has_lines, self._limits.document_bytes, self._buffer_offset)
 
     def _records(self) -> Iterator[bytes | DocumentError]:
         """All records but those that `_extend_run` takes."""
         selects_values = self._selects(("json",))
         while self._peek(is_inside=False):
-            line = self._line()
+            line, offset = self._line(), self._buffer_offset + self._at
             try:
                 yield from self._top_level_value()
             except _MalformedError as error:
-                self._start = None
+                self._start, self._value_offset = None, offset
                 if not self._has_lines:
                     raise NotWellFormedError(f"{error}; the rest is not read", line=self._line()) from None
                 yield NotWellFormedError(str(error), line=line)
@@ -197,6 +204,7 @@ class _Splitter:
         names: tuple[str, ...] = ("json",)
         while True:
             first, has_key, is_new = self._peek(), bool(around) and around[-1].member is None, False
+            self._value_offset = self._buffer_offset + self._at
             if has_key and first == b"[":  # its members repeat the key
                 around.append(_Open(b"]", names[:-1], names[-1]))
                 is_new = True
@@ -315,6 +323,7 @@ class _Splitter:
             parts.append(self._content.read(size))
         self._line()
         self._buffer = b"".join((self._buffer[done:], *parts))
+        self._buffer_offset += done
         self._at = self._counted = self._at - done
         self._start = None if self._start is None else 0
         return True

@@ -83,7 +83,7 @@ def read_tables(
         for note in outline.notes:
             _warn(note)
         typed, draft = outline.fields(OWN_COLUMNS.names), outline.yaml(OWN_COLUMNS.names)
-        typed._record, reader = outline.record, replace(reader, record=outline.record)
+        typed, reader = typed._for_records(outline.record), replace(reader, record=outline.record)
     layout = LinkedTables(typed) if linked else OneTable(typed, explode)
     return Tables(files, Converter(typed, layout, reader, datetime.now(UTC)), settings, draft)
 
