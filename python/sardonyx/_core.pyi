@@ -552,10 +552,15 @@ class JsonRun:
     @property
     def size(self) -> int:
         """The bytes of the records."""
-    def append(self, record: bytes) -> None:
-        """Add a record."""
-    def extend(self, text: bytes, at: int, in_array: bool, has_lines: bool, most_bytes: int) -> int:
-        """Add the arrays and objects after the record that ends at `at`, up to anything unusual; returns their end."""
+    def append(self, record: bytes, offset: int = 0) -> None:
+        """Add a record that begins at an `offset` of its file."""
+    def extend(self, text: bytes, at: int, in_array: bool, has_lines: bool, most_bytes: int, offset: int = 0) -> int:
+        """Add the arrays and objects after the record that ends at `at`, up to anything unusual; returns their end.
+
+        `offset` is that of `text` in the file.
+        """
+    def offsets(self) -> Any:
+        """The offsets of the records as an Arrow array."""
     def take(self) -> Any | None:
         """The records as a binary Arrow array, or None without any. The run is then empty."""
 

@@ -43,7 +43,9 @@ def nest_with_duckdb(paths):
     rows, element = f"'{paths['tags']}'", "tags"
     for level, members in ((2, "price, tags"), (1, "label, lines"), (0, "")):
         keys = ", ".join(KEYS[: level + 1])
-        lists = f"SELECT {keys}, list({element} ORDER BY {KEYS[level + 1]}) AS {LEVELS[level + 1]} FROM {rows} GROUP BY ALL"
+        lists = (
+            f"SELECT {keys}, list({element} ORDER BY {KEYS[level + 1]}) AS {LEVELS[level + 1]} FROM {rows} GROUP BY ALL"
+        )
         rows = f"(FROM '{paths[LEVELS[level]]}' LEFT JOIN ({lists}) USING ({keys}))"
         element = f"struct_pack({members})"
     with duckdb.connect() as database:
@@ -90,7 +92,10 @@ def test_joining_the_files_gives_the_nested_table(nest, monkeypatch):
 
 def test_arrays_leave_their_structs():
     phones = {"phones": ("phone", "array<string>")}
-    fields = {"buyer": {"path": "/o/b", "fields": {"name": "@name", **phones}}, "seller": {"path": "/o/s", "fields": phones}}
+    fields = {
+        "buyer": {"path": "/o/b", "fields": {"name": "@name", **phones}},
+        "seller": {"path": "/o/s", "fields": phones},
+    }
     dump = b"<o/><o><b name='Ann'><phone>1</phone></b><s><phone>2</phone></s></o>"
     assert {name: rows.to_pylist() for name, rows in read_tables(dump, fields, record="o", linked=True).items()} == {
         "documents": [

@@ -43,6 +43,9 @@ class Fields:
     [{'total': Decimal('9.50')}]
     """
 
+    _record: str | None = None
+    """The default `record` of `read_tables` and the commands."""
+
     def __init__(
         self,
         fields: Mapping[str, FieldSpec],
@@ -71,8 +74,13 @@ class Fields:
         """
         from sardonyx.fields.files import read_fields  # most programs start without YAML
 
-        fields, options = read_fields(path)
-        return cls(fields, **options)
+        fields, options, record = read_fields(path)
+        return cls(fields, **options)._for_records(record)
+
+    def _for_records(self, record: str | None) -> Fields:
+        """Note which records of a dump these new fields describe, and return them."""
+        self._record = record
+        return self
 
     def _compile(
         self, fields: Mapping[str, FieldSpec], namespaces: Namespaces | None, ignore_namespaces: bool, language: str

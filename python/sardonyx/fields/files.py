@@ -10,7 +10,7 @@ import yaml
 
 from sardonyx.errors import SettingsError
 
-__all__ = ["read_fields", "read_record"]
+__all__ = ["read_fields"]
 
 _OPTIONS = {"namespaces": dict, "ignore_namespaces": bool, "language": str}
 _QUOTING = '\nPut a path in quotes if it has brackets or commas, or begins with @ or *, as in {path: "(//a)[1]"}'
@@ -29,12 +29,12 @@ class _Loader(yaml.SafeLoader):
         return super().construct_mapping(node, deep)
 
 
-def read_fields(path: str | os.PathLike[str]) -> tuple[dict[Any, Any], dict[str, Any]]:
-    """The `fields` and the `field_options` of a file. Raises `SettingsError`."""
+def read_fields(path: str | os.PathLike[str]) -> tuple[dict[Any, Any], dict[str, Any], str | None]:
+    """The `fields`, the `field_options` and the `record` of a file. Raises `SettingsError`."""
     name = os.fspath(path)
     match _loaded(path):
         case {"fields": dict(fields), **others} if others.keys() <= {"field_options", "record"}:
-            options = others.get("field_options") or {}
+            options, record = others.get("field_options") or {}, others.get("record")
         case _:
             raise SettingsError(
                 f"{name} must be a mapping with the key fields, and optionally field_options and record"
@@ -46,17 +46,9 @@ def read_fields(path: str | os.PathLike[str]) -> tuple[dict[Any, Any], dict[str,
             f"{name}: field_options is {options!r}; it may have namespaces (a mapping), ignore_namespaces (true or "
             "false) and language"
         )
-    return fields, dict(options)
-
-
-def read_record(path: str | os.PathLike[str]) -> str | None:
-    """The `record` of a file: the pattern that cuts the documents for its fields from dumps. Raises `SettingsError`."""
-    match _loaded(path):
-        case {"record": str(record)}:
-            return record
-        case {"record": other} if other is not None:
-            raise SettingsError(f"{os.fspath(path)}: record is {other!r}; it must be a pattern such as /posts/row")
-    return None
+    if not isinstance(record, str | None):
+        raise SettingsError(f"{name}: record is {record!r}; it must be a pattern such as /posts/row")
+    return fields, dict(options), record
 
 
 def _loaded(path: str | os.PathLike[str]) -> object:

@@ -267,7 +267,9 @@ class FileReader:
         if is_json and self.limits.json_documents and self.has_ancestors:
             runs = iter([Item(member.suffix, 0, unreadable(f"it is JSON, but the record {record!r} is for XML"))])
         elif is_json and self.limits.json_documents:
-            runs = _numbered(member.suffix, json_records(member.content, record, self.limits, run_bytes), self.by_offset)
+            runs = _numbered(
+                member.suffix, json_records(member.content, record, self.limits, run_bytes), self.by_offset
+            )
         else:  # also for JSON, since a log of JSON lines may quote XML
             # The splitter decodes, so the encoding cannot be repaired record by record, as other faults are.
             content = Stream(with_repaired_encoding(member.content, repairs)) if self.limits.repair else member.content

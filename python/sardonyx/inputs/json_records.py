@@ -71,9 +71,7 @@ def is_commented_json(content: Stream) -> bool:
     return (found := _COMMENTS.match(head)) is not None and begins_like_json(head[found.end() :])
 
 
-def json_records(
-    content: Stream, record: str, limits: Limits, run_bytes: int = CHUNK_BYTES
-) -> Iterator[Located]:
+def json_records(content: Stream, record: str, limits: Limits, run_bytes: int = CHUNK_BYTES) -> Iterator[Located]:
     """The outermost values that a pattern selects, as written and in UTF-8, or why one is no document.
 
     Consecutive values come in arrays of about `run_bytes`.
@@ -177,7 +175,9 @@ class _Splitter:
         return [] if (records := self._run.take()) is None else [(records, offsets)]
 
     def _extend_run(self, *, in_array: bool) -> None:
-        self._at = self._run.extend(self._buffer, self._at, in_array, self._has_lines, self._limits.document_bytes, self._buffer_offset)
+        self._at = self._run.extend(
+            self._buffer, self._at, in_array, self._has_lines, self._limits.document_bytes, self._buffer_offset
+        )
 
     def _records(self) -> Iterator[bytes | DocumentError]:
         """All records but those that `_extend_run` takes."""

@@ -67,7 +67,9 @@ class Converter:
 
     def _convert(self, batch: Batch, broker: Broker) -> Converted:
         documents, streams = batch.for_matching()
-        report = broker._batches.match(documents, streams, self.arrival, None, broker.index.view(), fields=self.fields, name=batch.name)
+        report = broker._batches.match(
+            documents, streams, self.arrival, None, broker.index.view(), fields=self.fields, name=batch.name
+        )
         return Converted(report, self._tables(batch, report))
 
     def _tables(self, batch: Batch, report: MatchReport) -> Iterator[NamedRows]:

@@ -18,7 +18,6 @@ from sardonyx.compat import caller_level
 from sardonyx.document_batches import processors
 from sardonyx.errors import SettingsError
 from sardonyx.fields import Fields, FieldSpec, given_fields
-from sardonyx.fields.declarations import each_field
 from sardonyx.inputs.documents import FileReader
 from sardonyx.inputs.rows import holds_many
 from sardonyx.settings import BrokerSettings, Limits
