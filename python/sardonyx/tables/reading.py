@@ -175,7 +175,7 @@ class Tables(Mapping[str, pa.Table]):
         self,
         target: str | os.PathLike[str],
         *,
-        format: Literal["parquet", "csv", "jsonl"] | None = None,
+        format: Literal["parquet", "csv", "jsonl"] | None = None,  # noqa: A002
         overwrite: bool = False,
         on_progress: Callable[[int], None] | None = None,
     ) -> dict[str, Path]:
