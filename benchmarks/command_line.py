@@ -1,4 +1,4 @@
-"""CPU time of `sardonyx match` beyond its start-up: a dump to Parquet beside xml2arrow, and beside `match_batch`."""
+"""CPU time beyond the start-up: `sardonyx convert` beside xml2arrow, and `sardonyx match` beside `match_batch`."""
 
 from __future__ import annotations
 
@@ -116,7 +116,7 @@ def _dump_to_table(folder: Path, orders: int, rounds: int) -> Iterator[Figure]:
     for name, count in {"one.xml": 1, "all.xml": orders, "more.xml": 4 * orders}.items():
         _write_orders(folder / name, count)
     fields = [f"--field={name}:{kind}=/order/{path}" for name, (path, kind, _) in _FIELDS.items()]
-    options = (*_MATCH, "--record", "order", "-o", "ours.parquet", *fields)
+    options = ("convert", "--threads", "1", "--overwrite", "--record", "order", "-o", "ours.parquet", *fields)
     ways = {
         "ours": lambda: _seconds(folder, _SARDONYX, *options, "one.xml", "all.xml"),
         "theirs": lambda: _seconds(folder, _XML2ARROW, "one.xml", "all.xml"),
@@ -127,7 +127,7 @@ def _dump_to_table(folder: Path, orders: int, rounds: int) -> Iterator[Figure]:
     title, megabytes = "command line, a dump to Parquet", (folder / "all.xml").stat().st_size / 1e6
     yield Figure(title, "Sardonyx", megabytes / spent["ours"], "MB/s")
     yield Figure(title, "xml2arrow", megabytes / spent["theirs"], "MB/s")
-    yield Figure(title, "time of Sardonyx / xml2arrow", spent["ours"] / spent["theirs"], "times", 0.7)
+    yield Figure(title, "time of Sardonyx / xml2arrow", spent["ours"] / spent["theirs"], "times", 0.6)
     peak, larger = (_peak_megabytes(folder, "-m", "sardonyx", *options, file) for file in ("all.xml", "more.xml"))
     yield Figure(title, "peak RSS", peak, "MB")
     yield Figure(title, "peak RSS with four times the records", larger, "MB")

@@ -44,7 +44,9 @@ def test_a_saved_draft_serves_convert_and_match():
 
 def test_explain_takes_an_id_with_an_offset():
     Path("q.txt").write_text("/post[b]")
-    found = [run(f"explain -s q.txt --record post in.xml@{offset}").exit_code for offset in (7, 52, 8)]
+    found = [
+        run(f"explain -s q.txt --subscription-id 1 --record post in.xml@{offset}").exit_code for offset in (7, 52, 8)
+    ]
     assert found == [codes.FOUND, codes.NOTHING, codes.FAILED]
 
 
