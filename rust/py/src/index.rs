@@ -137,7 +137,8 @@ impl Index {
 
     #[staticmethod]
     #[pyo3(signature = (
-        path, verify=true, cost_limit=None, limits=None, xpush=None, strategy="shared", dtd=None, recompile=false
+        path, verify=true, cost_limit=None, limits=None, xpush=None, strategy="shared", dtd=None, recompile=false,
+        pattern_tables=false
     ))]
     #[allow(clippy::too_many_arguments)] // they are Python's, all but one with a default
     fn load(
@@ -150,6 +151,7 @@ impl Index {
         strategy: &str,
         dtd: Option<GivenSchema>,
         recompile: bool,
+        pattern_tables: bool,
     ) -> PyResult<Index> {
         let limits = AllLimits::read(limits)?;
         let xpush = xpush_settings(xpush)?;
@@ -157,7 +159,7 @@ impl Index {
         work(py, || {
             let cost_limit = cost_limit_or_default(cost_limit);
             let (subscriptions, origin) =
-                Subscriptions::open(&path, Loading { verify, recompile }, compiling, cost_limit)?;
+                Subscriptions::open(&path, Loading { verify, recompile, pattern_tables }, compiling, cost_limit)?;
             let matchers = Matchers::new(cost_limit, with_schema(xpush, subscriptions.schema()));
             Ok(Index::of(subscriptions, matchers, limits, Some(origin)))
         })

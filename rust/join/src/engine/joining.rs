@@ -16,8 +16,11 @@ use crate::state::admission::ArrivedDocument;
 use crate::state::partition::FetchKind;
 use crate::state::tuples::deferred::continues_chain;
 use crate::state::tuples::lifecycle::KnownValues;
-use crate::state::tuples::tuple::Tuple;
+use crate::state::tuples::tuple::{DocumentId, Tuple};
 use std::collections::BTreeSet;
+
+/// The share of [`TUPLE_COST`] for creating a tuple. The rest pays for queueing, joining and storing it.
+const CREATION_COST: u64 = 10;
 
 /// Why a document was not joined. None of its tuples was stored.
 #[derive(Debug)]
@@ -51,22 +54,7 @@ impl Engine {
         let document = self.state.add_document(arrived);
         let mut run = self.begin_run(population, budget, counts_only);
         self.pairs.swap_work_lists(&mut run);
-        let mut known = KnownValues::for_witnesses(&arrived.witnesses);
-        for witness in &arrived.witnesses {
-            let payer = Payer::for_source(population, witness.source);
-            if run.budget.cost.charge(payer, TUPLE_COST + witness.bindings.len() as u64) {
-                let tuple = self.state.tuple_from_witness(
-                    population,
-                    arrived,
-                    witness,
-                    document,
-                    known.as_mut(),
-                    &mut run.budget.cost,
-                );
-                rows.add_tuple(population, &self.state, &tuple, run.budget);
-                run.waiting.push_back(tuple);
-            }
-        }
+        self.create_tuples(&mut run, arrived, document, &mut rows);
         let needed = needed + rows.max_bytes();
         let ready = if needed > limit {
             Err(NotJoined::Full(StateFull { needed, limit }))
@@ -82,6 +70,37 @@ impl Engine {
         self.pairs.swap_work_lists(&mut run);
         self.state.drop_document_if_unused(document);
         output.inspect(|_| self.state.record_seen(arrived)).map(|output| (output, rows))
+    }
+
+    /// Turns the witnesses of a document into the rows of totals, and into tuples that wait to be joined.
+    #[inline]
+    fn create_tuples(
+        &mut self,
+        run: &mut JoinRun<'_>,
+        arrived: &ArrivedDocument<'_>,
+        document: DocumentId,
+        rows: &mut DocumentRows,
+    ) {
+        let (population, mut known) = (run.population, KnownValues::for_witnesses(&arrived.witnesses));
+        for witness in &arrived.witnesses {
+            // Totals need only the rows of a tuple, except in a bucket, which rebuilds them from stored tuples.
+            let is_transient = known.is_some()
+                && self.state.partition.is_none()
+                && population.parts().sources.get(witness.source).is_some_and(|source| !source.shows_roots());
+            let cost = if is_transient { CREATION_COST } else { TUPLE_COST } + witness.bindings.len() as u64;
+            if !run.budget.cost.charge(Payer::for_source(population, witness.source), cost) {
+                continue;
+            }
+            let (value_count, budget) = (self.state.values.count(), &mut run.budget.cost);
+            let tuple = self.state.tuple_from_witness(population, arrived, witness, document, known.as_mut(), budget);
+            rows.add_tuple(population, &self.state, &tuple, run.budget);
+            // A tuple with a new value keeps that value alive for `known`.
+            if is_transient && self.state.values.count() == value_count {
+                self.state.discard(tuple);
+            } else {
+                run.waiting.push_back(tuple);
+            }
+        }
     }
 
     /// Chooses which of the document's tuples are deferred. Fails if earlier deferred tuples must be paired first.

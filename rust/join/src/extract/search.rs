@@ -3,14 +3,16 @@
 //! First, the filter index lists the pattern nodes that occur in the document, which become the *targets*. Then each
 //! target's path is evaluated from the nodes of its parent, once for all blocks that share the target. The results go
 //! into flat buffers. Finally, those buffers are divided into one witness for each root. Each target has a separate
-//! allowance, so an expensive path fails alone.
+//! allowance, so an expensive path fails alone. The entries of pattern tables are evaluated first, and give the roots of
+//! their sources (`runs.rs`).
 
 use super::doubts::find_doubts;
+use super::runs::TableMatches;
 use super::value_text::ValueText;
 use super::witnesses::{Binding, PublishedDocument, RootTexts, Witness, WitnessValue, Witnesses, normalized};
 use crate::collections::cache_lines::prefetch;
 use crate::plan::absences::doubts::DOUBT_FILTER_BIT;
-use crate::plan::parts::{OperandId, PatternNode, PatternNodeId, Reading, SourceKind};
+use crate::plan::parts::{OperandId, PatternNode, PatternNodeId, Reading, SourceId, SourceKind};
 use crate::plan::patterns::bounds::measure_text;
 use crate::plan::patterns::paths::{CompiledPath, PathId};
 use crate::plan::patterns::scratch::{BufferRanges, RootText, Scratch, SearchBuffers, SearchTarget};
@@ -18,6 +20,7 @@ use crate::plan::patterns::thresholds::AncestorMeasures;
 use crate::plan::patterns::verbatim::{ERROR_MARK, append_verbatim, typed_text};
 use crate::plan::patterns::walks::Walk;
 use crate::plan::population::{Population, Worker};
+use crate::plan::tables::EntryId;
 use foldhash::fast::FixedState;
 use hashbrown::{HashMap, HashSet};
 use sardonyx_document::{Document, NodeId};
@@ -35,9 +38,11 @@ use std::ops::Range;
 const ROOT_COST: u64 = 50;
 const NODE_COST: u64 = 2;
 const VALUE_COST: u64 = 25;
-/// The costs of a root and of a value that an earlier one of many sources has read, which are only their memory.
+/// A root or a value that another witness of the document has read already costs only its memory.
 const COPIED_ROOT_COST: u64 = 18;
 const COPIED_VALUE_COST: u64 = 7;
+/// The cost of storing and sorting a node that an entry of a table selects.
+const ENTRY_NODE_COST: u64 = 4;
 /// The fixed cost of evaluating a path.
 const PATH_COST: u64 = 10;
 const COPIED_BYTES_PER_UNIT: usize = 8;
@@ -54,7 +59,8 @@ pub(super) fn search<'d>(
     filter_budget: &mut u64,
     schedule: impl FnOnce(&mut DocumentSearch<'_>),
 ) -> Witnesses<'d> {
-    let suspects = list_targets(population, worker, published, filter_budget);
+    let mut tables = TableMatches::default();
+    let suspects = list_targets(population, worker, published, &mut tables, filter_budget);
     let Scratch { symbols, buffers, .. } = &mut *worker.scratch;
     if buffers.targets.is_empty() && suspects.is_empty() {
         return Witnesses::default();
@@ -70,6 +76,7 @@ pub(super) fn search<'d>(
         read_nodes,
         roots,
         verbatim_cache,
+        tables,
         buffers,
         texts,
         remaining: 0,
@@ -89,6 +96,7 @@ fn list_targets(
     population: &Population,
     worker: &mut Worker,
     published: PublishedDocument<'_>,
+    tables: &mut TableMatches,
     filter_budget: &mut u64,
 ) -> BTreeSet<PatternNodeId> {
     let parts = population.parts();
@@ -103,7 +111,21 @@ fn list_targets(
     let certain = matches.iter().map(|(segment, number)| (id_of(segment as usize, number), true));
     let undecided = matches.failures.iter().map(|failure| (id_of(failure.segment, failure.subscription), false));
     let (mut ids, mut suspects) = (SmallVec::<[(PatternNodeId, bool); 8]>::new(), BTreeSet::new());
-    certain.chain(undecided).for_each(|entry| ids.push(entry));
+    let reads_document = |source| {
+        !published.is_derived || matches!(parts.sources[source].kind, SourceKind::Pattern { stream: Some(_), .. })
+    };
+    certain.chain(undecided).for_each(|(id, is_certain)| match population.tables.entry(id) {
+        None => ids.push((id, is_certain)),
+        Some(entry) if reads_document(entry.source) => {
+            tables.add_match(id, entry, is_certain, published.document.root_element())
+        }
+        Some(_) => {}
+    });
+    for source in &tables.sources {
+        let searched =
+            parts.sources[*source].pattern_nodes.iter().filter(|id| parts.pattern_nodes[**id].search_count > 0);
+        ids.extend(searched.map(|id| (*id, true)));
+    }
     if ids.is_empty() {
         return suspects;
     }
@@ -119,7 +141,7 @@ fn list_targets(
     for (filter, is_certain) in ids.iter().copied() {
         let id = filter & !DOUBT_FILTER_BIT;
         let Some(source) = parts.pattern_nodes.get(id).map(|pattern_node| pattern_node.key.source) else { continue };
-        if published.is_derived && !matches!(parts.sources[source].kind, SourceKind::Pattern { stream: Some(_), .. }) {
+        if !reads_document(source) {
             continue;
         }
         if filter != id {
@@ -153,11 +175,12 @@ pub(super) struct DocumentSearch<'s> {
     evaluator: Option<Evaluator<'s>>,
     /// Selected nodes by path and context node, since several pattern nodes may have the same path.
     path_cache: HashMap<(PathId, NodeId), Vec<NodeId>, FixedState>,
-    /// With many targets: the nodes that any has bound, the roots that any shows, and the verbatim values by expression
-    /// and node. Blocks that differ only in constants read the same ones.
+    /// With many targets or runs: the nodes that have been bound, the roots that have been serialised, and the verbatim
+    /// values by expression and node.
     read_nodes: HashSet<NodeId, FixedState>,
     roots: HashSet<NodeId, FixedState>,
     verbatim_cache: HashMap<(PathId, NodeId), Range<usize>, FixedState>,
+    tables: TableMatches,
     buffers: &'s mut SearchBuffers,
     texts: Option<&'s mut RootTexts>,
     /// The rest of the current target's allowance.
@@ -182,6 +205,48 @@ impl<'s> DocumentSearch<'s> {
 
     pub(super) fn is_done(&self) -> bool {
         self.buffers.targets.iter().all(|target| target.found.is_some())
+    }
+
+    pub(super) fn pending_entry_count(&self) -> usize {
+        self.tables.pending.len()
+    }
+
+    /// Offers each pending entry of a table to `search`, which returns whether [`Self::search_entry`] has succeeded. Must
+    /// be called before the first target is searched.
+    #[inline]
+    pub(super) fn search_entries(&mut self, mut search: impl FnMut(&mut Self, EntryId) -> bool) {
+        if !self.tables.sources.is_empty() {
+            let mut pending = std::mem::take(&mut self.tables.pending);
+            pending.retain(|id| !search(self, *id));
+            self.tables.pending = pending;
+            self.tables.sort();
+        }
+    }
+
+    /// Evaluates the path of an entry. Returns the cost, and whether `allowance` was enough.
+    pub(super) fn search_entry(&mut self, id: EntryId, allowance: u64) -> (u64, bool) {
+        let population = self.population;
+        let entry = population.tables.entry(id).expect("an entry whose filter has matched");
+        let path = population.paths().get(entry.path);
+        self.remaining = allowance;
+        self.buffers.selected.clear();
+        let is_found = self.evaluate_path(path, &path.constants(&[]), 0).is_some()
+            && self.charge(ENTRY_NODE_COST * self.buffers.selected.len() as u64).is_some();
+        if is_found {
+            self.buffers.selected.iter().for_each(|node| self.tables.add_root(entry, *node));
+        }
+        (allowance - self.remaining, is_found)
+    }
+
+    /// Fills the buffer `selected` with the node of each run of a table, and appends the measures of those runs.
+    fn select_runs(&mut self, source: SourceId) -> Option<()> {
+        let mut cost = 0;
+        for (node, measures, entry_count) in self.tables.runs(source) {
+            self.buffers.selected.push(node);
+            self.buffers.measures.extend(measures);
+            cost += entry_count as u64;
+        }
+        self.charge(cost)
     }
 
     /// Searches for one target, and returns the cost. If `allowance` is not enough, the partial results are dropped.
@@ -231,8 +296,9 @@ impl<'s> DocumentSearch<'s> {
         let constants = path.filter(|path| is_evaluated || !path.thresholds.is_empty()).map_or_else(Vec::new, |path| {
             path.constants(&pattern_node.loosest_bounds[pattern_node.loosest_bounds.len() - path.thresholds.len()..])
         });
-        let has_many_targets = self.len() > FEW_PATTERN_NODES;
-        // Any other value has its own length, and not that of the node.
+        let is_in_table = self.tables.has_source(pattern_node.key.source);
+        let has_many_targets = is_in_table || self.len() > FEW_PATTERN_NODES;
+        // Only these operands copy the text of the node.
         let reads_text = |id: &&OperandId| match population.parts().operands[**id].reading {
             Reading::Text(normal) => normal != Normal::Constant,
             Reading::Measure(_) => false,
@@ -245,7 +311,9 @@ impl<'s> DocumentSearch<'s> {
         let above = parent.map_or(0..1, |parent| self.buffers.targets[parent].nodes());
         for (position, from) in (0..).zip(above) {
             self.buffers.selected.clear();
-            if let Some(path) = searched {
+            if is_in_table && parent.is_none() {
+                self.select_runs(pattern_node.key.source)?;
+            } else if let Some(path) = searched {
                 self.select(pattern_node, path, &constants, parent.map_or(0, |_| self.buffers.nodes[from].1))?;
             } else {
                 self.buffers.selected.push(document.root_element());
@@ -368,15 +436,27 @@ impl<'s> DocumentSearch<'s> {
         constants: &[ConstantRef<'s>],
         from: NodeId,
     ) -> Option<()> {
-        let (document, symbols, key) = (self.document, self.symbols, (pattern_node.key.path, from));
+        let key = (pattern_node.key.path, from);
         // A path with thresholds is not cached, since its pattern nodes may have different bounds. Two targets are
         // usually a root and its child, which share nothing.
         let few = if matches!(path.walk, Walk::Steps(_)) { FEW_PATTERN_NODES } else { 2 };
-        let uses_cache = self.len() > few && path.thresholds.is_empty();
+        let uses_cache = (self.len() > few || !self.tables.sources.is_empty()) && path.thresholds.is_empty();
         if uses_cache && let Some(known) = self.path_cache.get(&key) {
             self.buffers.selected.extend_from_slice(known);
             return self.charge(NODE_COST + self.buffers.selected.len() as u64);
         }
+        self.evaluate_path(path, constants, from)?;
+        if uses_cache {
+            self.charge(self.buffers.selected.len() as u64)?;
+            self.path_cache.insert(key, self.buffers.selected.clone());
+        }
+        Some(())
+    }
+
+    /// Like [`Self::select`], without the cache.
+    #[inline]
+    fn evaluate_path(&mut self, path: &'s CompiledPath, constants: &[ConstantRef<'s>], from: NodeId) -> Option<()> {
+        let (document, symbols) = (self.document, self.symbols);
         self.charge(PATH_COST)?;
         if let Walk::Steps(steps) = &path.walk {
             let visited = steps.select(document, symbols, from, &mut self.buffers.selected);
@@ -391,10 +471,6 @@ impl<'s> DocumentSearch<'s> {
                 self.buffers.selected.extend(nodes.into_iter().filter(|node| !node.is_namespace()).map(NodeRef::id));
             }
         }
-        if uses_cache {
-            self.charge(self.buffers.selected.len() as u64)?;
-            self.path_cache.insert(key, self.buffers.selected.clone());
-        }
         Some(())
     }
 
@@ -402,15 +478,21 @@ impl<'s> DocumentSearch<'s> {
     fn witnesses<'d>(&mut self, document: &'d Document) -> Witnesses<'d> {
         let mut ranges = std::mem::take(&mut self.buffers.root_ranges);
         let targets = &self.buffers.targets;
-        let unsearched =
-            targets.iter().filter(|target| target.found.is_none()).map(|target| target.pattern_node).collect();
+        let mut unsearched = std::mem::take(&mut self.tables.pending);
+        unsearched.extend(targets.iter().filter(|target| target.found.is_none()).map(|target| target.pattern_node));
         let roots = targets.iter().filter(|target| target.parent.is_none()).map(|target| target.nodes().len());
         let mut tuples = Vec::with_capacity(roots.sum());
         let mut first = 0;
         for source_targets in targets.chunk_by(|_, next| next.parent.is_some()) {
             ranges.clear();
             ranges.resize(source_targets.len(), (0..0, 0));
-            for root in 0..source_targets[0].nodes().len() {
+            // The filters of a table test only the root, whereas other sources need a searched pattern node to occur.
+            let occurs = !self.tables.has_source(source_targets[0].source)
+                || source_targets.iter().any(|target| {
+                    self.population.parts().pattern_nodes[target.pattern_node].search_count > 0
+                        && !target.nodes().is_empty()
+                });
+            for root in (0..source_targets[0].nodes().len()).filter(|_| occurs) {
                 tuples.push(self.witness(document, source_targets, first, root, &mut ranges));
             }
             first += source_targets.len();

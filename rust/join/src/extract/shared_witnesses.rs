@@ -17,8 +17,9 @@ const MAX_PATTERN_NODES: usize = 256;
 /// Hashes everything that extraction reads from a population. Returns `None` if its witnesses are not to be shared.
 fn fingerprint(population: &Population) -> Option<StableName> {
     let pattern_nodes = &population.parts().pattern_nodes;
-    // Doubts also depend on the queries, which the fingerprint does not cover.
+    // The fingerprint covers neither the entries of tables nor the queries, on which doubts depend.
     if pattern_nodes.count() > MAX_PATTERN_NODES
+        || !population.tables.is_empty()
         || pattern_nodes.iter().any(|(_, pattern_node)| pattern_node.has_doubt_filter)
     {
         return None;

@@ -18,7 +18,7 @@ use std::sync::Arc;
 /// A part of the plan that work is charged to. Excluding a payer excludes all subscriptions that depend on it.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) enum Payer {
-    /// The queries that need a pattern node.
+    /// The queries that need a pattern node, or the subscriptions of a table's entry.
     PatternNode(PatternNodeId),
     /// The chains that continue the partial matches of a source.
     Chain(SourceId),
@@ -423,8 +423,10 @@ fn exclude_dependent_subscriptions(population: &Population, excluded: &mut HashM
         let before = streams.len();
         for (number, subscription) in population.subscriptions().iter() {
             let subscription_payer = Payer::Subscription(number);
-            let mut parts =
-                subscription.steps.iter().map(|step| Payer::Query(*step)).chain([subscription_payer.clone()]);
+            let entry =
+                subscription.table_place.and_then(|place| population.tables.find(place)).map(Payer::PatternNode);
+            let steps = subscription.steps.iter().map(|step| Payer::Query(*step));
+            let mut parts = steps.chain(entry).chain([subscription_payer.clone()]);
             let step = parts.find_map(|payer| excluded.get(&payer).copied());
             let read = || subscription.reads.iter().find_map(|stream| streams.get(&**stream).copied());
             if let Some(excess) = step.or_else(read) {

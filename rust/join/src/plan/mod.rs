@@ -20,4 +20,5 @@ pub(crate) mod quiet;
 pub(crate) mod registration;
 pub(crate) mod streams;
 pub(crate) mod subscription;
+pub(crate) mod tables;
 pub(crate) mod totals;

@@ -147,7 +147,7 @@ pub struct PatternNode {
     pub(crate) has_doubt_filter: bool,
     /// How often queries ask extraction to search for this node. At zero the node has no filter, even if a child has
     /// one, so a document that has only this node yields no witness.
-    pub(super) search_count: u32,
+    pub(crate) search_count: u32,
     /// For each threshold from the root down to this node, the smallest bound of any query.
     pub(crate) loosest_bounds: AncestorBounds,
     /// The position in [`Source::pattern_nodes`].
@@ -161,7 +161,8 @@ pub(crate) enum Reading {
     /// The string-value, after any `normalize-space` or `lower-case`. It is only tested for equality, so a long text
     /// may be stored as a hash.
     Text(Normal),
-    /// The measure for the threshold with this number in the pattern node's path.
+    /// The measure for the threshold with this number in the pattern node's path. At the root of a pattern table, an end
+    /// of a run.
     Measure(u32),
     /// The result of an XPath expression at the node. Conditions and totals read it again, so it is never hashed.
     Verbatim(PathId),
@@ -213,6 +214,10 @@ pub struct Parts {
 }
 
 impl Parts {
+    pub(super) fn has_source(&self, kind: &SourceKind) -> bool {
+        self.source_ids.contains_key(kind)
+    }
+
     /// Returns the id of the source, and whether the source is new.
     pub(super) fn acquire_source(&mut self, kind: SourceKind) -> (SourceId, bool) {
         if let Some(id) = self.source_ids.get(&kind) {

@@ -6,7 +6,7 @@ use super::conditions::Forms;
 use super::diagnostics::unselective_groups::UnselectiveJoins;
 use super::identity::stable_names::StableName;
 use super::pairs::set_trie::SetTrie;
-use super::parts::{NO_PATH, Parts, PatternNodeId, QueryId, SourceKind};
+use super::parts::{NO_PATH, Parts, PatternNodeId, QueryId, SourceId, SourceKind};
 use super::patterns::paths::{Paths, SharedThresholds};
 use super::patterns::scratch::Scratch;
 use super::query::{Query, QueryKey, SubscriptionId};
@@ -15,6 +15,8 @@ use super::registration::change_log::{ChangeLog, LogPosition, QueryChange};
 use super::registration::late_readers::LateReaders;
 use super::streams::stream_sets::StreamSets;
 use super::subscription::Subscription;
+use super::tables::PatternTables;
+use super::tables::placement::TablePlanner;
 use crate::collections::persistent::{SharedMap, SharedSlab};
 use sardonyx_document::Document;
 use sardonyx_index::Snapshot;
@@ -47,6 +49,9 @@ pub struct Population {
     pub(super) limits: QueryLimits,
     pub(super) parts: Parts,
     pub(super) paths: Paths,
+    pub(crate) tables: PatternTables,
+    /// `None` if new subscriptions get no places in tables.
+    pub(super) table_planner: Option<TablePlanner>,
     pub(super) queries: SharedSlab<Query>,
     pub(super) query_ids: SharedMap<QueryKey, QueryId>,
     /// The `JOIN` and `FOLLOWED BY` queries, by their sets of edges.
@@ -118,6 +123,8 @@ impl Population {
             limits,
             parts: Parts::default(),
             paths: Paths::default(),
+            tables: PatternTables::default(),
+            table_planner: None,
             queries: SharedSlab::default(),
             query_ids: SharedMap::default(),
             trie: SetTrie::default(),
@@ -169,6 +176,18 @@ impl Population {
         let mut written = Population::as_written(self.cost_limit());
         written.register(self.subscriptions.iter().map(|(_, subscription)| subscription.registration()));
         Cow::Owned(written)
+    }
+
+    /// Lets the subscriptions that are added from now on use pattern tables. The ids and stable names of their parts then
+    /// depend on other subscriptions, so buckets and stored witnesses cannot use such a population.
+    pub fn with_tables(self) -> Population {
+        Population { table_planner: Some(TablePlanner::default()), ..self }
+    }
+
+    /// The source of a pattern node or of a table's entry.
+    pub(crate) fn source_of(&self, id: PatternNodeId) -> Option<SourceId> {
+        let of_node = self.parts.pattern_nodes.get(id).map(|pattern_node| pattern_node.key.source);
+        of_node.or_else(|| self.tables.entry(id).map(|entry| entry.source))
     }
 
     /// The same population, with other limits for the queries added from now on.

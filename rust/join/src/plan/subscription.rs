@@ -1,6 +1,7 @@
 //! A join subscription before and after it is compiled.
 
 use super::quiet::groups::QuietGroupId;
+use super::tables::TablePlace;
 use crate::collections::persistent::IdList;
 use sardonyx_query::syntax::xpath::error::XPathError;
 use sardonyx_query::syntax::xpath::parser::QueryLimits;
@@ -71,6 +72,7 @@ pub struct Subscription {
     pub stream: Option<Arc<str>>,
     /// The query of each operator, from left to right. Never empty.
     pub(crate) steps: IdList,
+    pub(crate) table_place: Option<TablePlace>,
     /// For an absence: the position among the last step's edges of each equality, in the order of the text.
     pub(crate) key_positions: Box<[u32]>,
     pub(crate) template: ResultTemplate,

@@ -130,9 +130,9 @@ pub(crate) fn sources_of<'w>(
     population: &'w Population,
     witnesses: &'w Witnesses<'_>,
 ) -> impl Iterator<Item = SourceId> {
-    let unsearched = witnesses.unsearched.iter().filter_map(|id| population.parts().pattern_nodes.get(*id));
+    let unsearched = witnesses.unsearched.iter().filter_map(|id| population.source_of(*id));
     let tuples = witnesses.tuples.chunk_by(|a, b| a.source == b.source).map(|run| run[0].source);
-    tuples.chain(unsearched.map(|pattern_node| pattern_node.key.source))
+    tuples.chain(unsearched)
 }
 
 impl State {

@@ -21,6 +21,9 @@ use crate::plan::identity::meaning::matches_saved_identity;
 use crate::plan::identity::stable_names::{StableName, StableNames};
 use crate::plan::patterns::paths::SharedThresholds;
 use crate::plan::population::Population;
+use crate::plan::subscription::Subscription;
+use crate::plan::tables::TablePlace;
+use crate::plan::tables::placement::Placement;
 use crate::state::admission::UNKNOWN_CONTENT;
 use crate::state::tuples::documents::name_hash;
 use crate::state::tuples::lifecycle::WITHOUT_POSTINGS;
@@ -37,7 +40,7 @@ use std::sync::Arc;
 use xxhash_rust::xxh3::xxh3_128_with_seed;
 
 const MAGIC: &[u8; 8] = b"SDXJOIN6";
-/// Format 5 is format 6 without shared texts and the section [`QUIET_LOG`].
+/// Format 5 is format 6 without shared texts, places in pattern tables and the section [`QUIET_LOG`].
 const MAGIC_UNSHARED: &[u8; 8] = b"SDXJOIN5";
 /// Format 4 has one watermark for all streams, no digests of documents, and at least one section.
 const MAGIC_SINGLE_WATERMARK: &[u8; 8] = b"SDXJOIN4";
@@ -194,7 +197,7 @@ pub(crate) fn save(engine: &Engine, population: &Population) -> Vec<u8> {
     out.length(population.len());
     for (_, subscription) in population.subscriptions().iter() {
         out.block(subscription.id.as_bytes());
-        out.block(&subscription.identity());
+        out.block(&identity_with_place(subscription));
         out.write_u64(subscription.since);
     }
     let seen = engine.state.seen();
@@ -229,6 +232,21 @@ pub(crate) fn save(engine: &Engine, population: &Population) -> Vec<u8> {
     let (head, content) = out.bytes.split_at_mut(MAGIC.len() + CHECKSUM_BYTES);
     head[MAGIC.len()..].copy_from_slice(&xxh3_128_with_seed(content, SEED).to_le_bytes());
     out.bytes
+}
+
+/// The identity of a subscription has no zero byte. That byte introduces its place in a pattern table, if it has one.
+fn identity_with_place(subscription: &Subscription) -> Vec<u8> {
+    let mut writer = Writer { bytes: subscription.identity() };
+    if let Some(place) = subscription.table_place {
+        writer.bytes.push(0);
+        place.write(&mut writer);
+    }
+    writer.bytes
+}
+
+fn split_identity(bytes: &[u8]) -> Read<(&[u8], Option<TablePlace>)> {
+    let Some(end) = bytes.iter().position(|byte| *byte == 0) else { return Ok((bytes, None)) };
+    Ok((&bytes[..end], Some(TablePlace::read(&mut Reader::new(&bytes[end + 1..]))?)))
 }
 
 /// Checks the magic string and the checksum, and returns the bytes after them.
@@ -275,11 +293,11 @@ pub struct DroppedSubscriptions {
     pub missing: Vec<String>,
 }
 
-/// Decodes [`save`] into an empty engine. Subscriptions with an unchanged meaning get their saved versions back, and so
-/// see the restored tuples. Other subscriptions see only future documents.
+/// Decodes [`save`] into an empty engine. Subscriptions with an unchanged meaning get their saved versions and places in
+/// pattern tables back, and so see the restored tuples. Other subscriptions see only future documents.
 ///
 /// # Errors
-/// If the bytes are malformed. The population is then unchanged, and the engine must be dropped.
+/// If the bytes are malformed. The population and the engine must then be dropped.
 pub(crate) fn restore(
     engine: &mut Engine,
     population: &mut Population,
@@ -292,7 +310,7 @@ pub(crate) fn restore(
     let watermarks = if is_current { Some(reader.block()?) } else { None };
     let saved_subscriptions = reader.list(|reader| {
         let id = reader.text()?;
-        Ok((id, reader.block()?, reader.read_u64()?))
+        Ok((id, split_identity(reader.block()?)?, reader.read_u64()?))
     })?;
     let seen = reader.list(|reader| {
         let time = reader.read_i64()?;
@@ -301,13 +319,24 @@ pub(crate) fn restore(
         Ok((identity, if is_current { reader.read_u64()? } else { UNKNOWN_CONTENT }))
     })?;
     let mut dropped = DroppedSubscriptions::default();
-    let mut since: HashMap<&str, u64, FixedState> = HashMap::default();
-    for (id, identity, version) in saved_subscriptions {
+    let mut restored: HashMap<&str, (u64, Option<TablePlace>), FixedState> = HashMap::default();
+    for (id, (identity, place), version) in saved_subscriptions {
         match population.find(id) {
-            Some(found) if matches_saved_identity(population, found, identity) => _ = since.insert(id, version),
+            Some(found) if matches_saved_identity(population, found, identity) => {
+                _ = restored.insert(id, (version, place))
+            }
             Some(_) => dropped.changed.push(id.to_owned()),
             None => dropped.missing.push(id.to_owned()),
         }
+    }
+    let placement = |subscription: &Subscription| match restored.get(&*subscription.id) {
+        Some((_, place)) => Placement::Fixed(*place),
+        None if is_current => Placement::Automatic,
+        // The upgrades of older formats know no tables.
+        None => Placement::Fixed(None),
+    };
+    if let Some(placed) = population.with_placements(placement) {
+        *population = placed;
     }
     let has_all_subscriptions = dropped.changed.is_empty() && dropped.missing.is_empty();
     let is_as_written = bytes.starts_with(MAGIC_AS_WRITTEN) || bytes.starts_with(MAGIC_UNCHECKED);
@@ -472,10 +501,13 @@ pub(crate) fn restore(
                 engine.absences.watches.silences = ReportedSilences::restore(section, &engine.state.watermarks)?;
             }
             REPORTED_ABSENCES => engine.absences.reported.restore(population, &engine.state, section)?,
-            QUIET_PERIODS => engine.quiet.restore(section, |id| since.contains_key(id), &mut engine.state.timers)?,
-            QUIET_LOG => {
-                engine.quiet.restore_log(population, section, |id| since.contains_key(id), &mut engine.state.timers)?
-            }
+            QUIET_PERIODS => engine.quiet.restore(section, |id| restored.contains_key(id), &mut engine.state.timers)?,
+            QUIET_LOG => engine.quiet.restore_log(
+                population,
+                section,
+                |id| restored.contains_key(id),
+                &mut engine.state.timers,
+            )?,
             PAUSES => engine.absences.waiting.pauses = Pauses::restore(section)?,
             FRONTIERS => engine.absences.waiting.frontiers = Frontiers::restore(section)?,
             SEPARATE_STREAMS => engine.absences.waiting.frontiers.restore_separate(section)?,
@@ -489,8 +521,7 @@ pub(crate) fn restore(
     for document in document_ids.into_iter().flatten() {
         engine.state.drop_document_if_unused(document);
     }
-    // This comes last, so that an error leaves the population unchanged.
-    population.adopt_versions(version, |subscription| since.get(&*subscription.id).copied());
+    population.adopt_versions(version, |subscription| restored.get(&*subscription.id).map(|(since, _)| *since));
     engine.absence_operator().keep_existing_replies(population);
     Ok(dropped)
 }

@@ -150,6 +150,8 @@ impl<'p> JoinRun<'p> {
 pub(crate) const TUPLE_COST: u64 = 40;
 const POSTING_COST: u64 = 3;
 const RESULT_COST: u64 = 60;
+/// The cost of a pair for which no result is built, because it only becomes a partial match.
+const PAIR_COST: u64 = 10;
 pub(crate) const BLOCK_COST: u64 = 10;
 const BINDINGS_PER_UNIT: usize = 8;
 
@@ -556,7 +558,9 @@ impl PairOperator<'_> {
         };
         let tuples = || sides.into_iter().flatten();
         let blocks = tuples().map(|tuple| tuple.roots.len() as u64).sum::<u64>();
-        if !run.budget.cost.charge(Payer::Query(id), RESULT_COST + BLOCK_COST * blocks) {
+        let is_only_continued = query.subscriptions.is_empty() && !query.may_repeat && !run.is_sample;
+        let cost = if is_only_continued { PAIR_COST } else { RESULT_COST + BLOCK_COST * blocks };
+        if !run.budget.cost.charge(Payer::Query(id), cost) {
             return;
         }
         if run.is_sample {

@@ -33,6 +33,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 const ROW_COST: u64 = 60;
+/// The cost of a row that follows a row of the same series, and so needs no key, series, moment or timer.
+const FURTHER_ROW_COST: u64 = 20;
 const READ_BYTES_PER_UNIT: usize = 4;
 /// The number of characters of an unreadable number that an error message quotes.
 const SHOWN_CHARACTERS: usize = 60;
@@ -40,13 +42,15 @@ const SHOWN_CHARACTERS: usize = 60;
 /// The cells of one row: one for each key, followed by the aggregated value unless the column is a count.
 type RowCells<'t> = SmallVec<[&'t TupleCell; 3]>;
 
+type SeriesRows = SmallVec<[SeriesRow; 1]>;
+
 /// The rows of one document that wait for the end of the attempt. A grouping is identified by its first query.
 #[derive(Debug, Default)]
 pub(crate) struct DocumentRows {
     time: i64,
     version: u64,
-    /// The grouping, the verbatim key and the row.
-    rows: Vec<(Arc<Grouping>, String, SeriesRow)>,
+    /// The grouping and the verbatim key of a series, with consecutive rows for it.
+    rows: Vec<(Arc<Grouping>, String, SeriesRows)>,
     /// The errors for values that are not numbers, by grouping and root measures. A subscription gets the smallest
     /// message, so that buckets which each see part of the document agree.
     unreadable: BTreeMap<(QueryId, BlockBounds), (Arc<Grouping>, TransformError)>,
@@ -60,7 +64,7 @@ impl DocumentRows {
     }
 
     pub(crate) fn max_bytes(&self) -> usize {
-        self.rows.iter().map(|(grouping, key, row)| max_row_bytes(grouping, key, row)).sum()
+        self.rows.iter().map(|(grouping, key, rows)| max_row_bytes(grouping, key, rows)).sum()
     }
 
     /// Returns the carriers (`state/uncertainty/inherited.rs`) of the totals and keys for which these rows count.
@@ -74,7 +78,7 @@ impl DocumentRows {
             } else {
                 BTreeSet::from([NO_BOUNDS])
             };
-            for (_, key, row) in run {
+            for (key, row) in run.iter().flat_map(|(_, key, rows)| rows.iter().map(move |row| (key, row))) {
                 let passed = all_bounds
                     .iter()
                     .filter(|bounds| row.measures.as_ref().is_none_or(|measures| measures.passes(bounds)));
@@ -104,7 +108,9 @@ impl DocumentRows {
                 'columns: for (column, (kind, value)) in (0..).zip(grouping.key.all_columns()) {
                     for choice in choices(population, state, (grouping, value), tuple, &mut budget.cost) {
                         let bytes: usize = choice.iter().map(|cell| state.values.key(cell.value).len()).sum();
-                        if !budget.cost.charge(payer.clone(), ROW_COST + (bytes / READ_BYTES_PER_UNIT) as u64) {
+                        let cost =
+                            if self.is_last_series(state, grouping, &choice) { FURTHER_ROW_COST } else { ROW_COST };
+                        if !budget.cost.charge(payer.clone(), cost + (bytes / READ_BYTES_PER_UNIT) as u64) {
                             break 'columns;
                         }
                         self.push(state, (grouping, column, kind), tuple, measures, &choice);
@@ -112,6 +118,14 @@ impl DocumentRows {
                 }
             }
         }
+    }
+
+    /// Whether the keys of `choice` lead to the series of the last row.
+    fn is_last_series(&self, state: &State, grouping: &Arc<Grouping>, choice: &[&TupleCell]) -> bool {
+        self.rows.last().is_some_and(|(last, key, _)| {
+            let mut texts = choice[..grouping.key.keys.len()].iter().map(|cell| state.values.verbatim(cell.value));
+            Arc::ptr_eq(last, grouping) && texts.try_fold(&key[..], |rest, text| rest.strip_prefix(text)) == Some("")
+        })
     }
 
     fn push(
@@ -123,7 +137,6 @@ impl DocumentRows {
         choice: &[&TupleCell],
     ) {
         let (keys, cell) = (&choice[..grouping.key.keys.len()], choice.get(grouping.key.keys.len()));
-        let key: String = keys.iter().map(|cell| state.values.verbatim(cell.value)).collect();
         let value = match cell {
             None => SeriesValue::Root,
             Some(cell) if kind.reads_numbers() => {
@@ -133,8 +146,12 @@ impl DocumentRows {
             }
             Some(cell) => SeriesValue::Text(ValueKey::from_slice(state.values.key(cell.value))),
         };
-        if state.partition.as_ref().is_some_and(|partition| !partition.owns_total(&key)) {
-            return;
+        if !self.is_last_series(state, grouping, choice) {
+            let key: String = keys.iter().map(|cell| state.values.verbatim(cell.value)).collect();
+            if state.partition.as_ref().is_some_and(|partition| !partition.owns_total(&key)) {
+                return;
+            }
+            self.rows.push((grouping.clone(), key, SeriesRows::new()));
         }
         let document = &state.documents[tuple.roots[0].document];
         let node = tuple.bindings[cell.map_or(0, |cell| cell.binding as usize)].node;
@@ -143,11 +160,9 @@ impl DocumentRows {
             let is_upgraded = state.partition.as_ref().is_some_and(|partition| partition.is_upgraded(tuple));
             Box::new(if is_upgraded { RowMeasures::exactly(measures) } else { RowMeasures::up_to(measures) })
         });
-        self.rows.push((
-            grouping.clone(),
-            key,
-            SeriesRow { version: tuple.version, value, column, measures: row_measures, origin },
-        ));
+        if let Some((_, _, rows)) = self.rows.last_mut() {
+            rows.push(SeriesRow { version: tuple.version, value, column, measures: row_measures, origin });
+        }
     }
 
     /// Returns `None`, and records an error, if the text is not a decimal.
@@ -227,14 +242,16 @@ impl TotalOperator<'_> {
     pub(crate) fn add_rows(&mut self, population: &Population, rows: DocumentRows, number: u32) -> Vec<Failure> {
         let DocumentRows { time, version, rows, unreadable, excluded, .. } = rows;
         self.totals.sync_with(population, &mut self.state.timers);
-        for (grouping, key, row) in rows {
+        for (grouping, key, series_rows) in rows {
             let watermark = self.state.watermarks.watermark(grouping.stream_set);
             let is_past = time < watermark;
             let series = self.totals.find_or_add_series(&grouping, &key);
-            if is_past && grouping.having_index.is_some() {
-                self.totals.add_past_row(series, time, row, watermark, &mut self.state.timers);
-            } else {
-                self.totals.add_row(series, time, row, is_past, &mut self.state.timers);
+            for row in series_rows {
+                if is_past && grouping.having_index.is_some() {
+                    self.totals.add_past_row(series, time, row, watermark, &mut self.state.timers);
+                } else {
+                    self.totals.add_row(series, time, row, is_past, &mut self.state.timers);
+                }
             }
         }
         for grouping in excluded.values() {

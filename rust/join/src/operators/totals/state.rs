@@ -408,8 +408,8 @@ impl TotalState {
 }
 
 /// An upper bound of the memory for a row that starts a new series and a new moment.
-pub(super) fn max_row_bytes(grouping: &Grouping, key: &str, row: &SeriesRow) -> usize {
-    let table =
-        if grouping.having_index.is_some() { size_of::<ColumnTable>() + size_of::<Series>() + MOMENT_BYTES } else { 0 };
-    SERIES_BYTES + key.len() + MOMENT_BYTES + 2 * row.memory_bytes() + table
+pub(super) fn max_row_bytes(grouping: &Grouping, key: &str, rows: &[SeriesRow]) -> usize {
+    let columns = size_of::<Series>() * grouping.key.all_columns().count();
+    let table = if grouping.having_index.is_some() { size_of::<ColumnTable>() + columns + MOMENT_BYTES } else { 0 };
+    SERIES_BYTES + key.len() + MOMENT_BYTES + 2 * rows.iter().map(SeriesRow::memory_bytes).sum::<usize>() + table
 }

@@ -3,3 +3,4 @@
 pub(super) mod queries;
 mod reflexive;
 mod steps;
+mod table_blocks;

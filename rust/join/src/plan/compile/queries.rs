@@ -11,12 +11,13 @@ use crate::collections::persistent::IdList;
 use crate::plan::conditions::{Condition, ConditionInput, Expression, InputSpec};
 use crate::plan::parts::{NO_PATH, OperandId, Parts, PatternNodeId, PatternNodeKey, Reading, SourceId, SourceKind};
 use crate::plan::patterns::bounds::{Bound, Dimension};
-use crate::plan::patterns::graph_minor::{ReducedBlock, reduce};
+use crate::plan::patterns::graph_minor::{ReducedBlock, ReducedNode, reduce};
 use crate::plan::patterns::paths::{PathBounds, PathId, Paths, join_paths};
 use crate::plan::patterns::walks::Walk;
 use crate::plan::query::{
     PartReferences, QueryKey, QueryOutput, QuerySide, QuietOperand, STRICTLY_LATER, Total, TotalTest,
 };
+use crate::plan::tables::{TablePlace, run_measures};
 use crate::plan::totals::having::{Having, aggregated_values};
 use foldhash::fast::FixedState;
 use hashbrown::{HashMap, HashSet};
@@ -39,8 +40,8 @@ pub(crate) struct CompiledStep {
 
 /// The blocks of one subscription, each reduced to its graph minor.
 pub(super) struct ReducedBlocks<'q> {
-    query: &'q JoinQuery,
-    reduced: Vec<ReducedBlock>,
+    pub(super) query: &'q JoinQuery,
+    pub(super) reduced: Vec<ReducedBlock>,
     /// For each block and node, whether the node is compared or output.
     used: Vec<Vec<bool>>,
     stream: Option<&'q Arc<str>>,
@@ -184,14 +185,34 @@ impl<'q> ReducedBlocks<'q> {
         ReducedBlocks { query, reduced, used, stream }
     }
 
-    fn stream(&self, number: usize) -> Option<&str> {
+    pub(super) fn stream(&self, number: usize) -> Option<&str> {
         self.query.blocks[number].stream.as_deref().or(self.stream.map(|stream| &**stream))
     }
 
-    /// Acquires the source, the pattern nodes and the measure operands of the block with this number.
+    /// Interns the path of a node, without the thresholds that can become bounds.
+    pub(super) fn intern_path(
+        &self,
+        node: &ReducedNode,
+        paths: &mut Paths,
+        context: &StaticContext<'_>,
+    ) -> Result<(PathId, PathBounds), XPathError> {
+        match (&self.query.total, node.parent) {
+            (None, _) => paths.intern(&node.path, context),
+            (Some(total), None) if total.having.rising_total().is_some() => {
+                paths.intern_root_of_total(&node.path, context)
+            }
+            // A series stores only the measures of the root, and none for a general `HAVING`. So these thresholds stay
+            // in the path.
+            (Some(_), _) => Ok((paths.intern_as_written(&node.path, context)?, PathBounds::new())),
+        }
+    }
+
+    /// Acquires the source, the pattern nodes and the measure operands of the block with this number. If the block is in
+    /// a pattern table, `entry` has its place and its root path.
     pub(super) fn compile_block(
         &self,
         number: usize,
+        entry: Option<(TablePlace, PathId)>,
         parts: &mut Parts,
         paths: &mut Paths,
         context: &StaticContext<'_>,
@@ -208,16 +229,14 @@ impl<'q> ReducedBlocks<'q> {
                 None => node.path.clone(),
                 Some(parent) => join_paths(&absolute_paths[usize::from(parent)], &node.path),
             });
-            let relative = match (&self.query.total, node.parent) {
-                (None, _) => paths.intern(&node.path, context)?,
-                (Some(total), None) if total.having.rising_total().is_some() => {
-                    paths.intern_root_of_total(&node.path, context)?
+            let relative = match entry.filter(|_| node.parent.is_none()) {
+                Some((place, path)) => {
+                    (paths.intern_table(place.table, path), run_measures(place.number, place.number).into())
                 }
-                // A series stores only the measures of the root, and none for a general `HAVING`. So these thresholds
-                // stay in the path.
-                (Some(_), _) => (paths.intern_as_written(&node.path, context)?, PathBounds::new()),
+                None => self.intern_path(node, paths, context)?,
             };
-            let from_root = if node.parent.is_none() {
+            // The nodes of a table have no single absolute path.
+            let from_root = if node.parent.is_none() || entry.is_some() {
                 relative.0
             } else {
                 paths.intern(&absolute_paths[absolute_paths.len() - 1], context)?.0
@@ -237,7 +256,7 @@ impl<'q> ReducedBlocks<'q> {
             }
             let compiled = paths.get(path);
             let is_document_element =
-                parent.is_none() && compiled.thresholds.is_empty() && matches!(compiled.walk, Walk::DocumentElement);
+                parent.is_none() && path_bounds.is_empty() && matches!(compiled.walk, Walk::DocumentElement);
             let pattern_node = parts.acquire_pattern_node(key.clone(), Some(from_root), is_document_element);
             for (number, bound) in (0..).zip(&path_bounds) {
                 let measure = parts.acquire_operand(pattern_node, Reading::Measure(number));

@@ -11,6 +11,8 @@ use crate::plan::parts::QueryId;
 use crate::plan::population::Population;
 use crate::plan::query::{PartReferences, QueryOutput};
 use crate::plan::subscription::Registration;
+use crate::plan::tables::TablePlace;
+use crate::plan::tables::placement::Placement;
 use sardonyx_query::syntax::xpath::error::XPathError;
 use sardonyx_query::syntax::xpath::parser::{QueryLimits, StaticContext};
 use sardonyx_query::syntax::xscl::ast::{JoinQuery, NodeAt};
@@ -23,22 +25,25 @@ impl Population {
     pub(crate) fn parts_of(&mut self, registration: &Registration) -> Vec<PartReferences> {
         let Registration { parsed, stream, namespaces, .. } = registration;
         let mut parts = Vec::new();
-        let steps =
-            self.compile_steps(parsed, stream.as_ref(), namespaces, &mut |references| parts.push(references.clone()));
+        let placement = Placement::Fixed(self.find(&registration.id).and_then(|known| known.table_place));
+        let steps = self.compile_steps(parsed, stream.as_ref(), namespaces, placement, &mut |references| {
+            parts.push(references.clone())
+        });
         steps.expect("a query that was compiled before");
         parts
     }
 
     /// Acquires the queries of a subscription, and calls `on_step` with the parts of each. Blocks are first reduced to
     /// the nodes that the join reads (`patterns/graph_minor.rs`). A *reading* says which value to extract at such a
-    /// node.
+    /// node. Also acquires and returns the place of a block in a pattern table.
     pub(crate) fn compile_steps(
         &mut self,
         parsed: &JoinQuery,
         stream: Option<&Arc<str>>,
         namespaces: &Arc<[(String, String)]>,
+        placement: Placement,
         on_step: &mut dyn FnMut(&PartReferences),
-    ) -> Result<Vec<QueryId>, XPathError> {
+    ) -> Result<(Vec<QueryId>, Option<TablePlace>), XPathError> {
         let borrowed: Vec<(&str, &str)> = namespaces.iter().map(|(prefix, uri)| (&**prefix, &**uri)).collect();
         // The parser has checked each path against the limits, but concatenated paths may be longer.
         let limits = QueryLimits { length_bytes: usize::MAX, cells: usize::MAX, ..self.limits };
@@ -50,11 +55,14 @@ impl Population {
         let readings =
             parsed.total.as_ref().map(|total| total_readings(total, &mut self.paths, &context)).transpose()?;
         let quiet = parsed.quiet.as_ref().map(|quiet| quiet_readings(quiet, &mut self.paths, &context)).transpose()?;
+        let entry = self.place_in_table(&blocks, placement, &context);
         let mut references: Vec<PartReferences> = Vec::new();
         let mut sides = Vec::new();
         for number in 0..parsed.blocks.len() {
             let mut block_references = PartReferences::default();
-            match blocks.compile_block(number, &mut self.parts, &mut self.paths, &context, &mut block_references) {
+            let entry = entry.filter(|(place, _)| place.block == number);
+            match blocks.compile_block(number, entry, &mut self.parts, &mut self.paths, &context, &mut block_references)
+            {
                 Ok(side) => sides.push(side),
                 Err(error) => {
                     // The failing block has acquired nothing.
@@ -64,10 +72,20 @@ impl Population {
             }
             references.push(block_references);
         }
+        let place = entry.map(|(place, _)| place);
+        if let Some((place, path)) = entry {
+            let is_document_element = self.paths.get(path).walk.is_of_document_element();
+            self.missing_filters.extend(self.tables.acquire(
+                place,
+                sides[place.block].source,
+                path,
+                is_document_element,
+            ));
+        }
         let mut references = references.into_iter();
         let mut sides = sides.into_iter();
         let (Some(mut left), Some(mut step_references)) = (sides.next(), references.next()) else {
-            return Ok(Vec::new());
+            return Ok((Vec::new(), place));
         };
         let mut steps = Vec::new();
         if parsed.operators.is_empty() {
@@ -84,7 +102,7 @@ impl Population {
             }
             on_step(&compiled.references);
             steps.push(self.acquire_query(compiled));
-            return Ok(steps);
+            return Ok((steps, place));
         }
         for (number, (operator, (right, right_references))) in
             operators.into_iter().zip(sides.zip(references)).enumerate()
@@ -116,6 +134,6 @@ impl Population {
                 self.queries[query].partial_match_source = Some(left.source);
             }
         }
-        Ok(steps)
+        Ok((steps, place))
     }
 }

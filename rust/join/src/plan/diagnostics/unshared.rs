@@ -7,7 +7,6 @@
 use crate::plan::conditions::{Condition, Form};
 use crate::plan::parts::{PatternNode, PatternNodeId, QueryId, Reading, SourceKind};
 use crate::plan::patterns::paths::CompiledPath;
-use crate::plan::patterns::selectivity::selective_slots;
 use crate::plan::population::Population;
 use crate::plan::subscription::Subscription;
 use foldhash::fast::FixedState;
@@ -30,7 +29,7 @@ impl Population {
             if pattern_node.has_filter && self.paths_to_root(pattern_node).any(CompiledPath::has_unindexed_constants) {
                 found.extend(self.group_of_filter(id).map(|group| (hash_of((group, stream)), hash_of(id))));
             }
-            if has_constants && !unselective_slots(self.paths().get(pattern_node.key.path)).is_empty() {
+            if has_constants && !self.paths().get(pattern_node.key.path).unselective_slots().is_empty() {
                 let mut group = FixedState::default().build_hasher();
                 self.paths_to_root(pattern_node).for_each(|path| hash_selective(path, &mut group));
                 found.push((hash_of((group.finish(), stream)), hash_of(id)));
@@ -130,7 +129,7 @@ fn hash_of(value: impl Hash) -> u64 {
 
 /// Hashes a path without its unselective constants.
 fn hash_selective(path: &CompiledPath, state: &mut impl Hasher) {
-    let ((cells, _, constants), unselective) = (path.parts(), unselective_slots(path));
+    let ((cells, _, constants), unselective) = (path.parts(), path.unselective_slots());
     cells.hash(state);
     for (_, constant) in (0..).zip(constants).filter(|(slot, _)| unselective.binary_search(slot).is_err()) {
         match constant {
@@ -138,13 +137,4 @@ fn hash_selective(path: &CompiledPath, state: &mut impl Hasher) {
             Constant::String(text) => text.hash(state),
         }
     }
-}
-
-/// Returns the sorted positions of the constants that are neither selective nor thresholds.
-fn unselective_slots(path: &CompiledPath) -> Vec<u32> {
-    let query = path.query();
-    let mut others = selective_slots(query, query.root, Some(hash_of(&path.text)));
-    others.extend(path.thresholds.iter().map(|threshold| threshold.slot));
-    others.sort_unstable();
-    (0..path.parts().2.len() as u32).filter(|slot| others.binary_search(slot).is_err()).collect()
 }

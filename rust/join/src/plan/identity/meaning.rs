@@ -27,6 +27,10 @@ pub(crate) fn meaning_with(
     population: &Population,
     subscription: &Subscription,
 ) -> Meaning {
+    if subscription.table_place.is_some() {
+        // The stable names in a pattern table depend on other subscriptions.
+        return meaning_alone(subscription.registration()).expect("a query that was compiled before");
+    }
     let mut digest = Blake2b::<U16>::new();
     for step in &subscription.steps {
         let key = &population.queries()[*step].key;
@@ -59,9 +63,15 @@ pub(crate) fn is_spelling_of(
         return false;
     };
     let (id, stream) = (subscription.id.clone(), stream.map(Into::into));
-    let mut alone = Population::new(QueryLimits::STORED, population.cost_limit());
-    alone.add(Registration { id, query: query.into(), namespaces: namespaces.into(), stream, parsed }).is_ok()
-        && alone.find(&subscription.id).is_some_and(|other| meaning(&alone, other) == meaning(population, subscription))
+    let registration = Registration { id, query: query.into(), namespaces: namespaces.into(), stream, parsed };
+    meaning_alone(registration) == Some(meaning(population, subscription))
+}
+
+/// Compiles a subscription in an empty population. Returns `None` if it is refused.
+fn meaning_alone(registration: Registration) -> Option<Meaning> {
+    let (id, mut alone) = (registration.id.clone(), Population::new(QueryLimits::STORED, 0));
+    alone.add(registration).ok()?;
+    Some(meaning(&alone, alone.find(&id)?))
 }
 
 /// Whether a subscription has the meaning of a saved [`Subscription::identity`]. The strings in an identity are the

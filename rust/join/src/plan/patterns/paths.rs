@@ -6,9 +6,11 @@
 
 use super::bounds::MAX_BOUNDS;
 use super::scratch::Scratch;
+use super::selectivity::selective_slots;
 use super::thresholds::{Threshold, thresholds_of};
 use super::walks::Walk;
 use crate::collections::persistent::{SharedMap, SharedSlab, SharedSymbols};
+use foldhash::fast::FixedState;
 use sardonyx_query::ir::cells::{
     Cell, Constant, ConstantRef, Expr, ExprId, Function, NONE, PathStart, Query, QueryBuilder, Step,
 };
@@ -16,6 +18,7 @@ use sardonyx_query::ir::display::query_text;
 use sardonyx_query::syntax::xpath::error::XPathError;
 use sardonyx_query::syntax::xpath::parser::{ParsedQuery, Parser, StaticContext};
 use smallvec::SmallVec;
+use std::hash::BuildHasher;
 use std::sync::{Arc, Mutex, PoisonError};
 
 pub type PathId = u32;
@@ -25,6 +28,9 @@ const ANY_THRESHOLD: &str = " (any threshold)";
 /// The suffix for the root of a total's block. Totals share no such path with other joins, because earlier releases
 /// stored them apart.
 const ANY_THRESHOLD_OF_TOTAL: &str = " (any threshold of a total)";
+
+/// The suffix for the root of a pattern table, whose text is the table's id.
+const TABLE: &str = " (table)";
 
 /// Which thresholds are taken out of their paths. The older variants are needed to read the states of older releases.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -45,7 +51,7 @@ pub(crate) struct CompiledPath {
     root: ExprId,
     constants: Box<[Constant]>,
     pub(crate) thresholds: Box<[Threshold]>,
-    /// Empty, `ANY_THRESHOLD` or `ANY_THRESHOLD_OF_TOTAL`.
+    /// Empty, `ANY_THRESHOLD`, `ANY_THRESHOLD_OF_TOTAL` or `TABLE`.
     suffix: &'static str,
     /// Records which operands follow the rules of `xpath3`. It comes after the suffix wherever a text identifies the
     /// path.
@@ -67,6 +73,19 @@ impl CompiledPath {
     /// Whether the path has constants other than thresholds.
     pub(crate) fn has_unindexed_constants(&self) -> bool {
         self.constants.len() > self.thresholds.len()
+    }
+
+    /// Returns the sorted positions of the constants that are neither selective nor thresholds.
+    pub(crate) fn unselective_slots(&self) -> Vec<u32> {
+        let mut others = selective_slots(self.query(), self.root, Some(FixedState::default().hash_one(&self.text)));
+        others.extend(self.thresholds.iter().map(|threshold| threshold.slot));
+        others.sort_unstable();
+        (0..self.constants.len() as u32).filter(|slot| others.binary_search(slot).is_err()).collect()
+    }
+
+    /// Whether the path stands for the entries of a pattern table. It has their structure, but is never evaluated.
+    pub(crate) fn is_table(&self) -> bool {
+        self.suffix == TABLE
     }
 
     /// Whether the values of the expression are stored with their types (`verbatim.rs`).
@@ -227,6 +246,31 @@ impl Paths {
         Ok((id, bounds))
     }
 
+    pub(crate) fn has_table(&self, table: u64) -> bool {
+        self.by_text.contains_key(&table_text(table))
+    }
+
+    /// Returns the root path of a pattern table, given the path of any of its entries.
+    pub(crate) fn intern_table(&mut self, table: u64, entry: PathId) -> PathId {
+        let (text, entry) = (table_text(table), self.get(entry));
+        if let Some(known) = self.by_text.get(&text) {
+            return *known;
+        }
+        let path = CompiledPath {
+            cells: entry.cells.clone(),
+            root: entry.root,
+            constants: entry.constants.clone(),
+            thresholds: Box::default(),
+            suffix: TABLE,
+            languages: Box::default(),
+            walk: Walk::of(entry.query()),
+            text: text.clone(),
+        };
+        let id = self.compiled.insert(path);
+        self.by_text.insert_mut(text, id);
+        id
+    }
+
     pub(crate) fn take_scratch(&self) -> Box<Scratch> {
         self.scratch_pool.0.lock().unwrap_or_else(PoisonError::into_inner).pop().unwrap_or_default()
     }
@@ -251,6 +295,9 @@ impl Paths {
     /// Returns the text of a path with URIs in place of prefixes, which is the same in every population.
     pub(crate) fn full_text(&self, id: PathId) -> String {
         let path = self.get(id);
+        if path.is_table() {
+            return path.text.to_string();
+        }
         query_text(path.query(), &path.constants(&[]), &self.symbols, None) + path.suffix + &path.languages
     }
 
@@ -307,6 +354,10 @@ impl Paths {
         builder.query(root).extract(&mut cells);
         (cells, builder.constants)
     }
+}
+
+fn table_text(table: u64) -> Arc<str> {
+    format!("{table}{TABLE}").into()
 }
 
 /// Appends the text of the relative path `below` to the path `above`.

@@ -1,6 +1,6 @@
 //! Tells which constants of an expression are *selective*: a document must have their value, as for `sku = 'A7'` or
 //! `contains(title, 'rust')`. A document passes few of the expressions that differ in such a constant, whereas it may
-//! pass all that differ in any other constant. Only warnings depend on this estimate.
+//! pass all that differ in any other constant. No answer depends on this estimate.
 
 use sardonyx_query::ir::cells::{Binder, CompareOp, Expr, ExprId, Function, Query, Type};
 

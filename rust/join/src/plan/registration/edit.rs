@@ -9,16 +9,18 @@ use crate::collections::persistent::{IdList, add_sorted, remove_sorted};
 use crate::plan::absences::doubts::{DOUBT_FILTER_BIT, doubt_filter};
 use crate::plan::compile::queries::CompiledStep;
 use crate::plan::identity::meaning::is_spelling_of;
-use crate::plan::parts::{OperandId, PatternNodeId, QueryId, SourceKind};
+use crate::plan::parts::{OperandId, PatternNodeId, QueryId, SourceId, SourceKind};
 use crate::plan::patterns::paths::PathId;
 use crate::plan::population::{FilterSnapshot, Fingerprint, Population};
 use crate::plan::query::{PartReferences, Query, SubscriptionId};
 use crate::plan::subscription::{RegisterError, Registration, ResultTemplate, Subscription, TotalNames};
+use crate::plan::tables::placement::Placement;
 use foldhash::fast::FixedState;
 use hashbrown::{HashMap, HashSet};
 use sardonyx_index::SegmentBuilder;
-use sardonyx_query::ir::cells::{Cell, QueryBuilder};
+use sardonyx_query::ir::cells::{Cell, Constant, QueryBuilder};
 use sardonyx_query::ir::symbols::SymbolTable;
+use sardonyx_query::syntax::xpath::parser::QueryLimits;
 use sardonyx_query::syntax::xscl::ast::{Normal, OperatorKind, Select};
 use sardonyx_transform::evaluate::StandaloneProgram;
 use smallvec::SmallVec;
@@ -48,7 +50,7 @@ impl Population {
     /// If the subscription cannot be registered. A former subscription with its id then stays.
     pub fn add(&mut self, registration: Registration) -> Result<(), RegisterError> {
         self.begin_edits();
-        self.insert(registration)
+        self.insert(registration, Placement::Automatic)
     }
 
     /// As [`Self::add`], but a subscription of the same id and meaning gets only the new text, and keeps its state.
@@ -121,7 +123,25 @@ impl Population {
         self.recount_versions();
     }
 
-    fn insert(&mut self, registration: Registration) -> Result<(), RegisterError> {
+    /// Compiles all subscriptions again with the given placements. Returns `None` if they have those places already.
+    /// [`Self::adopt_versions`] must follow.
+    pub(crate) fn with_placements(&self, placement: impl Fn(&Subscription) -> Placement) -> Option<Population> {
+        let all = || self.subscriptions.iter().map(|(_, subscription)| (subscription, placement(subscription)));
+        all().find(|(known, wanted)| matches!(wanted, Placement::Fixed(place) if *place != known.table_place))?;
+        let mut placed = Population::new(QueryLimits::STORED, self.cost_limit());
+        (placed.version, placed.table_planner) =
+            (self.version, self.table_planner.as_ref().map(|_| Default::default()));
+        // Fixed places come first, so that no other subscription takes their numbers.
+        let (fixed, others): (Vec<_>, Vec<_>) = all().partition(|(_, wanted)| matches!(wanted, Placement::Fixed(_)));
+        for (subscription, placement) in fixed.into_iter().chain(others) {
+            placed.insert(subscription.registration(), placement).expect("a query that was compiled before");
+            placed.set_warning(&subscription.id, subscription.warning.clone());
+        }
+        placed.finish_edits();
+        Some(placed.with_limits(self.limits))
+    }
+
+    fn insert(&mut self, registration: Registration, placement: Placement) -> Result<(), RegisterError> {
         let Registration { id, query, namespaces, stream, parsed } = registration;
         let mut reads: Vec<Arc<str>> = parsed
             .blocks
@@ -136,7 +156,8 @@ impl Population {
         }
         let mut equalities = IdList::new();
         let mut note_edges = |references: &PartReferences| equalities = IdList::from_slice(&references.edges);
-        let steps = self.compile_steps(&parsed, stream.as_ref(), &namespaces, &mut note_edges)?;
+        let (steps, table_place) =
+            self.compile_steps(&parsed, stream.as_ref(), &namespaces, placement, &mut note_edges)?;
         self.remove(&id);
         let (shape, body) = match parsed.select {
             Select::Roots => (ResultTemplate::Roots, None),
@@ -171,6 +192,7 @@ impl Population {
             namespaces,
             stream,
             steps: IdList::from_slice(&steps),
+            table_place,
             key_positions,
             template: shape,
             total,
@@ -311,35 +333,10 @@ impl Population {
         wanted.dedup();
         let mut builder = SegmentBuilder::default();
         for id in wanted {
-            // The pattern node may have been released with a replaced subscription.
-            let Some(pattern_node) = self.parts.pattern_nodes.get(id) else { continue };
-            if pattern_node.absolute_path.is_none() || pattern_node.has_filter || pattern_node.search_count == 0 {
-                continue;
-            }
-            let ancestors =
-                std::iter::successors(Some(pattern_node), |node| self.parts.pattern_nodes.get(node.key.parent?));
-            let mut paths: Vec<PathId> = ancestors.map(|node| node.key.path).collect();
-            paths.reverse();
-            let (cells, constants) = self.paths.concatenate(&paths, &pattern_node.loosest_bounds);
-            let source = pattern_node.key.source;
-            self.parts.pattern_nodes[id].has_filter = true;
-            let SourceKind::Pattern { stream, .. } = &self.parts.sources[source].kind else { continue };
-            let known = self.paths.symbols();
-            let mut translate_symbols =
-                |cell: &Cell| cell.map_symbol(|symbol| builder.symbols().intern(known.resolve(symbol)));
-            let cells: Vec<Cell> = cells.iter().map(&mut translate_symbols).collect();
-            let common = self
-                .common_filter(id)
-                .map(|(cells, constants)| (cells.iter().map(&mut translate_symbols).collect(), constants));
-            let (filter, values) =
-                common.as_ref().map_or((&cells, &constants), |(cells, constants)| (cells, constants));
-            let inserted = builder.insert(&id.to_string(), stream.as_deref(), filter, filter.len() as u32 - 1, values);
-            inserted.expect("as many pattern nodes as one index can number");
-            if self.parts.pattern_nodes[id].has_doubt_filter {
-                let (path, mut filter) = (cells.len() as u32 - 1, QueryBuilder { cells, constants });
-                let (name, root) = ((id + DOUBT_FILTER_BIT).to_string(), doubt_filter(&mut filter, path));
-                let inserted = builder.insert(&name, stream.as_deref(), &filter.cells, root, &filter.constants);
-                inserted.expect("as many pattern nodes as one index can number");
+            if let Some(entry) = self.tables.entry(id) {
+                self.insert_filter(&mut builder, id, entry.source, self.paths.concatenate(&[entry.path], &[]));
+            } else {
+                self.insert_filters_of_node(&mut builder, id);
             }
         }
         let gone: Vec<String> =
@@ -355,6 +352,46 @@ impl Population {
         self.filter_snapshot = FilterSnapshot(Mutex::new(self.filters.snapshot()));
     }
 
+    fn insert_filters_of_node(&mut self, builder: &mut SegmentBuilder, id: PatternNodeId) {
+        // The pattern node may have been released with a replaced subscription.
+        let Some(pattern_node) = self.parts.pattern_nodes.get(id) else { return };
+        if pattern_node.absolute_path.is_none() || pattern_node.has_filter || pattern_node.search_count == 0 {
+            return;
+        }
+        let ancestors =
+            std::iter::successors(Some(pattern_node), |node| self.parts.pattern_nodes.get(node.key.parent?));
+        let mut paths: Vec<PathId> = ancestors.map(|node| node.key.path).collect();
+        paths.reverse();
+        if self.paths.get(paths[0]).is_table() {
+            return;
+        }
+        let (source, path) = (pattern_node.key.source, || self.paths.concatenate(&paths, &pattern_node.loosest_bounds));
+        self.insert_filter(builder, id, source, self.common_filter(id).unwrap_or_else(path));
+        if pattern_node.has_doubt_filter {
+            let (cells, constants) = path();
+            let (root, mut filter) = (cells.len() as u32 - 1, QueryBuilder { cells, constants });
+            doubt_filter(&mut filter, root);
+            self.insert_filter(builder, id + DOUBT_FILTER_BIT, source, (filter.cells, filter.constants));
+        }
+        self.parts.pattern_nodes[id].has_filter = true;
+    }
+
+    /// Adds a filter for the stream of `source`. Its root is its last cell.
+    fn insert_filter(
+        &self,
+        builder: &mut SegmentBuilder,
+        name: u32,
+        source: SourceId,
+        (mut cells, constants): (Vec<Cell>, Vec<Constant>),
+    ) {
+        let SourceKind::Pattern { stream, .. } = &self.parts.sources[source].kind else { return };
+        for cell in &mut cells {
+            *cell = cell.map_symbol(|symbol| builder.symbols().intern(self.paths.symbols().resolve(symbol)));
+        }
+        let inserted = builder.insert(&name.to_string(), stream.as_deref(), &cells, cells.len() as u32 - 1, &constants);
+        inserted.expect("as many pattern nodes as one index can number");
+    }
+
     fn remove(&mut self, id: &str) -> bool {
         let Some(number) = self.ids.get(id).copied() else { return false };
         self.ids.remove_mut(id);
@@ -367,6 +404,7 @@ impl Population {
         }
         remove_sorted(&mut self.queries[subscription.last_step()].subscriptions, number);
         self.count_late_readers(&subscription, false);
+        self.stale_filters.extend(subscription.table_place.and_then(|place| self.tables.release(place)));
         self.count_subscription(&subscription.steps, subscription.since, false);
         for query in subscription.steps.iter().rev() {
             self.release_query(*query);

@@ -29,8 +29,8 @@ const MANY_WITNESSES: usize = 32;
 /// absences may see are stored like this.
 pub(crate) const WITHOUT_POSTINGS: i64 = i64::MIN + 1;
 
-/// The values that the tuples of one document have interned, for other sources that read the same nodes. Those tuples
-/// hold the references, so none may be discarded while this table is in use.
+/// The values that the tuples of one document have interned, for other sources that read the same nodes. The table
+/// holds no references, so the tuple that has interned a value must stay while the table is in use.
 #[derive(Default)]
 pub(crate) struct KnownValues(HashMap<(NodeId, Reading), KnownValue, FixedState>);
 

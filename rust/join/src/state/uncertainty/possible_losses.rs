@@ -262,8 +262,10 @@ impl State {
 
     /// Records the pattern nodes that the budget has excluded.
     pub(crate) fn record_excluded(&mut self, population: &Population, budget: &Budget, time: i64) {
-        for pattern_node in budget.excluded_pattern_nodes() {
-            let source = population.parts().pattern_nodes.get(pattern_node).map(|pattern_node| pattern_node.key.source);
+        for excluded in budget.excluded_pattern_nodes() {
+            let source = population.source_of(excluded);
+            let table = population.tables.entry(excluded).map(|entry| &population.parts().sources[entry.source]);
+            let pattern_node = table.map_or(excluded, |table| table.pattern_nodes[0]);
             if source.is_some_and(|source| population.parts().sources[source].has_deadlines()) {
                 self.record_possible_loss(
                     population,

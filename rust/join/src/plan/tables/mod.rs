@@ -1,0 +1,141 @@
+//! *Pattern tables*, which let many blocks that differ in unindexed constants share one source.
+//!
+//! `/order[status != 'a']` and `/order[status != 'b']` would be two sources, and most orders would be stored and paired
+//! once for each. In a table, each of these root paths is an *entry* with a filter and a number. The entries are numbered
+//! in the order of their constants, so the entries that select a node tend to form few *runs* of neighbours. The node
+//! gets one tuple for each run.
+//!
+//! The ends of a run are two measures, and the number of an entry is two bounds. So the operators treat a table like a
+//! block with thresholds, and each query sees at most one tuple of a node. A later entry may get a number inside a stored
+//! run, but its subscriptions are too new to see that tuple.
+//!
+//! This file has the tables. `placement.rs` chooses the blocks that go into them, and `order.rs` sorts their entries.
+
+mod order;
+pub(crate) mod placement;
+
+use super::parts::{PatternNodeId, SourceId};
+use super::patterns::paths::PathId;
+use crate::collections::persistent::{SharedMap, SharedSlab};
+use sardonyx_index::bytes::{Read, Reader, Writer};
+
+/// Identifies a table in saved states too.
+pub(crate) type TableId = u64;
+
+/// An entry has a filter, pays for its search and can stay unsearched, just like a pattern node. So its id is that of a
+/// pattern node with [`ENTRY_BIT`] set.
+pub(crate) type EntryId = PatternNodeId;
+pub(crate) const ENTRY_BIT: EntryId = 1 << 30;
+
+/// The measures of the run from the number `first` to `last`. The bounds of an entry are those of a run of itself.
+pub(crate) fn run_measures(first: i64, last: i64) -> [i64; 2] {
+    [last, !first]
+}
+
+/// Which block of a subscription is in a table, and where. This depends on earlier registrations, so saved states
+/// record it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct TablePlace {
+    pub(crate) block: usize,
+    pub(crate) table: TableId,
+    pub(crate) number: i64,
+}
+
+impl TablePlace {
+    pub(crate) fn write(&self, writer: &mut Writer) {
+        writer.write_u32(self.block as u32);
+        writer.write_u64(self.table);
+        writer.write_i64(self.number);
+    }
+
+    pub(crate) fn read(reader: &mut Reader<'_>) -> Read<TablePlace> {
+        Ok(TablePlace { block: reader.read_u32()? as usize, table: reader.read_u64()?, number: reader.read_i64()? })
+    }
+}
+
+#[derive(Clone, Debug)]
+pub(crate) struct TableEntry {
+    pub(crate) source: SourceId,
+    /// The root path as written.
+    pub(crate) path: PathId,
+    /// Whether the path can select only the document element, so that a match of its filter needs no evaluation.
+    pub(crate) is_document_element: bool,
+    pub(crate) number: i64,
+    /// The number of the next entry of the table, or `i64::MAX`.
+    pub(crate) next_number: i64,
+    subscription_count: u32,
+}
+
+#[derive(Clone, Debug, Default)]
+pub(crate) struct PatternTables {
+    entries: SharedSlab<TableEntry>,
+    /// The numbers of each table in ascending order, with their positions in `entries`. No table is empty.
+    tables: SharedMap<TableId, Vec<(i64, u32)>>,
+}
+
+impl PatternTables {
+    pub(crate) fn is_empty(&self) -> bool {
+        self.tables.is_empty()
+    }
+
+    /// Returns `None` for a removed entry, and for the id of a real pattern node.
+    #[inline]
+    pub(crate) fn entry(&self, id: EntryId) -> Option<&TableEntry> {
+        self.entries.get(id.checked_sub(ENTRY_BIT)?)
+    }
+
+    fn numbers(&self, table: TableId) -> &[(i64, u32)] {
+        self.tables.get(&table).map_or(&[], |numbers| numbers)
+    }
+
+    pub(crate) fn find(&self, place: TablePlace) -> Option<EntryId> {
+        let numbers = self.numbers(place.table);
+        let position = numbers.binary_search_by_key(&place.number, |(number, _)| *number).ok()?;
+        Some(numbers[position].1 + ENTRY_BIT)
+    }
+
+    /// Counts a subscription of the entry at `place`. Returns the entry if it is new, and so needs a filter.
+    pub(crate) fn acquire(
+        &mut self,
+        place: TablePlace,
+        source: SourceId,
+        path: PathId,
+        is_document_element: bool,
+    ) -> Option<EntryId> {
+        if let Some(id) = self.find(place) {
+            self.entries[id - ENTRY_BIT].subscription_count += 1;
+            return None;
+        }
+        if !self.tables.contains_key(&place.table) {
+            self.tables.insert_mut(place.table, Vec::new());
+        }
+        let (numbers, number) = (self.tables.get_mut(&place.table)?, place.number);
+        let position = numbers.partition_point(|(other, _)| *other < number);
+        let next_number = numbers.get(position).map_or(i64::MAX, |(next, _)| *next);
+        if let Some((_, previous)) = numbers[..position].last() {
+            self.entries[*previous].next_number = number;
+        }
+        let entry = TableEntry { source, path, is_document_element, number, next_number, subscription_count: 1 };
+        numbers.insert(position, (number, self.entries.insert(entry)));
+        Some(numbers[position].1 + ENTRY_BIT)
+    }
+
+    /// Undoes [`Self::acquire`]. Returns the entry if it has lost its last subscription.
+    pub(crate) fn release(&mut self, place: TablePlace) -> Option<EntryId> {
+        let id = self.find(place)?;
+        let entry = &mut self.entries[id - ENTRY_BIT];
+        entry.subscription_count -= 1;
+        if entry.subscription_count > 0 {
+            return None;
+        }
+        let (removed, numbers) = (self.entries.remove(id - ENTRY_BIT)?, self.tables.get_mut(&place.table)?);
+        let position = numbers.partition_point(|(other, _)| *other < place.number);
+        numbers.remove(position);
+        if let Some((_, previous)) = numbers[..position].last() {
+            self.entries[*previous].next_number = removed.next_number;
+        } else if numbers.is_empty() {
+            self.tables.remove_mut(&place.table);
+        }
+        Some(id)
+    }
+}
