@@ -1,7 +1,7 @@
 //! Detects joins that differ only in constants and still cannot share their work, so that registration can warn.
 //!
-//! For example, `/order[status != 'a']` and `/order[status != 'b']` are different patterns, and most orders match both.
-//! The cost of a document is then *linear* in the number of such joins. Joins that differ only in such constants form
+//! For example, `/order/line[sku != 'a']` and `/order/line[sku != 'b']` are evaluated separately, and most orders match
+//! both. The cost of a document is then *linear* in the number of such joins. Joins that differ only in such constants form
 //! an *unselective group*, and each distinct choice of constants is a *variant*.
 
 use crate::plan::conditions::{Condition, Form};
@@ -25,6 +25,10 @@ impl Population {
     pub(crate) fn unselective_groups_and_variants(&self, subscription: &Subscription) -> Vec<(u64, u64)> {
         let (steps, mut found) = (&subscription.steps[..], Vec::new());
         for (id, pattern_node, stream) in self.block_nodes(steps) {
+            if self.paths().get(pattern_node.key.path).is_table() {
+                found.extend(self.group_and_variant_of_entry(subscription, stream));
+                continue;
+            }
             let has_constants = self.paths().get(pattern_node.key.path).has_unindexed_constants();
             if pattern_node.has_filter && self.paths_to_root(pattern_node).any(CompiledPath::has_unindexed_constants) {
                 found.extend(self.group_of_filter(id).map(|group| (hash_of((group, stream)), hash_of(id))));
@@ -35,7 +39,7 @@ impl Population {
                 found.push((hash_of((group.finish(), stream)), hash_of(id)));
             }
         }
-        // Each earlier step of a chain has partial matches of its own, even if only its window differs.
+        // Each earlier step of a chain has separate partial matches, even if only its window differs.
         for count in 1..steps.len() {
             found.push((self.hash_blocks(&steps[..count]).finish(), hash_of(steps[count - 1])));
         }
@@ -55,6 +59,26 @@ impl Population {
         found.sort_unstable();
         found.dedup_by_key(|(group, _)| *group);
         found
+    }
+
+    /// The variants of a pattern table are its expected runs or, if each entry causes separate work, its entries.
+    fn group_and_variant_of_entry(&self, subscription: &Subscription, stream: Option<&str>) -> Option<(u64, u64)> {
+        let id = self.tables.find(subscription.table_place?)?;
+        if let Some(group) = self.group_of_filter(id) {
+            return Some((hash_of((group, stream)), hash_of(id)));
+        }
+        let (entry, last) = (self.tables.entry(id)?, &self.queries()[subscription.last_step()].key);
+        let (path, mut group) = (self.paths().get(entry.path), FixedState::default().build_hasher());
+        hash_selective(path, &mut group);
+        // The pairs that `QUIET` suppresses are found for each query.
+        if !entry.is_document_element || (last.quiet.is_some() && last.left.is_some()) {
+            return Some((hash_of((group.finish(), stream)), hash_of(id)));
+        }
+        let mut run = FixedState::default().build_hasher();
+        for position in self.table_planner.as_ref()?.dividers(stream, path) {
+            hash_constant(&path.parts().2[*position], &mut run);
+        }
+        Some((hash_of((group.finish(), stream, "runs")), hash_of((entry.source, run.finish()))))
     }
 
     /// Returns the pattern nodes in the blocks of some steps, each with its id and stream.
@@ -132,9 +156,13 @@ fn hash_selective(path: &CompiledPath, state: &mut impl Hasher) {
     let ((cells, _, constants), unselective) = (path.parts(), path.unselective_slots());
     cells.hash(state);
     for (_, constant) in (0..).zip(constants).filter(|(slot, _)| unselective.binary_search(slot).is_err()) {
-        match constant {
-            Constant::Number(number) => number.to_bits().hash(state),
-            Constant::String(text) => text.hash(state),
-        }
+        hash_constant(constant, state);
+    }
+}
+
+fn hash_constant(constant: &Constant, state: &mut impl Hasher) {
+    match constant {
+        Constant::Number(number) => number.to_bits().hash(state),
+        Constant::String(text) => text.hash(state),
     }
 }

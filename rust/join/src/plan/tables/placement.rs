@@ -7,7 +7,7 @@
 use super::order::ConstantOrder;
 use super::{PatternTables, TableId, TablePlace};
 use crate::collections::persistent::SharedMap;
-use crate::plan::patterns::paths::{PathId, Paths};
+use crate::plan::patterns::paths::{CompiledPath, PathId, Paths};
 use sardonyx_query::ir::cells::Cell;
 use std::sync::Arc;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
@@ -80,11 +80,9 @@ fn get_or_default<K: Clone + Eq + std::hash::Hash, V: Clone + Default>(map: &mut
     map.get_mut(&key).expect("the key was just inserted")
 }
 
-impl CandidateBlock {
-    fn structure(&self, paths: &Paths) -> Structure {
-        let (cells, _, constants) = paths.get(self.path).parts();
-        (self.stream.clone(), cells.into(), constants.len())
-    }
+fn structure(stream: Option<Arc<str>>, path: &CompiledPath) -> Structure {
+    let (cells, _, constants) = path.parts();
+    (stream, cells.into(), constants.len())
 }
 
 impl SimilarBlocks {
@@ -105,7 +103,7 @@ impl TablePlanner {
         paths: &Paths,
         tables: &PatternTables,
     ) -> Option<TablePlace> {
-        let similar = get_or_default(&mut self.by_structure, block.structure(paths));
+        let similar = get_or_default(&mut self.by_structure, structure(block.stream.clone(), paths.get(block.path)));
         let context = get_or_default(&mut similar.by_context, block.context_hash);
         let former = context.places.get(&block.path).copied();
         let entry = former.and_then(|place| tables.entry(tables.find(place)?));
@@ -130,7 +128,7 @@ impl TablePlanner {
 
     /// Lets later blocks share the entry or the table of a block.
     pub(crate) fn record(&mut self, block: &CandidateBlock, place: TablePlace, paths: &Paths) {
-        let similar = get_or_default(&mut self.by_structure, block.structure(paths));
+        let similar = get_or_default(&mut self.by_structure, structure(block.stream.clone(), paths.get(block.path)));
         similar.add_sample(block.path, paths);
         let context = get_or_default(&mut similar.by_context, block.context_hash);
         if !context.places.contains_key(&block.path) {
@@ -138,6 +136,12 @@ impl TablePlanner {
         }
         (context.separate_count, context.open_table) = (SEPARATE_BLOCKS, Some(place.table));
         context.places.insert_mut(block.path, place);
+    }
+
+    /// Returns the positions of some constants of a path. Entries that agree in these tend to form one run.
+    pub(crate) fn dividers(&self, stream: Option<&str>, path: &CompiledPath) -> &[usize] {
+        let similar = self.by_structure.get(&structure(stream.map(Arc::from), path));
+        similar.and_then(|similar| similar.order.as_ref()).map_or(&[], ConstantOrder::dividers)
     }
 
     /// The id is a hash, so that a table does not take over the saved tuples of an unrelated table.

@@ -1,0 +1,115 @@
+"""Blocks that differ in unindexed constants share a pattern table, and give the same answers as separate patterns."""
+
+from dataclasses import astuple
+from datetime import timedelta
+from pathlib import Path
+from random import Random
+
+import pytest
+
+from sardonyx import Broker, BrokerSettings, Document, JoinSettings, Limits, _core
+from tests.support.drivers.composed import Population
+from tests.support.generators.composed import compose
+from tests.support.generators.composed.documents import NOW, events
+from tests.support.generators.composed.slots import Shape, Slot
+
+SETTINGS = BrokerSettings(threads=1, joins=JoinSettings(lateness=timedelta(minutes=1)))
+SLOTS = (
+    Slot(lambda random: random.randint(100, 220), None),
+    Slot(lambda random: random.randint(2, 9), None),
+    Slot(lambda random: f"'q{random.getrandbits(30):x}'", None),
+)
+TEMPLATES = {
+    "left": "S/order#[code->a] FOLLOWED BY{a = b, «1» min} S/shipment[code->b]",
+    "right": "S/order/line[code->a][qty->p] JOIN{a = b WHERE q > p - «1», 5 min} S/shipment/line#[code->b][qty->q]",
+    "twins": "S/order#[code->a] NOT FOLLOWED BY{a = b, -«1» min TO 1 min} S/order[code->b]",
+    "next": "S/order[code->a] NEXT{a = b, «1» min} S/shipment#[code->b]",
+    "chain": "S/order#[code->a] JOIN{a = b, 3 min} S/shipment[code->b] FOLLOWED BY{b = c, «1» min} S/payment[code->c]",
+    "total": "S/*/line#[code->a][qty->q] GROUP{a, «1» min} HAVING sum(q) > 9",
+    "quiet": "S/*#[code->a] QUIET{a, «1» min}",
+}
+
+
+def rows_of(shape: Shape, count: int) -> list[tuple[str, str, str]]:
+    return [(str(number), query, "xscl") for number, query in enumerate(shape.queries(count))]
+
+
+def broker_without_tables(folder: Path) -> Broker:
+    """An empty broker with an index as Spark loads it."""
+    broker = Broker(SETTINGS)
+    broker.save(folder / "empty.sdx")
+    broker._adopt(_core.Index.load(str(folder / "empty.sdx")), SETTINGS, None)
+    return broker
+
+
+def answers(shape: Shape, first: Broker, second: Broker) -> list[str]:
+    """Subscriptions come and go, and `second` takes over the state after registering them in another order."""
+    random, rows = Random(shape.seed), rows_of(shape, 72)
+    stream = events(24, lines=2, keys=2, gap=timedelta(seconds=30))
+    stream.sort(key=lambda document: int(document.document_id[1:]) + random.uniform(0, 2))
+    assert not first.register_many(rows[:48]).refused
+    reports = [first.publish_many([document]) for document in stream[:8]]
+    for name, *_ in rows[12:24]:
+        first.unregister(name)
+    first.register_many(rows[48:60] + rows[20:24])
+    reports.append(first.publish_many(stream[8:14]))
+    second.register_many(random.sample(rows, 66))
+    second.joins.restore(first.joins.save())
+    reports += [second.publish_many(stream[14:]), second.advance(NOW + timedelta(hours=1))]
+    assert not any(report.dead_letters for report in reports)
+    return sorted(repr((step, astuple(item))) for step, report in enumerate(reports) for item in report)
+
+
+def assert_tables_change_no_answer(shape: Shape, folder: Path) -> list[str]:
+    expected = answers(shape, broker_without_tables(folder), broker_without_tables(folder))
+    assert answers(shape, Broker(SETTINGS), Broker(SETTINGS)) == expected, shape
+    # Earlier releases have saved their states without tables.
+    assert answers(shape, broker_without_tables(folder), Broker(SETTINGS)) == expected, shape
+    return expected
+
+
+@pytest.mark.parametrize("name", TEMPLATES)
+def test_answers_across_edits_and_a_restart(name: str, tmp_path: Path) -> None:
+    template = TEMPLATES[name].replace("#", "[price > «0» or qty < «1» - 2]")
+    assert assert_tables_change_no_answer(Shape("xscl", 0, template, SLOTS), tmp_path)
+
+
+@pytest.mark.parametrize("seed", [5, 23, 29, 50])
+def test_answers_of_generated_shapes(seed: int, tmp_path: Path) -> None:
+    assert_tables_change_no_answer(compose("xscl", seed, matching=True), tmp_path)
+
+
+@pytest.mark.parametrize("condition", ["title != «2»", "price * 1.«0» > 170"])
+def test_the_state_does_not_grow_with_the_entries(condition: str) -> None:
+    shape = Shape("xscl", 0, TEMPLATES["left"].replace("#", f"[{condition}]"), SLOTS)
+    small, large = (Population(shape, count).broker for count in (100, 400))
+    for broker in (small, large):
+        broker.publish("<order><code/><title/><price>148</price></order>", stream="S", timestamp=NOW)
+    assert 0 < small.stats()["join_state_units"] == large.stats()["join_state_units"] <= 17
+
+
+def test_a_costly_entry_fails_alone() -> None:
+    broker = Broker(BrokerSettings(threads=1, limits=Limits(cost_limit=200_000)))
+    query = "/a/b[count(for $i in 1 to {} return $i + @k) != 0]"
+    assert not broker.register_many(
+        (str(size), query.format(size), "xscl") for size in [*range(1, 30), 900_000]
+    ).refused
+    report = broker.publish_many([Document("d", "<a><b k='1'/></a>", timestamp=NOW)])
+    assert len(report.notifications) == 29
+    assert [(letter.subscription_id, letter.kind) for letter in report.dead_letters] == [("900000", "cost_limit")]
+
+
+def test_entries_read_derived_streams() -> None:
+    broker = Broker()
+    rows = [(str(number), f"hits/hit/n[. != {number}]", "xscl") for number in range(30)]
+    broker.register_many([("first", "SELECT <hit>{$n}</hit> FROM S/a[n->n] PUBLISH hits", "xscl"), *rows])
+    report = broker.publish_many([Document("d", "<a><n>25</n></a>", "S", NOW)])
+    assert {name for name, *_ in rows} - {item.subscription_id for item in report} == {"25"}
+
+
+def test_the_meaning_of_a_join_does_not_depend_on_its_table() -> None:
+    rows = rows_of(Shape("xscl", 0, TEMPLATES["left"].replace("#", "[title != «2»]"), SLOTS), 30)
+    crowded, alone = Broker(), Broker()
+    crowded.register_many(rows)
+    alone.register_many(rows[-1:])
+    assert crowded.index.join_meaning("29") == alone.index.join_meaning("29") != crowded.index.join_meaning("28")
