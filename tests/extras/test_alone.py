@@ -100,6 +100,13 @@ def test_an_encrypted_pdf_file_inside_a_signed_file(alone):
     assert "big" in alone.sardonyx("match -s s.csv o.p7m")
 
 
+@extras("xsd")
+def test_a_schema(alone):
+    schema = '<schema xmlns="http://www.w3.org/2001/XMLSchema"><element name="day" type="date"/></schema>'
+    (alone.folder / "day.xsd").write_text(schema)
+    assert 'type: "date"' in alone.sardonyx("fields day.xsd")
+
+
 @extras("xlsx")
 def test_a_workbook(alone):
     workbook = openpyxl.Workbook()

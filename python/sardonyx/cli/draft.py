@@ -1,4 +1,4 @@
-"""`sardonyx fields`: a first draft of fields, from sample documents."""
+"""`sardonyx fields`: a first draft of fields, from sample documents or a schema."""
 
 from __future__ import annotations
 
@@ -10,6 +10,7 @@ from sardonyx.cli import codes, common
 from sardonyx.cli.documents import EXTRACT, RECORD, read_all
 from sardonyx.errors import SettingsError
 from sardonyx.fields.drafts import SAMPLES, Draft, Outline, find_dump
+from sardonyx.fields.drafts.schemas import is_schema, schema_outline
 from sardonyx.inputs.documents import FileReader
 from sardonyx.inputs.files import with_hints
 from sardonyx.tables.layouts import OWN_COLUMNS
@@ -23,6 +24,8 @@ from sardonyx.tables.layouts import OWN_COLUMNS
 @common.LIMITS
 @click.option("--samples", type=click.IntRange(1), default=SAMPLES, show_default=True,
               help="How many of the first documents to read, up to 8 MiB for each 1000.")  # fmt: skip
+@click.option("--root", metavar="NAME",
+              help="The root element, for a schema without samples.  [default: all outermost ones]")  # fmt: skip
 @click.argument("documents", nargs=-1, required=True, metavar="DOCUMENT...")
 @click.pass_context
 def draft_fields(
@@ -32,6 +35,7 @@ def draft_fields(
     dtd: str | None,
     limits: dict[str, str],
     samples: int,
+    root: str | None,
     documents: tuple[str, ...],
 ) -> None:
     """Print a draft of typed fields for documents like these.
@@ -41,25 +45,32 @@ def draft_fields(
     field does. For a large dump, the draft describes the records, and names them under `record`. Check the fields, and
     give the file to `sardonyx convert --fields` or `Fields.read`, or paste it into a pipeline.
 
-    DOCUMENT is as for `sardonyx match`.
+    DOCUMENT is as for `sardonyx match`. An argument that ends in .xsd is a schema, which gives the types and repeats.
+    It needs the extra `xsd`.
 
     \b
     Examples:
       sardonyx fields invoices/ > fields.yaml
+      sardonyx fields invoice.xsd invoices/
       sardonyx fields --record 'article|book' --dtd dblp.dtd dblp.xml.gz
     """
+    schemas = [name for name in documents if is_schema(name)]
+    sources = [name for name in documents if not is_schema(name)]
+    if root is not None and (sources or record):
+        raise click.UsageError("--root is for a schema alone; samples and --record choose the root element themselves")
     with common.failures():
         settings = common.settings_from(limits=limits, dtd=dtd)
         reader, draft = FileReader.of(record, settings.dtd, settings.limits, extract), Draft(settings.limits)
-        names = list(common.expand(documents))
+        names = list(common.expand(sources))
         reader = _for_dumps(reader, [name for name in names if isinstance(name, str)])
         given = read_all(names, None, reader)
         letters = [with_hints(letter, reader) for letter in draft.sample(given, samples)]
         if letters:
             common.console(stderr=True).print(common.refusals("Dead letters", letters))
-        if not draft.documents:
+        if sources and not draft.documents:
             raise SettingsError("no document could be read, so there is nothing to draft")
-        _print(draft.outline(reader.record if record is None else None))
+        outline = schema_outline(schemas, draft, reader.record, root) if schemas else draft.outline()
+        _print(replace(outline, record=reader.record if record is None else None))
         if next(given, None) is not None:
             known = common.counted(draft.documents + len(letters), "document")
             common.warn(f"the draft knows only the first {known}; --samples reads more")
