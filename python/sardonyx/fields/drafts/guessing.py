@@ -29,7 +29,7 @@ _FRACTIONAL = re.compile(r"(?:^|_)(?:amount|amt|price|cost|fee|balance|discount|
 _BIGINT_DIGITS, _DECIMAL_DIGITS, _USUAL_SCALE, _GROWTH_DIGITS = 18, 38, 2, 4
 _QUANTITY = re.compile(
     r"(?:^|_)(?:count|quantity|qty|total|sum|size|length|width|height|weight|volume|area|distance|duration|population"
-    r"|salary|revenue|score|views|shares|bytes|seconds|millis|time|timestamp|year)(?:_|$)"
+    r"|salary|revenue|score|views|shares|bytes|seconds|millis|date|time|timestamp|year)(?:_|$)"
 )
 """Names of quantities. Their samples may happen to have one width."""
 _YEAR_OR_ROUND = re.compile(r"1[0-9]{3}|20[0-9]{2}|[0-9]{1,4}000")

@@ -1,0 +1,169 @@
+"""Drafts from samples: mixed content, codes, dates, dumps, and the bounds of sampling."""
+
+import gzip
+from datetime import date
+from pathlib import Path
+from typing import Any
+
+import pytest
+import yaml
+from click.testing import CliRunner
+
+from sardonyx import Broker, Document, Limits, read_documents
+from sardonyx.cli import main
+from sardonyx.fields.drafts import Draft, Outline, dumps, find_dump, samples
+from sardonyx.inputs.documents import FileReader
+
+pytestmark = pytest.mark.filterwarnings("ignore:field .* is in no document")
+
+ROWS = "<row n='1'/>" * 30
+MANY_ROWS = ROWS * 4
+HEADERS = "<id>1</id><day>2</day><buyer>3</buyer><seller>4</seller>"
+
+
+@pytest.fixture(autouse=True)
+def small_heads(monkeypatch: pytest.MonkeyPatch) -> None:
+    """A file with `MANY_ROWS` is large."""
+    monkeypatch.setattr(dumps, "_HEAD_BYTES", 1000)
+
+
+def outline_of(*documents: str) -> Outline:
+    draft = Draft(Limits())
+    assert draft.sample(Document("sample", document) for document in documents) == []
+    return draft.outline()
+
+
+def row_of(document: str, outline: Outline | None = None) -> dict[str, Any]:
+    """The cells that are not null, with only the texts of rescued values."""
+    [row] = Broker().match_batch([document], fields=(outline or outline_of(document)).fields()).fields.to_pylist()
+    row["rescued"] = row["rescued"] and [entry["text"] for entry in row["rescued"]]
+    return {name: cell for name, cell in row.items() if cell is not None}
+
+
+@pytest.mark.parametrize(
+    ("document", "row"),
+    [
+        ("<n>Dr <given>Bo</given><family>Ek</family></n>", {"n": "Dr", "given": "Bo", "family": "Ek"}),
+        ("<t>Word<ref to='#p'/></t>", {"t": "Word", "to": "#p"}),
+        ("<t>one<br/>two</t>", {"t": "one two", "br": ""}),
+        ("<t>H<sub>2</sub>O is <b><i>wet</i></b></t>", {"t": "H2O is wet"}),
+        ("<t><b>x</b><i>y</i></t>", {"b": "x", "i": "y"}),
+        ('<p>Cash <f of="C">52</f> up</p>', {"p": '<p>Cash <f of="C">52</f> up</p>', "f": 52, "of": "C"}),
+        ("<p xmlns:s='http://www.w3.org/2001/XMLSchema-instance' s:type='T' s:schemaLocation='a b'/>", {"type": "T"}),
+        ("<p><rescued>x</rescued></p>", {"p_rescued": "x"}),
+    ],
+)
+def test_each_value_of_a_sample_has_a_field(document: str, row: dict[str, Any]) -> None:
+    assert row_of(document) == row
+
+
+@pytest.mark.parametrize(("text", "clean_samples"), [(">", 1), ("oops", 9)])
+def test_stray_text_and_formatting_are_named(text: str, clean_samples: int) -> None:
+    document = "<o>{}<t>a <b>b</b></t></o>"
+    outline = outline_of(document.format(text), *[document.format("")] * clean_samples)
+    assert [note.rpartition(": ")[2] for note in outline.notes] == ["/o", "/o/t/b"]
+    assert outline.yaml().startswith("# the draft leaves out rare text")
+    assert row_of(document.format(text), outline) == {"t": "a b", "rescued": [text]}
+
+
+@pytest.mark.parametrize(
+    ("sample", "later", "row"),
+    [
+        ("<c>x</c>", "<c><n>Zed</n><k>9</k></c>", {"rescued": ["Zed", "9"]}),
+        ("<t><a>x</a><b>x</b></t>", "<t><a>y</a></t><t><b>z</b></t>", {"a": "y", "rescued": ["z"]}),
+        ("<t><a>x</a><a>x</a></t>", "<t><a>y</a></t><t><a>z</a></t>", {"a": ["y"], "rescued": ["z"]}),
+    ],
+)
+def test_later_elements_are_neither_glued_nor_merged(sample: str, later: str, row: dict[str, Any]) -> None:
+    assert row_of(f"<r>{later}</r>", outline_of(f"<r>{sample}</r>")) == row
+
+
+@pytest.mark.parametrize(
+    ("name", "texts", "first"),
+    [
+        ("cep", "50070123", "50070123"),
+        ("plz", "10115 80331 50667", "10115"),
+        ("plz", "8001 3011 4051 1201 6003 9000 7000 5001", "8001"),
+        ("menge", "10115 80331 50667 12", 10115),
+        ("menge", "10000 25000 50000", 10000),
+        ("menge", "11 12 13 14 15 16 17 18 19", 11),
+        ("population", "10115 80331 50667", 10115),
+        ("jahr", "1991 1992 1993 1994 1995 1996 2007 2008", 1991),
+        ("born", "1974 1974-12 1974-12-25", date(1974, 1, 1)),
+        ("born", "25.12.1974 1974-12-25 19741225", date(1974, 12, 25)),
+        ("born", "04/05/1974 13/05/1974", date(1974, 5, 4)),
+        ("born", "04/05/1974 5/13/1974", date(1974, 4, 5)),
+        ("born", "04/05/1974 1974-12-25", "04/05/1974"),
+        ("born", "13/05/1974 05/13/1974", "13/05/1974"),
+        ("born", "1974-12-25 unknown", "1974-12-25"),
+        ("date", "1974-12", date(1974, 12, 1)),
+        ("season", "2011-12", "2011-12"),
+    ],
+)
+def test_codes_quantities_and_dates(name: str, texts: str, first: Any) -> None:
+    row = row_of("<r>" + "".join(f"<{name}>{text}</{name}>" for text in texts.split() * 2) + "</r>")
+    assert (list(row), row[name][0]) == ([name], first)
+
+
+def test_sampling_is_bounded_in_bytes(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(samples, "_SAMPLE_BYTES", 100)
+    documents = iter([Document("sample", f"<r>{'x' * 33}</r>")] * 10)
+    Draft(Limits()).sample(documents)
+    assert len(list(documents)) == 7
+    outline = outline_of(f"<r>{ROWS}<late>1</late></r>")
+    assert [child.step for child in outline.root.children] == ["row"]
+    assert "of a larger document" in outline.notes[0]
+
+
+@pytest.mark.parametrize(
+    ("files", "record"),
+    [
+        ([f"<data xmlns='urn:d'>{ROWS}</data>"], "/data/*"),
+        ([f"<!DOCTYPE d [<!ENTITY e '<a>'>]><!-- <b> --><d><row><x>&u;\x04</row>{ROWS}"], "/d/*"),
+        (["<entries><at>1</at><entry n='1'/><entry n='2'/></entries>"], "/entries/*"),
+        ([f"<wiki><site><n>1</n></site>{MANY_ROWS}</wiki>"], "/wiki/*"),
+        (["<d day='1'><row n='1'/></d>", f"<d>{ROWS}</d>"], "/d/* with ancestors"),
+        ([f"<d><head>1</head><all>{MANY_ROWS}</all></d>"], "/d/*|/d/all/* with ancestors"),
+        ([f"<d>{HEADERS}{MANY_ROWS * 4}</d>"], "/d/*"),
+        ([f"<invoice>{HEADERS}{MANY_ROWS}</invoice>"], None),
+        ([f"<invoice><id>1</id>{MANY_ROWS.replace('row', 'InvoiceLine')}</invoice>"], None),
+        ([f"<invoice id='1'>{ROWS}</invoice>"], None),
+        ([f"<invoice><rows>{ROWS}</rows><total>1</total></invoice>"], None),
+        ([f"<d>{ROWS}</d>", "<other/>"], None),
+        (["", "<", ROWS, f'{{"xml": "<d>{ROWS}</d>"}}'], None),
+    ],
+)
+@pytest.mark.parametrize("pack", [bytes, gzip.compress])
+def test_what_is_a_dump(files: list[str], record: str | None, pack: Any) -> None:
+    dump = find_dump([pack(file.encode()) for file in files], FileReader(limits=Limits(document_bytes=5000)))
+    assert (dump and dump.record) == record
+
+
+def test_the_head_of_a_dump_is_enough() -> None:
+    torn = gzip.compress(f"<d>{ROWS * 1000}".encode("utf-16"))[:-100]
+    assert find_dump([torn], FileReader()) == ("row", "/d/*", True)
+
+
+def test_nothing_around_the_records_vanishes() -> None:
+    head = f"<d by='me'><head>1</head><all>{MANY_ROWS}"
+    dump, warnings = find_dump([head.encode()], FileReader()), []
+    whole = f"{head}<odd>2</odd>stray</all><sum>3</sum></d>".encode()
+    payloads = [
+        record.payload.decode() for record in read_documents(whole, record=dump.record, on_skip=warnings.append)
+    ]
+    parts = ["<head>1</head>", *["<all><row n='1'/></all>"] * 120, "<all><odd>2</odd></all>", "<sum>3</sum>"]
+    assert payloads == [f"<d by='me'>{part}</d>" for part in parts]
+    assert "stray" in warnings[0]
+
+
+@pytest.mark.parametrize(
+    ("rows", "record", "lines"), [(ROWS, None, 1), (MANY_ROWS, "/d/*", 120)], ids=["small", "large"]
+)
+def test_the_command_names_the_records(tmp_path: Path, rows: str, record: str | None, lines: int) -> None:
+    dump, fields, table = (tmp_path / name for name in ("d.xml", "f.yaml", "t.jsonl"))
+    dump.write_text(f"<d>{rows}</d>")
+    result = CliRunner().invoke(main, ["fields", str(dump)])
+    fields.write_text(result.stdout)
+    assert ("<row>" in result.stderr, yaml.safe_load(result.stdout).get("record")) == (True, record)
+    CliRunner().invoke(main, ["match", "--fields", str(fields), "-o", str(table), str(dump)])
+    assert len(table.read_text().splitlines()) == lines

@@ -1,0 +1,126 @@
+"""With a draft from half of some documents, each value of the others is in a column, rescued, or in a dead letter."""
+
+import random
+from collections import Counter
+from itertools import count
+from typing import Any
+
+import pytest
+import yaml
+from lxml import etree
+
+from sardonyx import Broker, Document, Fields, Limits
+from sardonyx.fields.drafts import Draft
+from tests.support.lost_values import WrongRowError, lost_values, values_in
+from tests.support.shared_data import DATA
+
+pytestmark = pytest.mark.filterwarnings("ignore:field .* is in no document")
+
+FOLDERS = sorted(folder.name for folder in (DATA / "docs").glob("*/"))
+SMALL_FOLDERS = ("psd", "dblp")
+NAMESPACES = "xmlns:p='urn:p' xmlns:q='urn:q' xmlns:xsi='http://www.w3.org/2001/XMLSchema-instance'"
+ELEMENTS = ["a", "A", "b", "i", "tx", "date", "rescued", "p:a", "q:c"]
+ATTRIBUTES = ["a", "id", "p:a", "xml:lang", "xsi:type"]
+TEXTS = ["w{}", " x &amp; é{} ", "{}", "0{}", "5000{}", "{}.5", "{}.125", "{}e2", "{},5", "true", "", " ", ">"]
+TEXTS += ["{}-05-04", "{}-05", "13/05/{}", "{}-05-04T10:00:00Z", "a<!-- -->{}", "a<![CDATA[<{}]]>"]
+
+
+class RandomFormat:
+    """Documents of one random structure, from which each departs in a few places. Most values occur once."""
+
+    def __init__(self, seed: int) -> None:
+        self._random, self._numbers = random.Random(seed), count()
+        self._root = self._structure(3)
+
+    def document(self, change: float) -> bytes:
+        """`change` is the probability of each departure."""
+        name = "other" if self._random.random() < change / 2 else "r"
+        return self._element(name, self._root, change).replace(name, f"{name} {NAMESPACES}", 1).encode()
+
+    def _structure(self, levels: int) -> dict[str, Any]:
+        choose, sample = self._random.choice, self._random.sample
+        names = sample(ELEMENTS, choose([0, 1, 2, 3] if levels < 3 else [2, 4])) if levels else []
+        return {
+            "attributes": {name: choose(TEXTS[:-2]) for name in sample(ATTRIBUTES, choose([0, 0, 1, 2]))},
+            "children": {name: self._structure(levels - 1) for name in names},
+            "text": choose(TEXTS) if not names or self._random.random() < 0.2 else "",
+            "counts": choose([[1], [1], [0, 1], [0, 1, 2]]),
+        }
+
+    def _text(self, template: str) -> str:
+        return template.format(1700 + next(self._numbers) % 1000)
+
+    def _element(self, name: str, usual: dict[str, Any], change: float) -> str:
+        chance = self._random.random
+        parts = {key: self._structure(1)[key] if chance() < change else part for key, part in usual.items()}
+        attributes = "".join(f" {key}='{self._text(text)}'" for key, text in parts["attributes"].items())
+        attributes += " xsi:nil='true'" * (chance() < change / 4)
+        content = self._text(parts["text"])
+        for child, structure in parts["children"].items():
+            for _ in range(self._random.choice([0, 2, 3] if chance() < change else structure["counts"])):
+                content += self._element(child, structure, change) + self._text(parts["text"]) * (chance() < 0.3)
+        return f"<{name}{attributes}>{content}</{name}>"
+
+
+def load(samples: list[bytes], documents: list[bytes]) -> tuple[dict[str, Any], Any]:
+    """The draft as its YAML has it, and the report for the documents."""
+    draft = Draft(Limits())
+    draft.sample(Document("sample", sample) for sample in samples)
+    written = yaml.load(draft.outline().yaml(), yaml.CSafeLoader)
+    fields = Fields(written["fields"], **written.get("field_options", {}))
+    return written, Broker().match_batch(documents, fields=fields)
+
+
+def check(samples: list[bytes], documents: list[bytes]) -> Counter[str]:
+    """Assert that nothing is lost, and that only what cannot be parsed is a dead letter. Returns some counts."""
+    draft, report = load(samples, documents)
+    refused = set(Broker().match_batch(documents).errors["document"].to_pylist())
+    assert (set(report.errors["document"].to_pylist()), report.field_errors.to_pylist()) == (refused, [])
+    counts = Counter(documents=len(documents), dead_letters=len(refused))
+    for number, (document, row) in enumerate(zip(documents, report.fields.to_pylist(), strict=True)):
+        if number not in refused:
+            root = etree.fromstring(document)
+            assert not lost_values(root, draft, row), document[:2000]
+            counts.update(values=len(values_in(root)), rescued=len(row["rescued"] or ()))
+    return counts
+
+
+def check_seed(seed: int) -> Counter[str]:
+    documents = RandomFormat(seed)
+    return check([documents.document(0.02) for _ in range(4)], [documents.document(0.15) for _ in range(4)])
+
+
+def halves(folder: str) -> tuple[list[bytes], list[bytes]]:
+    """Every other file, and the rest. Of an only file, the children of its root."""
+    documents = [file.read_bytes() for file in sorted((DATA / "docs" / folder).rglob("*")) if file.is_file()]
+    if len(documents) == 1:
+        root = etree.fromstring(documents[0], etree.XMLParser(recover=True))
+        documents = [etree.tostring(child, with_tail=False) for child in root.iterchildren("*")]
+    return documents[::2], documents[1::2] or documents
+
+
+@pytest.mark.parametrize("seeds", [20, pytest.param(3000, marks=pytest.mark.soak)])
+def test_random_documents(seeds: int) -> None:
+    counts = sum(map(check_seed, range(seeds)), Counter())
+    assert counts["dead_letters"] == 0
+    assert 0 < counts["rescued"] < counts["values"] * 0.7
+
+
+@pytest.mark.parametrize(
+    "folder", [pytest.param(name, marks=() if name in SMALL_FOLDERS else pytest.mark.soak) for name in FOLDERS]
+)
+def test_real_documents(folder: str) -> None:
+    samples, documents = halves(folder)
+    counts = check(samples, documents) + check(documents, samples)
+    assert counts["values"] > 0
+    assert counts["dead_letters"] <= max(1, counts["documents"] // 10)
+
+
+def test_the_oracle_finds_each_kind_of_loss() -> None:
+    root = etree.fromstring("<r><tx><a>x</a></tx><tx><b>y</b></tx><n>07</n><g><h>u</h><h>u</h></g></r>")
+    draft = {"fields": {"a": "/r/tx/a", "b": "/r/tx/b", "n": {"path": "/r/n", "type": "int"}, "g": "/r/g"}}
+    row = {"a": "x", "b": None, "n": 7, "g": None, "rescued": [{"path": "/r/g/h[1]", "text": "u"}]}
+    assert lost_values(root, draft, row) == {("/r/tx/b", "y"): 1, ("/r/n", "07"): 1, ("/r/g/h", "u"): 1}
+    for wrong_cell in ({"b": "y"}, {"g": "uu"}, {"n": 8}, {"a": "y"}):
+        with pytest.raises(WrongRowError):
+            lost_values(root, draft, row | wrong_cell)
