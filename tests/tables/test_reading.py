@@ -109,6 +109,8 @@ def test_the_report_counts_rescued_values_and_repairs():
         ([b"<a/>"], {}, TypeError, "match_batch"),
         (io.StringIO("<a/>"), {}, TypeError, "binary mode"),
         (b"<a>&</a>", {}, SettingsError, "nothing to draft.*limits.repair"),
+        (b"<a/><a/>", {}, SettingsError, r"--record '\*'"),
+        (b"<a/>", {"samples": 0}, SettingsError, "at least 1"),
         (b"<a/>", {"explode": ["a", "b"]}, SettingsError, "linked"),
         (b"<a/>", {"explode": "a", "linked": True}, SettingsError, "linked"),
         (b"<a/>", {"fields": NUMBER, "xsd": "a.xsd"}, SettingsError, "either"),
@@ -117,6 +119,26 @@ def test_the_report_counts_rescued_values_and_repairs():
 def test_wrong_arguments_are_explained(source, options, error, message):
     with pytest.raises(error, match=message):
         read_tables(source, **options)
+
+
+@pytest.mark.parametrize(
+    ("text", "advice"),
+    [("fields:\n\ta: /a", "not tabs"), ("```\nfields:", "Markdown"), ("a: b\nc:\xa0d\ne: f", "ordinary space")],
+)
+def test_a_pasted_file_of_fields_gets_advice(text, advice):
+    Path("f.yaml").write_text(text, "utf-8")
+    with pytest.raises(SettingsError, match=advice):
+        read_tables(b"<a/>", "f.yaml")
+
+
+def test_a_schema_gives_the_repeats_that_samples_lack():
+    Path("a.xsd").write_text(
+        "<schema xmlns='http://www.w3.org/2001/XMLSchema'><element name='a'><complexType><sequence>"
+        "<element name='n' type='int' maxOccurs='9'/><element name='note' type='string' minOccurs='0'/>"
+        "</sequence></complexType></element></schema>"
+    )
+    tables = read_tables(b"<a><n>1</n></a>", xsd="a.xsd", linked=True)
+    assert (tables["n"]["n"].to_pylist(), tables["documents"]["note"].to_pylist()) == ([1], [None])
 
 
 def test_match_batch_takes_what_read_documents_yields():

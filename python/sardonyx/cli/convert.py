@@ -14,6 +14,7 @@ from sardonyx.cli.fields import EXPLODE, FIELD, FIELD_LANGUAGE, FIELDS_FILE, fie
 from sardonyx.cli.help import SectionedCommand
 from sardonyx.explanation import printable
 from sardonyx.fields.drafts import SAMPLES
+from sardonyx.fields.drafts.schemas import is_schema
 from sardonyx.tables.layouts import DEAD_LETTERS, DOCUMENTS
 from sardonyx.tables.reading import TablesReport, read_tables
 from sardonyx.tables.writing import check_new, table_paths
@@ -86,7 +87,7 @@ def convert(
     """
     with common.failures(), common.plain_warnings(), common.interruptible():
         fields = fields_of(field_specs, fields_path, {}, ignore_namespaces, field_language)
-        schemas = [name for name in documents if name.endswith(".xsd")]
+        schemas = [name for name in documents if is_schema(name)]
         tables = read_tables(
             [name for name in documents if name not in schemas],
             fields,

@@ -14,6 +14,11 @@ __all__ = ["read_fields"]
 
 _OPTIONS = {"namespaces": dict, "ignore_namespaces": bool, "language": str}
 _QUOTING = '\nPut a path in quotes if it has brackets or commas, or begins with @ or *, as in {path: "(//a)[1]"}'
+_PASTING = {
+    "character '\\t'": "\nIndent with spaces, not tabs",
+    "character '`'": "\nRemove the lines with Markdown's ```",
+    "expected ':'": "\nPut a colon and an ordinary space after each name",
+}
 
 
 class _Loader(yaml.SafeLoader):
@@ -56,5 +61,11 @@ def _loaded(path: str | os.PathLike[str]) -> object:
         with open(path, "rb") as file:
             return yaml.load(file, _Loader)  # noqa: S506
     except (OSError, yaml.YAMLError, RecursionError) as error:
-        advice = _QUOTING if isinstance(error, yaml.parser.ParserError | yaml.scanner.ScannerError) else ""
-        raise SettingsError(f"the fields in {os.fspath(path)} cannot be read: {error}{advice}") from None
+        raise SettingsError(f"the fields in {os.fspath(path)} cannot be read: {error}{_advice(error)}") from None
+
+
+def _advice(error: Exception) -> str:
+    """The likely remedy for an error of YAML's syntax."""
+    if not isinstance(error, yaml.parser.ParserError | yaml.scanner.ScannerError):
+        return ""
+    return next((advice for problem, advice in _PASTING.items() if problem in (error.problem or "")), _QUOTING)

@@ -105,7 +105,7 @@ class Tables(Mapping[str, pa.Table]):
 
     The first look-up, such as `tables["documents"]`, reads all tables into memory. `write`, `stream` and `batches` read
     the files in constant memory instead. A pass parses each document once, and ends with Python warnings of dead
-    letters, rescued values and repairs. An open file or a pipe allows only one pass.
+    letters, rescued values and repairs. A pipe or a file object allows only one pass, and must stay open for it.
     """
 
     def __init__(self, source: Source, converter: Converter, settings: BrokerSettings, draft: str | None) -> None:

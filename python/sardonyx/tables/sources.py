@@ -42,8 +42,13 @@ class _PeekedFile(io.RawIOBase):
     """An open file whose head can be looked at before it is read."""
 
     def __init__(self, file: IO[bytes]) -> None:
-        self._content = Stream(chunks(file.read))
+        self._file, self._content = file, Stream(chunks(self._read_file))
         self.peek = self._content.peek
+
+    def _read_file(self, size: int) -> bytes:
+        if getattr(self._file, "closed", False):
+            raise SettingsError("the file was closed before the tables were read; use them inside its `with` block")
+        return self._file.read(size)
 
     def read(self, size: int = -1) -> bytes:
         return self._content.read(size)

@@ -36,7 +36,7 @@ def table_paths(target: str, names: Iterable[str], format_name: str | None) -> d
     path, suffix = Path(target), f".{format_name or 'parquet'}"
     if suffix not in WRITERS:
         raise SettingsError(f"format is {format_name!r}; it must be parquet, csv or jsonl")
-    if target == "-" or "://" in target:
+    if target in ("", "-") or "://" in target:
         raise SettingsError(f"the output {target!r} must be a local file or folder")
     if path.is_dir() or target.endswith(os.sep) or not path.suffix:
         return {name: path / f"{name}{suffix}" for name in names}
