@@ -1,8 +1,8 @@
 //! Gives each plan its derived filters, and finds the candidate plans of a document.
 //!
-//! A plan normally gets *precise* filters, which cover its results and its errors. Many plans of one form get only
-//! result filters, and share an error screen. Their precise filters are in a separate index, which is built and
-//! searched only for documents that match the screen.
+//! A plan normally gets *precise* filters, which cover its results and its errors. Many plans of one form get
+//! result filters instead, and share an error screen. Their total filters are in a separate index, which is searched
+//! only for documents that match the screen.
 
 use super::filter_index::{FilterIndex, FilterIndexBuilder, SCREEN, SKELETON};
 use super::unselective::{Fingerprint, hash_selecting_parts};
@@ -12,19 +12,16 @@ use crate::filters::{
 };
 use crate::plan::compile::SkeletonErrors;
 use foldhash::fast::FixedState;
-use hashbrown::{HashMap, HashSet};
+use hashbrown::HashMap;
 use sardonyx_document::Document;
 use sardonyx_index::budget::Budget;
-use sardonyx_query::syntax::xquery::ast::Module;
+use sardonyx_query::syntax::xquery::ast::{Expr, Module};
 use std::hash::BuildHasher;
-use std::sync::OnceLock;
 
 /// Fewer plans do not repay a screen.
 const MIN_SCREENED_PLANS: usize = 8;
 /// Bounds the syntax trees that are kept while a segment is built.
 const MAX_FORMS: usize = 1024;
-/// Bounds the plans of a segment whose precise filters a document may have to wait for.
-const MAX_DEFERRED_PLANS: usize = 1 << 14;
 
 pub(super) type PendingForms = HashMap<Form, PendingPlans, FixedState>;
 
@@ -39,11 +36,9 @@ pub(super) struct PendingPlans {
 
 #[derive(Debug)]
 struct ScreenedForm {
-    hash: u64,
     /// Ascending.
     plans: Vec<PlanId>,
-    /// The index of the precise filters, and the plans that have none.
-    precise: OnceLock<(FilterIndex, Vec<PlanId>)>,
+    total_filters: FilterIndex,
 }
 
 #[derive(Debug, Default)]
@@ -84,9 +79,7 @@ impl Segment {
                 continue;
             }
             budget.charge(walk_cost);
-            let (filters, unfiltered) = self.precise_filters(form);
-            filters.find(document, budget, reserve, |plan, _| candidates.push(plan));
-            candidates.extend(unfiltered);
+            form.total_filters.find(document, budget, reserve, |plan, _| candidates.push(plan));
         }
         self.add_work(left_before - budget.left());
         candidates.sort_unstable();
@@ -163,13 +156,6 @@ impl Segment {
                 }
             }
         }
-        let mut room = MAX_DEFERRED_PLANS;
-        for form in &self.screened_forms.forms {
-            match room.checked_sub(form.plans.len()) {
-                Some(left) => room = left,
-                None => _ = self.precise_filters(form),
-            }
-        }
         fingerprints
     }
 
@@ -187,39 +173,28 @@ impl Segment {
                 lower_filter(&constants.instance(&conditions.result_filter, row), self.filter_builder.symbols());
             self.add_filters(*plan, *variant, &[filter]);
         }
-        let Some(screen) = &conditions.error_screen else { return true };
-        for row in constants.distinct_rows(screen) {
-            let filter = lower_filter(&constants.instance(screen, row), self.filter_builder.symbols());
+        let Some(errors) = &conditions.errors else { return true };
+        for row in constants.distinct_rows(&errors.screen) {
+            let filter = lower_filter(&constants.instance(&errors.screen, row), self.filter_builder.symbols());
             self.screened_forms.by_plan.insert(plans[row], self.screened_forms.forms.len());
             if !self.filter_builder.add_numbered(plans[row], SCREEN, &filter) {
                 self.unfiltered_plans.extend(plans);
                 break;
             }
         }
-        let hash = self.hasher.hash_one(form);
-        self.screened_forms.forms.push(ScreenedForm { hash, plans: plans.clone(), precise: OnceLock::new() });
+        let total_filters = self.index_total_filters(&errors.total_filter, plans, constants);
+        self.screened_forms.forms.push(ScreenedForm { plans: plans.clone(), total_filters });
         true
     }
 
-    fn precise_filters<'f>(&self, form: &'f ScreenedForm) -> &'f (FilterIndex, Vec<PlanId>) {
-        form.precise.get_or_init(|| {
-            let (mut builder, mut unfiltered) = (FilterIndexBuilder::default(), Vec::new());
-            for (plan, module) in form.plans.iter().filter_map(|plan| Some((*plan, self.module_of(*plan)?))) {
-                let filters = derive_filters(&module, FilterTarget::Index, builder.symbols());
-                if !filters.is_some_and(|filters| builder.add(plan, &filters)) {
-                    unfiltered.push(plan);
-                }
+    fn index_total_filters(&mut self, total_filter: &Expr, plans: &[PlanId], constants: &ConstantTable) -> FilterIndex {
+        let mut builder = FilterIndexBuilder::default();
+        for (row, &plan) in plans.iter().enumerate() {
+            let filter = lower_filter(&constants.instance(total_filter, row), builder.symbols());
+            if !builder.add(plan, &[filter]) {
+                self.unfiltered_plans.push(plan);
             }
-            (builder.finish(), unfiltered)
-        })
-    }
-
-    /// After a merge, builds the precise filters that the `sources` had, so that no document waits for them again.
-    pub(super) fn prepare_precise_filters<'s>(&self, sources: impl Iterator<Item = &'s Segment>) {
-        let built = sources.flat_map(|source| &source.screened_forms.forms).filter(|form| form.precise.get().is_some());
-        let needed: HashSet<u64, FixedState> = built.map(|form| form.hash).collect();
-        for form in self.screened_forms.forms.iter().filter(|form| needed.contains(&form.hash)) {
-            self.precise_filters(form);
         }
+        builder.finish()
     }
 }

@@ -442,7 +442,7 @@ impl population::PopulationSegment for Segment {
         {
             merged.without_schema();
         }
-        merged.prepare_precise_filters(entries.iter().map(|entry| &*entry.segment));
+
         Ok(merged)
     }
 }

@@ -7,20 +7,26 @@
 //! A filter ignores the errors inside predicates. Its values are therefore those of the query only where nothing fails,
 //! and whoever binds or filters a value also tests the errors of that value.
 
-use super::parameters::Parameter;
+use super::arrange::remove_repeated_tests;
+use super::parameters::{Parameter, copied_size, distinct_rows, has_constants, instance, is_literal_or_parameter};
 use super::syntax::{
-    and, any_of, bind, call, compare, empty, has_value, integer, is_error, or, path_prefix, reads_position, string,
-    take, truth, truth_of,
+    and, any_of, bind, call, compare, empty, has_value, integer, is_error, or, path_prefix, reads_position, size,
+    string, take, truth, truth_of,
 };
 use super::types::{Class, Count, STRING, ValueType, are_untyped, is_component};
 use super::{ErrorTests, Rewriter};
 use crate::analysis::selecting::is_non_positional;
-use crate::analysis::tree::{any_operand, contains, has_literals, is_constant};
+use crate::analysis::tree::{any_operand, contains, is_constant};
 use crate::filters::constants::evaluate_constant;
 use foldhash::fast::FixedState;
 use hashbrown::HashSet;
 use sardonyx_query::library::{AtomicType, ItemType, Occurrence, regex};
 use sardonyx_query::syntax::xquery::ast::{CompareOp, Comparison, Expr, Function, Literal, Path, Slot, Step, TypeOp};
+
+/// A screen spells out an operation for at most this many sets of constants. With more, it needs a row for each set.
+const MAX_SPELLED_SETS: usize = 12;
+/// Bounds the [`size`] of the constants in one of these sets.
+const MAX_SPELLED_SIZE: usize = 32;
 
 impl Rewriter<'_> {
     /// Returns a boolean that is true wherever `expr` fails, provided that the values of its variables did not.
@@ -28,9 +34,18 @@ impl Rewriter<'_> {
         if self.error_tests == ErrorTests::Omitted {
             return truth(false);
         }
-        let condition = self.fails_by_parts(expr);
+        let mut condition = self.fails_by_parts(expr);
+        // Alternatives often compare one value with several literals, and then one test covers them all.
+        if self.is_screen()
+            && matches!(expr, Expr::Or(a, b) if matches!((&**a, &**b), (Expr::Compare(..), Expr::Compare(..))))
+        {
+            remove_repeated_tests(&mut condition);
+            if matches!(condition, Expr::Call(Function::Fails, _)) && size(&condition) < size(expr) {
+                return condition;
+            }
+        }
         // Without constants there is nothing to avoid, and one test is cheaper and more precise than several.
-        let is_constant_or_error = |inner: &Expr| matches!(inner, Expr::Literal(_)) || is_error(inner);
+        let is_constant_or_error = |inner: &Expr| is_literal_or_parameter(inner) || is_error(inner);
         if truth_of(&condition).is_none()
             && !(if self.is_screen() { self.differs(expr) } else { contains(expr, &is_constant_or_error) })
         {
@@ -127,7 +142,7 @@ impl Rewriter<'_> {
             return and(fails, self.common_part(condition, wanted));
         }
         let is_useful = truth_of(&fails) != Some(false)
-            && (truth_of(condition_fails) == Some(false) || !has_literals(condition) || contains(guarded, &is_error));
+            && (truth_of(condition_fails) == Some(false) || !has_constants(condition) || contains(guarded, &is_error));
         if is_useful { and(fails, has_value(self.copy(condition), wanted)) } else { fails }
     }
 
@@ -257,7 +272,12 @@ impl Rewriter<'_> {
                     .collect();
                 Some(or(self.fails(items), self.call_fails(function, &without_items)))
             }
-            // These fail for the time zone of a moment, which arithmetic keeps, or at the ends of the calendar.
+            // A node is converted to a double, and all doubles are rounded or formatted alike.
+            (F::FormatNumber | F::Round | F::RoundHalfToEven, [number, others @ ..]) if are_untyped(number) => {
+                let converted = Expr::Negate(Box::new(self.copy(number)));
+                Some(self.call_fails(function, &[&[converted], others].concat()))
+            }
+            // These functions fail for the time zone of a moment, which arithmetic keeps, or at the ends of the calendar.
             (
                 F::DateTime | F::AdjustDateToTimezone | F::AdjustDateTimeToTimezone,
                 [moment @ Expr::Arithmetic(_, start, _), others @ ..],
@@ -342,7 +362,12 @@ impl Rewriter<'_> {
         // These fail because of the value of a later argument, but only because of the type of the first.
         let formats = matches!(
             function,
-            F::FormatNumber | F::FormatDate | F::FormatTime | F::FormatDateTime | F::NormalizeUnicode
+            F::FormatNumber
+                | F::FormatDate
+                | F::FormatTime
+                | F::FormatDateTime
+                | F::NormalizeUnicode
+                | F::AdjustTimeToTimezone
         ) || matches!(function, F::Round | F::RoundHalfToEven)
             && self.type_of(&arguments[0]).class == Class::Double;
         let most_items = |index: usize| {
@@ -354,7 +379,7 @@ impl Rewriter<'_> {
     /// Replaces operands with samples. `most_items` says how many items the operand with a given number may have, or
     /// gives `None` if its value matters.
     fn sampled_operation_fails(&mut self, mut operation: Expr, most_items: &dyn Fn(usize) -> Option<Count>) -> Expr {
-        let mut errors = Vec::new();
+        let mut errors = vec![self.replace_chosen_nodes(&mut operation)];
         for (index, (operand, _)) in operation.operands().into_iter().enumerate() {
             let Some(most) = most_items(index) else { continue };
             let value_type = self.type_of(operand);
@@ -368,16 +393,35 @@ impl Rewriter<'_> {
 
     /// Tests an operation with `sx:fails`. Operands that select by constants are computed outside that call.
     fn operation_fails(&mut self, mut operation: Expr) -> Expr {
-        if is_constant(&operation) && evaluate_constant(&operation, &mut self.cost_left).is_some() {
+        if self.is_safe_constant(&operation) {
             return truth(false);
         }
-        let mut selections = Vec::new();
-        if !self.is_screen() {
-            self.extract_selections(&mut operation, &mut selections);
+        if self.is_screen() {
+            return self.any_instance_fails(operation);
         }
+        let mut selections = Vec::new();
+        self.extract_selections(&mut operation, &mut selections);
         let errors = selections.iter().map(|(_, selection)| self.fails(selection)).collect();
         let fails = call(Function::Fails, [operation]);
         or(any_of(errors), selections.into_iter().fold(fails, |body, (slot, selection)| bind(slot, selection, body)))
+    }
+
+    /// Whether an operation reads only constants, and succeeds for every query.
+    fn is_safe_constant(&mut self, operation: &Expr) -> bool {
+        copied_size(operation, self.parameters) <= MAX_SPELLED_SIZE
+            && distinct_rows(operation, self.parameters).all(|row| {
+                let constant = instance(operation, self.parameters, row);
+                is_constant(&constant) && evaluate_constant(&constant, &mut self.cost_left).is_some()
+            })
+    }
+
+    fn any_instance_fails(&mut self, operation: Expr) -> Expr {
+        let (test, parameters) = (call(Function::Fails, [operation]), self.parameters);
+        let rows: Vec<usize> = distinct_rows(&test, parameters).take(MAX_SPELLED_SETS + 1).collect();
+        if rows.len() > MAX_SPELLED_SETS || copied_size(&test, parameters) > MAX_SPELLED_SIZE {
+            return test;
+        }
+        any_of(rows.into_iter().map(|row| self.copy(&instance(&test, parameters, row))).collect())
     }
 
     fn extract_selections(&mut self, operation: &mut Expr, selections: &mut Vec<(Slot, Expr)>) {
@@ -388,7 +432,7 @@ impl Rewriter<'_> {
                 Path(_) | Filter(..) | Map(..) | Flwor(_) | Quantified { .. } | If(..) | And(..) | Or(..)
             ) {
                 self.extract_selections(operand, selections);
-            } else if any_operand(operand, &mut |inner, _| !matches!(inner, Expr::Literal(_)) && has_literals(inner)) {
+            } else if any_operand(operand, &mut |inner, _| !is_literal_or_parameter(inner) && has_constants(inner)) {
                 let slot = self.new_slot();
                 selections.push((slot, take(operand)));
                 *operand = Expr::Variable(slot);

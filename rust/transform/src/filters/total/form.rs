@@ -1,21 +1,25 @@
 //! Derives the filters of all queries of one form at once.
 //!
 //! A total filter tests each query for errors, although most documents can make no query fail. A form gets two simpler
-//! conditions instead. Its *result filter* ignores errors. Its *error screen* is true wherever any of the queries may
+//! conditions as well. Its *result filter* ignores errors. Its *error screen* is true wherever any of the queries may
 //! fail, and has few of their constants or none.
 
-use super::parameters::{Parameter, extract_constants, fill_in, parameter_number, parameter_slot};
+use super::arrange::remove_repeated_tests;
+use super::parameters::{
+    Parameter, copied_size, distinct_rows, extract_constants, instance, parameter_number, parameter_slot,
+};
 use super::syntax::{and, truth, truth_of};
 use super::to_xpath::Usage;
 use super::types::{BOOLEAN, Count, STRING, ValueType};
 use super::{ErrorTests, MAX_COPIED_NODES, Rewriter, without_results};
-use crate::analysis::tree::{any_operand, contains, for_each_operand, reads_variable};
-use foldhash::fast::FixedState;
-use hashbrown::HashSet;
+use crate::analysis::tree::{any_operand, contains};
+
 use sardonyx_query::syntax::xquery::ast::{Clause, CompareOp, Comparison, Expr, Function, Literal, Slot};
 
 /// An equality with this many distinct strings is assumed to select few queries.
 const MIN_KEY_VALUES: usize = 100;
+/// The cost units that each query adds to the limit for evaluating constants.
+const CONSTANT_COST_PER_QUERY: u64 = 200;
 
 /// The parts of a query that decide whether it has a result, with parameters in place of its constants.
 #[derive(Debug, PartialEq, Eq, Hash)]
@@ -29,45 +33,36 @@ pub(crate) struct Form {
 #[derive(Debug, Default)]
 pub(crate) struct ConstantTable {
     parameters: Vec<Parameter>,
-    rows: usize,
 }
 
 impl ConstantTable {
     pub(crate) fn push(&mut self, constants: Vec<Expr>) {
         self.parameters.resize_with(constants.len(), Parameter::default);
         self.parameters.iter_mut().zip(constants).for_each(|(parameter, constant)| parameter.push(constant));
-        self.rows += 1;
     }
 
     /// Returns a condition of the form with the constants of one query.
     pub(crate) fn instance(&self, condition: &Expr, row: usize) -> Expr {
-        let mut instance = condition.clone();
-        fill_in(&mut instance, &self.parameters, row);
-        instance
-    }
-
-    /// Bounds the size of the constants that an [instance](Self::instance) of a condition copies.
-    fn copied_size(&self, condition: &Expr) -> usize {
-        let mut total = parameter_number(condition).map_or(0, |number| self.parameters[number].largest_size);
-        for_each_operand(condition, |operand, _| total += self.copied_size(operand));
-        total
+        instance(condition, &self.parameters, row)
     }
 
     /// Returns the first row with each combination of the constants that a condition reads.
-    pub(crate) fn distinct_rows(&self, condition: &Expr) -> Vec<usize> {
-        let read: Vec<usize> =
-            (0..self.parameters.len()).filter(|number| reads_variable(condition, parameter_slot(*number))).collect();
-        let constants = |row: usize| read.iter().map(|number| &self.parameters[*number].values[row]).collect();
-        let mut seen = HashSet::<Vec<&Expr>, FixedState>::default();
-        (0..self.rows).filter(|row| seen.insert(constants(*row))).collect()
+    pub(crate) fn distinct_rows(&self, condition: &Expr) -> impl Iterator<Item = usize> {
+        distinct_rows(condition, &self.parameters)
     }
 }
 
-/// Wherever a query has a result or fails, one of these conditions is true with the query's constants.
 pub(crate) struct FormConditions {
+    /// True wherever a query has a result, unless the screen is true.
     pub(crate) result_filter: Expr,
     /// `None` if the queries cannot fail before they have a result.
-    pub(crate) error_screen: Option<Expr>,
+    pub(crate) errors: Option<ErrorConditions>,
+}
+
+pub(crate) struct ErrorConditions {
+    pub(crate) screen: Expr,
+    /// Decides which queries run on a document that matches the screen.
+    pub(crate) total_filter: Expr,
 }
 
 impl Form {
@@ -90,49 +85,7 @@ impl Form {
                 *inner = common.clone();
             }
         });
-        let rewriter_for = |expr: &Expr, slots, error_tests| {
-            let mut rewriter = Rewriter { error_tests, parameters: &table.parameters, ..Rewriter::with_slots(slots) };
-            rewriter.variable_types.extend(
-                (0..)
-                    .map(parameter_slot)
-                    .zip(self.types.iter().copied().chain([ValueType { class: BOOLEAN, count: Count::One }])),
-            );
-            rewriter.note_differing_variables(expr);
-            rewriter
-        };
-        let mut rewriter = rewriter_for(&expr, self.slots, ErrorTests::Screen);
-        rewriter.simplify_clauses(&mut expr);
-        let translate = |makes_outline| {
-            let (mut expr, slots) = (expr.clone(), rewriter.next_slot);
-            let mut translator = Rewriter {
-                makes_outline,
-                copied_nodes: rewriter.copied_nodes,
-                ..rewriter_for(&expr, slots, ErrorTests::Screen)
-            };
-            translator.express_in_xpath(&mut expr, Usage::Counted);
-            translator.renumber(&expr)
-        };
-        let screen_of = |(expr, slots): &(Expr, Slot)| {
-            let mut builder = rewriter_for(expr, *slots, ErrorTests::Screen);
-            let screen = builder.fails(expr);
-            builder.finish(&screen).filter(|screen| truth_of(screen) != Some(true))
-        };
-        let exact = translate(false)?;
-        // A second blocking clause would postpone other conditions in the outline, so its screen might miss errors.
-        let outline = translate(true).filter(|outline| *outline != exact && !contains(&expr, &blocks_twice));
-        let (screen, precondition) = match outline.and_then(|outline| Some((screen_of(&outline)?, outline))) {
-            Some((screen, (outline, slots))) => {
-                (screen, rewriter_for(&outline, slots, ErrorTests::Omitted).precondition(&outline))
-            }
-            None => (screen_of(&exact)?, None),
-        };
-        let mut builder = rewriter_for(&exact.0, exact.1, ErrorTests::Omitted);
-        let yields = and(precondition.unwrap_or(truth(true)), builder.yields_or_fails(&exact.0));
-        let result_filter = builder.finish(&yields).filter(|filter| truth_of(filter) != Some(true))?;
-        if table.copied_size(&result_filter) + table.copied_size(&screen) > MAX_COPIED_NODES {
-            return None;
-        }
-        Some(FormConditions { result_filter, error_screen: truth_of(&screen).is_none().then_some(screen) })
+        Derivation { types: &self.types, parameters: &table.parameters }.conditions((expr, self.slots))
     }
 
     /// Whether the form requires a path to equal a string that few queries share, and `test` accepts that string of the
@@ -144,6 +97,83 @@ impl Form {
                 && parameter.distinct_count() >= MIN_KEY_VALUES
                 && matches!(&parameter.values[0], Expr::Literal(Literal::String(text)) if test(text))
         })
+    }
+}
+
+/// An expression, and a slot above all the variables that it binds.
+type Translation = (Expr, Slot);
+
+/// Derives the conditions of one form, each with a new [`Rewriter`].
+struct Derivation<'p> {
+    types: &'p [ValueType],
+    parameters: &'p [Parameter],
+}
+
+impl<'p> Derivation<'p> {
+    fn rewriter(&self, (expr, slots): &Translation, error_tests: ErrorTests) -> Rewriter<'p> {
+        let mut rewriter = Rewriter { error_tests, parameters: self.parameters, ..Rewriter::with_slots(*slots) };
+        let unknown = ValueType { class: BOOLEAN, count: Count::One };
+        rewriter.variable_types.extend((0..).map(parameter_slot).zip(self.types.iter().copied().chain([unknown])));
+        rewriter.cost_left +=
+            CONSTANT_COST_PER_QUERY * self.parameters.first().map_or(0, |first| first.values.len() as u64);
+        rewriter.note_differing_variables(expr);
+        rewriter
+    }
+
+    fn conditions(&self, mut form: Translation) -> Option<FormConditions> {
+        let mut simplifier = self.rewriter(&form, ErrorTests::Screen);
+        simplifier.simplify_clauses(&mut form.0);
+        form.1 = simplifier.next_slot;
+        let translate = |makes_outline| {
+            let (mut expr, copied_nodes) = (form.0.clone(), simplifier.copied_nodes);
+            let mut translator = Rewriter { makes_outline, copied_nodes, ..self.rewriter(&form, ErrorTests::Screen) };
+            translator.express_in_xpath(&mut expr, Usage::Counted);
+            translator.renumber(&expr)
+        };
+        let exact = translate(false)?;
+        // A second blocking clause would postpone other conditions in the outline, so its screen might miss errors.
+        let outline = translate(true).filter(|outline| *outline != exact && !contains(&form.0, &blocks_twice));
+        let (screen, outline) = match outline.as_ref().and_then(|outline| self.screen(outline)) {
+            Some(screen) => (screen, outline),
+            None => (self.screen(&exact)?, self.outline_of_selections(&exact)),
+        };
+        let result_filter = self.result_filter(&exact, outline)?;
+        let errors =
+            truth_of(&screen).is_none().then(|| ErrorConditions { screen, total_filter: self.total_filter(&exact) });
+        Some(FormConditions { result_filter, errors })
+    }
+
+    fn is_usable(&self, condition: &Expr) -> bool {
+        truth_of(condition) != Some(true) && copied_size(condition, self.parameters) <= MAX_COPIED_NODES
+    }
+
+    fn screen(&self, form: &Translation) -> Option<Expr> {
+        let mut rewriter = self.rewriter(form, ErrorTests::Screen);
+        let mut screen = rewriter.fails(&form.0);
+        remove_repeated_tests(&mut screen);
+        rewriter.finish(&screen).filter(|screen| self.is_usable(screen))
+    }
+
+    fn outline_of_selections(&self, exact: &Translation) -> Option<Translation> {
+        let mut rewriter = Rewriter { makes_outline: true, ..self.rewriter(exact, ErrorTests::Screen) };
+        let mut outline = exact.0.clone();
+        rewriter.outline_selections(&mut outline);
+        (outline != exact.0).then(|| rewriter.renumber(&outline))?
+    }
+
+    fn result_filter(&self, exact: &Translation, outline: Option<Translation>) -> Option<Expr> {
+        let precondition =
+            outline.and_then(|outline| self.rewriter(&outline, ErrorTests::Omitted).precondition(&outline.0));
+        let mut rewriter = self.rewriter(exact, ErrorTests::Omitted);
+        let mut filter = and(precondition.unwrap_or(truth(true)), rewriter.yields_or_fails(&exact.0));
+        rewriter.move_conditions_to_predicates(&mut filter);
+        rewriter.finish(&filter).filter(|filter| self.is_usable(filter))
+    }
+
+    fn total_filter(&self, exact: &Translation) -> Expr {
+        let mut rewriter = self.rewriter(exact, ErrorTests::Precise);
+        let filter = rewriter.yields_or_fails(&exact.0);
+        rewriter.finish(&filter).filter(|filter| self.is_usable(filter)).unwrap_or(truth(true))
     }
 }
 

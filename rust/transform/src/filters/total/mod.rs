@@ -12,8 +12,9 @@
 //! succeeds, it gives the same answer.** So `error()` is a valid translation of anything, and means "run the plan".
 //!
 //! `form.rs` runs the same steps once for many queries, with the help of `parameters.rs`, `supersets.rs`,
-//! `overflows.rs` and `outline.rs`.
+//! `overflows.rs`, `single_nodes.rs`, `outline.rs` and `arrange.rs`.
 
+mod arrange;
 mod errors;
 mod form;
 mod outcomes;
@@ -21,6 +22,7 @@ mod outline;
 mod overflows;
 mod parameters;
 mod simplify;
+mod single_nodes;
 mod supersets;
 mod syntax;
 mod to_xpath;
@@ -52,7 +54,7 @@ const MAX_HEIGHT: usize = 64;
 /// How the condition that is being built tests for errors.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum ErrorTests {
-    /// For one query, under its conditions.
+    /// For each query, under its conditions.
     Precise,
     /// For all queries of a form, regardless of the conditions in which they differ.
     Screen,

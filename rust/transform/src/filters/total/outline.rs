@@ -3,12 +3,13 @@
 //! The *outline* of a form has an *unknown* condition in place of each blocking clause: a group is some subset of the
 //! tuples, and sorted tuples have some order. The unknown is a parameter without values, so supersets remove it. A
 //! condition that is derived from the outline, and is free of the unknown, holds for the real groups and order too.
+//!
+//! In a form without blocking clauses, the unknown stands for the conditions that select the items of an aggregate.
 
 use super::Rewriter;
 use super::parameters::parameter_slot;
-use super::syntax::{
-    and, any_of, call, compare, evaluating, flwor, has_value, integer, junction, or, some_item, string, truth,
-};
+use super::supersets::reads_superset_variable;
+use super::syntax::{and, any_of, call, compare, evaluating, flwor, has_value, integer, or, some_item, string, truth};
 use super::tuples::{Tuples, for_clause, is_for};
 use super::types::{Class, Count, STRING, are_untyped};
 use crate::analysis::tree::contains;
@@ -16,6 +17,10 @@ use sardonyx_query::library::{AtomicType, ItemType};
 use sardonyx_query::syntax::xquery::ast::{
     ArithmeticOp, Clause, CompareOp, Comparison, Double, Expr, Function, Grouping, Literal, OrderKey, Slot,
 };
+
+fn requires_item(condition: &Expr, sequence: &Expr) -> bool {
+    condition == sequence || matches!(condition, Expr::Call(Function::Exists, items) if items[0] == *sequence)
+}
 
 impl Rewriter<'_> {
     pub(super) fn unknown_slot(&self) -> Slot {
@@ -97,6 +102,34 @@ impl Rewriter<'_> {
         output.push(Clause::Where(evaluating(check)));
     }
 
+    /// Builds the outline of a form without blocking clauses. Each selection that differs between queries, and that a
+    /// `let` or an aggregate takes, becomes an unknown subset of its superset.
+    pub(super) fn outline_selections(&mut self, expr: &mut Expr) {
+        use Function::{Avg, Count, Max, Min, Sum};
+        match expr {
+            Expr::Flwor(flwor) => {
+                self.declare_all(&flwor.clauses);
+                if let [Clause::Let { value, .. }] = &mut flwor.clauses[..]
+                    && self.type_of(value).class == Class::Node
+                {
+                    self.forget_selection(value);
+                }
+            }
+            Expr::Call(Avg | Count | Max | Min | Sum, arguments) => self.forget_selection(&mut arguments[0]),
+            _ => {}
+        }
+        for (operand, _) in expr.operands().into_iter().filter(|(_, is_focused)| !is_focused) {
+            self.outline_selections(operand);
+        }
+    }
+
+    fn forget_selection(&mut self, items: &mut Expr) {
+        let superset = self.superset(items);
+        if superset != *items && !reads_superset_variable(&superset) {
+            *items = self.subset_of(superset);
+        }
+    }
+
     /// Returns a condition that is true wherever an outline may return an item, unless its screen is true.
     pub(super) fn precondition(&mut self, outline: &Expr) -> Option<Expr> {
         // The bounds of aggregates allow only for the rounding of doubles.
@@ -152,15 +185,30 @@ impl Rewriter<'_> {
     fn may_hold(&mut self, condition: &Expr) -> Expr {
         match condition {
             _ if !self.is_unknown(condition) => self.has_value_or_fails(condition, true),
-            Expr::And(a, b) | Expr::Or(a, b) => {
-                junction(matches!(condition, Expr::Or(..)), self.may_hold(a), self.may_hold(b))
-            }
+            Expr::Or(a, b) => or(self.may_hold(a), self.may_hold(b)),
+            Expr::And(a, b) => and(
+                self.may_hold(a),
+                match &**b {
+                    // For a sequence that is not empty, `every` implies `some`.
+                    Expr::Quantified { bindings, satisfies, .. } if requires_item(a, &bindings[0].1) => {
+                        self.may_hold_for_some(&bindings[0], satisfies)
+                    }
+                    _ => self.may_hold(b),
+                },
+            ),
             Expr::Call(Function::Exists, arguments) => self.may_yield(&arguments[0]),
+            Expr::Quantified { every: false, bindings, satisfies } => self.may_hold_for_some(&bindings[0], satisfies),
             Expr::Compare(Comparison::General(op) | Comparison::Value(op), a, b) => {
                 self.may_reach(a, *op, b).or_else(|| self.may_reach(b, op.mirrored(), a)).unwrap_or(truth(true))
             }
             _ => self.may_yield(condition),
         }
+    }
+
+    fn may_hold_for_some(&mut self, (slot, sequence): &(Slot, Expr), test: &Expr) -> Expr {
+        self.declare(*slot, sequence, true);
+        let (items, test) = (self.superset(sequence), self.may_hold(test));
+        self.some_without_errors(*slot, &items, &test)
     }
 
     /// Compares a limit with the bound that an aggregate has over all subsets of its superset.
@@ -180,7 +228,10 @@ impl Rewriter<'_> {
             F::Count if is_upper => {
                 return Some(compare(Comparison::General(CompareOp::GreaterEqual), call(F::Count, [items]), limit));
             }
-            F::Sum if is_upper && are_numbers => call(F::Sum, [flwor(for_clause(slot, items), magnitude.clone())]),
+            F::Sum if are_numbers => {
+                let total = call(F::Sum, [flwor(for_clause(slot, items), magnitude.clone())]);
+                if is_upper { total } else { Expr::Negate(Box::new(total)) }
+            }
             F::Min | F::Max | F::Avg if are_numbers => call(if is_upper { F::Max } else { F::Min }, [items]),
             _ => return None,
         };

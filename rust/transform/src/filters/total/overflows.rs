@@ -7,7 +7,7 @@ use super::syntax::{any_of, call, compare, integer, or, path_prefix, size, truth
 use super::types::{Class, Count, is_component};
 use super::{MAX_COPIED_NODES, Rewriter};
 use sardonyx_query::library::AtomicType;
-use sardonyx_query::syntax::xquery::ast::{ArithmeticOp, CompareOp, Comparison, Expr, Function, Step};
+use sardonyx_query::syntax::xquery::ast::{ArithmeticOp, CompareOp, Comparison, Expr, Function, Literal, Step};
 
 /// No operation on two numbers with this many digits overflows, nor does any sum of such numbers.
 const SAFE_DIGITS: i64 = 320;
@@ -78,6 +78,7 @@ impl Rewriter<'_> {
             _ if class.becomes_double() || class == Class::Nothing => return truth(false),
             _ if digits < WORD_DIGITS => {}
             _ if self.parameter(numbers).is_some() => return truth(false),
+            Expr::Literal(Literal::Integer(_) | Literal::Decimal(_)) => return truth(false),
             Expr::Call(function, _) if is_component(*function) => return truth(false),
             Expr::Call(F::Count | F::StringLength | F::Compare | F::Position | F::Last, _) => return truth(false),
             Expr::Call(F::Abs | F::Min | F::Max | F::Floor | F::Ceiling, arguments) => {

@@ -4,6 +4,7 @@
 
 use super::syntax::{size, take};
 use super::types::{Class, Count, ValueType};
+use crate::analysis::tree::{contains, for_each_operand, reads_variable};
 use foldhash::fast::FixedState;
 use hashbrown::HashSet;
 use sardonyx_query::library::{self, Atomic, ItemType, compare};
@@ -20,6 +21,14 @@ pub(super) fn parameter_slot(number: usize) -> Slot {
 
 pub(super) fn parameter_number(expr: &Expr) -> Option<usize> {
     if let Expr::Variable(slot) = expr { slot.checked_sub(FIRST_SLOT).map(|number| number as usize) } else { None }
+}
+
+pub(super) fn is_literal_or_parameter(expr: &Expr) -> bool {
+    matches!(expr, Expr::Literal(_)) || parameter_number(expr).is_some()
+}
+
+pub(super) fn has_constants(expr: &Expr) -> bool {
+    contains(expr, &is_literal_or_parameter)
 }
 
 /// The value of a literal, possibly negated or cast. Floats, and numbers that exceed machine words, give `None`.
@@ -62,7 +71,7 @@ pub(super) struct Parameter {
     pub(super) values: Vec<Expr>,
     longest_list: usize,
     /// The greatest [`size`] of a value.
-    pub(super) largest_size: usize,
+    largest_size: usize,
 }
 
 impl Parameter {
@@ -108,10 +117,34 @@ impl Parameter {
     }
 }
 
-/// Replaces the parameters of an expression with the constants of the query with the number `row`.
-pub(super) fn fill_in(expr: &mut Expr, parameters: &[Parameter], row: usize) {
-    if let Some(number) = parameter_number(expr) {
-        *expr = parameters[number].values[row].clone();
+/// Yields the first row with each combination of the constants that an expression reads.
+pub(super) fn distinct_rows<'p>(expr: &Expr, parameters: &'p [Parameter]) -> impl Iterator<Item = usize> + use<'p> {
+    let numbers = (0..parameters.len()).filter(|number| reads_variable(expr, parameter_slot(*number)));
+    let columns: Vec<&[Expr]> = numbers.map(|number| &parameters[number].values[..]).collect();
+    let (rows, mut seen) =
+        (columns.first().map_or(1, |column| column.len()), HashSet::<Vec<&Expr>, FixedState>::default());
+    (0..rows).filter(move |row| seen.insert(columns.iter().map(|column| &column[*row]).collect()))
+}
+
+/// Copies an expression, with the constants of one row in place of its parameters.
+pub(super) fn instance(expr: &Expr, parameters: &[Parameter], row: usize) -> Expr {
+    let mut instance = expr.clone();
+    fill_in(&mut instance, parameters, row);
+    instance
+}
+
+/// Bounds the size of the constants that an [`instance`] of an expression copies.
+pub(super) fn copied_size(expr: &Expr, parameters: &[Parameter]) -> usize {
+    let mut total =
+        parameter_number(expr).and_then(|number| parameters.get(number)).map_or(0, |parameter| parameter.largest_size);
+    for_each_operand(expr, |operand, _| total += copied_size(operand, parameters));
+    total
+}
+
+fn fill_in(expr: &mut Expr, parameters: &[Parameter], row: usize) {
+    // The unknown of an outline has no values, and stays.
+    if let Some(parameter) = parameter_number(expr).and_then(|number| parameters.get(number)) {
+        *expr = parameter.values[row].clone();
         return;
     }
     let ignores_repeats = matches!(expr, Expr::Compare(Comparison::General(_), ..));

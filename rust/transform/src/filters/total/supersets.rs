@@ -3,11 +3,11 @@
 //! An error screen tests such a *superset* in place of each query's items. The cases of [`Rewriter::superset`] mirror
 //! those of [`Rewriter::fails`]: the screen of an expression is also true wherever its superset fails.
 
-use super::Rewriter;
 use super::parameters::parameter_number;
 use super::syntax::{
     and, bind, call, compare, empty, flwor, has_value, is_never_false, reads_position, truth, truth_of,
 };
+use super::{ErrorTests, Rewriter};
 
 use super::types::{Class, STRING, are_untyped};
 
@@ -16,18 +16,26 @@ use sardonyx_query::syntax::xquery::ast::{
     Clause, CompareOp, Comparison, Expr, Flwor, Function, Path, SetOp, Slot, Step,
 };
 
+const FIRST_SUPERSET_SLOT: Slot = 1 << 29;
+
 /// The variable that holds the superset of a `let` variable.
 fn superset_slot(slot: Slot) -> Slot {
-    slot + (1 << 29)
+    FIRST_SUPERSET_SLOT + slot
+}
+
+pub(super) fn reads_superset_variable(expr: &Expr) -> bool {
+    contains(expr, &|inner| matches!(inner, Expr::Variable(FIRST_SUPERSET_SLOT..)) && parameter_number(inner).is_none())
 }
 
 impl Rewriter<'_> {
-    /// Whether an expression reads a parameter, directly or through `let` variables.
+    /// Whether an expression reads a parameter, directly or through `let` variables. Precise tests take parameters for
+    /// constants.
     pub(super) fn differs(&self, expr: &Expr) -> bool {
-        contains(expr, &|inner| {
-            parameter_number(inner).is_some()
-                || matches!(inner, Expr::Variable(slot) if self.differing_variables.contains(slot))
-        })
+        self.error_tests != ErrorTests::Precise
+            && contains(expr, &|inner| {
+                parameter_number(inner).is_some()
+                    || matches!(inner, Expr::Variable(slot) if self.differing_variables.contains(slot))
+            })
     }
 
     pub(super) fn note_differing_variables(&mut self, expr: &Expr) {
