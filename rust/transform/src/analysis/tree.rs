@@ -3,8 +3,8 @@
 use sardonyx_query::syntax::xquery::ast::{Expr, Slot, Step};
 use sardonyx_query::syntax::xquery::calls::reads_focus;
 
-/// Whether `test` holds for an operand of an expression. Its second argument says whether the operand has a focus of
-/// its own. The most common expressions need no list of operands.
+/// Whether `test` holds for an operand of an expression. Its second argument says whether the operand has a separate
+/// focus. The most common expressions need no list of operands.
 pub(crate) fn any_operand<'e>(expr: &'e Expr, test: &mut dyn FnMut(&'e Expr, bool) -> bool) -> bool {
     match expr {
         Expr::Literal(_) | Expr::Variable(_) | Expr::Root | Expr::Context => false,

@@ -17,7 +17,7 @@ use std::sync::LazyLock;
 
 /// Bounds the values that one execution keeps.
 const MAX_BYTES: usize = 16 << 20;
-/// A cheaper value is computed again.
+/// A value that costs fewer units is computed again rather than kept.
 const MIN_COST: u64 = 32;
 /// Bounds the words with which the values of variables are looked up.
 const MAX_KEY_WORDS: usize = 256;
@@ -109,7 +109,7 @@ impl<'a> Interpreter<'_, 'a> {
         let cost_before = self.evaluator.cost();
         let available = self.evaluator.cost_limit() - cost_before;
         match self.evaluator.host_memo().entries.get(key) {
-            // With no more units than a plan that ran out of them, this plan waits for the next round too.
+            // An earlier plan exceeded its allowance here, so a plan without a larger allowance also waits a round.
             Some((Err(Failure::CostLimit), too_few)) if available > *too_few => {}
             Some((outcome, _)) => {
                 let tuples = outcome.clone()?;

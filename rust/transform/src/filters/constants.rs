@@ -63,7 +63,7 @@ pub(super) fn evaluate_constant(expr: &Expr, cost_left: &mut u64) -> Option<Opti
     evaluate(&builder, root, cost_left)
 }
 
-/// Returns `Some` if an expression reads no nodes and never fails, with its type if its items have just one.
+/// Returns `Some` if an expression reads no nodes and never fails, with a type if all its items have the same type.
 fn evaluate(builder: &QueryBuilder, id: ExprId, cost_left: &mut u64) -> Option<Option<ConstantType>> {
     let query = builder.query(id);
     if !query.facts(id).is_closed() {

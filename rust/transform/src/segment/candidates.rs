@@ -168,7 +168,11 @@ impl Segment {
             return false;
         }
         let Some(conditions) = form.conditions(constants) else { return false };
+        let approximate_group = conditions.is_approximate.then(|| self.hasher.hash_one(form));
         for (row, (plan, variant)) in plans.iter().zip(variants).enumerate() {
+            if let Some(group) = approximate_group {
+                self.plans[*plan as usize].fingerprint = Some(Fingerprint { group, variant: *variant });
+            }
             let filter =
                 lower_filter(&constants.instance(&conditions.result_filter, row), self.filter_builder.symbols());
             self.add_filters(*plan, *variant, &[filter]);

@@ -4,14 +4,14 @@
 //! operations fail only because of the types and counts of their operands. There, a fixed *sample* replaces each
 //! operand of known type, so `contains(name, 'bolt')` gives `sx:fails(contains(name, ''))` for all subscriptions.
 //!
-//! A filter ignores the errors inside predicates. Its values are therefore those of the query only where nothing fails,
-//! and whoever binds or filters a value also tests the errors of that value.
+//! A filter ignores the errors inside predicates. A value in a filter therefore equals the query's value only where
+//! nothing fails, so each condition that binds or filters a value also tests that value for errors.
 
 use super::arrange::remove_repeated_tests;
 use super::parameters::{Parameter, copied_size, distinct_rows, has_constants, instance, is_literal_or_parameter};
 use super::syntax::{
-    and, any_of, bind, call, compare, empty, has_value, integer, is_error, or, path_prefix, reads_position, size,
-    string, take, truth, truth_of,
+    and, any_of, bind, call, compare, empty, has_value, integer, is_error, or, path_prefix, reads_position, string,
+    take, truth, truth_of,
 };
 use super::types::{Class, Count, STRING, ValueType, are_untyped, is_component};
 use super::{ErrorTests, Rewriter};
@@ -25,7 +25,7 @@ use sardonyx_query::syntax::xquery::ast::{CompareOp, Comparison, Expr, Function,
 
 /// A screen spells out an operation for at most this many sets of constants. With more, it needs a row for each set.
 const MAX_SPELLED_SETS: usize = 12;
-/// Bounds the [`size`] of the constants in one of these sets.
+/// Bounds the size of the constants that are copied for one set.
 const MAX_SPELLED_SIZE: usize = 32;
 
 impl Rewriter<'_> {
@@ -35,12 +35,11 @@ impl Rewriter<'_> {
             return truth(false);
         }
         let mut condition = self.fails_by_parts(expr);
-        // Alternatives often compare one value with several literals, and then one test covers them all.
-        if self.is_screen()
-            && matches!(expr, Expr::Or(a, b) if matches!((&**a, &**b), (Expr::Compare(..), Expr::Compare(..))))
-        {
+        // A `switch` compares one value with several literals, and one test with a sample covers them all.
+        if self.is_screen() && matches!(expr, Expr::Or(..) | Expr::Compare(Comparison::Value(_), ..)) {
             remove_repeated_tests(&mut condition);
-            if matches!(condition, Expr::Call(Function::Fails, _)) && size(&condition) < size(expr) {
+            if matches!(&condition, Expr::Call(Function::Fails, tested) if matches!(tested[0], Expr::Compare(Comparison::Value(_), ..)))
+            {
                 return condition;
             }
         }
@@ -130,8 +129,9 @@ impl Rewriter<'_> {
         any_of(members.iter().map(|member| self.fails(member)).collect())
     }
 
-    /// Restricts the errors of an expression that is evaluated only if `condition` is `wanted`. Each comes with its
-    /// errors. A fallible condition with constants is left out: it is costly, and rarely meant to prevent an error.
+    /// Restricts the errors of an expression that is evaluated only if `condition` is `wanted`. Both expressions
+    /// come with their error tests. A fallible condition with constants is left out, since it is costly and rarely meant
+    /// to prevent an error.
     fn guard(
         &mut self,
         (condition, condition_fails): (&Expr, &Expr),
@@ -256,7 +256,7 @@ impl Rewriter<'_> {
                     if matches!(function, F::Sum | F::Avg) { self.may_overflow(items) } else { truth(false) };
                 Some(or(self.comparison_fails(CompareOp::Less, items, &Class::Double.sample()?), overflows))
             }
-            // These accept any items.
+            // These functions accept any items.
             (F::Subsequence | F::Remove | F::InsertBefore | F::IndexOf | F::StringJoin, [items, others @ ..])
                 if *items != empty() =>
             {
@@ -359,7 +359,7 @@ impl Rewriter<'_> {
             }
             _ => None,
         };
-        // These fail because of the value of a later argument, but only because of the type of the first.
+        // These functions fail because of the value of a later argument, but only because of the type of the first.
         let formats = matches!(
             function,
             F::FormatNumber

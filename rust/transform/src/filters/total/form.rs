@@ -12,12 +12,15 @@ use super::syntax::{and, truth, truth_of};
 use super::to_xpath::Usage;
 use super::types::{BOOLEAN, Count, STRING, ValueType};
 use super::{ErrorTests, MAX_COPIED_NODES, Rewriter, without_results};
-use crate::analysis::tree::{any_operand, contains};
+use crate::analysis::tree::{any_operand, contains, for_each_operand};
 
 use sardonyx_query::syntax::xquery::ast::{Clause, CompareOp, Comparison, Expr, Function, Literal, Slot};
+use std::collections::BTreeSet;
 
 /// An equality with this many distinct strings is assumed to select few queries.
 const MIN_KEY_VALUES: usize = 100;
+/// Bounds the sets of constants for which the index groups or sorts the tuples of a form.
+const MAX_BLOCKING_SETS: usize = 64;
 /// The cost units that each query adds to the limit for evaluating constants.
 const CONSTANT_COST_PER_QUERY: u64 = 200;
 
@@ -55,6 +58,8 @@ impl ConstantTable {
 pub(crate) struct FormConditions {
     /// True wherever a query has a result, unless the screen is true.
     pub(crate) result_filter: Expr,
+    /// Whether the result filter is only a precondition, so that plans without a result run too.
+    pub(crate) is_approximate: bool,
     /// `None` if the queries cannot fail before they have a result.
     pub(crate) errors: Option<ErrorConditions>,
 }
@@ -103,6 +108,16 @@ impl Form {
 /// An expression, and a slot above all the variables that it binds.
 type Translation = (Expr, Slot);
 
+/// The test that follows the precondition in a result filter.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum ExactTest {
+    Results,
+    /// The total filter, for an exact translation that has errors which the screen does not cover.
+    ResultsAndErrors,
+    /// None, since a plan groups and sorts about ten times faster than a filter.
+    LeftToPlans,
+}
+
 /// Derives the conditions of one form, each with a new [`Rewriter`].
 struct Derivation<'p> {
     types: &'p [ValueType],
@@ -128,19 +143,56 @@ impl<'p> Derivation<'p> {
             let (mut expr, copied_nodes) = (form.0.clone(), simplifier.copied_nodes);
             let mut translator = Rewriter { makes_outline, copied_nodes, ..self.rewriter(&form, ErrorTests::Screen) };
             translator.express_in_xpath(&mut expr, Usage::Counted);
-            translator.renumber(&expr)
+            Some((translator.renumber(&expr)?, translator.outline_misses_errors))
         };
-        let exact = translate(false)?;
-        // A second blocking clause would postpone other conditions in the outline, so its screen might miss errors.
-        let outline = translate(true).filter(|outline| *outline != exact && !contains(&form.0, &blocks_twice));
-        let (screen, outline) = match outline.as_ref().and_then(|outline| self.screen(outline)) {
-            Some(screen) => (screen, outline),
-            None => (self.screen(&exact)?, self.outline_of_selections(&exact)),
+        let (exact, _) = translate(false)?;
+        let outline = translate(true).filter(|(outline, _)| *outline != exact);
+        let Some((screen, (outline, misses_errors))) =
+            outline.and_then(|outline| Some((self.screen(&outline.0)?, outline)))
+        else {
+            return self.assemble(&exact, self.screen(&exact)?, self.outline_of_selections(&exact), ExactTest::Results);
         };
-        let result_filter = self.result_filter(&exact, outline)?;
-        let errors =
-            truth_of(&screen).is_none().then(|| ErrorConditions { screen, total_filter: self.total_filter(&exact) });
-        Some(FormConditions { result_filter, errors })
+        // After a first blocking clause, the outline and the exact translation postpone different conditions.
+        let test = match misses_errors || contains(&form.0, &blocks_twice) {
+            _ if self.blocks_too_often(&exact.0) => ExactTest::LeftToPlans,
+            true => ExactTest::ResultsAndErrors,
+            false => ExactTest::Results,
+        };
+        self.assemble(&exact, screen, Some(outline), test)
+    }
+
+    fn assemble(
+        &self,
+        exact: &Translation,
+        screen: Expr,
+        outline: Option<Translation>,
+        test: ExactTest,
+    ) -> Option<FormConditions> {
+        let precondition =
+            outline.and_then(|outline| self.rewriter(&outline, ErrorTests::Omitted).precondition(&outline.0));
+        let (mut filter, mut rewriter) =
+            (precondition.unwrap_or(truth(true)), self.rewriter(exact, ErrorTests::Omitted));
+        let is_approximate = test == ExactTest::LeftToPlans;
+        let total_filter = if is_approximate { truth(true) } else { self.total_filter(exact) };
+        if test == ExactTest::Results {
+            filter = and(filter, rewriter.yields_or_fails(&exact.0));
+        }
+        rewriter.move_conditions_to_predicates(&mut filter);
+        if test == ExactTest::ResultsAndErrors {
+            filter = and(filter, total_filter.clone());
+        }
+        let result_filter =
+            rewriter.finish(&filter).filter(|filter| self.is_usable(filter)).or(is_approximate.then(|| truth(true)))?;
+        let errors = truth_of(&screen).is_none().then_some(ErrorConditions { screen, total_filter });
+        Some(FormConditions { result_filter, is_approximate, errors })
+    }
+
+    /// Whether the index would have to group or sort for more than [`MAX_BLOCKING_SETS`] sets of constants.
+    fn blocks_too_often(&self, exact: &Expr) -> bool {
+        let mut slots = BTreeSet::new();
+        add_inputs_of_blocking_clauses(exact, &mut slots);
+        let inputs = Expr::Sequence(slots.into_iter().map(Expr::Variable).collect());
+        distinct_rows(&inputs, self.parameters).nth(MAX_BLOCKING_SETS).is_some()
     }
 
     fn is_usable(&self, condition: &Expr) -> bool {
@@ -161,19 +213,24 @@ impl<'p> Derivation<'p> {
         (outline != exact.0).then(|| rewriter.renumber(&outline))?
     }
 
-    fn result_filter(&self, exact: &Translation, outline: Option<Translation>) -> Option<Expr> {
-        let precondition =
-            outline.and_then(|outline| self.rewriter(&outline, ErrorTests::Omitted).precondition(&outline.0));
-        let mut rewriter = self.rewriter(exact, ErrorTests::Omitted);
-        let mut filter = and(precondition.unwrap_or(truth(true)), rewriter.yields_or_fails(&exact.0));
-        rewriter.move_conditions_to_predicates(&mut filter);
-        rewriter.finish(&filter).filter(|filter| self.is_usable(filter))
-    }
-
     fn total_filter(&self, exact: &Translation) -> Expr {
         let mut rewriter = self.rewriter(exact, ErrorTests::Precise);
         let filter = rewriter.yields_or_fails(&exact.0);
         rewriter.finish(&filter).filter(|filter| self.is_usable(filter)).unwrap_or(truth(true))
+    }
+}
+
+/// Adds the variables that grouping and sorting read, directly or through `let` variables.
+fn add_inputs_of_blocking_clauses(expr: &Expr, slots: &mut BTreeSet<Slot>) {
+    if matches!(expr, Expr::Call(Function::GroupLeaders | Function::SortedPositions, _)) {
+        return expr.add_variables(slots);
+    }
+    for_each_operand(expr, |operand, _| add_inputs_of_blocking_clauses(operand, slots));
+    if let Expr::Flwor(flwor) = expr
+        && let [Clause::Let { slot, value }] = &flwor.clauses[..]
+        && slots.contains(slot)
+    {
+        value.add_variables(slots);
     }
 }
 

@@ -71,7 +71,9 @@ struct Rewriter<'p> {
     differing_variables: HashSet<Slot, FixedState>,
     /// Whether blocking clauses are translated to their [outline].
     makes_outline: bool,
-    /// The `let` variables whose values read the unknown of an outline, with those values.
+    /// Whether the exact translation of a blocking clause can fail although neither the outline nor the query does.
+    outline_misses_errors: bool,
+    /// The value of each `let` variable that reads the unknown of an outline.
     unknown_variables: HashMap<Slot, Expr, FixedState>,
     /// Whether a superset has the items of one group in place of many, so that they must not be counted.
     has_merged_groups: bool,
@@ -97,6 +99,7 @@ impl<'p> Rewriter<'p> {
             parameters: &[],
             differing_variables: HashSet::default(),
             makes_outline: false,
+            outline_misses_errors: false,
             unknown_variables: HashMap::default(),
             has_merged_groups: false,
             next_slot: slots,
@@ -182,7 +185,7 @@ fn without_results(query: &Expr, marker: &Expr) -> Option<(Expr, Rewriter<'stati
     Some((expr, rewriter))
 }
 
-/// Returns a condition that is true wherever a skeleton fails, or `None` if there is no useful one.
+/// Returns a condition that is true wherever a skeleton fails, or `None` if it would be too large or always true.
 pub(super) fn skeleton_errors(skeleton: &Expr) -> Option<Expr> {
     let (expr, slots) = canonicalize(skeleton).filter(|_| matches!(skeleton, Expr::Element(_)))?;
     Rewriter::new(&expr, slots)?.translate(expr, Rewriter::fails)

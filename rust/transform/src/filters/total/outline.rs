@@ -9,7 +9,9 @@
 use super::Rewriter;
 use super::parameters::parameter_slot;
 use super::supersets::reads_superset_variable;
-use super::syntax::{and, any_of, call, compare, evaluating, flwor, has_value, integer, or, some_item, string, truth};
+use super::syntax::{
+    and, any_of, call, compare, empty, evaluating, flwor, has_value, integer, or, some_item, string, truth,
+};
 use super::tuples::{Tuples, for_clause, is_for};
 use super::types::{Class, Count, STRING, are_untyped};
 use crate::analysis::tree::contains;
@@ -29,6 +31,21 @@ impl Rewriter<'_> {
 
     fn subset_of(&self, items: Expr) -> Expr {
         Expr::Filter(Box::new(items), vec![Expr::Variable(self.unknown_slot())])
+    }
+
+    /// The predicates that stand for an unknown subset with at least one item.
+    fn nonempty_unknown(&self) -> Vec<Expr> {
+        vec![call(Function::Boolean, [Expr::Variable(self.unknown_slot())])]
+    }
+
+    /// Whether an expression counts the members of a group, and so is at least 1.
+    pub(super) fn is_group_size(&self, expr: &Expr) -> bool {
+        let Expr::Call(Function::Count, items) = self.resolve_unknown(expr) else { return false };
+        matches!(self.resolve_unknown(&items[0]), Expr::Filter(_, predicates) if *predicates == self.nonempty_unknown())
+    }
+
+    fn resolve_unknown<'e>(&'e self, expr: &'e Expr) -> &'e Expr {
+        if let Expr::Variable(slot) = expr { self.unknown_variables.get(slot).unwrap_or(expr) } else { expr }
     }
 
     /// The sequence of the loop that stands for all groups. Its superset has only one item.
@@ -72,12 +89,15 @@ impl Rewriter<'_> {
             output.push(Clause::Let { slot, value: call(Function::Head, [self.subset_of(values)]) });
         }
         for (slot, before) in grouping.others {
+            let has_item = self.type_of(&before).count == Count::One;
             let values = self.nest_copy(&clauses, before);
-            output.push(Clause::Let { slot, value: self.subset_of(values) });
+            let value =
+                if has_item { Expr::Filter(Box::new(values), self.nonempty_unknown()) } else { self.subset_of(values) };
+            output.push(Clause::Let { slot, value });
         }
     }
 
-    /// Adds a clause that fails wherever the internal `function` would fail for the keys.
+    /// Adds a clause that fails wherever the keys make the query fail, and normally wherever the internal `function` would.
     fn check_keys(&mut self, tuples: &Tuples, keys: &[&Expr], function: Function, output: &mut Vec<Clause>) {
         self.declare_all(output);
         self.declare_all(&tuples.loops);
@@ -89,7 +109,13 @@ impl Rewriter<'_> {
             }
             _ => are_untyped(key),
         });
-        let check = if have_one_type {
+        // The other errors of `function` are not errors of the query, and finding them needs the keys of each query.
+        let mut inputs = keys.iter().copied().chain(tuples.loops.iter().flat_map(Clause::operands));
+        let omits_call = !have_one_type
+            && inputs.any(|input| self.differs(input))
+            && (!sorts || keys.iter().all(|key| self.is_comparable(key)));
+        self.outline_misses_errors |= omits_call;
+        let check = if have_one_type || omits_call {
             let singles = keys.iter().map(|key| call(Function::ZeroOrOne, [self.copy(key)])).collect();
             self.nest_copy(&tuples.loops, Expr::Sequence(singles))
         } else {
@@ -171,7 +197,13 @@ impl Rewriter<'_> {
                         test = and(test, has_value(self.copy(predicate), true));
                     }
                 }
-                let passes = if test == truth(true) { test } else { some_item(self.superset(items), test) };
+                let passes = match self.superset(items) {
+                    _ if test == truth(true) => test,
+                    superset if self.is_unknown(&superset) => {
+                        self.some_item_may_reach(items, &test).unwrap_or(truth(true))
+                    }
+                    superset => some_item(superset, test),
+                };
                 and(passes, self.may_yield(items))
             }
             Expr::Path(path) => self.may_yield(&path.start),
@@ -211,20 +243,54 @@ impl Rewriter<'_> {
         self.some_without_errors(*slot, &items, &test)
     }
 
-    /// Compares a limit with the bound that an aggregate has over all subsets of its superset.
-    fn may_reach(&mut self, aggregate: &Expr, op: CompareOp, limit: &Expr) -> Option<Expr> {
+    /// Like [`Self::may_reach`], for a predicate that compares the context item with a limit.
+    fn some_item_may_reach(&mut self, items: &Expr, predicate: &Expr) -> Option<Expr> {
+        let Expr::Compare(Comparison::General(op), item, limit) = predicate else { return None };
+        (**item == Expr::Context && !limit.uses_focus()).then(|| self.may_reach(items, *op, limit))?
+    }
+
+    /// Returns a condition that is true wherever one of some unknown numbers may satisfy `op limit`.
+    fn may_reach(&mut self, numbers: &Expr, op: CompareOp, limit: &Expr) -> Option<Expr> {
         use Function as F;
-        let value = self.unknown_value(aggregate);
-        let Expr::Call(function, arguments) = value.as_ref().unwrap_or(aggregate) else { return None };
-        let [items] = &arguments[..] else { return None };
-        (op != CompareOp::NotEqual && !self.is_unknown(limit) && self.type_of(limit).class.is_numeric())
-            .then_some(())?;
+        let limit_type = self.type_of(limit);
+        let is_known_number =
+            limit_type.class.is_numeric() && limit_type.count == Count::One && !self.is_unknown(limit);
+        (op != CompareOp::NotEqual && is_known_number && self.is_unknown(numbers)).then_some(())?;
+        let recurse = |this: &mut Rewriter<'_>, inner: &Expr| this.may_reach(inner, op, limit).unwrap_or(truth(true));
+        match numbers {
+            Expr::Variable(_) => self.unknown_value(numbers).and_then(|value| self.may_reach(&value, op, limit)),
+            Expr::Filter(items, _) => self.may_reach(items, op, limit),
+            Expr::Call(F::Head | F::Subsequence, arguments) => self.may_reach(&arguments[0], op, limit),
+            Expr::If(_, items, otherwise) if **otherwise == empty() => self.may_reach(items, op, limit),
+            Expr::Flwor(outer) => match &outer.clauses[..] {
+                [Clause::For { sequence, .. }] if *sequence == self.unknown_groups() => {
+                    self.may_reach(&outer.result, op, limit)
+                }
+                [Clause::Let { .. }] => Some(self.ask_in_clause(outer, &recurse)),
+                _ => None,
+            },
+            // The bounds of a sum enclose zero, and this division moves the sum towards zero.
+            Expr::Arithmetic(ArithmeticOp::Divide, total, size)
+                if self.is_group_size(size) && matches!(self.resolve_unknown(total), Expr::Call(F::Sum, _)) =>
+            {
+                self.may_reach(total, op, limit)
+            }
+            Expr::Call(function, arguments) if arguments.len() == 1 => {
+                self.compare_bound(*function, &arguments[0], op, limit)
+            }
+            _ => None,
+        }
+    }
+
+    /// Compares a limit with the bound that an aggregate has over all subsets of the superset of its items.
+    fn compare_bound(&mut self, function: Function, items: &Expr, op: CompareOp, limit: &Expr) -> Option<Expr> {
+        use Function as F;
         let is_upper = !matches!(op, CompareOp::Less | CompareOp::LessEqual);
         let are_numbers = are_untyped(items) || self.type_of(items).class.is_numeric();
         let (items, limit, slot) = (self.superset(items), self.copy(limit), self.new_slot());
         let magnitude = call(F::Abs, [Expr::Variable(slot)]);
         let bound = match function {
-            _ if self.is_unknown(&items) || self.type_of(&limit).count != Count::One => return None,
+            _ if self.is_unknown(&items) => return None,
             F::Count if is_upper => {
                 return Some(compare(Comparison::General(CompareOp::GreaterEqual), call(F::Count, [items]), limit));
             }

@@ -25,7 +25,9 @@ fn is_division(op: ArithmeticOp) -> bool {
 impl Rewriter<'_> {
     /// Returns the screen of `a op b`, whose result is no double, or `None` if that needs the constants of each query.
     pub(super) fn arithmetic_screen(&mut self, op: ArithmeticOp, a: &Expr, b: &Expr) -> Option<Expr> {
-        let divisor_is_safe = !is_division(op) || self.parameter(b).is_some_and(|divisor| divisor.are_positive());
+        let divisor_is_safe = !is_division(op)
+            || self.is_group_size(b)
+            || self.parameter(b).is_some_and(|divisor| divisor.are_positive());
         let types = [a, b].map(|operand| self.type_of(operand));
         let are_numbers = types.iter().all(|operand| operand.class == Class::Number && operand.count != Count::Many);
         let fails = if are_numbers && op != ArithmeticOp::IntegerDivide {

@@ -1,7 +1,7 @@
 //! Removes the conditions in which the queries of a form differ, so that one expression has the items of all of them.
 //!
 //! An error screen tests such a *superset* in place of each query's items. The cases of [`Rewriter::superset`] mirror
-//! those of [`Rewriter::fails`]: the screen of an expression is also true wherever its superset fails.
+//! the cases of [`Rewriter::fails`]: the screen of an expression is also true wherever its superset fails.
 
 use super::parameters::parameter_number;
 use super::syntax::{
@@ -130,7 +130,7 @@ impl Rewriter<'_> {
                 self.superset(&arguments[0])
             }
             Expr::Call(function @ (F::Data | F::DistinctValues), arguments) => {
-                // Of equal values with different types, a superset might keep another one.
+                // Among equal values of different types, the superset might keep a value of another type than the query.
                 let items = arguments.first()?;
                 let have_one_type = are_untyped(items) || self.type_of(items).class == STRING;
                 call(if have_one_type { *function } else { F::Data }, [self.superset(items)])

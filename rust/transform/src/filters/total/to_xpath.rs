@@ -10,7 +10,7 @@ use sardonyx_query::syntax::xquery::ast::{
     Clause, CompareOp, Comparison, ElementConstructor, Expr, Function, Literal, Part, Slot, Switch, TypeOp,
 };
 
-/// What the enclosing expression reads of a sequence.
+/// The aspect of a sequence that the enclosing expression reads.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Usage {
     Value,
@@ -31,7 +31,7 @@ impl Rewriter<'_> {
         if is_constructor(expr) {
             *expr = error();
         }
-        // The operands from this one on supply the items that are counted or returned.
+        // The operands from `first_returned` on supply the items that are counted or returned.
         let (first_returned, returned_usage) = match expr {
             Expr::Call(Function::Count | Function::Exists | Function::Empty, _) => (0, Usage::Counted),
             Expr::Sequence(_) => (0, usage),

@@ -100,11 +100,14 @@ impl Rewriter<'_> {
         }
     }
 
-    /// Whether all values of each key have an order among each other.
     fn are_comparable(&mut self, keys: &[OrderKey], earlier: &[Clause]) -> bool {
         self.declare_all(earlier);
-        keys.iter()
-            .all(|key| !matches!(self.type_of(&key.key).class, Class::Unknown | Class::Other(AtomicType::Duration)))
+        keys.iter().all(|key| self.is_comparable(&key.key))
+    }
+
+    /// Whether any two values of a sort key can be compared.
+    pub(super) fn is_comparable(&mut self, key: &Expr) -> bool {
+        !matches!(self.type_of(key).class, Class::Unknown | Class::Other(AtomicType::Duration))
     }
 
     /// If the groups differ between queries, passes them through a loop over one string. The index runs a loop once for

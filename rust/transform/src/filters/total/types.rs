@@ -9,7 +9,7 @@ use sardonyx_query::syntax::xquery::ast::{
     ArithmeticOp, Clause, Comparison, Double, Expr, Function, Literal, NodeTest, Slot, Step, TypeOp,
 };
 
-/// What is known of each item of a sequence.
+/// The type that all items of a sequence have.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(super) enum Class {
     /// There are no items.
@@ -78,7 +78,7 @@ impl Class {
     }
 }
 
-/// The number of items. Each variant includes the earlier ones.
+/// The number of items. Each variant includes the earlier variants.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(super) enum Count {
     One,
