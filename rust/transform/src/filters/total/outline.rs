@@ -197,12 +197,10 @@ impl Rewriter<'_> {
                         test = and(test, has_value(self.copy(predicate), true));
                     }
                 }
-                let passes = match self.superset(items) {
-                    _ if test == truth(true) => test,
-                    superset if self.is_unknown(&superset) => {
-                        self.some_item_may_reach(items, &test).unwrap_or(truth(true))
-                    }
-                    superset => some_item(superset, test),
+                let passes = match self.some_item_may_reach(items, &test) {
+                    Some(reaches) => reaches,
+                    None if test == truth(true) => test,
+                    None => some_item(self.superset(items), test),
                 };
                 and(passes, self.may_yield(items))
             }
@@ -266,7 +264,7 @@ impl Rewriter<'_> {
                 [Clause::For { sequence, .. }] if *sequence == self.unknown_groups() => {
                     self.may_reach(&outer.result, op, limit)
                 }
-                [Clause::Let { .. }] => Some(self.ask_in_clause(outer, &recurse)),
+                [Clause::Let { .. }] => Some(self.ask_in_clause(outer, &recurse)).filter(|test| *test != truth(true)),
                 _ => None,
             },
             // The bounds of a sum enclose zero, and this division moves the sum towards zero.
