@@ -8,6 +8,7 @@ from dataclasses import replace
 from datetime import UTC
 from functools import partial
 from random import Random
+from tempfile import TemporaryDirectory
 from types import SimpleNamespace
 from unittest.mock import patch
 
@@ -117,7 +118,9 @@ class Cluster:
     def change(self, subscriptions):
         broker = Broker(BrokerSettings(limits=self.limits))
         assert not broker.register_many(self.random.sample(subscriptions, len(subscriptions))).refused
-        self.index = broker.index
+        with TemporaryDirectory() as folder:  # Spark's indexes come from files, and have no pattern tables
+            broker.save(path := f"{folder}/joins.sdx")
+            self.index = _core.Index.load(path, cost_limit=self.limits.cost_limit, limits=self.limits.for_core())
         self.plan = _core.JoinPlan(self.index, self.saved, may_change=True)
         self.saved = self.plan.saved
         if self.plan.moved:

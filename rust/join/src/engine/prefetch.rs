@@ -66,7 +66,7 @@ pub(super) fn prefetch_documents(population: &Population, engine: &Engine, docum
     }
 }
 
-/// Loads the tuples that the documents will expire, among those of the last document's stream and of all streams.
+/// Loads the tuples that the documents will expire, from the queues for the last document's stream and for all streams.
 fn prefetch_expiring(engine: &Engine, documents: &[ExtractedDocument<'_>]) {
     let (Some(last), state) = (documents.last(), &engine.state) else { return };
     let watermark = state.watermarks.minus_lateness(last.time);

@@ -20,11 +20,11 @@ use std::sync::Arc;
 const ENTRY_COST: u64 = 30;
 const TIE_COST: u64 = 20;
 
-/// The keys and times of the results that one document or timer has had held, by group.
+/// The keys and times of the held results of one document or timer, by quiet group.
 type HeldKeys = BTreeMap<QuietGroupId, BTreeSet<(Arc<str>, i64)>>;
 
 impl Attempt<'_> {
-    /// Queues the results of quiet groups for the log. Returns those that each subscription must handle for itself.
+    /// Queues the results of quiet groups for the log. Returns the results that must be handled for each subscription.
     pub(super) fn log_quiet_results<'r>(&mut self, results: Cow<'r, [QueryResult]>) -> Cow<'r, [QueryResult]> {
         let population = self.population;
         let keys_of = |result: &QueryResult| population.queries()[result.query].key.quiet.as_deref();

@@ -18,7 +18,7 @@ use std::sync::Arc;
 
 const RESULT_ELEMENT: &str = "result";
 
-/// The limits on the parsed documents that are kept beside the newest one, and on their texts.
+/// The limits on the number and the text of cached documents. The newest document does not count.
 const MAX_PARSED: usize = 32;
 const MAX_PARSED_BYTES: usize = 1 << 20;
 

@@ -46,7 +46,7 @@ pub(super) struct RowMatch<'c> {
     /// makes an absence uncertain.
     pub(super) is_near_miss: bool,
     /// An error in `WHERE`. `satisfied` then has the queries whose condition is not definitely false. In a family,
-    /// the text is empty, because each query may have an error of its own.
+    /// the text is empty, because each query may have a different error.
     pub(super) error: Option<Arc<str>>,
 }
 

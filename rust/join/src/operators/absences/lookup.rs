@@ -181,7 +181,7 @@ impl AbsenceOperator<'_> {
                 }
         };
         let mut matches = 0;
-        // The groups come first, so that a watch which joins one is not visited again.
+        // The groups come first, so that a watch which moves into a group is not visited again.
         for origin in (0..index.groups.len()).map(Some).chain([None]) {
             let (open, searched) = match origin.map(|number| &mut index.groups[number]) {
                 Some((open, group)) => (Some(&*open), group),

@@ -1,6 +1,6 @@
 //! Finds the queries that a watch has open, and tests whether replies may settle any of them.
 //!
-//! A watch stays as long as one query is open, and so on a hot key it meets many replies that answer only the others.
+//! A watch stays as long as one query is open, so on a hot key it meets many replies to queries that are settled.
 //! Such a visit is *idle*. Listing the open queries takes time too, so `lookup.rs` does it only after enough idle visits.
 
 use super::AbsenceOperator;

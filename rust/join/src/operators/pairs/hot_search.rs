@@ -28,7 +28,7 @@ pub(super) struct IndexCursor {
     end: usize,
     edges: EdgeSetId,
     decision: Arc<Decision>,
-    /// The decision without the saturated queries, and the distinct sets of keys for which those are saturated.
+    /// The decision without the saturated queries, and the distinct sets of quiet keys that saturate these queries.
     unsaturated: Option<Box<(Decision, BTreeSet<SaturatedKeys>)>>,
     round_size: usize,
 }

@@ -115,7 +115,7 @@ pub(crate) struct JoinRun<'p> {
     saturation: Saturation,
     /// For each source, the queries of one block that the budget has not excluded.
     single_block_queries: HashMap<SourceId, Arc<[QueryId]>, FixedState>,
-    /// The same for each quiet group with thresholds whose members pay for themselves.
+    /// For each excluded quiet group with thresholds, the queries of its members that the budget has not excluded.
     member_queries: HashMap<QuietGroupId, BoundIndex<QueryId>, FixedState>,
     /// The results so far of the queries that may repeat results, each with whether subscriptions have got it.
     emitted: HashMap<(QueryId, DocumentIds, OutputNodes), bool, FixedState>,
@@ -152,6 +152,8 @@ const POSTING_COST: u64 = 3;
 const RESULT_COST: u64 = 60;
 /// The cost of a pair for which no result is built, because it only becomes a partial match.
 const PAIR_COST: u64 = 10;
+/// The cost of entering such a pair in [`JoinRun::emitted`].
+const DEDUPLICATION_COST: u64 = 25;
 pub(crate) const BLOCK_COST: u64 = 10;
 const BINDINGS_PER_UNIT: usize = 8;
 
@@ -558,8 +560,12 @@ impl PairOperator<'_> {
         };
         let tuples = || sides.into_iter().flatten();
         let blocks = tuples().map(|tuple| tuple.roots.len() as u64).sum::<u64>();
-        let is_only_continued = query.subscriptions.is_empty() && !query.may_repeat && !run.is_sample;
-        let cost = if is_only_continued { PAIR_COST } else { RESULT_COST + BLOCK_COST * blocks };
+        let may_repeat = query.may_repeat || (blocks > 2 && self.state.deferred.may_repeat());
+        let cost = if query.subscriptions.is_empty() && !run.is_sample {
+            PAIR_COST + DEDUPLICATION_COST * u64::from(may_repeat)
+        } else {
+            RESULT_COST + BLOCK_COST * blocks
+        };
         if !run.budget.cost.charge(Payer::Query(id), cost) {
             return;
         }
@@ -569,7 +575,7 @@ impl PairOperator<'_> {
         }
         let mut found = query.partial_match_source.filter(|_| self.decisions.scope != PairScope::Subscriptions);
         reports &= self.decisions.scope != PairScope::Chains;
-        if query.may_repeat || (blocks > 2 && self.state.deferred.may_repeat()) {
+        if may_repeat {
             let documents = tuples().flat_map(|tuple| tuple.roots.iter().map(|root| root.document)).collect();
             match run.emitted.entry((id, documents, nodes.clone())) {
                 Entry::Vacant(entry) => _ = entry.insert(reports),

@@ -154,7 +154,7 @@ impl PairOperator<'_> {
         chosen
     }
 
-    /// Replaces the walk of hot lists by index searches, if those can rule out tuples. Each search tests the queries
+    /// Replaces the walk of hot lists by index searches, if an index can rule out tuples. Each search tests the queries
     /// that the tuples of its source can satisfy through these lists together with `skipped_edges`.
     fn search_indexes(
         &mut self,

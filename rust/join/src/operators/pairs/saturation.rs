@@ -69,7 +69,7 @@ fn distinct_values(tuple: &Tuple, operand: OperandId) -> KeyValues {
     values
 }
 
-/// What one search for partners has learnt about the queries with `QUIET`.
+/// The saturated queries of one search for partners.
 #[derive(Debug, Default)]
 pub(super) struct Saturation {
     pub(super) queries: HashMap<QueryId, SaturatedKeys, FixedState>,

@@ -38,7 +38,7 @@ pub(super) fn keys_of(group: QuietGroupId) -> RangeInclusive<TimelineKey> {
 /// A result of a successful attempt, with its group and its verbatim key.
 pub(crate) type LoggedResult = (QuietGroupId, Arc<str>, TimelineEntry);
 
-/// What decides how long the timelines of a group are needed.
+/// The properties of a quiet group that decide how long its timelines are needed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct GroupLimits {
     set: StreamSetId,

@@ -5,7 +5,7 @@
 //! held until time has passed it, because an earlier result may still arrive. Notifying at once would let the order of
 //! arrival choose the result.
 //!
-//! Results are normally recorded once for a whole quiet group (`log.rs`). A subscription has bursts of its own
+//! Results are normally recorded once for a whole quiet group (`log.rs`). A subscription has separate bursts
 //! (`burst.rs`) in a streaming bucket, from a state that release 0.4.0 has saved, and for a result that only some members
 //! of its group get. A notification is released only if neither kind of record suppresses it.
 //!

@@ -1,6 +1,6 @@
 //! Encodes the log of quiet periods as a section of a saved state.
 //!
-//! A group has no stable name. It is saved with the ids of its members, and restored for the groups that those have.
+//! A group has no stable name. It is saved with the ids of its members, and restored for their current groups.
 
 use super::QuietPeriods;
 use super::burst::{read_notification, write_notification};

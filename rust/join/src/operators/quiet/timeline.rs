@@ -43,7 +43,7 @@ impl HeldResult {
 pub(crate) struct TimelineEntry {
     pub(crate) time: i64,
     pub(crate) point: Point,
-    /// Whether results of this entry have been notified, so that it also suppresses others with its own timestamp.
+    /// Whether results of this entry have been notified, so that it also suppresses results with the same timestamp.
     pub(crate) is_released: bool,
     pub(crate) held: Vec<HeldResult>,
 }
@@ -97,7 +97,7 @@ impl Timeline {
             ..self.entries.partition_point(|entry| entry.time <= time)
     }
 
-    /// For the results that can suppress one at `time`, newest first: points that reach the members which they silence.
+    /// Returns a point for each entry that can suppress a result at `time`, newest first. It reaches the silenced members.
     fn suppressors(&self, time: i64, longest_period: i64) -> impl Iterator<Item = Point> {
         let tied = self.positions_at(time);
         // Releasing marks all entries of a timestamp, and later entries are inserted after them.
@@ -187,7 +187,7 @@ impl Timeline {
         Some(next)
     }
 
-    /// Once a timestamp holds more than two results for each member, keeps only those with the smallest id for some member.
+    /// Once a timestamp holds more than two results for each member, keeps only each member's result with the smallest id.
     /// An entry that loses all its results goes too, because the winners silence the same members.
     pub(super) fn drop_losing_ties(&mut self, population: &Population, group: &QuietGroup, time: i64) {
         let tied = self.positions_at(time);

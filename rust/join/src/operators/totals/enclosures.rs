@@ -21,9 +21,9 @@ const MAX_STEPS: usize = 8;
 pub(super) struct Enclosure {
     pub(super) wide: ColumnStatistics,
     pub(super) narrow: ColumnStatistics,
-    /// Of the numbers that only `wide` has, the sum of the negative ones, which is the smallest sum of any subset.
+    /// The smallest sum of any subset of the numbers that only `wide` has: the sum of the negative numbers.
     pub(super) negative: Amount,
-    /// The minimum and the maximum of those numbers.
+    /// The minimum and the maximum of the numbers that only `wide` has.
     pub(super) range: Option<(Amount, Amount)>,
 }
 

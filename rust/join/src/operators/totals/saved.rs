@@ -182,7 +182,7 @@ impl TotalState {
         }
     }
 
-    /// Decodes [`Self::save`] into an empty state. Unknown groupings go to `legacy`, which keeps those of earlier releases
+    /// Decodes [`Self::save`] into an empty state. Unknown groupings go to `legacy`, which keeps the series of earlier releases
     /// and drops the rest.
     pub(crate) fn restore<'p>(
         &mut self,

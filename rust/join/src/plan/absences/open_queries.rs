@@ -1,5 +1,5 @@
 //! The set of queries that a watch still has open. The watches of a hot key are grouped by it, so that a reply visits
-//! only those for which it may settle a query (`operators/absences/lookup.rs`).
+//! only the watches for which it may settle a query (`operators/absences/lookup.rs`).
 
 use super::member_tree::{MemberNode, VERSION_AXIS};
 use super::shapes::{Shape, ShapeMember};

@@ -9,7 +9,7 @@ use crate::collections::persistent::SharedMap;
 use foldhash::fast::FixedState;
 use std::hash::BuildHasher;
 
-/// One condition pays for the filters of all, so they get no more than this.
+/// The most that the filters of a clan may cost, since a single condition pays for them.
 const MAX_FILTER_COST: u64 = 100_000;
 
 /// Families whose structures have the same hash may share a clan, because its filters need not be similar.

@@ -78,7 +78,7 @@ pub(super) struct IntervalEvaluator<'e, 's> {
 }
 
 impl<'e, 's> IntervalEvaluator<'e, 's> {
-    /// `bounds` are those of [`Form::may_hold`].
+    /// [`Form::may_hold`] describes `bounds`.
     pub(super) fn new(form: &'e Form, inputs: &'e InputSummaries<'s>, mut bounds: &[i64]) -> Self {
         let mut hashes = SmallVec::new();
         let constants = form.comparisons.iter().map(|test| {

@@ -1,4 +1,4 @@
-//! Interns the forms, variants and families of a population, so that equal ones share their memory and their id.
+//! Interns the forms, variants and families of a population, so that each is stored once and has one id.
 
 use super::clans::Clans;
 use super::terms::Family;

@@ -215,7 +215,7 @@ pub struct Condition {
     pub(crate) form: Arc<Form>,
     /// One constant for each XPath 1.0 comparison of the form, followed by one for each typed comparison.
     pub(super) constants: Box<[IndexedConstant]>,
-    /// Set if the form has constants of its own. Searches then use the terms, whereas proofs and stable names use the form.
+    /// Set if the form has unindexed constants. Searches then use the terms, whereas proofs and stable names use the form.
     split: Option<Arc<SplitCondition>>,
 }
 

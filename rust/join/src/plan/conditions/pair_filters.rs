@@ -38,7 +38,7 @@ pub(super) struct ReferenceInput {
 impl ReferenceInput {
     /// Returns `None` if the condition reads something else of the reference, such as a sum or a name.
     pub(super) fn of(reference: &Reference, specs: &[InputSpec]) -> Option<ReferenceInput> {
-        // The first string-value serves only if the condition reads no others.
+        // The first string-value serves only if the condition reads no further string-values.
         let paths =
             [reference.path.to_string(), format!("data({})", reference.path), format!("string({})", reference.path)];
         let ranked = specs
@@ -192,7 +192,7 @@ impl PairFilters {
         for filter in matches.iter().map(|(_, filter)| filter).chain(undecided) {
             let name = std::str::from_utf8(snapshot.segments[0].segment.ids().bytes_of(filter)).ok()?;
             selected.push(&conditions[name.parse::<usize>().ok()?]);
-            // So many results cost more than their variants.
+            // With more selected conditions, evaluating the variants is cheaper.
             (selected.len() <= MAX_SCANNED.max(conditions.len() / 4)).then_some(())?;
         }
         *remaining = remaining.saturating_sub(selected.len() as u64);

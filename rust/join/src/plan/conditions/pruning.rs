@@ -18,7 +18,7 @@ pub(super) const EVALUATION_COST_LIMIT: u64 = 5_000;
 #[derive(Clone, Debug)]
 pub(crate) struct ValueSummary {
     pub(super) interval: Interval,
-    /// The distinct values, or nothing if there are too many. Those of expired tuples may have been freed or reused.
+    /// The distinct values, or nothing if there are too many. Values of expired tuples may have been freed or reused.
     pub(crate) listed: SmallVec<[ValueId; 4]>,
 }
 

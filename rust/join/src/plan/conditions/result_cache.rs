@@ -1,6 +1,6 @@
 //! Evaluates a form once for each list of input values, whichever sources the pair comes from.
 //!
-//! Blocks that differ in an unindexed constant are separate sources, and so have separate forms. For one pair of
+//! Blocks that differ in an unindexed constant may be separate sources, with separate forms. For one pair of
 //! documents, those forms compute the same result from the same values.
 
 use super::{Form, FormResult};
@@ -23,7 +23,7 @@ const HIT_COST: u64 = 2;
 /// Ends a value in a key. UTF-8 does not have this byte.
 const SEPARATOR: u8 = 0xff;
 
-/// What a form computes, regardless of the operands that hold its inputs.
+/// Identifies the calculation of a form, regardless of the operands that hold its inputs.
 #[derive(Debug)]
 pub(super) struct Computation {
     digest: [u8; 16],

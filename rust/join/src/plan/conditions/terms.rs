@@ -1,6 +1,6 @@
 //! Splits a `WHERE` into *terms*, so that conditions with any constants share one search.
 //!
-//! A term is an operand of `and`, `or` or `not`, compiled as a condition of its own. So it has an indexed constant
+//! A term is an operand of `and`, `or` or `not`, compiled as a separate condition. So it has an indexed constant
 //! wherever it stands. Its other constants, such as the text in `contains(q, 'x')`, stay in its form, which is then one
 //! *variant* of the term. Conditions that differ only in constants form a *family*, and `term_table.rs` searches them.
 //!
@@ -52,7 +52,7 @@ impl Formula {
     }
 }
 
-/// What one term has in common in all conditions of a family.
+/// The properties of a term that are equal in all conditions of a family.
 #[derive(Debug, PartialEq, Eq, Hash)]
 pub(super) struct TermLayout {
     signature: Box<[Cell]>,

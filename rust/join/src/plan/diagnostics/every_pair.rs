@@ -35,7 +35,7 @@ impl Population {
         varies.then_some(UNDETERMINED_KEY)
     }
 
-    /// Whether a quiet key is in no equality, and on a side that can be the earlier one.
+    /// Whether a quiet key is in no equality, and on a side whose document can be the earlier of a pair.
     fn varies_with_partner(&self, query: &QueryKey, key: &QuietOperand) -> bool {
         let (parts, output) = (self.parts(), query.outputs[key.position]);
         let is_compared = query.edges.iter().map(|edge| &parts.edges[*edge]).any(|edge| {

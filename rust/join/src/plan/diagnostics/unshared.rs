@@ -64,14 +64,16 @@ impl Population {
     /// The variants of a pattern table are its expected runs or, if each entry causes separate work, its entries.
     fn group_and_variant_of_entry(&self, subscription: &Subscription, stream: Option<&str>) -> Option<(u64, u64)> {
         let id = self.tables.find(subscription.table_place?)?;
-        if let Some(group) = self.group_of_filter(id) {
-            return Some((hash_of((group, stream)), hash_of(id)));
-        }
         let (entry, last) = (self.tables.entry(id)?, &self.queries()[subscription.last_step()].key);
         let (path, mut group) = (self.paths().get(entry.path), FixedState::default().build_hasher());
+        let filter_group = self.group_of_filter(id);
+        if filter_group.is_some() && path.unselective_slots().len() < path.parts().2.len() {
+            // Even the selective constants do not spare the evaluation.
+            return Some((hash_of((filter_group, stream)), hash_of(id)));
+        }
         hash_selective(path, &mut group);
         // The pairs that `QUIET` suppresses are found for each query.
-        if !entry.is_document_element || (last.quiet.is_some() && last.left.is_some()) {
+        if !entry.is_document_element || filter_group.is_some() || (last.quiet.is_some() && last.left.is_some()) {
             return Some((hash_of((group.finish(), stream)), hash_of(id)));
         }
         let mut run = FixedState::default().build_hasher();

@@ -51,7 +51,7 @@ pub(crate) fn measure_text(measure: i64) -> String {
 pub(crate) struct Measures(pub(crate) SmallVec<[(Dimension, i64); 8]>);
 
 impl Measures {
-    /// Adds the measures for a range of gaps, after those of the blocks.
+    /// Adds the measures for a range of gaps, after the measures of the blocks.
     pub(crate) fn add_gaps(&mut self, min_gap: i64, max_gap: i64) {
         self.0.extend([(Dimension::GAP, max_gap), (Dimension::COMPLEMENTED_GAP, !min_gap)]);
     }

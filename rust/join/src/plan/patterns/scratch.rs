@@ -88,6 +88,6 @@ pub(crate) struct RootText {
     /// Whether the root is not an element, and has been wrapped in one. An attribute becomes both an attribute and the
     /// content of the wrapper.
     pub(crate) is_wrapped: bool,
-    /// Whether an earlier one of many sources has the same text, so that this one takes no further memory.
+    /// Whether an earlier witness of the document has the same text, so that this copy takes no further memory.
     pub(crate) is_shared: bool,
 }

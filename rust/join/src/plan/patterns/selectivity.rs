@@ -12,7 +12,7 @@ pub(crate) fn slots_below(query: Query<'_>, root: ExprId) -> Vec<u32> {
 }
 
 /// Returns the positions of the selective constants. One operand of an `or` or member of a list is enough to pass. So
-/// with a `choice`, only the one that it picks counts.
+/// with a `choice`, only the operand or member that it picks counts.
 pub(crate) fn selective_slots(query: Query<'_>, id: ExprId, choice: Option<u64>) -> Vec<u32> {
     let below = |id| selective_slots(query, id, choice);
     let tested = |id| {

@@ -1,8 +1,8 @@
 //! A *quiet group*: subscriptions with `QUIET` that build the same notification from a result, apart from its id.
 //!
 //! Its members differ in their periods and versions and, if they have one block, in the thresholds on its root. Each
-//! is a point in a `MemberTree`. A result is a point too, which reaches the members that get it. So the members that a
-//! result notifies are those that it reaches and no earlier result does, as for the replies to an absence.
+//! is a point in a `MemberTree`. A result is a point too, which reaches the members that get it. So a result notifies
+//! the members that it reaches and that no earlier result reaches, as for the replies to an absence.
 
 use super::constructors::cannot_fail;
 use crate::collections::kd_tree::Corners;
@@ -25,7 +25,7 @@ pub(crate) type QuietGroupId = u32;
 const FIRST_THRESHOLD_AXIS: usize = 3;
 
 impl QueryKey {
-    /// Whether the query is matched through its quiet groups, together with those that have other thresholds.
+    /// Whether the query is matched through its quiet groups, together with queries that have other thresholds.
     pub(crate) fn is_matched_by_group(&self, parts: &Parts) -> bool {
         let is_on_root = |bound: &Bound| {
             parts.pattern_nodes[parts.operands[bound.dimension.operand].pattern_node].key.parent.is_none()
@@ -97,7 +97,7 @@ impl QuietGroup {
     }
 
     /// Returns the point of a result for these versions, or `None` if it is known to reach no member. Its coordinates
-    /// are rounded down to those of members, so that results for the same members tend to have the same point.
+    /// are rounded down to coordinates of members, so that results for the same members tend to have the same point.
     pub(crate) fn result_point(
         &self,
         population: &Population,

@@ -13,7 +13,7 @@ use sardonyx_query::syntax::xscl::ast::Reference;
 
 /// A root with fewer cells has one simple comparison, which the index looks up.
 const MIN_ROOT_CELLS: usize = 10;
-/// In a source with more pattern nodes, separate filters save searching for those that a document lacks.
+/// In a source with more pattern nodes, separate filters save searching for the nodes that a document lacks.
 const MAX_PATTERN_NODES: usize = 8;
 
 impl Population {

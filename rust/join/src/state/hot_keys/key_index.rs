@@ -111,7 +111,7 @@ impl KeyIndex {
         self.groups[target].1.push(tuple, summary);
     }
 
-    /// Drops the empty groups, and rebuilds those that most of their tuples have left.
+    /// Drops the empty groups, and rebuilds the groups that have lost most of their tuples.
     pub(crate) fn compact_groups(&mut self) {
         self.groups.retain_mut(|(_, group)| {
             let count = group.node(group.levels.len() - 1, 0).map_or(0, |root| root.summary.count as usize);

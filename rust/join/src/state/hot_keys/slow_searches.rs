@@ -23,7 +23,7 @@ pub(crate) enum SlowCause {
     Chain(SourceId),
     /// The results of a query with `QUIET`.
     Quiet(QueryId),
-    /// The tests for a query, and for those that differ from it only in constants.
+    /// The tests for a query, and for the queries that differ from it only in constants.
     Tests(QueryId),
 }
 

@@ -136,7 +136,7 @@ impl HotKey {
 }
 
 impl State {
-    /// Returns postings of a value that include all those under `operands`, which must be distinct.
+    /// Returns a superset of a value's postings under `operands`, which must be distinct.
     #[inline]
     pub(crate) fn postings_under<'o>(
         &self,

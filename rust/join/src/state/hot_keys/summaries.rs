@@ -98,7 +98,7 @@ impl TupleSummary {
         (right.earliest.saturating_sub(self.latest), right.latest.saturating_sub(self.earliest))
     }
 
-    /// Returns the largest measures of the pairs of these tuples with those of `right`, or `None` if they are unknown.
+    /// Returns the largest measures of the pairs of these tuples with the tuples of `right`, or `None` if they are unknown.
     /// A single pair gives `None` too, since testing it here would only repeat the work of joining it.
     pub(crate) fn measures_with(&self, right: &TupleSummary) -> Option<Measures> {
         if self.has_unsummarised || right.has_unsummarised || self.count.max(right.count) == 1 {
