@@ -9,6 +9,7 @@ import logging
 import uuid
 from collections import OrderedDict
 from collections.abc import Callable, Iterable, Iterator
+from contextlib import contextmanager
 from functools import cache, partial
 from typing import TYPE_CHECKING, Any
 
@@ -20,7 +21,7 @@ from sardonyx.spark.portability import is_connect
 if TYPE_CHECKING:
     from pyspark import SparkContext
 
-__all__ = ["collector", "logging_on_driver"]
+__all__ = ["collector", "logging_on_driver", "relaying", "warnings_of"]
 
 TASK_WARNINGS = 20
 """How many warnings of one task the driver repeats; the others are counted."""
@@ -52,24 +53,28 @@ def logging_on_driver(function: ArrowFunction, spark: SparkSession) -> ArrowFunc
     """
     if is_connect(spark):
         return function
-    return partial(_relayed, function, _warnings(spark.sparkContext), uuid.uuid4().hex)
+    return partial(_relayed, function, warnings_of(spark.sparkContext), uuid.uuid4().hex)
 
 
 @cache
-def _warnings(context: SparkContext) -> Accumulator[Any]:
+def warnings_of(context: SparkContext) -> Accumulator[Any]:
+    """The accumulator that `relaying` sends warnings to."""
     return collector(context, _DriverLog())
 
 
 class _DriverLog:
-    """Logs each warning once, although Spark may evaluate a DataFrame several times."""
+    """Logs each warning once, although Spark may evaluate a DataFrame several times.
+
+    Warnings with the same attribute `sardonyx_topic` count as equal.
+    """
 
     def __init__(self) -> None:
         self._recent: OrderedDict[tuple[str, str], None] = OrderedDict()
 
-    def extend(self, warnings: Iterable[tuple[str, str]]) -> None:
-        for scope, message in warnings:
-            if (scope, message) not in self._recent:
-                self._recent[scope, message] = None
+    def extend(self, warnings: Iterable[tuple[str, str, str]]) -> None:
+        for scope, topic, message in warnings:
+            if (scope, topic) not in self._recent:
+                self._recent[scope, topic] = None
                 _LOG.warning("%s", message)
                 if len(self._recent) > _REMEMBERED:
                     self._recent.popitem(last=False)
@@ -79,22 +84,32 @@ class _TaskLog(logging.Handler):
     def __init__(self) -> None:
         super().__init__(logging.WARNING)
         self.messages: list[str] = []
+        self.topics: dict[str, str] = {}
+        """By message."""
         self.omitted = 0
 
     def emit(self, record: logging.LogRecord) -> None:
         if len(self.messages) < TASK_WARNINGS:
-            self.messages.append(record.getMessage())
+            self.messages.append(message := record.getMessage())
+            self.topics[message] = getattr(record, "sardonyx_topic", message)
         else:
             self.omitted += 1
 
 
 def _relayed(function: ArrowFunction, warnings: Accumulator[Any], scope: str, batches: Iterable[Any]) -> Iterator[Any]:
+    with relaying(warnings, scope):
+        yield from function(batches)
+
+
+@contextmanager
+def relaying(warnings: Accumulator[Any], scope: str) -> Iterator[None]:
+    """In a task: send the warnings of the block to the driver, which logs each once for a `scope`."""
     log = _TaskLog()
     _LOG.addHandler(log)
     try:
-        yield from function(batches)
+        yield
     finally:
         _LOG.removeHandler(log)
     if log.omitted:
         log.messages[-1] += f" (and {log.omitted:,} more warnings of the same task)"
-    warnings.add([(scope, message) for message in log.messages])
+    warnings.add([(scope, log.topics.get(message, message), message) for message in log.messages])

@@ -55,7 +55,7 @@ class IndexReference:
     cost_limit: int
     """`Limits.cost_limit`."""
     unpacking: Mapping[str, int] = dataclasses.field(default_factory=dict)
-    """The other `Limits`: those for compressed payloads."""
+    """The other `Limits`: `repair`, and those for compressed payloads."""
     broadcast: Broadcast[Any] | None = dataclasses.field(default=None, compare=False)
     """The `FileBroadcast` that brings the index instead."""
 
@@ -67,6 +67,11 @@ class IndexReference:
 
     def __hash__(self) -> int:
         return hash(self.content_hash)
+
+    @property
+    def repairs(self) -> bool:
+        """`Limits.repair`."""
+        return bool(self.unpacking.get("repair"))
 
     def path(self) -> AbstractContextManager[str]:
         """The saved index on this host, to be mapped within the block."""

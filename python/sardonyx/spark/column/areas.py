@@ -67,7 +67,8 @@ class AreaFilter:
         arrival = None
         with suppress(OverflowError):  # Spark has years after 9999
             arrival = from_microseconds(documents["arrival"][row].as_py())
-        document = Document(str(row), documents["payload"][row].as_py(), arrival=arrival)
+        payload, _ = self._broker._repairer.check(documents["payload"][row].as_py())
+        document = Document(str(row), payload, arrival=arrival)
         return self._areas.decide(document, matched, self._broker, self._profile)
 
 

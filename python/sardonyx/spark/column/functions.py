@@ -12,6 +12,7 @@ from collections.abc import Mapping
 from datetime import datetime
 from typing import Any
 
+from pyspark import Accumulator
 from pyspark.sql import Column, DataFrame, SparkSession
 from pyspark.sql import functions as sf
 from pyspark.sql.types import StructType
@@ -126,13 +127,13 @@ class Matcher:
         arrival: str | Column | datetime | None,
         profile: Mapping[str, Any] | None = None,
         fields: Fields | None = None,
-        tallies_fields: bool = True,
+        findings: Accumulator[Any] | None = None,
         default_arrival: Column | None = None,
     ) -> Column:
         if stream is None:
             warn_without_stream(self.generation)
         times = _arrival_columns(arrival, sf.current_timestamp() if default_arrival is None else default_arrival)
-        tallies = tallies_fields, tallies_fields and stream is not None
+        tallies = findings, findings is None and stream is not None
         task = self._task(SparkSession.active(), profile, fields, *tallies, has_arrival_texts=len(times) > 1)
         arguments = (as_column(payload), as_text(document_id), as_text(stream), *times)
         column: Column = column_function(task)(*arguments)
@@ -143,23 +144,23 @@ class Matcher:
         spark: SparkSession,
         profile: Mapping[str, Any] | None,
         fields: Fields | None,
-        tallies_fields: bool,
+        findings: Accumulator[Any] | None,
         tallies_streams: bool,
         has_arrival_texts: bool = False,
     ) -> ColumnTask:
-        """The driver logs the documents that a `profile` does not recognise, and unseen fields and streams."""
+        """The driver logs the documents that a `profile` does not recognise, unseen streams, and `Findings`."""
         streams = input_streams(self.generation) if tallies_streams else {}
         task = MatchTask(
             self.index.reference(spark),
             ids=self._ids,
             profile=profile,
             fields=fields,
-            tallies_fields=tallies_fields,
+            findings=findings,
             streams=streams,
             has_arrival_texts=has_arrival_texts,
             areas=self._population.areas,
         )
-        warns = profile is not None or (fields is not None and tallies_fields) or streams
+        warns = profile is not None or (findings is None and (fields is not None or task.index.repairs)) or streams
         return WrappedTask(logging_on_driver(task, spark), task.kind) if warns else task
 
     def register(self, name: str, spark: SparkSession | None = None, *, fields: GivenFields = None) -> None:
@@ -174,7 +175,7 @@ class Matcher:
             spark.sql("SELECT id, inline(m.notifications) FROM (SELECT id, matches(payload, id) AS m FROM orders)")
         """
         session = spark or SparkSession.active()
-        task = self._task(session, None, given_fields(fields), tallies_fields=True, tallies_streams=True)
+        task = self._task(session, None, given_fields(fields), findings=None, tallies_streams=True)
         session.udf.register(name, sql_function(task))
 
 

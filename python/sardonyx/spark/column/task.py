@@ -6,6 +6,7 @@ import logging
 import time
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
+from functools import partial
 from typing import TYPE_CHECKING, Any, Protocol
 
 import numpy as np
@@ -15,17 +16,22 @@ from pyspark.sql.types import StructType
 
 from sardonyx.errors import SettingsError
 from sardonyx.fields import Fields, FieldTally
+from sardonyx.inputs.repair import Repairer
 from sardonyx.joins.extraction import Extractor
 from sardonyx.joins.undated import are_undated
 from sardonyx.notification_ids import NotificationIds
+from sardonyx.settings import Limits
 from sardonyx.spark.column import nested
 from sardonyx.spark.column.answers import Tables, answers, with_errors
+from sardonyx.spark.column.findings import Findings
 from sardonyx.spark.column.large_rows import warn_of_large_rows
 from sardonyx.spark.schemas import MATCHES, WITNESSES, arrow_type, matches_type, read_type
 from sardonyx.spark.worker import OUTPUT_BYTES, ROW_BYTES, IndexReference, as_type, row_bytes, spans, structs
 from sardonyx.subscriptions.streams import StreamTally
 
 if TYPE_CHECKING:
+    from pyspark import Accumulator
+
     from sardonyx.spark.subscriptions.areas import SubscriptionAreas
 
 __all__ = ["ColumnTask", "FieldTask", "MatchTask", "WitnessTask", "WrappedTask", "notification_columns"]
@@ -75,8 +81,8 @@ class MatchTask:
     profile: Mapping[str, Any] | None = None
     """The fields of a profile; documents that it does not recognise are logged."""
     fields: Fields | None = None
-    tallies_fields: bool = False
-    """Whether the fields that are in no document of a task are logged."""
+    findings: Accumulator[Any] | None = None
+    """A pipeline's collector of `Findings`, each with a key of its task. Without it, the task logs them."""
     streams: Mapping[str, int] = field(default_factory=dict)
     """The streams that subscriptions read. They are logged if no document of a task has any."""
     has_arrival_texts: bool = False
@@ -102,7 +108,7 @@ class MatchTask:
             in_area = AreaFilter(self.areas, self.index, self.profile)
 
         reader, members = None if self.fields is None else self.fields._reader, list(arrow_type(self.kind))
-        tally = FieldTally(self.fields) if self.fields is not None and self.tallies_fields else None
+        tally, repairer = None if self.fields is None else FieldTally(self.fields), _repairer(self.index)
         seen = StreamTally("the argument stream", "of a task")
 
         def ask(documents: pa.RecordBatch) -> Tables:
@@ -110,11 +116,11 @@ class MatchTask:
             if self.streams:
                 seen.add(name if name in self.streams else None for name in streams.unique().to_pylist())
             routing = None if check is None else check.index
-            matches, errors, *others = index.match_batch(
-                payloads, streams, routing=routing, arrivals_us=arrivals, fields=reader
-            )
+            match = partial(index.match_batch, streams=streams, routing=routing, arrivals_us=arrivals, fields=reader)
+            (matches, errors, *others), payloads, repairs = repairer.answer(payloads, match)
+            repairer.count(repairs, documents.column("document_id"))
             if check is not None:
-                check.add(documents, others[0], errors)
+                check.add(documents.set_column(0, "payload", payloads), others[0], errors)
             if reader is None:
                 return matches, errors
             values, field_errors = others[-2:]
@@ -129,8 +135,9 @@ class MatchTask:
             given = ((*_arguments(arrays[:-1], now_us), arrays[-1]) for arrays in columns)
         else:
             given = (_arguments(arrays, now_us) for arrays in columns)
-        portions = answers(given, names, self.index, ask, self.output_bytes)
+        portions, first_id = answers(given, names, self.index, ask, self.output_bytes), None
         for part, matches, errors, *of_fields in portions:
+            first_id = first_id or part.column("document_id")[:1].cast(pa.large_binary())[0].as_py()
             added, start = nested.field_members(part.num_rows, errors, *of_fields) if of_fields else (), 0
             selected = (matches, errors) if in_area is None else in_area(part, matches, errors)
             for values in self._values(part, *_within_budget(*selected, budget)):
@@ -139,8 +146,19 @@ class MatchTask:
                 start += len(values)
         if check is not None:
             check.warn()
-        for warning in (*(() if tally is None else tally.warnings()), *seen.warnings(self.streams)):
+        for warning in seen.warnings(self.streams):
             _LOG.warning("%s", warning)
+        self._report(Findings(repairer.tally, tally), first_id)
+
+    def _report(self, findings: Findings, first_id: bytes | None) -> None:
+        """The key tells a second evaluation from another partition, also if `coalesce` gives both one number."""
+        if self.findings is None:
+            findings.log()
+        elif findings.fields or findings.repairs.documents:
+            from pyspark import TaskContext  # a client of Spark Connect may lack it
+
+            context = TaskContext.get()
+            self.findings.add([((context and context.partitionId(), first_id), findings)])
 
     def _values(self, documents: pa.RecordBatch, matches: pa.RecordBatch, errors: pa.RecordBatch) -> Iterator[pa.Array]:
         """The structs of some documents, in arrays of about `output_bytes`, or of one document that has more."""
@@ -164,7 +182,7 @@ class MatchTask:
 
 @dataclass(frozen=True, slots=True)
 class FieldTask:
-    """`payload` in, `schemas.read_type` out. The fields that are in no document of a task are logged."""
+    """`payload` in, `schemas.read_type` out. Each task logs its `Findings`."""
 
     index: IndexReference
     """An empty one, which has the limits."""
@@ -178,9 +196,11 @@ class FieldTask:
     def __call__(self, columns: Iterable[tuple[pa.Array, ...]]) -> Iterator[pa.Array]:
         """Read all batches of one task."""
         index, tally, members = self.index.index(), FieldTally(self.fields), list(arrow_type(self.kind))
+        repairer, read = _repairer(self.index), partial(index.match_batch, fields=self.fields._reader)
 
         def ask(documents: pa.RecordBatch) -> Tables:
-            _, errors, values, field_errors = index.match_batch(documents.column("payload"), fields=self.fields._reader)
+            (_, errors, values, field_errors), _, repairs = repairer.answer(documents.column("payload"), read)
+            repairer.count(repairs)
             tally.add(values, errors, field_errors)
             return _records(values, members[0].type), errors, field_errors
 
@@ -188,8 +208,7 @@ class FieldTask:
             values, field_errors = nested.field_members(part.num_rows, errors, records, of_fields)
             error, _ = nested.faults(part.num_rows, errors)
             yield pa.StructArray.from_arrays([values, error, field_errors], fields=members)
-        for warning in tally.warnings():
-            _LOG.warning("%s", warning)
+        Findings(repairer.tally, tally).log()
 
 
 @dataclass(frozen=True, slots=True)
@@ -220,13 +239,19 @@ class WitnessTask:
 
     def portions(self, columns: Iterable[tuple[pa.Array, ...]]) -> Iterator[tuple[pa.RecordBatch, ...]]:
         """Portions of the documents, each with the core's tables of witnesses and errors."""
-        index, extractor = self.index.index(), Extractor(self.state)
+        index, extractor, repairer = self.index.index(), Extractor(self.state), _repairer(self.index)
 
         def ask(documents: pa.RecordBatch) -> tuple[pa.RecordBatch, pa.RecordBatch]:
             payloads, ids, streams = (documents.column(name) for name in ("payload", "document_id", "stream"))
-            return extractor.witnesses(index, payloads, ids, self._timestamps(documents), streams)
+            times = self._timestamps(documents)
+            (witnesses, errors), _, repairs = repairer.answer(
+                payloads, lambda column: extractor.witnesses(index, column, ids, times, streams)
+            )
+            repairer.count(repairs, ids)
+            return witnesses, errors
 
-        return answers(columns, (*_ARGUMENTS, "timestamp", "undated"), self.index, ask)
+        yield from answers(columns, (*_ARGUMENTS, "timestamp", "undated"), self.index, ask)
+        Findings(repairer.tally).log(" in a task of joins")
 
     def _timestamps(self, documents: pa.RecordBatch) -> pa.Array:
         """Given, or null where the document itself says it, or when it arrived."""
@@ -256,6 +281,12 @@ def notification_columns(
         hashes.append(ids.make_array(names, subscriptions.slice(start, step), own_streams))
     columns["notification_id"] = hashes[0] if len(hashes) == 1 else pa.concat_arrays(hashes)
     return columns
+
+
+def _repairer(index: IndexReference) -> Repairer:
+    """The driver has validated the limits, which would be slow in a new worker."""
+    limits: dict[str, Any] = {**index.limits, **index.unpacking}
+    return Repairer(Limits.model_construct(**limits))
 
 
 def _records(values: pa.RecordBatch, kind: pa.StructType) -> pa.RecordBatch:

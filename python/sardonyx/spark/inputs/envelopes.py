@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import logging
 from collections.abc import Iterable, Iterator
 from functools import partial
 from typing import Any
@@ -20,6 +19,7 @@ from sardonyx.profiles import Profile
 from sardonyx.settings import Limits
 from sardonyx.spark.accumulators import logging_on_driver
 from sardonyx.spark.column.compressed import unpacked
+from sardonyx.spark.column.findings import Findings
 from sardonyx.spark.interpreters import for_workers
 from sardonyx.spark.task_overhead import reduce_task_overhead
 
@@ -56,8 +56,7 @@ def _unwrap(
             given = _with_columns(given, {"payload": payloads})
             for rows, is_long in stretches(len(given), envelope_rows(payloads, profile.envelopes)):
                 yield given[rows] if is_long else _contents(given[rows], profile, limits, repairer)
-    for warning in repairer.tally.warnings(" in a task that unwraps envelopes"):
-        logging.getLogger("sardonyx").warning("%s", warning)
+    Findings(repairer.tally).log(" in a task that unwraps envelopes")
 
 
 def _contents(batch: pa.RecordBatch, profile: Profile, limits: Limits, repairer: Repairer) -> pa.RecordBatch:

@@ -25,11 +25,12 @@ from sardonyx.joins.undated import are_undated
 from sardonyx.model import to_microseconds
 from sardonyx.notification_ids import IdRule, NotificationIds
 from sardonyx.settings import JoinSettings, Limits
+from sardonyx.spark.accumulators import logging_on_driver
 from sardonyx.spark.column.areas import with_area_letters
 from sardonyx.spark.column.population import given_joins, given_limits, prepare
 from sardonyx.spark.column.shipping import ShippedIndex
 from sardonyx.spark.column.streams import warn_without_stream
-from sardonyx.spark.column.task import WitnessTask
+from sardonyx.spark.column.task import WitnessTask, WrappedTask
 from sardonyx.spark.column.udf import column_function
 from sardonyx.spark.joins import JoinsOn, check_joins_on
 from sardonyx.spark.joins.buckets.table import join_in_buckets
@@ -251,7 +252,8 @@ class BatchJoins:
 
 def _witnesses(documents: DataFrame, task: WitnessTask) -> DataFrame:
     """`document_id`, `stream`, `timestamp` and the fields of `schemas.WITNESSES`, from `witness_columns`."""
-    parts = column_function(task)(*map(sf.col, documents.columns)).alias("parts")
+    function = WrappedTask(logging_on_driver(task, documents.sparkSession), task.kind) if task.index.repairs else task
+    parts = column_function(function)(*map(sf.col, documents.columns)).alias("parts")
     kept = ("document_id", "stream")
     # The task reads whole numbers, and texts that Spark cannot read.
     given = sf.when(sf.col("undated").isNull(), sf.col("timestamp")).otherwise(sf.col("parts.timestamp_us"))

@@ -4,28 +4,27 @@ from __future__ import annotations
 
 import json
 import logging
-from collections.abc import Iterator, Mapping
+from collections.abc import Hashable, Iterable, Iterator, Mapping
 from typing import Any
 
 from pyspark.sql import Column, SparkSession
 from pyspark.sql import functions as sf
 
 from sardonyx.fields import Fields, FieldTally
-from sardonyx.fields.declarations import Field, each_field
 from sardonyx.generations import Generation
+from sardonyx.inputs.repair import RepairTally
+from sardonyx.spark.accumulators import collector
+from sardonyx.spark.column.findings import Findings
 from sardonyx.spark.column.streams import input_streams
 from sardonyx.spark.inputs.listing import FILE_SOURCES
 from sardonyx.spark.pipeline.location import is_read_by
 from sardonyx.spark.pipeline.settings import FILE_FORMATS, PipelineSettings
 from sardonyx.subscriptions.streams import StreamTally
 
-__all__ = ["SHARED_TIMES", "FieldAdvice", "JoinAdvice", "StreamAdvice", "lossy_options"]
+__all__ = ["SHARED_TIMES", "DocumentAdvice", "JoinAdvice", "StreamAdvice", "lossy_options"]
 
 SHARED_TIMES = "sardonyx_shared_times"
 """The name of the metric of `JoinAdvice.metrics`."""
-
-_SEEN = "sardonyx_seen_"
-"""Begins the names of the metrics of `FieldAdvice.metrics`."""
 
 _STREAMS = "sardonyx_streams"
 """The name of the metric of `StreamAdvice.metrics`."""
@@ -70,41 +69,47 @@ def lossy_options(spark: SparkSession, settings: PipelineSettings, *, is_new_str
             )
 
 
-def _has_value(struct: Column, way: list[Field]) -> Column:
-    """Whether the last of some nested fields is anywhere not null."""
-    value = struct[way[0].name]
-    if len(way) == 1:
-        return value.isNotNull()
-    return sf.exists(value, lambda each: _has_value(each, way[1:])) if way[0].is_array else _has_value(value, way[1:])
+class DocumentAdvice:
+    """Adds up the `Findings` of a run's tasks, and logs them. Spark delivers them before a job ends."""
 
+    def __init__(self, fields: Fields | None, spark: SparkSession) -> None:
+        self._fields = fields and FieldTally(fields, "namespaces or ignore_namespaces under field_options")
+        self._repairs = RepairTally()
+        """Of the current batch."""
+        self._tasks: set[Hashable] = set()
+        """The keys of the current batch's tasks, since Spark may evaluate a batch twice."""
+        self._counted_values = self._logged_values = 0
+        """The rescued values at the end of the last batch, and when their paths were last logged."""
+        self._logged_paths: set[str] = set()
+        self.collector = collector(spark.sparkContext, self)
 
-class FieldAdvice:
-    """Names the fields that are in no document of a run. Not thread-safe."""
+    def extend(self, tasks: Iterable[tuple[Hashable, Findings]]) -> None:
+        """Take what tasks have added to the `collector`."""
+        for key, findings in tasks:
+            if key not in self._tasks:
+                self._tasks.add(key)
+                self._repairs.merge(findings.repairs)
+                if self._fields and findings.fields:
+                    self._fields.merge(findings.fields)
 
-    def __init__(self, fields: Fields | None) -> None:
-        self._tally = fields and FieldTally(fields, "namespaces or ignore_namespaces under field_options")
-        self._fields = {each.names: each for each in each_field(fields._columns if fields else ())}
-
-    def metrics(self) -> list[Column]:
-        """What to observe of the documents of the next batch, for `count`."""
-        metrics = []
-        for number, each in enumerate(self._tally.unseen if self._tally else ()):
-            way = [self._fields[each.names[:length]] for length in range(1, len(each.names) + 1)]
-            has_value = _has_value(sf.col("matches.fields"), way)
-            has_error = sf.array_contains("matches.field_errors.field", each.full_name)
-            metrics.append(sf.count_if(has_value | has_error).alias(f"{_SEEN}{number}"))
-        return metrics
-
-    def count(self, counts: dict[str, int]) -> None:
-        """Take the `metrics` out of the counts of a batch."""
-        if self._tally:
-            seen = [each.full_name for number, each in enumerate(self._tally.unseen) if counts.pop(f"{_SEEN}{number}")]
-            self._tally.count(counts["documents"] - counts["dead_letters"], seen)
+    def end_batch(self, counts: dict[str, int]) -> None:
+        """Log the repairs of a batch. Add them and its rescued values to its `counts`, if it has any."""
+        rescued = self._fields.rescued_values if self._fields else 0
+        added = {"repaired_documents": self._repairs.documents, "rescued_values": rescued - self._counted_values}
+        counts.update((name, count) for name, count in added.items() if count)
+        Findings(self._repairs).log(" in this batch")
+        self._repairs, self._tasks, self._counted_values = RepairTally(), set(), rescued
 
     def warn(self, *, is_complete: bool) -> None:
-        """Log the unseen fields, after a batch or at the end of the run."""
-        for warning in self._tally.warnings(is_complete=is_complete) if self._tally else ():
+        """Log the warnings of fields. Before a run `is_complete`, rescued paths are logged only if one is new."""
+        if (fields := self._fields) is None:
+            return
+        for warning in fields.warnings(is_complete=is_complete):
             _LOG.warning("%s", warning)
+        paths = {path for path, _ in fields.rescued_paths()}
+        if paths - self._logged_paths or (is_complete and fields.rescued_values > self._logged_values):
+            _LOG.warning("%s", fields.rescued_summary())
+            self._logged_paths, self._logged_values = paths, fields.rescued_values
 
 
 class StreamAdvice:

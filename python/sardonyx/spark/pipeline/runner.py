@@ -34,7 +34,7 @@ from sardonyx.spark.joins.batch import join, only_of_joins
 from sardonyx.spark.joins.buckets.stream import STATE_STORE
 from sardonyx.spark.joins.deadlines import OPEN_DEADLINES
 from sardonyx.spark.jvm.plans import in_session
-from sardonyx.spark.pipeline.advice import SHARED_TIMES, FieldAdvice, JoinAdvice, StreamAdvice, lossy_options
+from sardonyx.spark.pipeline.advice import SHARED_TIMES, DocumentAdvice, JoinAdvice, StreamAdvice, lossy_options
 from sardonyx.spark.pipeline.location import source_files
 from sardonyx.spark.pipeline.reading import source_documents
 from sardonyx.spark.pipeline.rows import exploded, result_rows
@@ -84,7 +84,8 @@ class BatchReport:
     """The generation of the subscriptions."""
     counts: dict[str, int]
     """Those of `match_counts` (`field_errors` only with `fields`), `joined` (notifications of joins) and, if there are
-    any, `join_dead_letters` and `oversized_records` (counted results that were too large for Kafka, and were written as
+    any, `repaired_documents`, `rescued_values`, `join_dead_letters` and `oversized_records`
+    (counted results that were too large for Kafka, and were written as
     dead letters). A single run with deadlines has `open_deadlines`. With `prefilter`: `documents`, `handed_over`,
     `dead_letters` and, if there are any, `outlines` (unwanted alerts of which only id and area were forwarded)."""
     refused_subscriptions: int
@@ -211,9 +212,8 @@ def _run_once(
         warnings.warn(problem, stacklevel=2)
     matches = Matcher(population, settings.limits, settings.notification_ids)
     profile, fields = _profile_fields(settings), settings.typed_fields()
-    column = matches._column(
-        "payload", "document_id", "stream", settings.arrival, profile, fields, tallies_fields=False
-    )
+    findings = DocumentAdvice(fields, spark)
+    column = matches._column("payload", "document_id", "stream", settings.arrival, profile, fields, findings.collector)
     matched = documents.select("*", column.alias("matches"))
     joined = None
     if population.generation.joins:
@@ -232,8 +232,8 @@ def _run_once(
                 with_uncertainty=settings.with_uncertainty,
             )
         )
-    unseen, streams = FieldAdvice(fields), StreamAdvice(settings)
-    metrics = [*_metrics(settings, hooks), *unseen.metrics(), *streams.metrics(population.generation)]
+    streams = StreamAdvice(settings)
+    metrics = [*_metrics(settings, hooks), *streams.metrics(population.generation)]
     results = _observed_results(matched, joined, counts, metrics, advice, settings, fields)
 
     def write() -> None:
@@ -248,8 +248,8 @@ def _run_once(
         report.counts[OPEN_DEADLINES] = joined.schema["due"].metadata[OPEN_DEADLINES]
         advice.check_single_run()
     streams.check(report.counts)
-    unseen.count(report.counts)
-    unseen.warn(is_complete=True)
+    findings.end_batch(report.counts)
+    findings.warn(is_complete=True)
     hooks.count(report, joined)
     sink.finish(0, matches, report.counts)
     _warn_if_empty(report, settings)
@@ -290,7 +290,6 @@ def _cancellable(spark: SparkSession, work: Callable[[], Any], poll: Callable[[]
 class _PipelineBatch(EachBatch):
     """Skips a replay whose input has shrunk: Spark ignores deleted files, so it would erase results and join state."""
 
-    _tallies_fields = False
     sink_grows = False
     """Whether the sink takes further columns while the stream runs."""
 
@@ -361,18 +360,19 @@ def _run_stream(
 ) -> None:
     started, busy, advice = time.monotonic(), threading.Lock(), JoinAdvice(settings)
     fields = settings.typed_fields()
-    metrics, unseen, streams = _metrics(settings, hooks), FieldAdvice(fields), StreamAdvice(settings)
+    metrics, streams = _metrics(settings, hooks), StreamAdvice(settings)
+    findings = DocumentAdvice(fields, documents.sparkSession)
 
     def handle(matched: DataFrame, joined: DataFrame | None, batch_id: int) -> None:
         assert each.matcher is not None
-        counts, observed = Observation(), [*metrics, *unseen.metrics(), *streams.metrics(each.matcher.generation)]
+        counts, observed = Observation(), [*metrics, *streams.metrics(each.matcher.generation)]
         results = _observed_results(matched, joined, counts, observed, advice, settings, fields)
         sink.write(results, batch_id, each.matcher)
         _ensure_observed(results, counts)
         report = _report(batch_id, each.matcher, counts, joined, started, dict(each.join_stats), advice, sink)
         streams.check(report.counts)
-        unseen.count(report.counts)
-        unseen.warn(is_complete=False)
+        findings.end_batch(report.counts)
+        findings.warn(is_complete=False)
         hooks.count(report, joined)
         sink.finish(batch_id, each.matcher, report.counts)
         each.checkpoint.record_written(batch_id, report.counts["documents"])
@@ -408,6 +408,7 @@ def _run_stream(
         )
         named: dict[str, Any] = {"fields": fields, "with_uncertainty": settings.with_uncertainty}
         each = _PipelineBatch(settings.subscriptions, checkpoint, handle, columns, *options, *more, **named)
+        each._findings = findings.collector
         each._profile, each.sink_grows = _profile_fields(settings), settings.sink.format in _GROWING_FORMATS
     each.checkpoint.check_start()
     last_begun = each.checkpoint.last_batch
@@ -445,7 +446,7 @@ def _run_stream(
                 query = writer.trigger(**trigger).start()
             try:
                 _interruptible(watch, stop, hooks.poll)
-                unseen.warn(is_complete=True)
+                findings.warn(is_complete=True)
                 if reporter is not None:
                     reporter.finish(query)
                 return

@@ -14,6 +14,7 @@ from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+from sardonyx.spark.accumulators import warnings_of
 from sardonyx.errors import SardonyxError, SettingsError
 from sardonyx.publishing.settings import PublishingSettings
 from sardonyx.publishing.shared_settings import Alias, SettingsMismatchError, SharedSettings
@@ -161,6 +162,8 @@ class Driver:
                 raise SettingsChangedError
             if context is not None and self._is_outdated():
                 self._ship(context)
+            if context is not None and self._broker.limits.repair:
+                return replace(self._target, warnings=warnings_of(context))
             return self._target
 
     def _is_outdated(self) -> bool:

@@ -7,7 +7,7 @@ import tempfile
 import time
 from collections import OrderedDict
 from collections.abc import Iterator, Mapping, Sequence
-from contextlib import ExitStack, contextmanager
+from contextlib import ExitStack, contextmanager, nullcontext
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, NamedTuple
@@ -18,13 +18,14 @@ from sardonyx.inputs.messages import Message, MessageReader
 from sardonyx.publishing.settings import PublishingSettings
 from sardonyx.publishing.shared_settings import Alias, SettingsMismatchError, SharedSettings
 from sardonyx.publishing.writer import Witness, Writer, open_store
+from sardonyx.spark.accumulators import relaying
 from sardonyx.spark.task_overhead import reduce_task_overhead
 from sardonyx.store import Store, shared_settings
 from sardonyx.store.pipelines import Counts, Options, Pipeline, Run, add_reformatted, add_replays
 from sardonyx.store.shared_settings import SettingsChangedError, SettingsFence
 
 if TYPE_CHECKING:
-    from pyspark import Broadcast
+    from pyspark import Accumulator, Broadcast
 
 __all__ = ["SourceWriter", "Target", "current_state"]
 
@@ -101,6 +102,8 @@ class Target:
     """The name and the content of a saved index, which spares a new worker reading all subscriptions."""
     aliases: Mapping[str, Alias] = field(default_factory=dict, repr=False)
     """By look-up, the service's database and the local one when the driver first saw both."""
+    warnings: Accumulator[Any] | None = field(default=None, repr=False)
+    """Takes the warnings of tasks to the driver's log, if the service repairs documents."""
 
     @contextmanager
     def writing(self, run: Run, options: Options) -> Iterator[SourceWriter]:
@@ -118,7 +121,8 @@ class Target:
         reduce_task_overhead()
         store, writer = _WRITERS[self.name].store, _WRITERS[self.name].writer
         try:
-            yield SourceWriter(store, writer, run, options)
+            with nullcontext() if self.warnings is None else relaying(self.warnings, self.name):
+                yield SourceWriter(store, writer, run, options)
         except SettingsChangedError:
             _WRITERS.pop(self.name).resources.close()
             raise

@@ -13,6 +13,7 @@ from datetime import datetime
 from functools import partial
 from typing import Any
 
+from pyspark import Accumulator
 from pyspark.sql import Column, DataFrame, SparkSession
 from pyspark.sql import functions as sf
 from pyspark.sql.streaming.readwriter import DataStreamWriter
@@ -152,8 +153,8 @@ class EachBatch:
 
     _profile: Mapping[str, Any] | None = None
     """The fields of a pipeline's profile, for `Matcher._column`."""
-    _tallies_fields = True
-    """False for a pipeline, which looks for unseen fields and streams in whole batches."""
+    _findings: Accumulator[Any] | None = None
+    """The collector of a pipeline, which reports on fields, repairs and streams for whole batches."""
 
     def __init__(
         self,
@@ -320,7 +321,7 @@ class EachBatch:
         key = matcher, SparkSession.active()
         if self._column is None or self._column[0] != key:
             payload, document_id, stream, _ = self._columns
-            given = (payload, document_id, stream, self._arrival, self._profile, self._fields, self._tallies_fields)
+            given = (payload, document_id, stream, self._arrival, self._profile, self._fields, self._findings)
             column = matcher._column(*given, sf.col(_PINNED))  # type: ignore[arg-type]
             self._column = key, column.alias("matches")
         return self._column[1]

@@ -16,6 +16,7 @@ from sardonyx import compat
 from sardonyx.joins.output import JoinWarning, WarningLog
 from sardonyx.joins.small_times import SmallTimes
 from sardonyx.notification_ids import NotificationIds
+from sardonyx.spark.accumulators import logging_on_driver
 from sardonyx.spark.column.task import WitnessTask
 from sardonyx.spark.interpreters import for_workers
 from sardonyx.spark.joins.buckets.results import (
@@ -48,8 +49,9 @@ def join_in_buckets(
     """
     advance_us = None if until_us is None else until_us + 1
     task = BucketTask(witnesses, bucket_count(documents.sparkSession), ids, advance_us=advance_us)
+    route = logging_on_driver(task.route, documents.sparkSession) if witnesses.index.repairs else task.route
     # `applyInArrow` would do the same, but holds a whole bucket and its results in memory.
-    grouped = documents.mapInArrow(for_workers(task.route), PACKETS).repartition("label").sortWithinPartitions("label")
+    grouped = documents.mapInArrow(for_workers(route), PACKETS).repartition("label").sortWithinPartitions("label")
     rows, reports = evaluate(_joined(grouped, task))
     if has_deadlines and (void := void_marks(reports)):
         # Dropping the rows of a duplicate is not enough, since it may have suppressed an absence or changed a total.

@@ -1,0 +1,31 @@
+"""What a task has found in its documents beside their rows: repairs, unseen fields and rescued values."""
+
+from __future__ import annotations
+
+import logging
+from dataclasses import dataclass
+
+from sardonyx.fields import FieldTally
+from sardonyx.inputs.repair import RepairTally
+
+__all__ = ["Findings"]
+
+_LOG = logging.getLogger("sardonyx")
+_TELLING_PATHS = 3
+"""The driver logs a task's rescued paths unless an earlier task has had the same most frequent ones."""
+
+
+@dataclass(frozen=True, slots=True)
+class Findings:
+    """A pipeline adds these up on the driver. Other tasks log them, since nobody knows when a user's job ends."""
+
+    repairs: RepairTally
+    fields: FieldTally | None = None
+
+    def log(self, scope: str = " in a task") -> None:
+        """Log the warnings, for `logging_on_driver`."""
+        for warning in (*self.repairs.warnings(scope), *(self.fields.warnings() if self.fields else ())):
+            _LOG.warning("%s", warning)
+        if self.fields and (summary := self.fields.rescued_summary()):
+            paths = sorted(path for path, _ in self.fields.rescued_paths(_TELLING_PATHS))
+            _LOG.warning("%s (counted%s)", summary, scope, extra={"sardonyx_topic": " ".join(paths)})
