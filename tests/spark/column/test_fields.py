@@ -206,7 +206,7 @@ def test_the_sql_function(spark, orders):
     assert spark.sql(query).first() == (Decimal("250.50"), 2, 1)
 
 
-def test_the_driver_names_a_field_that_no_document_has(spark, orders, caplog):
+def test_the_driver_reports_unseen_fields_rescued_paths_and_repairs(spark, orders, caplog):
     if is_connect(spark):
         pytest.skip("the warning is in the log of the server")
     matches = matcher(SUBSCRIPTIONS)
@@ -215,6 +215,19 @@ def test_the_driver_names_a_field_that_no_document_has(spark, orders, caplog):
     orders.select(column, sf.expr("lost_matches(payload, id)")).collect()
     warnings = sorted(message.partition(" is in no document")[0] for message in caplog.messages)
     assert warnings == ["field 'in_column'", "field 'in_sql'"]
+
+    born = {"path": "/p/@born", "type": "date", "format": ["yyyy-MM", "yyyy"]}
+    fields, limits = {"born": born, "body": ("/p/b", "xml"), "rest": {"type": "rescued"}}, Limits(repair=True)
+    payload = sf.lit("<p born='1974' new='x'><b>Q&A</b></p>")
+    columns = (
+        field_reader(fields, limits=limits)(payload)["fields"],
+        matcher([], limits=limits)(payload, fields=fields)["fields"],
+        field_reader({"b": "/p/b"})(payload)["error"]["message"].contains("limits.repair"),
+    )
+    values = (date(1974, 1, 1), "<b>Q&amp;A</b>", [("/p/@new", "x")])
+    assert spark.range(0, 2, 1, 1).select(*columns).collect() == [(values, values, True)] * 2
+    assert "/p/@new (2)" in caplog.text
+    assert "bare_ampersand in 2" in caplog.text
 
 
 def test_without_fields_the_schemas_stay(orders):

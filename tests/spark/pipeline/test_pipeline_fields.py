@@ -10,6 +10,9 @@ import pytest
 import yaml
 
 pytest.importorskip("pyspark")
+from click.testing import CliRunner
+
+from sardonyx.cli import main
 from sardonyx.cli.run import read_yaml
 from sardonyx.errors import SettingsError
 from sardonyx.spark import PipelineSettings, read_results, run_pipeline
@@ -40,20 +43,24 @@ def stored(spark, folder, *columns) -> list[tuple]:
 
 
 @pytest.mark.parametrize("sink", [{"format": "json"}, {"by_outcome": True}])
-def test_values_keep_their_types_and_failed_casts_are_reported(spark, tmp_path, sink):
-    for name, text in {"good": ORDER.format("9.5"), "odd": ORDER.format("plenty"), "torn": "<order"}.items():
+def test_values_keep_their_types_and_failed_casts_are_reported(spark, tmp_path, sink, caplog):
+    for name, text in {"good": ORDER.format("9.5&#4;"), "odd": ORDER.format("plenty"), "torn": "<order"}.items():
         drop(tmp_path / "in", name, text)
     drop(tmp_path, "s.jsonl", '{"id": "all", "query": "/*"}\n')
     reports = []
-    run_pipeline(settings(tmp_path, sink), reports.append, spark)
-    others = ("Zoë", SENT, [date(1, 1, 1)])
-    assert stored(spark, tmp_path, "total", "`the.value`", "sent", "days") == [
-        ("good", "all", None, Decimal("9.50"), *others),
-        ("odd", "all", None, None, *others),
-        ("odd", None, "cast", None, *others),
-        ("torn", None, "not_well_formed", None, None, None, None),
+    fields = FIELDS | {"line": ["//s:name", "xml"], "rescued": {"type": "rescued"}}
+    with pytest.warns(UserWarning, match="field 'line' becomes the column 'field_line'"):
+        run_pipeline(settings(tmp_path, sink, fields=fields, limits={"repair": True}), reports.append, spark)
+    others = ("Zoë", SENT, [date(1, 1, 1)], '<name xmlns="urn:shop">Zoë</name>')
+    rescued = [{"path": "/s:order/@total", "text": "plenty"}]
+    assert stored(spark, tmp_path, "total", "`the.value`", "sent", "days", "field_line", "rescued") == [
+        ("good", "all", None, Decimal("9.50"), *others, None),
+        ("odd", "all", None, None, *others, rescued),
+        ("odd", None, "cast", None, *others, rescued),
+        ("torn", None, "not_well_formed", *[None] * 6),
     ]
-    assert reports[0].counts["field_errors"] == 1
+    assert [reports[0].counts[name] for name in ("field_errors", "rescued_values", "repaired_documents")] == [1, 1, 1]
+    assert caplog.text.count("/s:order/@total (1)") == caplog.text.count("'good': control_character in 1") == 1
 
 
 def test_a_row_for_each_element_and_one_for_each_fault(spark, tmp_path, caplog):
@@ -89,10 +96,24 @@ def test_only_the_first_fault_of_a_document_repeats_its_arrays(spark, tmp_path):
     ]
 
 
+def test_an_unedited_draft_is_accepted_under_free_column_names(tmp_path):
+    drop(tmp_path, "o.xml", "<o Result='r' field_result='f'><line kind='a' n='1'/><line kind='b' n='2'/></o>")
+    draft = yaml.safe_load(CliRunner().invoke(main, ["fields", str(tmp_path / "o.xml")]).stdout)
+    given = PipelineSettings(source="in", subscriptions="s.txt", explode="line", record="/all/o", **draft)
+    names = [name.lower() for name in given.explosion().schema.names]
+    assert (names, given.source.record) == (
+        ["field_field_result", "field_result", "field_kind", "n", "rescued"],
+        "/all/o",
+    )
+    with pytest.warns(UserWarning, match="becomes the column 'field_") as told:
+        given.typed_fields(warns=True)
+    assert len(told) == 2
+
+
 def test_a_wrong_explode_is_refused_before_spark_starts(tmp_path):
     fields = {"lines": {"each": "/o/l", "fields": {"result": "r"}}, "tags": ["//t", "array<string>"]}
-    with pytest.raises(SettingsError, match=r"field 'lines\.result': the results have a column"):
-        settings(tmp_path, fields=fields, explode="lines")
+    with pytest.raises(SettingsError, match="explode is 'line'; it must name one of the arrays"):
+        settings(tmp_path, fields=fields, explode="line")
     kafka = {"format": "kafka", "options": {"topic": "t"}}
     with pytest.raises(SettingsError, match="explode is for tables and files"):
         PipelineSettings(source="in", subscriptions="s.txt", fields=fields, explode="tags", sink=kafka)
@@ -119,14 +140,18 @@ def test_a_stream_with_joins_can_gain_a_field_but_not_change_a_type(spark, tmp_p
 
 @pytest.mark.parametrize("is_stream", [False, True])
 def test_a_field_that_no_document_has_gets_a_warning(spark, tmp_path, caplog, is_stream):
-    drop(tmp_path / "in", "with", ORDER.format("plenty"))
+    drop(tmp_path / "in", "with", ORDER.format("plenty").replace("Zoë", "<a>Zed</a><b>9</b>"))
     drop(tmp_path / "in", "without", "<other/>")
     drop(tmp_path, "s.jsonl", '{"id": "all", "query": "/*"}\n')
     more, reports = {"checkpoint": str(tmp_path / "state")} if is_stream else {}, []
     run_pipeline(settings(tmp_path, fields=FIELDS | {"lost": "/order/name"}, **more), reports.append, spark)
-    assert [message for message in caplog.messages if message.startswith("field")] == [
-        "field 'lost' is in no document; check its path, and namespaces or ignore_namespaces under field_options"
-    ]
+    lost, joined = sorted(message for message in caplog.messages if message.startswith("field"))
+    assert (
+        lost
+        == "field 'lost' is in no document; check its path, and namespaces or ignore_namespaces under field_options"
+    )
+    assert joined.startswith("field 'the.value': ")
+    assert "{type: rescued}" in joined
     assert not [name for name in reports[0].counts if name.startswith("sardonyx")]
 
 
@@ -160,7 +185,6 @@ def test_fields_are_in_the_value_of_a_kafka_record(spark):
 @pytest.mark.parametrize(
     ("fields", "message"),
     [
-        ({"Result": "/a"}, "field 'Result': the results have a column of this name"),
         ({"a": "/x:a"}, "field 'a': .*prefix"),
         ({"a": ["/a", "money"]}, "field 'a': 'money' is no type"),
         (yaml.safe_load("a: {path: /a, type: decimal(12,2)}"), "field 'a': .*put a text with a comma in quotes"),

@@ -22,6 +22,7 @@ from sardonyx.settings import Dtd, JoinSettings, Limits, Settings
 from sardonyx.spark.column.population import given_joins, given_limits
 from sardonyx.spark.inputs.kafka_frames import POSITION_ID
 from sardonyx.spark.joins import JoinsOn
+from sardonyx.spark.pipeline.field_names import FreeNames, with_free_names
 from sardonyx.spark.schemas import JOINED_WITH_KIND, REASON, UNCERTAINTY
 from sardonyx.spark.subscriptions import is_store
 
@@ -42,7 +43,7 @@ FILE_FORMATS = ("avro", "json", "orc", "parquet", "xml")
 """Formats of Spark that write folders of files, and can hold the results."""
 
 _RESULT_COLUMNS = {*JOINED_WITH_KIND.names, *REASON.names, "batch_id", "generation", "offset", "outcome"}
-"""The columns of the results in all layouts, whose names no field may have."""
+"""The columns of the results in all layouts. A field with such a name is renamed."""
 
 
 def _path(given: Any) -> Any:
@@ -294,7 +295,7 @@ class PipelineSettings(Settings, frozen=True):
     def typed_fields(self, *, warns: bool = False) -> Fields | None:
         """The compiled `fields`, if there are any; raises `SettingsError`, which names the field.
 
-        With `warns`, a misleading path gets a Python warning.
+        With `warns`, a misleading path and a renamed field get a Python warning.
         """
         if not self.fields:
             return None
@@ -306,12 +307,34 @@ class PipelineSettings(Settings, frozen=True):
         with warnings.catch_warnings():
             if not warns:
                 warnings.filterwarnings("ignore", "field ")
-            return Fields(self.fields, namespaces or None, options.ignore_namespaces, options.language)
+            names = self._free_names()
+            for name, column in names.renamed.items():
+                warnings.warn(
+                    f"field {name!r} becomes the column {column!r}, since the results have that name already",
+                    stacklevel=2,
+                )
+            return Fields(names.fields, namespaces or None, options.ignore_namespaces, options.language)
 
     def explosion(self) -> Explosion:
         """How the `fields` become columns of the results; raises `SettingsError`."""
-        reserved = _RESULT_COLUMNS.union(UNCERTAINTY.names if self.with_uncertainty else ())
-        return Explosion(declared(self.fields), self.explode, reserved, "the results have")
+        names = self._free_names()
+        reserved = UNCERTAINTY.names if self.with_uncertainty else ()
+        return Explosion(declared(names.fields), names.explode, reserved, "the results have")
+
+    def _free_names(self) -> FreeNames:
+        # A field `uncertainty` is not renamed, because earlier batches may have stored it under that name.
+        return with_free_names(self.fields, self.explode, _RESULT_COLUMNS)
+
+    @model_validator(mode="before")
+    @classmethod
+    def _with_record_of_draft(cls, given: Any) -> Any:
+        """The pasted draft of a dump has `record` beside its `fields`. That is the default of `source.record`."""
+        if not (isinstance(given, dict) and {"record", "fields"} <= given.keys()):
+            return given
+        others, source = {name: value for name, value in given.items() if name != "record"}, _path(given.get("source"))
+        if isinstance(source, SourceSettings):
+            source = source.model_dump(exclude_unset=True)
+        return others | {"source": {"record": given["record"], **source}} if isinstance(source, dict) else others
 
     @field_validator("fields", mode="before")
     @classmethod
