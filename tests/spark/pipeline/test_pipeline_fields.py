@@ -48,19 +48,24 @@ def test_values_keep_their_types_and_failed_casts_are_reported(spark, tmp_path, 
         drop(tmp_path / "in", name, text)
     drop(tmp_path, "s.jsonl", '{"id": "all", "query": "/*"}\n')
     reports = []
-    fields = FIELDS | {"line": ["//s:name", "xml"], "rescued": {"type": "rescued"}}
+    # A computed value reads no node, so each total is rescued, and one that cannot be cast is an error.
+    fields = FIELDS | {
+        "total": ["string(/*/@total)", "decimal(12,2)"],
+        "line": ["//s:name", "xml"],
+        "rescued": {"type": "rescued"},
+    }
     with pytest.warns(UserWarning, match="field 'line' becomes the column 'field_line'"):
         run_pipeline(settings(tmp_path, sink, fields=fields, limits={"repair": True}), reports.append, spark)
     others = ("Zoë", SENT, [date(1, 1, 1)], '<name xmlns="urn:shop">Zoë</name>')
     rescued = [{"path": "/s:order/@total", "text": "plenty"}]
     assert stored(spark, tmp_path, "total", "`the.value`", "sent", "days", "field_line", "rescued") == [
-        ("good", "all", None, Decimal("9.50"), *others, None),
+        ("good", "all", None, Decimal("9.50"), *others, [{"path": "/s:order/@total", "text": "9.5"}]),
         ("odd", "all", None, None, *others, rescued),
         ("odd", None, "cast", None, *others, rescued),
         ("torn", None, "not_well_formed", *[None] * 6),
     ]
-    assert [reports[0].counts[name] for name in ("field_errors", "rescued_values", "repaired_documents")] == [1, 1, 1]
-    assert caplog.text.count("/s:order/@total (1)") == caplog.text.count("'good': control_character in 1") == 1
+    assert [reports[0].counts[name] for name in ("field_errors", "rescued_values", "repaired_documents")] == [1, 2, 1]
+    assert caplog.text.count("/s:order/@total (2)") == caplog.text.count("'good': control_character in 1") == 1
 
 
 def test_a_row_for_each_element_and_one_for_each_fault(spark, tmp_path, caplog):

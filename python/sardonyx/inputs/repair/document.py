@@ -26,6 +26,7 @@ _ERASED_BLOCK = "\0" * 512
 """A disk or an interrupted download leaves such zeros in the place of data."""
 _ENTITY = re.compile(r"<!ENTITY\s++([^\s<]++)")
 _UNDECLARED = re.compile(r"the namespace prefix '([^']+)' is not declared")
+_USED_PREFIX, _DECLARED_PREFIX = re.compile(rf"[<\s]({NAME}):\w"), re.compile(r"xmlns:([^\s=]++)")
 _MOST_PREFIXES = 8
 _NAMESPACES = {"xsi": "http://www.w3.org/2001/XMLSchema-instance", "xlink": "http://www.w3.org/1999/xlink"}
 
@@ -41,7 +42,9 @@ def repair_document(payload: AnyStr, limits: Limits) -> tuple[AnyStr, set[str]] 
         text = _decoded(payload, kinds)
         if _ERASED_BLOCK in text.rstrip("\0") or not text.startswith("<"):
             return None
-        text = _with_prefixes(_without_controls(_escaped(text, kinds), kinds), limits, kinds)
+        text = _without_controls(_escaped(text, kinds), kinds)
+        if kinds or _may_lack_prefixes(text):  # otherwise a second parse would only find the same fault
+            text = _with_prefixes(text, limits, kinds)
         if kinds:
             return (text if isinstance(payload, str) else to_utf8(text)), kinds
     return None
@@ -81,6 +84,10 @@ def _without_controls(text: str, kinds: set[str]) -> str:
         return "" if text[start - 1] in _BORDERS or text[end : end + 1] in _BORDERS else " "
 
     return _CONTROL_RUN.sub(replacement, text)
+
+
+def _may_lack_prefixes(text: str) -> bool:
+    return not {"xml", "xmlns", *_DECLARED_PREFIX.findall(text)}.issuperset(_USED_PREFIX.findall(text))
 
 
 def _with_prefixes(text: str, limits: Limits, kinds: set[str]) -> str:

@@ -209,7 +209,7 @@ def _bounded(runs: Iterable[Item | Records]) -> Iterator[Item | Records]:
 
 def _item_columns(rows: Sequence[int], items: Sequence[Item]) -> list[pa.Array]:
     """The file's row, the member, the record, the payload and the error of each item."""
-    members, records, payloads = zip(*items, strict=True)
+    members, records, payloads, _offsets = zip(*items, strict=True)
     return [
         pa.array(rows, pa.int64()),
         pa.array(members, pa.string()),

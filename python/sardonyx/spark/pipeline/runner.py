@@ -85,9 +85,9 @@ class BatchReport:
     counts: dict[str, int]
     """Those of `match_counts` (`field_errors` only with `fields`), `joined` (notifications of joins) and, if there are
     any, `repaired_documents`, `rescued_values`, `join_dead_letters` and `oversized_records`
-    (counted results that were too large for Kafka, and were written as
-    dead letters). A single run with deadlines has `open_deadlines`. With `prefilter`: `documents`, `handed_over`,
-    `dead_letters` and, if there are any, `outlines` (unwanted alerts of which only id and area were forwarded)."""
+    (counted results that were too large for Kafka, and were written as dead letters). A single run with deadlines has
+    `open_deadlines`. With `prefilter`: `documents`, `handed_over`, `dead_letters` and, if there are any, `outlines`
+    (unwanted alerts of which only id and area were forwarded)."""
     refused_subscriptions: int
     """Subscriptions that could not be registered, and so match nothing."""
     duration_s: float
