@@ -55,7 +55,9 @@ def match(*options):
     return result.exit_code, result.stdout, result.stderr
 
 
-def test_json_lines_have_the_answers_of_the_library():
+@pytest.mark.parametrize("many_ids", [0, 100])
+def test_json_lines_have_the_answers_of_the_library(monkeypatch, many_ids):
+    monkeypatch.setattr("sardonyx.inputs.payloads._MANY_IDS", many_ids)
     _, printed, _ = match("--json", "--stream", "shop")
     broker = Broker()
     broker.register_many(SUBSCRIPTIONS)

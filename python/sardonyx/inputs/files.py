@@ -28,7 +28,7 @@ Run: TypeAlias = Document | DeadLetter | Dump | rows.Rows
 
 _SMALL_FILE_BYTES = 256 * 1024
 """A file up to this size is read in one piece."""
-_RUN_BYTES = 4 * 1024 * 1024
+_RUN_BYTES = 2 * 1024 * 1024
 
 
 class _RegularFile(str):

@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 from array import array
 from collections.abc import Iterator
+from functools import cached_property
 from itertools import pairwise
 
 import pyarrow as pa
@@ -28,19 +29,18 @@ class SmallFiles:
     def __init__(self, stream: str | None, most_bytes: int) -> None:
         """`most_bytes` is the size of the largest file that it takes."""
         self._stream, self._most_bytes = stream, most_bytes
-        self._start_run()
-
-    def _start_run(self) -> None:
-        self._buffer = pa.allocate_buffer(_RUN_BYTES + self._most_bytes)
-        self._bytes = memoryview(self._buffer).cast("B")
         self._names, self._ends = list[str](), [0]
         self.is_full = False
         """Whether `take` must be called before the next `add`."""
 
+    @cached_property
+    def _buffer(self) -> memoryview:
+        return memoryview(pa.allocate_buffer(_RUN_BYTES + self._most_bytes)).cast("B")
+
     def add(self, name: str) -> bool:
         """Read a regular file. False if it needs the general reader: it is large, packed, empty or unreadable."""
         start = self._ends[-1]
-        room = self._bytes[start : start + self._most_bytes]
+        room = self._buffer[start : start + self._most_bytes]
         try:
             descriptor = os.open(name, os.O_RDONLY)
             try:
@@ -63,11 +63,13 @@ class SmallFiles:
         if not self._names:
             return
         names, ends, buffer = self._names, self._ends, self._buffer
-        self._start_run()
+        self._names, self._ends, self.is_full = [], [0], False
         if len(names) < _FEW_FILES or not is_unicode("".join(names)):
             for name, (start, end) in zip(names, pairwise(ends), strict=True):
-                yield Document(str(name), buffer[start:end].to_pybytes(), self._stream)
+                yield Document(str(name), bytes(buffer[start:end]), self._stream)
             return
-        payloads = pa.Array.from_buffers(pa.binary(), len(names), [None, pa.py_buffer(array("i", ends)), buffer])
+        del self._buffer  # the array keeps it, so the next run gets a new one
+        buffers = [None, pa.py_buffer(array("i", ends)), pa.py_buffer(buffer)]
+        payloads = pa.Array.from_buffers(pa.binary(), len(names), buffers)
         columns = pa.record_batch({"document_id": pa.array(names, pa.large_string()), "payload": payloads})
         yield Rows("", self._stream, 1, columns)

@@ -20,6 +20,7 @@ __all__ = ["WRITERS", "Writer"]
 
 _ARRAY_BYTES = 512
 """About what an Arrow array takes beside its values."""
+_ROW_GROUP_ROWS = 100_000
 _SAMPLED_ROWS = 4096
 _FORMULA = re.compile(r"[\t\r\n]|\s*[=+\-@\uff1d\uff0b\uff0d\uff20]")
 """The start of a text that a spreadsheet may evaluate, also in full-width characters."""
@@ -56,11 +57,15 @@ class _Parquet(Writer):
     def __init__(self, file: IO[bytes], schema: pa.Schema) -> None:
         super().__init__(file, schema)
         self._waiting: list[pa.RecordBatch] = []
+        self._waiting_rows = 0
         self._writer: Any = None
 
     def write(self, rows: pa.Table) -> None:
         self._waiting += rows.to_batches()
         self.waiting_bytes += rows.nbytes + _ARRAY_BYTES * rows.num_columns
+        self._waiting_rows += rows.num_rows
+        if self._waiting_rows >= _ROW_GROUP_ROWS:
+            self.flush()
 
     def flush(self) -> None:
         import pyarrow.parquet  # slow to import
@@ -72,7 +77,7 @@ class _Parquet(Writer):
             self._writer = pyarrow.parquet.ParquetWriter(self._file, self._schema, use_dictionary=repeating)
         if rows.num_rows:
             self._writer.write_table(rows)
-        self._waiting, self.waiting_bytes = [], 0
+        self._waiting, self._waiting_rows, self.waiting_bytes = [], 0, 0
 
     def close(self) -> None:
         if self._writer is not None:
