@@ -4,19 +4,19 @@
 //! that would break this rule, such as `*` beside `a`, is not added.
 
 use super::paths::Step;
-use foldhash::fast::FixedState;
-use hashbrown::HashMap;
 use sardonyx_document::{Document, NodeId, NodeKind};
 use sardonyx_query::ir::alternatives::is_several;
 use sardonyx_query::ir::symbols::{DocumentSymbols, NO_SYMBOL, NameTest, Symbol, SymbolTable};
+use smallvec::SmallVec;
 
 /// A step that one or more paths share.
 #[derive(Debug, Default)]
 struct Branch {
     /// The next steps, each with the number of its branch.
     children: Vec<(Step, usize)>,
-    /// The same numbers by [`key`].
-    by_test: HashMap<u64, usize, FixedState>,
+    /// The symbol, kind and branch of each of these steps, by the low bits of the symbol. Symbols are consecutive numbers,
+    /// so they need no hash function.
+    buckets: Vec<SmallVec<[(Symbol, NodeKind, u32); 1]>>,
     /// The kinds of nodes that the next steps select, as a bit set.
     kinds: u8,
     /// The kinds that they select without a name test.
@@ -38,19 +38,33 @@ impl Branch {
         self.leads_to_single && !self.ends_array && self.fields.len() > 1
     }
 
+    fn add_child(&mut self, step: Step, branch: usize) {
+        self.kinds |= bit(step.kind);
+        self.unnamed_kinds |= if step.symbol.is_none() { bit(step.kind) } else { 0 };
+        let mut in_buckets = self.children.len();
+        self.children.push((step, branch));
+        let size = self.children.len().next_power_of_two();
+        if size > self.buckets.len() {
+            (self.buckets, in_buckets) = (vec![SmallVec::new(); size], 0);
+        }
+        for (step, branch) in &self.children[in_buckets..] {
+            let symbol = step.symbol.unwrap_or(NO_SYMBOL);
+            self.buckets[symbol as usize & (size - 1)].push((symbol, step.kind, *branch as u32));
+        }
+    }
+
     /// The number of the next branch that selects a node of this kind and name.
     #[inline]
     fn child(&self, kind: NodeKind, name: usize, names: &DocumentSymbols) -> Option<usize> {
-        let find = |symbol: &Symbol| self.by_test.get(&key(kind, *symbol)).copied();
+        let find = |symbol: &Symbol| {
+            let bucket = &self.buckets[*symbol as usize & (self.buckets.len() - 1)];
+            bucket.iter().find(|entry| entry.0 == *symbol && entry.1 == kind).map(|entry| entry.2 as usize)
+        };
         if self.unnamed_kinds & bit(kind) != 0 {
             return find(&NO_SYMBOL);
         }
         find(&names.expanded[name]).or_else(|| names.others(name).iter().find_map(find))
     }
-}
-
-fn key(kind: NodeKind, symbol: Symbol) -> u64 {
-    (kind as u64) << 32 | u64::from(symbol)
 }
 
 fn bit(kind: NodeKind) -> u8 {
@@ -111,11 +125,8 @@ impl PathTree {
     }
 
     fn add_branch(&mut self, parent: usize, step: Step) -> usize {
-        let (number, parent) = (self.0.len(), &mut self.0[parent]);
-        parent.children.push((step, number));
-        parent.by_test.insert(key(step.kind, step.symbol.unwrap_or(NO_SYMBOL)), number);
-        parent.kinds |= bit(step.kind);
-        parent.unnamed_kinds |= if step.symbol.is_none() { bit(step.kind) } else { 0 };
+        let number = self.0.len();
+        self.0[parent].add_child(step, number);
         self.0.push(Branch { is_first_only: step.is_first_only, ..Branch::default() });
         number
     }

@@ -230,6 +230,7 @@ impl<'d> Reading<'d> {
     }
 
     /// Stores a struct with these members.
+    #[inline(never)]
     fn members(
         &mut self,
         members: Range<usize>,
@@ -388,8 +389,14 @@ impl<'d> Reading<'d> {
         column: &mut Column,
         row: usize,
     ) -> Result<(), Stop> {
+        // Each item is stored once, so any placeholder will do.
         let item = std::mem::replace(&mut self.scratch.items[item], Selected::NotANumber);
         let outcome = match (&self.fields.fields[number].kind, item.node()) {
+            (Kind::Scalar(scalar, notation), Some(node))
+                if notation.is_usual() && self.usual_scalar(*scalar, node, column, row) =>
+            {
+                Ok(())
+            }
             (Kind::Scalar(scalar, notation), _) => self.scalar(number, (*scalar, notation), &item, column, row),
             (Kind::Struct(_), Some(node)) if nodes::is_null_struct(self.document, node) => Ok(()),
             (Kind::Struct(members), Some(node)) => {

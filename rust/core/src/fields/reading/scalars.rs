@@ -111,9 +111,9 @@ impl<'d> Reading<'d> {
             if content == Content::Single {
                 self.check_single_text(number, scalar, node)?;
             }
-            // The nodes inside will be marked as read.
-            self.charge(self.fields.rescued.map_or(0, |_| size))?;
         }
+        // The nodes inside will be marked as read.
+        self.charge(self.fields.rescued.map_or(0, |_| size))?;
         Ok(document.string_value(node).into())
     }
 
