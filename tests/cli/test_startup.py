@@ -53,7 +53,13 @@ def test_match_imports_only_what_it_needs(tmp_path):
     nanoseconds = pa.array([1_700_000_000_123_456_789], pa.timestamp("ns", "UTC"))  # PyArrow needs pandas for these
     pq.write_table(pa.table({"payload": ["<a/>"], "timestamp": nanoseconds}), tmp_path / "a.parquet")
     modules = imported_by("match", "-s", "queries.txt", "--json", "--nodes", "a.xml", "a.parquet", folder=tmp_path)
-    assert not modules & {"numpy", "pandas", "rich.progress", "xmlschema", "sardonyx.cli.run"}
+    assert not modules & {"numpy", "pandas", "rich", "xmlschema", "sardonyx.cli.run"}
+
+
+def test_convert_imports_only_what_it_needs(tmp_path):
+    (tmp_path / "a.xml").write_text("<a><b c='1'/><b c='2'/></a>")
+    modules = imported_by("convert", "a.xml", "--linked", "-o", "tables/", folder=tmp_path)
+    assert not modules & {"numpy", "pandas", "rich", "xmlschema", "sardonyx.cli.match"}
 
 
 def test_several_threads_may_be_the_first_to_use_the_package():

@@ -5,6 +5,7 @@ import sys
 from decimal import Decimal
 from pathlib import Path
 
+import pyarrow.parquet as pq
 import pytest
 from click.testing import CliRunner
 
@@ -248,3 +249,10 @@ def test_the_printed_draft_reads_documents():
     (row,) = Broker().match_batch([document], fields=Fields.read("fields.yaml")).fields.to_pylist()
     assert [tuple(price.values()) for price in row["price"]] == [(Decimal("1.5"), "EUR"), (None, "USD")]
     assert [value["text"] for value in row["rescued"]] == ["more"]
+
+
+def test_convert_takes_a_schema_among_its_files():
+    write(parent("r", leaf("size", options=MANY), leaf("late", "xs:date", OPTIONAL)), "MAIN.XSD")
+    Path("r.xml").write_text("<r><size>1</size></r>")
+    assert CliRunner().invoke(main, ["convert", "MAIN.XSD", "r.xml", "-o", "r.parquet"]).exit_code == codes.FOUND
+    assert pq.read_table("r.parquet", columns=["size", "late"]).to_pylist() == [{"size": ["1"], "late": None}]

@@ -28,7 +28,7 @@ from sardonyx.cli.fields import (
 from sardonyx.cli.help import SectionedCommand
 from sardonyx.cli.joined import TIMESTAMP, Clock, Joiner
 from sardonyx.cli.likely_causes import LikelyCauses
-from sardonyx.cli.match_output import JsonLines, NodeList, ResultTable
+from sardonyx.cli.match_output import JsonLines
 from sardonyx.cli.matched import BatchMatcher, Matched
 from sardonyx.document_batches import processors
 from sardonyx.explanation import printable
@@ -179,8 +179,12 @@ def match(
         stats = population.broker.stats()
         has_results = stats["transformations"] + stats["joins"] > 0
         index = population.broker.index
-        table = ResultTable(index, has_results, fields.names if fields else (), only_results=write is not None)
-        output = JsonLines(nodes) if as_json else NodeList(index) if nodes else table
+        output: JsonLines | NodeList | ResultTable = JsonLines(nodes)
+        if not as_json:
+            from sardonyx.cli.match_text import NodeList, ResultTable  # Rich is slow to import
+
+            table = ResultTable(index, has_results, fields.names if fields else (), only_results=write is not None)
+            output = NodeList(index) if nodes else table
         clock = None if timestamp is None else Clock(timestamp, settings, prefixes, ignore_namespaces)
         joiner = Joiner(population.broker, settings, clock) if stats["joins"] else None
         if clock is not None and joiner is None:

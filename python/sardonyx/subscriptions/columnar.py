@@ -12,7 +12,6 @@ from typing import Any
 
 import pyarrow as pa
 import pyarrow.compute as pc
-import pyarrow.parquet
 
 from sardonyx.errors import SubscriptionFileError
 from sardonyx.subscriptions import columns
@@ -29,7 +28,7 @@ _MEASURED_BYTES = 128 << 20
 def read_parquet(path: Path, options: ReadOptions) -> Iterator[SubscriptionBatch]:
     """`.parquet`: columns `subscription_id` (or `id`) and `query`; others than the known ones are ignored."""
     with _opened(path) as raw:
-        file = pyarrow.parquet.ParquetFile(raw, buffer_size=1 << 20, pre_buffer=False)
+        file = _parquet_file(raw, buffer_size=1 << 20, pre_buffer=False)
         if not file.metadata.num_rows:
             return
         header = _header(file.schema_arrow.names, path, options)
@@ -54,6 +53,12 @@ def read_arrow_stream(path: Path, options: ReadOptions) -> Iterator[Subscription
         table.validate(full=True)
         rows = _batch_rows(table.num_rows, size)
         yield from _batches((table.slice(at, rows) for at in range(0, table.num_rows, rows)), header, path, options)
+
+
+def _parquet_file(raw: pa.NativeFile, **options: Any) -> Any:
+    import pyarrow.parquet  # slow, since it imports the clients of all cloud file systems
+
+    return pyarrow.parquet.ParquetFile(raw, **options)
 
 
 def _header(names: list[str], path: Path, options: ReadOptions) -> columns.Header:
@@ -97,7 +102,7 @@ def _checked_size(raw: pa.NativeFile, file: Any, names: list[str], path: Path, o
     size = sum(chunk.num_values * max(4, file.schema.column(at).length) for _, at, chunk in chunks)
     options.check(path, size=size)
     paths = [file.schema.column(at).path for at in leaves]
-    encoded = pyarrow.parquet.ParquetFile(raw, metadata=file.metadata, read_dictionary=paths)
+    encoded = _parquet_file(raw, metadata=file.metadata, read_dictionary=paths)
     for number, at, chunk in chunks:
         if chunk.physical_type != "BYTE_ARRAY":
             continue

@@ -1,0 +1,188 @@
+"""What `sardonyx match` prints for people: a table, or a list of nodes."""
+
+from __future__ import annotations
+
+from abc import ABC, abstractmethod
+from collections.abc import Sequence
+from functools import cache, partial
+
+from rich.padding import Padding
+from rich.table import Table
+from rich.text import Text
+
+from sardonyx._core import Index
+from sardonyx.cli import common
+from sardonyx.cli.matched import Matched
+from sardonyx.explanation import printable
+from sardonyx.joins.outline import outline_of
+from sardonyx.model import DeadLetter, Notification, join_fields_as_text
+from sardonyx.reports import MatchResult
+
+_TABLE_ROWS = 1000
+"""A longer table is printed in parts, so that a dump need not fit in memory."""
+_SHOWN_IDS = 20
+_SHOWN_CHARACTERS = 500
+
+
+class _Text(ABC):
+    """What both outputs for people share: notifications on standard output, refusals on standard error."""
+
+    def __init__(self, index: Index) -> None:
+        self._outline = cache(partial(outline_of, index))
+        self._out = common.console()
+        self._found = 0
+        self._letters: list[DeadLetter] = []
+        self._refused = 0
+
+    def refused(self, letters: list[DeadLetter]) -> None:
+        self._refused = len(letters)
+        if letters:
+            common.console(stderr=True).print(common.refusals("Refused subscriptions", letters))
+
+    def add(self, matched: Matched) -> None:
+        for row in matched.rows_with_errors():
+            self._letters += [*matched.letters.get(row, ()), *matched.field_letters(row)]
+        self._found += matched.report.matches.num_rows
+        self._show(matched)
+
+    def add_joined(self, letters: Sequence[DeadLetter], notifications: Sequence[Notification]) -> None:
+        self._letters += letters
+        self._found += len(notifications)
+        for each in notifications:
+            self._show_joined(each)
+
+    def _happened(self, joined: Notification) -> str:
+        """Describe a join's notification: its documents, its kind and due time, and any uncertainty."""
+        text, fields = " + ".join(map(printable, joined.documents)), join_fields_as_text(joined)
+        if kind := fields.pop("kind", None):
+            outline = self._outline(joined.subscription_id)
+            absent = "nothing preceded at" if outline and outline.look_back_us else "nothing followed until"
+            text += f": {absent if kind == 'absence' else 'total reached at'} {fields.pop('due')}"
+        return text + "".join(f" ({name}: {value})" for name, value in fields.items())
+
+    @abstractmethod
+    def _show(self, matched: Matched) -> None:
+        """Show what became of some documents."""
+
+    @abstractmethod
+    def _show_joined(self, joined: Notification) -> None:
+        """Show a notification of a join."""
+
+    def end(self, documents: int, subscriptions: int) -> None:
+        if self._letters:
+            common.console(stderr=True).print(common.refusals("Dead letters", self._letters))
+        counts = [
+            common.counted(self._found, "notification"),
+            common.counted(len(self._letters), "dead letter"),
+            common.counted(self._refused, "refused subscription"),
+        ]
+        given = f"{common.counted(documents, 'document')}, {common.counted(subscriptions, 'subscription')}"
+        self._out.print(f"{given}: {', '.join(counts)}")
+
+
+class ResultTable(_Text):
+    """A table: all filters of a document share a row, every transformation and join has its own."""
+
+    def __init__(self, index: Index, has_results: bool, fields: Sequence[str], only_results: bool) -> None:
+        """With `only_results`, filters and fields are left out, because they go to a file."""
+        super().__init__(index)
+        self._has_results = has_results
+        self._fields = () if only_results else fields
+        self._only_results = only_results
+        self._start()
+
+    def _start(self) -> None:
+        self._table = Table(border_style="dim", header_style="bold")
+        self._table.add_column("document", overflow="fold")
+        self._table.add_column("subscriptions", overflow="fold", style="green")
+        if self._has_results:
+            self._table.add_column("result", overflow="fold")
+        for name in self._fields:
+            self._table.add_column(Text(printable(name)), overflow="fold")
+
+    def _show_joined(self, joined: Notification) -> None:
+        who = Text(printable(joined.subscription_id))
+        self._table.add_row(Text(self._happened(joined)), who, _shown(joined.result or ""))
+        self._print_if_long()
+
+    def _show(self, matched: Matched) -> None:
+        found = matched.by_row(only_results=self._only_results)
+        for row in range(len(matched.batch)) if self._fields else list(found):
+            name, values = Text(printable(_title(matched, row))), matched.values[row] if self._fields else {}
+            filters = [who for who, text in found[row].items() if text is None]
+            if filters or values:
+                ids = ", ".join(map(printable, filters[:_SHOWN_IDS]))
+                more = len(filters) - _SHOWN_IDS
+                shown = Text(ids + (f" and {more} more (--json lists all)" if more > 0 else ""))
+                self._table.add_row(name, shown, *[None] * self._has_results, *map(_value, values.values()))
+            for who, text in found[row].items():
+                if text is not None:
+                    self._table.add_row(name, Text(printable(who)), _shown(text))
+            self._print_if_long()
+
+    def _print_if_long(self) -> None:
+        if self._table.row_count >= _TABLE_ROWS:
+            self._out.print(self._table)
+            self._start()
+
+    def end(self, documents: int, subscriptions: int) -> None:
+        """Print the rest of the table, and the summary."""
+        if self._table.row_count:
+            self._out.print(self._table)
+        super().end(documents, subscriptions)
+
+
+class NodeList(_Text):
+    """A list: below each document its subscriptions, and below these the nodes with line, path and value."""
+
+    def _show_joined(self, joined: Notification) -> None:
+        self._line(0, Text(self._happened(joined), "bold"))
+        self._line(1, Text(printable(joined.subscription_id), "green"))
+        self._line(2, _shown(joined.result or ""))
+
+    def _show(self, matched: Matched) -> None:
+        found = matched.by_row()
+        for row, values in enumerate(matched.values):
+            if (selections := matched.selections.get(row, [])) or values:
+                self._show_document(_title(matched, row), values, selections, found[row])
+
+    def _show_document(
+        self, name: str, values: dict[str, str | None], selections: list[MatchResult], texts: dict[str, str | None]
+    ) -> None:
+        self._line(0, Text(printable(name), "bold"))
+        for field, content in values.items():
+            self._line(1, Text(f"{printable(field)}: ") + _value(content))
+        for selection in selections:
+            self._line(1, Text(printable(selection.subscription_id), "green"))
+            if (text := texts.get(selection.subscription_id)) is not None:
+                self._line(2, _shown(text))
+            for node in selection.nodes:
+                self._line(2, Text(f"line {node.line}: {printable(node.path)}"))
+                value = Text(printable(" ".join(node.value.split())), "dim", no_wrap=True, overflow="ellipsis")
+                if value:
+                    self._line(3, value)
+
+    def _line(self, level: int, text: Text) -> None:
+        text.overflow = text.overflow or "fold"
+        self._out.print(Padding.indent(text, 2 * level))
+
+
+def _title(matched: Matched, row: int) -> str:
+    """The name of a document, with its uncertainty if a join has published it."""
+    name = matched.batch.name(row)
+    return f"{name} (uncertainty: {matched.uncertainties[name]})" if name in matched.uncertainties else name
+
+
+def _value(value: str | None) -> Text:
+    """The value of a field for a cell."""
+    return Text("null", "dim") if value is None else _shown(value)
+
+
+def _shown(result: str) -> Text:
+    """A result for a cell: on one line, and cut where it is long."""
+    if not result:
+        return Text("(empty)", "dim")
+    text = printable(" ".join(result[: 2 * _SHOWN_CHARACTERS].split()))
+    if len(result) <= _SHOWN_CHARACTERS:
+        return Text(text)
+    return Text(f"{text[:_SHOWN_CHARACTERS]} ... ({len(result):,} characters; --json has all)")
