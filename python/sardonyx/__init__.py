@@ -11,6 +11,7 @@ in process, `sardonyx.spark` in Spark jobs and streams, and the command `sardony
 ['expensive']
 """
 
+import functools
 import importlib
 import typing
 
@@ -74,6 +75,7 @@ __all__ = [
 ]
 
 
+@functools.cache
 def _import_library() -> None:
     """Import all deferred names. The order is fixed, so that threads wait for each other at the first module."""
     for path, names in _DEFERRED.items():
