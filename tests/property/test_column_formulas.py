@@ -183,6 +183,8 @@ _MODERN_OPAQUE: Grammar = {
     "test": [
         "tokenize(@w, #r) = #w",
         "@v = (#i to #z)",
+        "sx:contains-words(({text}, data(k)), #k)",
+        "sx:search(head((data(k), {number})), #k)",
         "subsequence(k, #i mod 2, 2)/../@v {op} #n",
         "matches(string(position()), #r)",
         "round(xs:decimal(@v), #i - 2) {op} #d",

@@ -13,9 +13,10 @@ EVALUATION = 60
 
 
 def measure(form):
-    """The matches and the work of `COUNT` filters, in which `n` is different for each, and `few` has 75 values."""
+    """The matches and the work of `COUNT` filters, in which `n` is unique, `few` has 75 values, and `side` has 3."""
     broker = Broker()
-    assert not broker.register_many((str(n), form.format(n=n, few=n % 75), "xpath3") for n in range(COUNT)).refused
+    queries = (form.format(n=n, few=n % 75, side=n % 3) for n in range(COUNT))
+    assert not broker.register_many((str(n), query, "xpath3") for n, query in enumerate(queries)).refused
     return len(broker.match(DOCUMENT)), broker.stats()["filter_work"]
 
 
@@ -27,6 +28,7 @@ def measure(form):
         "//l[concat(s, '{n}') != @c]/@n[. * {n} < -.]",
         "count(//l[concat(s, '{n}') != @c]) > 100 + {n}",
         "avg(//l[concat(s, '{n}') != @c]/@n) > 100 + {n}",
+        "min(//l[concat(s, '{n}') != @c]/(@n * 0.{few})) > 100 + {n}",
         "min(//l[concat(s, '{n}') != @c]/@n) > 100 + {n}",
     ],
 )
@@ -46,6 +48,9 @@ def test_a_cheap_condition_goes_first_wherever_it_stands(form):
         pytest.param("//l[concat(s, '{n}') != @c]", COUNT, COUNT, id="the first node decides"),
         pytest.param("//l[not(matches(s, '^[A-C]-[0-9]{{4}}|x{n}'))]", 0, 5 * LINES, id="patterns"),
         pytest.param("//l[substring-after(s, '-{n}') = '7']", 4, 20 * LINES, id="substrings"),
+        pytest.param("//l[not(matches(substring(s, {side}), '0|x{n}'))]", 0, 10 * LINES, id="patterns in few texts"),
+        pytest.param("//l[sx:search(head((data(t), s)), '{n}')]", LINES, 20 * LINES, id="a search in any items"),
+        pytest.param("//l[sx:contains-words(data(s), '{n}')]", LINES, 20 * LINES, id="words in any items"),
     ],
 )
 def test_the_evaluator_runs_once_for_each_case(form, expected, evaluations):
@@ -74,6 +79,12 @@ def test_a_pattern_is_not_preceded_by_a_search_for_each_of_its_literals():
     form = "//l[matches(s, '[w-{last}]{{{{2,1{{few}}}}}}') or @n * {{n}} < -@n]"
     with_literals, without = (measure(form.format(last=last))[1] for last in "z~")
     assert with_literals < 1.5 * without
+
+
+def test_signatures_share_the_results_of_a_common_subexpression():
+    form = "//l[sum(string-to-codepoints(string-join((1 to 20) ! '-', s))) * {n} < -@n + count(x%s)]"
+    one, three = (measure(form % name)[1] for name in ("", "{side}"))
+    assert three < 2 * one
 
 
 def test_a_condition_on_the_parent_is_evaluated_once_for_all_children():

@@ -46,6 +46,10 @@ SPELLINGS = [
         ("xquery", "for $o in //order, $c in //customer let $k := +$c/@no, $v := +$o/buyer where $v eq $k return 1"),
         ("xpath3", "//order[some $c in //customer satisfies (let $k := $c/@id return $k = @customer)]"),
         ("xquery", "for $d in distinct-values(//date/xs:date(.)) return count(//order[xs:date(date) eq $d])"),
+        ("xquery", "for $o in //order return count($o/../order[number(total) > number($o/total)])"),
+        ("xquery", "for $o in //order return $o/following-sibling::order[number(total) > number($o/total)][1]/total"),
+        ("xquery", "for $o in //order return $o/preceding-sibling::order[number(total) < number($o/total)][1]/total"),
+        ("xquery", "for $o in //order return count((//order except $o)[@customer = $o/@customer])"),
     )
 ]
 
@@ -115,6 +119,7 @@ _LOOPS = (
     "sum({all}[{own} {op} {a}]/@n)",
     "sum(for $b in {all} where {b} {op} {a} return $b/@n * $a/@n)",
     "{total}({all}[position() > $i]/({own}))",
+    "({all} except $a)[{own} {op} {a}][position() < 3]/@n/string()",
 )
 _SEQUENCES = ("//l", "$all", "reverse($all)", "$a/../l", "$a/preceding-sibling::l", "$a/following::l[@n > 1]")
 _SEQUENCES += ("$a/preceding-sibling::l[@n > 2] | $a",)
@@ -156,6 +161,7 @@ _TESTS = (
 )
 _VARIABLE_RESTS = ("[k = $v]", "[@n = $v][1]", "[k][@n = $v][last()]/k", "/k[. = $v][1]", "[3][@n = $v]", "/*[. = $v]")
 _VARIABLE_RESTS += ("[@n != $v][2]", "[@n <= number($v)][k][last() - 1]", "[not(@n = $v)][position() < 4][@n > 2][1]")
+_VARIABLE_RESTS += ("[@n > number($v)][1]", "[k][number(@n) < number($v)][2]/k")
 
 
 def _exact_sum(_context, nodes) -> float:
@@ -181,6 +187,9 @@ def test_paths_among_many_siblings_agree_with_libxml2(count: int) -> None:
         expected = " ".join(",".join(node.xpath("string()") for node in nodes) for nodes in found)
         query = f"for $l in //l let $v := $l/@n return string-join($l/{path}, ',')"
         assert engine.evaluate(query, payload).text == expected, (path, payload)
+        path = step + "[k][@n > number($v)]"
+        ranks = " ".join(str(len(line.xpath(path, v=line.get("n")))) for line in root.iter("l"))
+        assert engine.evaluate(f"//l ! (let $v := @n return count({path}))", payload).text == ranks, (path, payload)
 
 
 @pytest.mark.parametrize("before", ["$a/preceding-sibling::l", "$a/preceding-sibling::l[@n > 2]", "$a/preceding::k"])

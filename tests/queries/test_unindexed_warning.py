@@ -107,6 +107,12 @@ def test_the_warning_is_true_of_types(form, is_linear):
     assert measure([form.format(n=n) for n in range(1200)], [DOCUMENT], "xpath3") == (is_linear, is_linear)
 
 
+@pytest.mark.parametrize(("length", "is_slow"), [(100, False), (2000, True)])
+def test_patterns_that_are_too_large_for_a_sieve_are_reported(length, is_slow):
+    report = Broker().register_many((str(n), f"//s[not(matches(., 'w{n}|t{{{length}}}'))]") for n in range(120))
+    assert is_reported(report.warnings) == is_slow
+
+
 @pytest.mark.parametrize(("second", "is_linear"), [("'x', 'y{n}'", True), ("'x{n}', 'y{n}'", False)])
 def test_one_shared_member_of_each_list_makes_a_crowd(second, is_linear):
     form = f"//s[@k = ('a', 'b') and @b = ({second}) and {SLOW}]"

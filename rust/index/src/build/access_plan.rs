@@ -35,8 +35,9 @@ const MAX_CHECKED_RUN: usize = 4;
 const MANY_ROWS: usize = 1024;
 /// If this many sampled rows share an access constant on average, columnar evaluation is faster than exclusions.
 const MIN_LONG_RUN: usize = 256;
-/// If the alternatives of an access predicate select one in this many rows, scanning all rows is faster.
-const SCANNED_DIVISOR: f64 = 8.0;
+/// If the alternatives of an access predicate select one in this many rows, scanning all rows is about as fast.
+/// It is much faster if a document has several values.
+const SCANNED_DIVISOR: f64 = 64.0;
 /// The rows and the alternatives that are sampled to estimate that share.
 const SHARE_SAMPLE: (usize, usize) = (512, 16);
 /// With this many constants, even a single row repays searching a computed text for all of them at once.
@@ -223,7 +224,10 @@ impl SegmentBuilder {
         };
         // The rows of a merged segment are sorted, so the sample has to be spread.
         let sample = || rows.iter().copied().step_by(rows.len() / SHARE_SAMPLE.0).collect::<Vec<u32>>();
-        let share = |atom: Atom| 1.0 / self.distinct(&atom, &sample()) as f64;
+        let share = |atom: Atom| {
+            let sample = sample();
+            share_of_constant(self.distinct(&atom, &sample), sample.len())
+        };
         rows.len() >= MANY_ROWS
             && alternatives().nth(1).is_some()
             && alternatives().take(SHARE_SAMPLE.1).map(share).sum::<f64>() * SCANNED_DIVISOR >= 1.0
@@ -242,8 +246,7 @@ impl SegmentBuilder {
     /// Returns 0 if there is no estimate.
     fn selectivity(&self, access: &AccessPredicate, rows: &[u32]) -> u64 {
         let sample = rows.len().min(DISTINCT_SAMPLE);
-        // The rarer repeats are in a sample, the more constants it has missed.
-        let share = |distinct: usize| (sample - distinct + 1) as f64 / (distinct * sample) as f64;
+        let share = |distinct| share_of_constant(distinct, sample);
         (sample as f64 / self.distinct_constants(access, rows).map(share).sum::<f64>()) as u64
     }
 
@@ -267,6 +270,12 @@ impl SegmentBuilder {
             _ => 0,
         }
     }
+}
+
+/// Estimates the share of the rows that have a given constant, from the number of distinct constants in a sample. The
+/// rarer repeats are in the sample, the more constants it has missed.
+fn share_of_constant(distinct: usize, sample: usize) -> f64 {
+    (sample - distinct + 1) as f64 / (distinct * sample) as f64
 }
 
 /// Whether an atom searches a computed text, such as the words of a node, which verification would compute again.

@@ -92,7 +92,7 @@ impl<'d> Evaluation<'_, 'd> {
         self.charge(0).map(|()| value.ok().filter(|_| is_clean))
     }
 
-    /// The key of what some expressions derive from a sequence.
+    /// The key of the value that `exprs` derive from a sequence.
     pub(super) fn key_of(
         &mut self,
         derivation: Derivation,
@@ -301,7 +301,7 @@ impl<'d> Evaluation<'_, 'd> {
         (self.document.node(node).last - node) as usize
     }
 
-    /// The anchor of an axis, if it has so many nodes that steps from it are worth deriving.
+    /// The anchor of an axis, if it is large enough that steps from it are worth deriving.
     #[inline]
     pub(super) fn wide_anchor(&self, node: NodeRef, axis: Axis) -> Option<NodeId> {
         self.anchor(node, axis).filter(|anchor| self.size_of(*anchor) >= WIDE)
@@ -350,11 +350,7 @@ impl<'d> Evaluation<'_, 'd> {
             axis => axis,
         };
         let (key, size) = match (anchor, &long) {
-            (Some(anchor), _) => {
-                let mut key = self.key(Derivation::Steps as u8, NodeRef::tree(anchor));
-                key.push(0);
-                (key, self.size_of(anchor))
-            }
+            (Some(anchor), _) => (self.key_of_steps(anchor), self.size_of(anchor)),
             (None, Some(long)) => (self.key_of(Derivation::Steps, long.whole, None), sources.len()),
             (None, None) => return Ok(None),
         };
@@ -367,13 +363,8 @@ impl<'d> Evaluation<'_, 'd> {
             return Ok(None);
         }
         let found = self.derived(&key, (size, false), |run| {
-            let mut found = anchor.map_or_else(|| sources.into(), |id| NodeList::from_slice(&[NodeRef::tree(id)]));
-            let (mut at, mut step) = (first, Step { axis: first_axis, ..query.step(first) });
-            while at != last {
-                found = run.step(&found, step, usize::MAX, usize::MAX)?;
-                (at, step) = (step.next, query.step(step.next));
-            }
-            run.step(&found, step, predicates, usize::MAX).map(Nodes::Own)
+            let start = anchor.map_or_else(|| sources.into(), |id| NodeList::from_slice(&[NodeRef::tree(id)]));
+            run.follow_head(start, (first, first_axis), (last, predicates))
         })?;
         let Some(mut found) = found else { return Ok(None) };
         let is_reverse = matches!(axis, Axis::Preceding | Axis::PrecedingSibling);
@@ -389,9 +380,13 @@ impl<'d> Evaluation<'_, 'd> {
         let mut rest = query.list(step.predicates).skip(predicates).peekable();
         let Some(predicate) = rest.next() else { return Ok(Some((found, step.next))) };
         let most = if step.next == NONE && rest.peek().is_none() { most } else { usize::MAX };
-        found = self.passing_nodes(found, predicate, true, most)?;
         // Positions count among the nodes of one context node, in the order of the axis.
         let (document, is_one) = (self.document, one.is_some() && last == first);
+        let nearest = match rest.peek() {
+            Some(&position) if is_one => self.nearest_passing(&found, (predicate, position), is_reverse)?,
+            _ => None,
+        };
+        found = nearest.map_or_else(|| self.passing_nodes(found, predicate, true, most), Ok)?;
         while let Some(&predicate) = rest.peek() {
             let size = found.len();
             found = if !query.facts(predicate).is_positional() {
@@ -423,6 +418,52 @@ impl<'d> Evaluation<'_, 'd> {
         }
         axes::in_order(&mut kept);
         Ok(Some((Nodes::Own(kept), step.next)))
+    }
+
+    /// Begins the key of the steps that start from one node.
+    fn key_of_steps(&self, anchor: NodeId) -> Key {
+        let mut key = self.key(Derivation::Steps as u8, NodeRef::tree(anchor));
+        key.push(0);
+        key
+    }
+
+    /// Follows the steps of a [`Head`], with another axis for its first step.
+    fn follow_head(
+        &mut self,
+        mut nodes: NodeList,
+        (first, axis): (StepId, Axis),
+        (last, predicates): (StepId, usize),
+    ) -> Outcome<Nodes<'d>> {
+        let (mut at, mut step) = (first, Step { axis, ..self.query.step(first) });
+        while at != last {
+            nodes = self.step(&nodes, step, usize::MAX, usize::MAX)?;
+            (at, step) = (step.next, self.query.step(step.next));
+        }
+        self.step(&nodes, step, predicates, usize::MAX).map(Nodes::Own)
+    }
+
+    /// The shared nodes that the last predicate of a path such as `../line[number(y) > $v]` tests. Returns `None` unless
+    /// the path descends from one large element, and only that predicate has variables.
+    pub(super) fn before_last_predicate(&mut self, start: &[NodeRef], mut first: StepId) -> Outcome<Option<Nodes<'d>>> {
+        let (&[mut node], mut step) = (start, self.query.step(first)) else { return Ok(None) };
+        while matches!(step.axis, Axis::Parent | Axis::Ancestor) && step.predicates == NONE {
+            let [ancestor] = self.axis_from_node(node, step.axis, step.test, 2)?[..] else { return Ok(None) };
+            (node, first, step) = (ancestor, step.next, self.query.step(step.next));
+        }
+        let Some(anchor) = self.wide_anchor(node, step.axis).filter(|_| is_downward(step.axis)) else {
+            return Ok(None);
+        };
+        let query = self.query;
+        let lacks_one_predicate = |head: &Head| {
+            let last = query.step(head.last);
+            last.next == NONE && query.list(last.predicates).count() == head.predicates + 1
+        };
+        let Some(head) = self.head(self.key_of_steps(anchor), first, true, false).filter(lacks_one_predicate) else {
+            return Ok(None);
+        };
+        self.derived(&head.key, (self.size_of(anchor), false), |run| {
+            run.follow_head(NodeList::from_slice(&[node]), (first, step.axis), (head.last, head.predicates))
+        })
     }
 
     /// Whether many shared nodes are known to be siblings.

@@ -33,7 +33,7 @@ const SHARED_BYTES: usize = 32 << 20;
 const TRANSIENT_BYTES: usize = 16 << 20;
 /// Expressions with longer keys are not shared with other queries.
 const KEY_WORDS: usize = 192;
-/// In the first word of a key: the value is probably of use to one query only, and must not take the room of others.
+/// In the first word of a key: the value is probably of use to one query only, and must not displace shared values.
 const TRANSIENT: u64 = 1 << 63;
 
 /// An expression with its constants, and what is asked of it.
@@ -167,7 +167,7 @@ impl<'d, T: Memoised<'d>> Recorded<T> {
 pub(super) struct LocalMemo<'d> {
     closed: Map<(ExprId, u8), Recorded<Known<'d>>>,
     at_nodes: Map<(ExprId, u8, NodeRef), Recorded<f64>>,
-    /// Whether [`SharedMemo::constants`] are known to be those of this evaluation.
+    /// Whether [`SharedMemo::constants`] are known to be the constants of this evaluation.
     has_compared_constants: bool,
 }
 
@@ -223,7 +223,7 @@ impl<'d> Evaluation<'_, 'd> {
         key
     }
 
-    /// Appends an expression with its constants to a key. The next charge pays for a long one.
+    /// Appends an expression with its constants to a key. The next charge pays for a long expression.
     pub(super) fn spell(&mut self, expr: ExprId, key: &mut Key) {
         let start = key.len();
         if !self.spell_cells(expr, key) {
@@ -252,7 +252,7 @@ impl<'d> Evaluation<'_, 'd> {
     }
 
     /// Appends a cell and those below it to a key; false if that becomes too long, which also bounds the recursion.
-    fn spell_cells(&self, id: u32, key: &mut Key) -> bool {
+    pub(super) fn spell_cells(&self, id: u32, key: &mut Key) -> bool {
         let cell = self.query.cells[id as usize];
         if !cell.may_have_constants() {
             key.push(self.address(id));

@@ -390,6 +390,14 @@ impl<'d> Evaluator<'d> {
         })
     }
 
+    /// Spells out a subexpression with its constants, or returns `None` if it is too large. While this evaluator lives,
+    /// subexpressions with equal spellings have equal values for the same focus and variables.
+    pub fn spelling(&mut self, query: Query<'d>, expr: ExprId, constants: &[ConstantRef<'d>]) -> Option<Vec<u64>> {
+        let (run, mut key) =
+            (Evaluation::new(self, query, Constants::Borrowed(constants), None, false), memo::Key::new());
+        run.spell_cells(expr, &mut key).then(|| key.into_vec())
+    }
+
     /// Whether a subexpression raises a dynamic error if it is evaluated strictly.
     pub fn fails_at(
         &mut self,

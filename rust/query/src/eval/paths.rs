@@ -3,8 +3,10 @@
 use super::derived::Derivation;
 use super::memo::Key;
 use super::value::{Long, NodeList, NodeRef, Nodes, Whole};
-use super::{Context, Evaluation, Places, Subject, axes};
-use crate::ir::cells::{Axis, ConstantRef, Expr, ExprId, NONE, NumberType, PathStart, Step, StepId, Type};
+use super::{Context, Evaluation, Subject, axes};
+use crate::ir::cells::{
+    Axis, ConstantRef, Expr, ExprId, NONE, NodeTest, NumberType, PathStart, Query, Step, StepId, Type,
+};
 use crate::ir::semantics::{is_positional_list, reads_name_only};
 use crate::library::compare::numeric_order;
 use crate::library::{Atomic, Failure, Item, Outcome, effective_boolean};
@@ -17,12 +19,27 @@ const CONTEXT_ENTRY: u8 = 8;
 const MANY_NODES: usize = 32;
 /// The context of a longer path is not shared.
 const CONTEXT_STEPS: usize = 32;
+/// The cost limit of [`Evaluation::filtered_difference`] for each node of the document.
+const DIFFERENCE_ALLOWANCE: u64 = 128;
 
 pub(super) const NO_NODES: (&str, &str) = ("XPTY0019", "a path goes on from something that is no node of the document");
 
 #[cold]
 pub(super) fn no_nodes() -> Failure {
     Failure::dynamic(NO_NODES.0, NO_NODES.1)
+}
+
+/// The step `at`, or one `descendant` step for the two steps of `//name`. Parsers fuse these too, but a rewritten path may
+/// still have both. Also returns the last step that it stands for.
+fn fused_step(query: Query<'_>, at: StepId) -> (StepId, Step) {
+    let step = query.step(at);
+    let is_gap = (step.axis, step.test, step.predicates) == (Axis::DescendantOrSelf, NodeTest::Node, NONE);
+    match is_gap.then(|| query.steps(step.next).next()).flatten() {
+        Some(child) if child.axis == Axis::Child && !is_positional_list(query, child.predicates) => {
+            (step.next, Step { axis: Axis::Descendant, ..child })
+        }
+        _ => (at, step),
+    }
 }
 
 /// The beginning of a path up to its last predicate.
@@ -139,7 +156,8 @@ impl<'d> Evaluation<'_, 'd> {
         let known = self.shared(&prefix.key, |run| {
             let (mut nodes, mut at) = (NodeList::from_slice(&[NodeRef::ROOT]), first);
             loop {
-                let step = run.query.step(at);
+                let step;
+                (at, step) = fused_step(run.query, at);
                 let count = if at == prefix.last { prefix.predicates } else { usize::MAX };
                 nodes = run.step(&nodes, step, count, usize::MAX)?;
                 if at == prefix.last || nodes.is_empty() {
@@ -186,15 +204,27 @@ impl<'d> Evaluation<'_, 'd> {
 
     /// How many items an expression such as `//line[number(price) > $limit]` has, if that is known without them.
     #[inline(never)]
-    pub(super) fn count_by_rank(&mut self, expr: ExprId) -> Outcome<Option<usize>> {
+    pub(super) fn count_by_rank(&mut self, expr: ExprId, context: Context) -> Outcome<Option<usize>> {
         let query = self.query;
         match query.expr(expr) {
-            Expr::Path(PathStart::Root, first) => {
+            Expr::Path(start, first) => {
                 let last = query.steps(first).last().and_then(|step| query.list(step.predicates).last());
                 let Some(predicate) = last.filter(|predicate| self.is_ranking(*predicate)) else { return Ok(None) };
-                let Some(prefix) = self.prefix(first) else { return Ok(None) };
-                let nodes = self.context_nodes(first, &prefix)?;
-                nodes.whole().map_or(Ok(None), |whole| self.rank(whole, predicate))
+                let nodes = match start {
+                    PathStart::Root => {
+                        self.prefix(first).map(|prefix| self.context_nodes(first, &prefix)).transpose()?
+                    }
+                    PathStart::Context => {
+                        let node = self.context_node(context)?;
+                        self.before_last_predicate(&[node], first)?
+                    }
+                    PathStart::Expr(primary) if matches!(query.expr(primary), Expr::Variable(_)) => {
+                        let nodes = self.nodes_or(primary, context, NO_NODES.0, NO_NODES.1)?;
+                        self.before_last_predicate(&nodes, first)?
+                    }
+                    PathStart::Expr(_) => None,
+                };
+                nodes.as_ref().and_then(Nodes::whole).map_or(Ok(None), |whole| self.rank(whole, predicate))
             }
             Expr::Filter(primary, predicates) if query.list(predicates).count() == 1 => {
                 let predicate = self.argument(predicates, 0);
@@ -317,12 +347,67 @@ impl<'d> Evaluation<'_, 'd> {
         Ok(Some(Nodes::Own(places.into_iter().map(|place| nodes[place]).collect())))
     }
 
+    /// The nodes that `[number(y) > $v][1]` and the like need: the first few that pass `predicate`, in the direction of the
+    /// axis. Returns `None` unless the sorted keys prove that the other nodes raise no error.
+    pub(super) fn nearest_passing(
+        &mut self,
+        nodes: &Nodes<'d>,
+        (predicate, position): (ExprId, ExprId),
+        is_reverse: bool,
+    ) -> Outcome<Option<Nodes<'d>>> {
+        let most = self.most_needed(position);
+        let Some(long) = nodes.long().filter(|_| most < nodes.len()) else { return Ok(None) };
+        if self.rank(long.whole, predicate)?.is_none() {
+            return Ok(None);
+        }
+        let mut candidates =
+            self.candidates(long.clone(), &[(predicate, Subject::Context)], &[], false, Context::of(NodeRef::ROOT))?;
+        let nearest_first = std::iter::from_fn(|| if is_reverse { candidates.next_back() } else { candidates.next() });
+        let mut places = self.passing_places(long, nearest_first, (predicate, true), most)?;
+        places.sort_unstable();
+        Ok(Some(Nodes::Own(places.into_iter().map(|place| nodes[place]).collect())))
+    }
+
+    /// Evaluates `(a except b)[predicate]` as `a[predicate] except b`, so that an index of `a` can serve the predicate.
+    /// Returns `None` for other expressions, and if that order meets an error, which the written order might not meet.
+    #[inline(never)]
+    pub(super) fn filtered_difference(
+        &mut self,
+        difference: ExprId,
+        predicate: ExprId,
+        context: Context,
+    ) -> Outcome<Option<Nodes<'d>>> {
+        let (Expr::Except(all, removed), facts) = (self.query.expr(difference), self.query.facts(predicate)) else {
+            return Ok(None);
+        };
+        // A failed attempt is evaluated again, so its operands must be cheap.
+        let is_simple = |operand| match self.query.expr(operand) {
+            Expr::Path(PathStart::Expr(start), _) if !matches!(self.query.expr(start), Expr::Variable(_)) => false,
+            Expr::Path(_, first) if self.query.steps(first).all(|step| step.predicates == NONE) => true,
+            expr => matches!(expr, Expr::Variable(_) | Expr::ContextItem) || self.is_invariant(operand),
+        };
+        if !facts.has_variables() || facts.is_positional() || !is_simple(all) || !is_simple(removed) {
+            return Ok(None);
+        }
+        let filtered = self.attempt(DIFFERENCE_ALLOWANCE * self.document.len() as u64, |run| {
+            let all = run.nodes_or(all, context, NO_NODES.0, NO_NODES.1)?;
+            let removed = run.nodes_or(removed, context, NO_NODES.0, NO_NODES.1)?;
+            if 2 * removed.len() > all.len() {
+                return Ok(None);
+            }
+            let Some(kept) = run.indexed_nodes(&all, predicate, true, usize::MAX)? else { return Ok(None) };
+            run.charge(kept.len() as u64)?;
+            Ok(Some(Nodes::Own(kept.iter().copied().filter(|node| removed.binary_search(node).is_err()).collect())))
+        })?;
+        Ok(filtered.flatten())
+    }
+
     /// The places of the first `most` candidates that pass a predicate.
     #[inline(never)]
     pub(super) fn passing_places(
         &mut self,
         Long { whole, range }: Long<'_, 'd>,
-        candidates: Places,
+        candidates: impl Iterator<Item = usize>,
         (predicate, again): (ExprId, bool),
         most: usize,
     ) -> Outcome<Vec<usize>> {

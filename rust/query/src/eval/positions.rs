@@ -13,7 +13,7 @@ use crate::library::{Atomic, Failure, Item, Outcome};
 use sardonyx_document::NodeId;
 use std::ops::Range;
 
-/// Visiting so many nodes is faster than a bisection.
+/// Visiting this many nodes is faster than a bisection.
 const NEAR: u64 = 16;
 
 impl Evaluation<'_, '_> {
@@ -30,8 +30,8 @@ impl Evaluation<'_, '_> {
         }
     }
 
-    /// The same for a filter expression. A long selection without variables from a whole shared sequence is left to
-    /// `derived`, where it gets an identity of its own.
+    /// The selected places of a filter expression. A long selection without variables from a whole shared sequence is left to
+    /// `derived`, where it gets a separate identity.
     #[inline]
     pub(super) fn part_by_position(
         &mut self,

@@ -38,7 +38,7 @@ pub type VariableValues<'d> = Vec<(u32, Outcome<Sequence<'d>>)>;
 /// A stream of tuples.
 pub type Tuples<'d> = Vec<VariableValues<'d>>;
 
-/// What the hosts of all programs remember of one document. They choose the keys, and bound the size.
+/// The tuples that the hosts of all programs cache for one document. The hosts choose the keys, and bound the size.
 #[derive(Debug, Default)]
 pub struct HostMemo<'d> {
     /// The outcome of each computation, and the cost units that were available to it.

@@ -20,9 +20,9 @@ use std::rc::Rc;
 
 /// A value that costs less is computed again.
 const COSTLY: u64 = 96;
-/// The inputs of an expression are sampled each time that it has cost so much.
+/// The inputs of an expression are sampled each time that it has cost this many units.
 const SAMPLING_COST: u64 = 2048;
-/// A failed lookup takes one credit. A repeated sample and a successful lookup give so many.
+/// The credits for a repeated sample and for a successful lookup. A failed lookup takes one credit.
 const SAMPLE_CREDIT: u8 = 64;
 const HIT_CREDIT: u8 = 4;
 /// Bounds the search for inputs, and its recursion.
@@ -48,7 +48,7 @@ struct Input {
     atomised: Option<ExprId>,
 }
 
-/// What has been observed of an expression that was costly.
+/// The sampling state of a costly expression.
 #[derive(Debug, Default)]
 struct History {
     cost_since_sample: u64,
@@ -204,8 +204,8 @@ impl<'d> Evaluation<'_, 'd> {
         Some(())
     }
 
-    /// The ancestor of a node, or the node itself, that decides what some steps select from it; `None` if they go up to
-    /// nothing.
+    /// The ancestor-or-self of `node` that determines the result of the steps from `first` on. Returns `None` if the steps
+    /// ascend past the root.
     fn deciding_ancestor(&mut self, mut node: NodeId, first: StepId) -> Option<NodeId> {
         let (document, symbols, meter) = (self.document, self.evaluator.symbols, &mut self.evaluator.meter);
         let mut parent = |node: NodeId| {

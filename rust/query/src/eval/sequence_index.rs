@@ -65,6 +65,11 @@ impl Places {
         Places { list, range, first: 0, is_exact: false }
     }
 
+    #[inline]
+    fn place_at(&self, at: usize) -> usize {
+        self.list.as_ref().map_or(at, |list| list[at] as usize) - self.first
+    }
+
     /// Themselves, if they are consecutive and need no test.
     pub(super) fn exact(&self) -> Option<Range<usize>> {
         self.is_exact.then(|| self.range.start - self.first..self.range.end - self.first)
@@ -81,8 +86,13 @@ impl Iterator for Places {
 
     #[inline]
     fn next(&mut self) -> Option<usize> {
-        let at = self.range.next()?;
-        Some(self.list.as_ref().map_or(at, |list| list[at] as usize) - self.first)
+        self.range.next().map(|at| self.place_at(at))
+    }
+}
+
+impl DoubleEndedIterator for Places {
+    fn next_back(&mut self) -> Option<usize> {
+        self.range.next_back().map(|at| self.place_at(at))
     }
 }
 

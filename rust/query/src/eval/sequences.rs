@@ -319,7 +319,7 @@ impl<'d> Evaluation<'_, 'd> {
     fn count(&mut self, expr: ExprId, context: Context) -> Outcome<usize> {
         if self.query.facts(expr).has_variables()
             && self.is_large()
-            && let Some(count) = self.count_by_rank(expr)?
+            && let Some(count) = self.count_by_rank(expr, context)?
         {
             return Ok(count);
         }

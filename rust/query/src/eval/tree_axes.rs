@@ -175,7 +175,7 @@ pub fn principal(axis: Axis) -> NodeKind {
 }
 
 /// Whether a node passes a node test on an axis.
-#[inline]
+#[inline(always)]
 pub fn passes(symbols: &DocumentSymbols, node: &Node, axis: Axis, test: NodeTest) -> bool {
     match test {
         NodeTest::Name(symbol) => node.kind == principal(axis) && symbols.passes(node.name, symbol),

@@ -184,8 +184,13 @@ impl<'d> Evaluation<'_, 'd> {
         Ok(Nodes::Own(match self.query.expr(expr) {
             Expr::Path(start, first) => return self.path(start, first, context, usize::MAX),
             Expr::Filter(primary, predicates) if self.type_of(primary) == Type::NodeSet => {
-                let mut nodes = self.nodes(primary, context)?;
-                for predicate in self.query.list(predicates) {
+                let filtered = match self.nesting > 0 && self.is_large() {
+                    true => self.filtered_difference(primary, self.argument(predicates, 0), context)?,
+                    false => None,
+                };
+                let applied = usize::from(filtered.is_some());
+                let mut nodes = filtered.map_or_else(|| self.nodes(primary, context), Ok)?;
+                for predicate in self.query.list(predicates).skip(applied) {
                     nodes = self.passing_nodes(nodes, predicate, self.nesting > 0, usize::MAX)?;
                 }
                 return Ok(nodes);
@@ -229,7 +234,7 @@ impl<'d> Evaluation<'_, 'd> {
         message: &'static str,
     ) -> Outcome<Nodes<'d>> {
         // Most paths in a loop start from its variable. The charge is that of the general case.
-        if let Expr::Variable(slot) = self.query.expr(expr)
+        if let Some(slot) = self.query.variable(expr)
             && let Some(binding) = self.evaluator.variables.get(slot as usize)
             && let Ok(&[Item::Node(node)]) = binding.value.as_deref()
         {

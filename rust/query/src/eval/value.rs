@@ -207,7 +207,7 @@ impl<'r> Nodes<'r> {
         }
     }
 
-    /// As [`Self::part`], but a whole that loses no node stays a whole.
+    /// As [`Self::part`], but a shared node-set keeps its identity if no node is dropped.
     pub(super) fn narrowed(&self, places: Range<usize>) -> Nodes<'r> {
         match self {
             Nodes::Shared(closed) if places.len() == self.len() => Nodes::Shared(closed.clone()),

@@ -515,6 +515,13 @@ impl<'a> Query<'a> {
         }
     }
 
+    /// The slot of an expression that is a variable. This is faster than decoding the cell with [`Self::expr`].
+    #[inline]
+    pub(crate) fn variable(&self, id: ExprId) -> Option<u32> {
+        let cell = &self.cells[id as usize];
+        (cell.tag == TAG_VARIABLE).then_some(cell.x)
+    }
+
     /// What is known of an expression without evaluating it.
     #[inline]
     pub fn facts(&self, id: ExprId) -> Facts {

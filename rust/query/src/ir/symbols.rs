@@ -265,10 +265,12 @@ impl DocumentSymbols {
     }
 
     /// Whether the document name number `name` passes the test `symbol`.
-    #[inline]
+    #[inline(always)]
+    #[allow(clippy::manual_contains, reason = "`contains` is tuned for long slices, and is too large to inline")]
     pub fn passes(&self, name: u32, symbol: Symbol) -> bool {
         let name = name as usize;
-        self.expanded[name] == symbol || (!self.others.is_empty() && self.others(name).contains(&symbol))
+        self.expanded[name] == symbol
+            || (!self.others.is_empty() && self.others(name).iter().any(|other| *other == symbol))
     }
 }
 

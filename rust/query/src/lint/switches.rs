@@ -7,7 +7,7 @@ use crate::library::{Atomic, compare};
 use crate::syntax::xquery::ast::{Clause, Expr, Slot, Switch};
 use std::collections::BTreeMap;
 
-/// The `switch` expressions of one query, with what is needed to find the types of their operands.
+/// The `switch` expressions of one query, with the cells and variables that determine the types of their operands.
 #[derive(Default)]
 pub(super) struct Switches<'e> {
     switches: Vec<&'e Switch>,
@@ -23,7 +23,7 @@ impl<'e> Switches<'e> {
         self.cells.insert(expr, cell);
     }
 
-    /// Records an expression that has no cells of its own.
+    /// Records an expression that was not lowered to cells.
     pub(super) fn add_hosted(&mut self, expr: &'e Expr) {
         match expr {
             Expr::Switch(switch) => self.switches.push(switch),

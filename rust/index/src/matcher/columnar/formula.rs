@@ -368,8 +368,9 @@ impl Formula {
         (truth.undecided() & 1 == 0).then_some(truth.sure & 1 == 1)
     }
 
+    /// The bounds of a term over all rows.
     #[inline]
-    fn bounds_of(&self, term: Term) -> Intervals<1> {
+    pub(super) fn bounds_of(&self, term: Term) -> Intervals<1> {
         match term {
             Term::Known(known) => Intervals::points([known]),
             Term::Column(source) => match self.bounds.get(source.column as usize) {

@@ -234,7 +234,7 @@ pub(super) fn identity<const N: usize>(fold: Fold) -> Lanes<N> {
 }
 
 /// One step of a fold. As in XPath, a NaN makes the minimum and the maximum NaN.
-#[inline]
+#[inline(always)]
 fn folded<const N: usize>(fold: Fold, total: &Lanes<N>, a: &Lanes<N>) -> Lanes<N> {
     match fold {
         Fold::Sum | Fold::EnclosedSum(_) => lanes(|lane| total[lane] + a[lane]),
@@ -364,7 +364,7 @@ impl<const N: usize> Intervals<N> {
         }
     }
 
-    /// Narrows the intervals to declared bounds, which also replace unknown ones.
+    /// Narrows the intervals to declared bounds, which also replace unknown bounds.
     pub(super) fn clamped(&self, low: f64, high: f64) -> Self {
         Intervals {
             lows: self.lows.map(|bound| bound.max(low).min(high)),

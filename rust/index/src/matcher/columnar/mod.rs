@@ -7,7 +7,7 @@
 //! rejected, because it changes how doubles round.
 //!
 //! An operation that columns cannot evaluate is *opaque*, and the evaluator computes it for each distinct set of its
-//! constants. That is dear, so the rows are decided in *passes*. A pass treats the opaque operations with many sets as
+//! constants. That is slow, so the rows are decided in *passes*. A pass treats the opaque operations with many sets as
 //! unknown, and only the rows that it leaves undecided enter the next pass, which allows more sets.
 //!
 //! Verification stops at a row's first match, so it can be cheaper than a pass in which rows share little. A few rows are
@@ -22,6 +22,8 @@ mod formula;
 mod lanes;
 mod scan;
 mod specialise;
+
+pub(super) use specialise::CommonResults;
 
 use super::results::append;
 use crate::budget::Budget;
@@ -103,7 +105,7 @@ impl ColumnarEvaluator {
         &mut self,
         (view, signature): (&SegmentView<'a>, &Signature),
         rows: impl Iterator<Item = Range<u32>> + Clone,
-        evaluator: &mut Evaluator<'a>,
+        (evaluator, common): (&mut Evaluator<'a>, &mut CommonResults<'a>),
         budget: &mut Budget,
         mut report: impl FnMut(Range<u32>, bool),
     ) -> Option<usize> {
@@ -120,6 +122,7 @@ impl ColumnarEvaluator {
             table,
             constants: view.table_constants(signature),
             evaluator,
+            common,
             budget,
             report: |rows: Range<u32>, is_satisfied: bool| {
                 decided -= if is_satisfied { 0 } else { rows.len() };
@@ -142,6 +145,7 @@ struct Passes<'p, 'a, R> {
     table: &'a Table,
     constants: SignatureConstants<'a>,
     evaluator: &'p mut Evaluator<'a>,
+    common: &'p mut CommonResults<'a>,
     budget: &'p mut Budget,
     report: R,
     /// Whether a pass has exceeded its allowance. Further batches would only waste theirs too.
@@ -196,8 +200,8 @@ impl<'a, R: FnMut(Range<u32>, bool)> Passes<'_, 'a, R> {
         let row_cost = self.verify_sample(&mut rows);
         let mut tried_singly = count - rows.len();
         let mut pending: Vec<(u32, u32)> =
-            rows.iter().map(|row| (sets.coded.code(&self.constants, *row), *row)).collect();
-        let occurring = sets.coded.sorted_codes(pending.iter().map(|(set, _)| *set), count);
+            rows.iter().map(|row| (sets.all.coded.code(&self.constants, *row), *row)).collect();
+        let occurring = sets.all.coded.sorted_codes(pending.iter().map(|(set, _)| *set), count);
         let left = self.budget.left().saturating_sub(reserve);
         let is_safe = evaluations * EVALUATION_COST.end <= left
             && evaluations * EVALUATION_COST.start <= row_cost.saturating_mul((count / MIN_SHARING_ROWS) as u64);
@@ -214,7 +218,7 @@ impl<'a, R: FnMut(Range<u32>, bool)> Passes<'_, 'a, R> {
             batch.sort_unstable_by_key(|(_, row)| *row);
             let mut ranges = Vec::new();
             batch.iter().for_each(|(_, row)| append(&mut ranges, *row..*row + 1));
-            // A meter pays only once for a limited number of regular expressions, and this batch has new ones.
+            // A meter pays only once for a limited number of regular expressions, and this batch has new patterns.
             let meter = self.evaluator.meter();
             let cost = meter.cost;
             *meter = Meter::new(meter.limit);
@@ -259,8 +263,9 @@ impl<'a, R: FnMut(Range<u32>, bool)> Passes<'_, 'a, R> {
         let (mut remaining, mut window): (Option<Vec<Range<u32>>>, _) = (None, Window::FIRST);
         loop {
             let (buffers, table) = ((&mut *self.formula, &mut *self.scratch), (self.table, &self.constants));
+            let evaluator = (&mut *self.evaluator, &mut *self.common);
             let built =
-                Specialiser::new(buffers, table, (candidates, count), self.evaluator, allowance).run(window, max_sets);
+                Specialiser::new(buffers, table, (candidates, count), evaluator, allowance).run(window, max_sets);
             outcome.tried_singly = outcome.tried_singly.max(built.tried_singly);
             let mut steps_left = scan::steps(allowance.saturating_sub(built.cost));
             if let Some(skipped) = built.skipped {

@@ -95,7 +95,7 @@ pub(super) fn steps(units: u64) -> u64 {
     units.saturating_mul(STEPS_PER_UNIT)
 }
 
-/// The steps that are worth spending on a scan that may save so many runs of the evaluator.
+/// The steps that are worth spending on a scan that may save this many runs of the evaluator.
 pub(super) fn steps_to_avoid(evaluations: u64) -> u64 {
     evaluations.saturating_add(2).saturating_mul(6 * BLOCK_STEPS)
 }
@@ -234,7 +234,7 @@ impl<'a> ZoneScan<'_, 'a> {
 
     /// The result of a condition in the candidate lanes: inherited from the parent lane, cached from this visit, or
     /// computed.
-    #[inline]
+    #[inline(always)]
     fn truth(&mut self, condition: Condition, visit: &BlockVisit) -> LaneTruth {
         let number = condition.0 as usize;
         let cache_index = visit.level * self.formula.tests.len() + number;
@@ -255,6 +255,8 @@ impl<'a> ZoneScan<'_, 'a> {
         truth
     }
 
+    /// Computes a condition. Most members of a junction are inherited instead, and then need no call.
+    #[inline(never)]
     fn test(&mut self, condition: Condition, visit: &BlockVisit) -> LaneTruth {
         let formula = self.formula;
         match &formula.tests[condition.0 as usize] {

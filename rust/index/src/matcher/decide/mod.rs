@@ -23,9 +23,10 @@
 mod circuit_stage;
 mod circuits;
 mod quick_stage;
+mod run_order;
 
 use super::bit_set::BitSet;
-use super::columnar::ColumnarEvaluator;
+use super::columnar::{ColumnarEvaluator, CommonResults};
 use super::results::append;
 use super::routing::TargetTally;
 use super::structural::checks::BoundCheck;
@@ -42,6 +43,7 @@ use crate::segment::{Segment, SegmentView, Signature};
 use circuits::CircuitRunner;
 use foldhash::fast::FixedState;
 use hashbrown::HashSet;
+use run_order::sort_runs;
 use sardonyx_document::Document;
 use sardonyx_query::ir::cells::ConstantRef;
 use sardonyx_query::ir::symbols::DocumentSymbols;
@@ -520,16 +522,18 @@ impl<'a> Decider<'a> {
     /// they are many, and otherwise by verification.
     fn evaluate_deferred(&mut self) {
         let (view, mut deferred) = (self.view, std::mem::take(&mut self.buffers.deferred));
-        deferred.sort_unstable_by_key(|(_, rows)| rows.start);
+        sort_runs(view, &mut deferred);
         if !self.segment.circuits().records.is_empty() {
             self.decide_by_circuits(&mut deferred);
         }
+        let mut common = CommonResults::default();
         for group in deferred.chunk_by(|a, b| a.0 == b.0) {
             let (number, rows) = (group[0].0, group.iter().map(|(_, rows)| rows.clone()));
             let count: usize = rows.clone().map(|rows| rows.len()).sum();
             if self.tally.is_some() && !rows.clone().any(|rows| self.needs_decision(rows)) {
                 continue;
             }
+            common.has_later_signatures = deferred.last().is_some_and(|(last, _)| *last != number);
             let (to_verify, satisfied) = (&mut self.to_verify, &mut self.decisions.satisfied);
             let (columnar, evaluator) = (&mut self.decisions.rows.columnar, &mut self.verifier.evaluator);
             *columnar += count as u64;
@@ -542,7 +546,7 @@ impl<'a> Decider<'a> {
                 to_verify.extend(rows.map(|row| (number, row)));
             };
             let tried_singly = (count >= MIN_TABLE_ROWS).then(|| {
-                let signature = (view, &view.signature(number));
+                let (signature, evaluator) = ((view, &view.signature(number)), (evaluator, &mut common));
                 self.buffers.columnar_evaluator.evaluate(signature, rows.clone(), evaluator, self.budget, &mut report)
             });
             match tried_singly.flatten() {

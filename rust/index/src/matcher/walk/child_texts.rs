@@ -21,7 +21,7 @@ use std::hint::select_unpredictable;
 /// paths.
 pub(super) const MAX_PATHS: usize = 63;
 const UNKNOWN: u64 = u64::MAX;
-/// So many look-ups of a path are loaded while the search for the other paths continues.
+/// The number of a path's look-ups that are prefetched while the search for the other paths continues.
 const PREFETCHED_LOOKUPS: usize = 4;
 
 /// Child and attribute steps from the context node.

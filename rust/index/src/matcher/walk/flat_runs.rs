@@ -1,4 +1,4 @@
-//! Copies all that decides a simple run into one record, for the posting cache.
+//! Copies the data that decides a simple run into one record, for the posting cache.
 //!
 //! In the segment, a match reads the run, its guard, its guard list, its subscriptions and, for a check, its signature
 //! and a column. Each of these reads may miss the CPU cache.

@@ -302,7 +302,7 @@ impl PostingCache {
         }
     }
 
-    /// Starts to load what [`Self::hit`] will read.
+    /// Prefetches the entries that [`Self::hit`] will read.
     #[inline]
     pub(crate) fn prefetch(&self, cached: &CachedPostings) {
         prefetch(&self.guards, cached.guards.start as usize);

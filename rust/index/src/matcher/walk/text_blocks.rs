@@ -75,7 +75,7 @@ fn fill_block(bytes: &[u8]) -> Block {
     block
 }
 
-/// Whether a character of the block lies outside these ranges, which have no capitals but those of ASCII: up to U+00BF,
+/// Whether a character of the block lies outside these ranges, whose only capitals are A to Z: up to U+00BF,
 /// the small letters U+00DF to U+00FF, the punctuation and signs U+2000 to U+20FF, and CJK from U+3000 to U+9FFF.
 #[inline(never)]
 fn may_have_other_capital(block: &Block) -> bool {

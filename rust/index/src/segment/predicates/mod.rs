@@ -382,7 +382,7 @@ impl<'a> PredicateIndex<'a> {
     }
 }
 
-/// Most values satisfy fewer entries of a range list than this. Searching those first reads fewer cache lines.
+/// Most values satisfy fewer entries of a range list than this. Searching this prefix first reads fewer cache lines.
 const FEW_ENTRIES: usize = 16;
 
 /// Like `partition_point`, for a point that is usually near the start.

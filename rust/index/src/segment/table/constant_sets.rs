@@ -1,5 +1,5 @@
-//! Finds what the evaluations of an opaque subexpression can share: rows with the same constants, and context nodes with
-//! the same input values.
+//! Finds the evaluations of an opaque subexpression that have equal results: for rows with the same constants, and at
+//! context nodes with the same input values.
 
 use super::SignatureConstants;
 use super::dictionary::CodedRows;
@@ -17,22 +17,16 @@ pub(super) const MIN_SHARING_ROWS: usize = 8;
 /// The inputs of a subexpression with more operands are not analysed.
 const MAX_OPERANDS: usize = 64;
 
-/// The distinct sets of the constants that one subexpression reads, numbered in the order of their first rows.
+/// The distinct sets of the constants in some slots, numbered in the order of their first rows.
 #[derive(Debug)]
-pub(crate) struct ConstantSets {
-    /// The slots of the subexpression in which rows differ.
+pub(crate) struct SlotSets {
     pub(crate) slots: Vec<u32>,
     /// The code of a row is the number of its set.
     pub(crate) coded: CodedRows,
-    /// Uniform operands whose atomised values, together with the constants, determine the atomised result. `None` if
-    /// the subexpression reads its context in any other way.
-    pub(crate) inputs: Option<Vec<ExprId>>,
-    pub(crate) sieve: Option<Sieve>,
 }
 
-impl ConstantSets {
-    pub(super) fn new(constants: &SignatureConstants<'_>, differs: &[bool], expr: ExprId) -> ConstantSets {
-        let slots = differing_slots(constants.query, differs, expr);
+impl SlotSets {
+    pub(super) fn new(constants: &SignatureConstants<'_>, slots: Vec<u32>) -> SlotSets {
         let values = |row: usize| slots.iter().map(move |slot| constants.value(row, *slot));
         let hash = |row: &usize| {
             let mut hasher = FixedState::default().build_hasher();
@@ -46,25 +40,66 @@ impl ConstantSets {
             codes.push(codes.get(*entry.or_insert(row).get()).copied().unwrap_or(next_code));
         }
         let coded = CodedRows::new(constants, &codes, first_rows.len());
-        ConstantSets {
-            slots,
-            coded,
-            inputs: inputs_of(constants.query, differs, expr),
-            sieve: Sieve::find(constants.query, differs, expr),
-        }
+        SlotSets { slots, coded }
     }
 
     pub(crate) fn count(&self) -> usize {
         self.coded.code_count()
     }
+}
+
+/// Selects the sets of all slots of a subexpression, or of one side of its [`Sieve`].
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum SetsPart {
+    All,
+    Needles,
+    Subjects,
+}
+
+impl SetsPart {
+    pub(super) const BY_NUMBER: [SetsPart; 3] = [SetsPart::All, SetsPart::Needles, SetsPart::Subjects];
+}
+
+/// The distinct sets of the constants that one subexpression reads.
+#[derive(Debug)]
+pub(crate) struct ConstantSets {
+    /// The sets of all slots in which rows differ.
+    pub(crate) all: SlotSets,
+    /// Uniform operands whose atomised values, together with the constants, determine the atomised result. `None` if
+    /// the subexpression reads its context in any other way.
+    pub(crate) inputs: Option<Vec<ExprId>>,
+    pub(crate) sieve: Option<Sieve>,
+}
+
+impl ConstantSets {
+    pub(super) fn new(constants: &SignatureConstants<'_>, differs: &[bool], expr: ExprId) -> ConstantSets {
+        ConstantSets {
+            all: SlotSets::new(constants, differing_slots(constants.query, differs, expr)),
+            inputs: inputs_of(constants.query, differs, expr),
+            sieve: Sieve::find(constants, differs, expr),
+        }
+    }
+
+    pub(crate) fn count(&self) -> usize {
+        self.all.count()
+    }
+
+    /// Without a sieve whose subject differs between rows, every part is the whole.
+    pub(crate) fn part(&self, part: SetsPart) -> &SlotSets {
+        match (part, self.sieve.as_ref().and_then(|sieve| sieve.sides.as_ref())) {
+            (SetsPart::Needles, Some(sides)) => &sides.needles,
+            (SetsPart::Subjects, Some(sides)) => &sides.subjects,
+            _ => &self.all,
+        }
+    }
 
     /// The expected runs of the evaluator at one node.
     pub(super) fn evaluations(&self) -> usize {
-        if self.sieve.is_some() { 2 } else { self.count() }
+        self.sieve.as_ref().map_or(self.count(), |sieve| 2 * sieve.subject_count())
     }
 
     pub(super) fn memory_bytes(&self) -> usize {
-        self.coded.memory_bytes() + self.sieve.as_ref().map_or(0, Sieve::memory_bytes)
+        self.all.coded.memory_bytes() + self.sieve.as_ref().map_or(0, Sieve::memory_bytes)
     }
 
     pub(crate) fn are_few(&self, rows: usize) -> bool {
@@ -72,7 +107,7 @@ impl ConstantSets {
     }
 }
 
-/// Whether evaluating so many `sets` is cheap, and much cheaper than evaluating each of a table's `rows`.
+/// Whether evaluating this number of `sets` is cheap, and much cheaper than evaluating each of a table's `rows`.
 pub(super) fn are_few(sets: usize, rows: usize) -> bool {
     sets <= MAX_FEW_SETS.min(rows / MIN_SHARING_ROWS)
 }

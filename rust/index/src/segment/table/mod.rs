@@ -3,7 +3,7 @@
 //! A slot that has the same value in all rows needs no column. A subexpression that reads only constants, such as
 //! `1 - ? div 100` or `xs:date(?)`, is evaluated once for each row and becomes a *derived column*.
 //!
-//! Some operations, such as matching a regular expression, cannot be applied to a column. For each of those, the table
+//! Some operations, such as matching a regular expression, cannot be applied to a column. For each of them, the table
 //! groups the rows by the [constants that it reads](ConstantSets).
 
 mod anchors;
@@ -15,11 +15,11 @@ mod shape;
 mod sieve;
 
 pub(crate) use anchors::Anchor;
-pub(crate) use constant_sets::ConstantSets;
+pub(crate) use constant_sets::{ConstantSets, SetsPart, SlotSets};
 pub(crate) use dictionary::{CodedRows, Dictionary};
 pub(crate) use series::{EXACT_INTEGERS, EXACT_KEYS, NumericType, Series};
 pub(crate) use shape::{EvaluationMode, ItemClass, Shape, Subexpr, is_search};
-pub(crate) use sieve::Sieve;
+pub(crate) use sieve::{MIN_NEEDLES, Sieve};
 
 use super::constants::{ConstantSlice, EncodedConstant, StoredConstant};
 use super::predicates::Strings;
@@ -197,17 +197,21 @@ impl Table {
     }
 
     /// The most runs of the evaluator that one operation within `subexpr` may need at a node.
-    fn most_evaluations(&self, subexpr: &Subexpr) -> usize {
+    fn most_evaluations(&self, constants: &SignatureConstants<'_>, subexpr: &Subexpr) -> usize {
         let number = subexpr.standalone.filter(|_| subexpr.mode == EvaluationMode::Opaque);
-        match number.and_then(|number| self.sets[number as usize].get()) {
-            Some(sets) if sets.sieve.as_ref().is_some_and(Sieve::may_pass_all) => sets.count(),
-            _ => subexpr.operands.iter().map(|operand| self.most_evaluations(operand)).fold(subexpr.cost, usize::max),
+        if let Some(sets) = number.and_then(|number| self.sets[number as usize].get())
+            && let Some(sieve) = &sets.sieve
+        {
+            let unshared = sieve.most_unshared(constants, sets.part(SetsPart::Needles));
+            return subexpr.cost.max(sets.count().min(unshared * sieve.subject_count()));
         }
+        subexpr.operands.iter().map(|operand| self.most_evaluations(constants, operand)).fold(subexpr.cost, usize::max)
     }
 
     /// The number under which [`Self::series`] has the codes of the sets that [`Self::sets_of`] has returned.
-    pub(crate) fn column_of_sets(&self, subexpr: &Subexpr) -> u32 {
-        self.columns.len() as u32 + subexpr.standalone.expect("only standalone subexpressions have sets")
+    pub(crate) fn column_of_sets(&self, subexpr: &Subexpr, part: SetsPart) -> u32 {
+        let number = subexpr.standalone.expect("only standalone subexpressions have sets");
+        self.columns.len() as u32 + number * SetsPart::BY_NUMBER.len() as u32 + part as u32
     }
 
     /// A column as numbers. For strings, `is_coded` asks for dictionary codes instead of the segment's string numbers.
@@ -219,7 +223,11 @@ impl Table {
                 Some(numbers) if !is_coded => numbers,
                 _ => &texts.dictionary(constants).coded.codes,
             },
-            None => &self.sets[column as usize - self.columns.len()].get().expect("the sets were built").coded.codes,
+            None => {
+                let (number, parts) = (column as usize - self.columns.len(), SetsPart::BY_NUMBER);
+                let sets = self.sets[number / parts.len()].get().expect("the sets were built");
+                &sets.part(parts[number % parts.len()]).coded.codes
+            }
         }
     }
 
@@ -250,7 +258,8 @@ impl Table {
         }
         let clustered =
             self.sets.iter().filter_map(OnceLock::get).filter(|sets| sets.count() * CLUSTERED_ROWS <= constants.rows);
-        dimensions.extend(clustered.map(|sets| Dimension { values: values_of(&sets.coded.codes), is_category: true }));
+        dimensions
+            .extend(clustered.map(|sets| Dimension { values: values_of(&sets.all.coded.codes), is_category: true }));
         dimensions
     }
 
@@ -412,7 +421,9 @@ impl<'a> SegmentView<'a> {
     pub(crate) fn is_row_wise(&self, signature: &Signature) -> bool {
         let rows = signature.rows.len();
         match (rows >= 2 * MIN_SHARING_ROWS).then(|| self.table(signature)).flatten() {
-            Some(table) => !constant_sets::are_few(table.most_evaluations(&table.root), rows),
+            Some(table) => {
+                !constant_sets::are_few(table.most_evaluations(&self.table_constants(signature), &table.root), rows)
+            }
             None => !Shape::of_form(self.query(signature), &vec![true; signature.slots as usize]).root.is_complete(),
         }
     }

@@ -223,13 +223,17 @@ pub(super) fn reads_document(query: Query<'_>, id: u32) -> bool {
 }
 
 /// Whether an operation on opaque operands is cheaper for the evaluator as a whole. That is so if it reads no further
-/// constants, or would have to combine the items of all sets of one operand with those of another.
+/// constants, or would have to combine the items of all sets of one operand with the items of another.
 fn extends_opaque(query: Query<'_>, expr: ExprId, operands: &[Subexpr]) -> bool {
     use Expr as E;
     let operation = query.expr(expr);
     let combines_items =
         matches!(operation, E::Compare(..) | E::General(..) | E::Value(..) | E::Call(..) | E::Apply(..))
             || matches!(operation, E::Arithmetic(..) | E::Calculate(..) | E::Cast(..) | E::Key(..));
+    // A loop over opaque items would run its body for the items of all sets.
+    if let (E::Bind(..) | E::Each(..) | E::Map(..) | E::Filter(..), [items, bodies @ ..]) = (operation, operands) {
+        return items.mode == EvaluationMode::Opaque && bodies.iter().all(Subexpr::is_uniform);
+    }
     combines_items
         && match operands.iter().filter(|operand| operand.has_opaque_items(query)).count() {
             0 => false,

@@ -10,7 +10,7 @@ use smallvec::{SmallVec, smallvec};
 
 /// Larger expressions are taken to have any variable.
 const MOST_CELLS: usize = 256;
-/// The candidates of an `or` are merged only if they are so few, because a scan may end early.
+/// The candidates of an `or` are merged only up to this number, because a scan may end early.
 const MOST_MERGED: usize = 64;
 /// Bounds the nesting of `or`, and with it the recursion.
 const MOST_DEPTH: usize = 3;
@@ -34,8 +34,8 @@ struct Search<'s, 'd> {
 }
 
 impl<'d> Evaluation<'_, 'd> {
-    /// Those of some `let`s that an expression reads, in their order; `None` unless the slots of all other variables,
-    /// also in these, pass a test. The next charge pays for finding out.
+    /// The `let`s that an expression reads, in their order. Returns `None` unless every other variable that the expression
+    /// or these `let`s read passes the test of its slot. The next charge pays for the search.
     fn lets_of(&mut self, expr: ExprId, lets: &[Let], is_allowed: impl Fn(u32) -> bool) -> Option<Lets> {
         let (mut open, mut read) = (SmallVec::<[u32; 16]>::from_slice(&[expr]), SmallVec::<[usize; 4]>::new());
         for _ in 0..MOST_CELLS {
@@ -63,7 +63,7 @@ impl<'d> Evaluation<'_, 'd> {
         None
     }
 
-    /// A condition as a comparison of something about its subject with something else.
+    /// Splits a condition into a key, which depends on the subject, and an operand, which does not.
     pub(super) fn comparison(&mut self, condition: ExprId, subject: Subject, lets: &[Let]) -> Option<Comparison> {
         let (op, a, b, is_general) = match self.query.expr(condition) {
             Expr::General(op, a, b) => (op, a, b, true),

@@ -30,7 +30,7 @@ pub(super) struct Sorted<'d> {
 /// The places in a whole sequence outside of which a requirement is not met, and raises no error.
 pub(super) struct Hull {
     pub(super) places: Range<usize>,
-    /// Whether it is met at all of these places.
+    /// Whether the requirement is met at all of these places.
     pub(super) is_exact: bool,
 }
 
@@ -55,7 +55,7 @@ fn growing_hulls(places: impl Iterator<Item = u32>) -> Vec<Range<u32>> {
 }
 
 impl<'d> Evaluation<'_, 'd> {
-    /// How many items pass a predicate such as `number(price) > $limit`, if their keys in order tell.
+    /// How many items pass a predicate such as `number(price) > $limit`, if the sorted keys can answer that.
     pub(in crate::eval) fn rank(&mut self, whole: Whole<'_, 'd>, predicate: ExprId) -> Outcome<Option<usize>> {
         let Some(comparison) = self.ordering(predicate) else { return Ok(None) };
         let keys = self.keys(whole, Some((comparison.key, Subject::Context, &[])), comparison.is_general, false)?;
@@ -151,7 +151,7 @@ impl<'d> Evaluation<'_, 'd> {
         Ok(Some(Hull { places, is_exact: true }))
     }
 
-    /// The keys, once as much work has been done since they were first asked for as sorting them takes.
+    /// Returns the keys once the work since their first request exceeds the cost of sorting them.
     fn keys_to_sort(
         &mut self,
         whole: Whole<'_, 'd>,
@@ -165,7 +165,7 @@ impl<'d> Evaluation<'_, 'd> {
         }
     }
 
-    /// The hull of those of `size` items for which `key op value` has the `wanted` truth value.
+    /// The hull of the items, among `size`, for which `key op value` has the `wanted` truth value.
     fn hull(
         &mut self,
         keys: &Keys<'d>,

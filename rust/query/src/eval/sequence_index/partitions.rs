@@ -1,4 +1,4 @@
-//! Predicates with variables that select many items, and the same ones again and again.
+//! Caches the results of predicates with variables that repeatedly select the same large group of items.
 //!
 //! `l[cat = $l/cat]` has one result for each category. That *partition* of the sequence is derived once for each value of
 //! the predicate's inputs (`repeated`). It is a shared sequence, so its totals, positions and parts are shared in turn.

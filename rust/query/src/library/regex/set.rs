@@ -26,7 +26,7 @@ const STEPS_PER_UNIT: u64 = 4;
 /// A state's first positions in [`PatternSet::edges`] and [`PatternSet::patterns`].
 #[derive(Clone, Copy, Debug)]
 struct State {
-    /// Its transitions on characters come first, then those on folded characters, on classes, and on anchors.
+    /// The first transition of each kind: on characters, on folded characters, on classes, and on anchors.
     edges: [u32; 4],
     patterns: u32,
     /// False if the construction stopped here, so that the state's patterns may or may not match.
@@ -62,6 +62,10 @@ impl SetScratch {
     }
 }
 
+fn compile((pattern, flags): (String, String)) -> Option<Program> {
+    Pattern::parse(&pattern, &flags).ok().map(Program::compile)
+}
+
 impl PatternSet {
     /// Merges pairs of a pattern and its flags. A pattern is always uncertain if it is `None` or invalid, or if it
     /// matches the empty string and `allows_empty` is false.
@@ -71,8 +75,7 @@ impl PatternSet {
         for (number, pattern) in (0..).zip(patterns) {
             let program = pattern
                 .filter(|_| compiled < MAX_INSTRUCTIONS)
-                .and_then(|(pattern, flags)| Pattern::parse(&pattern, &flags).ok())
-                .map(Program::compile)
+                .and_then(compile)
                 .inspect(|program| compiled += program.instructions.len())
                 .filter(|program| program.instructions.len() <= MAX_PATTERN_INSTRUCTIONS);
             let Some(program) = program.filter(|program| allows_empty || !program.matches_empty) else {
@@ -99,6 +102,19 @@ impl PatternSet {
         set.classes = classes.into_iter().map(|(class, _)| class).collect();
         set.construct(&code, starts);
         set
+    }
+
+    /// Estimates from a sample how many of `count` patterns [`Self::new`] would omit, because they are invalid or too large.
+    pub fn estimate_omitted(sample: impl Iterator<Item = Option<(String, String)>>, count: usize) -> usize {
+        let (mut sampled, mut fitting, mut instructions) = (0, 0, 0);
+        for pattern in sample {
+            let size = pattern.and_then(compile).map(|program| program.instructions.len());
+            sampled += 1;
+            fitting += usize::from(size.is_some_and(|size| size <= MAX_PATTERN_INSTRUCTIONS));
+            instructions += size.unwrap_or(0);
+        }
+        let compiled = count.min(MAX_INSTRUCTIONS * sampled / instructions.max(1));
+        count - compiled * fitting / sampled.max(1)
     }
 
     /// Creates the states breadth first. `code` has the instructions of all patterns, each with its pattern's number.

@@ -20,8 +20,8 @@ impl Normaliser<'_> {
     /// A call of `sx:search` whose arguments are normal.
     pub(super) fn search(
         &mut self,
-        subject: ExprId,
-        search: ExprId,
+        id: ExprId,
+        (subject, search): (ExprId, ExprId),
         option: Option<ExprId>,
         wanted: bool,
     ) -> Option<Truth> {
@@ -34,10 +34,13 @@ impl Normaliser<'_> {
             _ => Ids::from_slice(&[subject]),
         };
         let is_text = |id: &ExprId| self.kind(*id).is_text() && (members.len() == 1 || !self.may_be_unknown(*id));
-        if !members.iter().all(is_text) {
+        let subjects: Vec<Subject> = if members.iter().all(is_text) {
+            members.iter().map(|member| self.subject(*member)).collect()
+        } else if matches!(self.expr(id), Expr::Apply(..)) && self.kind(subject).is_sequence() {
+            vec![self.subject(subject)]
+        } else {
             return None;
-        }
-        let subjects: Vec<Subject> = members.iter().map(|member| self.subject(*member)).collect();
+        };
         Some(self.searched(&search, &subjects, wanted))
     }
 
@@ -47,7 +50,14 @@ impl Normaliser<'_> {
         let facts = self.query().facts(id);
         let at = (facts.kind() == Type::NodeSet && (facts.has_constants() || facts.is_closed())).then_some(id);
         let read = if at.is_some() { self.builder.context_node() } else { id };
-        Subject { read, words: self.builder.call(Function::SearchedWords, &[read]), at }
+        Subject { read, words: self.words_call(Function::SearchedWords, read), at }
+    }
+
+    /// A call that gives the words of a subject. Items of unknown types are read by the rules of XPath 3.1.
+    fn words_call(&mut self, function: Function, subject: ExprId) -> ExprId {
+        let arguments = self.builder.list(&[subject]);
+        let call = if self.kind(subject).is_text() { Expr::Call } else { Expr::Apply };
+        self.builder.expr(call(function, arguments))
     }
 
     fn searched(&mut self, search: &Search<'_>, subjects: &[Subject], wanted: bool) -> Truth {
@@ -58,7 +68,7 @@ impl Normaliser<'_> {
                 for subject in subjects {
                     let words = match term.reading {
                         Reading::Loose => subject.words,
-                        Reading::Strict => self.builder.call(term.reading.function(), &[subject.read]),
+                        Reading::Strict => self.words_call(term.reading.function(), subject.read),
                     };
                     let test = self.builder.call(Function::Contains, &[words, pattern]);
                     junction.push(match subject.at {

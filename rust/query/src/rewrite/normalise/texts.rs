@@ -17,7 +17,7 @@ impl Normaliser<'_> {
         let [subject, constant, rest @ ..] = arguments else { return None };
         let (subject, constant) = (*subject, *constant);
         if function == Function::Search {
-            return self.search(subject, constant, rest.first().copied(), wanted);
+            return self.search(id, (subject, constant), rest.first().copied(), wanted);
         }
         if let (Function::ContainsWords, Expr::Sequence(phrases)) = (function, self.expr(constant)) {
             let mut junction = Junction::new(wanted);
@@ -35,7 +35,9 @@ impl Normaliser<'_> {
             _ => subject,
         };
         match function {
-            Function::ContainsWords => self.words(subject, constant, wanted),
+            Function::ContainsWords => self
+                .words(subject, constant, wanted)
+                .or_else(|| wanted.then(|| self.hinted_words(id, subject, constant))?),
             _ if !self.kind(subject).is_text() => None,
             Function::Contains | Function::StartsWith | Function::EndsWith => {
                 Some(self.substring(id, function, subject, constant, wanted))
@@ -125,6 +127,19 @@ impl Normaliser<'_> {
             Some(test(self, folded, constant))
         };
         hint().map_or(Truth::Always, Truth::Where)
+    }
+
+    /// `sx:contains-words` on items of unknown types, with the hint that the string of some item contains the phrase.
+    fn hinted_words(&mut self, id: ExprId, items: ExprId, phrase: ExprId) -> Option<Truth> {
+        (matches!(self.expr(id), Expr::Apply(..)) && self.kind(items).is_sequence()).then_some(())?;
+        let item = self.builder.expr(Expr::ContextItem);
+        let string = self.one_string(item);
+        let Truth::Where(test) = self.words(string, phrase, true)? else { return None };
+        let predicates = self.builder.list(&[test]);
+        let passing = self.builder.expr(Expr::Filter(items, predicates));
+        let arguments = self.builder.list(&[passing]);
+        let hint = self.builder.expr(Expr::Apply(Function::Exists, arguments));
+        Some(self.hinted(Truth::Where(hint), id))
     }
 
     /// `sx:contains-words`: the words of some item contain those of the phrase.

@@ -6,7 +6,8 @@
 use super::numbers::TypedTerm;
 use super::sequences::{RowItem, RowSequence};
 use super::{NoFormula, Specialised, Specialiser};
-use crate::matcher::columnar::formula::{Condition, Conditions, Fold, Term, Unary};
+use crate::matcher::columnar::formula::{Condition, Conditions, Fold, Formula, Unary};
+use crate::matcher::columnar::lanes::Intervals;
 use crate::segment::table::NumericType;
 use sardonyx_query::ir::cells::{ArithmeticOp, Function};
 use sardonyx_query::library::Atomic;
@@ -14,17 +15,18 @@ use sardonyx_query::library::Atomic;
 /// Numbers, each with the condition under which a row selects it.
 type AggregateInputs = Vec<(Condition, TypedTerm)>;
 
-/// Encloses the minimum, the maximum and the average of any non-empty choice of members, if all members are known.
-fn span(members: &[(Condition, TypedTerm)]) -> Option<(f64, f64)> {
+/// Encloses the minimum, the maximum and the average of any non-empty choice of members, if all members are bounded.
+fn span(formula: &Formula, members: &[(Condition, TypedTerm)]) -> Option<(f64, f64)> {
     /// Sums of smaller numbers cannot overflow.
     const MAX_MAGNITUDE: f64 = 1e200;
     /// Exceeds the relative rounding error of the longest sum in a formula.
     const MARGIN: f64 = 1e-9;
-    let (low, high) =
-        members.iter().try_fold((f64::INFINITY, f64::NEG_INFINITY), |(low, high), (_, (term, _))| match *term {
-            Term::Known(number) if number.abs() < MAX_MAGNITUDE => Some((low.min(number), high.max(number))),
-            _ => None,
-        })?;
+    let (mut low, mut high) = (f64::INFINITY, f64::NEG_INFINITY);
+    for (_, (term, _)) in members {
+        let Intervals { lows: [least], highs: [most] } = formula.bounds_of(*term);
+        (least.abs() < MAX_MAGNITUDE && most.abs() < MAX_MAGNITUDE).then_some(())?;
+        (low, high) = (low.min(least), high.max(most));
+    }
     let margin = MARGIN * (1.0 + low.abs() + high.abs());
     Some((low - margin, high + margin))
 }
@@ -86,7 +88,7 @@ impl<'d> Specialiser<'_, 'd> {
         let terms: Vec<_> = members.iter().map(term).collect();
         let total = self.formula.fold(fold, terms);
         // A zone may have rows without members, whose results would otherwise leave its bounds open.
-        let bounds = if function == Function::Sum { None } else { span(members) };
+        let bounds = if function == Function::Sum { None } else { span(self.formula, members) };
         if function != Function::Avg {
             let total = bounds.map_or(total, |bounds| self.formula.bounded(total, bounds));
             return Ok(RowItem::Number(total, numeric_type));

@@ -11,7 +11,7 @@ const ENTRY_BYTES: usize = 96;
 /// Longer values are not compared with each other.
 const MAX_KEY_BYTES: usize = 1024;
 
-/// What the evaluator is asked about a subexpression.
+/// The property of a subexpression that the evaluator has to compute.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Question {
     /// The effective boolean value.

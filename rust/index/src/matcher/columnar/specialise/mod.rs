@@ -11,6 +11,7 @@
 mod aggregates;
 mod answers;
 mod calls;
+mod common;
 mod comparisons;
 mod failures;
 mod numbers;
@@ -23,6 +24,7 @@ mod sieving;
 mod times;
 mod windows;
 
+pub(in crate::matcher) use common::CommonResults;
 pub(super) use windows::Window;
 
 use super::formula::{ALWAYS, ColumnRef, Condition, Conditions, Formula, NEVER, OPAQUE, Term};
@@ -30,6 +32,7 @@ use super::scan::ScanBuffers;
 use super::{FIRST_PASS_SETS, Skipped};
 use crate::segment::table::{Column, EvaluationMode, ItemClass, NumericType, SignatureConstants, Subexpr, Table};
 use answers::Question;
+use common::{Occurrence, OccurrenceNumbers};
 use opaque::OpaqueState;
 use paths::PathUse;
 use reuse::ReusedResults;
@@ -121,10 +124,12 @@ pub(super) struct Specialiser<'s, 'd> {
     query: Query<'d>,
     document: &'d Document,
     evaluator: &'s mut Evaluator<'d>,
+    common: &'s mut CommonResults<'d>,
+    occurrences: OccurrenceNumbers,
     meter: Meter,
     /// The rows for which the formula must be correct, and their count.
     candidates: (&'s [Range<u32>], usize),
-    /// The constants for the evaluator. An opaque subexpression overwrites those in which rows differ.
+    /// The constants for the evaluator. An opaque subexpression overwrites the slots in which rows differ.
     row: SmallVec<[ConstantRef<'d>; 8]>,
     /// The variables in scope whose values differ between rows, innermost last. The evaluator holds the uniform
     /// variables.
@@ -151,7 +156,7 @@ impl<'s, 'd> Specialiser<'s, 'd> {
         (formula, scratch): (&'s mut Formula, &'s mut ScanBuffers),
         (table, constants): (&'d Table, &'s SignatureConstants<'d>),
         candidates: (&'s [Range<u32>], usize),
-        evaluator: &'s mut Evaluator<'d>,
+        (evaluator, common): (&'s mut Evaluator<'d>, &'s mut CommonResults<'d>),
         cost_limit: u64,
     ) -> Self {
         formula.clear(&table.bounds);
@@ -163,6 +168,8 @@ impl<'s, 'd> Specialiser<'s, 'd> {
             query: constants.query,
             document: evaluator.document(),
             evaluator,
+            common,
+            occurrences: OccurrenceNumbers::default(),
             meter: Meter::new(cost_limit),
             candidates,
             row: constants.of_row(0),
@@ -308,9 +315,7 @@ impl<'s, 'd> Specialiser<'s, 'd> {
         let is_divisible = std::mem::take(&mut self.is_divisible) && wanted;
         self.charge(SUBEXPR_COST)?;
         if subexpr.mode == EvaluationMode::Uniform {
-            let focus = context.focus();
-            let holds =
-                self.run_evaluator(|evaluator, query, row| evaluator.truth_at(query, subexpr.expr, row, &focus))?;
+            let holds = self.truth_of(Occurrence::of(subexpr, 0), &context.focus())?;
             return Ok((holds == Some(wanted)).into());
         }
         match (self.query.expr(subexpr.expr), &subexpr.operands[..]) {
@@ -478,15 +483,7 @@ impl<'s, 'd> Specialiser<'s, 'd> {
         self.charge(SUBEXPR_COST)?;
         match subexpr.mode {
             EvaluationMode::Opaque => self.opaque_values(subexpr, context),
-            EvaluationMode::Column(column) => Ok(RowSequence::single(
-                match self.table.columns[column as usize] {
-                    Column::Numbers(_, numeric_type) => {
-                        RowItem::Number(Term::Column(ColumnRef { column, is_coded: false }), numeric_type)
-                    }
-                    Column::Texts(_) => RowItem::Text(column),
-                },
-                NEVER,
-            )),
+            EvaluationMode::Column(column) => Ok(RowSequence::single(self.column_item(column), NEVER)),
             EvaluationMode::Uniform => match self.query.expr(subexpr.expr) {
                 Expr::NumberConstant(slot) | Expr::StringConstant(slot) => {
                     let value = match self.row[slot as usize] {
@@ -495,13 +492,23 @@ impl<'s, 'd> Specialiser<'s, 'd> {
                     };
                     Ok(RowSequence::single(value.into(), NEVER))
                 }
-                _ => {
-                    let focus = context.focus();
-                    self.run_evaluator(|evaluator, query, row| evaluator.items_in(query, subexpr.expr, row, &focus))
-                        .map(RowSequence::uniform)
+                Expr::Variable(slot) => {
+                    let values = RowSequence::uniform(catch_dynamic_error(self.evaluator.variable(slot))?);
+                    self.charge(values.items.len() as u64).map(|()| values)
                 }
+                _ => self.items_of(Occurrence::of(subexpr, 0), &context.focus()).map(RowSequence::uniform),
             },
             EvaluationMode::Steps | EvaluationMode::Varying => self.computed_values(subexpr, context),
+        }
+    }
+
+    #[inline]
+    fn column_item(&self, column: u32) -> RowItem<'d> {
+        match self.table.columns[column as usize] {
+            Column::Numbers(_, numeric_type) => {
+                RowItem::Number(Term::Column(ColumnRef { column, is_coded: false }), numeric_type)
+            }
+            Column::Texts(_) => RowItem::Text(column),
         }
     }
 
@@ -531,7 +538,13 @@ impl<'s, 'd> Specialiser<'s, 'd> {
             }
             (Expr::Sequence(_), members) => {
                 let mut values = RowSequence::sequence(NEVER);
+                values.items.reserve(members.len());
                 for member in members {
+                    if let EvaluationMode::Column(column) = member.mode {
+                        self.charge(SUBEXPR_COST)?;
+                        values.push(ALWAYS, self.column_item(column));
+                        continue;
+                    }
                     let appended = self.values(member, context)?;
                     values.append(self.formula, ALWAYS, appended, &mut fails);
                 }

@@ -5,18 +5,19 @@
 //! answer become one condition of the formula. A subexpression with more sets than the current pass allows is skipped.
 
 use super::answers::{Answer, Answers, Question, spell_atomic};
+use super::common::Occurrence;
 use super::sequences::{RowItem, RowSequence};
 use super::{NoFormula, RowFocus, Specialised, Specialiser};
 use crate::matcher::columnar::formula::{Condition, Conditions, NEVER};
 use crate::matcher::columnar::{Skipped, scan};
-use crate::segment::table::{ConstantSets, Subexpr};
+use crate::segment::table::{ConstantSets, SetsPart, SlotSets, Subexpr};
 use sardonyx_query::eval::Focus;
 use sardonyx_query::ir::cells::{ExprId, Type};
 use sardonyx_query::library::Item;
 use std::ops::Range;
 use std::rc::Rc;
 
-/// With this many selected rows for each set, evaluating all sets is cheaper than finding those that occur.
+/// With this many selected rows for each set, evaluating all sets is cheaper than finding the sets that occur.
 const DENSE_ROWS: usize = 64;
 /// A value enters the formula only if its sets have this many rows on average, and all sets together give at most
 /// `MAX_ITEMS` items. Otherwise it is cheaper to evaluate the whole enclosing condition.
@@ -65,14 +66,13 @@ impl<'d> Specialiser<'_, 'd> {
         let sets = self.table.sets_of(self.constants, subexpr).ok_or(NoFormula::Opaque)?;
         if let Some(groups) = self.sieved_groups(subexpr, sets, &context.focus())? {
             let mut holding = Conditions::new();
-            for &(set, has_set) in groups.iter() {
-                self.load_set(sets, set);
-                let (answer, _) = self.ask(subexpr.expr, question, &context.focus(), &mut 0)?;
-                holding.extend((answer == Answer::Boolean(wanted)).then_some(has_set));
+            for group in &groups {
+                let answer = self.answer_of_group((subexpr, sets), group, question, &context.focus(), &mut 0)?;
+                holding.extend((answer == Answer::Boolean(wanted)).then_some(group.has_row));
             }
             return Ok(if holding.len() == groups.len() { true.into() } else { self.formula.junction(true, holding) });
         }
-        let answers = self.answer_selected((subexpr.expr, sets), question, &context.focus())?;
+        let answers = self.answer_selected((subexpr, sets), question, &context.focus())?;
         // Rows that are not selected may get either value, so it is enough to list the smaller side.
         let holds = |answer: &Answer| *answer == Answer::Boolean(wanted);
         let listed_side = 2 * answers.iter().filter(|(_, answer)| holds(answer)).count() <= answers.len();
@@ -108,16 +108,16 @@ impl<'d> Specialiser<'_, 'd> {
         let (mut grouped, mut item_count) = (Vec::new(), 0);
         if let Some(groups) = self.sieved_groups(subexpr, sets, focus)? {
             self.opaque.answers.take(None);
-            for &(set, has_set) in groups.iter() {
-                self.load_set(sets, set);
-                grouped.push((self.ask(subexpr.expr, Question::Items, focus, &mut item_count)?.0, has_set));
+            for group in &groups {
+                let answer = self.answer_of_group((subexpr, sets), group, Question::Items, focus, &mut item_count)?;
+                grouped.push((answer, group.has_row));
             }
             return Ok(grouped);
         }
         if self.kind(subexpr) != Type::Boolean && sets.count() * MIN_VALUE_ROWS > self.constants.rows {
             return Err(NoFormula::Opaque);
         }
-        let mut answers = self.answer_selected((subexpr.expr, sets), Question::Items, focus)?;
+        let mut answers = self.answer_selected((subexpr, sets), Question::Items, focus)?;
         answers.sort_by_key(|(_, answer)| *answer);
         for equal in answers.chunk_by(|a, b| a.1 == b.1) {
             let is_only = equal.len() == answers.len();
@@ -128,7 +128,7 @@ impl<'d> Specialiser<'_, 'd> {
     }
 
     /// Gives the evaluator the constants of a set. Uniform subexpressions do not read them, so they are never restored.
-    fn load_set(&mut self, sets: &ConstantSets, set: u32) {
+    pub(super) fn load_set(&mut self, sets: &SlotSets, set: u32) {
         let row = sets.coded.rows(set)[0] as usize;
         sets.slots.iter().for_each(|slot| self.row[*slot as usize] = self.constants.constant(row, *slot));
     }
@@ -140,13 +140,13 @@ impl<'d> Specialiser<'_, 'd> {
         answers: impl Iterator<Item = &'a (u32, Answer)>,
     ) -> Specialised<Condition> {
         let codes: Vec<u32> = answers.map(|(set, _)| *set).collect();
-        self.one_of_codes(self.table.column_of_sets(subexpr), &sets.coded, &codes)
+        self.one_of_codes(self.table.column_of_sets(subexpr, SetsPart::All), &sets.all.coded, &codes)
     }
 
     /// Answers a question for the sets of all selected rows. Returns pairs of a set and its answer, ascending.
     fn answer_selected(
         &mut self,
-        (expr, sets): (ExprId, &'d ConstantSets),
+        (subexpr, sets): (&Subexpr, &'d ConstantSets),
         question: Question,
         focus: &Focus<'d>,
     ) -> Specialised<Vec<(u32, Answer)>> {
@@ -154,7 +154,9 @@ impl<'d> Specialiser<'_, 'd> {
         let occurring = self.opaque.usages[usage].occurring.clone();
         let selected = self.selected_sets(sets, &occurring)?;
         let key = match &sets.inputs {
-            Some(inputs) if selected.len() >= MIN_REMEMBERED_SETS => self.input_key(expr, inputs, question, focus)?,
+            Some(inputs) if selected.len() >= MIN_REMEMBERED_SETS => {
+                self.input_key(subexpr.expr, inputs, question, focus)?
+            }
             _ => None,
         };
         self.charge(selected.len() as u64 / 2)?;
@@ -166,8 +168,8 @@ impl<'d> Specialiser<'_, 'd> {
                 answers.push(remembered[at]);
                 continue;
             }
-            self.load_set(sets, set);
-            let (answer, is_atomic) = self.ask(expr, question, focus, &mut item_count)?;
+            self.load_set(&sets.all, set);
+            let (answer, is_atomic) = self.ask(Occurrence::of(subexpr, set), question, focus, &mut item_count)?;
             self.opaque.usages[usage].is_evaluated[occurring.partition_point(|other| *other < set)] = true;
             answers.push((set, answer));
             remembered.extend((is_atomic && key.is_some()).then_some((set, answer)));
@@ -179,23 +181,20 @@ impl<'d> Specialiser<'_, 'd> {
     }
 
     /// Runs the evaluator with the current constants. Returns the answer, and whether it is free of nodes.
-    fn ask(
+    pub(super) fn ask(
         &mut self,
-        expr: ExprId,
+        occurrence: Occurrence,
         question: Question,
         focus: &Focus<'d>,
         item_count: &mut usize,
     ) -> Specialised<(Answer, bool)> {
         let answer = match question {
-            Question::Truth => self
-                .run_evaluator(|evaluator, query, row| evaluator.truth_at(query, expr, row, focus))?
-                .map_or(Answer::Error, Answer::Boolean),
+            Question::Truth => self.truth_of(occurrence, focus)?.map_or(Answer::Error, Answer::Boolean),
             Question::Fails => Answer::Boolean(
-                self.run_evaluator(|evaluator, query, row| evaluator.fails_at(query, expr, row, focus))?,
+                self.run_evaluator(|evaluator, query, row| evaluator.fails_at(query, occurrence.expr, row, focus))?,
             ),
             Question::Items => {
-                let items = self.run_evaluator(|evaluator, query, row| evaluator.items_in(query, expr, row, focus))?;
-                let Some(items) = items else { return Ok((Answer::Error, true)) };
+                let Some(items) = self.items_of(occurrence, focus)? else { return Ok((Answer::Error, true)) };
                 *item_count += items.len();
                 let is_atomic = items.iter().all(|item| matches!(item, Item::Atomic(_)));
                 let answer = (*item_count <= MAX_ITEMS).then(|| self.opaque.answers.add(items)).flatten();
@@ -224,7 +223,7 @@ impl<'d> Specialiser<'_, 'd> {
         Ok(self.opaque.usages.len() - 1)
     }
 
-    /// Narrows the `occurring` sets down to those of the selected rows, as far as that is cheaper than evaluating them.
+    /// Drops the `occurring` sets that no selected row has, as far as that is cheaper than evaluating them.
     fn selected_sets(&mut self, sets: &ConstantSets, occurring: &Rc<[u32]>) -> Specialised<Rc<[u32]>> {
         let are_scattered = self.candidates.0.len() > occurring.len() * DENSE_ROWS / 4;
         let rows = if are_scattered { None } else { self.selected_rows(scan::steps_to_avoid(occurring.len() as u64))? };
@@ -238,7 +237,7 @@ impl<'d> Specialiser<'_, 'd> {
 
     fn sets_among(&mut self, sets: &ConstantSets, rows: &[Range<u32>], count: usize) -> Specialised<Rc<[u32]>> {
         self.charge(count as u64 / 8)?;
-        Ok(sets.coded.codes_among(self.constants, rows, count).into())
+        Ok(sets.all.coded.codes_among(self.constants, rows, count).into())
     }
 
     /// Spells out a question with the values of its inputs. Returns `None` if an input raises an error.

@@ -67,9 +67,13 @@ impl<'d> RowSequence<'d> {
 
     /// The same sequence for all rows. `None` stands for a dynamic error.
     pub(super) fn uniform(items: Option<Sequence<'d>>) -> RowSequence<'d> {
-        let fails = items.is_none().into();
-        let items = items.into_iter().flatten().map(|item| (ALWAYS, RowItem::Known(item))).collect();
-        RowSequence { items, ..RowSequence::sequence(fails) }
+        let mut values = RowSequence::sequence(items.is_none().into());
+        match items {
+            Some(mut items) if items.len() == 1 => values.push(ALWAYS, RowItem::Known(items.swap_remove(0))),
+            Some(items) => values.items.extend(items.into_iter().map(|item| (ALWAYS, RowItem::Known(item)))),
+            None => {}
+        }
+        values
     }
 
     /// Converts the value of a uniform subexpression back to an ordinary sequence.

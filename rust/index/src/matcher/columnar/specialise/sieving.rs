@@ -1,27 +1,40 @@
 //! Applies the [`Sieve`] of an opaque subexpression, which divides its constant sets into few groups with equal answers.
 
+use super::answers::{Answer, Question};
+use super::common::Occurrence;
 use super::{NoFormula, Specialised, Specialiser};
 use crate::matcher::columnar::formula::Condition;
 use crate::matcher::columnar::{BATCH_SETS, scan};
-use crate::segment::table::{ConstantSets, EvaluationMode, Sieve, Subexpr};
+use crate::segment::table::{ConstantSets, EvaluationMode, MIN_NEEDLES, SetsPart, Sieve, SlotSets, Subexpr};
 use foldhash::fast::FixedState;
 use hashbrown::HashMap;
 use sardonyx_query::eval::Focus;
 use sardonyx_query::ir::cells::{Expr, Function};
+use sardonyx_query::library::Item;
+use smallvec::SmallVec;
 use std::ops::Range;
 use std::rc::Rc;
 
-/// Fewer sets are evaluated separately.
-const MIN_SIEVED_SETS: usize = 4;
 /// A sieve serves all rows, so the candidates must be this many, or one in this many rows.
 const MIN_SIEVED_CANDIDATES: usize = 64;
-/// If more sets need an evaluation of their own, the rows that the premises select are counted first.
+/// If more sets need separate evaluations, the rows that the premises select are counted first.
 const MAX_UNCHECKED_SETS: usize = 16;
 /// The remembered groups are dropped when they have more states and groups than this.
 const MAX_REMEMBERED: usize = 1 << 16;
 
-/// For each group, one of its sets and the condition that a row is in it. Every row is in exactly one group.
-type SetGroups = Rc<[(u32, Condition)]>;
+/// Rows that have the same answer at a node.
+#[derive(Clone, Copy)]
+pub(super) struct SetGroup {
+    pub(super) has_row: Condition,
+    /// The set of the subject, and the set of one of the group's needles.
+    subject: u32,
+    needle: u32,
+    /// Whether the needles occur, if that is certain and is the value of the whole subexpression.
+    occurs: Option<bool>,
+}
+
+/// The groups for one subject. Every row is in exactly one group.
+type SetGroups = Rc<[SetGroup]>;
 
 #[derive(Default)]
 pub(super) struct SievedGroups {
@@ -32,16 +45,19 @@ pub(super) struct SievedGroups {
 
 impl<'d> Specialiser<'_, 'd> {
     fn worthwhile_sieve<'a>(&self, sets: &'a ConstantSets) -> Option<&'a Sieve> {
-        let candidates = self.candidates.1;
-        let is_worthwhile = sets.count().min(candidates) >= MIN_SIEVED_SETS
+        let (sieve, candidates) = (sets.sieve.as_ref()?, self.candidates.1);
+        let is_worthwhile = sets.count().min(candidates) >= MIN_NEEDLES * sieve.subject_count()
             && candidates >= MIN_SIEVED_CANDIDATES.min(self.constants.rows / MIN_SIEVED_CANDIDATES);
-        sets.sieve.as_ref().filter(|_| is_worthwhile)
+        is_worthwhile.then_some(sieve)
     }
 
     /// Whether testing a hint costs more than its condition. The hint of `[0-3]{2}` searches for 16 strings in turn.
     pub(super) fn is_hint_dearer(&self, hint: &Subexpr, condition: &Subexpr) -> bool {
         let is_certain = |sets: &ConstantSets, sieve: &Sieve| {
-            sieve.patterns(self.constants, &sets.coded).patterns_of(&[]).all(|(omitted, _)| omitted.is_empty())
+            sieve
+                .patterns(self.constants, sets.part(SetsPart::Needles))
+                .patterns_of(&[])
+                .all(|(omitted, _)| omitted.is_empty())
         };
         let is_or = |expr| matches!(self.query.expr(expr), Expr::Or(..));
         // A sieve costs about as much as two searches.
@@ -52,17 +68,66 @@ impl<'d> Specialiser<'_, 'd> {
             })
     }
 
-    /// The groups of sets at a node. Returns `None` if there is no sieve, or if it saves too little.
+    /// Divides the rows into groups at a node. Returns `None` if there is no sieve, or if it saves too little.
     pub(super) fn sieved_groups(
         &mut self,
         subexpr: &Subexpr,
         sets: &ConstantSets,
         focus: &Focus<'d>,
-    ) -> Specialised<Option<SetGroups>> {
+    ) -> Specialised<Option<SmallVec<[SetGroup; 4]>>> {
         let Some(sieve) = self.worthwhile_sieve(sets) else { return Ok(None) };
-        // An error in the subject is the same for all sets, so any groups are right for it.
-        let items = self.run_evaluator(|evaluator, query, row| evaluator.items_in(query, sieve.subject, row, focus))?;
-        let (items, patterns) = (items.unwrap_or_default(), sieve.patterns(self.constants, &sets.coded));
+        let (subjects, needles) = (sets.part(SetsPart::Subjects), sets.part(SetsPart::Needles));
+        let mut all_groups = SmallVec::new();
+        for subject in 0..sieve.subject_count() as u32 {
+            let mut has_subject = true.into();
+            if sieve.sides.is_some() {
+                self.load_set(subjects, subject);
+                let column = self.table.column_of_sets(subexpr, SetsPart::Subjects);
+                has_subject = self.one_of_codes(column, &subjects.coded, &[subject])?;
+            }
+            let items = self.items_of(Occurrence { expr: sieve.subject, ..Occurrence::of(subexpr, subject) }, focus)?;
+            let is_plain_match = (sieve.function, sieve.call) == (Function::Matches, subexpr.expr)
+                && items.as_ref().is_some_and(|items| items.len() == 1);
+            // An error in the subject is the same for all needles, so any groups are right for it.
+            let groups = self.needle_groups(subexpr, (needles, sieve), &items.unwrap_or_default())?;
+            let Some(groups) = groups else { return Ok(None) };
+            all_groups.extend(groups.iter().map(|group| SetGroup {
+                has_row: self.formula.and(has_subject, group.has_row),
+                subject,
+                needle: group.needle,
+                occurs: group.occurs.filter(|_| is_plain_match),
+            }));
+        }
+        Ok(Some(all_groups))
+    }
+
+    /// The answer for all rows of a group. `item_count` counts the items of all answers at this node.
+    pub(super) fn answer_of_group(
+        &mut self,
+        (subexpr, sets): (&Subexpr, &ConstantSets),
+        group: &SetGroup,
+        question: Question,
+        focus: &Focus<'d>,
+        item_count: &mut usize,
+    ) -> Specialised<Answer> {
+        if let Some(occurs) = group.occurs.filter(|_| question != Question::Fails) {
+            return Ok(Answer::Boolean(occurs));
+        }
+        self.load_set(sets.part(SetsPart::Subjects), group.subject);
+        self.load_set(sets.part(SetsPart::Needles), group.needle);
+        // The variants below 2^32 belong to the sets of all slots.
+        let variant = u64::from(group.subject + 1) << u32::BITS | u64::from(group.needle);
+        Ok(self.ask(Occurrence { variant, ..Occurrence::of(subexpr, 0) }, question, focus, item_count)?.0)
+    }
+
+    /// Groups the needles by whether they occur in the items of a subject.
+    fn needle_groups(
+        &mut self,
+        subexpr: &Subexpr,
+        (sets, sieve): (&SlotSets, &Sieve),
+        items: &[Item<'d>],
+    ) -> Specialised<Option<SetGroups>> {
+        let patterns = sieve.patterns(self.constants, sets);
         // The other functions read the first item or the empty string, unless they raise an error.
         let (count, mut states) = (if sieve.function == Function::ContainsToken { items.len() } else { 1 }, Vec::new());
         for at in 0..count {
@@ -81,7 +146,7 @@ impl<'d> Specialiser<'_, 'd> {
         {
             return Ok(None);
         }
-        let key = (self.table.column_of_sets(subexpr), states);
+        let key = (self.table.column_of_sets(subexpr, SetsPart::Needles), states);
         if let Some(groups) = self.sieved.by_states.get(&key) {
             return Ok(groups.clone());
         }
@@ -94,34 +159,41 @@ impl<'d> Specialiser<'_, 'd> {
         Ok(groups)
     }
 
-    /// Makes one group of the sets that do not occur, and for `matches` one of those that do. All others stay single.
+    /// Groups the absent needles, and for `matches` also the present needles. Every other needle is a group by itself.
     fn group_sets(
         &mut self,
         column: u32,
-        (sets, sieve): (&ConstantSets, &Sieve),
+        (sets, sieve): (&SlotSets, &Sieve),
         states: &[u32],
     ) -> Specialised<Option<SetGroups>> {
         let (mut matching, mut single) = (Vec::new(), Vec::new());
-        for (list, is_certain) in sieve.patterns(self.constants, &sets.coded).patterns_of(states) {
+        for (list, is_certain) in sieve.patterns(self.constants, sets).patterns_of(states) {
             self.charge(1 + list.len() as u64 / 4)?;
             if sieve.shares_answer(is_certain) { &mut matching } else { &mut single }.extend(list);
         }
         let matching = sets.coded.sorted_codes(matching.iter().copied(), matching.len());
         let mut single = sets.coded.sorted_codes(single.iter().copied(), single.len());
         single.retain(|set| matching.binary_search(set).is_err());
-        if 2 * single.len() > sets.count().min(self.candidates.1) {
+        if 2 * single.len() > sets.count().min(self.candidates.1 / sieve.subject_count()) {
             return Ok(None);
         }
         let mut groups = Vec::with_capacity(single.len() + 2);
-        for group in single.chunks(1).chain([&matching[..]]).filter(|group| !group.is_empty()) {
-            groups.push((group[0], self.one_of_codes(column, &sets.coded, group)?));
+        let lists = single.chunks(1).map(|list| (list, None)).chain([(&matching[..], Some(true))]);
+        for (list, occurs) in lists.filter(|(list, _)| !list.is_empty()) {
+            let has_row = self.one_of_codes(column, &sets.coded, list)?;
+            groups.push(SetGroup { has_row, subject: 0, needle: list[0], occurs });
         }
         let mut listed = [matching, single].concat();
         listed.sort();
         if listed.len() < sets.count() {
             let absent = (0..).zip(&listed).take_while(|(set, listed)| set == *listed).count() as u32;
-            let is_listed = self.formula.junction(true, groups.iter().map(|(_, has_set)| *has_set));
-            groups.push((absent, self.formula.not(is_listed)));
+            let is_listed = self.formula.junction(true, groups.iter().map(|group| group.has_row));
+            groups.push(SetGroup {
+                has_row: self.formula.not(is_listed),
+                subject: 0,
+                needle: absent,
+                occurs: Some(false),
+            });
         }
         Ok(Some(groups.into()))
     }
