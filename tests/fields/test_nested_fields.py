@@ -79,7 +79,7 @@ def test_each_value_stays_with_its_element(language: str) -> None:
 )
 def test_paths_from_every_node_select_what_lxml_does(path: str, language: str) -> None:
     document = "<a k='1'>t<b k='2' b='3'>u<b>v</b><!--c--><b k='4'/>w</b><c><b>x</b></c></a>"
-    fields = {"all": {"each": "//*", "fields": {"v": (path, "array<string>")}}}
+    fields = {"all": {"each": "//*", "fields": {"v": {"path": path, "type": "array<string>", "text": "all"}}}}
     found = [each["v"] or [] for each in read(document, fields, language).fields["all"][0].as_py()]
     for element, values in zip(etree.fromstring(document).iter("*"), found, strict=True):
         count = int(element.xpath(f"count({path})"))

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Collection, Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from functools import reduce
 from typing import Any, Protocol
 
@@ -69,13 +69,9 @@ class FieldTally:
         if self.unseen:
             seen = set(_with_values(self._columns, values.columns))
             seen.update(_failed(self._columns, field_errors) if len(field_errors) else ())
-            self.count(len(values) - errors.column("subscription_id").null_count, seen)
-
-    def count(self, documents: int, seen: Collection[str]) -> None:
-        """Count parsed documents, in some of which the fields with the full names `seen` had a value or an error."""
-        self._documents += documents
-        self._has_values |= bool(seen)
-        self.unseen = [each for each in self.unseen if each.full_name not in seen]
+            self._documents += len(values) - errors.column("subscription_id").null_count
+            self._has_values |= bool(seen)
+            self.unseen = [field for field in self.unseen if field.full_name not in seen]
 
     def merge(self, other: FieldTally) -> None:
         """Add the counts of another tally of the same fields."""
