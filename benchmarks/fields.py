@@ -33,7 +33,7 @@ def run(full: bool) -> Iterator[Figure]:
     rescuing = FIELDS | {"rescued": {"type": "rescued"}}
     complete = Fields(rescuing)
     incomplete = Fields({name: spec for name, spec in rescuing.items() if name != "head0"})
-    reports = [Broker().match_batch(documents, fields=fields) for fields in (plain, complete, incomplete)]
+    reports: list[Any] = [Broker().match_batch(documents, fields=fields) for fields in (plain, complete, incomplete)]
     assert reports[0].fields.to_pylist() == list(map(_expected, invoices))
     assert reports[1].fields.drop_columns("rescued") == reports[0].fields
     assert not reports[1].rescued_paths
