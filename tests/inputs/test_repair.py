@@ -64,6 +64,14 @@ def test_a_repair_keeps_the_value_and_is_counted(payload, value, kind, caplog):
     assert "limits.repair" in letter.message
 
 
+def test_a_saved_message_with_the_prefix_of_schema_registry():
+    saved = [b"\0\0\0\0\x0c<v>1</v>"]
+    assert (
+        "Schema Registry's prefix; the setting limits.repair" in Broker().match_batch(saved).dead_letters()[0].message
+    )
+    assert Broker(ON).match_batch(saved, fields=VALUE).fields["value"].to_pylist() == ["[1]"]
+
+
 def test_no_repair_guesses_at_structure_or_at_missing_data():
     truncated = [payload[:end] for payload, _, _ in REPAIRED for end in range(len(payload))]
     broker, payloads = Broker(ON), BEYOND_REPAIR + truncated

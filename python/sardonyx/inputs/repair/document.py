@@ -11,6 +11,7 @@ from sardonyx.errors import DocumentError, NotWellFormedError
 from sardonyx.inputs.charsets import to_utf8
 from sardonyx.inputs.repair.encodings import with_repaired_encoding
 from sardonyx.inputs.repair.references import FORBIDDEN_CHARACTERS, NAME, SECTION, ReferenceRepair
+from sardonyx.inputs.schema_registry import without_prefix
 from sardonyx.inputs.streams import Stream
 from sardonyx.settings import Limits
 
@@ -53,6 +54,11 @@ def repair_document(payload: AnyStr, limits: Limits) -> tuple[AnyStr, set[str]] 
 def _decoded(payload: bytes | str, kinds: set[str]) -> str:
     """The text from its first markup. Raises `EncodingError`."""
     if isinstance(payload, bytes):
+        if (
+            isinstance(body := without_prefix(payload), bytes) and body != payload
+        ):  # a message that was saved as it came
+            kinds.add("leading_junk")
+            payload = body
         payload = _core.decode(b"".join(with_repaired_encoding(Stream([payload]), kinds)))
     text = payload.removeprefix("\ufeff")
     stripped = text.lstrip(" \t\r\n\ufeff")

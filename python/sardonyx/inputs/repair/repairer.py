@@ -16,6 +16,7 @@ from sardonyx import _core
 from sardonyx.errors import DocumentError
 from sardonyx.inputs.parsed import parsed
 from sardonyx.inputs.repair.tally import RepairTally
+from sardonyx.inputs.schema_registry import has_prefix, without_prefix
 from sardonyx.model import DeadLetter, Document, is_unicode
 from sardonyx.settings import Limits
 
@@ -124,12 +125,14 @@ class Repairer:
             self._count(kinds, None if ids is None else ids(row) if callable(ids) else ids[row].as_py())
 
     def advice(self, payload: bytes | str | None, kind: str) -> str:
-        """The end of the message of a payload's error; empty unless turning repair on would avoid that error."""
+        """The end of the message of a payload's error, which says if turning repair on would avoid that error."""
         if self.is_on or kind not in _FAULTS or not payload:
             return ""
+        is_prefixed = isinstance(payload, bytes) and has_prefix(payload) and isinstance(without_prefix(payload), bytes)
+        cause = "; it begins with Schema Registry's prefix" if is_prefixed else ""
         if len(payload) > _TRIAL_BYTES:
-            return "" if _core.is_json(payload) else POSSIBLE_REPAIR
-        return _CERTAIN_REPAIR if self._repaired(payload) else ""
+            return "" if _core.is_json(payload) else cause + POSSIBLE_REPAIR
+        return cause + (_CERTAIN_REPAIR if self._repaired(payload) else "")
 
     def advise(self, error: DocumentError, payload: bytes | str | None) -> None:
         """Add the `advice` to an exception."""
