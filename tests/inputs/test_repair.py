@@ -128,6 +128,9 @@ def test_matching_in_sql(caplog):
         store.register_many([("equal", "/v[. = 'Q&A']"), ("verified", "/v[contains(., '&')]")])
         matcher = Matcher(store, settings=ON)
         assert matcher.match_batch(["<v/>", "<v>Q&A</v>"]).ids() == [[], ["equal", "verified"]]
+        assert len(store.publish([Document("d", b"<v>Q&A</v>")], matcher)) == 2
+        with store.reading() as connection:
+            assert connection.exec_driver_sql("SELECT payload FROM document").scalar() == b"<v>Q&amp;A</v>"
         matcher.close()
     assert "bare_ampersand in 1" in caplog.text
 

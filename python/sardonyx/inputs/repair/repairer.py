@@ -68,7 +68,8 @@ class Repairer:
         """While repair is on, an equal payload that carries its tree, and whether it is malformed."""
         if not (self.is_on and payload) or (isinstance(payload, str) and not is_unicode(payload)):
             return payload, False
-        carrier: Any = parsed(payload if isinstance(payload, bytes | str) else bytes(payload), self._limits)
+        given: Any = payload  # users may also pass a buffer
+        carrier: Any = parsed(given if isinstance(given, bytes | str) else bytes(given), self._limits)
         try:
             self._parser.match(carrier)
         except DocumentError as error:

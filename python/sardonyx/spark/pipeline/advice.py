@@ -73,7 +73,8 @@ class DocumentAdvice:
     """Adds up the `Findings` of a run's tasks, and logs them. Spark delivers them before a job ends."""
 
     def __init__(self, fields: Fields | None, spark: SparkSession) -> None:
-        self._fields = fields and FieldTally(fields, "namespaces or ignore_namespaces under field_options")
+        options = "namespaces or ignore_namespaces under field_options"
+        self._fields = None if fields is None else FieldTally(fields, options)
         self._repairs = RepairTally()
         """Of the current batch."""
         self._tasks: set[Hashable] = set()
