@@ -11,6 +11,7 @@ from weakref import WeakSet
 import pytest
 
 pytest.importorskip("pyspark")
+from pyspark import cloudpickle
 from pyspark.errors import PythonException
 
 from sardonyx import __version__
@@ -52,6 +53,16 @@ def test_a_job_outside_its_environment_works_unless_another_python_was_chosen(tm
     assert f"SettingsError: Spark's Python workers run {tmp_path}/bare/bin/python3 and cannot import Sardonyx" in error
     assert "PYSPARK_PYTHON" in error
     assert "`sardonyx archive`" in error
+
+
+def test_a_worker_without_a_dependency_is_noticed(tmp_path, monkeypatch):
+    (tmp_path / "pyarrow.py").write_text("raise ImportError('no PyArrow')")
+    monkeypatch.chdir(tmp_path)
+    assert not interpreters._has_this_version(sys.executable)
+    program = "import pickle, sys; print(pickle.load(sys.stdin.buffer)())"
+    check = cloudpickle.dumps(interpreters._fault_finder())
+    fault = subprocess.check_output([sys.executable, "-c", program], input=check)
+    assert b"cannot import Sardonyx (no PyArrow)" in fault
 
 
 def test_a_worker_with_another_version_says_so(spark, monkeypatch):

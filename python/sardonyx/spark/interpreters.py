@@ -28,7 +28,7 @@ if TYPE_CHECKING:
 __all__ = ["for_workers"]
 
 _DEFAULT_PYTHON = "python3"
-_PROBE = "import sys, sardonyx; print(sardonyx.__version__, sys.version_info[:2])"
+_PROBE = "import sys, sardonyx.broker; print(sardonyx.__version__, sys.version_info[:2])"
 _PROBE_TIMEOUT_S = 60
 _CHECKED: WeakSet[SparkContext] = WeakSet()
 _LOG = logging.getLogger("sardonyx")
@@ -77,7 +77,7 @@ def _fault_finder() -> Callable[[], str | None]:
 
     def find_fault() -> str | None:
         try:
-            import sardonyx
+            import sardonyx.broker  # the package alone would not import its dependencies
         except ImportError as error:
             found = f"cannot import Sardonyx ({error})"
         else:

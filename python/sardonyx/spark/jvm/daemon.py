@@ -12,7 +12,13 @@ import runpy
 import sys
 from contextlib import suppress
 
-_PRELOADED = ("pyspark.worker", "pandas", "sardonyx.spark.column.task", "sardonyx.spark.inputs.records")
+_PRELOADED = (
+    "pyspark.worker",
+    "pandas",
+    "sardonyx.broker",
+    "sardonyx.spark.column.task",
+    "sardonyx.spark.inputs.records",
+)
 
 
 def _prefer_installed_pyspark() -> None:
