@@ -192,7 +192,8 @@ class Store(Database):
         Join state is in the broker, not in the store, and is not rolled back if writing fails. A new
         broker gets it from `Broker.restore_state`; publishing the documents again does not bring it back.
         """
-        given, charset = arrived(payloads.published(documents)), charset_of(self.engine.dialect)
+        given: Sequence[Document] = arrived(payloads.published(documents))
+        charset = charset_of(self.engine.dialect)
         if (repairer := getattr(publisher, "_repairer", None)) is not None and repairer.is_on:
             given = arrived(list(map(repairer.document, given)))  # what is stored is what was matched
         # Matching comes first, so that no lock is held meanwhile. Joins must not meet a duplicate.
