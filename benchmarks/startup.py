@@ -13,8 +13,8 @@ from benchmarks.measure import Figure
 
 __all__ = ["run"]
 
-_LAZY = "from sardonyx.cli import main; main()"
-_EAGER = "from sardonyx import *; from sardonyx.cli import main; list(main.commands.values()); main()"
+_LAZY = "import sys; sys.argv[0] = 'sardonyx'; from sardonyx.cli import main; main()"
+_EAGER = f"from sardonyx import *; from sardonyx.cli import main; list(main.commands.values()); {_LAZY}"
 _TARGETS = {"--version": 0.25, "--help": 0.25, "match -s queries.txt --json a.xml": None}
 """Command lines, with the ratio that each should reach."""
 

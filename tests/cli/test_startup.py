@@ -4,6 +4,7 @@ import ast
 import inspect
 import subprocess
 import sys
+from types import SimpleNamespace
 
 import pyarrow as pa
 import pyarrow.parquet as pq
@@ -11,13 +12,13 @@ import pytest
 from click.testing import CliRunner
 
 import sardonyx
-from sardonyx.cli import main
+from sardonyx.cli import main, startup
+from sardonyx.subscriptions import columnar
 
 _COMMAND = """
-import atexit, sys
+import atexit, runpy, sys
 atexit.register(lambda: print(*sys.modules, file=sys.stderr))
-from sardonyx.cli import main
-main()
+runpy.run_module("sardonyx", run_name="__main__", alter_sys=True)
 """
 _THREADS = """
 import operator, pickle, sardonyx
@@ -62,6 +63,16 @@ def test_convert_imports_only_what_it_needs(tmp_path):
     assert not modules & {"numpy", "pandas", "rich", "xmlschema", "sardonyx.cli.match"}
 
 
+@pytest.mark.parametrize(
+    ("program", "expected"),
+    [("bin/sardonyx", True), ("lib/sardonyx/__main__.py", True), ("sardonyx/job.py", False), ("-c", False)],
+)
+def test_a_script_that_calls_main_keeps_numpy_and_pandas(program, expected, monkeypatch):
+    words = [program, "match"]
+    monkeypatch.setattr(startup, "sys", SimpleNamespace(argv=words, orig_argv=["python", *words], modules={}))
+    assert startup.is_whole_process() == expected
+
+
 def test_several_threads_may_be_the_first_to_use_the_package():
     run(_THREADS)
 
@@ -83,3 +94,8 @@ def test_the_shell_completes_commands_and_options(words, completed):
     asked = {"COMP_WORDS": f"sardonyx {words}", "COMP_CWORD": str(len(words.split()))}
     result = CliRunner().invoke(main, prog_name="sardonyx", env={"_SARDONYX_COMPLETE": "bash_complete", **asked})
     assert (result.exit_code, result.output) == (0, f"plain,{completed}\n")
+
+
+@pytest.mark.parametrize("texts", [[], ["a", "", "x" * 40]])
+def test_the_lengths_of_string_views(texts):
+    assert columnar._lengths(pa.array(texts, pa.string_view())).to_pylist() == list(map(len, texts))

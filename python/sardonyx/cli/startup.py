@@ -3,15 +3,17 @@
 from __future__ import annotations
 
 import gc
+import os
 import sys
 from collections.abc import Iterator
 from contextlib import contextmanager
 
 
 def is_whole_process() -> bool:
-    """Whether Python was started with this command line. It was not for IPython's `%run`, for example."""
-    arguments = sys.argv[1:]
-    return sys.orig_argv[-len(arguments) :] == arguments and "pyarrow" not in sys.modules
+    """Whether Python was started with this command line, unlike a user's script that calls `main`, or `%run`."""
+    program, *arguments = sys.argv
+    is_command = os.path.basename(program.removesuffix(f"{os.sep}__main__.py")) == "sardonyx"
+    return is_command and sys.orig_argv[-len(arguments) :] == arguments and "pyarrow" not in sys.modules
 
 
 class _WithoutArrayLibraries:
