@@ -256,3 +256,8 @@ def test_convert_takes_a_schema_among_its_files():
     Path("r.xml").write_text("<r><size>1</size></r>")
     assert CliRunner().invoke(main, ["convert", "MAIN.XSD", "r.xml", "-o", "r.parquet"]).exit_code == codes.FOUND
     assert pq.read_table("r.parquet", columns=["size", "late"]).to_pylist() == [{"size": ["1"], "late": None}]
+
+
+def test_a_schema_among_the_samples_is_named():
+    write(A, "schema.xml")
+    assert "an XML Schema was read as a document" in CliRunner().invoke(main, ["fields", "schema.xml"]).stderr

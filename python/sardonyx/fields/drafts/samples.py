@@ -29,6 +29,7 @@ SAMPLES = 1000
 _SAMPLE_BYTES = 8 * 1024 * 1024
 """How much a draft reads of one document, and of each `SAMPLES` documents."""
 _XML, _XSI = "http://www.w3.org/XML/1998/namespace", "http://www.w3.org/2001/XMLSchema-instance"
+_XSD = "http://www.w3.org/2001/XMLSchema"
 _PARSER_HINTS = {f"{{{_XSI}}}{name}" for name in ("nil", "schemaLocation", "noNamespaceSchemaLocation")}
 _FORMATTING = re.compile(
     r"b|i|u|em|strong|sub|sup|inf|tt|small|big|strike|span|bold|italic|underline|sc|monospace|emph|emphasis|hi"
@@ -242,6 +243,8 @@ class Draft:
         outline.notes = [_note(what, self._root.step, paths) for what, paths in left_out.items() if paths]
         if self._has_cut_document:
             outline.notes.append(f"the draft knows only the first {_SAMPLE_BYTES >> 20} MiB of a larger document")
+        if _XSD in self._used and f"{self._prefixes[_XSD]}:schema" in self._root_steps:
+            outline.notes.append("an XML Schema was read as a document; to draft from it, name it as an .xsd file")
         for uri, prefix in self._prefixes.items():
             if uri in self._used and uri not in (_XML, ""):
                 outline.namespaces.setdefault(prefix, []).append(uri)
