@@ -92,6 +92,12 @@ def test_a_second_explode_is_reported(command):
     assert "--explode a has no effect" in result.stderr
 
 
+@pytest.mark.parametrize("command", ["convert", "match"])
+def test_rescued_paths_are_reported(command):
+    Path("f.yaml").write_text("fields: {rest: {type: rescued}}")
+    assert "/posts/post/a (3), /posts/post/b (2)" in run(f"{command} --fields f.yaml -o o.csv in.xml").stderr
+
+
 def test_an_interrupt_leaves_the_earlier_tables(monkeypatch):
     def interrupt(_summary):
         assert any(path.stat().st_size for path in Path("out").glob(".*"))

@@ -255,6 +255,8 @@ def match(
             common.warn(warning)
         for warning in () if tally is None else tally.warnings(is_complete=True):
             common.warn(warning)
+        if tally is not None and (rescued := tally.rescued_summary()):
+            common.warn(rescued)
     context.exit(codes.of(found if sources else parsed, letters + len(population.report.refused)))
 
 
