@@ -1,6 +1,7 @@
 """`Limits.repair`: what is repaired, what never is, and that each call of the library agrees."""
 
 import random
+from dataclasses import replace
 from datetime import UTC, datetime
 
 import pyarrow as pa
@@ -8,6 +9,8 @@ import pytest
 
 from sardonyx import Broker, BrokerSettings, Document, Limits, _core, read_documents
 from sardonyx.errors import DocumentError
+from sardonyx.inputs.repair import document as document_repair
+from sardonyx.inputs.repair.advice import POSSIBLE_REPAIR
 from sardonyx.inputs.repair.encodings import with_repaired_encoding
 from sardonyx.inputs.streams import Stream
 from sardonyx.relational import Matcher
@@ -22,6 +25,10 @@ REPAIRED = [
     (b"<v>1\x1d2&#x0B;3</v>", "1 2 3", "control_character"),
     (b"<v>&#55357;&#56832;</v>", "\U0001f600", "control_character"),
     (b"<v>Q&A &x; <![CDATA[&amp; < ]]></v>", "Q&A &x; &amp; < ", "bare_ampersand"),
+    (b"<v><![CDATA[]]\x01><b/>]]></v>", "]] ><b/>", "control_character"),
+    (b"<v>1 < 2<3</v>", "1 < 2<3", "stray_markup"),
+    (b"<v>a & b; c</v>", "a & b; c", "bare_ampersand"),
+    (b"<!DOCTYPE v SYSTEM 'v.dtd'><v>&eacute;</v>", "é", "html_entity"),
     (b"<v>caf&eacute;</v>", "café", "html_entity"),
     (b"<v><b c='<5'/>1 < 2]]></v>", "1 < 2]]>", "stray_markup"),
     (b"<v xsi:type='t'><p:b>1</p:b></v>", "1", "undeclared_prefix"),
@@ -37,6 +44,7 @@ BEYOND_REPAIR = [
     b"<v total='1' total='2'/>",
     b"<v><line total=5/></v>",
     b"<v><1st total='5'/></v>",
+    b"<v>< total>5< /total></v>",
     b"<v>&</v><v>2</v>",
     b"12.50<v>&</v>",
     b"<v>1" + bytes(4096) + b"2</v>",
@@ -77,7 +85,23 @@ def test_no_repair_guesses_at_structure_or_at_missing_data():
     broker, payloads = Broker(ON), BEYOND_REPAIR + truncated
     letters = broker.match_batch(payloads).dead_letters()
     assert (len(letters), broker.repairs) == (len(payloads), {})
-    assert letters == Broker().match_batch(payloads).dead_letters()
+    strict = Broker().match_batch(payloads).dead_letters()
+    assert letters == [replace(letter, message=letter.message.removesuffix(POSSIBLE_REPAIR)) for letter in strict]
+
+
+def test_the_setting_is_named_without_a_trial_and_only_for_faults_of_characters(monkeypatch):
+    monkeypatch.delattr(document_repair, "repair_document")
+    named = [b"<v>&</v>", b"<v>]]></v>", b" <?xml version='1.0'?><v/>"]
+    others = [b"<v>" + b"1" * 300_000, b"<v><b></v>", b"\x89PNG", b"<!DOCTYPE v SYSTEM 'v.dtd'><v>&chapter;</v>"]
+    letters = Broker().match_batch(named + others).dead_letters()
+    assert [POSSIBLE_REPAIR in letter.message for letter in letters] == [True] * len(named) + [False] * len(others)
+
+
+@pytest.mark.parametrize("fault", ["&", "< ", "\1a"])
+def test_the_repairs_of_one_document_are_bounded(fault, monkeypatch):
+    monkeypatch.setattr(document_repair, "_MOST_SUSPECTS", 3)
+    report = Broker(ON).match_batch([f"<v>&amp;{fault * count}</v>" for count in (3, 4)])
+    assert report.errors["document"].to_pylist() == [1]
 
 
 def test_well_formed_documents_are_parsed_once_and_unchanged():

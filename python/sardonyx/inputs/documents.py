@@ -23,8 +23,8 @@ from sardonyx.inputs.extraction import Extracted, Link, check_extract, extracted
 from sardonyx.inputs.items import Dump, Item, Records, each_document, each_item
 from sardonyx.inputs.json_records import JSON_IS_OFF, Located, begins_like_json, is_commented_json, json_records
 from sardonyx.inputs.repair import Repairer
+from sardonyx.inputs.repair.advice import POSSIBLE_REPAIR, is_repairable
 from sardonyx.inputs.repair.encodings import with_repaired_encoding
-from sardonyx.inputs.repair.repairer import POSSIBLE_REPAIR
 from sardonyx.inputs.streams import Stream, unreadable
 from sardonyx.inputs.trimmed import untrimmed, with_origins
 from sardonyx.model import DeadLetter, Document
@@ -48,7 +48,6 @@ _OPEN_SECTION = (
     "the records up to the end of that one"
 )
 _ARRAY_OF_OBJECTS = re.compile(rb"\[\s*\{")
-_REPAIRABLE_ENCODING = re.compile("not well-formed UTF-8|bytes are not UTF-16|at the very start")
 _NO_VALUES = re.compile(
     rb"""(?> \s | \xef\xbb\xbf | \[\s*\] | <[?!](?!\[)[^<>]*>
     | <[^\s<>!]++ (?>\s+(?:xmlns|xsi:)[^=]*=(?:"[^"]*"|'[^']*'))* [\s/]*> )*""",
@@ -326,7 +325,7 @@ class FileReader:
 
     def _advised(self, error: DocumentError) -> DocumentError:
         """An error of the splitter, which names the setting that may avoid it."""
-        if error.kind == "encoding" and not self.limits.repair and _REPAIRABLE_ENCODING.search(error.message):
+        if error.kind == "encoding" and not self.limits.repair and is_repairable(error.message):
             error.message += POSSIBLE_REPAIR
         return error
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 from contextlib import suppress
+from itertools import islice
 from typing import AnyStr
 
 from sardonyx import _core
@@ -19,8 +20,8 @@ __all__ = ["repair_document"]
 
 _SECTION = re.compile(rf"({SECTION}|<!DOCTYPE[^<>]*+>)", re.DOTALL)
 _ROOT_NAME = re.compile(rf"(?>{_SECTION.pattern}|\s)*+<[^\s/>]++", re.DOTALL)
-_STRAY_BRACKET = re.compile(rf"""<(?![/!?]|{NAME}|\s*+[^\s<>"'/]++\s*+(?:/>|\w++=["']))""")
-"""A `<` that begins no tag, not even a misspelt one such as `<1st/>`, whose attributes would become text."""
+_STRAY_BRACKET = re.compile(rf"""<(?![/!?]|{NAME}|\s++/{NAME}[:>]|\s*+[^\s<>"'/]++\s*+(?:/>|\w++=["']))""")
+"""A `<` that begins no tag, not even a misspelt one such as `<1st/>` or `< /b>`, which would become text."""
 _CONTROL_RUN = re.compile(f"{FORBIDDEN_CHARACTERS.pattern}+")
 _BORDERS = " \t\r\n<>\"'"
 _ERASED_BLOCK = "\0" * 512
@@ -29,6 +30,9 @@ _ENTITY = re.compile(r"<!ENTITY\s++([^\s<]++)")
 _UNDECLARED = re.compile(r"the namespace prefix '([^']+)' is not declared")
 _USED_PREFIX, _DECLARED_PREFIX = re.compile(rf"[<\s]({NAME}):\w"), re.compile(r"xmlns:([^\s=]++)")
 _MOST_PREFIXES = 8
+_SUSPECT = re.compile(rf"&(?!(?:amp|lt|gt|quot|apos);)|<(?!/|{NAME})|{_CONTROL_RUN.pattern}")
+_MOST_SUSPECTS = 1_000_000
+"""Each place that may need a repair costs a Python object, so 64 MiB of `&` would take gigabytes."""
 _NAMESPACES = {"xsi": "http://www.w3.org/2001/XMLSchema-instance", "xlink": "http://www.w3.org/1999/xlink"}
 
 
@@ -41,7 +45,7 @@ def repair_document(payload: AnyStr, limits: Limits) -> tuple[AnyStr, set[str]] 
     kinds: set[str] = set()
     with suppress(DocumentError):
         text = _decoded(payload, kinds)
-        if _ERASED_BLOCK in text.rstrip("\0") or not text.startswith("<"):
+        if _ERASED_BLOCK in text.rstrip("\0") or not text.startswith("<") or _is_too_costly(text):
             return None
         text = _without_controls(_escaped(text, kinds), kinds)
         if kinds or _may_lack_prefixes(text):  # otherwise a second parse would only find the same fault
@@ -51,12 +55,14 @@ def repair_document(payload: AnyStr, limits: Limits) -> tuple[AnyStr, set[str]] 
     return None
 
 
+def _is_too_costly(text: str) -> bool:
+    return len(text) > _MOST_SUSPECTS and any(islice(_SUSPECT.finditer(text), _MOST_SUSPECTS, None))
+
+
 def _decoded(payload: bytes | str, kinds: set[str]) -> str:
     """The text from its first markup. Raises `EncodingError`."""
     if isinstance(payload, bytes):
-        if (
-            isinstance(body := without_prefix(payload), bytes) and body != payload
-        ):  # a message that was saved as it came
+        if isinstance(body := without_prefix(payload), bytes) and body != payload:
             kinds.add("leading_junk")
             payload = body
         payload = _core.decode(b"".join(with_repaired_encoding(Stream([payload]), kinds)))
@@ -87,6 +93,8 @@ def _without_controls(text: str, kinds: set[str]) -> str:
     def replacement(run: re.Match[str]) -> str:
         kinds.add("control_character")
         start, end = run.span()
+        if text.startswith(">", end) and text.endswith(("]]", "--"), 0, start):
+            return " "  # a removal would end a CDATA section or a comment, and turn its text into tags
         return "" if text[start - 1] in _BORDERS or text[end : end + 1] in _BORDERS else " "
 
     return _CONTROL_RUN.sub(replacement, text)

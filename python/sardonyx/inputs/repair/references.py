@@ -19,7 +19,9 @@ NAME = f"[{_LETTERS}][-.0-9{_LETTERS}\xb7\u0300-\u036f\u203f\u2040]*+"
 SECTION = r"<!--.*?(?:-->|\Z)|<!\[CDATA\[.*?(?:\]\]>|\Z)|<\?.*?(?:\?>|\Z)|<!DOCTYPE[^<>\[]*+\[.*?(?:\]\s*+>|\Z)"
 """The pattern of the markup inside which nothing is escaped. It needs `re.DOTALL`."""
 
-_REFERENCE = re.compile(rf"&(?:(?:#0*([0-9]{{1,8}})|#[xX]0*([0-9a-fA-F]{{1,8}})|({NAME}));)?")
+_REFERENCE = re.compile(
+    rf"&(?!(?:amp|lt|gt|quot|apos);)(?:(?:#0*([0-9]{{1,8}})|#[xX]0*([0-9a-fA-F]{{1,8}})|({NAME}));)?"
+)
 _SURROGATES = re.compile("&#(5[56][0-9]{3}|xd[89ab][0-9a-f]{2});&#(5[67][0-9]{3}|xd[c-f][0-9a-f]{2});", re.IGNORECASE)
 
 
@@ -32,7 +34,7 @@ class ReferenceRepair:
         If the document `has_dtd` that is not read, an unknown entity may stand for data, and is not escaped.
         """
         self._kinds, self._forbidden, self._has_dtd = kinds, forbidden, has_dtd
-        self._entities = entities | {"amp", "lt", "gt", "quot", "apos"}
+        self._entities = entities
 
     def __call__(self, text: str) -> str:
         """The text with its references repaired."""

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import logging
 import threading
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from dataclasses import replace
 from functools import cached_property
 from typing import Any, NamedTuple, TypeVar
@@ -15,18 +15,14 @@ import pyarrow.compute as pc
 from sardonyx import _core
 from sardonyx.errors import DocumentError
 from sardonyx.inputs.parsed import parsed
+from sardonyx.inputs.repair.advice import advice, is_repairable
 from sardonyx.inputs.repair.tally import RepairTally
-from sardonyx.inputs.schema_registry import has_prefix, without_prefix
 from sardonyx.model import DeadLetter, Document, is_unicode
 from sardonyx.settings import Limits
 
-__all__ = ["POSSIBLE_REPAIR", "Answer", "Repairer"]
+__all__ = ["Answer", "Repairer"]
 
-POSSIBLE_REPAIR = "; the setting limits.repair may make it readable"
-_CERTAIN_REPAIR = "; the setting limits.repair makes it readable"
 _FAULTS = ("not_well_formed", "encoding", "unread_entity")
-_TRIAL_BYTES = 256 * 1024
-"""While repair is off, a larger document is not repaired on trial: that takes far longer than refusing it."""
 _logger = logging.getLogger("sardonyx")
 
 _Payload = TypeVar("_Payload", bound=bytes | str | None)
@@ -48,7 +44,7 @@ class Repairer:
 
     A caller that parses once and changes nothing uses `answer`, which repairs after a failure. A caller that stores,
     forwards or joins documents repairs them first, with `payload` or `column`. While `Limits.repair` is off, no
-    payload changes, and `answer`, `advised` and `advice` name the setting in the errors that it would avoid.
+    payload changes, and `answer`, `advised` and `advise` name the setting in the errors that it may avoid.
     """
 
     def __init__(self, limits: Limits, *, logs: bool = False) -> None:
@@ -87,7 +83,7 @@ class Repairer:
         """As `check`, and counts the repairs."""
         payload, kinds = self.check(payload)
         if kinds:
-            self._count(kinds, document_id)
+            self.count_document(kinds, document_id)
         return payload
 
     def document(self, document: Document) -> Document:
@@ -123,36 +119,24 @@ class Repairer:
     def count(self, repairs: Kinds, ids: pa.Array | Callable[[int], str] | None = None) -> None:
         """Count the repairs of `column` or `answer`. `ids` has or gives the id of each row."""
         for row, kinds in repairs.items():
-            self._count(kinds, None if ids is None else ids(row) if callable(ids) else ids[row].as_py())
-
-    def advice(self, payload: bytes | str | None, kind: str) -> str:
-        """The end of the message of a payload's error, which says if turning repair on would avoid that error."""
-        if self.is_on or kind not in _FAULTS or not payload:
-            return ""
-        is_prefixed = isinstance(payload, bytes) and has_prefix(payload) and isinstance(without_prefix(payload), bytes)
-        cause = "; it begins with Schema Registry's prefix" if is_prefixed else ""
-        if len(payload) > _TRIAL_BYTES:
-            return "" if _core.is_json(payload) else cause + POSSIBLE_REPAIR
-        return cause + (_CERTAIN_REPAIR if self._repaired(payload) else "")
+            self.count_document(kinds, None if ids is None else ids(row) if callable(ids) else ids[row].as_py())
 
     def advise(self, error: DocumentError, payload: bytes | str | None) -> None:
         """Add the `advice` to an exception."""
-        error.message += self.advice(payload, error.kind)
+        if not self.is_on and error.kind in _FAULTS and is_repairable(error.message):
+            error.message += advice(payload)
 
     def advised(self, tables: Sequence[Any], *columns: pa.Array | None) -> Sequence[Any]:
         """The core's results, with the `advice` in their errors. Each payload is in one of the `columns`."""
         found, errors, *others = tables
-        if self.is_on or not len(errors):
+        if self.is_on or not (faults := _faults(errors)):
             return tables
-        advice = [""] * len(errors)
-        for payloads in filter(None, columns):
-            for position, row, kind in _faults(errors):
-                advice[position] += self.advice(_value(payloads[row]), kind)
-        if not any(advice):
-            return tables
-        messages = pa.array(map(str.__add__, errors["message"].to_pylist(), advice), errors["message"].type)
-        place = errors.schema.get_field_index("message")
-        return found, errors.set_column(place, errors.schema.field(place), messages), *others
+        messages = errors["message"].to_pylist()
+        for position, row, _ in faults:
+            if is_repairable(messages[position]):
+                messages[position] += "".join(advice(_value(payloads[row])) for payloads in filter(None, columns))
+        field = errors.schema.field(place := errors.schema.get_field_index("message"))
+        return found, errors.set_column(place, field, pa.array(messages, field.type)), *others
 
     def _repaired(self, payload: Any) -> tuple[Any, set[str]] | None:
         from sardonyx.inputs.repair.document import repair_document  # its patterns would slow every start
@@ -170,7 +154,8 @@ class Repairer:
         whole = payloads.combine_chunks() if isinstance(payloads, pa.ChunkedArray) else payloads
         return pc.replace_with_mask(whole, is_repaired, values), {row: kinds for row, (_, kinds) in repaired.items()}
 
-    def _count(self, kinds: set[str], document_id: str | None) -> None:
+    def count_document(self, kinds: Collection[str], document_id: str | None) -> None:
+        """Count one repaired document."""
         with self._lock:
             self.tally.add(kinds, document_id)
             if self.logs and any(str(self.tally.kinds[kind]).rstrip("0") == "1" for kind in kinds):
