@@ -173,3 +173,11 @@ def test_a_request_whose_response_is_lost_repeats_no_event(service, publish, mon
     for count in (3, 6):
         assert publish("--stream", "beats", "--lines", input="<beat/>\n" * 3).exit_code == 0
         assert (len(stored(service, "beats")), losses) == (count, [])
+
+
+def test_a_malformed_file_is_repaired_before_it_is_sent(service, publish):
+    Path("a.xml").write_bytes(b"<v>caf\xe9</v>")
+    repaired = publish("--stream", "repaired", "--limit", "repair=true", "a.xml")
+    assert (repaired.exit_code, "'a.xml': encoding in 1" in repaired.stderr) == (0, True), repaired.output
+    assert list(stored(service, "repaired").values()) == ["<v>café</v>".encode()]
+    assert "limits.repair" in publish("--stream", "repaired", "a.xml").stderr

@@ -101,9 +101,10 @@ def publish(
     with common.failures(), closing(ServiceClient(urls, _key(key_file, urls), retry_seconds, common.warn)) as client:
         names = common.expand(files or ["-"])
         reader = FileReader.of(record, dtd, common.settings_from(limits=limits).limits, extract)
+        repairer = reported(Repairer(reader.limits))  # the thread that reads has no context of Click
         try:
             with common.progress("documents") as advance:
-                for batch in _batches(_lines(names, stream, reader, has_lines, ids), batch_size, tally):
+                for batch in _batches(_lines(names, stream, reader, repairer, has_lines, ids), batch_size, tally):
                     for line, result in zip(batch, client.publish(batch), strict=True):
                         tally.note(line.place, result)
                     advance(tally.published + tally.duplicates + tally.refused)
@@ -155,10 +156,9 @@ class _Tally:
 
 
 def _lines(
-    names: list[str | DeadLetter], stream: str, reader: FileReader, has_lines: bool, ids: str
+    names: list[str | DeadLetter], stream: str, reader: FileReader, repairer: Repairer, has_lines: bool, ids: str
 ) -> Iterator[Line | DeadLetter]:
     run, numbers = secrets.token_hex(8), itertools.count(1)
-    repairer = reported(Repairer(reader.limits))
     for name in names:
         if isinstance(name, DeadLetter):
             yield name
@@ -186,6 +186,7 @@ def _lines(
             try:
                 yield line_of(replace(each, document_id=own), place)
             except DocumentError as error:
+                repairer.advise(error, each.payload)
                 yield replace(DeadLetter.of(error), document_id=place)
 
 
