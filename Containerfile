@@ -14,7 +14,7 @@ RUN /opt/build/bin/pip install --quiet --constraint constraints.txt maturin \
 
 # This image has the compiler and the OpenSSL headers that the extra amqp10 needs.
 FROM python:3.13-bookworm AS install
-ARG EXTRAS=service,amqp091,dtd,kafka,mqtt,stomp,wrappers,xlsx
+ARG EXTRAS=service,amqp091,dtd,kafka,mqtt,stomp,wrappers,xlsx,xsd
 COPY --from=build /wheels /wheels
 COPY constraints.txt /
 RUN pip install --no-cache-dir --ignore-installed --root /installed --constraint /constraints.txt \
