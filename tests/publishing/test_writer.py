@@ -301,3 +301,21 @@ def test_a_record_outlasts_retention_and_its_reformatting_is_reported(rig, monke
     expected = ((0, 1), []) if ignores else ((1, 0), ["source-repeat formatting"])
     assert (send(" xmlns:x='urn:x'"), reported(rig.service)) == expected
     assert load(store, key).reformatted == 0
+
+
+def test_the_repairs_of_a_task_become_a_notice(store_database, make_rig):
+    async def look():
+        async with aclosing(JobSettings(pipeline="job").source(context).batches()) as batches:
+            await anext(batches)
+
+    rig = make_rig(store_database, broker={"limits": {"repair": True}})
+    store, key = rig.service.store, Key("job", "shop")
+    rig.subscribe("s", "/v[. = 'Q&A']", "shop")
+    context = Context(rig.service.stages.supervisor.shared, Memory(store, rig.service.clock, *key), nullcontext())
+    rig.run(look())
+    writer = SourceWriter(store, rig.executor().writer, Run.begin(store, key), load(store, key).options)
+    replayed = [writer.publish([Message(b"<v>&#4;Q&A</v>"), Message(b"<v/>")]) for _ in range(2)]
+    assert [(counts.notifications, counts.duplicates) for counts in replayed] == [(1, 0), (0, 1)]
+    assert load(store, key).repaired == 2
+    rig.run(look())
+    assert (reported(rig.service), load(store, key).repaired) == (["source-warning repaired"], 0)

@@ -75,6 +75,8 @@ class Written:
     """Of the stored documents, without those of joins and delayed subscriptions."""
     reformatted: int = 0
     """Records that were taken for new because of their formatting alone."""
+    repaired: int = 0
+    """Documents that needed `limits.repair`."""
 
     @property
     def duplicates(self) -> int:
@@ -148,6 +150,7 @@ class Writer:
         self._refresh()
         self._tenants.require_open(stream)
         call, intake = _Call(stream, source, on_stored, written := Written()), self.intake
+        repaired_before = intake.repairer.tally.documents
         named = [intake.events.named(each, stream) for each in messages]
         decoder = intake.decoder(source, stream, record, skip_repeated_records)
         places = {each.place for each in messages if each.place and each.name and not each.document_id}
@@ -162,6 +165,7 @@ class Writer:
             written.dead_letters += len(portion.refused) + len(portion.faulty)
         if records is not None:
             written.reformatted = retried(records.commit)
+        written.repaired = intake.repairer.tally.documents - repaired_before
         return written
 
     def _records_of(self, call: _Call, record_key: str, ignores_formatting: bool) -> DeliveredRecords:

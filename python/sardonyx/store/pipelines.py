@@ -27,6 +27,7 @@ __all__ = [
     "RevokedError",
     "Run",
     "add_reformatted",
+    "add_repaired",
     "add_replays",
     "find",
     "load",
@@ -118,6 +119,8 @@ class Pipeline:
     """The records that were published again for their formatting alone, and that the service has yet to report."""
     replays: int = 0
     """The batches and tasks that were repeated under other settings, and that the service has yet to report."""
+    repaired: int = 0
+    """The documents that needed `limits.repair`, and that the service has yet to report."""
 
     def lag_seconds(self, now: datetime) -> float | None:
         """The time since `completed_until`."""
@@ -160,21 +163,29 @@ def load_in(connection: sa.Connection, key: Key) -> Pipeline | None:
         Counts(*(getattr(row, name) for name in Counts._fields)),
         row.reformatted,
         row.replays,
+        row.repaired,
     )
 
 
 def add_reformatted(database: Database, key: Key, count: int) -> None:
     """Change `Pipeline.reformatted`."""
-    own = sa.update(tables.pipeline).filter_by(**key._asdict())
-    with database.writing() as connection:
-        connection.execute(own.values(reformatted=_pipeline.reformatted + count))
+    _add(database, key, "reformatted", count)
+
+
+def add_repaired(database: Database, key: Key, count: int) -> None:
+    """Change `Pipeline.repaired`."""
+    _add(database, key, "repaired", count)
 
 
 def add_replays(database: Database, key: Key, count: int) -> None:
     """Change `Pipeline.replays`."""
+    _add(database, key, "replays", count)
+
+
+def _add(database: Database, key: Key, column: str, count: int) -> None:
     update = sa.update(tables.pipeline).filter_by(**key._asdict())
     with database.writing() as connection:
-        connection.execute(update.values(replays=_pipeline.replays + count))
+        connection.execute(update.values({column: _pipeline[column] + count}))
 
 
 def replace_offsets(connection: sa.Connection, key: Key, offsets: Mapping[int, int]) -> None:

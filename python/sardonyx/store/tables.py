@@ -752,7 +752,7 @@ pipeline = Table(
         Column(name, NUMBER, nullable=False, server_default="0")
         for name in ("batches", "documents", "stored", "duplicates", "dead_letters", "notifications")
     ),
-    *(Column(name, BigInteger, nullable=False, server_default="0") for name in ("reformatted", "replays")),
+    *(Column(name, BigInteger, nullable=False, server_default="0") for name in ("reformatted", "replays", "repaired")),
     *(Column(name, Text) for name in ("attempted_batch", "attempted_settings")),
 )
 """The sources that the service leaves to Spark; see `pipelines.Pipeline`. Only the driver with the token `run` may

@@ -129,6 +129,8 @@ class Reader:
 
     def report_repairs(self, document: Document, kinds: Collection[str]) -> None:
         """Count each kind of a document's repairs as a warning of its stream."""
+        if kinds:
+            self.repairer.count_document(kinds, document.document_id)
         for kind in sorted(kinds):
             self.references.streams.warn(document, f"{REPAIRED}{kind}", f"a malformed document was repaired: {kind}")
 

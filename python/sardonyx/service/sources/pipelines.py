@@ -15,7 +15,7 @@ from sardonyx.service.sources.context import Context, Shared
 from sardonyx.service.sources.named_streams import NamedStreams
 from sardonyx.service.sources.record_notices import report_reformatted
 from sardonyx.store import kafka_samples
-from sardonyx.store.pipelines import Key, Options, Pipeline, add_reformatted, add_replays, load
+from sardonyx.store.pipelines import Key, Options, Pipeline, add_reformatted, add_repaired, add_replays, load
 from sardonyx.store.service import pipelines
 
 __all__ = ["PipelineSource", "new_loss", "report_replay", "retire_pipelines", "take_back"]
@@ -30,6 +30,7 @@ _REPLAYED = (
     "the settings changed before Spark had finished some messages. These are published again, and notify twice if the "
     "new settings give them other ids, as a change of `record` or `unwrap` does"
 )
+_REPAIRED = "Spark has repaired malformed documents; the log of its driver has the kinds of repair"
 _logger = logging.getLogger("sardonyx")
 
 _Start = Callable[[], Awaitable[pipelines.Start]]
@@ -60,14 +61,7 @@ class PipelineSource(Source):
         joined = 0
         while True:
             state = await self._look()
-            if state.reformatted > 0:
-                report_reformatted(self._reporter, state.reformatted)
-                await self._reporter.stored()
-                await asyncio.to_thread(add_reformatted, self._store, self._key, -state.reformatted)
-            if state.replays > 0:
-                report_replay(self._reporter)
-                await self._reporter.stored()
-                await asyncio.to_thread(add_replays, self._store, self._key, -state.replays)
+            await self._report_counts(state)
             if new_loss(state, self._marks):
                 yield Batch(follows_loss=True, is_caught_up=False)
             while joined != state.batches:
@@ -77,6 +71,21 @@ class PipelineSource(Source):
                 joined = joined if page.has_more else state.batches
             yield self._progress(state, await self._transaction_warnings(state))
             await asyncio.sleep(_POLL_SECONDS)
+
+    async def _report_counts(self, state: Pipeline) -> None:
+        """Turn what tasks have counted into notices. A count is reduced only after its notice is stored."""
+        if state.reformatted > 0:
+            report_reformatted(self._reporter, state.reformatted)
+            await self._reporter.stored()
+            await asyncio.to_thread(add_reformatted, self._store, self._key, -state.reformatted)
+        if state.repaired > 0:
+            self._reporter.event("source-warning", _REPAIRED, cause="repaired", count=state.repaired)
+            await self._reporter.stored()
+            await asyncio.to_thread(add_repaired, self._store, self._key, -state.repaired)
+        if state.replays > 0:
+            report_replay(self._reporter)
+            await self._reporter.stored()
+            await asyncio.to_thread(add_replays, self._store, self._key, -state.replays)
 
     async def _grant(self) -> None:
         store, key, options = self._store, self._key, self._options

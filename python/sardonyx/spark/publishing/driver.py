@@ -14,11 +14,11 @@ from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from sardonyx.spark.accumulators import warnings_of
 from sardonyx.errors import SardonyxError, SettingsError
 from sardonyx.publishing.settings import PublishingSettings
 from sardonyx.publishing.shared_settings import Alias, SettingsMismatchError, SharedSettings
 from sardonyx.publishing.writer import open_store
+from sardonyx.spark.accumulators import warnings_of
 from sardonyx.spark.publishing.target import Target, current_state
 from sardonyx.store import SavedIndex, shared_settings
 from sardonyx.store.db.failures import DATABASE_ERRORS

@@ -21,7 +21,7 @@ from sardonyx.publishing.writer import Witness, Writer, open_store
 from sardonyx.spark.accumulators import relaying
 from sardonyx.spark.task_overhead import reduce_task_overhead
 from sardonyx.store import Store, shared_settings
-from sardonyx.store.pipelines import Counts, Options, Pipeline, Run, add_reformatted, add_replays
+from sardonyx.store.pipelines import Counts, Options, Pipeline, Run, add_reformatted, add_repaired, add_replays
 from sardonyx.store.shared_settings import SettingsChangedError, SettingsFence
 
 if TYPE_CHECKING:
@@ -78,6 +78,8 @@ class SourceWriter(NamedTuple):
         )  # fmt: skip
         if written.reformatted:
             add_reformatted(self.store, self.run.key, written.reformatted)
+        if written.repaired:
+            add_repaired(self.store, self.run.key, written.repaired)
         return Counts(*(getattr(written, name) for name in Counts._fields))
 
     def _note(self, connection: sa.Connection, numbers: Sequence[int], witnesses: Sequence[Witness]) -> None:

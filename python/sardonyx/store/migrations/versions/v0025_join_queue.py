@@ -1,4 +1,4 @@
-"""The documents that wait for the joins of one owner, and the clock of an added stream."""
+"""The documents that wait for the joins of one owner, the clock of an added stream, and Spark's count of repairs."""
 
 import sqlalchemy as sa
 from alembic import op
@@ -10,8 +10,9 @@ down_revision = "0024"
 
 
 def upgrade() -> None:
-    """Add the table and the column."""
+    """Add the table and the columns."""
     op.add_column("sardonyx_stream", sa.Column("clock", sa.Text))
+    op.add_column("sardonyx_pipeline", sa.Column("repaired", sa.BigInteger, nullable=False, server_default="0"))
     number = sa.BigInteger().with_variant(sa.Integer, "sqlite")
     queue = op.create_table(
         "sardonyx_join_queue",
