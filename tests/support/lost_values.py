@@ -182,6 +182,9 @@ def _times(text: str, formats: list[str]) -> Iterator[datetime]:
     for parse in (datetime.fromisoformat, parsedate_to_datetime):
         with suppress(ValueError):
             yield parse(text)
+    for directives in ("%Y/%m/%d %H:%M:%S", "%a, %d %b %Y %H:%M:%S +0000"):  # `email` reads the year 0001 as 2001
+        with suppress(ValueError):
+            yield datetime.strptime(text, directives).replace(tzinfo=UTC)
     for pattern in formats:
         with suppress(ValueError):
             directives = re.sub("y+|M+|d+", lambda letters: _DIRECTIVES[letters[0][0]], pattern)
