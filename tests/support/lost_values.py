@@ -179,6 +179,7 @@ def _means(text: str, cell: Any, spec: dict[str, Any]) -> bool:
 
 
 def _times(text: str, formats: list[str]) -> Iterator[datetime]:
+    text = re.sub(r"(\d+)(:[\d:]+) ([AP])M", lambda time: f"{int(time[1]) % 12 + 12 * (time[3] == 'P')}{time[2]}", text)
     for parse in (datetime.fromisoformat, parsedate_to_datetime):
         with suppress(ValueError):
             yield parse(text)
