@@ -85,6 +85,11 @@ def test_exactly_the_plans_with_a_result_run(form: str) -> None:
         ),
         "for $l in (for $m in //l order by $m/p * # return $m)[position() < #] group by $c := $l/c return $l[q > #]",
         "for $l in //l, $p in $l/p where $p > # group by $c := $l/c where count($l) >= # and $c != 'c#' return 1",
+        "for $l in //l[q > #] group by $c := $l/c where sum($l/p) div count($l) > # return $c",
+        "for $l in //l[q > #] group by $c := $l/c where sum($l/p) div count($l/p) > 9# return $c",
+        "for $l in //l group by $k := round(($l/p - 5) div 1#) where count($l) > # return 1",
+        "let $all := //l[q > #] where sum($all/(p - 5)) < -# and (some $l in $all satisfies $l/p > #) return 1",
+        "let $all := (for $a in //l, $b in //l where $a >> $b and $a/p > # return $a) where count($all) > # return 1",
         "if (count(for $l in //l[p > #] group by $c := $l/c return 1) > #) then 1 else ()",
         "if (count(for $l in //l[p > #] return <a>x{attribute b {1}}</a>) > 9#) then 1 else ()",
     ],
@@ -93,6 +98,25 @@ def test_answers_and_errors_are_those_of_the_evaluator(form: str) -> None:
     random = Random(f"{SEED}{form}")
     rows = rows_of(form, random, 40)
     payloads = [document(random, lines, damage) for lines in (0, 1, 3, 8, 8) for damage in (0, 0.05, 0.15)]
+    expected = answers(engine.transformations(rows, strategy="naive"), payloads)
+    assert expected
+    assert answers(engine.transformations(rows), payloads) == expected
+
+
+@pytest.mark.parametrize(
+    "form",
+    [
+        "for $l in //l group by $k := floor($l/p div 1.###) where sum($l/q) > LIMIT return $k",
+        "for $l in //l[q > #.##] group by $c := $l/c where sum($l/p) div count($l) > LIMIT return $c",
+        "(for $l in //l[q > #.##] group by $c := $l/c let $t := sum($l/p) order by -$t return $t)[1][. > LIMIT]",
+    ],
+)
+def test_groups_that_differ_are_formed_only_if_the_limit_is_within_reach(form: str) -> None:
+    random = Random(1)
+    index = engine.transformations(rows_of(form.replace("LIMIT", "9##"), random, 80), cost_limit=20_000)
+    assert engine.transformed(index, document(random, 30)) == ([], {})
+    rows = rows_of(form.replace("LIMIT", "#"), random, 80)
+    payloads = [document(random, 5, damage) for damage in (0, 0, 0.1, 0.2)]
     expected = answers(engine.transformations(rows, strategy="naive"), payloads)
     assert expected
     assert answers(engine.transformations(rows), payloads) == expected
@@ -124,6 +148,8 @@ EXTREMES += ["2026-01-31", "999999999-12-28", "-999999999-01-03", "PT1H", "P5000
         "string-length(format-number(p * #, '#'))",
         "count(remove(p, #)) + p[#]",
         "if (q > #) then 1 else p div 2",
+        "count(p[. = '#'] << q) + string-length(name(*[#])) + string-length(../l[q = '#'])",
+        "round(p, #)",
         "count(for $m in ../l order by $m/p * # return 1)",
         "count(for $m in ../l group by $k := $m/p * # return $k)",
     ],

@@ -18,6 +18,9 @@ use std::sync::Arc;
 /// The index may spend this much of a document's budget for each filter. A filter that remains undecided counts as
 /// matching.
 const COST_PER_FILTER: u64 = 8_000;
+/// A few filters may spend more, on the work that they share. Beyond this cost for each filter, it is better to run the
+/// plans than to risk evaluating a large document twice.
+const MAX_COST_PER_FILTER: u64 = 100_000;
 
 /// The numbers of the error filter of a plan's skeleton, and of the error screen of its form. Other filters count from 0.
 pub(super) const SKELETON: u8 = 254;
@@ -80,7 +83,9 @@ impl FilterIndex {
             return;
         }
         let available = budget.left().saturating_sub(reserve);
-        let cost_limit = (COST_PER_FILTER * self.plans.len() as u64).max(budget.left() / 64).min(available);
+        let count = self.plans.len() as u64;
+        let cost_limit =
+            (budget.left() / 64).clamp(COST_PER_FILTER * count, MAX_COST_PER_FILTER * count).min(available);
         let mut worker = self.matcher.worker(&self.filters);
         let mut cost_left = cost_limit;
         let matches = self.matcher.match_within(&mut worker, &self.filters, document, None, &mut cost_left);
