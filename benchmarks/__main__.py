@@ -41,7 +41,7 @@ BENCHMARKS = {
     "parsing": "bare parsing, beside expat and libxml2",
     "fields": "CPU time of the fields of invoices beside the bare parse, and with a rescued column",
     "startup": "CPU time of starting a command, beside importing all commands first",
-    "command_line": "CPU time of `sardonyx match`: a dump to Parquet beside xml2arrow; files, dumps beside match_batch",
+    "command_line": "CPU time of the commands: a dump to Parquet beside xml2arrow; files, dumps beside match_batch",
     "dumps": "splitting gzipped dumps of 100 MB and 1 GB; refusing archives past the limits",
     "worst_cases": "CPU time and memory of the costliest documents; parsers stay linear on degenerate input",
     "latency": "matching while another thread registers",
