@@ -45,6 +45,7 @@ CONSTANTS: dict[str, Callable[[random.Random], object]] = {
     "f": lambda pick: pick.choice(_FRACTIONS),
     "w": lambda pick: repr(pick.choice(_WORDS[1:]) + pick.choice(("", "", "a", "b", "c"))),
     "k": lambda pick: repr(pick.choice(_WORDS[:4])),
+    "q": lambda pick: repr(pick.choice(["a", "b", "ab", "10", "a OR 9", "b -a"])),
     "r": lambda pick: repr(
         pick.choice(("^", "", "a", "[ab]")) + pick.choice(("b", ".", "[^a]", "c|0")) + _repeat(pick)
     ),
@@ -184,7 +185,7 @@ _MODERN_OPAQUE: Grammar = {
         "tokenize(@w, #r) = #w",
         "@v = (#i to #z)",
         "sx:contains-words(({text}, data(k)), #k)",
-        "sx:search(head((data(k), {number})), #k)",
+        "sx:search(head((data(k), {number})), #q)",
         "subsequence(k, #i mod 2, 2)/../@v {op} #n",
         "matches(string(position()), #r)",
         "round(xs:decimal(@v), #i - 2) {op} #d",

@@ -47,8 +47,8 @@ SPELLINGS = [
         ("xpath3", "//order[some $c in //customer satisfies (let $k := $c/@id return $k = @customer)]"),
         ("xquery", "for $d in distinct-values(//date/xs:date(.)) return count(//order[xs:date(date) eq $d])"),
         ("xquery", "for $o in //order return count($o/../order[number(total) > number($o/total)])"),
-        ("xquery", "for $o in //order return $o/following-sibling::order[number(total) > number($o/total)][1]/total"),
-        ("xquery", "for $o in //order return $o/preceding-sibling::order[number(total) < number($o/total)][1]/total"),
+        ("xquery", "for $o in //order let $v := +$o/total return $o/following-sibling::order[total > $v][1]/total"),
+        ("xquery", "for $o in //order let $v := +$o/total return $o/preceding-sibling::order[total < $v][1]/total"),
         ("xquery", "for $o in //order return count((//order except $o)[@customer = $o/@customer])"),
     )
 ]
@@ -61,7 +61,7 @@ def _named(shape: RecordShape) -> str:
 @pytest.mark.parametrize("shape", EVERYDAY + JOINS + SPELLINGS, ids=_named)
 def test_a_shape_is_right_and_linear(shape: RecordShape) -> None:
     require_right_answer(shape, SMALL, Broker())
-    is_nearest = "number($o/total)][1]" in shape.name  # the mean distance grows with the logarithm of the records
+    is_nearest = "$v][1]" in shape.name  # the mean distance grows with the logarithm of the records
     units = 2 * UNITS if is_nearest or shape.name == "three lists" else UNITS
     broker = Broker(BrokerSettings(limits=Limits(cost_limit=units * ORDERS)))
     broker.register_many([shape.subscription()])
