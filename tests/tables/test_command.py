@@ -67,6 +67,8 @@ def test_no_document_gives_an_empty_table():
 def test_a_second_run_names_stale_tables_and_spares_its_input():
     run("convert in.xml --linked -o out")
     assert "such as out/a.parquet" in run("convert in.xml -o out --overwrite").stderr
+    Path(f"out/.documents.parquet-{'0' * 32}").touch()
+    assert "unfinished files" in run("convert in.xml -o out --overwrite").stderr
     assert "is read by this command" in run("convert . -o out --overwrite").stderr
 
 

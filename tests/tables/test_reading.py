@@ -72,8 +72,16 @@ def test_a_saved_draft_gives_the_same_tables(record):
     tables.save_fields("draft.yaml")
     for fields in ("draft.yaml", Fields.read("draft.yaml"), tables.fields):
         assert read_tables(posts(3), fields, linked=True) == tables
+    tables.save_fields("draft.yaml")
     with pytest.raises(SettingsError, match="exists already"):
-        tables.save_fields("draft.yaml")
+        read_tables(b"<a>1</a>").save_fields("draft.yaml")
+
+
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-16"])
+def test_a_new_attribute_around_the_records_gets_a_warning(encoding):
+    later = "<!-- <x a='1'> --><!DOCTYPE posts [<!ENTITY e '<y/>'>]><posts xmlns:p='u' site='de'><post n='1'/></posts>"
+    with pytest.warns(UserWarning, match="in no record: site;"):
+        assert read_tables(later.encode(encoding), NUMBER, record="/posts/*").report.documents == 1
 
 
 def test_dead_letters_name_their_records_and_files():

@@ -16,7 +16,7 @@ import pyarrow.compute as pc
 
 from sardonyx import _core
 from sardonyx.errors import DocumentError, LimitError, NotWellFormedError, SettingsError, from_core
-from sardonyx.inputs.charsets import apply_charset, dump_codec, header_codec, recoded
+from sardonyx.inputs.charsets import apply_charset, dump_codec, header_codec, own_codec, recoded
 from sardonyx.inputs.containers import HEAD_BYTES, Member, unpack
 from sardonyx.inputs.entities import Entities
 from sardonyx.inputs.extraction import Extracted, Link, check_extract, extracted
@@ -53,6 +53,9 @@ _NO_VALUES = re.compile(
     | <[^\s<>!]++ (?>\s+(?:xmlns|xsi:)[^=]*=(?:"[^"]*"|'[^']*'))* [\s/]*> )*""",
     re.VERBOSE,
 )
+_ALL_CHILDREN = re.compile(r"/[^/|]+/\*")
+_PROLOG = re.compile(r"""(?>[^<]+|<!--.*?-->|<[?!](?>[^<>"']+|"[^"]*"|'[^']*')*)*""", re.DOTALL)
+_START_TAG = re.compile(r"""<(?>[^<>"']+|"[^"]*"|'[^']*')*""")
 _STEP = r"(?:\{[^{}]*\})?(?:\*|[^\s/|{}\[\]()<>@*,=]+)"
 _PATH = rf"\s*/{{0,2}}{_STEP}(?:/{_STEP})*\s*"
 
@@ -297,6 +300,9 @@ class FileReader:
             warn(f"{name!r} is skipped: it has no element {record!r}")
         elif count == 1 and has_objects:
             warn(f"{name!r} is one JSON array, which the record '*' leaves whole: to split it, use the record 'item'")
+        if count and self.needs_records and _ALL_CHILDREN.fullmatch(record) and (lost := _root_attributes(head)):
+            advice = f"to keep them, draft with --record '{record}{WITH_ANCESTORS}'"
+            warn(f"in {name!r}, the attributes of the root are in no record: {', '.join(lost)}; {advice}")
         if count and splitter is not None and splitter.skipped_declaration:
             warn(f"in {name!r}, malformed declarations of the DOCTYPE are skipped: {splitter.skipped_declaration}")
         if count and splitter is not None and splitter.skipped:
@@ -345,6 +351,14 @@ class FileReader:
 def _is_empty_dump(head: bytes) -> bool:
     """Whether the head of a file is all of it, and is an empty JSON array, or XML without texts and attributes."""
     return len(head) < HEAD_BYTES and _NO_VALUES.fullmatch(head) is not None
+
+
+def _root_attributes(head: bytes) -> list[str]:
+    """The names of the root's attributes in the head of a file, except for schema locations."""
+    text = _PROLOG.sub("", head.decode(own_codec(head) or "latin-1", "replace"), count=1)
+    tag = _START_TAG.match(text)
+    names = re.findall(r"""([^\s=]+)\s*=\s*(?:"[^"]*"|'[^']*')""", tag[0] if tag else "")
+    return [name for name in names if not name.startswith("xmlns") and not name.lower().endswith("schemalocation")]
 
 
 def _numbered(member: str, runs: Iterable[Located], by_offset: bool) -> Iterator[Item | Records]:

@@ -201,12 +201,14 @@ class Tables(Mapping[str, pa.Table]):
     def save_fields(self, path: str | os.PathLike[str], *, overwrite: bool = False) -> None:
         """Save the draft with its `record` as YAML. As `fields`, that file gives the same tables again.
 
-        Raises `SettingsError` if the fields were given, or if the file exists without `overwrite`.
+        Raises `SettingsError` if the fields were given, or if the file has other content, without `overwrite`.
         """
         if self._draft is None:
             raise SettingsError("the fields were given, so there is no draft to save")
-        check_new([file := Path(path).expanduser()], self._source.names, overwrite)
-        durable.write_bytes(file, self._draft.encode())
+        file, draft = Path(path).expanduser(), self._draft.encode()
+        if not (file.is_file() and file.stat().st_size == len(draft) and file.read_bytes() == draft):
+            check_new([file], self._source.names, overwrite)
+            durable.write_bytes(file, draft)
 
     def _check_name(self, name: str) -> None:
         if name not in self:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import glob
 import io
 import os
 import uuid
@@ -86,7 +87,11 @@ class _AppendedFile(io.RawIOBase):
 
     def write(self, data: Any) -> int:
         with open(os.open(self._path, os.O_WRONLY | os.O_APPEND), "wb", buffering=0) as file:
-            return file.write(data)
+            try:
+                return file.write(data)
+            except OSError as error:
+                error.filename = str(self._path)
+                raise
 
 
 @contextmanager
@@ -94,6 +99,9 @@ def table_files(
     paths: Mapping[str, Path], schemas: Mapping[str, pa.Schema], warn: Warn
 ) -> Iterator[Callable[[Iterable[NamedRows]], None]]:
     """A function that adds rows to tables. Their files appear at the end of the block, unless that raises."""
+    first = next(iter(paths.values()))
+    if unfinished := next(first.parent.glob(f".{glob.escape(first.name)}-{'[0-9a-f]' * 32}"), None):
+        warn(f"another run has left unfinished files such as {unfinished}; delete them unless it is still running")
     with _replacing_all(paths.values()) as temporary, ExitStack() as opened:
         writers = {}
         for name, path in paths.items():
