@@ -483,6 +483,7 @@ class Index:
         strategy: Strategy = "shared",
         dtd: Schema | None = None,
         recompile: bool = False,
+        pattern_tables: bool = False,
     ) -> Index:
         """Open an index of this or an earlier release; `IndexFormatError` if it is foreign, newer or damaged.
 

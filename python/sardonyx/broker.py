@@ -170,6 +170,7 @@ class Broker(OldBroker):
             settings.xpush.for_core(),
             settings.strategy,
             _schema(settings),
+            pattern_tables=True,
         )
         broker._adopt(index, settings, None)
         return broker

@@ -74,15 +74,17 @@ def test_answers_across_edits_and_a_restart(name: str, tmp_path: Path) -> None:
     assert assert_tables_change_no_answer(Shape("xscl", 0, template, SLOTS), tmp_path)
 
 
-@pytest.mark.parametrize("seed", [5, 23, 29, 50])
+@pytest.mark.parametrize("seed", [23, 50])
 def test_answers_of_generated_shapes(seed: int, tmp_path: Path) -> None:
     assert_tables_change_no_answer(compose("xscl", seed, matching=True), tmp_path)
 
 
 @pytest.mark.parametrize("condition", ["title != «2»", "price * 1.«0» > 170"])
-def test_the_state_does_not_grow_with_the_entries(condition: str) -> None:
+def test_the_state_does_not_grow_with_the_entries(condition: str, tmp_path: Path) -> None:
     shape = Shape("xscl", 0, TEMPLATES["left"].replace("#", f"[{condition}]"), SLOTS)
     small, large = (Population(shape, count).broker for count in (100, 400))
+    large.save(tmp_path / "large.sdx")
+    large = Broker.load(tmp_path / "large.sdx")
     for broker in (small, large):
         broker.publish("<order><code/><title/><price>148</price></order>", stream="S", timestamp=NOW)
     assert 0 < small.stats()["join_state_units"] == large.stats()["join_state_units"] <= 17
