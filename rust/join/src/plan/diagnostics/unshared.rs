@@ -18,6 +18,8 @@ use std::hash::{BuildHasher, Hash, Hasher};
 /// variants. The second weight applies if a document may have many roots of a block, each with its tuple.
 const WEIGHT: u64 = 6;
 const WEIGHT_OF_RECORDS: u64 = 32;
+/// Matching this many entries of a pattern table counts as one more run.
+const ENTRIES_PER_RUN: usize = 256;
 
 impl Population {
     /// Returns the hashes of a group and a variant for each reason why a join is not shared: a pattern node, an earlier
@@ -77,6 +79,7 @@ impl Population {
             return Some((hash_of((group.finish(), stream)), hash_of(id)));
         }
         let mut run = FixedState::default().build_hasher();
+        (self.tables.position(subscription.table_place?)? / ENTRIES_PER_RUN).hash(&mut run);
         for position in self.table_planner.as_ref()?.dividers(stream, path) {
             hash_constant(&path.parts().2[*position], &mut run);
         }

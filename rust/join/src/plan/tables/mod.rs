@@ -88,10 +88,13 @@ impl PatternTables {
         self.tables.get(&table).map_or(&[], |numbers| numbers)
     }
 
+    /// The position of an entry in its table.
+    pub(crate) fn position(&self, place: TablePlace) -> Option<usize> {
+        self.numbers(place.table).binary_search_by_key(&place.number, |(number, _)| *number).ok()
+    }
+
     pub(crate) fn find(&self, place: TablePlace) -> Option<EntryId> {
-        let numbers = self.numbers(place.table);
-        let position = numbers.binary_search_by_key(&place.number, |(number, _)| *number).ok()?;
-        Some(numbers[position].1 + ENTRY_BIT)
+        Some(self.numbers(place.table)[self.position(place)?].1 + ENTRY_BIT)
     }
 
     /// Counts a subscription of the entry at `place`. Returns the entry if it is new, and so needs a filter.
