@@ -121,6 +121,8 @@ def test_the_oracle_finds_each_kind_of_loss() -> None:
     draft = {"fields": {"a": "/r/tx/a", "b": "/r/tx/b", "n": {"path": "/r/n", "type": "int"}, "g": "/r/g"}}
     row = {"a": "x", "b": None, "n": 7, "g": None, "rescued": [{"path": "/r/g/h[1]", "text": "u"}]}
     assert lost_values(root, draft, row) == {("/r/tx/b", "y"): 1, ("/r/n", "07"): 1, ("/r/g/h", "u"): 1}
-    for wrong_cell in ({"b": "y"}, {"g": "uu"}, {"n": 8}, {"a": "y"}):
+    assert lost_values(root, draft, row | {"rescued": row["rescued"] * 2}) == lost_values(root, draft, row)
+    misplaced = [{"rescued": [{"path": path, "text": "y"}]} for path in ("/r/tx[1]/b", "/r/tx/b", "/r/tx[2]/Q{u}b")]
+    for wrong_cell in ({"b": "y"}, {"g": "uu"}, {"n": 8}, {"a": "y"}, *misplaced):
         with pytest.raises(WrongRowError):
             lost_values(root, draft, row | wrong_cell)

@@ -2,6 +2,7 @@
 
 It follows the paths of a draft. A cell accounts only for one occurrence, which must have the cell's value.
 A row is wrong if a cell has a value that no node has, or if its cells come from two occurrences of a flattened element.
+The path of a rescued value must select exactly one node, which has its text.
 """
 
 import re
@@ -18,6 +19,7 @@ from lxml import etree
 _SPACE = " \t\r\n"
 _XSI = "{http://www.w3.org/2001/XMLSchema-instance}"
 _NO_VALUES = {f"{_XSI}{name}" for name in ("nil", "schemaLocation", "noNamespaceSchemaLocation")}
+_RESCUED_STEP = re.compile(r"/(@?(?:Q\{[^}]*})?[^/\[]+)(?:\[(\d+)])?")
 _DIRECTIVES = {"y": "%Y", "M": "%m", "d": "%d"}
 
 
@@ -59,12 +61,9 @@ def lost_values(root: Any, draft: dict[str, Any], row: dict[str, Any]) -> Counte
     namespaces = {"": "", "xml": "http://www.w3.org/XML/1998/namespace"}
     namespaces |= draft.get("field_options", {}).get("namespaces", {})
     fields = {name: spec for name, spec in draft["fields"].items() if name != "rescued" and spec != "local-name(/*)"}
-    in_cells = set(_Paths(namespaces).struct([root], fields, row))
-    rescued = Counter(
-        (re.sub(r"Q\{[^}]*}|/text\(\)|\[\d+]|[\w.-]+:", "", entry["path"]), entry["text"])
-        for entry in row.get("rescued") or ()
-    )
-    return Counter((value.path, value.text) for value in values_in(root) if value not in in_cells) - rescued
+    paths = _Paths(namespaces)
+    kept = {*paths.struct([root], fields, row), *(paths.rescued(root, **entry) for entry in row.get("rescued") or ())}
+    return Counter((value.path, value.text) for value in values_in(root) if value not in kept)
 
 
 class _Paths:
@@ -92,6 +91,17 @@ class _Paths:
             values += fitting[0].values
         return values
 
+    def rescued(self, root: Any, path: str, text: str) -> Value:
+        """The value that an entry of the rescued column names."""
+        nodes: list[Any] = [[root]]
+        for step, position in _RESCUED_STEP.findall(path):
+            nodes = self._selected(nodes[0], step) if len(nodes) == 1 else []
+            nodes = nodes[int(position) - 1 : int(position)] if position else nodes
+        values = [value for node in nodes for value in ([node] if isinstance(node, Value) else _texts(node))]
+        if [value.text for value in values] != [text]:
+            raise WrongRowError(f"{path} does not select just {text!r:.300}")
+        return values[0]
+
     def _sources(self, context: Any, spec: Any, cell: Any) -> Iterator[_Source]:
         spec = {"path": spec} if isinstance(spec, str) else spec
         steps = (spec.get("each") or spec["path"]).replace("[1]", "").removeprefix("/").split("/")
@@ -116,8 +126,13 @@ class _Paths:
     def _selected(self, parent: Any, step: str) -> list[Any]:
         if step == ".":
             return [parent]
-        prefix, _, local = step.removeprefix("@").rpartition(":")
-        names = [f"{{{uri}}}{local}" if uri else local for uri in self._uris[prefix]]
+        if step == "text()":
+            return _text_nodes(parent)
+        if (test := step.removeprefix("@")).startswith("Q{"):
+            names = [test[1:].removeprefix("{}")]
+        else:
+            prefix, _, local = test.rpartition(":")
+            names = [f"{{{uri}}}{local}" if uri else local for uri in self._uris[prefix]]
         if step.startswith("@"):
             return [Value(parent, name, text) for name, text in parent.items() if name in names]
         return [child for child in parent if step == "*" or child.tag in names]
@@ -129,9 +144,19 @@ def _attributes(element: Any) -> list[Value]:
     ]
 
 
-def _texts(element: Any) -> list[Value]:
+def _text_nodes(element: Any) -> list[Value]:
     texts = enumerate([element.text, *(child.tail for child in element)])
-    return [Value(element, number, text) for number, text in texts if text and text.strip(_SPACE)]
+    return [Value(element, number, text) for number, text in texts if text]
+
+
+def _texts(element: Any) -> list[Value]:
+    return [value for value in _text_nodes(element) if value.text.strip(_SPACE)]
+
+
+def _structure(root: Any) -> list[Any]:
+    return [
+        (node.tag, dict(node.attrib), len(node), [text[1:] for text in _text_nodes(node)]) for node in root.iter("*")
+    ]
 
 
 def _own_text(element: Any) -> str:
@@ -149,16 +174,19 @@ def _scalar(node: Any, spec: dict[str, Any], cell: Any) -> list[Value]:
     if isinstance(node, Value):
         values, is_right = [node], _means(node.text, cell, spec)
     elif "xml" in spec.get("type", ""):
-        values = values_in(node)
-        is_right = [value[1:] for value in values_in(etree.fromstring(cell))] == [value[1:] for value in values]
-    elif spec.get("text") == "all":
-        values, is_right = [text for inner in node.iter("*") for text in _texts(inner)], cell == node.xpath("string()")
+        values, is_right = values_in(node), _structure(etree.fromstring(cell)) == _structure(node)
     else:
         values, is_right = _texts(node), _means(_own_text(node), cell, spec)
     if not is_right:
         raise WrongRowError(f"{spec} gives {cell!r:.300} for {[value.text for value in values]!r:.300}")
-    is_number = type(cell) in (int, float, Decimal)
-    return [value for value in values if not (is_number and re.match(r"\s*0\d", value.text))]  # it has lost a zero
+    return [value for value in values if not _is_shortened(value.text, cell)]
+
+
+def _is_shortened(text: str, cell: Any) -> bool:
+    """Whether a number lacks the leading zeros of its text, or a date the time of day."""
+    if type(cell) is date:
+        return re.search(r"[T ](?=\d+:)[0:.]*[1-9]", text) is not None
+    return type(cell) in (int, float, Decimal) and re.match(r"\s*0\d", text) is not None
 
 
 def _means(text: str, cell: Any, spec: dict[str, Any]) -> bool:
