@@ -234,7 +234,7 @@ def test_a_draft_has_namespaces_arrays_and_distinct_names() -> None:
             "no": "/*/@no",
             "id": "/*/ns:id",
             "l": {"each": "/*/ns:l", "fields": {"l_id": "ns:id", "t": taxes}},
-            "p": {"path": "/*/ns:p", "text": "all"},
+            "p": {"path": "/*/ns:p", "type": "xml"},
             "lang": "/*/@xml:lang",
             "root_document_id": "/*/ns:documentId",
             "n": {"path": "/*/n", "type": "array<string>"},

@@ -46,7 +46,7 @@ def row_of(document: str, outline: Outline | None = None) -> dict[str, Any]:
         ("<n>Dr <given>Bo</given><family>Ek</family></n>", {"n": "Dr", "given": "Bo", "family": "Ek"}),
         ("<t>Word<ref to='#p'/></t>", {"t": "Word", "to": "#p"}),
         ("<t>one<br/>two</t>", {"t": "one two", "br": ""}),
-        ("<t>H<sub>2</sub>O is <b><i>wet</i></b></t>", {"t": "H2O is wet"}),
+        ("<t>H<sub>2</sub>O is <b><i>wet</i></b></t>", {"t": "<t>H<sub>2</sub>O is <b><i>wet</i></b></t>"}),
         ("<t><b>x</b><i>y</i></t>", {"b": "x", "i": "y"}),
         ('<p>Cash <f of="C">52</f> up</p>', {"p": '<p>Cash <f of="C">52</f> up</p>', "f": 52, "of": "C"}),
         ("<p xmlns:s='http://www.w3.org/2001/XMLSchema-instance' s:type='T' s:schemaLocation='a b'/>", {"type": "T"}),
@@ -63,12 +63,13 @@ def test_stray_text_and_formatting_are_named(text: str, clean_samples: int) -> N
     outline = outline_of(document.format(text), *[document.format("")] * clean_samples)
     assert [note.rpartition(": ")[2] for note in outline.notes] == ["/o", "/o/t/b"]
     assert outline.yaml().startswith("# the draft leaves out rare text")
-    assert row_of(document.format(text), outline) == {"t": "a b", "rescued": [text]}
+    assert row_of(document.format(text), outline) == {"t": "<t>a <b>b</b></t>", "rescued": [text]}
 
 
 @pytest.mark.parametrize(
     ("sample", "later", "row"),
     [
+        ("<c>x <i>y</i></c>", "<c><n>Zed</n><k>9</k></c>", {"c": "<c><n>Zed</n><k>9</k></c>"}),
         ("<c>x</c>", "<c><n>Zed</n><k>9</k></c>", {"rescued": ["Zed", "9"]}),
         ("<t><a>x</a><b>x</b></t>", "<t><a>y</a></t><t><b>z</b></t>", {"a": "y", "rescued": ["z"]}),
         ("<t><a>x</a><a>x</a></t>", "<t><a>y</a></t><t><a>z</a></t>", {"a": ["y"], "rescued": ["z"]}),
@@ -141,7 +142,7 @@ def test_what_is_a_dump(files: list[str], record: str | None, pack: Any) -> None
 
 def test_the_head_of_a_dump_is_enough() -> None:
     torn = gzip.compress(f"<d>{ROWS * 1000}".encode("utf-16"))[:-100]
-    assert find_dump([torn], FileReader()) == ("row", "/d/*", True)
+    assert find_dump([torn], FileReader()) == ("row", "/d/*")
 
 
 def test_nothing_around_the_records_vanishes() -> None:
@@ -157,13 +158,28 @@ def test_nothing_around_the_records_vanishes() -> None:
 
 
 @pytest.mark.parametrize(
-    ("rows", "record", "lines"), [(ROWS, None, 1), (MANY_ROWS, "/d/*", 120)], ids=["small", "large"]
+    ("limit", "record", "options", "lines"),
+    [(5000, None, ["--explode", "row"], 120), (5000, None, ["--explode", "late"], 2), (1200, "/d/*", [], 122)],
 )
-def test_the_command_names_the_records(tmp_path: Path, rows: str, record: str | None, lines: int) -> None:
+def test_the_command_splits_only_a_dump_that_it_cannot_read_whole(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, limit: int, record: str | None, options: list[str], lines: int
+) -> None:
+    monkeypatch.setattr(samples, "_SAMPLE_BYTES", 100)
     dump, fields, table = (tmp_path / name for name in ("d.xml", "f.yaml", "t.jsonl"))
-    dump.write_text(f"<d>{rows}</d>")
-    result = CliRunner().invoke(main, ["fields", str(dump)])
+    dump.write_text(f"<d>{MANY_ROWS}<late>1</late><late>2</late></d>")
+    result = CliRunner().invoke(main, ["fields", "--limit", f"document_bytes={limit}", str(dump)])
     fields.write_text(result.stdout)
-    assert ("<row>" in result.stderr, yaml.safe_load(result.stdout).get("record")) == (True, record)
-    CliRunner().invoke(main, ["match", "--fields", str(fields), "-o", str(table), str(dump)])
+    assert (result.exit_code, "<row>" in result.stderr, yaml.safe_load(result.stdout).get("record")) == (
+        0,
+        True,
+        record,
+    )
+    CliRunner().invoke(main, ["match", "--fields", str(fields), *options, "-o", str(table), str(dump)])
     assert len(table.read_text().splitlines()) == lines
+
+
+def test_the_values_for_menus_include_rare_and_late_text(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(samples, "_SAMPLE_BYTES", 100)
+    draft = Draft(Limits())
+    draft.add(f"<r>{'<to><id>1</id></to>' * 10}<to>all</to><t>a <i>b</i></t></r>")
+    assert {value.path: value.example for value in draft.values()} == {"to": "all", "to/id": "1", "t": "a b"}

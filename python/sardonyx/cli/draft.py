@@ -13,6 +13,7 @@ from sardonyx.fields.drafts import SAMPLES, Draft, Outline, find_dump
 from sardonyx.fields.drafts.schemas import is_schema, schema_outline
 from sardonyx.inputs.documents import FileReader
 from sardonyx.inputs.files import with_hints
+from sardonyx.model import DeadLetter
 from sardonyx.tables.layouts import OWN_COLUMNS
 
 
@@ -23,7 +24,7 @@ from sardonyx.tables.layouts import OWN_COLUMNS
               help="The DTD from which the files get their entities.")  # fmt: skip
 @common.LIMITS
 @click.option("--samples", type=click.IntRange(1), default=SAMPLES, show_default=True,
-              help="How many of the first documents to read, up to 8 MiB for each 1000.")  # fmt: skip
+              help="How many of the first documents to read.")  # fmt: skip
 @click.option("--root", metavar="NAME",
               help="The root element, for a schema without samples.  [default: all outermost ones]")  # fmt: skip
 @click.argument("documents", nargs=-1, required=True, metavar="DOCUMENT...")
@@ -42,8 +43,8 @@ def draft_fields(
 
     The draft is YAML, with a path, a type and an example for each element and attribute that has a value. An element
     that a sample repeats becomes an array. Codes stay text. The last field, `rescued`, takes each value that no other
-    field does. For a large dump, the draft describes the records, and names them under `record`. Check the fields, and
-    give the file to `sardonyx convert --fields` or `Fields.read`, or paste it into a pipeline.
+    field does. For a dump that cannot be read whole, the draft describes the records, and names them under `record`.
+    Check the fields, and give the file to `sardonyx convert --fields` or `Fields.read`, or paste it into a pipeline.
 
     DOCUMENT is as for `sardonyx match`. An argument that ends in .xsd is a schema, which gives the types and repeats.
     It needs the extra `xsd`.
@@ -62,30 +63,35 @@ def draft_fields(
         settings = common.settings_from(limits=limits, dtd=dtd)
         reader, draft = FileReader.of(record, settings.dtd, settings.limits, extract), Draft(settings.limits)
         names = list(common.expand(sources))
-        reader = _for_dumps(reader, [name for name in names if isinstance(name, str)])
-        given = read_all(names, None, reader)
-        letters = [with_hints(letter, reader) for letter in draft.sample(given, samples)]
+        dump = find_dump([name for name in names if isinstance(name, str)], reader)
+        letters, has_more = _sample(draft, names, reader, samples)
+        if dump and draft.documents:  # scripts rely on its records being an array, for --explode
+            common.warn(
+                f"the input looks like a dump; for a row for each <{dump.element}>, add --record '{dump.record}'"
+            )
+        elif dump:
+            common.warn(dump.note)
+            reader = replace(reader, record=dump.record)
+            letters, has_more = _sample(draft, names, reader, samples)
         if letters:
             common.console(stderr=True).print(common.refusals("Dead letters", letters))
         if sources and not draft.documents:
             raise SettingsError("no document could be read, so there is nothing to draft")
         outline = schema_outline(schemas, draft, reader.record, root) if schemas else draft.outline()
         _print(replace(outline, record=reader.record if record is None else None))
-        if next(given, None) is not None:
+        if has_more:
             known = common.counted(draft.documents + len(letters), "document")
             common.warn(f"the draft knows only the first {known}; --samples reads more")
     context.exit(codes.REFUSED if letters else codes.FOUND)
 
 
-def _for_dumps(reader: FileReader, files: list[str]) -> FileReader:
-    """A reader that splits the files if they are large dumps. Small ones stay whole, as `sardonyx match` reads them."""
-    if (dump := find_dump(files, reader)) is None:
-        return reader
-    if not dump.is_large:
-        common.warn(f"the input looks like a dump; for a row for each <{dump.element}>, add --record '{dump.record}'")
-        return reader
-    common.warn(dump.note)
-    return replace(reader, record=dump.record)
+def _sample(
+    draft: Draft, names: list[str | DeadLetter], reader: FileReader, most: int
+) -> tuple[list[DeadLetter], bool]:
+    """Add the first documents to the draft. Returns their dead letters, and whether there are more documents."""
+    documents = read_all(names, None, reader)
+    letters = [with_hints(letter, reader) for letter in draft.sample(documents, most, bounds_bytes=False)]
+    return letters, next(documents, None) is not None
 
 
 def _print(outline: Outline) -> None:

@@ -47,8 +47,6 @@ class FoundDump(NamedTuple):
     """The local name of the main kind of records."""
     record: str
     """The pattern for `FileReader`."""
-    is_large: bool
-    """Whether some file may be too large for one row."""
 
     @property
     def note(self) -> str:
@@ -110,7 +108,7 @@ def find_dump(sources: Iterable[str | os.PathLike[str] | bytes], reader: FileRea
     Gives None if `reader` already splits files or extracts from them. Thread-safe.
 
     >>> find_dump([b"<posts><post id='1'/><post id='2'/></posts>"], FileReader())
-    FoundDump(element='post', record='/posts/*', is_large=False)
+    FoundDump(element='post', record='/posts/*')
     """
     if reader.record is not None or reader.extract is not None:
         return None
@@ -125,7 +123,7 @@ def find_dump(sources: Iterable[str | os.PathLike[str] | bytes], reader: FileRea
     is_unsure = len(probed) == _MOST_FILES or len(heads) < len(probed) or len(ancestors) > 1
     if is_unsure or any(head.path[0].has_attributes for head in heads):
         record += WITH_ANCESTORS
-    return FoundDump(element, record, dump.is_large)
+    return FoundDump(element, record)
 
 
 def _is_plural(root: str, record: str) -> bool:

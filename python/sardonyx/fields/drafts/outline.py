@@ -47,8 +47,8 @@ class Node:
     children: list[Node] = field(default_factory=list)
     """Attributes and elements, with distinct steps."""
     is_repeated: bool = False
-    text: Literal["own", "all"] | None = None
-    """Which text of mixed content is its value."""
+    text: Literal["own"] | None = None
+    """Set if its value is its own text, beside child elements."""
 
 
 @dataclass

@@ -27,7 +27,7 @@ SAMPLES = 1000
 """How many documents a draft reads by default."""
 
 _SAMPLE_BYTES = 8 * 1024 * 1024
-"""How much a draft reads of one document, and of each `SAMPLES` documents."""
+"""How much a bounded sample has of one document, and of each `SAMPLES` documents."""
 _XML, _XSI = "http://www.w3.org/XML/1998/namespace", "http://www.w3.org/2001/XMLSchema-instance"
 _XSD = "http://www.w3.org/2001/XMLSchema"
 _PARSER_HINTS = {f"{{{_XSI}}}{name}" for name in ("nil", "schemaLocation", "noNamespaceSchemaLocation")}
@@ -41,7 +41,8 @@ _STRAY_WORDS, _STRAY_PUNCTUATION = 0.1, 0.5
 _NAMED_PATHS = 3
 _TOO_MANY = "paths, because these are too many or too long (--record reads parts); their values will be rescued"
 _STRAY = "rare text between elements, which will be rescued"
-_STYLES = "formatting elements, whose text stays in the field around them"
+_STYLES = "formatting elements, which stay in the XML of the field around them"
+_AS_PLAIN_TEXT = "for plain text, change xml to string and add text: all"
 
 
 class _Content(Enum):
@@ -50,10 +51,8 @@ class _Content(Enum):
     TEXT = auto()
     ELEMENTS = auto()
     """Child elements, and at most stray text."""
-    FORMATTED = auto()
-    """Text with plain formatting, which is one value."""
     PROSE = auto()
-    """Sentences that run through other elements. Only XML keeps their order without gluing those elements' texts."""
+    """Formatted text, or sentences that run through other elements. Only XML keeps their order without gluing texts."""
     MIXED = auto()
     """A text of their own beside child elements."""
 
@@ -105,14 +104,13 @@ class _Seen:
         if self.with_text <= self.with_elements * (_STRAY_WORDS if self.has_words else _STRAY_PUNCTUATION):
             return _Content.ELEMENTS
         elements = [child for step, child in self.children.items() if not step.startswith("@")]
-        if self.has_words and elements and all(child.is_formatting() for child in elements):
-            return _Content.FORMATTED
-        return _Content.PROSE if self.has_sentences else _Content.MIXED
+        is_formatted = self.has_words and elements and all(child.is_formatting() for child in elements)
+        return _Content.PROSE if is_formatted or self.has_sentences else _Content.MIXED
 
     def drafted_children(self) -> list[_Seen]:
         """The children, without the formatting that is part of this element's value."""
-        has_whole_text = self.content() in (_Content.FORMATTED, _Content.PROSE)
-        return [child for child in self.children.values() if not (has_whole_text and child.is_formatting())]
+        is_prose = self.content() is _Content.PROSE
+        return [child for child in self.children.values() if not (is_prose and child.is_formatting())]
 
 
 class Value(NamedTuple):
@@ -145,10 +143,13 @@ class Draft:
         self.documents = 0
         """How many were added."""
 
-    def sample(self, documents: Iterator[Document | DeadLetter], most: int = SAMPLES) -> list[DeadLetter]:
-        """Add the first `most` documents, or fewer if they are large, and return the dead letters among them.
+    def sample(
+        self, documents: Iterator[Document | DeadLetter], most: int = SAMPLES, *, bounds_bytes: bool = True
+    ) -> list[DeadLetter]:
+        """Add the first `most` documents, and return the dead letters among them.
 
-        The iterator keeps all further documents.
+        With `bounds_bytes`, it adds fewer large documents, and only the start of a very large one. The iterator keeps
+        all further documents.
         """
         letters, bytes_left = [], _SAMPLE_BYTES * max(most, SAMPLES) // SAMPLES
         for document in islice(documents, most):
@@ -159,21 +160,21 @@ class Draft:
                 if document.payload is None:
                     raise MissingPayloadError("the payload is null")
                 bytes_left -= len(document.payload)
-                self.add(document.payload)
+                self.add(document.payload, _SAMPLE_BYTES if bounds_bytes else None)
             except DocumentError as error:
                 error.document_id = document.document_id
                 self._repairer.advise(error, document.payload)
                 letters.append(DeadLetter.of(error))
-            if bytes_left <= 0:
+            if bounds_bytes and bytes_left <= 0:
                 break
         return letters
 
-    def add(self, payload: bytes | str) -> None:
-        """Look at a document; raises `DocumentError`."""
+    def add(self, payload: bytes | str, most_characters: int | None = None) -> None:
+        """Look at a document, or at its start; raises `DocumentError`."""
         # The core decodes the document and applies the limits. What it writes has no DTD and no entities.
         parser: ElementTree.XMLPullParser[ElementTree.Element] = ElementTree.XMLPullParser(("start-ns", "start"))
         xml = _core.Document.parse(payload, self._limits).serialize()
-        end = xml.find("<", _SAMPLE_BYTES)
+        end = -1 if most_characters is None else xml.find("<", most_characters)
         parser.feed(_masked(xml if end < 0 else xml[:end]))
         root = None
         for _, found in parser.read_events():  # type: ignore[misc]
@@ -232,7 +233,7 @@ class Draft:
         return sorted(self._root_steps)
 
     def values(self) -> Iterator[Value]:
-        """The values that get a field, without nesting."""
+        """The paths that a query can compare, without nesting. Mixed content has its whole text as the example."""
         return _values(self._root, "")
 
     def outline(self, record: str | None = None) -> Outline:
@@ -279,10 +280,8 @@ def _node(seen: _Seen, left_out: dict[str, list[str]]) -> Node:
             node.value = seen.values.type()
         case _Content.ELEMENTS if seen.with_text:
             left_out[_STRAY].append(seen.path)
-        case _Content.FORMATTED:
-            node.value, node.text = ValueType(remark=example), "all"
         case _Content.PROSE:
-            node.value = ValueType("xml", remark=f"{example}; for plain text, replace the type with text: all")
+            node.value = ValueType("xml", remark=f"{example}; {_AS_PLAIN_TEXT}")
         case _Content.MIXED:
             node.value, node.text = seen.values.type(), "own"
     return node
@@ -294,7 +293,7 @@ def _note(what: str, root: str, paths: list[str]) -> str:
 
 
 def _values(seen: _Seen, repeated: str) -> Iterator[Value]:
-    if not seen.children or (seen.with_text and seen.content() is not _Content.ELEMENTS):
+    if not seen.children or seen.with_text:
         kind = "string" if seen.with_elements else seen.values.plain_type()
         yield Value(seen.path, kind, seen.whole_text.strip() or seen.values.example or "", repeated)
     for child in seen.drafted_children():
