@@ -205,18 +205,18 @@ class MatchReport(OldDuration):
             for subscription_id in found
         ]
 
-    def dead_letters(self, document_ids: Sequence[str] | None = None) -> list[DeadLetter]:
+    def dead_letters(self, document_ids: Sequence[str | None] | None = None) -> list[DeadLetter]:
         """The errors, and then those of fields, as dead letters.
 
-        `document_ids` names the documents; without it, their own ids do, or else their row numbers.
+        `document_ids`, such as the attribute of that name, names the documents; without it, their row numbers do.
         """
         errors = self.errors.to_pylist() if self.errors.num_rows else []
         if self.field_errors is not None:
             errors += self.field_errors.select(["document", "kind", "message"]).to_pylist()
-        letters, names = [], self.document_ids if document_ids is None else document_ids
+        letters = []
         for error in errors:
             row = error.pop("document")
-            name = None if names is None else names[row]
+            name = None if document_ids is None else document_ids[row]
             letters.append(DeadLetter(document_id=str(row) if name is None else name, **error))
         return letters
 

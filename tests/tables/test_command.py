@@ -1,5 +1,6 @@
 """`sardonyx convert`: its files, summary and exit codes."""
 
+import errno
 import json
 import os
 from pathlib import Path
@@ -42,6 +43,23 @@ def test_a_saved_draft_serves_convert_and_match():
     assert [json.loads(line)["document_id"] for line in lines] == ["in.xml#0", "in.xml#1"]
 
 
+@pytest.mark.parametrize("command", ["convert", "match"])
+@pytest.mark.parametrize("later", [DUMP.replace("<posts>", "<posts site='de'>"), "<users><user n='1'/></users>"])
+def test_a_saved_draft_refuses_values_outside_its_records(command, later):
+    run("convert in.xml --save-fields f.yaml -o first")
+    assert run(f"{command} --fields f.yaml -o o.csv -", input=later).exit_code == codes.REFUSED
+
+
+def test_a_failed_write_names_its_table_and_can_be_repeated(monkeypatch):
+    def fail(_path):
+        raise OSError(errno.ENOSPC, "No space left on device")
+
+    with monkeypatch.context() as patch:
+        patch.setattr(writing, "fsync_path", fail)
+        assert "out/documents.parquet" in run("convert in.xml --save-fields f.yaml -o out").stderr
+    assert run("convert in.xml --save-fields f.yaml -o out").exit_code == codes.FOUND
+
+
 def test_explain_takes_an_id_with_an_offset():
     Path("q.txt").write_text("/post[b]")
     found = [
@@ -69,6 +87,10 @@ def test_a_second_run_names_stale_tables_and_spares_its_input():
     assert "such as out/a.parquet" in run("convert in.xml -o out --overwrite").stderr
     Path(f"out/.documents.parquet-{'0' * 32}").touch()
     assert "unfinished files" in run("convert in.xml -o out --overwrite").stderr
+    run("convert in.xml --linked -o p.csv")
+    assert "such as p.a.csv" in run("convert in.xml -o p.csv --overwrite").stderr
+    Path("a.dtd").write_text("<!ENTITY e 'x'>")
+    assert "is read by this command" in run("convert in.xml --dtd a.dtd --save-fields a.dtd -o out --overwrite").stderr
     assert "is read by this command" in run("convert . -o out --overwrite").stderr
 
 

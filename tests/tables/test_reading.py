@@ -36,7 +36,7 @@ def test_a_dump_is_found_in_every_source_and_its_ids_are_offsets(kind, count):
         "path": (Path("in/p.gz"), "in/p.gz"),
         "folder": ("in", "in/p.gz"),
         "pattern": ("**/*.gz", "in/p.gz"),
-        "twice": (["in", "in/p.gz"], "in/p.gz"),
+        "twice": (["in", "in/p.gz", "./in", Path("in/p.gz").absolute()], "in/p.gz"),
         "zip": ("p.zip", "p.zip!/p.xml"),
         "bytes": (dump, "-"),
         "file": (io.BytesIO(gzip.compress(dump)), "-"),
@@ -78,10 +78,22 @@ def test_a_saved_draft_gives_the_same_tables(record):
 
 
 @pytest.mark.parametrize("encoding", ["utf-8", "utf-16"])
-def test_a_new_attribute_around_the_records_gets_a_warning(encoding):
-    later = "<!-- <x a='1'> --><!DOCTYPE posts [<!ENTITY e '<y/>'>]><posts xmlns:p='u' site='de'><post n='1'/></posts>"
-    with pytest.warns(UserWarning, match="in no record: site;"):
-        assert read_tables(later.encode(encoding), NUMBER, record="/posts/*").report.documents == 1
+@pytest.mark.parametrize(
+    ("start", "value"),
+    [
+        ("<!-- <x a='1'> --><?pi it's?><posts xmlns:p='u' site='dé'>", "in no record: site='dé';"),
+        (f"<!DOCTYPE posts [<!ENTITY e '{'<y/>' * 5000}'>]><posts site='de'>", "in no record: site='de';"),
+        ("<posts>closed", '"closed"'),
+    ],
+    ids=["attribute", "long_doctype", "text"],
+)
+def test_a_new_value_outside_the_records_is_a_dead_letter(start, value, encoding):
+    later = f"{start}<post n='1'><by>A</by></post></posts>".encode(encoding)
+    with pytest.warns(UserWarning, match="dead letter"):
+        tables = dict(read_tables(later, read_tables(posts(3)).fields))
+    (letter,) = tables["dead_letters"].to_pylist()
+    assert (tables["documents"]["by"].to_pylist(), letter["document_id"]) == (["A"], "-")
+    assert value in letter["message"]
 
 
 def test_dead_letters_name_their_records_and_files():
@@ -153,7 +165,8 @@ def test_match_batch_takes_what_read_documents_yields():
     documents = read_documents(b"<all><post n='1'/><post n='x'/>\n<post>", name="d.xml", record="post")
     report = Broker().match_batch([*documents, b"<"], fields=NUMBER)
     assert report.fields["n"].to_pylist() == [1, None, None, None]
-    letters = [(letter.document_id, letter.kind, letter.line) for letter in report.dead_letters()]
+    letters = [(letter.document_id, letter.kind, letter.line) for letter in report.dead_letters(report.document_ids)]
+    assert [letter.document_id for letter in report.dead_letters()] == ["2", "3", "1"]
     assert letters == [("d.xml#2", "not_well_formed", 2), ("3", "not_well_formed", 1), ("d.xml#1", "cast", None)]
 
 

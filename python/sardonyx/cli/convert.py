@@ -104,6 +104,7 @@ def convert(
         )
         if draft_path is not None:  # a refused output must leave no draft behind
             check_new(table_paths(target, tables, format_name).values(), (), overwrite)
+            check_new([draft_path], filter(None, [*schemas, dtd]), overwrite=True)
             tables.save_fields(draft_path, overwrite=overwrite)
         with common.progress("documents") as advance:
             paths = tables.write(target, format=format_name, overwrite=overwrite, on_progress=advance)

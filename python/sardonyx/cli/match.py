@@ -6,6 +6,7 @@ import functools
 import threading
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import ExitStack, closing, contextmanager
+from dataclasses import replace
 from datetime import UTC, datetime
 from itertools import chain
 from pathlib import Path
@@ -170,6 +171,8 @@ def match(
         fields = fields_of(field_specs, fields_path, prefixes, ignore_namespaces, field_language)
         record = fields._record if record is None and fields is not None else record
         reader = FileReader.of(record, settings.dtd, settings.limits, extract)
+        if fields is not None and fields.rescued is not None and record == fields._record:
+            reader = replace(reader, needs_records=True, needs_all_values=True)
         population = common.load_population(sources, namespaces, ignore_namespaces, settings, profile)
         names = common.expand(documents)
         write = None

@@ -16,12 +16,13 @@ import pyarrow.compute as pc
 
 from sardonyx import _core
 from sardonyx.errors import DocumentError, LimitError, NotWellFormedError, SettingsError, from_core
-from sardonyx.inputs.charsets import apply_charset, dump_codec, header_codec, own_codec, recoded
+from sardonyx.inputs.charsets import apply_charset, dump_codec, header_codec, recoded
 from sardonyx.inputs.containers import HEAD_BYTES, Member, unpack
 from sardonyx.inputs.entities import Entities
 from sardonyx.inputs.extraction import Extracted, Link, check_extract, extracted
 from sardonyx.inputs.items import Dump, Item, Records, each_document, each_item
 from sardonyx.inputs.json_records import JSON_IS_OFF, Located, begins_like_json, is_commented_json, json_records
+from sardonyx.inputs.outer_values import root_attributes, selects_all_children
 from sardonyx.inputs.repair import Repairer
 from sardonyx.inputs.repair.advice import POSSIBLE_REPAIR, is_repairable
 from sardonyx.inputs.repair.encodings import with_repaired_encoding
@@ -53,9 +54,6 @@ _NO_VALUES = re.compile(
     | <[^\s<>!]++ (?>\s+(?:xmlns|xsi:)[^=]*=(?:"[^"]*"|'[^']*'))* [\s/]*> )*""",
     re.VERBOSE,
 )
-_ALL_CHILDREN = re.compile(r"/[^/|]+/\*")
-_PROLOG = re.compile(r"""(?>[^<]+|<!--.*?-->|<[?!](?>[^<>"']+|"[^"]*"|'[^']*')*)*""", re.DOTALL)
-_START_TAG = re.compile(r"""<(?>[^<>"']+|"[^"]*"|'[^']*')*""")
 _STEP = r"(?:\{[^{}]*\})?(?:\*|[^\s/|{}\[\]()<>@*,=]+)"
 _PATH = rf"\s*/{{0,2}}{_STEP}(?:/{_STEP})*\s*"
 
@@ -149,6 +147,8 @@ class FileReader:
     """Whether ids end in `@` and the record's byte offset, which a reader knows without counting earlier records."""
     needs_records: bool = False
     """Whether a file that has content but no `record` is a dead letter, and not only a warning."""
+    needs_all_values: bool = False
+    """Whether values outside the records are a dead letter, if `record` selects all children of the root."""
 
     @classmethod
     def of(
@@ -266,6 +266,7 @@ class FileReader:
         head = member.content.peek(HEAD_BYTES)
         is_json, splitter = begins_like_json(head), None
         is_commented, repairs = is_commented_json(member.content), set[str]()
+        checks_values, attributes = self.needs_all_values and selects_all_children(record), ""
         if is_json and self.limits.json_documents and self.has_ancestors:
             runs = iter([Item(member.suffix, 0, unreadable(f"it is JSON, but the record {record!r} is for XML"))])
         elif is_json and self.limits.json_documents:
@@ -275,6 +276,7 @@ class FileReader:
         else:  # also for JSON, since a log of JSON lines may quote XML
             # The splitter decodes, so the encoding cannot be repaired record by record, as other faults are.
             content = Stream(with_repaired_encoding(member.content, repairs)) if self.limits.repair else member.content
+            attributes = root_attributes(content) if checks_values and not self.has_ancestors else ""
             splitter = _core.Splitter(content, record, run_bytes, self.limits.for_core())
             runs = self._xml_records(splitter, member.suffix, name, warn)
         count, failure, has_objects = 0, None, False
@@ -300,14 +302,19 @@ class FileReader:
             warn(f"{name!r} is skipped: it has no element {record!r}")
         elif count == 1 and has_objects:
             warn(f"{name!r} is one JSON array, which the record '*' leaves whole: to split it, use the record 'item'")
-        if count and self.needs_records and _ALL_CHILDREN.fullmatch(record) and (lost := _root_attributes(head)):
-            advice = f"to keep them, draft with --record '{record}{WITH_ANCESTORS}'"
-            warn(f"in {name!r}, the attributes of the root are in no record: {', '.join(lost)}; {advice}")
+        if count and attributes:
+            advice = f"to keep them, draft with --record '{record}{WITH_ANCESTORS}'; to omit them, name the records"
+            message = f"the attributes of the root are in no record: {attributes}; {advice}"
+            yield Item(member.suffix, None, unreadable(message))
         if count and splitter is not None and splitter.skipped_declaration:
             warn(f"in {name!r}, malformed declarations of the DOCTYPE are skipped: {splitter.skipped_declaration}")
         if count and splitter is not None and splitter.skipped:
             advice = f"; it is {JSON_IS_OFF}" if is_json else ""
-            warn(f"in {name!r}, what is not XML between the records is skipped: {splitter.skipped}{advice}")
+            message = f"what is not XML between the records is skipped: {splitter.skipped}{advice}"
+            if checks_values:
+                yield Item(member.suffix, None, unreadable(message))
+            else:
+                warn(f"in {name!r}, {message}")
 
     def _xml_records(
         self, splitter: _core.Splitter, member: str, name: str, warn: Callable[[str], None]
@@ -351,14 +358,6 @@ class FileReader:
 def _is_empty_dump(head: bytes) -> bool:
     """Whether the head of a file is all of it, and is an empty JSON array, or XML without texts and attributes."""
     return len(head) < HEAD_BYTES and _NO_VALUES.fullmatch(head) is not None
-
-
-def _root_attributes(head: bytes) -> list[str]:
-    """The names of the root's attributes in the head of a file, except for schema locations."""
-    text = _PROLOG.sub("", head.decode(own_codec(head) or "latin-1", "replace"), count=1)
-    tag = _START_TAG.match(text)
-    names = re.findall(r"""([^\s=]+)\s*=\s*(?:"[^"]*"|'[^']*')""", tag[0] if tag else "")
-    return [name for name in names if not name.startswith("xmlns") and not name.lower().endswith("schemalocation")]
 
 
 def _numbered(member: str, runs: Iterable[Located], by_offset: bool) -> Iterator[Item | Records]:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import glob
 import os
 import warnings
 from collections.abc import Callable, Generator, Iterator, Mapping
@@ -73,7 +74,8 @@ def read_tables(
         record = typed._record
     settings = _settings(limits, threads, repair)
     reader = FileReader.of(record, dtd or settings.dtd, settings.limits, extract)
-    reader = replace(reader, by_offset=True, needs_records=True)
+    rescues = typed is None or typed.rescued is not None
+    reader = replace(reader, by_offset=True, needs_records=True, needs_all_values=rescues)
     files, draft = Source(source, _warn), None
     if typed is None:
         from sardonyx.tables.drafting import draft_outline  # most programs start without drafts
@@ -191,10 +193,11 @@ class Tables(Mapping[str, pa.Table]):
         check_new(paths.values(), self._source.names, overwrite)
         with table_files(paths, self.schemas, _warn) as write, closing(self._rows(on_progress)) as rows:
             write(rows)
-        if paths[DOCUMENTS] != Path(target):
-            for other in sorted(set(Path(target).glob(f"*{paths[DOCUMENTS].suffix}")) - set(paths.values()))[:1]:
-                _warn(f"the folder also holds files that are not from this conversion, such as {other}")
-        elif not self.report.rows[DEAD_LETTERS]:
+        main, is_folder = paths[DOCUMENTS], paths[DOCUMENTS] != Path(target)
+        similar = main.parent.glob(f"*{main.suffix}" if is_folder else f"{glob.escape(main.stem)}.*{main.suffix}")
+        if others := set(similar) - set(paths.values()):
+            _warn(f"the folder also holds files that are not from this conversion, such as {min(others)}")
+        if not is_folder and not self.report.rows[DEAD_LETTERS]:
             paths.pop(DEAD_LETTERS).unlink()
         return paths
 

@@ -9,6 +9,7 @@ import threading
 from collections import deque
 from collections.abc import Generator, Iterable, Iterator
 from contextlib import closing
+from functools import cache
 from typing import IO, Any, TypeAlias, cast
 
 from sardonyx.errors import SettingsError
@@ -36,6 +37,19 @@ def path_list(paths: Paths) -> list[str]:
         if isinstance(path, str) and path.lstrip().startswith("<"):
             raise TypeError("a text is taken for a path; give the content of a file as bytes")
     return [os.path.expanduser(path) for path in given]
+
+
+def _without_repeats(names: Iterable[str | DeadLetter]) -> list[str | DeadLetter]:
+    """The first name of each file, however its folder is spelled. A file that is read twice would repeat its rows."""
+    real_folder = cache(os.path.realpath)
+    first_names: dict[object, str | DeadLetter] = {}
+    for name in names:
+        if isinstance(name, DeadLetter):
+            first_names[name] = name
+        else:
+            folder, file = os.path.split(name)
+            first_names.setdefault((real_folder(folder), file), name)
+    return list(first_names.values())
 
 
 class _PeekedFile(io.RawIOBase):
@@ -72,8 +86,8 @@ class Source:
                 self._content_name, self.names = name, [name]
         elif (paths := path_list(given)) == ["-"]:
             self._content = _PeekedFile(sys.stdin.buffer)
-        else:  # a file that is named twice would repeat its keys
-            self.names = list(dict.fromkeys(find_files(paths, warn)))
+        else:
+            self.names = _without_repeats(find_files(paths, warn))
         self._is_pipe = isinstance(self._content, _PeekedFile) or has_pipes(self.names)
         self._sampled: deque[Run] = deque()
         self._after_sample: Iterator[Run] | None = None

@@ -77,8 +77,8 @@ def _read_through(name: str | Path, files: Mapping[tuple[int, int], Path]) -> Pa
 class _AppendedFile(io.RawIOBase):
     """A file that is open only during each write, since there may be more tables than a process may open files."""
 
-    def __init__(self, path: Path) -> None:
-        self._path = path
+    def __init__(self, path: Path, final_path: Path) -> None:
+        self._path, self._final_path = path, final_path
         path.parent.mkdir(parents=True, exist_ok=True)
         path.touch()
 
@@ -86,12 +86,18 @@ class _AppendedFile(io.RawIOBase):
         return True
 
     def write(self, data: Any) -> int:
-        with open(os.open(self._path, os.O_WRONLY | os.O_APPEND), "wb", buffering=0) as file:
-            try:
-                return file.write(data)
-            except OSError as error:
-                error.filename = str(self._path)
-                raise
+        with _naming(self._final_path), open(os.open(self._path, os.O_WRONLY | os.O_APPEND), "wb", buffering=0) as file:
+            return file.write(data)
+
+
+@contextmanager
+def _naming(path: Path) -> Iterator[None]:
+    """An `OSError` of the block names this file, rather than none or a hidden one."""
+    try:
+        yield
+    except OSError as error:
+        error.filename = str(path)
+        raise
 
 
 @contextmanager
@@ -105,7 +111,7 @@ def table_files(
     with _replacing_all(paths.values()) as temporary, ExitStack() as opened:
         writers = {}
         for name, path in paths.items():
-            file = opened.enter_context(io.BufferedWriter(_AppendedFile(temporary[path]), _BUFFER_BYTES))
+            file = opened.enter_context(io.BufferedWriter(_AppendedFile(temporary[path], path), _BUFFER_BYTES))
             writers[name] = WRITERS[path.suffix.lower()](file, schemas[name])
             opened.callback(writers[name].close)
         yield partial(_write, writers)
@@ -131,8 +137,9 @@ def _replacing_all(paths: Collection[Path]) -> Iterator[dict[Path, Path]]:
     temporary = {path: path.with_name(f".{path.name}-{uuid.uuid4().hex}") for path in paths}
     try:
         yield temporary
-        for file in temporary.values():
-            fsync_path(file)
+        for path, file in temporary.items():
+            with _naming(path):
+                fsync_path(file)
         try:
             _rename(temporary)
         except KeyboardInterrupt:  # new tables must not stay beside old ones
