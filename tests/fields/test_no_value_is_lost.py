@@ -91,11 +91,13 @@ def check_seed(seed: int) -> Counter[str]:
 
 
 def halves(folder: str) -> tuple[list[bytes], list[bytes]]:
-    """Every other file, and the rest. Of an only file, the children of its root."""
+    """Every other file, and the rest. Of an only file, the outermost level on which a name repeats."""
     documents = [file.read_bytes() for file in sorted((DATA / "docs" / folder).rglob("*")) if file.is_file()]
     if len(documents) == 1:
         root = etree.fromstring(documents[0], etree.XMLParser(recover=True))
-        documents = [etree.tostring(child, with_tail=False) for child in root.iterchildren("*")]
+        levels = (root.findall("*"), root.findall("*/*"))
+        records = next((level for level in levels if len({node.tag for node in level}) < len(level)), levels[0])
+        documents = [etree.tostring(record, with_tail=False) for record in records]
     return documents[::2], documents[1::2] or documents
 
 
@@ -112,7 +114,7 @@ def test_random_documents(seeds: int) -> None:
 def test_real_documents(folder: str) -> None:
     samples, documents = halves(folder)
     counts = check(samples, documents) + check(documents, samples)
-    assert counts["values"] > 0
+    assert counts["values"] > counts["rescued"]
     assert counts["dead_letters"] <= max(1, counts["documents"] // 10)
 
 
