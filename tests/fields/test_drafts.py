@@ -9,8 +9,9 @@ import pytest
 import yaml
 from click.testing import CliRunner
 
-from sardonyx import Broker, Document, Limits, read_documents
+from sardonyx import Broker, Document, Limits, read_documents, read_tables
 from sardonyx.cli import main
+from sardonyx.fields import exploding
 from sardonyx.fields.drafts import Draft, Outline, dumps, find_dump, samples
 from sardonyx.inputs.documents import FileReader
 
@@ -138,6 +139,24 @@ def test_sampling_is_bounded_in_bytes(monkeypatch: pytest.MonkeyPatch) -> None:
 def test_what_is_a_dump(files: list[str], record: str | None, pack: Any) -> None:
     dump = find_dump([pack(file.encode()) for file in files], FileReader(limits=Limits(document_bytes=5000)))
     assert (dump and dump.record) == record
+
+
+def test_very_many_records_outweigh_a_header(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(dumps, "_HEAD_BYTES", 100_000)
+    assert find_dump([f"<d day='1'><by>me</by>{ROWS * 17}</d>".encode()], FileReader()) == (
+        "row",
+        "/d/* with ancestors",
+    )
+
+
+@pytest.mark.parametrize("part_bytes", [1, 1000])
+def test_exploded_rows_have_each_rescued_value_once(monkeypatch: pytest.MonkeyPatch, part_bytes: int) -> None:
+    monkeypatch.setattr(exploding, "_PART_BYTES", part_bytes)
+    rows = "<a>1</a><a>2</a>"
+    dump, fields = f"<r>x{rows}</r><r>y</r><r>{rows}</r>".encode(), outline_of(f"<r>{rows}</r>").fields()
+    with pytest.warns(UserWarning, match="rescued"):
+        table = read_tables(dump, fields=fields, record="r", explode="a")["documents"]
+    assert [cell and cell[0]["text"] for cell in table["rescued"].to_pylist()] == ["x", None, "y", None, None]
 
 
 def test_the_head_of_a_dump_is_enough() -> None:

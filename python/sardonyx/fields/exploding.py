@@ -46,10 +46,27 @@ class Explosion:
             raise SettingsError(f"field {taken[0].full_name!r}: {owner} a column of this name already; rename it")
         self.schema = pa.schema([(each.name, kind) for each, kind in schema])
         """The columns of the fields afterwards."""
+        self._rescued = next((field.name for field in columns if field.is_rescued and field.name != full_name), None)
 
     def __call__(self, table: pa.Table) -> Iterator[pa.Table]:
         """The rows for a table that has the fields among its columns; in parts, since each row repeats its parent."""
+        if self.steps and self._rescued:
+            return _exploded_without_copies(table, self.steps, self._rescued)
         return _exploded(table, self.steps)
+
+
+def _exploded_without_copies(table: pa.Table, steps: Sequence[Field], name: str) -> Iterator[pa.Table]:
+    """Only the first row of a document keeps the column `name`.
+
+    The rescued values grow with the document, so their copies would take quadratic space.
+    """
+    values, last_document = table[name], pa.array([-1])
+    numbers = pa.array(range(len(table)), pa.int64())
+    for rows in _exploded(table.set_column(table.column_names.index(name), name, numbers), steps):
+        documents = rows[name].combine_chunks()
+        is_first = pc.not_equal(documents, pa.concat_arrays([last_document, documents[:-1]]))
+        yield rows.set_column(rows.column_names.index(name), name, values.take(pc.if_else(is_first, documents, None)))
+        last_document = documents[-1:]
 
 
 def _exploded(table: pa.Table, steps: Sequence[Field]) -> Iterator[pa.Table]:

@@ -27,7 +27,7 @@ __all__ = ["FoundDump", "find_dump"]
 _MOST_FILES, _MOST_TAGS, _MOST_LEVELS = 8, 20_000, 6
 _HEAD_BYTES = 4 * 1024 * 1024
 """A file with more bytes is large: as one row, it may exceed the limits."""
-_MANY_RECORDS = 20
+_MANY_RECORDS, _VERY_MANY_RECORDS = 20, 500
 _MOST_HEADERS = 3
 """With more kinds of elements beside the repeated ones, a file is one document, such as an invoice."""
 _MARKUP = re.compile(
@@ -97,7 +97,7 @@ class _Head(NamedTuple):
             return self.is_large or headers <= _MOST_HEADERS
         if records.name.lower().endswith("line"):
             return False
-        if self.is_large:
+        if self.is_large or records.count >= _VERY_MANY_RECORDS:
             return headers <= _MOST_HEADERS
         return records.count >= _MANY_RECORDS and not headers and not any(kind.has_attributes for kind in ancestors)
 
