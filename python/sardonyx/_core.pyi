@@ -1121,6 +1121,9 @@ class Splitter:
     def skipped(self) -> str | None:
         """The first text or broken markup between the records that was skipped so far, with its line."""
     @property
+    def outer_values(self) -> str | None:
+        """The first attributes or CDATA section that no record has, of an element whose children are all selected."""
+    @property
     def skipped_declaration(self) -> str | None:
         """The line and the error of the first malformed declaration of a DOCTYPE that was skipped so far."""
 

@@ -84,8 +84,10 @@ def test_a_saved_draft_gives_the_same_tables(record):
         ("<!-- <x a='1'> --><?pi it's?><posts xmlns:p='u' site='dé'>", "in no record: site='dé';"),
         (f"<!DOCTYPE posts [<!ENTITY e '{'<y/>' * 5000}'>]><posts site='de'>", "in no record: site='de';"),
         ("<posts>closed", '"closed"'),
+        ("<posts><![CDATA[ ]]><![CDATA[closed]]>", "[closed]"),
+        ("<posts></posts><posts site='de'>", "in no record: site='de';"),
     ],
-    ids=["attribute", "long_doctype", "text"],
+    ids=["attribute", "long_doctype", "text", "cdata", "second_root"],
 )
 def test_a_new_value_outside_the_records_is_a_dead_letter(start, value, encoding):
     later = f"{start}<post n='1'><by>A</by></post></posts>".encode(encoding)
@@ -94,6 +96,16 @@ def test_a_new_value_outside_the_records_is_a_dead_letter(start, value, encoding
     (letter,) = tables["dead_letters"].to_pylist()
     assert (tables["documents"]["by"].to_pylist(), letter["document_id"]) == (["A"], "-")
     assert value in letter["message"]
+
+
+@pytest.mark.parametrize("empty", ["<all n='7'/>", "<all n='7'> </all>"])
+def test_the_attributes_of_a_group_without_records_are_a_dead_letter(empty):
+    dump = f"<d v='2'><all n='6'><post/></all>{empty}<all n='8'><post/></all></d>".encode()
+    with pytest.warns(UserWarning, match="dead letter"):
+        tables = dict(read_tables(dump, record="/d/*|/d/all/* with ancestors"))
+    (message,) = tables["dead_letters"]["message"].to_pylist()
+    assert "in no record: n='7';" in message
+    assert tables["documents"].num_rows == 2
 
 
 def test_dead_letters_name_their_records_and_files():

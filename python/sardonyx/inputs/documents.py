@@ -22,7 +22,6 @@ from sardonyx.inputs.entities import Entities
 from sardonyx.inputs.extraction import Extracted, Link, check_extract, extracted
 from sardonyx.inputs.items import Dump, Item, Records, each_document, each_item
 from sardonyx.inputs.json_records import JSON_IS_OFF, Located, begins_like_json, is_commented_json, json_records
-from sardonyx.inputs.outer_values import root_attributes, selects_all_children
 from sardonyx.inputs.repair import Repairer
 from sardonyx.inputs.repair.advice import POSSIBLE_REPAIR, is_repairable
 from sardonyx.inputs.repair.encodings import with_repaired_encoding
@@ -54,6 +53,8 @@ _NO_VALUES = re.compile(
     | <[^\s<>!]++ (?>\s+(?:xmlns|xsi:)[^=]*=(?:"[^"]*"|'[^']*'))* [\s/]*> )*""",
     re.VERBOSE,
 )
+_ALL_CHILDREN = re.compile(r"\s*/(?:\{[^{}]*\})?[^/|{}]+/\*(?:[\s|]|$)")
+"""The start of a pattern that is meant to omit nothing, as the patterns of drafts are."""
 _STEP = r"(?:\{[^{}]*\})?(?:\*|[^\s/|{}\[\]()<>@*,=]+)"
 _PATH = rf"\s*/{{0,2}}{_STEP}(?:/{_STEP})*\s*"
 
@@ -266,7 +267,7 @@ class FileReader:
         head = member.content.peek(HEAD_BYTES)
         is_json, splitter = begins_like_json(head), None
         is_commented, repairs = is_commented_json(member.content), set[str]()
-        checks_values, attributes = self.needs_all_values and selects_all_children(record), ""
+        checks_values = self.needs_all_values and _ALL_CHILDREN.match(record) is not None
         if is_json and self.limits.json_documents and self.has_ancestors:
             runs = iter([Item(member.suffix, 0, unreadable(f"it is JSON, but the record {record!r} is for XML"))])
         elif is_json and self.limits.json_documents:
@@ -276,7 +277,6 @@ class FileReader:
         else:  # also for JSON, since a log of JSON lines may quote XML
             # The splitter decodes, so the encoding cannot be repaired record by record, as other faults are.
             content = Stream(with_repaired_encoding(member.content, repairs)) if self.limits.repair else member.content
-            attributes = root_attributes(content) if checks_values and not self.has_ancestors else ""
             splitter = _core.Splitter(content, record, run_bytes, self.limits.for_core())
             runs = self._xml_records(splitter, member.suffix, name, warn)
         count, failure, has_objects = 0, None, False
@@ -302,10 +302,11 @@ class FileReader:
             warn(f"{name!r} is skipped: it has no element {record!r}")
         elif count == 1 and has_objects:
             warn(f"{name!r} is one JSON array, which the record '*' leaves whole: to split it, use the record 'item'")
-        if count and attributes:
-            advice = f"to keep them, draft with --record '{record}{WITH_ANCESTORS}'; to omit them, name the records"
-            message = f"the attributes of the root are in no record: {attributes}; {advice}"
-            yield Item(member.suffix, None, unreadable(message))
+        if count and checks_values and splitter is not None and splitter.outer_values:
+            advice = "to omit them, name the records with --record"
+            if not self.has_ancestors:
+                advice += f"; to keep attributes, draft with --record '{record}{WITH_ANCESTORS}'"
+            yield Item(member.suffix, None, unreadable(f"values are in no record: {splitter.outer_values}; {advice}"))
         if count and splitter is not None and splitter.skipped_declaration:
             warn(f"in {name!r}, malformed declarations of the DOCTYPE are skipped: {splitter.skipped_declaration}")
         if count and splitter is not None and splitter.skipped:

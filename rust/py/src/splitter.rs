@@ -103,6 +103,11 @@ impl Splitter {
     }
 
     #[getter]
+    fn outer_values(&self) -> Option<String> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner).records.outer_values().map(String::from)
+    }
+
+    #[getter]
     fn skipped_declaration(&self) -> Option<String> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner).records.skipped_declaration().map(String::from)
     }

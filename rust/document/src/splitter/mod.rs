@@ -16,6 +16,7 @@
 mod cuts;
 mod doctype;
 mod markup;
+mod outer_values;
 mod record;
 mod selection;
 mod siblings;
@@ -31,6 +32,7 @@ pub use doctype::Trimmed;
 use markup::{
     Declarations, TagEnd, bytes_without_name, closes, doctype_end, has_open_section, name_of, raw_name, tag_end,
 };
+use outer_values::OuterValues;
 use record::Open;
 pub use selection::Selection;
 use siblings::Opening;
@@ -117,6 +119,7 @@ pub struct Splitter<R> {
     /// Whether an intact record had elements of its own name inside.
     records_nest: bool,
     skipped: Option<String>,
+    outer_values: OuterValues,
     /// Whether the outermost element follows other text in its line, as the `<main>` of a log does.
     is_after_text: bool,
     root_seen: bool,
@@ -172,6 +175,7 @@ impl<R: Read> Splitter<R> {
             cuts: Vec::new(),
             records_nest: false,
             skipped: None,
+            outer_values: OuterValues::default(),
             is_after_text: false,
             root_seen: false,
             finished: false,
@@ -181,6 +185,11 @@ impl<R: Read> Splitter<R> {
     /// The first text or broken markup that was skipped between the records so far, with its line.
     pub fn skipped(&self) -> Option<&str> {
         self.skipped.as_deref()
+    }
+
+    /// The first attributes or CDATA section that no record has, of an element all of whose children are selected.
+    pub fn outer_values(&self) -> Option<&str> {
+        self.outer_values.first.as_deref()
     }
 
     /// The line and the error of the first malformed declaration that was skipped in an internal subset so far.
@@ -336,6 +345,9 @@ impl<R: Read> Splitter<R> {
         if rest.starts_with(b"<!--") {
             self.skip(4, b"-->")
         } else if rest.starts_with(b"<![CDATA[") {
+            if self.record.is_none() && self.selection.takes_children_of(&self.ancestors) {
+                self.outer_values.section(rest);
+            }
             self.skip(9, b"]]>")
         } else if rest.starts_with(b"<?xml") && rest.get(5).is_some_and(|b| is_space(*b)) && self.ancestors.is_empty() {
             self.next_document()
@@ -495,6 +507,10 @@ impl<R: Read> Splitter<R> {
         let tag = if self.selection.has_ancestors { tag.into() } else { Box::default() };
         self.ancestors.push(Element { name, declarations, tag });
         let selected = self.selection.selects(&self.ancestors, self.window.offset());
+        if !selected && self.selection.takes_children_of(&self.ancestors) {
+            let are_inherited = self.selection.has_ancestors && !is_empty;
+            self.outer_values.start_element(&self.window.rest()[..end], self.ancestors.len(), are_inherited);
+        }
         let element = self.ancestors.pop_if(|_| selected || is_empty);
         if let Some(element) = element.filter(|_| selected) {
             self.start_record(end, is_empty, element);
@@ -528,6 +544,7 @@ impl<R: Read> Splitter<R> {
 
     fn start_record(&mut self, end: usize, is_empty: bool, Element { name, declarations, .. }: Element) {
         self.records += 1;
+        self.outer_values.start_record();
         let name_bytes = name.len() + 1;
         let mut payload = Vec::with_capacity(self.payload_bytes);
         payload.extend_from_slice(&self.window.rest()[..name_bytes]);
@@ -561,6 +578,7 @@ impl<R: Read> Splitter<R> {
         let (open, closed) =
             (self.ancestors.len(), self.ancestors.iter().rposition(|open| open.name.as_bytes() == name));
         self.ancestors.truncate(closed.unwrap_or(open));
+        self.outer_values.end_element(self.ancestors.len());
         if self.ancestors.len() + 1 == open { self.take(end) } else { self.pass_over(end) }
     }
 
