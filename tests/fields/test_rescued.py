@@ -65,6 +65,19 @@ def test_a_row_has_one_element_of_a_group(language: str) -> None:
         assert (found, "".join(rescued.values())) == (values, texts)
 
 
+@pytest.mark.parametrize("paths", [["/*/x"], ["/r/tx[1]/x"], ["/r/*/x", "/r/tx[1]/x"]])
+def test_overlapping_paths_of_other_fields_change_no_value(paths: list[str]) -> None:
+    others, nulls = {path: path for path in paths}, [None] * len(paths)
+    assert read(TWO_GROUPS, others | GROUP) == ([*nulls, "5", None], {"/r/tx[3]/fee": "1"})
+    document = "<r><tx><fee>1</fee><fee>2</fee></tx></r>"
+    assert read(document, others | GROUP) == ([*nulls, None, "1"], {"/r/tx/fee[2]": "2"})
+
+
+def test_a_member_takes_the_first_node_outside_its_struct() -> None:
+    fields = {"s": {"path": "/r/s", "fields": {"above": "../a", "absolute": "/r/a"}}}
+    assert read("<r><s/><a>1</a><a>2</a></r>", fields) == ([{"above": "1", "absolute": "1"}], {"/r/a[2]": "2"})
+
+
 def test_ignored_nodes_are_left_out_unless_they_do_not_fit() -> None:
     document = "<r d='1'><s><k d='2'>3</k></s><n>x</n><z>01</z><new>4</new></r>"
     ignore = ["/r/s", "//@d", "/r/n", "/r/z", *(f"/r/old{number}" for number in range(300))]

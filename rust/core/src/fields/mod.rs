@@ -151,7 +151,7 @@ impl Fields {
             let (plan, symbols) = (&mut self.plans[number], self.snapshot.segments[0].segment.symbols());
             let starts_here = |anchor| anchor == Anchor::Above(0) || (anchor == Anchor::Root && number < self.columns);
             let path = plan.path.as_ref().filter(|path| plan.place.0 == 0 && starts_here(path.anchor));
-            plan.branch = path.and_then(|path| tree.add(number, self.fields[number].is_array, &path.steps, symbols));
+            plan.branch = path.map(|path| tree.add(number, self.fields[number].is_array, &path.steps, symbols));
             plan.tree = self.trees.len();
         }
         self.trees.push(tree);

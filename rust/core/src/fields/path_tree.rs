@@ -1,7 +1,7 @@
 //! The plain paths of the members of one struct, merged into a tree, so that one pass finds the nodes of all of them.
 //!
-//! No node of a document passes two branches with the same parent, so the pass visits each node at most once. A path
-//! that would break this rule, such as `*` beside `a`, is not added.
+//! No node of a document passes two branches with the same parent, so one lookup finds the branch of a node. A step
+//! that would break this rule, such as `*` beside `a`, goes to an overflow branch, which visits the same nodes again.
 
 use super::paths::Step;
 use sardonyx_document::{Document, NodeId, NodeKind};
@@ -17,6 +17,8 @@ struct Branch {
     /// The symbol, kind and branch of each of these steps, by the low bits of the symbol. Symbols are consecutive numbers,
     /// so they need no hash function.
     buckets: Vec<SmallVec<[(Symbol, NodeKind, u32); 1]>>,
+    /// A branch without a step of its own, for the next steps that overlap with one of the `children`.
+    overflow: Option<usize>,
     /// The kinds of nodes that the next steps select, as a bit set.
     kinds: u8,
     /// The kinds that they select without a name test.
@@ -98,21 +100,12 @@ pub(super) struct Pass {
 pub(super) struct PathTree(Vec<Branch>);
 
 impl PathTree {
-    /// Adds the path of a field, if possible, and returns the branch where it ends.
-    pub(super) fn add(
-        &mut self,
-        field: usize,
-        is_array: bool,
-        steps: &[Step],
-        symbols: &impl SymbolTable,
-    ) -> Option<usize> {
+    /// Adds the path of a field, and returns the branch where it ends.
+    pub(super) fn add(&mut self, field: usize, is_array: bool, steps: &[Step], symbols: &impl SymbolTable) -> usize {
         self.0.resize_with(self.0.len().max(1), Branch::default);
         let (mut end, mut passed) = (0, Vec::new());
         for step in steps {
-            end = match self.0[end].children.iter().find(|(known, _)| may_overlap(*known, *step, symbols)) {
-                Some((known, branch)) => (known == step).then_some(*branch)?,
-                None => self.add_branch(end, *step),
-            };
+            end = self.branch_of(end, *step, symbols);
             passed.push(end);
         }
         for branch in passed {
@@ -121,7 +114,27 @@ impl PathTree {
         }
         self.0[end].ends_array |= is_array;
         self.0[end].ends_single |= !is_array;
-        Some(end)
+        end
+    }
+
+    /// Finds or adds the branch of a step.
+    fn branch_of(&mut self, mut parent: usize, step: Step, symbols: &impl SymbolTable) -> usize {
+        loop {
+            match self.0[parent].children.iter().find(|(known, _)| may_overlap(*known, step, symbols)) {
+                Some((known, branch)) if *known == step => return *branch,
+                Some(_) => parent = self.overflow_of(parent),
+                None => return self.add_branch(parent, step),
+            }
+        }
+    }
+
+    fn overflow_of(&mut self, parent: usize) -> usize {
+        let unused = self.0.len();
+        let overflow = *self.0[parent].overflow.get_or_insert(unused);
+        if overflow == unused {
+            self.0.push(Branch::default());
+        }
+        overflow
     }
 
     fn add_branch(&mut self, parent: usize, step: Step) -> usize {
@@ -181,6 +194,9 @@ impl PathTree {
             if branch.kinds != 0 {
                 self.descend(branch, document, names, id, out, pass);
             }
+        }
+        if let Some(overflow) = parent.overflow {
+            self.descend(&self.0[overflow], document, names, from, out, pass);
         }
     }
 

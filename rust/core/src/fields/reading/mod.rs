@@ -117,7 +117,7 @@ pub(super) fn append_row(
 impl<'d> Reading<'d> {
     fn columns(&mut self, columns: &mut [Column]) {
         let (fields, cost_limit) = (self.fields, self.limits.cost);
-        // This pass is not charged: it belongs to no single column, and takes less time than the parse.
+        // This pass is not charged: it belongs to no single column, and is linear in the document.
         let (selections, _) = self.follow_tree(0, 0);
         let mut failures = within_budget(columns.len(), cost_limit, |number, allowance| {
             let column = &mut columns[number];
@@ -358,7 +358,7 @@ impl<'d> Reading<'d> {
                 Ok(())
             }
             // The rescued column gets the further nodes of a plain path.
-            _ if size == 1 || (self.fields.rescued.is_some() && self.fields.plans[number].branch.is_some()) => {
+            _ if size == 1 || (self.fields.rescued.is_some() && self.fields.plans[number].path.is_some()) => {
                 self.store_item(number, items.start, (1, 1), column, row)
             }
             _ => {
