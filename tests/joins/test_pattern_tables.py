@@ -101,6 +101,18 @@ def test_a_costly_entry_fails_alone() -> None:
     assert [(letter.subscription_id, letter.kind) for letter in report.dead_letters] == [("900000", "cost_limit")]
 
 
+def test_a_costly_entry_makes_only_its_own_total_uncertain() -> None:
+    broker = Broker(BrokerSettings(threads=1, limits=Limits(cost_limit=200_000)))
+    query = "/a/b[@cheap or count(for $i in 1 to {} return $i + @k) != 0][@k->k] GROUP{{k, 1 min}} HAVING count() > 0"
+    broker.register_many((str(size), query.format(size), "xscl") for size in [*range(1, 30), 900_000])
+    documents = [Document(name, f"<a><b k='1' {name}=''/></a>", timestamp=NOW) for name in ("costly", "cheap")]
+    reports = [broker.publish_many(documents), broker.advance(NOW + timedelta(hours=1))]
+    marks = {item.subscription_id: item.uncertainty for report in reports for item in report}
+    assert marks.pop("900000") == "unread_input"
+    assert list(marks.values()) == [None] * 29
+    assert {letter.subscription_id for report in reports for letter in report.dead_letters} == {"900000"}
+
+
 def test_entries_read_derived_streams() -> None:
     broker = Broker()
     rows = [(str(number), f"hits/hit/n[. != {number}]", "xscl") for number in range(30)]

@@ -17,6 +17,7 @@ use crate::plan::population::Population;
 use crate::state::results::crossing::Crossing;
 use crate::state::results::failure::{Failure, FailureReason};
 use crate::state::results::query_result::{QueryResult, ResultDocument, Uncertainty};
+use crate::state::uncertainty::possible_losses::entry_subject;
 use foldhash::fast::FixedState;
 use hashbrown::HashMap;
 use smallvec::SmallVec;
@@ -174,6 +175,10 @@ impl TotalOperator<'_> {
                     .clone()
                     .next()
                     .filter(|_| grouping.has_bounds() || grouping.having_index.is_some())?;
+                if let Some(place) = total.table_place {
+                    let entry = population.tables.entry(population.tables.find(place)?)?;
+                    return self.state.possible_losses.find(entry_subject(population, entry), times);
+                }
                 let written = self.totals.legacy_subjects.entry(found.query);
                 written.or_insert_with(|| LossSubjects::as_written(population, total)).find(
                     &self.state.possible_losses,

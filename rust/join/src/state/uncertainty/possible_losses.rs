@@ -13,6 +13,7 @@ use crate::plan::identity::stable_names::{StableName, StableNames};
 use crate::plan::parts::Reading;
 use crate::plan::population::Population;
 use crate::plan::streams::flows::StreamSelector;
+use crate::plan::tables::TableEntry;
 use crate::state::State;
 use crate::state::admission::ArrivedDocument;
 use crate::state::results::failure::{Failure, FailureReason};
@@ -34,6 +35,13 @@ const ENDED_HOLD: u64 = 0;
 /// The subject for all matches of a pattern node, whatever their values.
 pub(crate) fn pattern_node_subject(pattern_node: &StableName) -> u64 {
     xxh3_64_with_seed(pattern_node, 0)
+}
+
+/// The subject for all matches of one entry of a pattern table.
+pub(crate) fn entry_subject(population: &Population, entry: &TableEntry) -> u64 {
+    let root = population.parts().sources[entry.source].pattern_nodes[0];
+    let table = pattern_node_subject(&StableNames::new(population).pattern_node(root));
+    xxh3_64_with_seed(population.paths().full_text(entry.path).as_bytes(), table)
 }
 
 /// The subject for one value of an operand. `key` is the value's stored form.
@@ -264,15 +272,12 @@ impl State {
     pub(crate) fn record_excluded(&mut self, population: &Population, budget: &Budget, time: i64) {
         for excluded in budget.excluded_pattern_nodes() {
             let source = population.source_of(excluded);
-            let table = population.tables.entry(excluded).map(|entry| &population.parts().sources[entry.source]);
-            let pattern_node = table.map_or(excluded, |table| table.pattern_nodes[0]);
             if source.is_some_and(|source| population.parts().sources[source].has_deadlines()) {
-                self.record_possible_loss(
-                    population,
-                    pattern_node_subject(&StableNames::new(population).pattern_node(pattern_node)),
-                    [time; 2],
-                    false,
-                );
+                let subject = match population.tables.entry(excluded) {
+                    Some(entry) => entry_subject(population, entry),
+                    None => pattern_node_subject(&StableNames::new(population).pattern_node(excluded)),
+                };
+                self.record_possible_loss(population, subject, [time; 2], false);
             }
         }
     }
