@@ -46,12 +46,13 @@ class Explosion:
             raise SettingsError(f"field {taken[0].full_name!r}: {owner} a column of this name already; rename it")
         self.schema = pa.schema([(each.name, kind) for each, kind in schema])
         """The columns of the fields afterwards."""
-        self._rescued = next((field.name for field in columns if field.is_rescued and field.name != full_name), None)
+        self.rescued = next((field.name for field in columns if field.is_rescued and field.name != full_name), None)
+        """The name of the rescued column, whose values only the first row of a document keeps."""
 
     def __call__(self, table: pa.Table) -> Iterator[pa.Table]:
         """The rows for a table that has the fields among its columns; in parts, since each row repeats its parent."""
-        if self.steps and self._rescued:
-            return _exploded_without_copies(table, self.steps, self._rescued)
+        if self.steps and self.rescued:
+            return _exploded_without_copies(table, self.steps, self.rescued)
         return _exploded(table, self.steps)
 
 

@@ -85,6 +85,17 @@ def test_a_row_for_each_element_and_one_for_each_fault(spark, tmp_path, caplog):
     assert [each.split()[1] for each in caplog.messages if each.startswith("field")] == ["'body.lines.lost'"]
 
 
+def test_only_the_first_row_of_a_document_has_its_rescued_values(spark, tmp_path):
+    drop(tmp_path / "in", "a", "<o new='x'><l><t>1</t><t>2</t></l><l><t>3</t></l></o>")
+    drop(tmp_path / "in", "b", "<o new='x'/>")
+    drop(tmp_path, "s.jsonl", '{"id": "all", "query": "/*"}\n')
+    fields = {"lines": {"each": "/o/l", "fields": {"t": ["t", "array<int>"]}}, "rescued": {"type": "rescued"}}
+    run_pipeline(settings(tmp_path, fields=fields, explode="lines.t"), spark=spark)
+    rescued = [{"path": "/o/@new", "text": "x"}]
+    rows = stored(spark, tmp_path, "t", "rescued")
+    assert dict(row[-2:] for row in rows) == {1: rescued, 2: None, 3: None, None: rescued}
+
+
 def test_only_the_first_fault_of_a_document_repeats_its_arrays(spark, tmp_path):
     drop(tmp_path / "in", "a", f"<o n='1'><b k='K'>{'<l>many</l>' * 50}</b></o>")
     drop(tmp_path / "in", "torn", "<o")

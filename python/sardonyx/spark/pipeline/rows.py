@@ -76,12 +76,16 @@ def exploded(results: DataFrame, explosion: Explosion) -> DataFrame:
     """`result_rows` with a row for each element of an array. A fault keeps one row, without any element."""
     for step in explosion.steps:
         name = quoted(step.name)
-        elements = f"if(error IS NULL, {name}, NULL)"
+        columns = {column: quoted(column) for column in results.columns}
+        if step.is_array:
+            elements = f"posexplode_outer(if(error IS NULL, {name}, NULL)) AS (sardonyx_position, {name})"
+            results = results.selectExpr(*(columns | {step.name: elements}).values())
+            if explosion.rescued:
+                rescued = quoted(explosion.rescued)
+                columns[explosion.rescued] = f"if(sardonyx_position > 0, NULL, {rescued}) AS {rescued}"
         if step.members:
-            replacement = f"inline_outer({elements if step.is_array else f'array({name})'})"
-        else:
-            replacement = f"explode_outer({elements}) AS {name}"
-        results = results.selectExpr(*(replacement if each == step.name else quoted(each) for each in results.columns))
+            columns[step.name] = f"{name}.*"
+        results = results.selectExpr(*columns.values())
     return results
 
 
