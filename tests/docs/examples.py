@@ -32,8 +32,12 @@ _BLOCK = re.compile(r"(?:^[^\n]*`([\w./-]+)`:\n\n)?^```(\w+)\n(.*?)^```$", re.DO
 _SAID = re.compile(r"^\s*print\(.*\)  +# (.+)$", re.MULTILINE)
 _OLD_KEYS = re.compile(r', "document": "[^"]*", "subscription": "[^"]*"(?=}$)', re.MULTILINE)
 """What `match --json` adds for programs of release 3cc8c1a, and pages leave out."""
-_REWORDED = {"capital letters count": "matching is case-sensitive"}
-"""Messages that the pages of releases show, with today's wording; docs/upgrading.md says that it may change."""
+_END_OF_DRAFT = '{path: "ns:discount", type: "decimal(18,2)"}  # 1.50\n'
+_REWORDED = {
+    "capital letters count": "matching is case-sensitive",
+    _END_OF_DRAFT: _END_OF_DRAFT + '  rescued: {type: "rescued"}  # each value that no other field takes\n',
+}
+"""Messages and drafts on the pages of releases, with today's text; docs/upgrading.md says that both may change."""
 NOT_RUN = "# not run here"
 
 
