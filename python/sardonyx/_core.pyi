@@ -558,7 +558,7 @@ class JsonRun:
     def extend(self, text: bytes, at: int, in_array: bool, has_lines: bool, most_bytes: int, offset: int = 0) -> int:
         """Add the arrays and objects after the record that ends at `at`, up to anything unusual; returns their end.
 
-        `offset` is that of `text` in the file.
+        `offset` is the position of `text` in the file.
         """
     def offsets(self) -> Any:
         """The offsets of the records as an Arrow array."""

@@ -95,7 +95,7 @@ def _sample(
 
 
 def _print(outline: Outline) -> None:
-    """Print the draft, and warn of what it leaves out."""
+    """Print the draft, and warn of the paths that it leaves out."""
     click.echo(outline.yaml(OWN_COLUMNS.names).encode(), nl=False)
     for note in outline.notes:
         common.warn(note)

@@ -1,4 +1,4 @@
-"""Typed fields on the command line: their options, and those of the table that `--output` writes."""
+"""Typed fields on the command line: their options, and the options of the table that `--output` writes."""
 
 from __future__ import annotations
 

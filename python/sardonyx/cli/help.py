@@ -28,7 +28,7 @@ class SectionedCommand(click.Command):
 
 
 class LazyCommand(NamedTuple):
-    """What a help page needs to list a command without importing it."""
+    """The name and summary with which a help page lists a command without importing it."""
 
     name: str
     place: str
@@ -71,7 +71,7 @@ class SectionedGroup(click.Group):
         self.commands = _CommandTable(self._entries)
 
     def _listed(self) -> dict[str, click.Command]:
-        """The commands, with stand-ins for the lazy ones that have only a summary."""
+        """The commands, with each lazy command replaced by a stand-in that has only its summary."""
         return {
             name: click.Command(name, help=entry.summary) if isinstance(entry, LazyCommand) else entry
             for name, entry in self._entries.items()

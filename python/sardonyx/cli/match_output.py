@@ -1,4 +1,4 @@
-"""What `sardonyx match` prints for programs: JSON lines."""
+"""The output of `sardonyx match` for programs: JSON lines."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What `sardonyx match` prints for people: a table, or a list of nodes."""
+"""The output of `sardonyx match` for people: a table, or a list of nodes."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ _SHOWN_CHARACTERS = 500
 
 
 class _Text(ABC):
-    """What both outputs for people share: notifications on standard output, refusals on standard error."""
+    """The base of both outputs for people: notifications on standard output, refusals on standard error."""
 
     def __init__(self, index: Index) -> None:
         self._outline = cache(partial(outline_of, index))
@@ -62,7 +62,7 @@ class _Text(ABC):
 
     @abstractmethod
     def _show(self, matched: Matched) -> None:
-        """Show what became of some documents."""
+        """Show the notifications and dead letters of some documents."""
 
     @abstractmethod
     def _show_joined(self, joined: Notification) -> None:
@@ -81,7 +81,7 @@ class _Text(ABC):
 
 
 class ResultTable(_Text):
-    """A table: all filters of a document share a row, every transformation and join has its own."""
+    """A table: all filters of a document share a row, and each transformation or join has a separate row."""
 
     def __init__(self, index: Index, has_results: bool, fields: Sequence[str], only_results: bool) -> None:
         """With `only_results`, filters and fields are left out, because they go to a file."""

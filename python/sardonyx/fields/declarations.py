@@ -67,7 +67,7 @@ class Field:
     names: tuple[str, ...]
     """Those of the structs around it, and its own."""
     path: str
-    """That of the rescued column selects the nodes to ignore."""
+    """The path of the rescued column selects the nodes to ignore."""
     type: pa.DataType
     spec: FieldSpec
     """What declares it, in plain types."""

@@ -1,4 +1,4 @@
-"""What a run has to report about its fields: missing fields, misread values, and the paths of rescued values."""
+"""A run's report on its fields: missing fields, misread values, and the paths of rescued values."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ _MISREADINGS = {
     "joined_texts": "the texts of child elements were joined into one; select one child, or confirm it with text: all",
     "leading_zeros": "a number lost its leading zeros; use the type string if it is a code",
 }
-"""By the kind that the core reports, in the metadata of the table of errors."""
+"""The warning for each kind of misreading, which the core reports in the metadata of the table of errors."""
 
 
 class _Declared(Protocol):

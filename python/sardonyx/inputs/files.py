@@ -38,9 +38,9 @@ class _RegularFile(str):
 
 
 def find_files(names: Iterable[str], warn: Warn) -> list[str | DeadLetter]:
-    """The files that `names` stand for, as given: files, those below folders, those that fit patterns, `-`.
+    """The files that `names` stand for, as given: each name is a file, a folder, a pattern or `-`.
 
-    What is there and cannot be read is a dead letter: folders, links to nothing. Names that start with a dot are left
+    An unreadable folder or a broken link is a dead letter. Names that start with a dot are left
     out of folders. Raises `FileNotFoundError` for a name of nothing, and warns of a folder without documents
     and of hidden XML and JSON files.
     """
@@ -74,7 +74,7 @@ def _matching(pattern: str) -> folders.Found:
 
 
 def _warn_of_hidden(folder: str, paths: Sequence[str], warn: Warn) -> None:
-    """Not of `._a.xml`, in which macOS keeps the attributes of `a.xml`."""
+    """Warn of hidden documents, but not of `._a.xml`, in which macOS keeps the attributes of `a.xml`."""
     for kind in ("XML", "JSON"):
         named = (path for path in paths if path.upper().endswith(f".{kind}"))
         if own := sorted(path for path in named if not os.path.basename(path).startswith("._")):
@@ -112,7 +112,7 @@ def read_runs(
     warn: Warn,
     stop: threading.Event | None = None,
 ) -> Iterator[Run]:
-    """The documents in the results of `find_files`; those of dumps, Parquet and many small files stay in Arrow.
+    """The documents in the results of `find_files`. Dumps, Parquet and many small files stay in Arrow.
 
     Once `stop` is set, reading ends soon, also where it finds no document.
     """

@@ -85,7 +85,7 @@ class _TaskLog(logging.Handler):
         super().__init__(logging.WARNING)
         self.messages: list[str] = []
         self.topics: dict[str, str] = {}
-        """By message."""
+        """The topic of each message."""
         self.omitted = 0
 
     def emit(self, record: logging.LogRecord) -> None:

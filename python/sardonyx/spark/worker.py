@@ -55,7 +55,7 @@ class IndexReference:
     cost_limit: int
     """`Limits.cost_limit`."""
     unpacking: Mapping[str, int] = dataclasses.field(default_factory=dict)
-    """The other `Limits`: `repair`, and those for compressed payloads."""
+    """The other `Limits`: `repair`, and the limits for compressed payloads."""
     broadcast: Broadcast[Any] | None = dataclasses.field(default=None, compare=False)
     """The `FileBroadcast` that brings the index instead."""
 

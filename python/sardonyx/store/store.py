@@ -195,7 +195,7 @@ class Store(Database):
         given: Sequence[Document] = arrived(payloads.published(documents))
         charset = charset_of(self.engine.dialect)
         if (repairer := getattr(publisher, "_repairer", None)) is not None and repairer.is_on:
-            given = arrived(list(map(repairer.document, given)))  # what is stored is what was matched
+            given = arrived(list(map(repairer.document, given)))  # store the same payloads that are matched
         # Matching comes first, so that no lock is held meanwhile. Joins must not meet a duplicate.
         with self.reading() as connection:
             version = version_of(connection)

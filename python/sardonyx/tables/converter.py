@@ -59,7 +59,7 @@ class Converter:
         return {**self.layout.schemas, DEAD_LETTERS: _DEAD_LETTERS_SCHEMA}
 
     def convert(self, batches: Iterable[Batch], broker: Broker) -> Iterator[Converted]:
-        """Convert batches, large ones in parts, with the limits and threads of a broker, which counts the repairs."""
+        """Convert batches, in parts if large, with the limits and threads of a broker, which counts the repairs."""
         most_rows = min(_BATCH_CELLS // len(list(each_field(self.fields._columns))) + 1, _BATCH_DOCUMENTS)
         for batch in batches:
             for start in range(0, len(batch), most_rows):

@@ -19,13 +19,13 @@ from sardonyx.tables.texts import as_texts, is_text, json_objects
 __all__ = ["WRITERS", "Writer"]
 
 _ARRAY_BYTES = 512
-"""About what an Arrow array takes beside its values."""
+"""The approximate memory that an Arrow array takes beside its values."""
 _ROW_GROUP_ROWS = 100_000
 _SAMPLED_ROWS = 4096
 _FORMULA = re.compile(r"[\t\r\n]|\s*[=+\-@\uff1d\uff0b\uff0d\uff20]")
 """The start of a text that a spreadsheet may evaluate, also in full-width characters."""
 _INNER_FORMULA = re.compile(r"([;\t\r\n][ \"]*)(?=[=+\-@\uff1d\uff0b\uff0d\uff20])")
-"""The same within a text. A spreadsheet that expects semicolons or tabs ignores the quotes, and starts a cell there."""
+"""A formula in a text. A spreadsheet that expects semicolons or tabs ignores the quotes, and starts a cell there."""
 
 
 class Writer(ABC):

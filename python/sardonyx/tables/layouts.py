@@ -24,7 +24,7 @@ DOCUMENTS, DEAD_LETTERS = "documents", "dead_letters"
 
 _DOCUMENT_ID = pa.field("document_id", pa.string())
 OWN_COLUMNS = pa.schema([_DOCUMENT_ID, ("subscription_ids", pa.list_(pa.string()))])
-"""What the table of `sardonyx match --output` has before the fields. Drafts avoid these names."""
+"""The columns that the table of `sardonyx match --output` has before the fields. Drafts avoid these names."""
 
 _NAME_BYTES = 120
 """The name of a table is a part of a file's name, which has at most 255 bytes."""
@@ -74,7 +74,7 @@ class LinkedTables:
         self._root = self._link(DOCUMENTS, [_DOCUMENT_ID], list(fields.schema), fields._columns)
 
     def _link(self, name: str, keys: list[pa.Field], columns: list[pa.Field], fields: Sequence[Field]) -> _Linked:
-        """Plan a table and those below it. `fields` declare the `columns`, if these can hold arrays."""
+        """Plan a table and its child tables. `fields` declare the `columns`, if these can hold arrays."""
         values = _without_arrays(columns)
         if any(column.name.lower() == _DOCUMENT_ID.name for column in values):
             raise SettingsError(f"field 'document_id': the table {name} has a column of this name already; rename it")
@@ -103,7 +103,7 @@ Layout: TypeAlias = OneTable | LinkedTables
 
 
 def _linked_rows(table: _Linked, ids: pa.Array, keys: list[pa.Array], columns: list[pa.Array]) -> Iterator[NamedRows]:
-    """The rows of a table and of those below it. The first of the `keys` is the document's position in `ids`."""
+    """The rows of a table and its child tables. The first of the `keys` is the document's position in `ids`."""
     values = [_drop_arrays(column) for column in columns if not pa.types.is_list(column.type)]
     part_rows = max(_ID_BYTES // (pc.max(pc.binary_length(ids)).as_py() or 1), 1)
     for start in range(0, len(keys[0]), part_rows):
@@ -130,7 +130,7 @@ def _positions(arrays: pa.ListArray) -> tuple[pa.Array, pa.Array]:
 
 
 def _arrays(fields: Sequence[Field]) -> Iterator[tuple[tuple[int, ...], Field]]:
-    """The outermost arrays, also those inside structs, each with the positions that lead to it."""
+    """The outermost arrays, also inside structs, each with the positions that lead to it."""
     for position, field in enumerate(fields):
         if field.is_array:
             yield (position,), field
@@ -164,6 +164,6 @@ def _free_name(choices: Sequence[str], taken: set[str]) -> str:
 
 
 def _table(columns: Sequence[pa.Array | pa.ChunkedArray], schema: pa.Schema) -> pa.Table:
-    """Columns as a table of a schema. `Table.cast` would take its time also for those that have the right type."""
+    """Columns as a table of a schema. `Table.cast` would be slow even for columns that have the right type."""
     typed = zip(columns, schema.types, strict=True)
     return pa.table([column if column.type == kind else column.cast(kind) for column, kind in typed], schema=schema)

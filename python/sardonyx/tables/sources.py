@@ -100,7 +100,7 @@ class Source:
         return [self._content if isinstance(self._content, bytes) else self._content.peek(_HEAD_BYTES)]
 
     def sample(self, reader: FileReader) -> Iterator[Run]:
-        """The first runs, which `batches` gives again. Those of a pipe are kept until then."""
+        """The first runs, which `batches` gives again. The runs of a pipe are kept until then."""
         if not self._is_pipe:
             yield from self._runs(reader, lambda _message: None)
             return

@@ -79,7 +79,7 @@ class Summary:
         return TablesReport(self.documents, dict(self._rows), *rescued, dict(self._repairs.kinds))
 
     def warnings(self) -> Iterator[str]:
-        """What the user should know after the last document."""
+        """The warnings to give after the last document."""
         yield from (f"dead letter: {letter}" for letter in self._letters)
         if more := self._rows[DEAD_LETTERS] - len(self._letters):
             yield f"the table {DEAD_LETTERS} has these and {more:,} more"

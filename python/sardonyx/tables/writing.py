@@ -67,7 +67,7 @@ def _identity(path: str | Path) -> tuple[int, int]:
 
 def _read_through(name: str | Path, files: Mapping[tuple[int, int], Path]) -> Path | None:
     """The one of the `files` that an input is, or that it holds as a folder."""
-    with suppress(OSError):  # what is not there is reported when it is read
+    with suppress(OSError):  # a missing file is reported when it is read
         if not os.path.isdir(name):
             return files.get(_identity(name))
         return next((path for path in files.values() if path.resolve().is_relative_to(Path(name).resolve())), None)
@@ -142,7 +142,7 @@ def _replacing_all(paths: Collection[Path]) -> Iterator[dict[Path, Path]]:
                 fsync_path(file)
         try:
             _rename(temporary)
-        except KeyboardInterrupt:  # new tables must not stay beside old ones
+        except KeyboardInterrupt:  # new tables must not stay beside old tables
             _rename(temporary)
             raise
     finally:

@@ -29,7 +29,7 @@ _HEAD_BYTES = 4 * 1024 * 1024
 """A file with more bytes is large: as one row, it may exceed the limits."""
 _MANY_RECORDS, _VERY_MANY_RECORDS = 20, 500
 _MOST_HEADERS = 3
-"""With more kinds of elements beside the repeated ones, a file is one document, such as an invoice."""
+"""With more kinds of elements beside the repeated kind, a file is one document, such as an invoice."""
 _MARKUP = re.compile(
     r"""<!--.*?(?:-->|\Z) | <!\[CDATA\[.*?(?:]]>|\Z) | <\?.*?(?:\?>|\Z) | <!(?:[^<>"']++|"[^"]*+"|'[^']*+')*+
     | <(?P<end>/?)(?:[\w.-]++:)?(?P<name>[^\s<>/|{}\[\]()@*,="']++)(?P<rest>(?:[^<>"']++|"[^"<]*+"|'[^'<]*+')*+)>""",
@@ -75,7 +75,7 @@ class _Kind:
 
 
 class _Head(NamedTuple):
-    """What the start of a file shows."""
+    """The structure found at the start of a file."""
 
     path: list[_Kind]
     """From the root through the largest kind of children, up to the first kind that repeats."""

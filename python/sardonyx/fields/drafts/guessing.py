@@ -34,7 +34,7 @@ _QUANTITY = re.compile(
 """Names of quantities. Their samples may happen to have one width."""
 _YEAR_OR_ROUND = re.compile(r"1[0-9]{3}|20[0-9]{2}|[0-9]{1,4}000")
 _TELLING_VALUES = {4: 8, 5: 3, 6: 3, 7: 3, 8: 1}
-"""For a number of digits, how many different values of just that width suggest a code. Longer ones count as 8."""
+"""For each width in digits, how many different values of just that width suggest a code. Greater widths count as 8."""
 _YEAR, _MONTH, _DAY = "(?P<year>[12][0-9]{3})", "(?P<month>[0-9]{2})", "(?P<day>[0-9]{2})"
 _SHORT_MONTH, _SHORT_DAY = "(?P<month>[0-9]{1,2})", "(?P<day>[0-9]{1,2})"
 _DATE_FORMATS = {
@@ -114,7 +114,7 @@ class TypeGuess:
         return bool(self._commas) if is_ambiguous else _WITH_COMMA.fullmatch(self.example or "") is not None
 
     def _has_width_of_code(self) -> bool:
-        """Whether the values are digits of one width, as postcodes are, so that later ones may begin with a zero."""
+        """Whether the values are digits of one width, as postcodes are, so that later values may begin with a zero."""
         values = self._same_width
         if not values or _QUANTITY.search(self._name) or all(map(_YEAR_OR_ROUND.fullmatch, values)):
             return False
@@ -140,7 +140,7 @@ class TypeGuess:
         return ValueType(name, remark=remark + "; as a number, it needs a decimal_mark" * self._needs_decimal_mark)
 
     def plain_type(self) -> str:
-        """Spark's name of a type that holds all values so far without a format, with room for larger ones."""
+        """Spark's name of a type that holds all values so far without a format, with room for larger values."""
         if self._needs_decimal_mark:
             return "string"
         if self._kinds - {"number"} == {"double"}:

@@ -59,7 +59,7 @@ class Outline:
     namespaces: dict[str, list[str]] = field(default_factory=dict)
     """The URIs of each prefix in the steps, except `xml`."""
     notes: list[str] = field(default_factory=list)
-    """Sentences for the user on what the tree leaves out."""
+    """Sentences for the user on the parts that the tree leaves out."""
     record: str | None = None
     """The pattern that splits files into the documents that the tree describes."""
 

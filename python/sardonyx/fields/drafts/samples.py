@@ -46,7 +46,7 @@ _AS_PLAIN_TEXT = "for plain text, change xml to string and add text: all"
 
 
 class _Content(Enum):
-    """What the elements with one path hold."""
+    """The kind of content of the elements with one path."""
 
     TEXT = auto()
     ELEMENTS = auto()
@@ -59,7 +59,7 @@ class _Content(Enum):
 
 @dataclass
 class _Seen:
-    """What the samples have at one path."""
+    """The values and children that the samples have at one path."""
 
     step: str
     path: str
@@ -171,7 +171,7 @@ class Draft:
 
     def add(self, payload: bytes | str, most_characters: int | None = None) -> None:
         """Look at a document, or at its start; raises `DocumentError`."""
-        # The core decodes the document and applies the limits. What it writes has no DTD and no entities.
+        # The core decodes the document and applies the limits. Its output has no DTD and no entities.
         parser: ElementTree.XMLPullParser[ElementTree.Element] = ElementTree.XMLPullParser(("start-ns", "start"))
         xml = _core.Document.parse(payload, self._limits).serialize()
         end = -1 if most_characters is None else xml.find("<", most_characters)

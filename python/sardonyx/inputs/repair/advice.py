@@ -31,7 +31,7 @@ def is_repairable(message: str) -> bool:
 
 
 def advice(payload: bytes | str | None) -> str:
-    """What to append to a message that `is_repairable`; empty unless the payload begins like XML."""
+    """The hint to append to a message that `is_repairable`; empty unless the payload begins like XML."""
     cause = ""
     if isinstance(payload, bytes) and has_prefix(payload) and isinstance(body := without_prefix(payload), bytes):
         cause, payload = "; it begins with Schema Registry's prefix", body

@@ -8,7 +8,7 @@ from html.entities import html5
 __all__ = ["FORBIDDEN_CHARACTERS", "NAME", "SECTION", "ReferenceRepair"]
 
 FORBIDDEN_CHARACTERS = re.compile("[\0-\x08\x0b\x0c\x0e-\x1f\ud800-\udfff\ufffe\uffff]")
-"""What XML 1.0 allows nowhere."""
+"""The characters that XML 1.0 allows nowhere."""
 
 _LETTERS = (
     "A-Za-z_\xc0-\xd6\xd8-\xf6\xf8-\u02ff\u0370-\u037d\u037f-\u1fff\u200c\u200d\u2070-\u218f\u2c00-\u2fef"

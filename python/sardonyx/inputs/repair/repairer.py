@@ -34,7 +34,7 @@ class Answer(NamedTuple):
     """The result of `Repairer.answer`."""
 
     tables: Sequence[Any]
-    """What the core returned for `payloads`."""
+    """The tables that the core returned for `payloads`."""
     payloads: pa.Array
     repairs: Kinds
 
@@ -144,7 +144,7 @@ class Repairer:
         return repair_document(payload, self._limits) if payload else None
 
     def _replaced(self, payloads: pa.Array, errors: pa.RecordBatch) -> tuple[pa.Array, Kinds]:
-        """The payloads, with repaired ones in the place of those that have errors."""
+        """The payloads, with each malformed payload repaired if possible, and the kinds of the repairs."""
         attempts = ((row, self._repaired(_value(payloads[row]))) for _, row, _ in _faults(errors))
         repaired = {row: result for row, result in attempts if result}
         if not repaired:

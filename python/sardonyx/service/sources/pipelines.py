@@ -73,7 +73,7 @@ class PipelineSource(Source):
             await asyncio.sleep(_POLL_SECONDS)
 
     async def _report_counts(self, state: Pipeline) -> None:
-        """Turn what tasks have counted into notices. A count is reduced only after its notice is stored."""
+        """Turn the counts of Spark's tasks into notices. A count is reduced only after its notice is stored."""
         if state.reformatted > 0:
             report_reformatted(self._reporter, state.reformatted)
             await self._reporter.stored()

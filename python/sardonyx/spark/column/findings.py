@@ -1,4 +1,4 @@
-"""What a task has found in its documents beside their rows: repairs, unseen fields and rescued values."""
+"""A task's report on its documents, beside their rows: repairs, unseen fields and rescued values."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ __all__ = ["Findings"]
 
 _LOG = logging.getLogger("sardonyx")
 _TELLING_PATHS = 3
-"""The driver logs a task's rescued paths unless an earlier task has had the same most frequent ones."""
+"""The driver logs a task's rescued paths unless an earlier task has had the same most frequent paths."""
 
 
 @dataclass(frozen=True, slots=True)

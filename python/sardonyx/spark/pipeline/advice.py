@@ -76,7 +76,7 @@ class DocumentAdvice:
         options = "namespaces or ignore_namespaces under field_options"
         self._fields = None if fields is None else FieldTally(fields, options)
         self._repairs = RepairTally()
-        """Of the current batch."""
+        """The repairs of the current batch."""
         self._tasks: set[Hashable] = set()
         """The keys of the current batch's tasks, since Spark may evaluate a batch twice."""
         self._counted_values = self._logged_values = 0
@@ -85,7 +85,7 @@ class DocumentAdvice:
         self.collector = collector(spark.sparkContext, self)
 
     def extend(self, tasks: Iterable[tuple[Hashable, Findings]]) -> None:
-        """Take what tasks have added to the `collector`."""
+        """Merge the findings that tasks have added to the `collector`."""
         for key, findings in tasks:
             if key not in self._tasks:
                 self._tasks.add(key)

@@ -17,7 +17,7 @@ from sardonyx.inputs.documents import WITH_ANCESTORS
 __all__ = ["expand"]
 
 _MOST_UNSAMPLED = 200
-"""How many paths a schema adds to those of the samples. Further ones would mostly stay empty."""
+"""How many paths a schema adds to the samples' paths. Further columns would mostly stay empty."""
 _NAMED_PATHS = 3
 
 _TOO_MANY = "the draft leaves out the least likely paths of this large schema, unless a sample document has them"
@@ -69,7 +69,7 @@ def expand(grammar: Grammar, roots: list[Any], samples: Outline | None) -> Outli
 
 
 class _Expansion:
-    """Chooses paths, the most likely ones first, and then makes their nodes."""
+    """Chooses paths, in order of likelihood, and then makes their nodes."""
 
     def __init__(self, grammar: Grammar, roots: list[Any], samples: Outline | None) -> None:
         self._grammar, self._samples = grammar, samples
@@ -150,7 +150,7 @@ class _Expansion:
 
 
 def _shares(content: Content, contents: dict[str, Content]) -> dict[str, float]:
-    """For each child, a guess at the share of the elements that have it. `contents` are those of the children.
+    """For each child, a guess at the share of the elements that have it. `contents` has each child's content.
 
     Documents use many of the optional values that a schema offers, but few of its optional groups and attributes.
     """
@@ -163,7 +163,7 @@ def _shares(content: Content, contents: dict[str, Content]) -> dict[str, float]:
 
 
 def _value_type(declared: str | None, guessed: ValueType) -> ValueType:
-    """The schema's type. The samples decide what it leaves open, such as whether times have a zone."""
+    """The schema's type. The samples decide the details that it leaves open, such as whether times have a zone."""
     if declared is None or guessed.name == "xml" or (declared, guessed.name) == ("timestamp", "timestamp_ntz"):
         return guessed
     return guessed if declared == guessed.name else ValueType(declared, remark=guessed.remark.partition("; ")[0])

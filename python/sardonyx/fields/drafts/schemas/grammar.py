@@ -1,4 +1,4 @@
-"""What a schema allows inside each element, reduced to names, repeats and types."""
+"""The content that a schema allows inside each element, reduced to names, repeats and types."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ class Content:
     """All that an element or attribute may hold."""
 
     children: dict[str, Child] = field(default_factory=dict)
-    """By their steps."""
+    """The keys are the steps that select the children."""
     has_value: bool = False
     value_type: str | None = None
     """None if the schema leaves it open."""
@@ -56,7 +56,7 @@ class Grammar:
     """The declarations of loaded schemas. Not thread-safe."""
 
     def __init__(self, schemas: Sequence[Any], namespaces: Mapping[str, Sequence[str]]) -> None:
-        """Steps use the prefixes of `namespaces`, and else those of the schemas."""
+        """Steps use the prefixes of `namespaces`, and else the schemas' prefixes."""
         self.schemas = schemas
         """The schemas that the user named."""
         self._maps = schemas[0].maps
@@ -70,7 +70,7 @@ class Grammar:
                 self._subtypes.setdefault(base, []).append(named)
 
     def elements(self) -> list[Any]:
-        """All global and local declarations of elements, and the references to global ones."""
+        """All global and local declarations of elements, and the references to global declarations."""
         return list(dict.fromkeys(element for file in self._files for element in file.iter_components(XsdElement)))
 
     def step(self, name: str) -> str:
@@ -98,7 +98,7 @@ class Grammar:
         return [member for member in (element, *group) if not member.abstract]
 
     def content(self, types: tuple[Any, ...]) -> Content:
-        """The union of what these types allow, and the types that `xsi:type` may choose instead."""
+        """The combined content of these types, and of the types that `xsi:type` may choose instead."""
         if types not in self._contents:
             self._contents[types] = self._merged(types)
         return self._contents[types]

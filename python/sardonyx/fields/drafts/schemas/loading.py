@@ -27,7 +27,7 @@ class _LocalLoader(xmlschema.LocationSchemaLoader):
     def __init__(self, *args: Any, **options: Any) -> None:
         super().__init__(*args, **options)
         self.notes: dict[str, str] = {}
-        """For each location without a file, what the user can do."""
+        """For each location without a file, advice for the user."""
 
     def is_missing(self, namespace: str, *args: Any, **options: Any) -> bool:
         is_built_in = namespace in (XML_NAMESPACE, XSD_NAMESPACE, XSI_NAMESPACE)
@@ -62,7 +62,7 @@ class _LocalLoader(xmlschema.LocationSchemaLoader):
 
 
 def load(files: Sequence[str]) -> tuple[list[Any], list[str]]:
-    """The schema of each file, which share their declarations, and notes on what is missing or wrong in them."""
+    """The schema of each file, which share their declarations, and notes on their missing or wrong parts."""
     paths = [Path(os.path.abspath(file)) for file in files]
     for file in files:
         if not os.path.isfile(file):

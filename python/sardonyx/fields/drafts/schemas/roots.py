@@ -15,7 +15,7 @@ _NAMED = 8
 
 
 def sampled_roots(grammar: Grammar, steps: list[str], notes: list[str]) -> list[Any]:
-    """The declarations of the root elements of samples. A note names those that have none."""
+    """The declarations of the root elements of samples. A note names the undeclared roots."""
     elements = grammar.elements()
     found = {
         step: _global_first([element for element in elements if grammar.step(element.name) == step]) for step in steps
