@@ -4,6 +4,7 @@ A *shape* is a query with *slots* for constants, and its *population* is the sub
 The grammar describes what subscribers ask for. Do not adapt it to what the engine does well.
 """
 
+from sardonyx.errors import DynamicError
 from tests.support.generators.composed.filters import Filters
 from tests.support.generators.composed.joins import Joins
 from tests.support.generators.composed.slots import Shape
@@ -19,4 +20,8 @@ def compose(language: str, seed: int, *, matching: bool = False) -> Shape:
     Consecutive seeds feature the functions of the library in turn, so a new function changes the shapes of all seeds.
     """
     composer = _COMPOSERS[language](language, seed, matching)
-    return Shape(language, seed, composer.query(), tuple(composer.slots))
+    try:
+        query = composer.query()
+    except DynamicError:  # rarely, a term fails on the sample documents, from which its constants are drawn
+        query = composer.query()
+    return Shape(language, seed, query, tuple(composer.slots))
