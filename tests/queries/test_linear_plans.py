@@ -33,16 +33,12 @@ LINEAR = [
     ("xquery", "<n>{{count(/o/l[s = 'k{n}'])}}</n>"),
     ("xquery", "for $l in /o/l where $l/@c = 'a' and concat($l/s, 'w{n}') = $l/p return $l"),
     ("xquery", "let $t := sum(/o/l[q > 0.{n}]/xs:float(p)) where $t > 99 return $t"),
-    ("xscl", "/o[k != 'k{n}'][k->a]" + PARTNER),
-    ("xscl", "/o[t > 3 or k = 'k{n}'][k->a]" + PARTNER),
     ("xscl", "/o[substring(k, 1, 1{n}) = 'k'][k->a]" + PARTNER),
     ("xscl", "/o[k->c] JOIN{{c = a, 1{n} s}} /p[k->a]" + PARTNER),
     ("xscl", "/o[k != 'k{n}'][k->a] JOIN{{a = b WHERE a mod 1{n} = 1, 1 h}} /ship[k->b]"),
     ("xscl", "/o[k != 'k{n}'][k->a] JOIN{{a = b, 1 h}} /ship[s = 's{n}'][t != 1][k->b]"),
-    ("xscl", "/o[t * 1.{n} > 3][k->a]" + PARTNER),
     ("xscl", "/o[t > 0.{n} or l/p > 0.{n}][k->a]" + PARTNER),
     ("xscl", "/o[l[p > 0.{n} and q > 0.{n}]][k->a]" + PARTNER),
-    ("xscl", "/o[count(l[p > 0.{n}]) > 3][k->a]" + PARTNER),
     ("xscl", "/o[t > 0.{n}]//l[s->a]" + PARTNER),
     ("xscl", "//l[concat(s, 'w{n}') = @c][s->a]" + PARTNER),
     ("xscl", "//l[concat(., 'w{n}') = @c][s->a]" + PARTNER),
@@ -56,6 +52,12 @@ SHARED_JOINS = [
     "/o[t > 0.{n}][.//s->a]" + PARTNER,
     "/o[k = 'k{n}'][t > 0.{n}][l[s != 'z{n}']/s->a]" + PARTNER,
     "/o[k != 'z'][not(l/p > 9{n})][k->a]" + PARTNER,
+]
+BLOCKS_IN_TABLES = [
+    "/o[k != 'k{n}'][k->a]",
+    "/o[t > 3 or k = 'k{n}'][k->a]",
+    "/o[t * 1.{n} > 3][k->a]",
+    "/o[count(l[p > 0.{n}]) > 3][k->a]",
 ]
 
 
@@ -77,6 +79,17 @@ def test_joins_that_share_their_search_are_not_reported(form: str) -> None:
     assert not broker.register_many(rows(form, "xscl")).warnings
     broker.publish(DOCUMENT)
     assert broker.stats()["join_state_units"] <= 1
+
+
+@pytest.mark.parametrize("block", BLOCKS_IN_TABLES)
+def test_joins_that_share_a_pattern_table_are_not_reported(block: str) -> None:
+    def stored_units(count: int) -> int:
+        broker = Broker()
+        assert not broker.register_many(rows(block + PARTNER, "xscl")[:count]).warnings
+        broker.publish(DOCUMENT)
+        return broker.stats()["join_state_units"]
+
+    assert 0 < stored_units(COUNT) <= stored_units(COUNT // 2)
 
 
 @pytest.mark.parametrize(("language", "form"), LINEAR)
