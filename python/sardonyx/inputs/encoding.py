@@ -6,6 +6,7 @@ import re
 from typing import NamedTuple
 
 __all__ = [
+    "BEFORE_DECLARATION",
     "PLAIN_UTF8",
     "DeclaredEncoding",
     "as_bytes",
@@ -20,6 +21,8 @@ _WHOLE = rf"{_START}[^<>]*\?>"
 _LEADING, _IN_BYTES = re.compile(rf"\A\ufeff?\s*{_WHOLE}"), re.compile(_WHOLE.encode())
 _DECLARATION = 200
 """Characters in which an XML declaration ends."""
+BEFORE_DECLARATION = re.compile(rf"(?:\s|\xef\xbb\xbf)*+(?={_START})".encode())
+"""White space and byte order marks that a declaration follows."""
 PLAIN_UTF8 = re.compile(rb"""<[A-Za-z]|<\?xml version=["']1\.0["'](?:\?>| encoding=["'](?i:utf-8)["'])""")
 """The usual starts of a text whose bytes in UTF-8 are read as the same document."""
 

@@ -7,7 +7,7 @@ import re
 from collections.abc import Iterator
 
 from sardonyx.inputs.charsets import codec_of, own_codec
-from sardonyx.inputs.encoding import declared_encoding, without_encodings
+from sardonyx.inputs.encoding import BEFORE_DECLARATION, declared_encoding, without_encodings
 from sardonyx.inputs.streams import Stream, chunks
 
 __all__ = ["ESCAPED_BYTES", "WINDOWS_1252", "with_repaired_encoding"]
@@ -21,7 +21,6 @@ _LONGEST_RUN = 3
 """More invalid bytes in a row are a word of another script, which Windows-1252 would garble. They stay invalid."""
 _ESCAPES = "".join(map(chr, ESCAPED_BYTES))
 _INVALID_RUN = re.compile("[\udc80-\udcff]+")
-_BEFORE_DECLARATION = re.compile(rb"(?:\s|\xef\xbb\xbf)*+(?=<\?xml\s)")
 
 
 def with_repaired_encoding(content: Stream, kinds: set[str]) -> Iterator[bytes]:
@@ -33,7 +32,7 @@ def with_repaired_encoding(content: Stream, kinds: set[str]) -> Iterator[bytes]:
     ('<a>café</a>', {'encoding'})
     """
     head = content.read(len(content.peek(_HEAD_BYTES)))
-    if (junk := _BEFORE_DECLARATION.match(head)) and junk[0] not in (b"", codecs.BOM_UTF8):
+    if (junk := BEFORE_DECLARATION.match(head)) and junk[0] not in (b"", codecs.BOM_UTF8):
         kinds.add("leading_junk")
         head = head[junk.end() :]
     declared = declared_encoding(unmarked := head.removeprefix(codecs.BOM_UTF8))
