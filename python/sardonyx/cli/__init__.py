@@ -39,6 +39,9 @@ class Commands(SectionedGroup):
         except (click.Abort, KeyboardInterrupt):
             click.echo("Interrupted.", err=True)
             code = codes.INTERRUPTED
+            # CPython takes an interrupt inside `exec`, as when an import builds a dataclass, to be unhandled, and then
+            # ends `python -m sardonyx` by SIGINT. The next `exec` resets that state.
+            exec("")  # noqa: S102
         except SystemExit as leaving:
             # Click leaves this way when the reader of the output went away, and with 0 after shell completion.
             code = codes.OUTPUT_CLOSED if leaving.code else codes.FOUND
