@@ -18,7 +18,7 @@ from sardonyx.fields.drafts.naming import DraftedField, assign_names, snake_case
 __all__ = ["MOST_NODES", "Node", "Outline", "ValueType"]
 
 MOST_NODES = 2000
-"""Whoever fills an outline stops at so many nodes."""
+"""The maximum number of nodes in an outline."""
 
 _RESCUED = "rescued"
 _YAML_WORDS = ("y", "n", "yes", "no", "on", "off", "true", "false", "null")

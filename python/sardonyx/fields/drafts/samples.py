@@ -54,7 +54,7 @@ class _Content(Enum):
     PROSE = auto()
     """Formatted text, or sentences that run through other elements. Only XML keeps their order without gluing texts."""
     MIXED = auto()
-    """A text of their own beside child elements."""
+    """Text directly inside the element, beside child elements."""
 
 
 @dataclass

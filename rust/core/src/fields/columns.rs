@@ -10,7 +10,7 @@ use std::ops::Range;
 pub struct Column {
     /// For each row, whether it is not null.
     pub valid: Vec<bool>,
-    /// An entry for each row, also for the null ones.
+    /// An entry for each row, including null rows.
     pub values: Values,
 }
 

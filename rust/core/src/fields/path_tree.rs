@@ -144,7 +144,7 @@ impl PathTree {
         number
     }
 
-    /// Replaces the selections by those from the node `from`.
+    /// Replaces the selections by the nodes that the paths select from the node `from`.
     pub(super) fn select(
         &self,
         document: &Document,

@@ -29,7 +29,7 @@ enum Stop {
 
 const SPENT: Stop = Stop::Evaluation(EvaluateError::CostLimit { limit: 0 });
 
-/// What a member keeps from one struct to the next.
+/// The state that a member keeps from one struct to the next.
 #[derive(Default)]
 struct Kept<'d> {
     evaluation: Option<Box<Evaluation<'d>>>,
@@ -76,7 +76,7 @@ struct Reading<'d> {
     limits: Limits,
     /// By field; empty until a member needs it.
     kept: Vec<Kept<'d>>,
-    /// What the current column has cost, and may cost.
+    /// The cost of the current column so far, and its limit.
     cost: u64,
     allowance: u64,
     bytes_left: u64,
