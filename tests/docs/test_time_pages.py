@@ -14,7 +14,7 @@ from tests.support.drivers.curl_examples import follow
 
 def test_only_a_bound_parent_notices_changes_to_and_from_null() -> None:
     parent, condition = "/job->x[@id->a]", "WHERE string(x/status) != string(y/status)"
-    assert all(f"`{part}`" in manual.read("guides/joins.md") for part in (parent, condition))
+    assert all(f"`{part}`" in manual.read("reference/xscl.md") for part in (parent, condition))
     broker = Broker()
     bound = "/job[@id->a][status->p] NEXT{a = b WHERE p != q, 1 d} /job[@id->b][status->q]"
     broker.register("bound", bound, language="xscl")
