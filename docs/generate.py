@@ -186,8 +186,20 @@ def service_settings_page() -> str:
                 if inner is not BrokerSettings
             )
     parts.append("## Connections to message brokers\n\nThe same for channels and sources.\n")
-    parts += [SETTINGS_HEADER, *connection_rows(), ""]
+    parts += [SETTINGS_HEADER, *connection_rows(), "", *profile_tables()]
     return "\n".join(parts)
+
+
+def profile_tables() -> Iterator[str]:
+    """The keys of `profile.yaml`, without the two that `Profile.load` takes from the folder."""
+    from sardonyx.profiles import Profile
+
+    yield "## Profiles\n\nThe keys of [`profile.yaml`](../guides/profiles.md#write-a-profile)."
+    yield "The values under `document`, `feed` and `search` are XPaths. Those under `document` may be lists.\n"
+    yield from (row for row in tables((Profile, "")) if not row.startswith(("| `name`", "| `folder`")))
+    for name, item in Profile.model_fields.items():
+        prefix = f"{name}[]." if get_origin(item.annotation) is tuple else f"{name}."
+        yield from tables(*((inner, prefix) for inner in settings_in(item.annotation)))
 
 
 def settings_in(annotation: Any) -> Iterator[type[Settings]]:

@@ -48,7 +48,9 @@ class Envelope(Settings, frozen=True):
     namespace: str = Field("", description="Its namespace, which may end in `*`. The prefix `env` stands for it.")
     documents: str = Field(description="An XPath for the elements that become documents.")
     is_header: bool = Field(False, description="Whether it precedes the documents instead of enclosing them.")
-    keep_uploads: bool = Field(False, description="Whether the service keeps it whole, by default, when it is POSTed.")
+    keep_uploads: bool = Field(
+        False, description="Whether the service keeps it whole, by default, when it comes over HTTP, Kafka or a queue."
+    )
 
     def is_read_by(self, subscription: Subscription) -> bool:
         """Whether a query names this envelope's root or uses its namespace."""

@@ -59,7 +59,7 @@ class Example(Settings, frozen=True):
 class Places(Settings, frozen=True):
     """Where a document says what everybody wants to know of it."""
 
-    id: XPaths = Field(description="Its id. Several are joined with `/`, where one alone is not unique.")
+    id: XPaths = Field(description="The document's id. The values of several XPaths are joined with `/`.")
     time: XPaths = Field((), description="When it was issued; the first one present is used.")
     title: XPaths = Field((), description="Its title; the first one present is used.")
     link: XPaths = Field((), description="A link to more; the first one present is used.")
@@ -83,8 +83,10 @@ class Places(Settings, frozen=True):
     )
     sender: XPaths = Field((), description="Who assigned its id; the first one present is used.")
     qualifiers: XPaths = Field((), description="What else tells documents with one id apart, such as a type code.")
-    references: XPaths = Field((), description="What it updates or cancels: a list of `sender,id,time`.")
-    cancellation: XPaths = Field((), description="What marks it as a cancellation.")
+    references: XPaths = Field(
+        (), description="The documents that it updates or cancels: `sender,id,time` triples, separated by spaces."
+    )
+    cancellation: XPaths = Field((), description="It is a cancellation if this selects a node with text.")
     status: XPaths = Field((), description="References count only between documents that agree in this value.")
 
 
@@ -167,9 +169,11 @@ class Profile(Settings, frozen=True):
         "then gives a new stream `clock: arrival`.",
     )
     display: tuple[DisplayField, ...] = Field(
-        (), max_length=MOST_FIELDS, description="The fields that messages show, in their order."
+        (), max_length=MOST_FIELDS, description=f"Up to {MOST_FIELDS} fields that messages show, in their order."
     )
-    feed: Feed | None = Field(None, description="How feeds of this format are split into documents.")
+    feed: Feed | None = Field(
+        None, description="How `Profile.split` splits feeds. The service splits only RSS, Atom and JSON Feed."
+    )
     search: Search | None = Field(None, description="Where alerts look for words; by default in the whole document.")
     envelopes: tuple[Envelope, ...] = Field((), description="Wrappers in which its documents travel.")
     examples: tuple[Example, ...] = Field((), description="Queries to start from.")
