@@ -1,6 +1,10 @@
 """Fields: typed values that are read from each document in the parse that matches it.
 
 This package checks names, paths and types. The core evaluates the paths and casts the values.
+
+The rescued column is a field, so that it works wherever fields do. Only its presence turns on the stricter reading of
+groups and texts, so earlier files of fields keep their rows. Values that only a function or predicate uses are rescued,
+since the table cannot give them back.
 """
 
 from __future__ import annotations

@@ -2,6 +2,10 @@
 
 Under `clock: arrival`, a document loses its timestamp before it is stored. From then on it is an ordinary undated
 document, which the service stamps just before the joins get it.
+
+Only the service stamps these documents, also those that Spark has stored: several executors' clocks would not be in
+order. The clock belongs to the stream, because all joins share a document's one timestamp. A large `lateness` would
+instead delay every total by as much.
 """
 
 from __future__ import annotations

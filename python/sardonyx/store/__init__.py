@@ -2,6 +2,12 @@
 
 SQLite by default, PostgreSQL to grow. The tables are plain (`sardonyx.store.tables`), so that a customer's own tables
 can refer to them and be joined with them. Needs the extra `store`.
+
+- Each subscription carries the version of its last change, so any copy catches up by reading the rows above its own
+  version. Writers lock the counter, so versions commit in order.
+- Notifications are a numbered log, in which each reader keeps a cursor.
+- One transaction stores documents with their notifications. The service matches inside it, so that its joins see no
+  duplicates.
 """
 
 from sardonyx.errors import MissingExtraError

@@ -1,4 +1,11 @@
-"""What a connector implements, and what the service promises it. Other packages import these names from here."""
+"""What a connector implements, and what the service promises it. Other packages import these names from here.
+
+The service is a pipeline of *stages*, and a connector is a plug-in that only speaks one protocol. Retries, health, ids,
+acknowledgements and cursors belong to the stages, so a new connector cannot get them wrong.
+
+Rejected alternatives: Reading ids during matching would match duplicates before they are recognised. One id rule for
+all origins would give stored documents new ids, and so publish them again after an upgrade.
+"""
 
 from sardonyx.inputs.messages import Message
 from sardonyx.service.contracts.backoff import Backoff

@@ -1,4 +1,8 @@
-"""Applying the areas of subscriptions in Spark's workers. A match that Spark cannot decide becomes a dead letter."""
+"""Applying the areas of subscriptions in Spark's workers. A match that Spark cannot decide becomes a dead letter.
+
+The areas travel beside the index, and a batch's pin names them. A worker has only the document, so it cannot decide a
+match that needs geocodes or earlier documents.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,8 @@
-"""The DataFrame of Spark's Kafka source, as pipelines and the functions for a user's own job read it."""
+"""The DataFrame of Spark's Kafka source, as pipelines and the functions for a user's own job read it.
+
+These functions take the DataFrame whole, because columns that are chosen by hand can lack the times and partitions that
+deadlines need.
+"""
 
 from __future__ import annotations
 

@@ -3,7 +3,8 @@
 Executors read Kafka with the service's client and settings, and the offsets are in the store, so either side can take a
 topic over. A token in the source's row fences a former run. Documents that a join may read wait in a queue, which the
 service joins by completed batch, sorted by time. Tasks take the service's settings from the store
-(`sardonyx.store.shared_settings`).
+(`sardonyx.store.shared_settings`), since two processes never restart at the same moment. Executors run the whole
+publish transaction, because matching is only a twentieth of its cost.
 
 Rejected alternatives:
 

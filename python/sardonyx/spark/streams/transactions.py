@@ -1,4 +1,8 @@
-"""Open transactions in the Kafka sources of a stream are a backlog, by the rule in `sardonyx.kafka.high_watermarks`."""
+"""Open transactions in the Kafka sources of a stream are a backlog, by the rule in `sardonyx.kafka.high_watermarks`.
+
+Spark can be asked only after it has planned a batch, so a longer partition counts only if it has a transactional
+producer. Runs that end by themselves save their samples for the next run.
+"""
 
 from __future__ import annotations
 

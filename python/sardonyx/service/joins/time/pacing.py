@@ -2,6 +2,10 @@
 
 A document that is ahead of a hold cannot expire. It is still joined at once while the state is small, so that its pairs
 are not delayed. Otherwise it waits until the hold has reached it, which merges the inputs by event time.
+
+The queue is one more input of its owner's joins. Documents leave it sorted by time, and are named in the log for a
+replay. They do not wait beyond `hold_timeout`, because one dead source would then stop the owner's other joins for
+good. Pausing the faster source would delay filters, and one queue for all owners would let one tenant delay the others.
 """
 
 from __future__ import annotations

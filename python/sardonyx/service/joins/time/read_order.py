@@ -1,4 +1,8 @@
-"""Tells the owners of joins when the order in which undated documents were read may have cost them results."""
+"""Tells the owners of joins when the order in which undated documents were read may have cost them results.
+
+A backlog is noted in the table of conditions before its documents are published, and the joins are examined later:
+parsing them all would stall publishing. After a crash the former inputs are unknown, so they count as unordered.
+"""
 
 from __future__ import annotations
 
