@@ -9,7 +9,7 @@ import pyarrow as pa
 import pytest
 from pyarrow import parquet
 
-from sardonyx import Broker, BrokerSettings, Document, Subscription, XPushSettings
+from sardonyx import Broker, BrokerSettings, Document, Subscription, XPushSettings, read_documents
 from sardonyx.errors import (
     EncodingError,
     IndexFormatError,
@@ -440,6 +440,13 @@ def test_only_documents_are_published(broker: Broker) -> None:
         with pytest.raises(TypeError, match="use publish for a single one"):
             broker.publish_many(single)
     assert broker.stats()["join_documents"] == 0
+
+
+@pytest.mark.parametrize(("name", "cause"), [("inbox", "Is a directory"), ("missing.xml", "No such file")])
+def test_publishing_unreadable_input_names_the_cause(broker: Broker, tmp_path: Path, name: str, cause: str) -> None:
+    (tmp_path / "inbox").mkdir()
+    with pytest.raises(TypeError, match=f"document '{name}'.*{cause}"):
+        broker.publish_many(read_documents(tmp_path / name))  # type: ignore[arg-type]
 
 
 def test_bytes_and_text_are_published_under_new_ids(broker: Broker) -> None:

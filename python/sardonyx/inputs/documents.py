@@ -82,6 +82,8 @@ def read_documents(
     `/data/xml`, the file holds JSON messages, and that field of each is read as a file, from text or Base64.
     A step `*`, as in `/Records/*/body`, takes each item of an array.
 
+    A folder is not read: call the function for each of its files.
+
     Ids are `name` (by default the file's name without its folder, else `-`), then `!/path` for a member of an archive,
     then `#0`, `#1` and so on for records.
 

@@ -127,6 +127,8 @@ def published(documents: Iterable[Any]) -> list[Document]:
 
 
 def _new(document: object) -> Document:
+    if isinstance(document, DeadLetter):
+        raise TypeError(f"DeadLetter cannot be published; it reports input that could not be read: {document}")
     if not isinstance(document, str | bytes | bytearray | memoryview):
         raise TypeError(f"{type(document).__name__} cannot be published; a Document, bytes or text is needed")
     return Document(uuid.uuid4().hex, document if isinstance(document, str) else bytes(document))
