@@ -9,8 +9,7 @@ While no rule is chosen, the service hashes it with the stream again, unless it 
 The defaults differ because unifying them would change ids that receivers have already seen. The library gives a
 document without an id a random id, since with a hash of its content, joins would skip the second of two equal messages.
 
-For a filter or a transformation, `notification_id` is a 128-bit BLAKE2b hash of the document id, the subscription id
-and the result position 0. The id needs no coordination and is the same in a replay, so receivers can deduplicate.
+A hash needs no coordination and is the same in a replay, so receivers can deduplicate.
 """
 
 from __future__ import annotations

@@ -45,12 +45,12 @@ XPaths = Annotated[tuple[str, ...], BeforeValidator(_several)]
 class DisplayField(Settings, frozen=True):
     """A value that messages show of a document, if the document has it."""
 
-    label: str = Field(max_length=40, description="What readers call it.")
-    path: XPaths = Field(description="Its node; the first one present is used.")
+    label: str = Field(max_length=40, description="The field's name in messages.")
+    path: XPaths = Field(description="XPaths of the field's value; the first that has a result is used.")
     type: Literal["text", "number", "date", "time"] = Field(
-        "text", description="How it is written. A value that is not of this type is shown as it is."
+        "text", description="`text`, `number`, `date` or `time`. A value of another type is shown as it is."
     )
-    unit: XPaths = Field((), description="Its currency or unit; the first one present is used.")
+    unit: XPaths = Field((), description="XPaths of its currency or unit; the first that has a result is used.")
     headline: str = Field("", description="Its part of the subject, with `{}` for the value, such as `, due {}`.")
 
 

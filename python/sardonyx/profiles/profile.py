@@ -73,13 +73,15 @@ class Places(Settings, frozen=True):
         "four a box of two corners, six or more a polygon. The latitude comes first.",
     )
     part: XPaths = Field(
-        (), max_length=1, description="The elements that have areas of their own: those count that a query selects."
+        (), max_length=1, description="Elements with their own areas. Only the parts that a query selects count."
     )
     area_block: XPaths = Field((), description="Elements that describe one place each; a part covers their union.")
     geocode: XPaths = Field((), description="Codes that stand for areas.")
     geocode_name: XPaths = Field((), description="The code system of each geocode: its sibling or attribute.")
     root: XPaths = Field(
-        (), description="The element that marks the format; its name is the document's type. By default an id does."
+        (),
+        description="The element that marks the format; its name is the document's type. "
+        "Without it, every document with an id is recognised.",
     )
     sender: XPaths = Field((), description="Who assigned its id; the first one present is used.")
     qualifiers: XPaths = Field((), description="What else tells documents with one id apart, such as a type code.")

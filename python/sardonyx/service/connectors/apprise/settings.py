@@ -39,7 +39,8 @@ class AppriseSettings(ChannelSettings, frozen=True):
     message_bytes: int | None = Field(
         default=None,
         ge=100,
-        description="The size of a message. `null`: the service's limit; for mail 200,000, text and HTML together.",
+        description="The size of a message. `null`: the service's limit; for mail 200,000, text and HTML together. "
+        "Lower it if your server has a smaller limit, or if `template=` in the URL adds text.",
     )
     concurrency: int = Field(default=8, ge=1, le=256, description="Notification messages in flight, a thread each.")
     timeout_seconds: float = Field(default=60, gt=0, description="How long an attempt waits for the service.")
