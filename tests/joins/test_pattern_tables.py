@@ -1,24 +1,17 @@
 """Blocks that differ in unindexed constants share a pattern table, and give the same answers as separate patterns."""
 
-from dataclasses import astuple
 from datetime import timedelta
 from pathlib import Path
-from random import Random
 
 import pytest
 
-from sardonyx import Broker, BrokerSettings, Document, JoinSettings, Limits, _core
+from sardonyx import Broker, BrokerSettings, Document, Limits
+from tests.joins.sharing import SLOTS, assert_tables_change_no_answer, rows_of
 from tests.support.drivers.composed import Population
 from tests.support.generators.composed import compose
-from tests.support.generators.composed.documents import NOW, events
-from tests.support.generators.composed.slots import Shape, Slot
+from tests.support.generators.composed.documents import NOW
+from tests.support.generators.composed.slots import Shape
 
-SETTINGS = BrokerSettings(threads=1, joins=JoinSettings(lateness=timedelta(minutes=1)))
-SLOTS = (
-    Slot(lambda random: random.randint(100, 220), None),
-    Slot(lambda random: random.randint(2, 9), None),
-    Slot(lambda random: f"'q{random.getrandbits(30):x}'", None),
-)
 TEMPLATES = {
     "left": "S/order#[code->a] FOLLOWED BY{a = b, «1» min} S/shipment[code->b]",
     "right": "S/order/line[code->a][qty->p] JOIN{a = b WHERE q > p - «1», 5 min} S/shipment/line#[code->b][qty->q]",
@@ -28,44 +21,6 @@ TEMPLATES = {
     "total": "S/*/line#[code->a][qty->q] GROUP{a, «1» min} HAVING sum(q) > 9",
     "quiet": "S/*#[code->a] QUIET{a, «1» min}",
 }
-
-
-def rows_of(shape: Shape, count: int) -> list[tuple[str, str, str]]:
-    return [(str(number), query, "xscl") for number, query in enumerate(shape.queries(count))]
-
-
-def broker_without_tables(folder: Path) -> Broker:
-    """An empty broker with an index as Spark loads it."""
-    broker = Broker(SETTINGS)
-    broker.save(folder / "empty.sdx")
-    broker._adopt(_core.Index.load(str(folder / "empty.sdx")), SETTINGS, None)
-    return broker
-
-
-def answers(shape: Shape, first: Broker, second: Broker) -> list[str]:
-    """Subscriptions come and go, and `second` takes over the state after registering them in another order."""
-    random, rows = Random(shape.seed), rows_of(shape, 72)
-    stream = events(24, lines=2, keys=2, gap=timedelta(seconds=30))
-    stream.sort(key=lambda document: int(document.document_id[1:]) + random.uniform(0, 2))
-    assert not first.register_many(rows[:48]).refused
-    reports = [first.publish_many([document]) for document in stream[:8]]
-    for name, *_ in rows[12:24]:
-        first.unregister(name)
-    first.register_many(rows[48:60] + rows[20:24])
-    reports.append(first.publish_many(stream[8:14]))
-    second.register_many(random.sample(rows, 66))
-    second.joins.restore(first.joins.save())
-    reports += [second.publish_many(stream[14:]), second.advance(NOW + timedelta(hours=1))]
-    assert not any(report.dead_letters for report in reports)
-    return sorted(repr((step, astuple(item))) for step, report in enumerate(reports) for item in report)
-
-
-def assert_tables_change_no_answer(shape: Shape, folder: Path) -> list[str]:
-    expected = answers(shape, broker_without_tables(folder), broker_without_tables(folder))
-    assert answers(shape, Broker(SETTINGS), Broker(SETTINGS)) == expected, shape
-    # Earlier releases have saved their states without tables.
-    assert answers(shape, broker_without_tables(folder), Broker(SETTINGS)) == expected, shape
-    return expected
 
 
 @pytest.mark.parametrize("name", TEMPLATES)

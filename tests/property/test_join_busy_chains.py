@@ -1,5 +1,6 @@
 """Chains on busy keys, whose pairs are formed only when a later step comes, against the definition of joins."""
 
+import re
 from collections import Counter
 from datetime import timedelta
 from functools import partial
@@ -22,10 +23,16 @@ def register(name, text):
     return Action("register", Subscription(name, read(text)), text)
 
 
-def scenario(seed):
+def with_other_constants(random, template):
+    text = re.sub("#", lambda _: str(random.randrange(7)), template)
+    return re.sub(r"(\d+) s}", lambda window: f"{random.randint(1, int(window[1]))} s}}", text)
+
+
+def scenario(seed, variants=0):
     random = Random(seed)
     templates = [chain(random) for _ in range(random.choice((1, 1, 2)))]
     texts = sorted({each.replace("#", str(n)) for each in templates for n in random.sample(range(7), 2)})
+    texts[:0] = [with_other_constants(random, templates[0]) for _ in range(variants)]
     texts.append("S/x PUBLISH D")
     lateness = random.choice((0, 0, 2, 20))
     messages = [message(random, number, lateness) for number in range(90)]
@@ -38,10 +45,11 @@ def scenario(seed):
 
 
 @rounds(8, 300, few=4)
-def test_agrees_with_definition(tmp_path, count):
+@pytest.mark.parametrize("variants", [0, 6], ids=["separate", "step groups"])
+def test_agrees_with_definition(tmp_path, count, variants):
     notified = 0
     for seed in range(SEED, SEED + count):
-        made = scenario(seed)
+        made = scenario(seed, variants)
         told = join_runs.expected(made, most=10**6)
         play = partial(join_runs.played, restart=tmp_path / "state" if seed % 3 == 0 else None, restarts=3)
         assert join_runs.fault(made, told, play) is None, (seed, [action.text for action in made.actions])

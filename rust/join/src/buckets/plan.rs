@@ -109,7 +109,8 @@ fn chain_keys(
             parents.push(equality);
             for (is_left, operand) in [(true, parts.edges[*edge].left), (false, parts.edges[*edge].right)] {
                 let operand = &parts.operands[operand];
-                let variable = (population.origin(position, is_left, operand.pattern_node), operand.reading);
+                let variable =
+                    (population.origin(&chain.steps[..position], is_left, operand.pattern_node), operand.reading);
                 let (a, b) = (find(&parents, equality), find(&parents, *first_use.entry(variable).or_insert(equality)));
                 parents[a.max(b)] = a.min(b);
             }

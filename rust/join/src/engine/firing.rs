@@ -133,7 +133,7 @@ fn fire_tied_timers(
         let mut fired = engine.fire(population, due);
         if is_unread {
             fired.results.iter_mut().for_each(|result| result.uncertainty = Some(Uncertainty::UnreadInput));
-            fired.partial_matches.iter_mut().for_each(|partial_match| partial_match.is_uncertain = true);
+            fired.partial_matches.iter_mut().for_each(|partial_match| partial_match.key.is_uncertain = true);
         }
         // The results refer to these tuples, so they stay pinned until the end.
         unpinned.append(&mut engine.absences.watches.unpinned);

@@ -188,11 +188,15 @@ impl Engine {
     ) -> Result<JoinOutput, StateFull> {
         let mut run = self.begin_run(population, budget, counts_only);
         for partial_match in partial_matches {
-            let payer = Payer::Chain(partial_match.source);
+            let payer = Payer::Chain(partial_match.key.source);
             if !run.budget.is_excluded(&payer)
                 && run.budget.cost.charge(payer, TUPLE_COST + BLOCK_COST * partial_match.roots.len() as u64)
             {
-                self.pair_operator().add_partial_match(&mut run, partial_match.clone());
+                if partial_match.is_grouped() {
+                    run.add_grouped_match(partial_match);
+                } else {
+                    self.pair_operator().add_partial_match(&mut run, partial_match.clone());
+                }
             }
         }
         self.join_waiting(&mut run)
@@ -235,7 +239,7 @@ impl Engine {
     /// Joins the queued tuples and the partial matches that they produce, and then stores them.
     fn join_waiting(&mut self, run: &mut JoinRun<'_>) -> Result<JoinOutput, StateFull> {
         let population = run.population;
-        while let Some(tuple) = run.waiting.pop_front() {
+        while let Some(tuple) = self.pair_operator().next_waiting(run) {
             let mut fetched = self.fetch(population, &tuple, FetchKind::ForJoining);
             if run.is_rebuilding {
                 fetched = fetched.and_then(|()| self.fetch(population, &tuple, FetchKind::Deferred));

@@ -111,7 +111,8 @@ impl Explainer<'_, '_> {
         operand: OperandId,
     ) -> Option<ChosenValue<'c>> {
         let operand = &self.population.parts().operands[operand];
-        let (block, pattern_node) = self.population.origin(step, true, operand.pattern_node);
+        let (block, pattern_node) =
+            self.population.origin(&self.subscription.steps[..step], true, operand.pattern_node);
         row[block].value(pattern_node, operand.reading)
     }
 

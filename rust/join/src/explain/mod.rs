@@ -318,13 +318,15 @@ impl Explainer<'_, '_> {
     fn describe_operand(&self, step: usize, is_left: bool, operand: OperandId) -> (String, BTreeSet<String>) {
         let parts = self.population.parts();
         let reading = parts.operands[operand].reading;
-        let (block, pattern_node) = self.population.origin(step, is_left, parts.operands[operand].pattern_node);
+        let (block, pattern_node) =
+            self.population.origin(&self.subscription.steps[..step], is_left, parts.operands[operand].pattern_node);
         let path =
             parts.pattern_nodes[pattern_node].absolute_path.map_or("?", |path| &self.population.paths().get(path).text);
         let text = match reading {
-            Reading::Text(Normal::Exact | Normal::Constant) | Reading::Measure(_) | Reading::Verbatim(_) => {
-                path.to_owned()
-            }
+            Reading::Text(Normal::Exact | Normal::Constant)
+            | Reading::Measure(_)
+            | Reading::Verbatim(_)
+            | Reading::Steps => path.to_owned(),
             Reading::Text(Normal::Spaces) => format!("normalize-space({path})"),
             Reading::Text(Normal::Lower) => format!("lower-case({path})"),
             Reading::Text(Normal::SpacesLower) => format!("lower-case(normalize-space({path}))"),

@@ -301,7 +301,7 @@ impl<'s> DocumentSearch<'s> {
         // Only these operands copy the text of the node.
         let reads_text = |id: &&OperandId| match population.parts().operands[**id].reading {
             Reading::Text(normal) => normal != Normal::Constant,
-            Reading::Measure(_) => false,
+            Reading::Measure(_) | Reading::Steps => false,
             Reading::Verbatim(expression) => &*population.paths().get(expression).text == ".",
         };
         let values = pattern_node.operands.len();
@@ -542,6 +542,7 @@ impl<'s> DocumentSearch<'s> {
                                 measures[at * (measures.len() / nodes.len()) + number as usize],
                             ))
                         }
+                        Reading::Steps => continue,
                         Reading::Verbatim(_) => {
                             let verbatim_values = &self.buffers.verbatim_values[found.verbatim_values.clone()];
                             let range = &verbatim_values[at * (verbatim_values.len() / nodes.len()) + verbatim_index];

@@ -5,50 +5,79 @@
 //! partial matches.
 
 use crate::extract::witnesses::Binding;
+use crate::plan::budget::Payer;
 use crate::plan::parts::{NO_PATH, SourceId};
 use crate::plan::population::Population;
 use crate::plan::query::Query;
 use crate::state::State;
 use crate::state::results::query_result::OutputNodes;
-use crate::state::tuples::tuple::{BlockRoot, NOT_POSTED, Tuple, TupleCell};
+use crate::state::tuples::step_sets::StepSet;
+use crate::state::tuples::tuple::{BlockRoot, DocumentId, NOT_POSTED, Tuple, TupleCell};
 use smallvec::SmallVec;
+
+/// What distinguishes partial matches. `Tuple` describes the versions.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub(crate) struct MatchKey {
+    pub(crate) source: SourceId,
+    documents: SmallVec<[DocumentId; 4]>,
+    nodes: OutputNodes,
+    pub(super) version: u64,
+    pub(super) since: u64,
+    /// Whether an unread or late document may have prevented a `NEXT` pair in the chain so far.
+    pub(crate) is_uncertain: bool,
+}
+
+impl MatchKey {
+    pub(super) fn new(state: &State, source: SourceId, left: &Tuple, right: &Tuple, nodes: &OutputNodes) -> MatchKey {
+        MatchKey {
+            source,
+            documents: left.roots.iter().chain(&right.roots).map(|root| root.document).collect(),
+            nodes: OutputNodes::from_slice(nodes),
+            version: left.version.min(right.version),
+            since: left.since,
+            is_uncertain: state.is_uncertain(left),
+        }
+    }
+}
 
 /// The data for the tuple of a partial match; `Tuple` describes the fields. The cells hold no references yet, so the
 /// two original tuples must stay until that tuple is created.
 #[derive(Clone, Debug)]
 pub(crate) struct PartialMatch {
-    pub(crate) source: SourceId,
+    pub(crate) key: MatchKey,
     pub(crate) roots: SmallVec<[BlockRoot; 1]>,
-    pub(super) version: u64,
-    pub(super) since: u64,
-    /// Whether an unread or late document may have prevented a `NEXT` pair in the chain so far.
-    pub(crate) is_uncertain: bool,
     pub(super) time: i64,
     pub(super) bindings: Vec<Binding>,
     pub(super) cells: Vec<TupleCell>,
+    /// Empty unless the source is a step group.
+    pub(super) steps: StepSet,
 }
 
 impl PartialMatch {
     pub(super) fn new(
-        (population, state): (&Population, &State),
+        population: &Population,
         query: &Query,
-        source: SourceId,
+        key: MatchKey,
         left: &Tuple,
         right: &Tuple,
-        nodes: &OutputNodes,
     ) -> PartialMatch {
-        let (bindings, cells) = copy_outputs(population, query, source, left, right, nodes);
-        let roots = left.roots.iter().chain(&right.roots).cloned().collect();
-        PartialMatch {
-            source,
-            roots,
-            version: left.version.min(right.version),
-            since: left.since,
-            is_uncertain: state.is_uncertain(left),
-            time: left.time.max(right.time),
-            bindings,
-            cells,
+        let (bindings, cells) = copy_outputs(population, query, key.source, left, right, &key.nodes);
+        let (roots, mut steps) = (left.roots.iter().chain(&right.roots).cloned().collect(), StepSet::default());
+        if query.key.step_group.is_some() {
+            steps.insert(query.step_number);
         }
+        PartialMatch { key, roots, time: left.time.max(right.time), bindings, cells, steps }
+    }
+
+    pub(crate) fn is_grouped(&self) -> bool {
+        self.steps.ends().is_some()
+    }
+
+    /// A step of a group pays for the partial matches that no other step has.
+    pub(super) fn payer(&self, population: &Population) -> Payer {
+        let only = self.steps.ends().filter(|(first, last)| first == last);
+        let step = only.and_then(|(number, _)| population.parts().sources[self.key.source].grouped_steps.get(&number));
+        step.map_or(Payer::Chain(self.key.source), |step| Payer::Query(*step))
     }
 }
 

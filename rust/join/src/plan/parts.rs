@@ -7,6 +7,7 @@
 
 use super::absences::shapes::WatchPlan;
 use super::pairs::chains::{ChainUses, Continuations};
+use super::pairs::step_groups::{StepGroupId, StepNumber};
 use super::patterns::paths::PathId;
 use super::query::AncestorBounds;
 use super::registration::readers::BoundedReaders;
@@ -15,6 +16,7 @@ use super::totals::groupings::Groupings;
 use crate::collections::persistent::{Durations, IdList, SharedMap, SharedSlab};
 use foldhash::fast::FixedState;
 use hashbrown::HashMap;
+use rpds::RedBlackTreeMapSync;
 use sardonyx_query::syntax::xscl::ast::Normal;
 use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
@@ -31,6 +33,8 @@ pub enum SourceKind {
     Pattern { stream: Option<Arc<str>>, path: PathId },
     /// The results of a query that is an earlier step of a chain.
     PartialMatches(QueryId),
+    /// The results of all steps in a step group. `streams` has the stream of each block, last block first.
+    StepGroup { id: StepGroupId, streams: Arc<[Option<Arc<str>>]> },
 }
 
 /// An origin of tuples, with the queries that read those tuples.
@@ -74,6 +78,8 @@ pub struct Source {
     pub(crate) stream_sets: BTreeMap<StreamSetId, u32>,
     /// Whether chains may defer the tuples of this source, and for how long.
     pub(crate) chain_uses: ChainUses,
+    /// For a step group, its steps.
+    pub(crate) grouped_steps: RedBlackTreeMapSync<StepNumber, QueryId>,
     ref_count: u32,
 }
 
@@ -166,6 +172,8 @@ pub(crate) enum Reading {
     Measure(u32),
     /// The result of an XPath expression at the node. Conditions and totals read it again, so it is never hashed.
     Verbatim(PathId),
+    /// At the root of a step group, the steps that a partial match satisfies.
+    Steps,
 }
 
 /// A value that is extracted for a pattern node, with the edges that compare it.
@@ -218,6 +226,10 @@ impl Parts {
         self.source_ids.contains_key(kind)
     }
 
+    pub(super) fn find_source(&self, kind: &SourceKind) -> Option<SourceId> {
+        self.source_ids.get(kind).copied()
+    }
+
     /// Returns the id of the source, and whether the source is new.
     pub(super) fn acquire_source(&mut self, kind: SourceKind) -> (SourceId, bool) {
         if let Some(id) = self.source_ids.get(&kind) {
@@ -242,6 +254,7 @@ impl Parts {
             by_shapes: OnceLock::new(),
             stream_sets: BTreeMap::new(),
             chain_uses: ChainUses::default(),
+            grouped_steps: RedBlackTreeMapSync::default(),
             ref_count: 1,
         });
         self.source_ids.insert_mut(kind, id);

@@ -6,13 +6,15 @@ use super::conditions::Forms;
 use super::diagnostics::unselective_groups::UnselectiveJoins;
 use super::identity::stable_names::StableName;
 use super::pairs::set_trie::SetTrie;
-use super::parts::{NO_PATH, Parts, PatternNodeId, QueryId, SourceId, SourceKind};
+use super::pairs::step_groups::StepGroupId;
+use super::parts::{NO_PATH, Parts, PatternNodeId, QueryId, SourceId};
 use super::patterns::paths::{Paths, SharedThresholds};
 use super::patterns::scratch::Scratch;
 use super::query::{Query, QueryKey, SubscriptionId};
 use super::quiet::groups::QuietGroups;
 use super::registration::change_log::{ChangeLog, LogPosition, QueryChange};
 use super::registration::late_readers::LateReaders;
+use super::streams::flows::last_stream;
 use super::streams::stream_sets::StreamSets;
 use super::subscription::Subscription;
 use super::tables::PatternTables;
@@ -50,8 +52,10 @@ pub struct Population {
     pub(super) parts: Parts,
     pub(super) paths: Paths,
     pub(crate) tables: PatternTables,
-    /// `None` if new subscriptions get no places in tables.
+    /// `None` if new subscriptions get no places in tables and step groups.
     pub(super) table_planner: Option<TablePlanner>,
+    /// For each structure, how many earlier steps of chains have been kept out of step groups.
+    pub(super) separate_steps: SharedMap<StepGroupId, u8>,
     pub(super) queries: SharedSlab<Query>,
     pub(super) query_ids: SharedMap<QueryKey, QueryId>,
     /// The `JOIN` and `FOLLOWED BY` queries, by their sets of edges.
@@ -125,6 +129,7 @@ impl Population {
             paths: Paths::default(),
             tables: PatternTables::default(),
             table_planner: None,
+            separate_steps: SharedMap::default(),
             queries: SharedSlab::default(),
             query_ids: SharedMap::default(),
             trie: SetTrie::default(),
@@ -286,21 +291,22 @@ impl Population {
         self.unselective.variants(group, move |number| self.subscriptions[number].id.starts_with(prefix))
     }
 
-    /// Traces a pattern node of a step back through partial matches. Returns the number of its block, and its id there.
+    /// Traces a pattern node of a step back through the `earlier` steps of its chain. Returns the number of its block,
+    /// and its id there.
     pub(crate) fn origin(
         &self,
-        step_number: usize,
+        earlier: &[QueryId],
         is_left: bool,
         pattern_node: PatternNodeId,
     ) -> (usize, PatternNodeId) {
         if !is_left {
-            return (step_number + 1, pattern_node);
+            return (earlier.len() + 1, pattern_node);
         }
-        let key = &self.parts.pattern_nodes[pattern_node].key;
-        match self.parts.sources[key.source].kind {
-            SourceKind::PartialMatches(query) if key.path != NO_PATH => {
-                let output = self.queries[query].key.outputs[key.path as usize];
-                self.origin(step_number.saturating_sub(1), output.is_left, output.pattern_node)
+        let position = self.parts.pattern_nodes[pattern_node].key.path;
+        match earlier.split_last() {
+            Some((previous, earlier)) if position != NO_PATH => {
+                let output = self.queries[*previous].key.outputs[position as usize];
+                self.origin(earlier, output.is_left, output.pattern_node)
             }
             _ => (0, pattern_node),
         }
@@ -310,13 +316,7 @@ impl Population {
     /// stream.
     pub fn last_block_stream(&self, subscription: &Subscription) -> Option<&str> {
         let last = &self.queries[subscription.last_step()].key;
-        let mut source = last.left.filter(|_| last.kind == OperatorKind::Absence).unwrap_or(last.right);
-        loop {
-            match &self.parts.sources[source].kind {
-                SourceKind::Pattern { stream, .. } => return stream.as_deref(),
-                SourceKind::PartialMatches(before) => source = self.queries[*before].key.right,
-            }
-        }
+        last_stream(self, last.left.filter(|_| last.kind == OperatorKind::Absence).unwrap_or(last.right))
     }
 
     /// Whether any subscription publishes its results.

@@ -3,6 +3,7 @@
 //! The *gap* of a pair is the timestamp of its right tuple minus that of its left tuple. All times are microseconds.
 
 use super::conditions::{Condition, FormId};
+use super::pairs::step_groups::{GroupedStep, StepNumber};
 use super::parts::{EdgeId, OperandId, Parts, PatternNodeId, Reading, SourceId};
 use super::patterns::bounds::{Bound, Dimension};
 use super::streams::stream_sets::StreamSetId;
@@ -44,6 +45,10 @@ pub struct QueryKey {
     pub(crate) total: Option<Arc<Total>>,
     /// The keys of `QUIET`. The period itself belongs to each subscription.
     pub quiet: Option<Arc<[QuietOperand]>>,
+    /// The source of the step group that gets the results. Such a query is the last step of no subscription.
+    pub(crate) step_group: Option<SourceId>,
+    /// The previous step, if that is in a step group.
+    pub(crate) after: Option<GroupedStep>,
 }
 
 #[derive(Debug, PartialEq, Eq, Hash)]
@@ -193,6 +198,8 @@ pub struct Query {
     pub subscriptions: IdList,
     /// Set if a chain continues with the results.
     pub(crate) partial_match_source: Option<SourceId>,
+    /// The number of the query in its step group, if it has one.
+    pub(crate) step_number: StepNumber,
     /// For a query with deadlines, its subscriptions as sorted `(since, is_intermediate, count)`. `is_intermediate`
     /// means that the query is not their last step.
     pub(super) versions: SmallVec<[(u64, bool, u32); 1]>,
@@ -222,7 +229,7 @@ impl Query {
 
     /// Returns `(since, is_intermediate)` for the subscriptions that run here. A bucket gives the others the version
     /// `u64::MAX`.
-    pub(super) fn live_versions(&self) -> impl Iterator<Item = (u64, bool)> {
+    pub(crate) fn live_versions(&self) -> impl Iterator<Item = (u64, bool)> {
         self.versions
             .iter()
             .map(|(since, is_intermediate, _)| (*since, *is_intermediate))

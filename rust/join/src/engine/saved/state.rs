@@ -19,6 +19,7 @@ use crate::operators::absences::silences::ReportedSilences;
 use crate::operators::totals::upgrade::LegacySeries;
 use crate::plan::identity::meaning::matches_saved_identity;
 use crate::plan::identity::stable_names::{StableName, StableNames};
+use crate::plan::pairs::step_groups::StepPlace;
 use crate::plan::patterns::paths::SharedThresholds;
 use crate::plan::population::Population;
 use crate::plan::subscription::Subscription;
@@ -40,7 +41,7 @@ use std::sync::Arc;
 use xxhash_rust::xxh3::xxh3_128_with_seed;
 
 const MAGIC: &[u8; 8] = b"SDXJOIN6";
-/// Format 5 is format 6 without shared texts, places in pattern tables and the section [`QUIET_LOG`].
+/// Format 5 is format 6 without shared texts, places in pattern tables and step groups, and the section [`QUIET_LOG`].
 const MAGIC_UNSHARED: &[u8; 8] = b"SDXJOIN5";
 /// Format 4 has one watermark for all streams, no digests of documents, and at least one section.
 const MAGIC_SINGLE_WATERMARK: &[u8; 8] = b"SDXJOIN4";
@@ -197,7 +198,7 @@ pub(crate) fn save(engine: &Engine, population: &Population) -> Vec<u8> {
     out.length(population.len());
     for (_, subscription) in population.subscriptions().iter() {
         out.block(subscription.id.as_bytes());
-        out.block(&identity_with_place(subscription));
+        out.block(&[encode_step_places(population, subscription), identity_with_place(subscription)].concat());
         out.write_u64(subscription.since);
     }
     let seen = engine.state.seen();
@@ -247,6 +248,27 @@ fn identity_with_place(subscription: &Subscription) -> Vec<u8> {
 fn split_identity(bytes: &[u8]) -> Read<(&[u8], Option<TablePlace>)> {
     let Some(end) = bytes.iter().position(|byte| *byte == 0) else { return Ok((bytes, None)) };
     Ok((&bytes[..end], Some(TablePlace::read(&mut Reader::new(&bytes[end + 1..]))?)))
+}
+
+/// Each place in a step group precedes the identity of its subscription, after this byte. No identity starts with it.
+const STEP_PLACE_TAG: u8 = 1;
+
+fn encode_step_places(population: &Population, subscription: &Subscription) -> Vec<u8> {
+    let mut writer = Writer::default();
+    for place in population.step_places(subscription) {
+        writer.bytes.push(STEP_PLACE_TAG);
+        place.write(&mut writer);
+    }
+    writer.bytes
+}
+
+/// Passes the places at the start of `bytes` to `add`, and returns the remaining bytes.
+fn decode_step_places(mut bytes: &[u8], mut add: impl FnMut(StepPlace)) -> Read<&[u8]> {
+    while let [STEP_PLACE_TAG, rest @ ..] = bytes {
+        add(StepPlace::read(&mut Reader::new(rest))?);
+        bytes = &rest[StepPlace::ENCODED_BYTES..];
+    }
+    Ok(bytes)
 }
 
 /// Checks the magic string and the checksum, and returns the bytes after them.
@@ -308,9 +330,11 @@ pub(crate) fn restore(
     let clock = reader.option(Reader::read_i64)?;
     let is_current = bytes.starts_with(MAGIC) || bytes.starts_with(MAGIC_UNSHARED);
     let watermarks = if is_current { Some(reader.block()?) } else { None };
+    let mut step_places: HashMap<&str, Vec<StepPlace>, FixedState> = HashMap::default();
     let saved_subscriptions = reader.list(|reader| {
         let id = reader.text()?;
-        Ok((id, split_identity(reader.block()?)?, reader.read_u64()?))
+        let identity = decode_step_places(reader.block()?, |place| step_places.entry(id).or_default().push(place))?;
+        Ok((id, split_identity(identity)?, reader.read_u64()?))
     })?;
     let seen = reader.list(|reader| {
         let time = reader.read_i64()?;
@@ -335,7 +359,10 @@ pub(crate) fn restore(
         // The upgrades of older formats know no tables.
         None => Placement::Fixed(None),
     };
-    if let Some(placed) = population.with_placements(placement) {
+    let fixed_steps = |Subscription { id, .. }: &Subscription| {
+        (restored.contains_key(&**id) || !is_current).then(|| step_places.get(&**id).map_or(&[][..], Vec::as_slice))
+    };
+    if let Some(placed) = population.with_placements(placement, fixed_steps) {
         *population = placed;
     }
     let has_all_subscriptions = dropped.changed.is_empty() && dropped.missing.is_empty();

@@ -118,7 +118,7 @@ impl Upgrade {
         self.sources(population, legacy).filter(move |source| {
             let path = match population.parts().sources[*source].kind {
                 SourceKind::Pattern { path, .. } => Some(population.paths().get(path)),
-                SourceKind::PartialMatches(_) => None,
+                SourceKind::PartialMatches(_) | SourceKind::StepGroup { .. } => None,
             };
             path.is_some_and(|path| path.is_shared_by_totals()) == is_of_total
         })

@@ -11,8 +11,9 @@ use crate::ids::{TupleId, ValueId};
 use crate::plan::absences::shapes::{Awaited, Shape, ShapeMember, WatchPlan};
 use crate::plan::parts::{OperandId, SourceId};
 use crate::plan::population::Population;
-use crate::state::tuples::tuple::NOT_POSTED;
+use crate::state::tuples::tuple::{NOT_POSTED, Tuple};
 use crate::state::tuples::twins::is_twin;
+use crate::state::tuples::values::Values;
 use smallvec::SmallVec;
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -38,7 +39,26 @@ pub(super) fn shapes_of(population: &Population, left: SourceId, awaited: Awaite
     population.watch_plan(left).and_then(|watch_plan| watch_plan.shapes.get(&awaited)).map_or(&[], |shapes| shapes)
 }
 
+/// Lists what a partial match of a step group waits for, if that is quicker than trying all shapes of the group.
+#[inline]
+fn awaited_by_steps(watch_plan: &WatchPlan, tuple: &Tuple, values: &Values) -> Option<BTreeSet<Awaited>> {
+    if watch_plan.awaited_after.is_empty() {
+        return None;
+    }
+    let steps = tuple.steps(watch_plan.shapes.iter().next()?.1[0].steps_operand?, values);
+    let span = steps.span().filter(|span| span.len() < watch_plan.shapes.len())?;
+    let entries = watch_plan.awaited_after.range((*span.start(), Awaited { source: 0, is_next: false })..);
+    let entries = entries.map(|(entry, _)| *entry).take_while(|(number, _)| span.contains(number));
+    Some(entries.filter(|(number, _)| steps.contains(*number)).map(|(_, awaited)| awaited).collect())
+}
+
 impl Population {
+    /// Like [`Self::watch_bytes`], but closer for a partial match of a step group.
+    pub(crate) fn watch_bytes_of(&self, tuple: &Tuple, values: &Values) -> usize {
+        let listed = self.watch_plan(tuple.source).and_then(|watch_plan| awaited_by_steps(watch_plan, tuple, values));
+        listed.map_or_else(|| self.watch_bytes(tuple.source), |awaited| awaited.len() * WATCH_BYTES)
+    }
+
     /// An upper bound of the memory for the watches of one tuple.
     pub(crate) fn watch_bytes(&self, source: SourceId) -> usize {
         self.watch_plan(source).map_or(0, |watch_plan| watch_plan.shapes.len() * WATCH_BYTES)
@@ -76,10 +96,17 @@ impl AbsenceOperator<'_> {
                 return self.watches.mark_only_pinned(id);
             }
         }
-        for (awaited, shapes) in watch_plan.shapes.iter() {
-            if !self.state.is_late_for(&self.state.tuples[id], shapes[0].stream_set) {
-                self.open_watch(id, *awaited, shapes);
+        let listed = awaited_by_steps(watch_plan, &self.state.tuples[id], &self.state.values);
+        let mut open = |awaited: Awaited, shapes: &[Arc<Shape>]| {
+            if shapes.first().is_some_and(|shape| !self.state.is_late_for(&self.state.tuples[id], shape.stream_set)) {
+                self.open_watch(id, awaited, shapes);
             }
+        };
+        match listed {
+            Some(listed) => {
+                listed.into_iter().for_each(|awaited| open(awaited, shapes_of(population, source, awaited)))
+            }
+            None => watch_plan.shapes.iter().for_each(|(awaited, shapes)| open(*awaited, shapes)),
         }
         if !self.waiting.frontiers.is_empty() && !watch_plan.shapes.is_empty() {
             for right in self.record_waiting(population, watch_plan, id, &self.rarest_operands(watch_plan, id, true)) {

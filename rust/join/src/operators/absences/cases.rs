@@ -15,7 +15,9 @@ use crate::plan::absences::member_tree::{
     FIRST_BOUND_AXIS, MIN_GAP_AXIS, Point, VERSION_AXIS, WINDOW_AXIS, covers, reaches,
 };
 use crate::plan::absences::shapes::{Shape, ShapeMember};
+use crate::plan::pairs::step_groups::StepNumber;
 use crate::plan::query::STRICTLY_LATER;
+use crate::state::tuples::step_sets::StoredSteps;
 use crate::state::tuples::tuple::Tuple;
 use crate::state::tuples::twins::is_twin;
 use smallvec::{SmallVec, smallvec};
@@ -67,6 +69,8 @@ pub(super) struct Case<'c> {
     is_next: bool,
     /// Reaches the queries whose left block the row satisfies.
     left_point: Point,
+    /// Set if the left tuple is a partial match of a step group.
+    steps: Option<StoredSteps<'c>>,
     pub(super) allowance: &'c mut Allowance,
 }
 
@@ -98,7 +102,8 @@ impl Case<'_> {
             }
         }
         let may_be_open = |corners: Corners<'_>| {
-            limits.is_none_or(|region| region.decide_terms(corners, self.allowance) != Some(false))
+            self.steps.is_none_or(|steps| may_follow(steps, corners))
+                && limits.is_none_or(|region| region.decide_terms(corners, self.allowance) != Some(false))
                 && !partly_settled.iter().any(|(point, twins, with_terms)| {
                     covers(point, corners.1, &wanted)
                         && !twins.iter().any(|twin| reaches(twin, corners.0))
@@ -227,6 +232,7 @@ impl AbsenceOperator<'_> {
                     matches: &matches,
                     is_next,
                     left_point,
+                    steps: shape.steps_operand.map(|operand| left.steps(operand, &self.state.values)),
                     allowance: &mut Allowance(u64::MAX),
                 });
             }
@@ -252,6 +258,7 @@ impl AbsenceOperator<'_> {
         right_rows.sort_unstable_by(|(_, a), (_, b)| shape.right.key(a).cmp(shape.right.key(b)));
         let first_right = FIRST_BOUND_AXIS + shape.left.measure_count();
         let first_constant = shape.first_condition_axis();
+        let steps = shape.steps_operand.map(|operand| left.steps(operand, &self.state.values));
         for row in &left_rows {
             let key = shape.left.key(row);
             if self
@@ -346,7 +353,7 @@ impl AbsenceOperator<'_> {
             }
             let mut left_point = unrestricted_point(shape, 0, left.version);
             write_measures(&mut left_point[FIRST_BOUND_AXIS..], shape.left.measures(row, &self.state.values));
-            visit(&mut Case { shape, row: Some(row), matches: &matches, is_next, left_point, allowance })?;
+            visit(&mut Case { shape, row: Some(row), matches: &matches, is_next, left_point, steps, allowance })?;
         }
         Some(())
     }
@@ -376,6 +383,13 @@ impl AbsenceOperator<'_> {
         }
         Some(points)
     }
+}
+
+/// Returns false if the queries in a box all have one previous step, which is not among `steps`. Their first bound is
+/// the number of that step, or its complement.
+fn may_follow(steps: StoredSteps<'_>, (min, max): Corners<'_>) -> bool {
+    let bound = min[FIRST_BOUND_AXIS];
+    bound != max[FIRST_BOUND_AXIS] || steps.contains(bound.max(!bound) as StepNumber)
 }
 
 /// Returns a point that reaches all bounds, the windows of at least `gap`, and the queries that existed at `version`.

@@ -13,7 +13,7 @@ use super::belated::value_hash;
 use super::cases::{Case, RowMatch};
 use super::watches::{Partner, Watch, WatchId};
 use crate::ids::{TupleId, ValueId};
-use crate::operators::partial_match::PartialMatch;
+use crate::operators::partial_match::{MatchKey, PartialMatch};
 use crate::operators::timer_output::{Silence, TimerOutput};
 use crate::plan::absences::shapes::{Awaited, Shape, ShapeMember};
 use crate::plan::budget::ExceededLimit;
@@ -29,6 +29,8 @@ use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 const RESULT_COST: u64 = 70;
+/// A grouped step looks for its partial match among this many. The pair operator merges any others.
+const MAX_RECENT_MATCHES: usize = 16;
 
 /// An absence or a `NEXT` pair for one member of a shape.
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -402,14 +404,20 @@ impl AbsenceOperator<'_> {
         }
         match (query.partial_match_source, sides) {
             (Some(source), [Some(left), Some(right)]) if member.is_intermediate => {
-                let mut partial_match = PartialMatch::new((population, self.state), query, source, left, right, &nodes);
-                (partial_match.version, partial_match.since) = (partial_match.version.min(newest), since);
-                partial_match.is_uncertain |= has_late_rival;
+                let mut key = MatchKey::new(self.state, source, left, right, &nodes);
+                // If there is no older subscription to hide the pair from, steps of all versions can share it.
+                let is_for_all = query.key.step_group.is_some() && query.live_versions().next() >= Some((since, false));
+                (key.version, key.since) = (key.version.min(newest), if is_for_all { left.since } else { since });
+                key.is_uncertain |= has_late_rival;
                 let pair = self.state.partition.is_some().then(|| self.state.query_result(member.query, sides, nodes));
                 if self.state.partition.as_mut().zip(pair).is_none_or(|(partition, pair)| {
                     partition.is_new_partial_match(source, &pair, query.stream_set, due)
                 }) {
-                    fired.partial_matches.push(partial_match);
+                    let mut recent = fired.partial_matches.iter_mut().rev().take(MAX_RECENT_MATCHES);
+                    match query.key.step_group.and_then(|_| recent.find(|known| known.key == key)) {
+                        Some(known) => known.steps.insert(query.step_number),
+                        None => fired.partial_matches.push(PartialMatch::new(population, query, key, left, right)),
+                    }
                     if is_tied {
                         self.state.ties.begin(population);
                         self.state.ties.record(member.query);

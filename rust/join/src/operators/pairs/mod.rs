@@ -12,6 +12,7 @@
 mod condition_index;
 mod decisions;
 mod deferral;
+mod grouped_matches;
 mod hot_search;
 mod posting_lists;
 mod saturation;
@@ -19,7 +20,7 @@ mod ties;
 mod twins;
 
 use crate::ids::TupleId;
-use crate::operators::partial_match::PartialMatch;
+use crate::operators::partial_match::{MatchKey, PartialMatch};
 use crate::operators::proof::{Proof, ProofChecks, ProofGoal};
 use crate::operators::quiet::log::QuietLog;
 use crate::plan::absences::member_tree::VERSION_AXIS;
@@ -37,6 +38,7 @@ use crate::state::tuples::tuple::{DocumentId, Tuple};
 use condition_index::TuplePair;
 use decisions::{CandidateQuery, Decision, DecisionCache, NO_EDGES, PairScope, gap_between};
 use foldhash::fast::FixedState;
+use grouped_matches::{GroupedMatches, needs_deduplication};
 use hashbrown::HashMap;
 use hashbrown::hash_map::Entry;
 use posting_lists::ListPlan;
@@ -113,6 +115,7 @@ pub(crate) struct JoinRun<'p> {
     /// Whether pairs are only counted, to see if deferring pays off.
     is_sample: bool,
     saturation: Saturation,
+    grouped: GroupedMatches<'p>,
     /// For each source, the queries of one block that the budget has not excluded.
     single_block_queries: HashMap<SourceId, Arc<[QueryId]>, FixedState>,
     /// For each excluded quiet group with thresholds, the queries of its members that the budget has not excluded.
@@ -134,6 +137,7 @@ impl<'p> JoinRun<'p> {
             is_rebuilding: false,
             is_sample: false,
             saturation: Saturation::default(),
+            grouped: GroupedMatches::default(),
             single_block_queries: singles,
             member_queries: HashMap::default(),
             emitted,
@@ -160,10 +164,16 @@ const BINDINGS_PER_UNIT: usize = 8;
 impl PairOperator<'_> {
     /// Turns a partial match into a tuple and queues it, if the state has room.
     pub(crate) fn add_partial_match(&mut self, run: &mut JoinRun<'_>, partial_match: PartialMatch) {
-        let PartialMatch { source, roots, version, since, is_uncertain, time, bindings, cells } = partial_match;
-        let tuple = Tuple { since, ..self.state.partial_match_tuple(source, roots, version, time, bindings, cells) };
-        let bytes = tuple.stored_bytes() + run.population.watch_bytes(source);
-        if run.budget.state.charge(Payer::Chain(source), bytes as u64) {
+        let (population, payer) = (run.population, partial_match.payer(run.population));
+        let PartialMatch { key, roots, time, bindings, cells, steps } = partial_match;
+        let MatchKey { source, version, since, is_uncertain, .. } = key;
+        let mut tuple =
+            Tuple { since, ..self.state.partial_match_tuple(source, roots, version, time, bindings, cells) };
+        let value_bytes = self.state.values.memory_bytes();
+        steps.store_in(&mut tuple, population.parts(), &mut self.state.values);
+        let value_bytes = self.state.values.memory_bytes() - value_bytes;
+        let bytes = tuple.stored_bytes() + value_bytes + population.watch_bytes_of(&tuple, &self.state.values);
+        if run.budget.state.charge(payer, bytes as u64) {
             self.state.uncertain.extend(is_uncertain.then_some(tuple.serial));
             run.waiting.push_back(tuple);
         } else {
@@ -286,11 +296,13 @@ impl PairOperator<'_> {
         run.saturation = Saturation::default();
         let (first_pair, first_result, first_waiting) =
             (self.state.counters.pairs, run.output.results.len(), run.waiting.len());
+        let first_grouped = run.grouped.matches.len();
         self.add_skipped_edges(run, &mut lists, &touched, &payer);
         self.pair_with(run, tuple, is_left, &touched, &payer);
         if let Some(mut search) = lists.search.take() {
-            let match_count =
-                |run: &JoinRun<'_>| run.output.results.len() + run.waiting.len() + run.output.count as usize;
+            let match_count = |run: &JoinRun<'_>| {
+                run.output.results.len() + run.waiting.len() + run.grouped.matches.len() + run.output.count as usize
+            };
             let earlier_matches = match_count(run);
             while let Some(mut partners) = self.next_round(run, &mut search, tuple, is_left) {
                 partners.retain(|id| {
@@ -307,7 +319,9 @@ impl PairOperator<'_> {
             let queries = run.output.results[first_result..].iter().map(|result| result.query);
             let quiet = queries.filter(|id| run.population.queries()[*id].key.quiet.is_some()).map(SlowCause::Quiet);
             let chains = run.waiting.range(first_waiting..).map(|partial_match| SlowCause::Chain(partial_match.source));
-            self.state.slow_searches.check_pairs(run.population, quiet.chain(chains));
+            let groups =
+                run.grouped.matches[first_grouped..].iter().map(|grouped| SlowCause::Chain(grouped.key.source));
+            self.state.slow_searches.check_pairs(run.population, quiet.chain(chains).chain(groups));
         }
     }
 
@@ -495,6 +509,9 @@ impl PairOperator<'_> {
         }
         let query = &population.queries()[candidate.query];
         let (left, right) = if is_left { (tuple, stored) } else { (stored, tuple) };
+        if left.lacks_previous_step(&query.key, &self.state.values) {
+            return run.charge_step(left.source);
+        }
         if self.state.is_late_for(left, query.stream_set) || self.state.is_late_for(right, query.stream_set) {
             return;
         }
@@ -512,6 +529,9 @@ impl PairOperator<'_> {
                 }
                 return;
             }
+        }
+        if !candidate.needs_proof && run.add_to_recent_match(query, left, right) {
+            return;
         }
         let owns_pair = self
             .state
@@ -560,7 +580,10 @@ impl PairOperator<'_> {
         };
         let tuples = || sides.into_iter().flatten();
         let blocks = tuples().map(|tuple| tuple.roots.len() as u64).sum::<u64>();
-        let may_repeat = query.may_repeat || (blocks > 2 && self.state.deferred.may_repeat());
+        let may_repeat = match query.key.step_group.and(sides[0]) {
+            Some(left) => needs_deduplication(query, left),
+            None => query.may_repeat || (blocks > 2 && self.state.deferred.may_repeat()),
+        };
         let cost = if query.subscriptions.is_empty() && !run.is_sample {
             PAIR_COST + DEDUPLICATION_COST * u64::from(may_repeat)
         } else {
@@ -603,11 +626,11 @@ impl PairOperator<'_> {
                 return;
             }
             let search = binding_search_cost(tuples(), population.parts().sources[source].pattern_nodes.len());
-            if run.budget.cost.charge(payer, TUPLE_COST + BLOCK_COST * blocks + search) {
-                self.add_partial_match(
-                    run,
-                    PartialMatch::new((population, self.state), query, source, left, right, &nodes),
-                );
+            if query.key.step_group.is_some() {
+                run.add_grouped_pair(self.state, (query, source), [left, right], &nodes, BLOCK_COST * blocks + search);
+            } else if run.budget.cost.charge(payer, TUPLE_COST + BLOCK_COST * blocks + search) {
+                let key = MatchKey::new(self.state, source, left, right, &nodes);
+                self.add_partial_match(run, PartialMatch::new(population, query, key, left, right));
             }
         }
     }

@@ -57,6 +57,9 @@ impl PairOperator<'_> {
         self.state.ties.cost += candidates.len() as u64;
         for CandidateQuery { query: id, since, needs_proof, .. } in candidates {
             let query = &population.queries()[id];
+            if left.lacks_previous_step(&query.key, &self.state.values) {
+                continue;
+            }
             let mut is_proved = || {
                 let choices =
                     Proof::run(query, parts, &self.state.values, Some(left), right, &mut budget, Payer::Query(id));

@@ -27,6 +27,9 @@ impl PairOperator<'_> {
         left: &Tuple,
         right: &Tuple,
     ) -> Option<BTreeSet<OutputNodes>> {
+        if left.roots.len() > 1 {
+            return None;
+        }
         let (parts, query) = (run.population.parts(), &run.population.queries()[id]);
         let operands: Vec<OperandId> = query.key.edges.iter().map(|edge| parts.edges[*edge].right).collect();
         let stored = self
@@ -39,7 +42,7 @@ impl PairOperator<'_> {
         let new = run.done.iter().chain(&run.waiting).take_while(is_sibling).chain([right]);
         let twins: Vec<&Tuple> = stored.chain(new.filter(|tuple| is_twin(tuple, left.source, right))).collect();
         let partition = self.state.partition.as_ref().and_then(|shard| Some((shard, shard.partition_edges(id)?)));
-        if left.roots.len() > 1 || (twins.is_empty() && partition.is_none()) {
+        if twins.is_empty() && partition.is_none() {
             return None;
         }
         let node_of =

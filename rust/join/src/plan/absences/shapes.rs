@@ -10,6 +10,7 @@ use crate::collections::persistent::{Durations, IdList};
 use crate::collections::small_map::SmallMap;
 use crate::plan::conditions::{Form, TermTable};
 use crate::plan::identity::stable_names::{StableName, StableNames};
+use crate::plan::pairs::step_groups::StepNumber;
 use crate::plan::parts::{OperandId, QueryId, Source, SourceId};
 use crate::plan::patterns::bounds::Dimension;
 use crate::plan::population::Population;
@@ -18,6 +19,7 @@ use crate::plan::streams::flows::{StreamSelector, streams_of};
 use crate::plan::streams::stream_sets::{StreamSetId, update_count};
 use foldhash::fast::FixedState;
 use hashbrown::HashMap;
+use rpds::RedBlackTreeMapSync;
 use sardonyx_query::syntax::xscl::ast::OperatorKind;
 use smallvec::SmallVec;
 use std::collections::BTreeMap;
@@ -47,6 +49,8 @@ pub(crate) struct Shape {
     pub(crate) is_reflexive: bool,
     /// See [`QueryKey::is_look_back`].
     pub(crate) is_look_back: bool,
+    /// If the left source is a step group, the operand that lists the steps of a partial match.
+    pub(crate) steps_operand: Option<OperandId>,
     /// The axes are the window, the version and the minimum gap, followed by the bounds of the left block, the right
     /// block and the condition.
     pub(crate) members: MemberTree<ShapeMember>,
@@ -85,6 +89,7 @@ impl Shape {
             stream_set,
             is_reflexive,
             is_look_back,
+            steps_operand: query.key.after.map(|step| step.steps_operand),
             members,
             stable_names: OnceLock::new(),
         };
@@ -167,6 +172,8 @@ impl Awaited {
 pub(crate) struct WatchPlan {
     /// The queries that read the source on their left. A tuple opens one watch for each entry.
     pub(crate) shapes: SmallMap<Awaited, SmallVec<[Arc<Shape>; 1]>>,
+    /// For a step group, what the queries after each step wait for, with their counts.
+    pub(crate) awaited_after: RedBlackTreeMapSync<(StepNumber, Awaited), usize>,
     /// The distinct lists of key operands with their numbers of queries: at 0 for the right side, and at 1 for the
     /// left.
     pub(crate) keys: [SmallMap<IdList, u32>; 2],
@@ -218,6 +225,13 @@ impl WatchPlan {
         }
         (self.max_window, self.look_back) = (self.windows.longest().unwrap_or(0), self.look_backs.longest());
         self.next_count = self.next_count.wrapping_add_signed(change * isize::from(!is_absence));
+        if let Some(step) = key.after.filter(|_| key.left == Some(source)) {
+            let entry = (step.number, Awaited::by(key));
+            match self.awaited_after.get(&entry).map_or(0, |count| *count).wrapping_add_signed(change) {
+                0 => _ = self.awaited_after.remove_mut(&entry),
+                count => self.awaited_after.insert_mut(entry, count),
+            }
+        }
         let mut is_bounded = false;
         for (is_left, _) in key.sides().filter(|(_, side_source)| *side_source == source) {
             let keys = &mut self.keys[usize::from(is_left)];

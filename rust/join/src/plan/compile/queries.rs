@@ -9,7 +9,10 @@
 use super::reflexive::is_reflexive;
 use crate::collections::persistent::IdList;
 use crate::plan::conditions::{Condition, ConditionInput, Expression, InputSpec};
-use crate::plan::parts::{NO_PATH, OperandId, Parts, PatternNodeId, PatternNodeKey, Reading, SourceId, SourceKind};
+use crate::plan::pairs::step_groups::{GroupedStep, StepNumber};
+use crate::plan::parts::{
+    NO_PATH, OperandId, Parts, PatternNodeId, PatternNodeKey, QueryId, Reading, SourceId, SourceKind,
+};
 use crate::plan::patterns::bounds::{Bound, Dimension};
 use crate::plan::patterns::graph_minor::{ReducedBlock, ReducedNode, reduce};
 use crate::plan::patterns::paths::{PathBounds, PathId, Paths, join_paths};
@@ -56,9 +59,27 @@ pub(super) struct CompiledSide {
     nodes: NodeMap,
     /// For each threshold, the operand that holds the measure, and the bound.
     bounds: Vec<(OperandId, i64)>,
+    /// The previous step, if that is in a step group.
+    after: Option<GroupedStep>,
 }
 
 impl CompiledSide {
+    /// Restricts the partial matches of a step group to those of one step.
+    pub(super) fn require_step(
+        &mut self,
+        query: QueryId,
+        number: StepNumber,
+        parts: &mut Parts,
+        references: &mut PartReferences,
+    ) {
+        let root = parts.sources[self.source].pattern_nodes[0];
+        let operands = [Reading::Measure(0), Reading::Measure(1), Reading::Steps]
+            .map(|reading| parts.acquire_operand(root, reading));
+        references.operands.extend(operands);
+        self.bounds.extend(operands.into_iter().zip(run_measures(number.into(), number.into())));
+        self.after = Some(GroupedStep { query, number, steps_operand: operands[2] });
+    }
+
     fn bounds(&self, is_left: bool) -> impl Iterator<Item = Bound> {
         self.bounds.iter().map(move |&(operand, min)| Bound { dimension: Dimension { is_left, operand }, min })
     }
@@ -76,6 +97,13 @@ pub(super) struct PreparedOperator<'q> {
 }
 
 impl<'q> PreparedOperator<'q> {
+    /// The values that the equalities read on the left, and those that the condition reads.
+    pub(super) fn readings(&self) -> impl Iterator<Item = (NodeAt, Reading)> {
+        let compared =
+            self.operator.equalities.iter().map(|equality| (equality.left.at, Reading::Text(equality.left.normal)));
+        compared.chain(self.condition.iter().flat_map(|(_, readings)| readings.iter().copied()))
+    }
+
     pub(super) fn new(
         blocks: &ReducedBlocks<'q>,
         number: usize,
@@ -156,17 +184,12 @@ impl CompiledStep {
         readings: &[(ast::Operand, Reading)],
         output_nodes: &[NodeAt],
         parts: &mut Parts,
-        outputs_of: &dyn Fn(u32) -> Vec<QueryOutput>,
+        earlier: &[&QueryKey],
     ) {
         let keys = readings.iter().map(|(key, reading)| {
             let output = output_nodes.iter().position(|at| *at == key.at).expect("the keys are given out");
-            let operand = acquire_operand(
-                self.key.outputs[output].pattern_node,
-                *reading,
-                parts,
-                outputs_of,
-                &mut self.references,
-            );
+            let operand =
+                acquire_operand(self.key.outputs[output].pattern_node, *reading, parts, earlier, &mut self.references);
             let of_total =
                 self.key.total.as_ref().and_then(|total| total.keys.iter().position(|total_key| *total_key == operand));
             QuietOperand { position: of_total.unwrap_or(output), operand, normal: key.normal }
@@ -273,7 +296,7 @@ impl<'q> ReducedBlocks<'q> {
                 Some((NodeAt { block: number as u16, node }, pattern_nodes[usize::from((*position)?)]))
             })
             .collect();
-        Ok(CompiledSide { source, nodes: known, bounds })
+        Ok(CompiledSide { source, nodes: known, bounds, after: None })
     }
 
     /// Returns the nodes that step `number` must output, because later operators or the result read them.
@@ -325,14 +348,14 @@ fn distinct(nodes: impl Iterator<Item = NodeAt>) -> Vec<NodeAt> {
     nodes.filter(|at| seen.insert(*at)).collect()
 }
 
-/// Acquires the source for the partial matches of `query`: an artificial root with one child for each output.
+/// Acquires a source of partial matches: an artificial root with one child for each output.
 pub(super) fn partial_match_side(
-    query: u32,
+    kind: SourceKind,
     output_nodes: &[NodeAt],
     parts: &mut Parts,
     references: &mut PartReferences,
 ) -> CompiledSide {
-    let (source, _) = parts.acquire_source(SourceKind::PartialMatches(query));
+    let (source, _) = parts.acquire_source(kind);
     references.sources.push(source);
     let root = parts.acquire_pattern_node(PatternNodeKey { parent: None, source, path: NO_PATH, copy: 0 }, None, false);
     references.pattern_nodes.push(root);
@@ -343,7 +366,7 @@ pub(super) fn partial_match_side(
         references.pattern_nodes.push(pattern_node);
         known.insert(*at, pattern_node);
     }
-    CompiledSide { source, nodes: known, bounds: Vec::new() }
+    CompiledSide { source, nodes: known, bounds: Vec::new(), after: None }
 }
 
 /// Acquires an operand. A partial match copies its values from earlier tuples, so for such a node the operand is also
@@ -352,15 +375,16 @@ fn acquire_operand(
     pattern_node: PatternNodeId,
     reading: Reading,
     parts: &mut Parts,
-    outputs_of: &dyn Fn(u32) -> Vec<QueryOutput>,
+    earlier: &[&QueryKey],
     references: &mut PartReferences,
 ) -> OperandId {
     let operand = parts.acquire_operand(pattern_node, reading);
     references.operands.push(operand);
-    let key = parts.pattern_nodes[pattern_node].key.clone();
-    if let SourceKind::PartialMatches(query) = parts.sources[key.source].kind {
-        let origin = outputs_of(query)[key.path as usize];
-        acquire_operand(origin.pattern_node, reading, parts, outputs_of, references);
+    let key = &parts.pattern_nodes[pattern_node].key;
+    if let Some((previous, earlier)) = earlier.split_last()
+        && !matches!(parts.sources[key.source].kind, SourceKind::Pattern { .. })
+    {
+        acquire_operand(previous.outputs[key.path as usize].pattern_node, reading, parts, earlier, references);
     }
     operand
 }
@@ -372,7 +396,7 @@ pub(super) fn compile_pair(
     right: &CompiledSide,
     output_nodes: &[NodeAt],
     parts: &mut Parts,
-    outputs_of: &dyn Fn(u32) -> Vec<QueryOutput>,
+    earlier: &[&QueryKey],
     mut references: PartReferences,
 ) -> CompiledStep {
     let mut searched_nodes = IdList::new();
@@ -381,7 +405,7 @@ pub(super) fn compile_pair(
         let [a, b] = sides.map(|(compiled_side, side)| {
             let pattern_node = compiled_side.nodes[&side.at];
             searched_nodes.push(pattern_node);
-            acquire_operand(pattern_node, Reading::Text(side.normal), parts, outputs_of, &mut references)
+            acquire_operand(pattern_node, Reading::Text(side.normal), parts, earlier, &mut references)
         });
         references.edges.push(parts.acquire_edge(a, b));
     }
@@ -395,7 +419,7 @@ pub(super) fn compile_pair(
     let condition = condition.zip(operator.condition.as_ref()).map(|((expression, readings), parsed)| {
         let inputs = read.iter().zip(readings).map(|(node, (_, reading))| ConditionInput {
             is_left: node.is_left,
-            operand: acquire_operand(node.pattern_node, reading, parts, outputs_of, &mut references),
+            operand: acquire_operand(node.pattern_node, reading, parts, earlier, &mut references),
         });
         Condition::new(parsed, expression, inputs.collect())
     });
@@ -440,6 +464,8 @@ pub(super) fn compile_pair(
         condition,
         total: None,
         quiet: None,
+        step_group: None,
+        after: left.after,
     };
     CompiledStep { key, left: left_side, right: right_side, may_repeat, references, searched_nodes }
 }
@@ -501,6 +527,8 @@ pub(super) fn compile_single_block(
         condition: None,
         total: None,
         quiet: None,
+        step_group: None,
+        after: None,
     };
     CompiledStep { key, left: QuerySide::default(), right, may_repeat, references, searched_nodes }
 }
@@ -550,6 +578,6 @@ fn outputs_identify_tuple(source: SourceId, is_left: bool, outputs: &[QueryOutpu
     let pattern_nodes = &parts.sources[source].pattern_nodes;
     match parts.sources[source].kind {
         SourceKind::Pattern { .. } => is_output(&pattern_nodes[0]),
-        SourceKind::PartialMatches(_) => pattern_nodes[1..].iter().all(is_output),
+        SourceKind::PartialMatches(_) | SourceKind::StepGroup { .. } => pattern_nodes[1..].iter().all(is_output),
     }
 }

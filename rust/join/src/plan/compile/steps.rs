@@ -7,15 +7,20 @@ use super::queries::{
     PreparedOperator, ReducedBlocks, compile_pair, compile_single_block, compile_total, partial_match_side,
     quiet_readings, total_readings,
 };
-use crate::plan::parts::QueryId;
+use crate::plan::identity::stable_names::reading_name;
+use crate::plan::pairs::step_groups::{StepGroupId, StepPlace};
+use crate::plan::parts::{QueryId, Reading, SourceKind};
 use crate::plan::population::Population;
-use crate::plan::query::{PartReferences, QueryOutput};
+use crate::plan::query::{PartReferences, QueryKey};
 use crate::plan::subscription::Registration;
 use crate::plan::tables::TablePlace;
 use crate::plan::tables::placement::Placement;
+use blake2::digest::consts::U16;
+use blake2::{Blake2b, Digest};
 use sardonyx_query::syntax::xpath::error::XPathError;
 use sardonyx_query::syntax::xpath::parser::{QueryLimits, StaticContext};
 use sardonyx_query::syntax::xscl::ast::{JoinQuery, NodeAt};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 impl Population {
@@ -26,22 +31,47 @@ impl Population {
         let Registration { parsed, stream, namespaces, .. } = registration;
         let mut parts = Vec::new();
         let placement = Placement::Fixed(self.find(&registration.id).and_then(|known| known.table_place));
-        let steps = self.compile_steps(parsed, stream.as_ref(), namespaces, placement, &mut |references| {
-            parts.push(references.clone())
-        });
+        let step_places = self.find(&registration.id).map(|known| self.step_places(known)).unwrap_or_default();
+        let steps =
+            self.compile_steps(parsed, stream.as_ref(), namespaces, placement, Some(&step_places), &mut |references| {
+                parts.push(references.clone())
+            });
         steps.expect("a query that was compiled before");
         parts
+    }
+
+    /// Hashes what the steps of a step group have in common. Their partial matches must have the same streams, outputs
+    /// and values, which are those that `later_readings` need. The operators and the words of the paths only keep
+    /// unrelated chains from sharing a payer.
+    fn step_structure(
+        &self,
+        blocks: &ReducedBlocks<'_>,
+        step: usize,
+        later_readings: impl Iterator<Item = (NodeAt, Reading)>,
+    ) -> StepGroupId {
+        let streams: Vec<_> = (0..step + 2).map(|block| blocks.stream(block)).collect();
+        let copied = later_readings.filter(|(at, _)| usize::from(at.block) < streams.len());
+        let values: BTreeSet<_> = copied.map(|(at, reading)| (at, reading_name(&self.paths, reading))).collect();
+        let kinds: Vec<_> = blocks.query.operators.iter().map(|operator| operator.kind).collect();
+        let nodes = blocks.reduced[..streams.len()].iter().flat_map(|block| &block.nodes);
+        let unquoted = nodes.flat_map(|node| node.path.split(['\'', '"']).step_by(2)).flat_map(str::chars);
+        let words: String = unquoted.filter(|character| character.is_alphabetic()).collect();
+        let text = format!("{:?}", (streams, blocks.needed_after(step), values, kinds, words));
+        StepGroupId::from_le_bytes(Blake2b::<U16>::digest(text).into())
     }
 
     /// Acquires the queries of a subscription, and calls `on_step` with the parts of each. Blocks are first reduced to
     /// the nodes that the join reads (`patterns/graph_minor.rs`). A *reading* says which value to extract at such a
     /// node. Also acquires and returns the place of a block in a pattern table.
+    ///
+    /// Without `step_places`, the places in step groups are chosen automatically.
     pub(crate) fn compile_steps(
         &mut self,
         parsed: &JoinQuery,
         stream: Option<&Arc<str>>,
         namespaces: &Arc<[(String, String)]>,
         placement: Placement,
+        step_places: Option<&[StepPlace]>,
         on_step: &mut dyn FnMut(&PartReferences),
     ) -> Result<(Vec<QueryId>, Option<TablePlace>), XPathError> {
         let borrowed: Vec<(&str, &str)> = namespaces.iter().map(|(prefix, uri)| (&**prefix, &**uri)).collect();
@@ -97,13 +127,22 @@ impl Population {
                 None => compile_single_block(&left, &output_nodes, &self.parts, step_references),
             };
             if let Some(readings) = &quiet {
-                // A single block has no earlier step whose outputs could be asked for.
-                compiled.add_quiet(readings, &output_nodes, &mut self.parts, &|_| Vec::new());
+                compiled.add_quiet(readings, &output_nodes, &mut self.parts, &[]);
             }
             on_step(&compiled.references);
             steps.push(self.acquire_query(compiled));
             return Ok((steps, place));
         }
+        let structure = |number: usize| {
+            let keys = quiet.iter().flatten().map(|(key, reading)| (key.at, *reading));
+            self.step_structure(
+                &blocks,
+                number,
+                operators[number + 1..].iter().flat_map(PreparedOperator::readings).chain(keys),
+            )
+        };
+        let structures: Vec<_> =
+            (0..operators.len() - 1).filter(|_| self.table_planner.is_some()).map(structure).collect();
         for (number, (operator, (right, right_references))) in
             operators.into_iter().zip(sides.zip(references)).enumerate()
         {
@@ -112,25 +151,37 @@ impl Population {
             step_references.sources.extend(right_references.sources);
             step_references.pattern_nodes.extend(right_references.pattern_nodes);
             step_references.operands.extend(right_references.operands);
-            let queries = &self.queries;
-            let outputs_of = |query: QueryId| -> Vec<QueryOutput> { queries[query].key.outputs.to_vec() };
+            let earlier: Vec<&QueryKey> = steps.iter().map(|step| &self.queries[*step].key).collect();
             let mut compiled = compile_pair(
                 operator,
                 &left,
                 &right,
                 &output_nodes,
                 &mut self.parts,
-                &outputs_of,
+                &earlier,
                 std::mem::take(&mut step_references),
             );
             if let Some(readings) = quiet.as_ref().filter(|_| is_last) {
-                compiled.add_quiet(readings, &output_nodes, &mut self.parts, &outputs_of);
+                compiled.add_quiet(readings, &output_nodes, &mut self.parts, &earlier);
             }
             on_step(&compiled.references);
-            let query = self.acquire_query(compiled);
+            let step_place = match step_places {
+                Some(fixed) => fixed.iter().copied().find(|fixed| fixed.step == number && !is_last),
+                None => structures.get(number).and_then(|structure| self.place_step(number, &compiled.key, *structure)),
+            };
+            let query = match step_place {
+                Some(step_place) => self.acquire_grouped_step(compiled, step_place),
+                None => self.acquire_query(compiled),
+            };
             steps.push(query);
             if !is_last {
-                left = partial_match_side(query, &output_nodes, &mut self.parts, &mut step_references);
+                let group = self.queries[query].key.step_group;
+                let kind =
+                    group.map_or(SourceKind::PartialMatches(query), |group| self.parts.sources[group].kind.clone());
+                left = partial_match_side(kind, &output_nodes, &mut self.parts, &mut step_references);
+                if group.is_some() {
+                    left.require_step(query, self.queries[query].step_number, &mut self.parts, &mut step_references);
+                }
                 self.queries[query].partial_match_source = Some(left.source);
             }
         }

@@ -20,6 +20,8 @@ const WEIGHT: u64 = 6;
 const WEIGHT_OF_RECORDS: u64 = 32;
 /// Matching this many entries of a pattern table counts as one more run.
 const ENTRIES_PER_RUN: usize = 256;
+/// Finding this many steps of a step group for a pair counts as one more partial match.
+const STEPS_PER_VARIANT: u16 = 64;
 
 impl Population {
     /// Returns the hashes of a group and a variant for each reason why a join is not shared: a pattern node, an earlier
@@ -41,9 +43,11 @@ impl Population {
                 found.push((hash_of((group.finish(), stream)), hash_of(id)));
             }
         }
-        // Each earlier step of a chain has separate partial matches, even if only its window differs.
+        // Each earlier step of a chain has separate partial matches, or a bit in those of its step group.
         for count in 1..steps.len() {
-            found.push((self.hash_blocks(&steps[..count]).finish(), hash_of(steps[count - 1])));
+            let step = &self.queries()[steps[count - 1]];
+            let variant = hash_of((step.partial_match_source, step.step_number / STEPS_PER_VARIANT));
+            found.push((self.hash_blocks(&steps[..count]).finish(), variant));
         }
         for condition in self.linear_conditions(subscription) {
             let (mut group, mut variant) = (self.hash_blocks(steps), FixedState::default().build_hasher());

@@ -27,8 +27,8 @@ pub(crate) fn meaning_with(
     population: &Population,
     subscription: &Subscription,
 ) -> Meaning {
-    if subscription.table_place.is_some() {
-        // The stable names in a pattern table depend on other subscriptions.
+    if subscription.table_place.is_some() || !population.step_places(subscription).is_empty() {
+        // The stable names in a pattern table or a step group depend on other subscriptions.
         return meaning_alone(subscription.registration()).expect("a query that was compiled before");
     }
     let mut digest = Blake2b::<U16>::new();

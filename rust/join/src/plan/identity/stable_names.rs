@@ -7,6 +7,7 @@
 
 use crate::plan::conditions::{Condition, IndexedConstant};
 use crate::plan::parts::{EdgeId, NO_PATH, OperandId, PatternNodeId, QueryId, Reading, SourceId, SourceKind};
+use crate::plan::patterns::paths::Paths;
 use crate::plan::population::Population;
 use crate::plan::query::{STRICTLY_LATER, Total, TotalTest};
 use blake2::digest::consts::U32;
@@ -34,6 +35,15 @@ fn digest<'a>(parts: impl IntoIterator<Item = &'a [u8]>) -> StableName {
     digest.finalize().into()
 }
 
+pub(crate) fn reading_name(paths: &Paths, reading: Reading) -> String {
+    match reading {
+        Reading::Text(normal) => format!("{normal:?}"),
+        Reading::Measure(number) => format!("measure {number}"),
+        Reading::Verbatim(expression) => format!("whole {}", paths.full_text(expression)),
+        Reading::Steps => "steps".to_owned(),
+    }
+}
+
 impl<'p> StableNames<'p> {
     pub(crate) fn new(population: &'p Population) -> StableNames<'p> {
         StableNames { population, sources: HashMap::default(), pattern_nodes: HashMap::default() }
@@ -53,6 +63,7 @@ impl<'p> StableNames<'p> {
                 let path = population.paths().full_text(*path);
                 digest(stream.iter().copied().chain([path.as_bytes()]))
             }
+            SourceKind::StepGroup { id, .. } => digest([b"step group".as_slice(), &id.to_le_bytes()]),
             SourceKind::PartialMatches(query) => {
                 let query = self.query(*query);
                 digest([b"found".as_slice(), &query])
@@ -72,8 +83,8 @@ impl<'p> StableNames<'p> {
         let parent = key.parent.map_or([0; 32], |parent| self.pattern_node(parent));
         let path = match population.parts().sources[key.source].kind {
             SourceKind::Pattern { .. } => population.paths().full_text(key.path),
-            SourceKind::PartialMatches(_) if key.path == NO_PATH => "root".to_owned(),
-            SourceKind::PartialMatches(_) => key.path.to_string(),
+            _ if key.path == NO_PATH => "root".to_owned(),
+            _ => key.path.to_string(),
         };
         let name = digest([&source[..], &parent, path.as_bytes(), &key.copy.to_le_bytes()]);
         self.pattern_nodes.insert(id, name);
@@ -83,12 +94,7 @@ impl<'p> StableNames<'p> {
     pub(crate) fn operand(&mut self, id: OperandId) -> StableName {
         let operand = &self.population.parts().operands[id];
         let pattern_node = self.pattern_node(operand.pattern_node);
-        let reading = match operand.reading {
-            Reading::Text(normal) => format!("{normal:?}"),
-            Reading::Measure(number) => format!("measure {number}"),
-            Reading::Verbatim(expression) => format!("whole {}", self.population.paths().full_text(expression)),
-        };
-        digest([&pattern_node[..], reading.as_bytes()])
+        digest([&pattern_node[..], reading_name(self.population.paths(), operand.reading).as_bytes()])
     }
 
     pub(crate) fn edge(&mut self, id: EdgeId) -> StableName {

@@ -24,7 +24,7 @@ pub(super) fn cannot_fail(population: &Population, subscription: &Subscription, 
         let outputs = &population.queries()[subscription.last_step()].key.outputs;
         subscription.total.is_none()
             && outputs.get(slot).is_none_or(|output| {
-                let (_, id) = population.origin(last, output.is_left, output.pattern_node);
+                let (_, id) = population.origin(&subscription.steps[..last], output.is_left, output.pattern_node);
                 let mut ancestors = std::iter::successors(Some(&nodes[id]), |node| nodes.get(node.key.parent?));
                 ancestors.any(|node| {
                     let path = population.paths().get(node.key.path).query();

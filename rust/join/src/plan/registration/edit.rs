@@ -9,6 +9,7 @@ use crate::collections::persistent::{IdList, add_sorted, remove_sorted};
 use crate::plan::absences::doubts::{DOUBT_FILTER_BIT, doubt_filter};
 use crate::plan::compile::queries::CompiledStep;
 use crate::plan::identity::meaning::is_spelling_of;
+use crate::plan::pairs::step_groups::StepPlace;
 use crate::plan::parts::{OperandId, PatternNodeId, QueryId, SourceId, SourceKind};
 use crate::plan::patterns::paths::PathId;
 use crate::plan::population::{FilterSnapshot, Fingerprint, Population};
@@ -50,7 +51,7 @@ impl Population {
     /// If the subscription cannot be registered. A former subscription with its id then stays.
     pub fn add(&mut self, registration: Registration) -> Result<(), RegisterError> {
         self.begin_edits();
-        self.insert(registration, Placement::Automatic)
+        self.insert(registration, Placement::Automatic, None)
     }
 
     /// As [`Self::add`], but a subscription of the same id and meaning gets only the new text, and keeps its state.
@@ -125,23 +126,37 @@ impl Population {
 
     /// Compiles all subscriptions again with the given placements. Returns `None` if they have those places already.
     /// [`Self::adopt_versions`] must follow.
-    pub(crate) fn with_placements(&self, placement: impl Fn(&Subscription) -> Placement) -> Option<Population> {
+    pub(crate) fn with_placements<'s>(
+        &self,
+        placement: impl Fn(&Subscription) -> Placement,
+        step_places: impl Fn(&Subscription) -> Option<&'s [StepPlace]>,
+    ) -> Option<Population> {
         let all = || self.subscriptions.iter().map(|(_, subscription)| (subscription, placement(subscription)));
-        all().find(|(known, wanted)| matches!(wanted, Placement::Fixed(place) if *place != known.table_place))?;
+        all().find(|(known, wanted)| {
+            matches!(wanted, Placement::Fixed(place) if *place != known.table_place)
+                || step_places(known).is_some_and(|places| places != self.step_places(known))
+        })?;
         let mut placed = Population::new(QueryLimits::STORED, self.cost_limit());
         (placed.version, placed.table_planner) =
             (self.version, self.table_planner.as_ref().map(|_| Default::default()));
         // Fixed places come first, so that no other subscription takes their numbers.
         let (fixed, others): (Vec<_>, Vec<_>) = all().partition(|(_, wanted)| matches!(wanted, Placement::Fixed(_)));
         for (subscription, placement) in fixed.into_iter().chain(others) {
-            placed.insert(subscription.registration(), placement).expect("a query that was compiled before");
+            placed
+                .insert(subscription.registration(), placement, step_places(subscription))
+                .expect("a query that was compiled before");
             placed.set_warning(&subscription.id, subscription.warning.clone());
         }
         placed.finish_edits();
         Some(placed.with_limits(self.limits))
     }
 
-    fn insert(&mut self, registration: Registration, placement: Placement) -> Result<(), RegisterError> {
+    fn insert(
+        &mut self,
+        registration: Registration,
+        placement: Placement,
+        step_places: Option<&[StepPlace]>,
+    ) -> Result<(), RegisterError> {
         let Registration { id, query, namespaces, stream, parsed } = registration;
         let mut reads: Vec<Arc<str>> = parsed
             .blocks
@@ -157,7 +172,7 @@ impl Population {
         let mut equalities = IdList::new();
         let mut note_edges = |references: &PartReferences| equalities = IdList::from_slice(&references.edges);
         let (steps, table_place) =
-            self.compile_steps(&parsed, stream.as_ref(), &namespaces, placement, &mut note_edges)?;
+            self.compile_steps(&parsed, stream.as_ref(), &namespaces, placement, step_places, &mut note_edges)?;
         self.remove(&id);
         let (shape, body) = match parsed.select {
             Select::Roots => (ResultTemplate::Roots, None),
@@ -285,6 +300,7 @@ impl Population {
             stream_set: self.count_streams(&key, true),
             subscriptions: IdList::new(),
             partial_match_source: None,
+            step_number: 0,
             versions: SmallVec::new(),
             references: step.references,
             searched_nodes: step.searched_nodes,
@@ -422,6 +438,9 @@ impl Population {
         self.count_reader(id, key, false);
         self.count_streams(key, false);
         self.nodes_to_tighten.extend(self.parts.loosened_by(&query));
+        if let Some(group) = key.step_group {
+            self.parts.sources[group].grouped_steps.remove_mut(&query.step_number);
+        }
         if let Some(left) = key.left {
             self.trie.remove(&key.edges, id);
             // The earlier step stops producing partial matches with their last reader, but may still serve other

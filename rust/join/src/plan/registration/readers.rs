@@ -7,11 +7,11 @@
 use super::change_log::ChangeLog;
 use crate::collections::persistent::{IdList, add_sorted, remove_sorted};
 use crate::plan::absences::shapes::{ShapeMember, WatchPlan};
-use crate::plan::parts::{FOLLOWER_RETENTION, QueryId, Source, SourceId, SourceKind};
+use crate::plan::parts::{FOLLOWER_RETENTION, QueryId, Source, SourceId};
 use crate::plan::patterns::bounds::{Bound, BoundIndex, Dimension};
 use crate::plan::population::Population;
 use crate::plan::query::QueryKey;
-use crate::plan::streams::flows::{block_sources, streams_of};
+use crate::plan::streams::flows::streams_of;
 use crate::plan::streams::stream_sets::{StreamSetId, stream_set_id, update_count};
 use sardonyx_query::syntax::xscl::ast::OperatorKind;
 use std::sync::{Arc, OnceLock};
@@ -163,13 +163,11 @@ impl Population {
 
     /// Counts a query in its stream set and in the sources of its blocks. Returns the stream set.
     pub(super) fn count_streams(&mut self, key: &QueryKey, is_added: bool) -> StreamSetId {
-        let sides = || key.left.into_iter().chain([key.right]);
-        let (streams, sources) =
-            (streams_of(self, sides()), block_sources(self, sides()).map(|(id, _)| id).collect::<IdList>());
-        let earlier = key.left.and_then(|left| match self.parts.sources[left].kind {
-            SourceKind::PartialMatches(query) => Some(self.queries[query].stream_set),
-            SourceKind::Pattern { .. } => None,
-        });
+        let streams = streams_of(self, key.sides().map(|(_, source)| source));
+        let steps = || std::iter::successors(Some(key), |step| Some(&self.queries[self.previous_step(step)?].key));
+        let sources: IdList =
+            steps().map(|step| step.right).chain(steps().last().and_then(|first| first.left)).collect();
+        let earlier = self.previous_step(key).map(|step| self.queries[step].stream_set);
         let id = stream_set_id(&streams);
         self.stream_sets.count_query(id, &streams, earlier, key.kind == OperatorKind::Absence, is_added);
         for source in sources {

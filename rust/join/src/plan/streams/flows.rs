@@ -77,33 +77,23 @@ impl Population {
     }
 }
 
-/// Expands sources of partial matches into the sources of their blocks, last block first. Returns each with its stream.
-pub(crate) fn block_sources(
-    population: &Population,
-    sources: impl IntoIterator<Item = SourceId>,
-) -> impl Iterator<Item = (SourceId, &StreamSelector)> {
-    let mut open: SmallVec<[SourceId; 4]> = sources.into_iter().collect();
-    std::iter::from_fn(move || {
-        loop {
-            let source = open.pop()?;
-            match population.parts().sources.get(source).map(|source| &source.kind) {
-                Some(SourceKind::Pattern { stream, .. }) => return Some((source, stream)),
-                Some(SourceKind::PartialMatches(query)) => {
-                    let key = &population.queries()[*query].key;
-                    open.extend(key.left.into_iter().chain([key.right]));
-                }
-                None => {}
-            }
-        }
-    })
-}
-
-/// Returns the stream of every block behind `sources`.
+/// Returns the stream of every block behind `sources`, last block first.
 pub(crate) fn streams_of(
     population: &Population,
     sources: impl IntoIterator<Item = SourceId>,
 ) -> SmallVec<[StreamSelector; 2]> {
-    block_sources(population, sources).map(|(_, stream)| stream.clone()).collect()
+    let (mut open, mut found) = (SmallVec::<[SourceId; 4]>::from_iter(sources), SmallVec::new());
+    while let Some(source) = open.pop() {
+        match population.parts().sources.get(source).map(|source| &source.kind) {
+            Some(SourceKind::Pattern { stream, .. }) => found.push(stream.clone()),
+            Some(SourceKind::PartialMatches(query)) => {
+                open.extend(population.queries()[*query].key.sides().map(|(_, source)| source));
+            }
+            Some(SourceKind::StepGroup { streams, .. }) => found.extend(streams.iter().cloned()),
+            None => {}
+        }
+    }
+    found
 }
 
 /// Returns the stream of a source's last block. The source's tuples expire with the slowest reader of that stream.
@@ -112,5 +102,6 @@ pub(crate) fn last_stream(population: &Population, source: SourceId) -> Option<&
     match &population.parts().sources.get(source)?.kind {
         SourceKind::Pattern { stream, .. } => stream.as_deref(),
         SourceKind::PartialMatches(query) => last_stream(population, population.queries()[*query].key.right),
+        SourceKind::StepGroup { streams, .. } => streams[0].as_deref(),
     }
 }

@@ -7,6 +7,7 @@ pub(super) mod expiry;
 pub(crate) mod lifecycle;
 pub(crate) mod measures;
 pub(crate) mod shared_texts;
+pub(crate) mod step_sets;
 pub(crate) mod tuple;
 pub(crate) mod twins;
 pub(crate) mod values;

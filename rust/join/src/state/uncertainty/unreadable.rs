@@ -10,12 +10,13 @@ use crate::plan::parts::{OperandId, QueryId, SourceKind};
 use crate::plan::patterns::verbatim::{typed_parts, verbatim_texts};
 use crate::plan::population::Population;
 use foldhash::fast::FixedState;
-use hashbrown::HashMap;
+use hashbrown::{HashMap, HashSet};
 use sardonyx_query::eval::Evaluator;
 use sardonyx_query::library::xpath1_number::to_number;
 use sardonyx_query::library::{AtomicType, parse_double};
 use sardonyx_query::lint::converter::Converter;
 use smallvec::SmallVec;
+use std::collections::VecDeque;
 use std::sync::Arc;
 
 /// After an edit, the forms are scanned again only once one value has been checked for every this many forms.
@@ -101,19 +102,15 @@ fn misreading(conversion: Conversion, text: &str) -> Option<Misreading> {
     is_unreadable.then_some(Misreading::Unreadable)
 }
 
-/// Returns the conversions of a form. Operands of partial matches are traced back to their blocks, where values are
-/// checked.
-fn conversions_of(population: &Population, form: &Form) -> impl Iterator<Item = OperandConversion> {
-    let parts = population.parts();
-    form.conversions().filter_map(move |(operand, conversion)| {
-        let (mut pattern_node, reading) = (parts.operands[operand].pattern_node, parts.operands[operand].reading);
-        while let SourceKind::PartialMatches(query) = parts.sources[parts.pattern_nodes[pattern_node].key.source].kind {
-            let position = parts.pattern_nodes[pattern_node].key.path as usize;
-            pattern_node = population.queries()[query].key.outputs[position].pattern_node;
-        }
-        let mut operands = parts.pattern_nodes[pattern_node].operands.iter().copied();
-        Some((operands.find(|candidate| parts.operands[*candidate].reading == reading)?, conversion))
-    })
+/// Given an operand of the partial matches of `step`, returns the operand that its value is copied from. Returns `None`
+/// for the operand of a block, where values are checked.
+fn copied_from(population: &Population, step: QueryId, operand: OperandId) -> Option<OperandId> {
+    let (parts, step) = (population.parts(), &population.queries()[step]);
+    let (copy, reading) =
+        (&parts.pattern_nodes[parts.operands[operand].pattern_node].key, parts.operands[operand].reading);
+    step.partial_match_source.filter(|source| *source == copy.source)?;
+    let origin = &parts.pattern_nodes[step.key.outputs[copy.path as usize].pattern_node];
+    origin.operands.iter().copied().find(|candidate| parts.operands[*candidate].reading == reading)
 }
 
 impl UnreadableValues {
@@ -151,9 +148,17 @@ impl UnreadableValues {
         }
         (self.version, self.synced_at) = (Some(population.version()), self.checked_count);
         self.conversions.clear();
-        for (operand, conversion) in population.forms().iter().flat_map(|form| conversions_of(population, form)) {
-            let known = self.conversions.entry(operand).or_default();
-            known.extend((!known.contains(&conversion)).then_some(conversion));
+        let (parts, mut seen) = (population.parts(), HashSet::<_, FixedState>::default());
+        let mut open: VecDeque<_> = population.forms().iter().flat_map(Form::conversions).collect();
+        while let Some((operand, conversion)) = open.pop_front() {
+            let source = &parts.sources[parts.pattern_nodes[parts.operands[operand].pattern_node].key.source];
+            let origin = |step: &QueryId| Some((copied_from(population, *step, operand)?, conversion));
+            match &source.kind {
+                _ if !seen.insert((operand, conversion)) => {}
+                SourceKind::Pattern { .. } => self.conversions.entry(operand).or_default().push(conversion),
+                SourceKind::PartialMatches(step) => open.extend(origin(step)),
+                SourceKind::StepGroup { .. } => open.extend(source.grouped_steps.values().filter_map(origin)),
+            }
         }
         self.warned.retain(|((operand, _), _), _| self.conversions.contains_key(operand));
     }
@@ -169,15 +174,16 @@ impl UnreadableValues {
         let warned = LastWarning { time, version: population.version(), checked_count: self.checked_count };
         self.warned.insert((conversion, misreading), warned);
         // Many subscriptions share a form, which is analysed once.
-        let mut forms: HashMap<*const Form, bool, FixedState> = HashMap::default();
-        let mut converts = |id: &QueryId| {
-            population.queries()[*id].key.condition.as_ref().is_some_and(|condition| {
-                let read = || conversions_of(population, &condition.form).any(|other| other == conversion);
-                *forms.entry(Arc::as_ptr(&condition.form)).or_insert_with(read)
+        let mut forms: HashMap<*const Form, Vec<OperandConversion>, FixedState> = HashMap::default();
+        let mut converts = |steps: &[QueryId]| {
+            let trace = |operand, step: &QueryId| copied_from(population, *step, operand).unwrap_or(operand);
+            steps.iter().filter_map(|id| population.queries()[*id].key.condition.as_ref()).any(|condition| {
+                let of_form =
+                    forms.entry(Arc::as_ptr(&condition.form)).or_insert_with(|| condition.form.conversions().collect());
+                of_form.iter().any(|(operand, applied)| (steps.iter().rfold(*operand, trace), *applied) == conversion)
             })
         };
-        let affected =
-            population.subscriptions().iter().filter(|(_, subscription)| subscription.steps.iter().any(&mut converts));
+        let affected = population.subscriptions().iter().filter(|(_, subscription)| converts(&subscription.steps));
         self.unreported.extend(affected.map(|(_, subscription)| (misreading, subscription.id.clone())));
     }
 }

@@ -1,0 +1,123 @@
+//! *Step groups*, which let chains that differ in the constants of an earlier step share their partial matches.
+//!
+//! The steps of a group remain separate queries, each with a number, but feed one source. A pair becomes one partial
+//! match, which lists the steps that it satisfies (`state/tuples/step_sets.rs`). The next steps all read that source,
+//! and so share their edges, forms and watches as joins of two blocks do. Each accepts only the partial matches that
+//! list its previous step.
+//!
+//! As in a pattern table, the first and the last listed number are measures, and a number is two bounds. A number may
+//! be reused, since its new subscriptions are too new to see the stored partial matches.
+
+use crate::plan::compile::queries::CompiledStep;
+use crate::plan::parts::{OperandId, QueryId, SourceKind};
+use crate::plan::population::Population;
+use crate::plan::query::QueryKey;
+use crate::plan::streams::flows::streams_of;
+use crate::plan::subscription::Subscription;
+use sardonyx_index::bytes::{Read, Reader, Writer};
+use std::sync::Arc;
+
+/// The first steps of a structure keep separate partial matches, so that a few chains never pay for a group.
+const SEPARATE_STEPS: u8 = 4;
+/// Keeps the list in a partial match within 2 kB.
+const CAPACITY: StepNumber = 1 << 14;
+
+/// A hash of the structure that the steps of a group have in common, plus the number of full groups before it.
+pub(crate) type StepGroupId = u128;
+pub(crate) type StepNumber = u16;
+
+/// The previous step of a query whose left source is that of a step group.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub(crate) struct GroupedStep {
+    pub(crate) query: QueryId,
+    pub(crate) number: StepNumber,
+    /// The operand under which a partial match lists its steps.
+    pub(crate) steps_operand: OperandId,
+}
+
+/// Which step of a subscription is in a group, and where. This depends on earlier registrations, so saved states
+/// record it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct StepPlace {
+    pub(crate) step: usize,
+    group: StepGroupId,
+    number: StepNumber,
+}
+
+impl StepPlace {
+    pub(crate) const ENCODED_BYTES: usize = 24;
+
+    pub(crate) fn write(&self, writer: &mut Writer) {
+        writer.write_u32(self.step as u32);
+        writer.write_u64(self.group as u64);
+        writer.write_u64((self.group >> 64) as u64);
+        writer.write_u32(self.number.into());
+    }
+
+    pub(crate) fn read(reader: &mut Reader<'_>) -> Read<StepPlace> {
+        let (step, low, high) = (reader.read_u32()? as usize, reader.read_u64()?, reader.read_u64()?);
+        let group = (StepGroupId::from(high) << 64) | StepGroupId::from(low);
+        Ok(StepPlace { step, group, number: reader.read_u32()? as StepNumber })
+    }
+}
+
+impl Population {
+    /// The step whose pairs a query continues.
+    pub(crate) fn previous_step(&self, key: &QueryKey) -> Option<QueryId> {
+        match self.parts.sources[key.left?].kind {
+            SourceKind::PartialMatches(query) => Some(query),
+            _ => key.after.map(|step| step.query),
+        }
+    }
+
+    pub(crate) fn step_places(&self, subscription: &Subscription) -> Vec<StepPlace> {
+        let place = |(step, id): (usize, &QueryId)| {
+            let query = &self.queries[*id];
+            let SourceKind::StepGroup { id, .. } = self.parts.sources[query.key.step_group?].kind else { return None };
+            Some(StepPlace { step, group: id, number: query.step_number })
+        };
+        subscription.steps.iter().enumerate().filter_map(place).collect()
+    }
+
+    fn group_source(&self, key: &QueryKey, id: StepGroupId) -> SourceKind {
+        let streams = streams_of(self, key.sides().map(|(_, source)| source));
+        SourceKind::StepGroup { id, streams: Arc::from(&streams[..]) }
+    }
+
+    /// Chooses the place for an earlier step of a new chain, or `None` if it should have an ordinary source. Every
+    /// choice gives the same answers.
+    pub(crate) fn place_step(&mut self, step: usize, key: &QueryKey, structure: StepGroupId) -> Option<StepPlace> {
+        if self.query_ids.get(key).is_some_and(|known| self.queries[*known].partial_match_source.is_some()) {
+            return None;
+        }
+        let mut place = StepPlace { step, group: structure, number: 0 };
+        while let Some(source) = self.parts.find_source(&self.group_source(key, place.group)) {
+            let known = self.query_ids.get(&QueryKey { step_group: Some(source), ..key.clone() });
+            let next = self.parts.sources[source].grouped_steps.last().map_or(0, |(last, _)| last.saturating_add(1));
+            let number = known.map_or(next, |known| self.queries[*known].step_number);
+            if number < CAPACITY {
+                return Some(StepPlace { number, ..place });
+            }
+            place.group = place.group.wrapping_add(1);
+        }
+        let separate = self.separate_steps.get(&structure).copied().unwrap_or(0);
+        if separate == SEPARATE_STEPS {
+            return Some(place);
+        }
+        self.separate_steps.insert_mut(structure, separate + 1);
+        None
+    }
+
+    /// Interns a step as a member of a group.
+    pub(crate) fn acquire_grouped_step(&mut self, mut step: CompiledStep, place: StepPlace) -> QueryId {
+        let (source, _) = self.parts.acquire_source(self.group_source(&step.key, place.group));
+        step.references.sources.push(source);
+        step.key.step_group = Some(source);
+        let query = self.acquire_query(step);
+        if self.queries[query].ref_count == 1 {
+            self.queries[query].step_number = place.number;
+            self.parts.sources[source].grouped_steps.insert_mut(place.number, query);
+        }
+        query
+    }
+}

@@ -1,0 +1,55 @@
+"""Compares a broker that has pattern tables and step groups with a broker that has neither."""
+
+from dataclasses import astuple
+from datetime import timedelta
+from pathlib import Path
+from random import Random
+
+from sardonyx import Broker, BrokerSettings, JoinSettings, _core
+from tests.support.generators.composed.documents import NOW, events
+from tests.support.generators.composed.slots import Shape, Slot
+
+SETTINGS = BrokerSettings(threads=1, joins=JoinSettings(lateness=timedelta(minutes=1)))
+SLOTS = (
+    Slot(lambda random: random.randint(100, 220), None),
+    Slot(lambda random: random.randint(2, 9), None),
+    Slot(lambda random: f"'q{random.getrandbits(30):x}'", None),
+)
+
+
+def rows_of(shape: Shape, count: int) -> list[tuple[str, str, str]]:
+    return [(str(number), query, "xscl") for number, query in enumerate(shape.queries(count))]
+
+
+def broker_without_tables(folder: Path) -> Broker:
+    """An empty broker with an index as Spark loads it."""
+    broker = Broker(SETTINGS)
+    broker.save(folder / "empty.sdx")
+    broker._adopt(_core.Index.load(str(folder / "empty.sdx")), SETTINGS, None)
+    return broker
+
+
+def answers(shape: Shape, first: Broker, second: Broker) -> list[str]:
+    """Subscriptions come and go, and `second` takes over the state after registering them in another order."""
+    random, rows = Random(shape.seed), rows_of(shape, 72)
+    stream = events(24, lines=2, keys=2, gap=timedelta(seconds=30))
+    stream.sort(key=lambda document: int(document.document_id[1:]) + random.uniform(0, 2))
+    assert not first.register_many(rows[:48]).refused
+    reports = [first.publish_many([document]) for document in stream[:8]]
+    for name, *_ in rows[12:24]:
+        first.unregister(name)
+    first.register_many(rows[48:60] + rows[20:24])
+    reports.append(first.publish_many(stream[8:14]))
+    second.register_many(random.sample(rows, 66))
+    second.joins.restore(first.joins.save())
+    reports += [second.publish_many(stream[14:]), second.advance(NOW + timedelta(hours=1))]
+    assert not any(report.dead_letters for report in reports)
+    return sorted(repr((step, astuple(item))) for step, report in enumerate(reports) for item in report)
+
+
+def assert_tables_change_no_answer(shape: Shape, folder: Path) -> list[str]:
+    expected = answers(shape, broker_without_tables(folder), broker_without_tables(folder))
+    assert answers(shape, Broker(SETTINGS), Broker(SETTINGS)) == expected, shape
+    # Earlier releases have saved their states without tables.
+    assert answers(shape, broker_without_tables(folder), Broker(SETTINGS)) == expected, shape
+    return expected

@@ -1,0 +1,80 @@
+"""Chains that differ in the constants of earlier steps share their partial matches, and keep their answers."""
+
+from datetime import timedelta
+from pathlib import Path
+
+import pytest
+
+from sardonyx import Broker, BrokerSettings, Document, JoinSettings
+from tests.joins.sharing import SLOTS, assert_tables_change_no_answer, rows_of
+from tests.support.drivers.composed import Population
+from tests.support.generators.composed.documents import NOW, events
+from tests.support.generators.composed.slots import Shape
+
+FIRST_STEPS = {
+    "thresholds": "S/order/line[price > «0»][code->a][qty->p] JOIN{a = b, «1» min} S/shipment/line[code->b]",
+    "where": "S/order[code->a][qty->p] FOLLOWED BY{a = b WHERE q > «0» or p < «1», «1» min} S/*[code->b][price->q]",
+    "sources": "S/order[line/tag = 't«1»'][code->a][qty->p] PRECEDED BY{a = b, «0» s} S/*[line/qty != «1»][code->b]",
+    "next": "SELECT <r>{$a}</r> FROM S/order[line/code->a][qty->p] NEXT{a = b, «1» min} S/*/line[price > «0»][code->b]",
+}
+LATER_STEPS = {
+    "pair": " JOIN{a = c WHERE r > p - «1», «0» s} S/payment[.//code->c][qty->r]",
+    "absence": " NOT FOLLOWED BY{a = c, «0» s} S/payment[tag = 't«1»'][.//code->c]",
+    "two": " NEXT{a = c, «0» s} S/payment[.//code->c] FOLLOWED BY{c = d, «0» s} S/order[.//code->d] QUIET{a, «1» s}",
+}
+
+
+def event(name: str, second: int, content: str = "") -> Document:
+    return Document(f"{name}{second}", f"<{name}><k/>{content}</{name}>", timestamp=NOW + timedelta(seconds=second))
+
+
+@pytest.mark.parametrize("later", LATER_STEPS)
+@pytest.mark.parametrize("first", FIRST_STEPS)
+def test_answers_across_edits_and_a_restart(first: str, later: str, tmp_path: Path) -> None:
+    assert assert_tables_change_no_answer(Shape("xscl", 0, FIRST_STEPS[first] + LATER_STEPS[later], SLOTS), tmp_path)
+
+
+@pytest.mark.parametrize("first", FIRST_STEPS)
+def test_the_state_does_not_grow_with_the_chains(first: str) -> None:
+    shape = Shape("xscl", 0, FIRST_STEPS[first] + " NOT FOLLOWED BY{a = c, «0» h} S/refund[code->c]", SLOTS)
+    small, large = (Population(shape, count).broker for count in (100, 400))
+    for broker in (small, large):
+        broker.publish_many(events(12, lines=2, keys=1, gap=timedelta(minutes=1)))
+    assert 0 < large.stats()["join_deadlines"] < 1.5 * small.stats()["join_deadlines"]
+
+
+@pytest.mark.parametrize("last", ["FOLLOWED BY{a = c, 1 h} /c", "NOT FOLLOWED BY{a = c, 1 h} /c[n = '#']"])
+@pytest.mark.parametrize("period", [3, 290])
+def test_only_the_chains_of_a_partial_match_continue(last: str, period: int) -> None:
+    query = "/a[k->a] FOLLOWED BY{a = b WHERE v = %d, 1# s} /b[k->b][v->v] " + last + "[k->c]"
+    broker = Broker()
+    broker.register_many((str(n), query.replace("#", str(n)) % (n % period), "xscl") for n in range(600))
+    documents = [event("a", 0), event("b", 1, "<v>2</v>"), event("c", 2), event("c", 10_000)]
+    assert sorted(int(item.subscription_id) for item in broker.publish_many(documents)) == list(range(2, 600, period))
+
+
+def test_chains_of_different_versions_share_the_pairs_of_next() -> None:
+    broker = Broker()
+    for n in range(1, 30):
+        query = f"/a[k->a] NEXT{{a = b, {n} h}} /b[k->b] NOT FOLLOWED BY{{a = c, 9 h}} /c[k->c]"
+        broker.register(str(n), query, language="xscl")
+    broker.publish_many([event("a", 0), event("b", 1), event("b", 10_000)])
+    assert broker.stats()["join_deadlines"] == 5
+    assert len(broker.advance(NOW + timedelta(days=1)).notifications) == 29
+
+
+def test_a_chain_with_many_partial_matches_of_its_own_fails_alone() -> None:
+    broker = Broker(BrokerSettings(joins=JoinSettings(state_bytes=1_000_000)))
+    query = "/a[k->a] FOLLOWED BY{a = b, %d s} /b[k->b] NOT FOLLOWED BY{a = c, 1 h} /c[k->c]"
+    broker.register_many((str(window), query % window, "xscl") for window in [*range(1, 9), 3600])
+    documents = [*(event("a", n) for n in range(60)), *(event("b", n) for n in range(60, 160))]
+    letters = broker.publish_many(documents).dead_letters
+    assert {letter.subscription_id for letter in letters} == {"3600"}
+
+
+def test_the_meaning_of_a_chain_does_not_depend_on_its_group() -> None:
+    rows = rows_of(Shape("xscl", 0, FIRST_STEPS["thresholds"] + LATER_STEPS["pair"], SLOTS), 10)
+    crowded, alone = Broker(), Broker()
+    crowded.register_many(rows)
+    alone.register_many(rows[-1:])
+    assert crowded.index.join_meaning("9") == alone.index.join_meaning("9") != crowded.index.join_meaning("8")
