@@ -276,7 +276,7 @@ class Limits(Settings, OldLimits, frozen=True):
     )
 
     def for_core(self) -> dict[str, int | str]:
-        """The limits as the core takes them: without `cost_limit`, `repair` and those of unpacking."""
+        """The limits as the core takes them: without `cost_limit`, `repair` and the limits for unpacking."""
         unpacking = {"unpacked_bytes", "unpacked_ratio", "archive_members", "archive_depth"}
         return self.model_dump(exclude={"cost_limit", "repair", *unpacking})
 

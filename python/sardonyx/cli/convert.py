@@ -76,8 +76,8 @@ def convert(
     """Turn XML files, folders, archives or dumps into tables.
 
     Without fields, it drafts them from the first documents and from any argument that ends in .xsd, and finds the
-    records of a dump. Values that no drafted field takes are in `rescued`. What cannot be read is in the table
-    dead_letters, and gives the exit code 3. DOCUMENT is as for `sardonyx match`.
+    records of a dump. Values that no drafted field takes are in `rescued`. Unreadable documents are in the table
+    dead_letters, and give the exit code 3. DOCUMENT is as for `sardonyx match`.
 
     \b
     Examples:

@@ -26,7 +26,7 @@ from sardonyx.tables.layouts import OWN_COLUMNS
 @click.option("--samples", type=click.IntRange(1), default=SAMPLES, show_default=True,
               help="How many of the first documents to read.")  # fmt: skip
 @click.option("--root", metavar="NAME",
-              help="The root element, for a schema without samples.  [default: all outermost ones]")  # fmt: skip
+              help="The root element, for a schema without samples.  [default: all outermost elements]")  # fmt: skip
 @click.argument("documents", nargs=-1, required=True, metavar="DOCUMENT...")
 @click.pass_context
 def draft_fields(

@@ -74,7 +74,7 @@ class Field:
     options: Mapping[str, Any] = field(default_factory=dict)
     members: tuple[Field, ...] = ()
     content: str | None = None
-    """Which text of an element it reads, if it says so: `all`, `own` or `xml`."""
+    """The content that the field reads, if declared: `all` text, `own` (the direct text nodes) or `xml`."""
     is_rescued: bool = False
     """Whether it is the column of the values that no other field reads."""
 

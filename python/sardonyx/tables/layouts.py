@@ -88,7 +88,7 @@ class LinkedTables:
         return _Linked(name, self.schemas[name], children)
 
     def _table_name(self, array: Field) -> str:
-        """The array's own name, or else its full name, in characters that suit files and SQL."""
+        """The array's unqualified name, or else its full name, in characters that suit files and SQL."""
         plain = (re.sub(r"\W+", "_", name).strip("_") or "table" for name in (array.name, array.full_name))
         return _free_name([name.encode()[:_NAME_BYTES].decode(errors="ignore") for name in plain], self._taken_tables)
 

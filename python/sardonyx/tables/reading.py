@@ -55,7 +55,7 @@ def read_tables(
     `read_documents`, and `repair` sets `Limits.repair`.
 
     The table `documents` has a row for each document, or for each element of the array `explode`. With `linked`, each
-    array is a table of its own instead. What cannot be read is in the table `dead_letters`.
+    array is a separate table instead. Unreadable documents are in the table `dead_letters`.
 
     This call reads only the sample. Raises `FileNotFoundError` if a path names nothing, and `SettingsError` for a wrong
     argument or if there is nothing to draft from.

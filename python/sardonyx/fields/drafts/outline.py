@@ -43,12 +43,12 @@ class Node:
     step: str
     """Such as `p:name` or `@name`. A root has `*` if the documents have several root elements."""
     value: ValueType | None = None
-    """None if it has no text of its own. A node without children is then read as a string."""
+    """None if the node has no direct text. A node without children is then read as a string."""
     children: list[Node] = field(default_factory=list)
     """Attributes and elements, with distinct steps."""
     is_repeated: bool = False
     text: Literal["own"] | None = None
-    """Set if its value is its own text, beside child elements."""
+    """Set if the value is only the direct text, without the text of child elements."""
 
 
 @dataclass

@@ -70,9 +70,9 @@ class _Seen:
     with_text: int = 0
     with_elements: int = 0
     has_words: bool = False
-    """Whether its own text is more than punctuation."""
+    """Whether the direct text is more than punctuation."""
     has_sentences: bool = False
-    """Whether some element has words of its own on both sides of a child element, and text in its children."""
+    """Whether some element has direct text with words on both sides of a child element, and text in its children."""
     whole_text: str = ""
     """The string-value of the first element that has both text and child elements."""
 
