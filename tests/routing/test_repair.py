@@ -1,10 +1,13 @@
 """A site repairs what is published there, so that other sites get well-formed documents."""
 
+from unittest.mock import Mock
+
 import pytest
 
 from sardonyx import Broker, BrokerSettings, Limits, Subscription
 from sardonyx.kafka.records import Received
 from sardonyx.routing import Network, Router, Sites
+from sardonyx.routing.kafka import SiteSettings, worker
 from sardonyx.routing.kafka.data.outbox import route
 
 ON, LINKS = BrokerSettings(limits=Limits(repair=True)), [("paris", "oslo")]
@@ -26,3 +29,13 @@ def test_records_of_kafka(caplog):
     assert caplog.messages == ["1 malformed document was repaired so far, 'm1': bare_ampersand in 1"]
     (letter,) = route(Router("paris", Sites(LINKS), Broker()), received, {})
     assert b"limits.repair" in letter.value
+
+
+def test_a_worker_logs_its_total_when_it_stops(monkeypatch, caplog):
+    for needs_kafka in ("Control", "Dispatcher", "RoutingStage", "require_topics"):
+        monkeypatch.setattr(worker, needs_kafka, Mock())
+    clusters = {site: {"bootstrap.servers": f"127.0.0.1:{port}"} for port, site in enumerate(LINKS[0], 1)}
+    paris = worker.Worker(SiteSettings(site="paris", links=LINKS, clusters=clusters, limits=ON.limits))
+    route(paris.router, [Received(b"m1", b"<v>Q&A</v>", None, 0, offset) for offset in range(3)], {})
+    paris.run()
+    assert caplog.messages[-1].startswith("paris: 3 malformed documents were repaired since this worker started")

@@ -56,3 +56,12 @@ def test_tasks_go_on_where_others_ended(room: int, monkeypatch: pytest.MonkeyPat
     assert keys == list(range(7, 50))
     assert streams == [b"s" if n % 2 else None for n in keys]
     assert (tasks > 1) == (room < 10**9)
+
+
+def test_each_task_logs_all_its_repairs(caplog: pytest.LogCaptureFixture) -> None:
+    published = batch(range(3)).set_column(1, "value", pa.array([b"<a>Q&A</a>"] * 3)).set_column(6, "site", pa.nulls(3))
+    no_index: Any = None
+    task = route_task.RouteTask("a", (), no_index, no_index, Limits(repair=True), 10**9)
+    for _ in range(2):
+        list(task.records([published]))
+    assert caplog.messages == ["3 malformed documents were repaired in a task, such as '0': bare_ampersand in 3"] * 2

@@ -64,5 +64,7 @@ class Worker:
             self.dispatcher.start()
             self._stage.run(self._stop)
         finally:
+            for warning in self.router.broker._repairer.tally.warnings(" since this worker started"):
+                LOG.warning("%s: %s", self.settings.site, warning)
             self.dispatcher.close()
             self.control.close()

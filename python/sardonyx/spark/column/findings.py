@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import logging
+import uuid
 from dataclasses import dataclass
 
 from sardonyx.fields import FieldTally
@@ -24,7 +25,11 @@ class Findings:
 
     def log(self, scope: str = " in a task") -> None:
         """Log the warnings, for `logging_on_driver`."""
-        for warning in (*self.repairs.warnings(scope), *(self.fields.warnings() if self.fields else ())):
+        for warning in self.repairs.warnings(scope):
+            # Without a document id, the driver would take equal counts of two tasks for a repeat.
+            topic = warning if self.repairs.example else uuid.uuid4().hex
+            _LOG.warning("%s", warning, extra={"sardonyx_topic": topic})
+        for warning in self.fields.warnings() if self.fields else ():
             _LOG.warning("%s", warning)
         if self.fields and (summary := self.fields.rescued_summary()):
             paths = sorted(path for path, _ in self.fields.rescued_paths(_TELLING_PATHS))

@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, Any
 import pyarrow as pa
 
 from sardonyx.broker import Broker
+from sardonyx.inputs.repair import Repairer
 from sardonyx.kafka.loop import next_size
 from sardonyx.kafka.records import Received, Record
 from sardonyx.notification_ids import IdRule
@@ -25,6 +26,7 @@ from sardonyx.routing.shards import Handover, header, match_handed
 from sardonyx.routing.source_routes import SourceRoutes
 from sardonyx.routing.versions import Versions
 from sardonyx.settings import BrokerSettings, JoinSettings, Limits
+from sardonyx.spark.column.findings import Findings
 from sardonyx.spark.task_overhead import reduce_task_overhead
 from sardonyx.spark.worker import IndexReference
 
@@ -90,13 +92,14 @@ class RouteTask:
         """
         reduce_task_overhead()
         room, most, is_full = self.room, 1, False
+        repairer = Repairer(self.limits)
         for batch in batches:
             # Spark sends all documents, whether they are wanted or not.
             documents = [] if is_full else [one for one in _received(batch) if self._is_new(one)]
             while documents and not is_full:
                 part = _first(documents, most, room)
                 documents = documents[len(part) :]
-                records = route(self._router(), part, self.sources, self.handover, self.key_is_id)
+                records = route(self._router(), part, self.sources, self.handover, self.key_is_id, repairer)
                 most = next_size(len(part), weight(records))
                 reached: dict[tuple[str, int], tuple[int, int]] = {}
                 for one in part:
@@ -106,6 +109,7 @@ class RouteTask:
                 yield _row(row, self._earliest(part))
                 room -= len(row)
                 is_full = room <= 0
+        Findings(repairer.tally).log()
         if is_full:
             yield _row(None, {})
 

@@ -10,6 +10,7 @@ from itertools import groupby
 from typing import Any
 
 from sardonyx.errors import SettingsError
+from sardonyx.inputs.repair import Repairer
 from sardonyx.kafka import clients
 from sardonyx.kafka.clients import Consumer, KafkaError, KafkaException, Message, TopicPartition
 from sardonyx.kafka.records import Received, Record
@@ -37,11 +38,12 @@ def route(
     sources: Mapping[str, Mapping[str, Any]],
     handover: Handover | None = None,
     key_is_id: bool = True,
+    repairer: Repairer | None = None,
 ) -> list[Record]:
     """What records of `documents` and of links lead to; `sources` are this site's, which may change meanwhile.
 
     With a `handover` the router only forwards, and a second stage gets the documents. A record whose topic begins with
-    `INELIGIBLE` is only a count for `Outbox.commit`.
+    `INELIGIBLE` is only a count for `Outbox.commit`. A `repairer` counts the repairs instead of the router's broker.
     """
     routes, limits = source_routes(router.site, router.sites), router.broker.settings.limits
     read = partial(
@@ -50,7 +52,7 @@ def route(
         sources=dict(sources),
         limits=limits,
         key_is_id=key_is_id,
-        repairer=router.broker._repairer,
+        repairer=repairer or router.broker._repairer,
     )
     records: list[Record] = []
     for detour, group in groupby(received, routes.detour):
