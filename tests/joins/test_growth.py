@@ -125,6 +125,10 @@ def test_a_key_that_many_patterns_share_has_an_index() -> None:
     assert_flat("number", *(rule.replace("/l", f"/l[@k != 'x{n}']") for n in range(20)))
 
 
+def test_a_rare_partner_is_found_without_walking_the_other_documents_of_its_key() -> None:
+    assert_flat("number", join("JOIN", "", "1 h").replace("/l", "/l[@v = '0']"))
+
+
 def test_constants_on_both_sides_of_all_values_rule_them_out() -> None:
     assert_flat("number", *(join("FOLLOWED BY", f"old + 9 = {limit}", "1 h") for limit in (1, 9999)))
 
@@ -176,6 +180,8 @@ def test_suppressed_pairs_are_skipped_after_next() -> None:
         join("JOIN", "contains(new, old) or new > old + 5", "1 h"),
         join("FOLLOWED BY", "", "270 s") + " QUIET{old, 1 h}",
         join("FOLLOWED BY", "", "270 s") + " NOT FOLLOWED BY{a = c, 1 h} /end[@k->c]",
+        join("FOLLOWED BY", "", "270 s") + " NEXT{a = c, 1 h} /end[@k->c]",
+        join("FOLLOWED BY", "", "270 s") + " FOLLOWED BY{a = c WHERE v = 'void', 1 h} /l[@k->c][@v->v]",
     ],
 )
 def test_only_the_join_that_is_slow_on_a_busy_key_is_warned_of(rule: str, caplog: pytest.LogCaptureFixture) -> None:

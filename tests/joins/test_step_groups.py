@@ -72,6 +72,22 @@ def test_a_chain_with_many_partial_matches_of_its_own_fails_alone() -> None:
     assert {letter.subscription_id for letter in letters} == {"3600"}
 
 
+def test_the_chains_of_a_group_are_warned_of_a_busy_key() -> None:
+    broker, windows = Broker(), [1, 2, 3, 4, 500, 600]
+    query = "/a[k->a] FOLLOWED BY{a = b, %d s} /b[k->b] NEXT{a = c, 1 h} /c[k->c]"
+    broker.register_many((str(window), query % window, "xscl") for window in windows)
+    broker.publish_many(event("ab"[n >= 130], n) for n in range(150))
+    assert {subject for kind, subject in broker.joins.for_owners if kind == "hot_key"} == {"500", "600"}
+
+
+def test_only_the_chains_that_read_a_malformed_value_are_warned() -> None:
+    broker = Broker()
+    query = "/a[n = '%d'][k->a][v->v] FOLLOWED BY{a = b, 1 h} /b[k->b] JOIN{a = c WHERE v > 1, 1 h} /c[k->c]"
+    broker.register_many((str(n), query % n, "xscl") for n in range(9))
+    broker.publish(event("a", 0, "<n>7</n><v>1,50</v>"))
+    assert [subject for _, subject in broker.joins.for_owners] == ["7"]
+
+
 def test_the_meaning_of_a_chain_does_not_depend_on_its_group() -> None:
     rows = rows_of(Shape("xscl", 0, FIRST_STEPS["thresholds"] + LATER_STEPS["pair"], SLOTS), 10)
     crowded, alone = Broker(), Broker()

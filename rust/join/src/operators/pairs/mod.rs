@@ -38,7 +38,7 @@ use crate::state::tuples::tuple::{DocumentId, Tuple};
 use condition_index::TuplePair;
 use decisions::{CandidateQuery, Decision, DecisionCache, NO_EDGES, PairScope, gap_between};
 use foldhash::fast::FixedState;
-use grouped_matches::{GroupedMatches, needs_deduplication};
+use grouped_matches::{GroupedMatches, STEP_COST, needs_deduplication};
 use hashbrown::HashMap;
 use hashbrown::hash_map::Entry;
 use posting_lists::ListPlan;
@@ -376,11 +376,8 @@ impl PairOperator<'_> {
                 run.output.count += (forward + two_way) as u64;
                 continue;
             }
-            for candidate in decision.forward[..forward].iter().chain(&decision.two_way[..two_way]) {
-                if candidate.since <= version {
-                    self.check_candidate(run, candidate, tuple, other, is_left);
-                }
-            }
+            let candidates = decision.forward[..forward].iter().chain(&decision.two_way[..two_way]);
+            self.check_candidates(run, candidates.copied(), version, tuple, other, is_left);
         }
     }
 
@@ -405,9 +402,7 @@ impl PairOperator<'_> {
         // Each query that is found pays for itself.
         let search = visited.saturating_sub(found.len() as u64);
         if run.budget.cost.charge(Payer::for_source(run.population, tuple.source), search) {
-            for candidate in found.iter().filter(|candidate| candidate.since <= version) {
-                self.check_candidate(run, candidate, tuple, other, is_left);
-            }
+            self.check_candidates(run, found.into_iter(), version, tuple, other, is_left);
         }
     }
 
@@ -429,8 +424,27 @@ impl PairOperator<'_> {
         if gap > 0 {
             forward.find(run.population, pair, gap, remaining, &mut found);
         }
-        for (candidate, is_certain) in found.into_iter().filter(|(candidate, _)| candidate.since <= version) {
-            self.check_candidate(run, &CandidateQuery { needs_proof: !is_certain, ..candidate }, tuple, other, is_left);
+        let found =
+            found.into_iter().map(|(candidate, is_certain)| CandidateQuery { needs_proof: !is_certain, ..candidate });
+        self.check_candidates(run, found, version, tuple, other, is_left);
+    }
+
+    /// Checks the candidates of one decision that existed at `version`.
+    #[inline]
+    fn check_candidates(
+        &mut self,
+        run: &mut JoinRun<'_>,
+        candidates: impl Iterator<Item = CandidateQuery>,
+        version: u64,
+        tuple: &Tuple,
+        other: TupleId,
+        is_left: bool,
+    ) {
+        run.grouped.by_kind.clear();
+        for candidate in candidates {
+            if candidate.since <= version && !run.add_by_kind(&candidate) {
+                self.check_candidate(run, &candidate, tuple, other, is_left);
+            }
         }
     }
 
@@ -510,7 +524,7 @@ impl PairOperator<'_> {
         let query = &population.queries()[candidate.query];
         let (left, right) = if is_left { (tuple, stored) } else { (stored, tuple) };
         if left.lacks_previous_step(&query.key, &self.state.values) {
-            return run.charge_step(left.source);
+            return run.charge_step(left.source, STEP_COST);
         }
         if self.state.is_late_for(left, query.stream_set) || self.state.is_late_for(right, query.stream_set) {
             return;
@@ -530,7 +544,7 @@ impl PairOperator<'_> {
                 return;
             }
         }
-        if !candidate.needs_proof && run.add_to_recent_match(query, left, right) {
+        if !candidate.needs_proof && run.add_to_recent_match(candidate, query, left, right) {
             return;
         }
         let owns_pair = self

@@ -4,8 +4,8 @@
 //!   the list of the id is walked, and the tuples on it are then checked for the country.
 //! - It is *counted* if the caller wants only the number of results, and all its tuples of one class have the same
 //!   number. At most one list is counted.
-//! - Its *index* is searched (`hot_search.rs`) if conditions, bounds or quiet periods decide, or if the list spans much
-//!   more time than the windows.
+//! - Its *index* is searched (`hot_search.rs`) if conditions, bounds or quiet periods decide, if the list spans much
+//!   more time than the windows, or if few of its tuples can be partners.
 
 use super::decisions::{NO_EDGES, gap_between};
 use super::hot_search::{HotSearch, IndexCursor, source_of};
@@ -21,6 +21,9 @@ use foldhash::fast::FixedState;
 use hashbrown::HashMap;
 use smallvec::SmallVec;
 use std::collections::BTreeMap;
+
+/// Finding a partner in an index costs about as much as walking this many postings.
+const POSTINGS_PER_PARTNER: usize = 16;
 
 const CELLS_PER_UNIT: usize = 8;
 
@@ -165,18 +168,22 @@ impl PairOperator<'_> {
         lists: &mut ListPlan<'_>,
     ) {
         let (population, mut by_source) = (run.population, BTreeMap::new());
+        let mut is_selective = false;
         let mut searched = SmallVec::<[(usize, OperandId); 2]>::new();
         for (position, list) in lists.walked.iter().enumerate() {
             let groups =
                 self.state.hot_keys.get(&list.value).into_iter().flat_map(|hot_key| hot_key.groups.iter().flatten());
+            let mut partner_count = 0;
             for (group, edge) in groups.filter_map(|group| Some((group, list.partners.get(&group.operand)?))) {
                 let source = source_of(population.parts(), group.operand);
                 let (edges, _) = by_source.entry(source).or_insert((skipped_edges, group.class));
                 *edges = self.decisions.with_edge(*edges, *edge);
                 searched.extend((!searched.contains(&(position, group.operand))).then_some((position, group.operand)));
+                partner_count += group.tuple_count as usize;
             }
+            is_selective |= (1..list.length / POSTINGS_PER_PARTNER).contains(&partner_count);
         }
-        let (mut cursors, mut is_selective) = (Vec::new(), false);
+        let mut cursors = Vec::new();
         for (position, operand) in searched.iter().copied() {
             let (list, (edges, class)) = (&lists.walked[position], by_source[&source_of(population.parts(), operand)]);
             let (left, right) = if is_left { (tuple.class, class) } else { (class, tuple.class) };
