@@ -313,6 +313,8 @@ SHARED_TESTS = [
     "substring-before(k, #k) != #w",
     "contains-token((k, @w), #w)",
     "compare(#w, k) < #n",
+    "round(@v * #d, if (@v > #n) then 1 else ()) > #n",
+    "round-half-to-even(@v * #d, #i mod 3 - 1) > #n",
     "index-of((#w, #z, #k), k) > 1",
     "count(index-of(p/number(), #i)) = 1",
     "p = (#z to #z)",
@@ -324,20 +326,39 @@ SHARED_TESTS = [
 """Conditions for each way in which rows or nodes share an evaluation."""
 
 
-@rounds(usual=2, soak=60)
-@pytest.mark.parametrize("test", SHARED_TESTS)
-def test_shared_evaluations_judge_as_the_exact_evaluator(test: str, count: int) -> None:
+def _compare_shared(test: str, count: int, size: int) -> None:
     pick = random.Random(f"{SEED} {test}")
     for round_ in range(count):
         path = f"/r/s[{'not' * (round_ % 2)}({test})]"
         forms = {"xpath3": f"count({path}) = #i idiv 3", "xquery": f"for $found in {path} return <hit/>"}
-        rows = [(f"{language}{n}", _row(pick, form), language) for language, form in forms.items() for n in range(60)]
+        rows = [(f"{language}{n}", _row(pick, form), language) for language, form in forms.items() for n in range(size)]
         documents, outcomes = [_document(pick) for _ in range(5)], []
         for broker in (Broker(), Broker(matcher="naive")):
             assert len(broker.register_many(rows).refused) < len(rows) / 2
             report = broker.match_batch(documents, threads=1)
             outcomes.append([(set(ids), _undecided(report, number)) for number, ids in enumerate(report.ids())])
         assert outcomes[0] == outcomes[1], f"round {round_}"
+
+
+@rounds(usual=2, soak=60)
+@pytest.mark.parametrize("test", SHARED_TESTS)
+def test_shared_evaluations_judge_as_the_exact_evaluator(test: str, count: int) -> None:
+    _compare_shared(test, count, size=60)
+
+
+@rounds(usual=2, soak=40)
+@pytest.mark.parametrize(
+    "test",
+    [
+        "matches(substring(@w, #z), #r)",
+        "@v > #n and matches(string-join(p[xs:integer(.) > #z]), #r)",
+        "matches(k[. != #w], #r)",
+        "substring-after(replace(@w, #w, ''), #w) = #k",
+        "replace(substring(@w, #i), #w, #k) = k",
+    ],
+)
+def test_searches_in_many_subjects_judge_as_the_exact_evaluator(test: str, count: int) -> None:
+    _compare_shared(test, count, size=400)
 
 
 @rounds(usual=20, soak=1_000)

@@ -49,6 +49,10 @@ def test_a_cheap_condition_goes_first_wherever_it_stands(form):
         pytest.param("//l[not(matches(s, '^[A-C]-[0-9]{{4}}|x{n}'))]", 0, 5 * LINES, id="patterns"),
         pytest.param("//l[substring-after(s, '-{n}') = '7']", 4, 20 * LINES, id="substrings"),
         pytest.param("//l[not(matches(substring(s, {side}), '0|x{n}'))]", 0, 10 * LINES, id="patterns in few texts"),
+        pytest.param(
+            "//l[not(matches(replace(s, 'y{few}', ''), '0|x{n}'))]", 0, 150 * LINES, id="patterns in many texts"
+        ),
+        pytest.param("//l[round(@n * 0.{n}, {side}) > 100 + @n]", 0, 5 * LINES, id="few precisions"),
         pytest.param("//l[sx:search(head((data(t), s)), '{n}')]", LINES, 20 * LINES, id="a search in any items"),
         pytest.param("//l[sx:contains-words(data(s), '{n}')]", LINES, 20 * LINES, id="words in any items"),
     ],
@@ -79,6 +83,31 @@ def test_a_pattern_is_not_preceded_by_a_search_for_each_of_its_literals():
     form = "//l[matches(s, '[w-{last}]{{{{2,1{{few}}}}}}') or @n * {{n}} < -@n]"
     with_literals, without = (measure(form.format(last=last))[1] for last in "z~")
     assert with_literals < 1.5 * without
+
+
+def test_a_text_that_is_shorter_than_any_match_is_not_searched():
+    work = []
+    for length in (1, 150):
+        broker = Broker()
+        broker.register("long", "/s[matches(., '[a-z]{200,210}$')]")
+        assert not broker.match(f"<s>{'a' * length}</s>")
+        work.append(broker.stats()["filter_work"])
+    assert work[1] < work[0] + 150
+    assert [len(broker.match(f"<s>é{'a' * length}</s>")) for length in (199, 200, 300)] == [0, 1, 1]
+
+
+def test_only_the_limit_of_a_count_divides_a_form_by_the_size_of_its_numbers():
+    broker, form = Broker(), "/o[contains(l, 'A') and l/@n > {} and count(x) = {}]"
+    broker.register_many((f"{a} {b}", form.format(a, b)) for a in (0.5, 2) for b in (0, 2))
+    assert broker.stats()["signatures"] == 2
+    assert sorted(broker.match_batch([DOCUMENT]).ids()[0]) == ["0.5 0", "2 0"]
+
+
+def test_a_small_table_is_not_searched_row_by_row_at_every_node():
+    broker = Broker()
+    broker.register_many((str(n), f"//l[ends-with(s, '7{n}') or @n * {n} < -@n]") for n in range(200))
+    assert not broker.match(DOCUMENT)
+    assert broker.stats()["filter_work"] < 100 * LINES
 
 
 def test_signatures_share_the_results_of_a_common_subexpression():

@@ -113,6 +113,13 @@ def test_patterns_that_are_too_large_for_a_sieve_are_reported(length, is_slow):
     assert is_reported(report.warnings) == is_slow
 
 
+@pytest.mark.parametrize("term", ["sum(for $i in 1 to {} return $i * @m)", "number(format-number(@m * {}, '0.0'))"])
+@pytest.mark.parametrize(("sets", "is_slow"), [(6, False), (7, True)])
+def test_costly_operations_are_reported_with_fewer_sets(term, sets, is_slow):
+    rows = ((str(n), f"//s[{term.format(2 + n % sets)} > @m + {n}]", "xpath3") for n in range(120))
+    assert is_reported(Broker().register_many(rows).warnings) == is_slow
+
+
 @pytest.mark.parametrize(("second", "is_linear"), [("'x', 'y{n}'", True), ("'x{n}', 'y{n}'", False)])
 def test_one_shared_member_of_each_list_makes_a_crowd(second, is_linear):
     form = f"//s[@k = ('a', 'b') and @b = ({second}) and {SLOW}]"

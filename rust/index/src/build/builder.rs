@@ -6,7 +6,7 @@
 //! arrays, to avoid an allocation for each subscription.
 
 use super::compiler::Compiled;
-use crate::pattern::{all_computed_slots, constant_class, depends_on_constants};
+use crate::pattern::{all_computed_slots, constant_class, count_limit_slots, depends_on_constants};
 use crate::population::CapacityError;
 use crate::segment::Segment;
 use crate::segment::constants::{EncodedConstant, StoredConstant};
@@ -54,6 +54,8 @@ pub(super) struct InternedForm {
     plain: bool,
     /// Whether constants of different [`constant_class`] must not share a signature.
     splits_by_class: bool,
+    /// The slots of the numbers whose class matters, from [`count_limit_slots`].
+    count_limit_slots: u64,
     /// The bit set of the slots inside computed values, from [`all_computed_slots`].
     computed_slots: u64,
 }
@@ -300,7 +302,8 @@ impl SegmentBuilder {
         self.cell_numbers = cell_numbers;
         let (plain, splits_by_class, computed_slots) =
             (is_plain(query), depends_on_constants(&query), all_computed_slots(&query));
-        InternedForm { root, source, plain, splits_by_class, computed_slots }
+        let count_limit_slots = if splits_by_class { count_limit_slots(&query) } else { 0 };
+        InternedForm { root, source, plain, splits_by_class, count_limit_slots, computed_slots }
     }
 
     /// Combines the [`constant_class`] of all constants, so that rows with different patterns get different signatures.
@@ -309,7 +312,9 @@ impl SegmentBuilder {
         let mut class = 0;
         if form.splits_by_class {
             for (slot, value) in values.iter().enumerate() {
-                class ^= class_bit(self.constant_of(*value), slot);
+                if value.as_string().is_some() || form.count_limit_slots >> (slot % 64) & 1 == 1 {
+                    class ^= class_bit(self.constant_of(*value), slot);
+                }
             }
         }
         class

@@ -20,7 +20,7 @@ pub use computed::ComputedValue;
 pub(crate) use computed::all_computed_slots;
 
 use crate::paths::{LinearPath, implies};
-use sardonyx_query::ir::cells::{CompareOp, ConstantRef, ExprId, Function, Query};
+use sardonyx_query::ir::cells::{CompareOp, ConstantRef, Expr, ExprId, Function, Query};
 use sardonyx_query::ir::display::{Printer, compare_sign, constant_text};
 use sardonyx_query::ir::symbols::SymbolTable;
 
@@ -136,6 +136,19 @@ pub(crate) fn constant_class(constant: ConstantRef<'_>) -> u64 {
         ConstantRef::String(value) => u64::from(value.is_empty()),
         ConstantRef::Number(value) => u64::from(value >= 1.0),
     }
+}
+
+/// The bit set of the slots, modulo 64, whose numbers are compared with a `count`. The [`constant_class`] of any other
+/// number cannot change a pattern.
+pub(crate) fn count_limit_slots(query: &Query<'_>) -> u64 {
+    let slot_bit = |count, limit| match (query.call(count), query.expr(limit)) {
+        (Some(Function::Count), Expr::NumberConstant(slot)) => 1 << (slot % u64::BITS),
+        _ => 0,
+    };
+    (0..query.cells.len() as u32).fold(0, |slots, id| match query.as_expr(id) {
+        Some(Expr::Compare(_, a, b)) => slots | slot_bit(a, b) | slot_bit(b, a),
+        _ => slots,
+    })
 }
 
 /// Whether the query calls a function whose pattern may depend on [`constant_class`].

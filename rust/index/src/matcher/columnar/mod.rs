@@ -27,7 +27,7 @@ pub(super) use specialise::CommonResults;
 
 use super::results::append;
 use crate::budget::Budget;
-use crate::segment::table::{ConstantSets, MIN_TABLE_ROWS, SignatureConstants, Table};
+use crate::segment::table::{MIN_TABLE_ROWS, SignatureConstants, SlotSets, Table};
 use crate::segment::{SegmentView, Signature};
 use formula::Formula;
 use sardonyx_query::eval::Evaluator;
@@ -60,7 +60,7 @@ const TRIAL_DIVISOR: usize = 16;
 #[derive(Clone, Copy)]
 struct Skipped<'a> {
     /// The sets of the subexpression that has the fewest.
-    sets: &'a ConstantSets,
+    sets: &'a SlotSets,
     /// An upper bound on the runs of the evaluator that were put off.
     evaluations: u64,
 }
@@ -200,8 +200,8 @@ impl<'a, R: FnMut(Range<u32>, bool)> Passes<'_, 'a, R> {
         let row_cost = self.verify_sample(&mut rows);
         let mut tried_singly = count - rows.len();
         let mut pending: Vec<(u32, u32)> =
-            rows.iter().map(|row| (sets.all.coded.code(&self.constants, *row), *row)).collect();
-        let occurring = sets.all.coded.sorted_codes(pending.iter().map(|(set, _)| *set), count);
+            rows.iter().map(|row| (sets.coded.code(&self.constants, *row), *row)).collect();
+        let occurring = sets.coded.sorted_codes(pending.iter().map(|(set, _)| *set), count);
         let left = self.budget.left().saturating_sub(reserve);
         let is_safe = evaluations * EVALUATION_COST.end <= left
             && evaluations * EVALUATION_COST.start <= row_cost.saturating_mul((count / MIN_SHARING_ROWS) as u64);

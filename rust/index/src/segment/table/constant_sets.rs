@@ -4,7 +4,7 @@
 use super::SignatureConstants;
 use super::dictionary::CodedRows;
 use super::shape::{cells_of, takes_single_items};
-use super::sieve::Sieve;
+use super::sieve::{FEW_SUBJECTS, MIN_NEEDLES, Sieve};
 use foldhash::fast::FixedState;
 use hashbrown::HashTable;
 use sardonyx_query::ir::cells::{Expr, ExprId, Function, Query};
@@ -46,6 +46,10 @@ impl SlotSets {
     pub(crate) fn count(&self) -> usize {
         self.coded.code_count()
     }
+
+    pub(crate) fn are_few(&self, rows: usize) -> bool {
+        are_few(self.count(), rows)
+    }
 }
 
 /// Selects the sets of all slots of a subexpression, or of one side of its [`Sieve`].
@@ -73,11 +77,10 @@ pub(crate) struct ConstantSets {
 
 impl ConstantSets {
     pub(super) fn new(constants: &SignatureConstants<'_>, differs: &[bool], expr: ExprId) -> ConstantSets {
-        ConstantSets {
-            all: SlotSets::new(constants, differing_slots(constants.query, differs, expr)),
-            inputs: inputs_of(constants.query, differs, expr),
-            sieve: Sieve::find(constants, differs, expr),
-        }
+        let all = SlotSets::new(constants, differing_slots(constants.query, differs, expr));
+        let sieve = Sieve::find(constants, differs, expr)
+            .filter(|sieve| sieve.subject_count() <= FEW_SUBJECTS.max(all.count() / MIN_NEEDLES));
+        ConstantSets { all, inputs: inputs_of(constants.query, differs, expr), sieve }
     }
 
     pub(crate) fn count(&self) -> usize {
@@ -101,15 +104,20 @@ impl ConstantSets {
     pub(super) fn memory_bytes(&self) -> usize {
         self.all.coded.memory_bytes() + self.sieve.as_ref().map_or(0, Sieve::memory_bytes)
     }
-
-    pub(crate) fn are_few(&self, rows: usize) -> bool {
-        are_few(self.count(), rows)
-    }
 }
 
 /// Whether evaluating this number of `sets` is cheap, and much cheaper than evaluating each of a table's `rows`.
 pub(super) fn are_few(sets: usize, rows: usize) -> bool {
     sets <= MAX_FEW_SETS.min(rows / MIN_SHARING_ROWS)
+}
+
+/// Whether an expression builds a range or formats a value, which costs several times as much as a usual operation.
+pub(super) fn is_costly(query: Query<'_>, expr: ExprId) -> bool {
+    use Function as F;
+    cells_of(query, expr).into_iter().flatten().any(|id| {
+        matches!(query.as_expr(id), Some(Expr::Range(..)))
+            || matches!(query.call(id), Some(F::FormatNumber | F::FormatDate | F::FormatTime | F::FormatDateTime))
+    })
 }
 
 pub(super) fn differing_slots(query: Query<'_>, differs: &[bool], expr: ExprId) -> Vec<u32> {

@@ -19,7 +19,7 @@ pub(crate) use constant_sets::{ConstantSets, SetsPart, SlotSets};
 pub(crate) use dictionary::{CodedRows, Dictionary};
 pub(crate) use series::{EXACT_INTEGERS, EXACT_KEYS, NumericType, Series};
 pub(crate) use shape::{EvaluationMode, ItemClass, Shape, Subexpr, is_search};
-pub(crate) use sieve::{MIN_NEEDLES, Sieve};
+pub(crate) use sieve::{FEW_SUBJECTS, MIN_NEEDLES, Sieve};
 
 use super::constants::{ConstantSlice, EncodedConstant, StoredConstant};
 use super::predicates::Strings;
@@ -196,7 +196,8 @@ impl Table {
         Some(self.sets[subexpr.standalone? as usize].get_or_init(new_sets))
     }
 
-    /// The most runs of the evaluator that one operation within `subexpr` may need at a node.
+    /// The most runs of the evaluator that one operation within `subexpr` may need at a node. A costly run
+    /// counts twice.
     fn most_evaluations(&self, constants: &SignatureConstants<'_>, subexpr: &Subexpr) -> usize {
         let number = subexpr.standalone.filter(|_| subexpr.mode == EvaluationMode::Opaque);
         if let Some(sets) = number.and_then(|number| self.sets[number as usize].get())
@@ -204,6 +205,9 @@ impl Table {
         {
             let unshared = sieve.most_unshared(constants, sets.part(SetsPart::Needles));
             return subexpr.cost.max(sets.count().min(unshared * sieve.subject_count()));
+        }
+        if number.is_some() && constant_sets::is_costly(constants.query, subexpr.expr) {
+            return 2 * subexpr.cost;
         }
         subexpr.operands.iter().map(|operand| self.most_evaluations(constants, operand)).fold(subexpr.cost, usize::max)
     }

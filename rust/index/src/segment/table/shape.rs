@@ -447,8 +447,16 @@ impl ShapeAnalysis<'_, '_> {
                 }
             }
             call @ (Expr::Call(function, arguments) | Expr::Apply(function, arguments)) => {
-                let subexprs: Vec<Subexpr> =
+                let mut subexprs: Vec<Subexpr> =
                     query.list(arguments).map(|argument| self.analyse(argument, scope)).collect();
+                // A column is rounded once for each distinct precision, instead of evaluating each pair of constants.
+                if let (Function::Round | Function::RoundHalfToEven, [number, precision]) =
+                    (function, &mut subexprs[..])
+                    && number.class == ItemClass::Number
+                    && matches!(precision.mode, EvaluationMode::Column(_))
+                {
+                    (precision.mode, precision.class) = (EvaluationMode::Opaque, ItemClass::Known);
+                }
                 let class = self.call(function, matches!(call, Expr::Call(..)), &subexprs)?;
                 if is_search(function) {
                     self.record_text_use(first_text, &subexprs, TextUse::Searched);

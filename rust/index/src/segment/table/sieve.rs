@@ -2,8 +2,8 @@
 //!
 //! `replace(title, ?, '')` has the same value for all patterns that do not occur in the title. A *sieve* finds the
 //! constant sets whose pattern or substring occurs, in one pass over the text, and all other sets share one evaluation.
-//! The pattern or substring is the *needle*, and the text is the *subject*. If the subject has a few constant sets too, as
-//! in `matches(tag[?], ?)`, there is one pass for each.
+//! The pattern or substring is the *needle*, and the text is the *subject*. If the subject has constant sets too, as
+//! in `matches(tag[?], ?)`, there is one pass for each of its values.
 
 use super::constant_sets::{SlotSets, differing_slots};
 use super::shape::{cells_of, operands_in_focus, reads_document};
@@ -16,8 +16,8 @@ use std::sync::OnceLock;
 
 /// A call that lies deeper in an opaque subexpression is not found.
 const MAX_DEPTH: usize = 8;
-/// The most constant sets of a subject.
-const MAX_SUBJECTS: usize = 16;
+/// Up to this many constant sets of a subject are searched separately. More are first grouped by their values.
+pub(crate) const FEW_SUBJECTS: usize = 16;
 /// Fewer needles are evaluated separately.
 pub(crate) const MIN_NEEDLES: usize = 4;
 /// The number of needles that are compiled to estimate how many the automaton omits.
@@ -36,7 +36,7 @@ impl SieveSides {
     /// Returns `None` if the sides share a slot, or a sieve would save too little.
     fn new(constants: &SignatureConstants<'_>, needle_slots: Vec<u32>, subject_slots: Vec<u32>) -> Option<SieveSides> {
         (!subject_slots.iter().any(|slot| needle_slots.contains(slot))).then_some(())?;
-        let subjects = Some(SlotSets::new(constants, subject_slots)).filter(|sets| sets.count() <= MAX_SUBJECTS)?;
+        let subjects = SlotSets::new(constants, subject_slots);
         let needles = SlotSets::new(constants, needle_slots);
         (needles.count() >= MIN_NEEDLES).then_some(SieveSides { needles, subjects })
     }
@@ -85,7 +85,10 @@ impl Sieve {
                     slots => Some(SieveSides::new(constants, slots_of(needle, flags), slots)?),
                 };
                 let (subject, needle, flags) = (*subject, *needle, flags.first().copied());
-                return Some(Sieve { function, call: expr, subject, needle, flags, sides, patterns: OnceLock::new() });
+                let sieve = Sieve { function, call: expr, subject, needle, flags, sides, patterns: OnceLock::new() };
+                // Grouping by the subject's value would mix up the replacements.
+                return (sieve.subject_count() <= FEW_SUBJECTS || !replacement.iter().any(is_differing))
+                    .then_some(sieve);
             }
             operands.retain(is_differing);
             let [only] = operands[..] else { return None };

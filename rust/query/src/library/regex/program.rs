@@ -32,6 +32,8 @@ pub(super) struct Program {
     /// How many capturing groups it has.
     pub groups: u32,
     pub matches_empty: bool,
+    /// The fewest characters of a match.
+    pub min_length: usize,
     /// Whether it matches only at the start of a text.
     pub is_anchored: bool,
     /// A bit for each ASCII character before which a match may begin.
@@ -49,6 +51,7 @@ impl Program {
             instructions: compiler.instructions.into(),
             groups: pattern.groups,
             matches_empty,
+            min_length: pattern.root.min_length(),
             is_anchored,
             first: if matches_empty { u128::MAX } else { first(&pattern.root, &pattern.classes) },
             prefilter: if is_anchored { None } else { required(&pattern).map(Prefilter::new) },

@@ -90,7 +90,7 @@ impl<'s> Search<'s> {
         self.scratch.next.slots.clear();
         loop {
             if self.scratch.next.at.is_empty() {
-                if is_found || (self.program.is_anchored && at > 0) {
+                if is_found || !self.has_room(at) {
                     return Ok(is_found);
                 }
                 if let Some(scan) = self.scan.as_mut().filter(|_| last_start < Some(at)) {
@@ -121,8 +121,14 @@ impl<'s> Search<'s> {
         byte.is_ascii() && self.program.first >> byte & 1 == 0
     }
 
+    /// Whether the anchor and the remaining length of the text allow a match at this position or later.
+    #[inline]
+    fn has_room(&self, at: usize) -> bool {
+        (at == 0 || !self.program.is_anchored) && self.text.len() - at >= self.program.min_length
+    }
+
     fn may_begin(&self, at: usize) -> bool {
-        (at == 0 || !self.program.is_anchored) && !self.text.as_bytes().get(at).is_some_and(|byte| self.excludes(*byte))
+        self.has_room(at) && !self.text.as_bytes().get(at).is_some_and(|byte| self.excludes(*byte))
     }
 
     /// Passes over ASCII characters with which no match begins, up to `last`.

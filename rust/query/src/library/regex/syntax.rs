@@ -84,6 +84,19 @@ impl Node {
         }
     }
 
+    /// The fewest characters of a match.
+    pub fn min_length(&self) -> usize {
+        match self {
+            Node::Literal(text) => text.chars().count(),
+            Node::Class(_) => 1,
+            Node::Anchor(_) => 0,
+            Node::Group(_, body) => body.min_length(),
+            Node::Concatenation(nodes) => nodes.iter().map(Node::min_length).fold(0, usize::saturating_add),
+            Node::Alternation(nodes) => nodes.iter().map(Node::min_length).min().unwrap_or(0),
+            Node::Repetition { body, least, .. } => body.min_length().saturating_mul(*least),
+        }
+    }
+
     /// At least as many as its instructions, and as the nodes visited to make them.
     fn size(&self) -> usize {
         match self {

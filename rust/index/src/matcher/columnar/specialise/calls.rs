@@ -155,6 +155,7 @@ impl<'d> Specialiser<'_, 'd> {
             {
                 return match precision {
                     [] => self.rounded((*term, *numeric_type), 0),
+                    [None] => Ok(RowSequence::uniform(None)),
                     [Some(RowItem::Known(Item::Atomic(Atomic::Integer(digits))))] => {
                         self.rounded((*term, *numeric_type), *digits)
                     }

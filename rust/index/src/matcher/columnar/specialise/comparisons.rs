@@ -327,7 +327,11 @@ impl<'d> Specialiser<'_, 'd> {
         is_subject: bool,
         text: &str,
     ) -> Specialised<Condition> {
-        if self.candidates.1 < MIN_SEARCHED_CANDIDATES {
+        // Few candidates repay a dictionary too, once the searches of this formula have tested as many rows as it has.
+        if self.candidates.1 < MIN_SEARCHED_CANDIDATES
+            && self.searched_rows < self.constants.rows.max(MIN_SEARCHED_CANDIDATES)
+        {
+            self.searched_rows += self.candidates.1;
             return self.search_row_by_row(function, column, is_subject, text);
         }
         let dictionary = self.texts(column)?.dictionary(self.constants);

@@ -146,6 +146,8 @@ pub(super) struct Specialiser<'s, 'd> {
     /// For each junction, by the number of its first member, the position of the member that last decided it for all
     /// rows. The nodes of a document resemble each other, so that member is tried first at the next node.
     leaders: SmallVec<[u8; 32]>,
+    /// The number of substring tests that were made for single rows.
+    searched_rows: usize,
     window: Window,
     /// Whether the next condition or path may be divided into [`windows`]. Reading the flag clears it.
     is_divisible: bool,
@@ -181,6 +183,7 @@ impl<'s, 'd> Specialiser<'s, 'd> {
             sieved: SievedGroups::default(),
             reused: ReusedResults::default(),
             leaders: SmallVec::new(),
+            searched_rows: 0,
             window: Window::FIRST,
             is_divisible: false,
         }

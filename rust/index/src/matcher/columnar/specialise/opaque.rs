@@ -28,7 +28,7 @@ const MIN_REMEMBERED_SETS: usize = 3;
 
 /// The use of one subexpression's sets in one formula.
 struct SetUsage<'d> {
-    sets: &'d ConstantSets,
+    sets: &'d SlotSets,
     /// The sets that occur among the candidates, ascending.
     occurring: Rc<[u32]>,
     /// Whether each of `occurring` has been evaluated.
@@ -64,7 +64,7 @@ impl<'d> Specialiser<'_, 'd> {
         wanted: bool,
     ) -> Specialised<Condition> {
         let sets = self.table.sets_of(self.constants, subexpr).ok_or(NoFormula::Opaque)?;
-        if let Some(groups) = self.sieved_groups(subexpr, sets, &context.focus())? {
+        if let Some(groups) = self.sieved_groups((subexpr, sets), question, &context.focus())? {
             let mut holding = Conditions::new();
             for group in &groups {
                 let answer = self.answer_of_group((subexpr, sets), group, question, &context.focus(), &mut 0)?;
@@ -72,7 +72,7 @@ impl<'d> Specialiser<'_, 'd> {
             }
             return Ok(if holding.len() == groups.len() { true.into() } else { self.formula.junction(true, holding) });
         }
-        let answers = self.answer_selected((subexpr, sets), question, &context.focus())?;
+        let answers = self.answer_selected((subexpr, sets), (subexpr.expr, &sets.all), question, &context.focus())?;
         // Rows that are not selected may get either value, so it is enough to list the smaller side.
         let holds = |answer: &Answer| *answer == Answer::Boolean(wanted);
         let listed_side = 2 * answers.iter().filter(|(_, answer)| holds(answer)).count() <= answers.len();
@@ -106,7 +106,7 @@ impl<'d> Specialiser<'_, 'd> {
         focus: &Focus<'d>,
     ) -> Specialised<Vec<(Answer, Condition)>> {
         let (mut grouped, mut item_count) = (Vec::new(), 0);
-        if let Some(groups) = self.sieved_groups(subexpr, sets, focus)? {
+        if let Some(groups) = self.sieved_groups((subexpr, sets), Question::Items, focus)? {
             self.opaque.answers.take(None);
             for group in &groups {
                 let answer = self.answer_of_group((subexpr, sets), group, Question::Items, focus, &mut item_count)?;
@@ -117,7 +117,7 @@ impl<'d> Specialiser<'_, 'd> {
         if self.kind(subexpr) != Type::Boolean && sets.count() * MIN_VALUE_ROWS > self.constants.rows {
             return Err(NoFormula::Opaque);
         }
-        let mut answers = self.answer_selected((subexpr, sets), Question::Items, focus)?;
+        let mut answers = self.answer_selected((subexpr, sets), (subexpr.expr, &sets.all), Question::Items, focus)?;
         answers.sort_by_key(|(_, answer)| *answer);
         for equal in answers.chunk_by(|a, b| a.1 == b.1) {
             let is_only = equal.len() == answers.len();
@@ -144,19 +144,19 @@ impl<'d> Specialiser<'_, 'd> {
     }
 
     /// Answers a question for the sets of all selected rows. Returns pairs of a set and its answer, ascending.
-    fn answer_selected(
+    /// `expr` is the subexpression or the subject of its sieve, and has the constants of `sets`.
+    pub(super) fn answer_selected(
         &mut self,
-        (subexpr, sets): (&Subexpr, &'d ConstantSets),
+        (subexpr, ConstantSets { inputs, .. }): (&Subexpr, &ConstantSets),
+        (expr, sets): (ExprId, &'d SlotSets),
         question: Question,
         focus: &Focus<'d>,
     ) -> Specialised<Vec<(u32, Answer)>> {
         let usage = self.usage_of(sets)?;
         let occurring = self.opaque.usages[usage].occurring.clone();
         let selected = self.selected_sets(sets, &occurring)?;
-        let key = match &sets.inputs {
-            Some(inputs) if selected.len() >= MIN_REMEMBERED_SETS => {
-                self.input_key(subexpr.expr, inputs, question, focus)?
-            }
+        let key = match inputs {
+            Some(inputs) if selected.len() >= MIN_REMEMBERED_SETS => self.input_key(expr, inputs, question, focus)?,
             _ => None,
         };
         self.charge(selected.len() as u64 / 2)?;
@@ -168,8 +168,9 @@ impl<'d> Specialiser<'_, 'd> {
                 answers.push(remembered[at]);
                 continue;
             }
-            self.load_set(&sets.all, set);
-            let (answer, is_atomic) = self.ask(Occurrence::of(subexpr, set), question, focus, &mut item_count)?;
+            self.load_set(sets, set);
+            let occurrence = Occurrence { expr, ..Occurrence::of(subexpr, set) };
+            let (answer, is_atomic) = self.ask(occurrence, question, focus, &mut item_count)?;
             self.opaque.usages[usage].is_evaluated[occurring.partition_point(|other| *other < set)] = true;
             answers.push((set, answer));
             remembered.extend((is_atomic && key.is_some()).then_some((set, answer)));
@@ -204,8 +205,13 @@ impl<'d> Specialiser<'_, 'd> {
         Ok((answer, true))
     }
 
+    /// The number of sets that occur among the candidates.
+    pub(super) fn count_occurring(&mut self, sets: &'d SlotSets) -> Specialised<usize> {
+        self.usage_of(sets).map(|usage| self.opaque.usages[usage].occurring.len())
+    }
+
     /// Finds or creates the [`SetUsage`] of a subexpression, unless this pass has to skip it.
-    fn usage_of(&mut self, sets: &'d ConstantSets) -> Specialised<usize> {
+    fn usage_of(&mut self, sets: &'d SlotSets) -> Specialised<usize> {
         let (candidates, count) = self.candidates;
         if sets.count().min(count) > self.opaque.max_sets {
             Skipped { sets, evaluations: sets.count().min(count) as u64 }.add_to(&mut self.opaque.skipped);
@@ -224,7 +230,7 @@ impl<'d> Specialiser<'_, 'd> {
     }
 
     /// Drops the `occurring` sets that no selected row has, as far as that is cheaper than evaluating them.
-    fn selected_sets(&mut self, sets: &ConstantSets, occurring: &Rc<[u32]>) -> Specialised<Rc<[u32]>> {
+    fn selected_sets(&mut self, sets: &SlotSets, occurring: &Rc<[u32]>) -> Specialised<Rc<[u32]>> {
         let are_scattered = self.candidates.0.len() > occurring.len() * DENSE_ROWS / 4;
         let rows = if are_scattered { None } else { self.selected_rows(scan::steps_to_avoid(occurring.len() as u64))? };
         let Some(rows) = rows else { return Ok(occurring.clone()) };
@@ -235,9 +241,9 @@ impl<'d> Specialiser<'_, 'd> {
         self.sets_among(sets, &rows, count)
     }
 
-    fn sets_among(&mut self, sets: &ConstantSets, rows: &[Range<u32>], count: usize) -> Specialised<Rc<[u32]>> {
+    fn sets_among(&mut self, sets: &SlotSets, rows: &[Range<u32>], count: usize) -> Specialised<Rc<[u32]>> {
         self.charge(count as u64 / 8)?;
-        Ok(sets.all.coded.codes_among(self.constants, rows, count).into())
+        Ok(sets.coded.codes_among(self.constants, rows, count).into())
     }
 
     /// Spells out a question with the values of its inputs. Returns `None` if an input raises an error.

@@ -5,13 +5,15 @@ use super::common::Occurrence;
 use super::{NoFormula, Specialised, Specialiser};
 use crate::matcher::columnar::formula::Condition;
 use crate::matcher::columnar::{BATCH_SETS, scan};
-use crate::segment::table::{ConstantSets, EvaluationMode, MIN_NEEDLES, SetsPart, Sieve, SlotSets, Subexpr};
+use crate::segment::table::{
+    ConstantSets, EvaluationMode, FEW_SUBJECTS, MIN_NEEDLES, SetsPart, Sieve, SlotSets, Subexpr,
+};
 use foldhash::fast::FixedState;
 use hashbrown::HashMap;
 use sardonyx_query::eval::Focus;
 use sardonyx_query::ir::cells::{Expr, Function};
 use sardonyx_query::library::Item;
-use smallvec::SmallVec;
+use smallvec::{SmallVec, smallvec};
 use std::ops::Range;
 use std::rc::Rc;
 
@@ -46,7 +48,7 @@ pub(super) struct SievedGroups {
 impl<'d> Specialiser<'_, 'd> {
     fn worthwhile_sieve<'a>(&self, sets: &'a ConstantSets) -> Option<&'a Sieve> {
         let (sieve, candidates) = (sets.sieve.as_ref()?, self.candidates.1);
-        let is_worthwhile = sets.count().min(candidates) >= MIN_NEEDLES * sieve.subject_count()
+        let is_worthwhile = sets.count().min(candidates) >= MIN_NEEDLES * sieve.subject_count().min(FEW_SUBJECTS)
             && candidates >= MIN_SIEVED_CANDIDATES.min(self.constants.rows / MIN_SIEVED_CANDIDATES);
         is_worthwhile.then_some(sieve)
     }
@@ -54,10 +56,11 @@ impl<'d> Specialiser<'_, 'd> {
     /// Whether testing a hint costs more than its condition. The hint of `[0-3]{2}` searches for 16 strings in turn.
     pub(super) fn is_hint_dearer(&self, hint: &Subexpr, condition: &Subexpr) -> bool {
         let is_certain = |sets: &ConstantSets, sieve: &Sieve| {
-            sieve
-                .patterns(self.constants, sets.part(SetsPart::Needles))
-                .patterns_of(&[])
-                .all(|(omitted, _)| omitted.is_empty())
+            sieve.subject_count() <= FEW_SUBJECTS
+                && sieve
+                    .patterns(self.constants, sets.part(SetsPart::Needles))
+                    .patterns_of(&[])
+                    .all(|(omitted, _)| omitted.is_empty())
         };
         let is_or = |expr| matches!(self.query.expr(expr), Expr::Or(..));
         // A sieve costs about as much as two searches.
@@ -71,19 +74,20 @@ impl<'d> Specialiser<'_, 'd> {
     /// Divides the rows into groups at a node. Returns `None` if there is no sieve, or if it saves too little.
     pub(super) fn sieved_groups(
         &mut self,
-        subexpr: &Subexpr,
-        sets: &ConstantSets,
+        (subexpr, sets): (&Subexpr, &'d ConstantSets),
+        question: Question,
         focus: &Focus<'d>,
     ) -> Specialised<Option<SmallVec<[SetGroup; 4]>>> {
         let Some(sieve) = self.worthwhile_sieve(sets) else { return Ok(None) };
         let (subjects, needles) = (sets.part(SetsPart::Subjects), sets.part(SetsPart::Needles));
         let mut all_groups = SmallVec::new();
-        for subject in 0..sieve.subject_count() as u32 {
-            let mut has_subject = true.into();
+        let distinct = match self.distinct_subjects((subexpr, sets), sieve, question, focus) {
+            Err(NoFormula::Opaque) => return Ok(None),
+            distinct => distinct?,
+        };
+        for (subject, has_subject) in distinct {
             if sieve.sides.is_some() {
                 self.load_set(subjects, subject);
-                let column = self.table.column_of_sets(subexpr, SetsPart::Subjects);
-                has_subject = self.one_of_codes(column, &subjects.coded, &[subject])?;
             }
             let items = self.items_of(Occurrence { expr: sieve.subject, ..Occurrence::of(subexpr, subject) }, focus)?;
             let is_plain_match = (sieve.function, sieve.call) == (Function::Matches, subexpr.expr)
@@ -99,6 +103,39 @@ impl<'d> Specialiser<'_, 'd> {
             }));
         }
         Ok(Some(all_groups))
+    }
+
+    /// The sets of the subject that have to be searched, each with the condition that a row has that subject. If there
+    /// are many sets, one stands for all that give the same value.
+    fn distinct_subjects(
+        &mut self,
+        (subexpr, sets): (&Subexpr, &'d ConstantSets),
+        sieve: &Sieve,
+        question: Question,
+        focus: &Focus<'d>,
+    ) -> Specialised<SmallVec<[(u32, Condition); 4]>> {
+        if sieve.sides.is_none() {
+            return Ok(smallvec![(0, true.into())]);
+        }
+        let (subjects, column) =
+            (sets.part(SetsPart::Subjects), self.table.column_of_sets(subexpr, SetsPart::Subjects));
+        let with_rows =
+            |this: &mut Self, codes: &[u32]| Ok((codes[0], this.one_of_codes(column, &subjects.coded, codes)?));
+        if subjects.count() <= FEW_SUBJECTS {
+            return (0..subjects.count() as u32).map(|set| with_rows(self, &[set])).collect();
+        }
+        if MIN_NEEDLES * self.count_occurring(subjects)? > self.candidates.1 {
+            return Err(NoFormula::Opaque);
+        }
+        let mut answer = |question| self.answer_selected((subexpr, sets), (sieve.subject, subjects), question, focus);
+        // Subjects with equal values may differ in the errors that their predicates have ignored.
+        let failures = if question == Question::Fails { answer(question)? } else { Vec::new() };
+        let fails = |set| failures.binary_search(&(set, Answer::Boolean(true))).is_ok();
+        let mut values: Vec<_> =
+            answer(Question::Items)?.into_iter().map(|(set, value)| ((value, fails(set)), set)).collect();
+        values.sort_unstable();
+        let equal_sets = values.chunk_by(|a, b| a.0 == b.0).map(|equal| equal.iter().map(|(_, set)| *set).collect());
+        equal_sets.map(|codes: Vec<u32>| with_rows(self, &codes)).collect()
     }
 
     /// The answer for all rows of a group. `item_count` counts the items of all answers at this node.
