@@ -88,6 +88,17 @@ def test_only_the_chains_that_read_a_malformed_value_are_warned() -> None:
     assert [subject for _, subject in broker.joins.for_owners] == ["7"]
 
 
+def test_decisions_do_not_grow_with_the_combinations_of_matching_patterns() -> None:
+    broker = Broker()
+    query = "/a[n = '%d'][k->a] FOLLOWED BY{a = b, 1 s} /b[k->b] FOLLOWED BY{a = c, 1 s} /c[k->c]"
+    broker.register_many((str(n), query % n, "xscl") for n in range(6))
+    for key in range(64):
+        names = "".join(f"<n>{n}</n>" for n in range(6) if key >> n & 1)
+        for payload in (f"<a><k>{key}</k>{names}</a>", f"<b><k>{key}</k></b>"):
+            broker.publish(payload, timestamp=NOW + timedelta(seconds=2 * key + payload.startswith("<b")))
+    assert broker.stats()["join_decisions"] < 20
+
+
 def test_the_meaning_of_a_chain_does_not_depend_on_its_group() -> None:
     rows = rows_of(Shape("xscl", 0, FIRST_STEPS["thresholds"] + LATER_STEPS["pair"], SLOTS), 10)
     crowded, alone = Broker(), Broker()

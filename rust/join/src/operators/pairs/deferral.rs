@@ -5,6 +5,7 @@
 //! continues other deferred tuples. A document's tuples of one source are deferred together or not at all.
 
 use super::decisions::{NO_EDGES, PairScope};
+use super::hot_search::source_of;
 use super::{JoinOutput, JoinRun, PairOperator, RESULT_COST};
 use crate::ids::{TupleId, ValueId};
 use crate::plan::budget::{Budget, BudgetLimits, Payer};
@@ -12,6 +13,7 @@ use crate::plan::parts::{OperandId, SourceId};
 use crate::plan::population::Population;
 use crate::state::State;
 use crate::state::hot_keys::statistics::HOT_KEY_POSTINGS;
+use crate::state::tuples::classes::EdgeSetId;
 use crate::state::tuples::deferred::compared_values;
 use crate::state::tuples::tuple::Tuple;
 use crate::state::tuples::values::Posting;
@@ -130,8 +132,9 @@ impl PairOperator<'_> {
     /// A cheap test before sampling: whether a chain uses a long posting list of the tuple, or many steps would get
     /// each of its pairs. Adds the postings that it looks up to `postings`.
     fn is_busy(&mut self, population: &Population, tuple: &Tuple, postings: &mut usize) -> bool {
-        // The edges that hold with any stored tuple, and those that hold through long lists.
-        let (mut all_edges, mut busy_edges) = (NO_EDGES, NO_EDGES);
+        // For each source, the edges that hold with any stored tuple, and those that hold through long lists. Sets across
+        // sources would seldom recur, and each new set needs a decision.
+        let mut by_source = SmallVec::<[(SourceId, EdgeSetId, EdgeSetId); 4]>::new();
         for cell in &tuple.cells {
             let Some(operand) = population.parts().operands.get(cell.operand).filter(|operand| operand.is_joined())
             else {
@@ -153,15 +156,24 @@ impl PairOperator<'_> {
                 self.state.operands_with(cell.value).filter(|(other, _)| before.replace(*other) != Some(*other))
             {
                 for edge in operand.as_left.get(&other).into_iter().chain(operand.as_right.get(&other)) {
-                    all_edges = self.decisions.with_edge(all_edges, *edge);
-                    busy_edges = if is_long { self.decisions.with_edge(busy_edges, *edge) } else { busy_edges };
+                    let source = source_of(population.parts(), other);
+                    let position = by_source.iter().position(|(known, ..)| *known == source).unwrap_or(by_source.len());
+                    if position == by_source.len() {
+                        by_source.push((source, NO_EDGES, NO_EDGES));
+                    }
+                    let (_, all_edges, busy_edges) = &mut by_source[position];
+                    *all_edges = self.decisions.with_edge(*all_edges, *edge);
+                    if is_long {
+                        *busy_edges = self.decisions.with_edge(*busy_edges, *edge);
+                    }
                 }
             }
         }
         self.decisions.scope = PairScope::Chains;
         let mut steps =
             |set| if set == NO_EDGES { 0 } else { self.decisions.query_count(population, &self.state.classes, set) };
-        let is_busy = steps(busy_edges) > 0 || steps(all_edges) >= MIN_PAIRS_TO_DEFER;
+        let is_busy = by_source.iter().any(|(.., busy_edges)| steps(*busy_edges) > 0)
+            || by_source.iter().map(|(_, all_edges, _)| steps(*all_edges)).sum::<usize>() >= MIN_PAIRS_TO_DEFER;
         self.decisions.scope = PairScope::All;
         is_busy
     }
