@@ -28,10 +28,11 @@ FIRST_SEED = 70_000
 """Tune the engine with other seeds, so that the benchmark measures shapes that are new to it."""
 MOST_PARSES = 30
 PATIENCE_S = 0.1
-"""A shape whose document takes longer than this gets at most one more."""
+"""A filter or transformation whose document takes longer than this gets at most one more."""
 _COST_WARNING = re.compile("one by one")
 _FLAG_BARS = {
     "with cost_limit": 0,
+    "with state_limit": 0,
     "slow without a warning": 0,
     "slow with a warning": None,
     "warned though cheap": None,
@@ -96,6 +97,7 @@ def _survey(language: str, seeds: Iterable[int]) -> Iterator[Figure]:
 def _flags(cost: Cost, is_slow: bool, is_warned: bool) -> list[str]:
     applies = {
         "with cost_limit": cost.errors["cost_limit"],
+        "with state_limit": cost.errors["state_limit"],
         "slow without a warning": is_slow and not is_warned,
         "slow with a warning": is_slow and is_warned,
         "warned though cheap": is_warned and not is_slow,

@@ -7,7 +7,7 @@ import pytest
 
 from sardonyx import Broker, BrokerSettings, Document, Limits
 from tests.joins.sharing import SLOTS, assert_tables_change_no_answer, rows_of
-from tests.support.drivers.composed import Population
+from tests.support.drivers.composed import Population, assert_growth
 from tests.support.generators.composed import compose
 from tests.support.generators.composed.documents import NOW
 from tests.support.generators.composed.slots import Shape
@@ -20,6 +20,12 @@ TEMPLATES = {
     "chain": "S/order#[code->a] JOIN{a = b, 3 min} S/shipment[code->b] FOLLOWED BY{b = c, «1» min} S/payment[code->c]",
     "total": "S/*/line#[code->a][qty->q] GROUP{a, «1» min} HAVING sum(q) > 9",
     "quiet": "S/*#[code->a] QUIET{a, «1» min}",
+    "both": "S/order/line#[code->a] JOIN{a = b, «1» min} S/shipment/line[list * 1.«0» > 190][code->b]",
+    "replies": "S/order[qty * «0» > 600][code->a] NOT FOLLOWED BY{a = b, -2 min TO «1» min} S/*#[code->b]",
+    "parents": "S/*[qty != «1»]/line#/code",
+    "positions": "S/order/line#[1]",
+    "average": "S/*/line#[code->a][qty->q] GROUP{a, «1» min} HAVING avg(q) > «1» OR min(q) > 7",
+    "silence": "S/*[price > «0»][cat->c] GROUP{«1»0 s} HAVING count() < 2 OR count(distinct c) > 2",
 }
 
 
@@ -43,6 +49,20 @@ def test_the_state_does_not_grow_with_the_entries(condition: str, tmp_path: Path
     for broker in (small, large):
         broker.publish("<order><code/><title/><price>148</price></order>", stream="S", timestamp=NOW)
     assert 0 < small.stats()["join_state_units"] == large.stats()["join_state_units"] <= 17
+
+
+@pytest.mark.parametrize(
+    "rest",
+    [
+        "JOIN{a = b WHERE q > p + 900, 1 h} S/shipment/line[list * 1.«0»«1» > 190][code->b][price->q]",
+        "NOT FOLLOWED BY{a = b, 1 h} S/shipment/line[list * 1.«0»«1» > 190][code->b]",
+        "GROUP{a, 1 h} HAVING avg(p) > «0»0 OR count() < «1»",
+    ],
+    ids=["pair", "absence", "total"],
+)
+def test_the_work_for_lines_hardly_grows_with_the_entries(rest: str) -> None:
+    shape = Shape("xscl", 0, f"S/order/line[price * 1.«0»«1» > 170][code->a][price->p] {rest}", SLOTS)
+    assert_growth(shape, *(Population(shape, count).cost(lines=4) for count in (60, 240)), factor=1.5, allowance=0)
 
 
 def test_a_costly_entry_fails_alone() -> None:

@@ -73,8 +73,8 @@ class Population:
     def cost(self, lines: int = LINES, patience_s: float = math.inf) -> Cost:
         """The highest cost of an order from any country, or for joins of six documents that have earlier partners.
 
-        If an earlier document exceeds the budget, or takes over `patience_s`, its cost is returned.
-        A join may take longer while it notifies, as it does when quiet periods begin.
+        If an earlier document exceeds a limit, or an order takes over `patience_s`, its cost is returned.
+        The cost of a join grows with its state, so a slow join still gets all documents.
         """
         if not self.is_join:
             costs = []
@@ -86,7 +86,7 @@ class Population:
         documents = events(20, lines, keys=2, gap=timedelta(minutes=1))
         for earlier in documents[:14]:
             cost = self.measure([earlier])
-            if cost.errors["cost_limit"] or (cost.seconds > patience_s and not cost.notifications):
+            if cost.errors["cost_limit"] or cost.errors["state_limit"]:
                 return cost
         return self.measure(documents[14:])
 

@@ -14,6 +14,7 @@ mod columnar;
 mod decide;
 mod inverted;
 pub mod naive;
+mod node_conditions;
 pub mod parts;
 mod postponed;
 mod recent;
@@ -27,5 +28,6 @@ pub use batch::{DocumentInput, SizeLimit, process_document, process_documents, p
 pub use collector::{FoundRow, MatchCollector};
 pub use decide::RowCounts;
 pub use inverted::{Inverted, InvertedStatistics, Settings, Worker};
+pub use node_conditions::match_nodes;
 pub use results::{Failure, Matches};
 pub use routing::{Routing, RoutingWorker};

@@ -7,7 +7,7 @@
 //! their sources (`runs.rs`).
 
 use super::doubts::find_doubts;
-use super::runs::TableMatches;
+use super::runs::{MANY_ENTRIES, TableMatches};
 use super::value_text::ValueText;
 use super::witnesses::{Binding, PublishedDocument, RootTexts, Witness, WitnessValue, Witnesses, normalized};
 use crate::collections::cache_lines::prefetch;
@@ -21,6 +21,7 @@ use crate::plan::patterns::verbatim::{ERROR_MARK, append_verbatim, typed_text};
 use crate::plan::patterns::walks::Walk;
 use crate::plan::population::{Population, Worker};
 use crate::plan::tables::EntryId;
+use crate::plan::tables::entry_sets::filter_name;
 use foldhash::fast::FixedState;
 use hashbrown::{HashMap, HashSet};
 use sardonyx_document::{Document, NodeId};
@@ -92,35 +93,41 @@ pub(super) fn search<'d>(
 
 /// Lists the pattern nodes that may occur in the document, and their ancestors. If there are any, looks up the symbols
 /// of the document. Returns the pattern nodes whose doubt filters match.
-fn list_targets(
-    population: &Population,
+fn list_targets<'p>(
+    population: &'p Population,
     worker: &mut Worker,
     published: PublishedDocument<'_>,
-    tables: &mut TableMatches,
+    tables: &mut TableMatches<'p>,
     filter_budget: &mut u64,
 ) -> BTreeSet<PatternNodeId> {
     let parts = population.parts();
     let matches = population.match_filters(worker, published.document, published.stream, filter_budget);
-    let Scratch { symbols, cache, buffers } = &mut *worker.scratch;
+    let Scratch { symbols, cache, buffers, entries } = &mut *worker.scratch;
     let (snapshot, targets, order) = (&worker.snapshot, &mut buffers.targets, &mut buffers.order);
-    // A filter's name is the decimal id of its pattern node.
-    let id_of = |segment: usize, number: u32| {
-        let digits = snapshot.segments[segment].segment.ids().bytes_of(number);
-        digits.iter().fold(0, |id, digit| id * 10 + PatternNodeId::from(digit - b'0'))
-    };
-    let certain = matches.iter().map(|(segment, number)| (id_of(segment as usize, number), true));
+    let id_of = |segment: usize, number: u32| filter_name(&snapshot.segments[segment].segment, number);
     let undecided = matches.failures.iter().map(|failure| (id_of(failure.segment, failure.subscription), false));
     let (mut ids, mut suspects) = (SmallVec::<[(PatternNodeId, bool); 8]>::new(), BTreeSet::new());
     let reads_document = |source| {
         !published.is_derived || matches!(parts.sources[source].kind, SourceKind::Pattern { stream: Some(_), .. })
     };
-    certain.chain(undecided).for_each(|(id, is_certain)| match population.tables.entry(id) {
+    let uses_sets = !population.tables.is_empty() && matches.len() >= MANY_ENTRIES;
+    if uses_sets {
+        entries.fill((&population.tables, population.version()), snapshot, &matches, |id| ids.push((id, true)));
+        for set in entries.sets(&population.tables).filter(|(table, _)| reads_document(table.source)) {
+            tables.add_matches(population, set, published.document, filter_budget);
+        }
+    }
+    let mut add = |(id, is_certain)| match population.tables.locate(id) {
         None => ids.push((id, is_certain)),
-        Some(entry) if reads_document(entry.source) => {
-            tables.add_match(id, entry, is_certain, published.document.root_element())
+        Some((table, position)) if reads_document(table.source) => {
+            tables.add_match(table, position, is_certain, published.document)
         }
         Some(_) => {}
-    });
+    };
+    if !uses_sets {
+        matches.iter().for_each(|(segment, number)| add((id_of(segment as usize, number), true)));
+    }
+    undecided.for_each(add);
     for source in &tables.sources {
         let searched =
             parts.sources[*source].pattern_nodes.iter().filter(|id| parts.pattern_nodes[**id].search_count > 0);
@@ -180,7 +187,7 @@ pub(super) struct DocumentSearch<'s> {
     read_nodes: HashSet<NodeId, FixedState>,
     roots: HashSet<NodeId, FixedState>,
     verbatim_cache: HashMap<(PathId, NodeId), Range<usize>, FixedState>,
-    tables: TableMatches,
+    tables: TableMatches<'s>,
     buffers: &'s mut SearchBuffers,
     texts: Option<&'s mut RootTexts>,
     /// The rest of the current target's allowance.
@@ -232,8 +239,8 @@ impl<'s> DocumentSearch<'s> {
         self.buffers.selected.clear();
         let is_found = self.evaluate_path(path, &path.constants(&[]), 0).is_some()
             && self.charge(ENTRY_NODE_COST * self.buffers.selected.len() as u64).is_some();
-        if is_found {
-            self.buffers.selected.iter().for_each(|node| self.tables.add_root(entry, *node));
+        if is_found && let Some((table, position)) = population.tables.locate(id) {
+            self.buffers.selected.iter().for_each(|node| self.tables.add_root(table, *node, position..position + 1));
         }
         (allowance - self.remaining, is_found)
     }
@@ -241,10 +248,10 @@ impl<'s> DocumentSearch<'s> {
     /// Fills the buffer `selected` with the node of each run of a table, and appends the measures of those runs.
     fn select_runs(&mut self, source: SourceId) -> Option<()> {
         let mut cost = 0;
-        for (node, measures, entry_count) in self.tables.runs(source) {
+        for (node, measures, part_count) in self.tables.runs(source) {
             self.buffers.selected.push(node);
             self.buffers.measures.extend(measures);
-            cost += entry_count as u64;
+            cost += part_count as u64;
         }
         self.charge(cost)
     }

@@ -423,10 +423,13 @@ fn exclude_dependent_subscriptions(population: &Population, excluded: &mut HashM
         let before = streams.len();
         for (number, subscription) in population.subscriptions().iter() {
             let subscription_payer = Payer::Subscription(number);
-            let entry =
-                subscription.table_place.and_then(|place| population.tables.find(place)).map(Payer::PatternNode);
+            let entries = subscription
+                .table_places
+                .iter()
+                .filter_map(|place| population.tables.find(*place))
+                .map(Payer::PatternNode);
             let steps = subscription.steps.iter().map(|step| Payer::Query(*step));
-            let mut parts = steps.chain(entry).chain([subscription_payer.clone()]);
+            let mut parts = steps.chain(entries).chain([subscription_payer.clone()]);
             let step = parts.find_map(|payer| excluded.get(&payer).copied());
             let read = || subscription.reads.iter().find_map(|stream| streams.get(&**stream).copied());
             if let Some(excess) = step.or_else(read) {

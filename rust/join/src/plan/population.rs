@@ -17,8 +17,8 @@ use super::registration::late_readers::LateReaders;
 use super::streams::flows::last_stream;
 use super::streams::stream_sets::StreamSets;
 use super::subscription::Subscription;
-use super::tables::PatternTables;
 use super::tables::placement::TablePlanner;
+use super::tables::{PatternTables, TableEntry};
 use crate::collections::persistent::{SharedMap, SharedSlab};
 use sardonyx_document::Document;
 use sardonyx_index::Snapshot;
@@ -193,6 +193,13 @@ impl Population {
     pub(crate) fn source_of(&self, id: PatternNodeId) -> Option<SourceId> {
         let of_node = self.parts.pattern_nodes.get(id).map(|pattern_node| pattern_node.key.source);
         of_node.or_else(|| self.tables.entry(id).map(|entry| entry.source))
+    }
+
+    /// The entry for the right block of a query that is the last step of a subscription, if that block is in a table.
+    pub(crate) fn right_entry(&self, query: &Query) -> Option<&TableEntry> {
+        let places = self.subscriptions[*query.subscriptions.first()?].table_places.iter();
+        let mut entries = places.filter_map(|place| self.tables.entry(self.tables.find(*place)?));
+        entries.rfind(|entry| entry.source == query.key.right)
     }
 
     /// The same population, with other limits for the queries added from now on.

@@ -72,7 +72,7 @@ pub struct Subscription {
     pub stream: Option<Arc<str>>,
     /// The query of each operator, from left to right. Never empty.
     pub(crate) steps: IdList,
-    pub(crate) table_place: Option<TablePlace>,
+    pub(crate) table_places: Box<[TablePlace]>,
     /// For an absence: the position among the last step's edges of each equality, in the order of the text.
     pub(crate) key_positions: Box<[u32]>,
     pub(crate) template: ResultTemplate,

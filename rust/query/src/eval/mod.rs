@@ -258,7 +258,20 @@ impl<'d> Evaluator<'d> {
     /// # Errors
     /// If it costs more than the limit.
     pub fn boolean(&mut self, query: Query<'d>, constants: &[ConstantRef<'d>]) -> Result<bool, EvaluateError> {
-        let held = self.lenient(query, constants, |run| run.boolean(query.root, Context::of(NodeRef::ROOT)))?;
+        self.boolean_at(query, constants, 0)
+    }
+
+    /// Like [`Self::boolean`], with any context node.
+    ///
+    /// # Errors
+    /// If it costs more than the limit.
+    pub fn boolean_at(
+        &mut self,
+        query: Query<'d>,
+        constants: &[ConstantRef<'d>],
+        node: NodeId,
+    ) -> Result<bool, EvaluateError> {
+        let held = self.lenient(query, constants, |run| run.boolean(query.root, Context::of(NodeRef::tree(node))))?;
         Ok(held == Some(true))
     }
 

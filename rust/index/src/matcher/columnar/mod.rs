@@ -30,6 +30,7 @@ use crate::budget::Budget;
 use crate::segment::table::{MIN_TABLE_ROWS, SignatureConstants, SlotSets, Table};
 use crate::segment::{SegmentView, Signature};
 use formula::Formula;
+use sardonyx_document::NodeId;
 use sardonyx_query::eval::Evaluator;
 use sardonyx_query::library::Meter;
 use scan::{ScanBuffers, ZoneScan};
@@ -80,6 +81,8 @@ pub(super) struct ColumnarEvaluator {
     formula: Formula,
     scratch: ScanBuffers,
     candidates: Vec<Range<u32>>,
+    /// The context node of the next evaluation, which is the document node for filters.
+    pub(super) context: NodeId,
 }
 
 impl ColumnarEvaluator {
@@ -128,6 +131,7 @@ impl ColumnarEvaluator {
                 decided -= if is_satisfied { 0 } else { rows.len() };
                 report(first + rows.start..first + rows.end, is_satisfied);
             },
+            context: self.context,
             is_spent: false,
         };
         let tried_singly = passes.decide(&self.candidates, FIRST_PASS_SETS.min(count / MIN_SHARING_ROWS), allowance);
@@ -148,6 +152,7 @@ struct Passes<'p, 'a, R> {
     common: &'p mut CommonResults<'a>,
     budget: &'p mut Budget,
     report: R,
+    context: NodeId,
     /// Whether a pass has exceeded its allowance. Further batches would only waste theirs too.
     is_spent: bool,
 }
@@ -243,7 +248,11 @@ impl<'a, R: FnMut(Range<u32>, bool)> Passes<'_, 'a, R> {
         for part in 0..SAMPLED_ROWS {
             let at = (2 * part + 1) * rows.len() / (2 * SAMPLED_ROWS);
             self.evaluator.allow(self.budget.allowance());
-            let outcome = self.evaluator.boolean(self.constants.query, &self.constants.of_row(rows[at] as usize));
+            let outcome = self.evaluator.boolean_at(
+                self.constants.query,
+                &self.constants.of_row(rows[at] as usize),
+                self.context,
+            );
             self.budget.charge(self.evaluator.cost());
             let Ok(is_satisfied) = outcome else { return u64::MAX };
             let row = rows.remove(at);
@@ -264,8 +273,11 @@ impl<'a, R: FnMut(Range<u32>, bool)> Passes<'_, 'a, R> {
         loop {
             let (buffers, table) = ((&mut *self.formula, &mut *self.scratch), (self.table, &self.constants));
             let evaluator = (&mut *self.evaluator, &mut *self.common);
-            let built =
-                Specialiser::new(buffers, table, (candidates, count), evaluator, allowance).run(window, max_sets);
+            let built = Specialiser::new(buffers, table, (candidates, count), evaluator, allowance).run(
+                self.context,
+                window,
+                max_sets,
+            );
             outcome.tried_singly = outcome.tried_singly.max(built.tried_singly);
             let mut steps_left = scan::steps(allowance.saturating_sub(built.cost));
             if let Some(skipped) = built.skipped {

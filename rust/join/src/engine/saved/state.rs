@@ -198,7 +198,7 @@ pub(crate) fn save(engine: &Engine, population: &Population) -> Vec<u8> {
     out.length(population.len());
     for (_, subscription) in population.subscriptions().iter() {
         out.block(subscription.id.as_bytes());
-        out.block(&[encode_step_places(population, subscription), identity_with_place(subscription)].concat());
+        out.block(&[encode_step_places(population, subscription), identity_with_places(subscription)].concat());
         out.write_u64(subscription.since);
     }
     let seen = engine.state.seen();
@@ -235,19 +235,24 @@ pub(crate) fn save(engine: &Engine, population: &Population) -> Vec<u8> {
     out.bytes
 }
 
-/// The identity of a subscription has no zero byte. That byte introduces its place in a pattern table, if it has one.
-fn identity_with_place(subscription: &Subscription) -> Vec<u8> {
+/// The identity of a subscription has no zero byte. That byte introduces each of its places in pattern tables.
+fn identity_with_places(subscription: &Subscription) -> Vec<u8> {
     let mut writer = Writer { bytes: subscription.identity() };
-    if let Some(place) = subscription.table_place {
+    for place in &subscription.table_places {
         writer.bytes.push(0);
         place.write(&mut writer);
     }
     writer.bytes
 }
 
-fn split_identity(bytes: &[u8]) -> Read<(&[u8], Option<TablePlace>)> {
-    let Some(end) = bytes.iter().position(|byte| *byte == 0) else { return Ok((bytes, None)) };
-    Ok((&bytes[..end], Some(TablePlace::read(&mut Reader::new(&bytes[end + 1..]))?)))
+fn split_identity(bytes: &[u8]) -> Read<(&[u8], Box<[TablePlace]>)> {
+    let (identity, rest) = bytes.split_at(bytes.iter().position(|byte| *byte == 0).unwrap_or(bytes.len()));
+    let (mut reader, mut places) = (Reader::new(rest), Vec::new());
+    while !reader.is_empty() {
+        reader.take(1)?;
+        places.push(TablePlace::read(&mut reader)?);
+    }
+    Ok((identity, places.into()))
 }
 
 /// Each place in a step group precedes the identity of its subscription, after this byte. No identity starts with it.
@@ -343,21 +348,21 @@ pub(crate) fn restore(
         Ok((identity, if is_current { reader.read_u64()? } else { UNKNOWN_CONTENT }))
     })?;
     let mut dropped = DroppedSubscriptions::default();
-    let mut restored: HashMap<&str, (u64, Option<TablePlace>), FixedState> = HashMap::default();
-    for (id, (identity, place), version) in saved_subscriptions {
+    let mut restored: HashMap<&str, (u64, Box<[TablePlace]>), FixedState> = HashMap::default();
+    for (id, (identity, places), version) in saved_subscriptions {
         match population.find(id) {
             Some(found) if matches_saved_identity(population, found, identity) => {
-                _ = restored.insert(id, (version, place))
+                _ = restored.insert(id, (version, places))
             }
             Some(_) => dropped.changed.push(id.to_owned()),
             None => dropped.missing.push(id.to_owned()),
         }
     }
     let placement = |subscription: &Subscription| match restored.get(&*subscription.id) {
-        Some((_, place)) => Placement::Fixed(*place),
+        Some((_, places)) => Placement::Fixed(places.clone()),
         None if is_current => Placement::Automatic,
         // The upgrades of older formats know no tables.
-        None => Placement::Fixed(None),
+        None => Placement::Fixed(Box::default()),
     };
     let fixed_steps = |Subscription { id, .. }: &Subscription| {
         (restored.contains_key(&**id) || !is_current).then(|| step_places.get(&**id).map_or(&[][..], Vec::as_slice))

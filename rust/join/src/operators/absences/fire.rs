@@ -22,7 +22,9 @@ use crate::plan::streams::flows::streams_of;
 use crate::state::results::failure::{Failure, FailureReason};
 use crate::state::results::query_result::{OutputNodes, QueryResult, Uncertainty};
 use crate::state::tuples::values::key_text;
-use crate::state::uncertainty::possible_losses::{late_subject, pattern_node_subject, stream_subject, value_subject};
+use crate::state::uncertainty::possible_losses::{
+    entry_subject, late_subject, pattern_node_subject, stream_subject, value_subject,
+};
 use smallvec::SmallVec;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
@@ -146,11 +148,22 @@ impl AbsenceOperator<'_> {
                         shortest.map_or(i64::MAX, |shortest| shortest - 1)
                     },
                 )?;
-                if self.possible_loss_of(population, case, watch, case.shape.min_gap(), due).is_some() {
+                let may_lack_entries = !self.state.possible_losses.is_empty() && !population.tables.is_empty();
+                if may_lack_entries
+                    || self.possible_loss_of(population, case, watch, case.shape.min_gap(), due).is_some()
+                {
                     for member in std::mem::take(&mut members) {
-                        let (min_gap, mut single) =
-                            (population.queries()[member.0.query].key.min_gap, VersionedMembers::from_elem(member, 1));
-                        match self.possible_loss_of(population, case, watch, min_gap, due) {
+                        let (query, mut single) =
+                            (&population.queries()[member.0.query], VersionedMembers::from_elem(member, 1));
+                        let loss_of_entry = || {
+                            let subject = entry_subject(population, population.right_entry(query)?);
+                            let times = left.time.saturating_add(query.key.min_gap)..=due;
+                            Some(self.state.possible_losses.find(subject, times)?.exceeded_limit(&self.state.settings))
+                        };
+                        match self
+                            .possible_loss_of(population, case, watch, query.key.min_gap, due)
+                            .or_else(loss_of_entry)
+                        {
                             None => members.push(member),
                             loss => self.add_results(
                                 population,

@@ -5,8 +5,8 @@
 //! of a whole window.
 
 use super::enclosures::subtree_test;
-use super::state::{SeriesId, TotalState};
 use super::table::ColumnTable;
+use super::transitions::Slide;
 use crate::plan::totals::having_index::Subtree;
 
 /// With several windows, the search looks ahead by this many intervals between documents.
@@ -59,13 +59,12 @@ impl DepartureSearch<'_> {
     }
 }
 
-impl TotalState {
-    /// Returns a time after `time` that is no later than the next departure which must be evaluated, or `None` if all values
-    /// have departed. `until` is the time up to which timers are being fired.
-    pub(super) fn next_departure(&mut self, id: SeriesId, time: i64, until: i64) -> Option<i64> {
-        let (grouping, table) = (self.grouping(id), self.table(id));
-        let (index, roots) = (grouping.having_index.as_ref()?, table.roots());
-        let (shortest, longest) = (index.shortest_window(), grouping.thresholds.longest_window());
+impl Slide<'_> {
+    /// Returns a time after the moment that is no later than the next departure which must be evaluated, or `None` if all
+    /// values have departed.
+    pub(super) fn next_departure(&mut self, table: &ColumnTable) -> Option<i64> {
+        let Slide { index, longest, time, until, .. } = *self;
+        let (shortest, roots) = (index.shortest_window(), table.roots());
         let mut search =
             DepartureSearch { table, start: time + 1, end: until.max(time + 1), shortest_stretch: 2, visited: 0 };
         if shortest < longest {
@@ -74,7 +73,7 @@ impl TotalState {
             let ahead = previous.map_or(0, |previous| (time - previous).saturating_mul(LOOK_AHEAD));
             (search.end, search.shortest_stretch) = (search.end.max(time.saturating_add(ahead)), 1);
         }
-        search.end = self.moment_after(id, time).map_or(search.end, |next| next.min(search.end));
+        search.end = self.next_moment.map_or(search.end, |next| next.min(search.end));
         index.roots().for_each(|root| search.visit(root));
         let DepartureSearch { end, visited, .. } = search;
         let first =

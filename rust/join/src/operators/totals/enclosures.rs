@@ -110,6 +110,24 @@ impl ColumnTable {
         may_turn.then_some([before, after])
     }
 
+    /// Returns a change that triggers every condition which any subset of the values can satisfy from `time` on. A
+    /// comparison that needs a fully observed window counts only if `may_be_observed`.
+    pub(super) fn subset_change(
+        &self,
+        form: &HavingForm,
+        views: ViewRange,
+        time: i64,
+        may_be_observed: bool,
+    ) -> AggregateChange {
+        let best = |&(aggregate, is_below): &(usize, bool)| {
+            let (function, column) = form.aggregates[aggregate];
+            let enclosure = self.enclose(column, [time.saturating_sub(views.windows.1), i64::MAX], views.since, None);
+            let (_, best) = enclosure.worst_and_best(function, is_below)?;
+            (may_be_observed || !function.needs_whole_window(is_below)).then_some(best)
+        };
+        [form.comparisons.iter().map(|_| None).collect(), form.comparisons.iter().map(best).collect()]
+    }
+
     /// Like [`Self::departure_change`], for the arrival of the values at `time`, which have been appended.
     pub(super) fn arrival_change(&self, form: &HavingForm, views: ViewRange, time: i64) -> Option<AggregateChange> {
         let roots = Some(self.roots()).filter(|roots| roots.last_time() == Some(time))?;

@@ -7,10 +7,13 @@
 use super::TotalOperator;
 use super::arrival::Arrival;
 use super::crossings::CrossedCondition;
+use super::entry_series::slide_entries;
 use super::losses::LossSubjects;
-use super::moment::{Moment, distinct_documents};
+use super::moment::{Moment, SeriesRow, distinct_documents};
+use super::series::Series;
 use super::sliding::SlidingTotals;
 use super::state::SeriesId;
+use super::transitions::Slide;
 use crate::operators::timer_output::TimerOutput;
 use crate::plan::patterns::bounds::{BlockBounds, NO_BOUNDS};
 use crate::plan::population::Population;
@@ -141,15 +144,24 @@ impl TotalOperator<'_> {
         is_evaluated: bool,
         is_final: bool,
     ) -> Vec<QueryResult> {
-        let (transitions, mut crossed) =
-            (self.totals.slide((id, time), &moment, until, &mut self.state.timers), Vec::new());
-        let tree = self.totals.grouping(id).having_index.as_ref().filter(|_| is_evaluated);
-        let satisfied =
-            |tree| self.totals.satisfied_results((id, time), tree, &transitions, &moment.reported, &mut crossed);
-        let (results, searches) = tree.map(satisfied).unwrap_or_default();
-        self.totals.searches += searches;
+        let mut satisfied = Vec::new();
+        let mut evaluate = |slide: &mut Slide<'_>, series: &mut Series, rows: &[SeriesRow]| {
+            let transitions = slide.append(series, rows).into_iter().filter(|_| is_evaluated);
+            satisfied
+                .extend(transitions.filter_map(|change| slide.satisfied(series.table(), change, &moment.reported)));
+            slide.next_departure(series.table())
+        };
+        let room = self.state.settings.state_bytes.saturating_sub(self.totals.memory_bytes());
+        self.totals.slide((id, time), until, &mut self.state.timers, |slide, grouping, series| {
+            if grouping.has_bounds() {
+                slide_entries(slide, grouping, series, &moment.rows, room, evaluate)
+            } else {
+                evaluate(slide, series, &moment.rows)
+            }
+        });
+        let crossed = satisfied.iter().flat_map(|conditions| &conditions.entries).map(|entry| entry.condition);
         self.totals.close_moment(id, time, moment, crossed, is_final);
-        results
+        satisfied.iter().flat_map(|conditions| conditions.results(&self.totals.entries[id].key, time)).collect()
     }
 
     /// Marks the results whose window may lack a document because of a limit, and returns a failure for each of their
@@ -175,8 +187,7 @@ impl TotalOperator<'_> {
                     .clone()
                     .next()
                     .filter(|_| grouping.has_bounds() || grouping.having_index.is_some())?;
-                if let Some(place) = total.table_place {
-                    let entry = population.tables.entry(population.tables.find(place)?)?;
+                if let Some(entry) = population.right_entry(query) {
                     return self.state.possible_losses.find(entry_subject(population, entry), times);
                 }
                 let written = self.totals.legacy_subjects.entry(found.query);

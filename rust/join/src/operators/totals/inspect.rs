@@ -86,7 +86,11 @@ impl TotalOperator<'_> {
                     self.totals.append(id, time, &moment);
                 }
                 TotalTest::General(having) => {
-                    let transitions = self.totals.slide((id, time), &moment, time, &mut self.state.timers);
+                    let mut transitions = Vec::new();
+                    self.totals.slide((id, time), time, &mut self.state.timers, |slide, _, series| {
+                        transitions = slide.append(series, &moment.rows);
+                        slide.next_departure(series.table())
+                    });
                     changes.extend(
                         transitions.iter().filter_map(|transition| self.general_change((id, time), transition, having)),
                     );

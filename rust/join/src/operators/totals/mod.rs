@@ -9,13 +9,14 @@
 //! A *rising* total asks whether one count or sum rises past a constant (`crossings.rs`). For any other, *general*
 //! `HAVING`, a series has a column for each operand (`table.rs`). Values that leave the window then have moments too
 //! (`transitions.rs`), unless they can make no condition true (`departures.rs`). All windows and versions share the
-//! series, and are ruled out in ranges (`enclosures.rs`).
+//! series, and are ruled out in ranges (`enclosures.rs`). So do the entries of a pattern table (`entry_series.rs`).
 
 mod arrival;
 mod crossings;
 mod departures;
 mod distinct;
 mod enclosures;
+mod entry_series;
 mod extremes;
 mod fire;
 mod forecast;

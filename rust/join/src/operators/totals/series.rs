@@ -5,6 +5,7 @@
 //! because documents were out of order around a registration.
 
 use super::distinct::{DistinctCounter, ValueKey};
+use super::entry_series::EntrySeries;
 use super::forecast::Forecast;
 use super::moment::SeriesRow;
 use super::prefix_sums::PrefixSums;
@@ -117,8 +118,13 @@ impl Series {
         }
     }
 
-    pub(super) fn table(&self) -> Option<&ColumnTable> {
-        self.table.as_deref()
+    /// Only for a general `HAVING`.
+    pub(super) fn table(&self) -> &ColumnTable {
+        self.table.as_deref().expect("a series with columns")
+    }
+
+    pub(super) fn entry_series(&mut self) -> &mut Option<Box<EntrySeries>> {
+        &mut self.table.as_mut().expect("a series with columns").entry_series
     }
 
     pub(super) fn len(&self) -> usize {
@@ -156,15 +162,15 @@ impl Series {
     }
 
     pub(super) fn row(&self, at: usize) -> SeriesRow {
+        let row_measures = self.measures_at(at).cloned().map(Box::new);
         if let Some(table) = &self.table {
-            return table.row(at);
+            return SeriesRow { measures: row_measures, ..table.row(at) };
         }
         let value = match &self.column {
             SeriesColumn::Roots => SeriesValue::Root,
             SeriesColumn::Texts(texts) => SeriesValue::Text(texts.value(at).clone()),
             SeriesColumn::Numbers(sums) => SeriesValue::Number(sums.value(at)),
         };
-        let row_measures = self.measures_at(at).cloned().map(Box::new);
         SeriesRow { version: self.stamps[at].version, value, column: 0, measures: row_measures, origin: None }
     }
 
@@ -175,12 +181,16 @@ impl Series {
 
     /// Appends a value. `time` must not be before the last timestamp.
     pub(super) fn push(&mut self, time: i64, row: &SeriesRow) {
-        let &SeriesRow { version, ref value, ref measures, .. } = row;
-        if let Some(measures) = measures {
+        if let Some(measures) = &row.measures {
             let (common_bounds, totals) = ([i64::MAX; MAX_BOUNDS], SlidingTotals::default());
             let new = || Box::new(SeriesMeasures { per_value: Vec::new(), spilled_bytes: 0, common_bounds, totals });
             self.measures.get_or_insert_with(new).push(self.stamps.len(), (**measures).clone());
         }
+        self.push_without_measures(time, row);
+    }
+
+    pub(super) fn push_without_measures(&mut self, time: i64, row: &SeriesRow) {
+        let &SeriesRow { version, ref value, .. } = row;
         let max_version = self.stamps.last().map_or(version, |last| last.max_version.max(version));
         // Most keys never get a second value, so the first allocation is exact.
         self.stamps.reserve_exact(usize::from(self.stamps.is_empty()));
@@ -206,6 +216,11 @@ impl Series {
 
     pub(super) fn truncate(&mut self, length: usize) {
         self.forecast = None;
+        if let Some((time, entries)) =
+            self.time(length).zip(self.table.as_mut().and_then(|table| table.entry_series.as_mut()))
+        {
+            entries.truncate(length, time);
+        }
         let mut totals = SlidingTotals::default();
         self.swap_totals(&mut totals);
         totals.truncate(self, length);

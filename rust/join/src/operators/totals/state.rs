@@ -190,11 +190,12 @@ impl TotalState {
     }
 
     /// Applies `change` to a series, and updates the counts of bytes and values.
-    pub(super) fn edit_series(&mut self, id: SeriesId, change: impl FnOnce(&mut Series)) {
+    pub(super) fn edit_series<T>(&mut self, id: SeriesId, change: impl FnOnce(&mut Series) -> T) -> T {
         let series = &mut self.entries[id].series;
         (self.bytes, self.value_count) = (self.bytes - series.memory_bytes(), self.value_count - series.len());
-        change(series);
+        let result = change(series);
         (self.bytes, self.value_count) = (self.bytes + series.memory_bytes(), self.value_count + series.len());
+        result
     }
 
     /// The caller sets the timer of an open moment.
@@ -366,7 +367,7 @@ impl TotalState {
     }
 
     /// Has a series trimmed once enough of its values have expired.
-    fn trim_when_expired(&mut self, id: SeriesId) {
+    pub(super) fn trim_when_expired(&mut self, id: SeriesId) {
         let (series, window) = (&self.entries[id].series, self.grouping(id).history());
         if let Some(time) = series.time(series.len() / TRIM_DIVISOR).filter(|_| window < i64::MAX) {
             self.trim_after(id, time.saturating_add(window));

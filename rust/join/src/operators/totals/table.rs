@@ -5,6 +5,7 @@
 
 use super::arrival::Arrival;
 use super::enclosures::Enclosure;
+use super::entry_series::EntrySeries;
 use super::extremes::Extremes;
 use super::moment::{RowOrigin, SeriesRow};
 use super::series::{Series, SeriesColumn};
@@ -23,18 +24,27 @@ pub(super) struct ColumnTable {
     origin_bytes: usize,
     /// The distinct versions of the values, sorted. Truncating does not remove any.
     pub(super) versions: Vec<u64>,
+    /// Only for a block in a pattern table.
+    pub(super) entry_series: Option<Box<EntrySeries>>,
 }
 
 impl ColumnTable {
     pub(super) fn new(columns: &Columns) -> ColumnTable {
         let columns = columns.kinds().map(|kind| (Series::new(kind), Extremes::default())).collect();
-        ColumnTable { positions: Vec::new(), columns, origins: Vec::new(), origin_bytes: 0, versions: Vec::new() }
+        ColumnTable {
+            positions: Vec::new(),
+            columns,
+            origins: Vec::new(),
+            origin_bytes: 0,
+            versions: Vec::new(),
+            entry_series: None,
+        }
     }
 
     pub(super) fn push(&mut self, time: i64, row: &SeriesRow) {
         let (series, extremes) = &mut self.columns[usize::from(row.column)];
         self.positions.push((row.column, series.len() as u32));
-        series.push(time, row);
+        series.push_without_measures(time, row);
         if let SeriesColumn::Numbers(sums) = series.column() {
             extremes.push(sums, series.len() - 1);
         }
@@ -57,7 +67,7 @@ impl ColumnTable {
         self.origin_bytes -= gone.flatten().map(|origin| origin.spilled_bytes()).sum::<usize>();
     }
 
-    /// Returns the value at a position of the outer series.
+    /// Returns the value at a position of the outer series, which alone has its measures.
     pub(super) fn row(&self, at: usize) -> SeriesRow {
         let (column, at) = (self.positions[at].0, self.positions[at].1 as usize);
         let origin = if usize::from(column) == ROOTS_COLUMN { self.origins[at].clone() } else { None };
@@ -125,6 +135,7 @@ impl ColumnTable {
             + self.positions.capacity() * size_of::<(u8, u32)>()
             + self.origins.capacity() * size_of::<Option<RowOrigin>>()
             + self.origin_bytes
+            + self.entry_series.as_deref().map_or(0, EntrySeries::memory_bytes)
             + self.versions.capacity() * size_of::<u64>()
     }
 }

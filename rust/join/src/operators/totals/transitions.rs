@@ -6,7 +6,8 @@
 //! (`departures.rs`).
 
 use super::enclosures::subtree_test;
-use super::moment::{Moment, RowOrigin};
+use super::moment::{RowOrigin, SeriesRow};
+use super::series::Series;
 use super::state::{SeriesId, TotalState};
 use super::table::ColumnTable;
 use super::window_summary::WindowSummary;
@@ -55,14 +56,74 @@ impl Transition {
     }
 }
 
+/// The evaluation of one moment for some conditions that count the same rows.
+pub(super) struct Slide<'g> {
+    pub(super) index: &'g HavingIndex,
+    /// At least the longest window of the conditions, and at most their oldest version.
+    pub(super) longest: i64,
+    since: u64,
+    pub(super) time: i64,
+    /// The time up to which timers are being fired. Earlier departures are skipped if they can make no condition true.
+    pub(super) until: i64,
+    pub(super) next_moment: Option<i64>,
+    /// The number of tree nodes visited.
+    pub(super) searches: u64,
+}
+
 impl TotalState {
     pub(super) fn table(&self, id: SeriesId) -> &ColumnTable {
-        self.entries[id].series.table().expect("a series with columns")
+        self.entries[id].series.table()
     }
 
-    /// Returns the views in which a moment may make a condition true. The moment must have been appended.
-    fn search_views(&mut self, id: SeriesId, time: i64) -> Views {
-        let (table, mut views, mut visited) = (self.table(id), BTreeSet::new(), 0);
+    /// Runs `evaluate`, which appends the moment at `time` and returns the time of the next departure, and sets a timer for
+    /// that departure.
+    pub(super) fn slide(
+        &mut self,
+        (id, time): (SeriesId, i64),
+        until: i64,
+        timers: &mut Timers,
+        evaluate: impl for<'g> FnOnce(&mut Slide<'g>, &'g Grouping, &mut Series) -> Option<i64>,
+    ) {
+        let (grouping, next_moment) = (self.grouping(id).clone(), self.moment_after(id, time));
+        let index = grouping.having_index.as_ref().expect("a general HAVING");
+        let (longest, since) = (grouping.thresholds.longest_window(), grouping.thresholds.since());
+        let mut slide = Slide { index, longest, since, time, until, next_moment, searches: 0 };
+        let next = self.edit_series(id, |series| evaluate(&mut slide, &grouping, series));
+        self.searches += slide.searches;
+        self.trim_when_expired(id);
+        if let Some(next) = next {
+            self.ensure_timer(id, time + 1..=next, timers);
+        }
+    }
+}
+
+/// The conditions that one transition makes true.
+pub(super) struct SatisfiedConditions {
+    pub(super) entries: Vec<HavingEntry>,
+    summary: WindowSummary,
+    documents: Arc<[ResultDocument]>,
+}
+
+impl SatisfiedConditions {
+    pub(super) fn results(&self, key: &str, time: i64) -> impl Iterator<Item = QueryResult> {
+        let key = Arc::<str>::from(key);
+        self.entries.chunk_by(|a, b| a.query == b.query).map(move |run| {
+            let totals = self.summary.totals(&run[0].having.form);
+            let crossing = Arc::new(Crossing { key: key.clone(), totals, documents: self.documents.clone() });
+            QueryResult::of_total(
+                run[0].query,
+                run[0].condition.since..=run[run.len() - 1].condition.since,
+                time,
+                crossing,
+            )
+        })
+    }
+}
+
+impl Slide<'_> {
+    /// Returns the views in which the moment may make a condition true. The moment must have been appended.
+    fn search_views(&mut self, table: &ColumnTable) -> Views {
+        let (time, mut views, mut visited) = (self.time, BTreeSet::new(), 0);
         let mut add = |entry: &HavingEntry| {
             views.insert((
                 entry.condition.window,
@@ -70,7 +131,7 @@ impl TotalState {
             ));
             false
         };
-        for root in self.grouping(id).having_index.iter().flat_map(HavingIndex::roots) {
+        for root in self.index.roots() {
             let form = root.form();
             root.search(&mut visited, &mut subtree_test(|range| table.arrival_change(form, range, time)), &mut add);
             root.search(
@@ -86,40 +147,31 @@ impl TotalState {
         views
     }
 
-    /// Appends a moment, sets a timer for the next departure, and returns the transitions at `time`. Departures before
-    /// `until` are skipped if they can make no condition true.
-    pub(super) fn slide(
-        &mut self,
-        (id, time): (SeriesId, i64),
-        moment: &Moment,
-        until: i64,
-        timers: &mut Timers,
-    ) -> Vec<Transition> {
-        let (grouping, length) = (self.grouping(id), self.entries[id].series.len());
-        let longest = grouping.thresholds.longest_window();
-        let mut versions: Vec<u64> = moment.rows.iter().map(|row| row.version).collect();
+    /// Appends the rows of the moment, and returns its transitions.
+    pub(super) fn append(&mut self, series: &mut Series, rows: &[SeriesRow]) -> Vec<Transition> {
+        let (time, longest, length) = (self.time, self.longest, series.len());
+        let mut versions: Vec<u64> = rows.iter().map(|row| row.version).collect();
         versions.sort_unstable();
-        let first_cohorts = cohorts(grouping, [&versions, &self.table(id).versions]).take(FEW_COHORTS + 1);
+        let first_cohorts =
+            cohorts(self.index, self.since, [&versions, &series.table().versions]).take(FEW_COHORTS + 1);
         let mut views: Views = first_cohorts.map(|since| (longest, since)).collect();
-        if views.len() > FEW_COHORTS
-            || grouping.having_index.as_ref().is_some_and(|index| index.shortest_window() < longest)
-        {
-            self.append(id, time, moment);
-            views = self.search_views(id, time);
+        if views.len() > FEW_COHORTS || self.index.shortest_window() < longest {
+            rows.iter().for_each(|row| series.push(time, row));
+            views = self.search_views(series.table());
             if !views.is_empty() {
                 // The exact summaries before the arrival need the series without the moment.
-                self.edit_series(id, |series| series.truncate(length));
+                series.truncate(length);
             }
         }
         let summary_before = |(window, since): &(i64, RangeInclusive<u64>)| {
             (versions.last() >= Some(since.end()))
-                .then(|| self.table(id).summary(time.saturating_sub(*window), *since.end(), *window))
+                .then(|| series.table().summary(time.saturating_sub(*window), *since.end(), *window))
         };
         let summaries: Vec<_> = views.iter().map(summary_before).collect();
-        if self.entries[id].series.len() == length {
-            self.append(id, time, moment);
+        if series.len() == length {
+            rows.iter().for_each(|row| series.push(time, row));
         }
-        let (table, mut transitions) = (self.table(id), Vec::new());
+        let (table, mut transitions) = (series.table(), Vec::new());
         for (before, (window, since)) in summaries.into_iter().zip(views) {
             let (from, version) = (time.saturating_sub(window), *since.end());
             let has_departure = table.roots_at(from, version).next().is_some();
@@ -142,55 +194,35 @@ impl TotalState {
                 transitions.push(Transition { window, since, before: full, after, is_departure: true, time: from });
             }
         }
-        if let Some(next) = self.next_departure(id, time, until) {
-            self.ensure_timer(id, time + 1..=next, timers);
-        }
         transitions
     }
 
-    /// Returns the results of the conditions that the transitions make true, except those already `reported`, and the
-    /// number of tree nodes visited. Appends the conditions to `crossed`.
-    pub(super) fn satisfied_results(
-        &self,
-        (id, time): (SeriesId, i64),
-        tree: &HavingIndex,
-        transitions: &[Transition],
+    /// Returns the conditions that a transition makes true, except those already `reported`.
+    pub(super) fn satisfied(
+        &mut self,
+        table: &ColumnTable,
+        transition: Transition,
         reported: &[TotalCondition],
-        crossed: &mut Vec<TotalCondition>,
-    ) -> (Vec<QueryResult>, u64) {
-        let (mut results, mut searches) = (Vec::new(), 0);
-        for transition in transitions {
-            let (mut entries, visited) =
-                tree.find(transition.window, &transition.since, |form| transition.change(form));
-            searches += visited;
-            entries.retain(|entry| reported.binary_search(&entry.condition).is_err());
-            if entries.is_empty() {
-                continue;
-            }
-            crossed.extend(entries.iter().map(|entry| entry.condition));
-            let (key, documents) = (Arc::<str>::from(&*self.entries[id].key), transition.documents(self.table(id)));
-            results.extend(entries.chunk_by(|a, b| a.query == b.query).map(|run| {
-                let totals = transition.after.totals(&run[0].having.form);
-                let crossing = Arc::new(Crossing { key: key.clone(), totals, documents: documents.clone() });
-                QueryResult::of_total(
-                    run[0].query,
-                    run[0].condition.since..=run[run.len() - 1].condition.since,
-                    time,
-                    crossing,
-                )
-            }));
-        }
-        (results, searches)
+    ) -> Option<SatisfiedConditions> {
+        let (mut entries, visited) =
+            self.index.find(transition.window, &transition.since, |form| transition.change(form));
+        self.searches += visited;
+        entries.retain(|entry| reported.binary_search(&entry.condition).is_err());
+        (!entries.is_empty()).then(|| SatisfiedConditions {
+            entries: entries.into_iter().cloned().collect(),
+            documents: transition.documents(table),
+            summary: transition.after,
+        })
     }
 }
 
 /// Divides the subscriptions into *cohorts*: ranges of versions that see the same values, and so share a summary.
 /// `versions` has two sorted lists with the versions of the values.
-fn cohorts(grouping: &Grouping, versions: [&[u64]; 2]) -> impl Iterator<Item = RangeInclusive<u64>> {
+fn cohorts(index: &HavingIndex, oldest: u64, versions: [&[u64]; 2]) -> impl Iterator<Item = RangeInclusive<u64>> {
     let cohort = move |from: u64| {
-        let first = grouping.having_index.as_ref()?.first_version(from)?;
+        let first = index.first_version(from)?;
         let last = versions.iter().filter_map(|all| all.get(all.partition_point(|version| *version < first))).min()?;
         Some(first..=*last)
     };
-    std::iter::successors(cohort(grouping.thresholds.since()), move |since| cohort(since.end().checked_add(1)?))
+    std::iter::successors(cohort(oldest), move |since| cohort(since.end().checked_add(1)?))
 }

@@ -224,8 +224,8 @@ impl<'q> ReducedBlocks<'q> {
             (Some(total), None) if total.having.rising_total().is_some() => {
                 paths.intern_root_of_total(&node.path, context)
             }
-            // A series stores only the measures of the root, and none for a general `HAVING`. So these thresholds stay
-            // in the path.
+            // A series stores only the measures of the root, and for a general `HAVING` only those of a pattern table.
+            // So these thresholds stay in the path.
             (Some(_), _) => Ok((paths.intern_as_written(&node.path, context)?, PathBounds::new())),
         }
     }

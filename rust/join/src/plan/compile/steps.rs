@@ -30,10 +30,10 @@ impl Population {
     pub(crate) fn parts_of(&mut self, registration: &Registration) -> Vec<PartReferences> {
         let Registration { parsed, stream, namespaces, .. } = registration;
         let mut parts = Vec::new();
-        let placement = Placement::Fixed(self.find(&registration.id).and_then(|known| known.table_place));
+        let placement = Placement::Fixed(self.find(&registration.id).map(|known| known.table_places.clone()).unwrap_or_default());
         let step_places = self.find(&registration.id).map(|known| self.step_places(known)).unwrap_or_default();
         let steps =
-            self.compile_steps(parsed, stream.as_ref(), namespaces, placement, Some(&step_places), &mut |references| {
+            self.compile_steps(parsed, stream.as_ref(), namespaces, &placement, Some(&step_places), &mut |references| {
                 parts.push(references.clone())
             });
         steps.expect("a query that was compiled before");
@@ -62,7 +62,7 @@ impl Population {
 
     /// Acquires the queries of a subscription, and calls `on_step` with the parts of each. Blocks are first reduced to
     /// the nodes that the join reads (`patterns/graph_minor.rs`). A *reading* says which value to extract at such a
-    /// node. Also acquires and returns the place of a block in a pattern table.
+    /// node. Also acquires and returns the places of blocks in pattern tables.
     ///
     /// Without `step_places`, the places in step groups are chosen automatically.
     pub(crate) fn compile_steps(
@@ -70,10 +70,10 @@ impl Population {
         parsed: &JoinQuery,
         stream: Option<&Arc<str>>,
         namespaces: &Arc<[(String, String)]>,
-        placement: Placement,
+        placement: &Placement,
         step_places: Option<&[StepPlace]>,
         on_step: &mut dyn FnMut(&PartReferences),
-    ) -> Result<(Vec<QueryId>, Option<TablePlace>), XPathError> {
+    ) -> Result<(Vec<QueryId>, Box<[TablePlace]>), XPathError> {
         let borrowed: Vec<(&str, &str)> = namespaces.iter().map(|(prefix, uri)| (&**prefix, &**uri)).collect();
         // The parser has checked each path against the limits, but concatenated paths may be longer.
         let limits = QueryLimits { length_bytes: usize::MAX, cells: usize::MAX, ..self.limits };
@@ -85,12 +85,12 @@ impl Population {
         let readings =
             parsed.total.as_ref().map(|total| total_readings(total, &mut self.paths, &context)).transpose()?;
         let quiet = parsed.quiet.as_ref().map(|quiet| quiet_readings(quiet, &mut self.paths, &context)).transpose()?;
-        let entry = self.place_in_table(&blocks, placement, &context);
+        let entries = self.place_in_tables(&blocks, placement, &context);
         let mut references: Vec<PartReferences> = Vec::new();
         let mut sides = Vec::new();
         for number in 0..parsed.blocks.len() {
             let mut block_references = PartReferences::default();
-            let entry = entry.filter(|(place, _)| place.block == number);
+            let entry = entries.iter().copied().find(|(place, _)| place.block == number);
             match blocks.compile_block(number, entry, &mut self.parts, &mut self.paths, &context, &mut block_references)
             {
                 Ok(side) => sides.push(side),
@@ -102,8 +102,8 @@ impl Population {
             }
             references.push(block_references);
         }
-        let place = entry.map(|(place, _)| place);
-        if let Some((place, path)) = entry {
+        let places = entries.iter().map(|(place, _)| *place).collect();
+        for (place, path) in entries {
             let is_document_element = self.paths.get(path).walk.is_of_document_element();
             self.missing_filters.extend(self.tables.acquire(
                 place,
@@ -115,7 +115,7 @@ impl Population {
         let mut references = references.into_iter();
         let mut sides = sides.into_iter();
         let (Some(mut left), Some(mut step_references)) = (sides.next(), references.next()) else {
-            return Ok((Vec::new(), place));
+            return Ok((Vec::new(), places));
         };
         let mut steps = Vec::new();
         if parsed.operators.is_empty() {
@@ -131,7 +131,7 @@ impl Population {
             }
             on_step(&compiled.references);
             steps.push(self.acquire_query(compiled));
-            return Ok((steps, place));
+            return Ok((steps, places));
         }
         let structure = |number: usize| {
             let keys = quiet.iter().flatten().map(|(key, reading)| (key.at, *reading));
@@ -185,6 +185,6 @@ impl Population {
                 self.queries[query].partial_match_source = Some(left.source);
             }
         }
-        Ok((steps, place))
+        Ok((steps, places))
     }
 }

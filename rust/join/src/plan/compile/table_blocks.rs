@@ -8,77 +8,107 @@ use crate::plan::tables::TablePlace;
 use crate::plan::tables::placement::{CandidateBlock, Placement};
 use foldhash::fast::FixedState;
 use sardonyx_query::syntax::xpath::parser::StaticContext;
-use sardonyx_query::syntax::xscl::ast::OperatorKind;
+use sardonyx_query::syntax::xscl::ast::{Operator, OperatorKind};
 use std::hash::{BuildHasher, Hash, Hasher};
 use std::sync::Arc;
 
-/// An edit copies the list of a table's entries, which this keeps short.
-const CAPACITY: usize = 4096;
-/// The capacity where the work can grow with the square of the number of runs.
-const SMALL_CAPACITY: usize = 128;
-
 impl Population {
-    /// Returns the place of the subscription's block that is in a table, if any, and its root path as written.
-    pub(super) fn place_in_table(
+    /// Returns the places of the subscription's blocks that are in tables, each with its root path as written.
+    pub(super) fn place_in_tables(
         &mut self,
         blocks: &ReducedBlocks<'_>,
-        placement: Placement,
+        placement: &Placement,
         context: &StaticContext<'_>,
-    ) -> Option<(TablePlace, PathId)> {
-        if let Placement::Fixed(place) = placement {
-            let place = place.filter(|place| blocks.allows_table(place.block))?;
-            let candidate = blocks.candidate(place.block, &mut self.paths, context)?;
-            self.table_planner.iter_mut().for_each(|planner| planner.record(&candidate, place, &self.paths));
-            return Some((place, candidate.path));
+    ) -> Vec<(TablePlace, PathId)> {
+        let candidates: Vec<CandidateBlock> = (0..blocks.reduced.len())
+            .filter_map(|block| {
+                let is_wanted = match placement {
+                    Placement::Fixed(places) => places.iter().any(|place| place.block == block),
+                    Placement::Automatic => self.table_planner.is_some() && self.is_new_variant(blocks, block, context),
+                };
+                is_wanted.then(|| blocks.candidate(block, &mut self.paths, context))?
+            })
+            .collect();
+        if candidates.is_empty() {
+            return Vec::new();
         }
-        let planner = self.table_planner.as_mut()?;
-        (0..2).filter(|block| blocks.allows_table(*block)).find_map(|block| {
-            let (path, _) = blocks.intern_path(&blocks.reduced[block].nodes[0], &mut self.paths, context).ok()?;
-            if self.parts.has_source(&SourceKind::Pattern { stream: blocks.stream(block).map(Arc::from), path })
-                || self.paths.get(path).unselective_slots().is_empty()
-            {
-                return None;
+        let Population { table_planner, paths, tables, .. } = self;
+        let is_joint = matches!(placement, Placement::Fixed(_))
+            || table_planner.as_ref().is_some_and(|planner| planner.capacity(&candidates, paths).is_some());
+        let mut place = |candidate: &CandidateBlock| {
+            let together = if is_joint { &candidates[..] } else { std::slice::from_ref(candidate) };
+            let context_hash = blocks.context_hash(candidate.block, together, paths, context)?;
+            if let Placement::Fixed(places) = placement {
+                let place = *places.iter().find(|place| place.block == candidate.block)?;
+                table_planner.iter_mut().for_each(|planner| planner.record(candidate, context_hash, place, paths));
+                return Some(place);
             }
-            let candidate = blocks.candidate(block, &mut self.paths, context)?;
-            Some((planner.place(&candidate, &self.paths, &self.tables)?, candidate.path))
+            let planner = table_planner.as_mut()?;
+            planner.place(candidate, (context_hash, planner.capacity(together, paths)), paths, tables)
+        };
+        let placed = candidates.iter().filter_map(|candidate| Some((place(candidate)?, candidate.path)));
+        let placed = placed.take(if is_joint { candidates.len() } else { 1 }).collect();
+        if let Some(planner) = table_planner {
+            candidates.iter().for_each(|candidate| planner.add_sample(candidate, paths));
+        }
+        placed
+    }
+
+    /// Whether the root of a block has unselective constants, and would need a new source.
+    fn is_new_variant(&mut self, blocks: &ReducedBlocks<'_>, block: usize, context: &StaticContext<'_>) -> bool {
+        blocks.intern_path(&blocks.reduced[block].nodes[0], &mut self.paths, context).is_ok_and(|(path, _)| {
+            !self.parts.has_source(&SourceKind::Pattern { stream: blocks.stream(block).map(Arc::from), path })
+                && !self.paths.get(path).unselective_slots().is_empty()
         })
     }
 }
 
 impl ReducedBlocks<'_> {
-    /// A general `HAVING` cannot have bounds. The replies of an absence need doubts and possible losses for each path.
-    fn allows_table(&self, block: usize) -> bool {
-        match block {
-            0 => self.query.total.as_ref().is_none_or(|total| total.having.rising_total().is_some()),
-            1 => self.query.operators.first().is_some_and(|operator| operator.kind != OperatorKind::Absence),
-            _ => false,
-        }
+    /// The operator that first reads a block.
+    fn operator_of(&self, block: usize) -> Option<&Operator> {
+        self.query.operators.get(block.saturating_sub(1))
     }
 
-    /// Returns `None` if a path has an error, which compiling its block will report.
+    /// A reply of an absence that can raise an error needs its own doubt filters.
+    fn allows_table(&self, block: usize, paths: &mut Paths, context: &StaticContext<'_>) -> bool {
+        let is_reply =
+            block > 0 && self.operator_of(block).is_some_and(|operator| operator.kind == OperatorKind::Absence);
+        let cannot_fail =
+            |node| self.intern_path(node, paths, context).is_ok_and(|(path, _)| !paths.get(path).may_be_unknown());
+        block < 2 && (!is_reply || self.reduced[block].nodes.iter().all(cannot_fail))
+    }
+
+    /// Returns `None` if the block cannot be in a table, or has an error that compiling it will report.
     fn candidate(&self, block: usize, paths: &mut Paths, context: &StaticContext<'_>) -> Option<CandidateBlock> {
-        let root = &self.reduced[block].nodes[0];
+        let root = self.allows_table(block, paths, context).then_some(&self.reduced[block].nodes[0])?;
         Some(CandidateBlock {
             block,
             stream: self.stream(block).map(Arc::from),
             path: paths.intern_as_written(&root.path, context).ok()?,
             shared_path: self.intern_path(root, paths, context).ok()?.0,
-            context_hash: self.context_hash(block, paths, context)?,
-            capacity: if self.compares_runs(block) { SMALL_CAPACITY } else { CAPACITY },
+            compares_runs: self.compares_runs(block),
         })
     }
 
-    /// Hashes the first step without the root of `block`, the window, and the constants of thresholds and of `WHERE`.
-    fn context_hash(&self, block: usize, paths: &mut Paths, context: &StaticContext<'_>) -> Option<u64> {
+    /// Hashes the blocks up to the step of `block`, and the operator of that step. Leaves out the window, and the constants
+    /// of thresholds, of `WHERE` and of the roots that go into tables `together`.
+    fn context_hash(
+        &self,
+        block: usize,
+        together: &[CandidateBlock],
+        paths: &mut Paths,
+        context: &StaticContext<'_>,
+    ) -> Option<u64> {
         let mut hasher = FixedState::default().build_hasher();
         (block, self.query.total.is_some(), self.compares_runs(block)).hash(&mut hasher);
-        for (number, reduced) in self.reduced.iter().enumerate().take(2) {
-            self.stream(number).hash(&mut hasher);
-            for node in &reduced.nodes[usize::from(number == block)..] {
+        for (number, reduced) in self.reduced.iter().enumerate().take(block.max(1) + 1) {
+            let in_table = together.iter().find(|candidate| candidate.block == number);
+            (self.stream(number), in_table.map(|candidate| paths.get(candidate.path).parts().0)).hash(&mut hasher);
+            for node in &reduced.nodes[usize::from(in_table.is_some())..] {
                 (node.parent, self.intern_path(node, paths, context).ok()?.0).hash(&mut hasher);
             }
         }
-        if let Some(operator) = self.query.operators.first() {
+        if let Some(operator) = self.operator_of(block) {
             let condition = operator.condition.as_ref().map_or("", |condition| &condition.expression);
             let unquoted = condition.split(['\'', '"']).step_by(2).flat_map(str::chars);
             let words: String = unquoted.filter(|character| character.is_alphabetic()).collect();
@@ -89,9 +119,9 @@ impl ReducedBlocks<'_> {
 
     /// Whether the tuples of one node meet each other: in a series, in a timeline, or as the partners or twins of a watch.
     fn compares_runs(&self, block: usize) -> bool {
-        match self.query.operators.first().map(|operator| operator.kind) {
+        match self.operator_of(block).map(|operator| operator.kind) {
             None => self.query.total.is_some() || self.query.quiet.is_some(),
-            Some(OperatorKind::Next) => block == 1,
+            Some(OperatorKind::Next | OperatorKind::Absence) if block > 0 => true,
             Some(OperatorKind::Absence) => self.element_name(0).zip(self.element_name(1)).is_none_or(|(a, b)| a == b),
             Some(_) => false,
         }

@@ -5,10 +5,11 @@
 //! an *unselective group*, and each distinct choice of constants is a *variant*.
 
 use crate::plan::conditions::{Condition, Form};
-use crate::plan::parts::{PatternNode, PatternNodeId, QueryId, Reading, SourceKind};
+use crate::plan::parts::{PatternNode, PatternNodeId, QueryId, Reading, SourceId, SourceKind};
 use crate::plan::patterns::paths::CompiledPath;
 use crate::plan::population::Population;
 use crate::plan::subscription::Subscription;
+use crate::plan::tables::node_conditions::split;
 use foldhash::fast::FixedState;
 use sardonyx_query::ir::cells::Constant;
 use sardonyx_query::syntax::xscl::ast::OperatorKind;
@@ -18,8 +19,6 @@ use std::hash::{BuildHasher, Hash, Hasher};
 /// variants. The second weight applies if a document may have many roots of a block, each with its tuple.
 const WEIGHT: u64 = 6;
 const WEIGHT_OF_RECORDS: u64 = 32;
-/// Matching this many entries of a pattern table counts as one more run.
-const ENTRIES_PER_RUN: usize = 256;
 /// Finding this many steps of a step group for a pair counts as one more partial match.
 const STEPS_PER_VARIANT: u16 = 64;
 
@@ -30,7 +29,7 @@ impl Population {
         let (steps, mut found) = (&subscription.steps[..], Vec::new());
         for (id, pattern_node, stream) in self.block_nodes(steps) {
             if self.paths().get(pattern_node.key.path).is_table() {
-                found.extend(self.group_and_variant_of_entry(subscription, stream));
+                found.extend(self.group_and_variant_of_entry(subscription, pattern_node.key.source, stream));
                 continue;
             }
             let has_constants = self.paths().get(pattern_node.key.path).has_unindexed_constants();
@@ -68,8 +67,15 @@ impl Population {
     }
 
     /// The variants of a pattern table are its expected runs or, if each entry causes separate work, its entries.
-    fn group_and_variant_of_entry(&self, subscription: &Subscription, stream: Option<&str>) -> Option<(u64, u64)> {
-        let id = self.tables.find(subscription.table_place?)?;
+    fn group_and_variant_of_entry(
+        &self,
+        subscription: &Subscription,
+        source: SourceId,
+        stream: Option<&str>,
+    ) -> Option<(u64, u64)> {
+        let mut ids = subscription.table_places.iter().filter_map(|place| self.tables.find(*place));
+        let id = ids.find(|id| self.source_of(*id) == Some(source))?;
+        let (table, position) = self.tables.locate(id)?;
         let (entry, last) = (self.tables.entry(id)?, &self.queries()[subscription.last_step()].key);
         let (path, mut group) = (self.paths().get(entry.path), FixedState::default().build_hasher());
         let filter_group = self.group_of_filter(id);
@@ -79,15 +85,14 @@ impl Population {
         }
         hash_selective(path, &mut group);
         // The pairs that `QUIET` suppresses are found for each query.
-        if !entry.is_document_element || filter_group.is_some() || (last.quiet.is_some() && last.left.is_some()) {
+        if (!table.is_document_element && split(path).is_none())
+            || filter_group.is_some()
+            || (last.quiet.is_some() && last.left.is_some())
+        {
             return Some((hash_of((group.finish(), stream)), hash_of(id)));
         }
-        let mut run = FixedState::default().build_hasher();
-        (self.tables.position(subscription.table_place?)? / ENTRIES_PER_RUN).hash(&mut run);
-        for position in self.table_planner.as_ref()?.dividers(stream, path) {
-            hash_constant(&path.parts().2[*position], &mut run);
-        }
-        Some((hash_of((group.finish(), stream, "runs")), hash_of((entry.source, run.finish()))))
+        let runs = self.table_planner.as_ref()?.expected_runs(stream, path, self.tables.len_of(entry.place.table));
+        Some((hash_of((group.finish(), stream, "runs")), hash_of((source, position % runs))))
     }
 
     /// Returns the pattern nodes in the blocks of some steps, each with its id and stream.

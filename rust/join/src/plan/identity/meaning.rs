@@ -27,7 +27,7 @@ pub(crate) fn meaning_with(
     population: &Population,
     subscription: &Subscription,
 ) -> Meaning {
-    if subscription.table_place.is_some() || !population.step_places(subscription).is_empty() {
+    if !subscription.table_places.is_empty() || !population.step_places(subscription).is_empty() {
         // The stable names in a pattern table or a step group depend on other subscriptions.
         return meaning_alone(subscription.registration()).expect("a query that was compiled before");
     }

@@ -2,6 +2,7 @@
 //! between documents.
 
 use crate::plan::parts::{PatternNodeId, SourceId};
+use crate::plan::tables::entry_sets::MatchedEntries;
 use sardonyx_document::NodeId;
 use sardonyx_query::ir::symbols::{DocumentSymbols, SymbolCache};
 use std::ops::Range;
@@ -16,6 +17,7 @@ pub(crate) struct Scratch {
     pub(crate) symbols: DocumentSymbols,
     pub(crate) cache: SymbolCache,
     pub(crate) buffers: SearchBuffers,
+    pub(crate) entries: MatchedEntries,
 }
 
 /// The results for all pattern nodes of one document. Each target owns one range of each buffer.

@@ -51,7 +51,7 @@ impl Population {
     /// If the subscription cannot be registered. A former subscription with its id then stays.
     pub fn add(&mut self, registration: Registration) -> Result<(), RegisterError> {
         self.begin_edits();
-        self.insert(registration, Placement::Automatic, None)
+        self.insert(registration, &Placement::Automatic, None)
     }
 
     /// As [`Self::add`], but a subscription of the same id and meaning gets only the new text, and keeps its state.
@@ -133,7 +133,7 @@ impl Population {
     ) -> Option<Population> {
         let all = || self.subscriptions.iter().map(|(_, subscription)| (subscription, placement(subscription)));
         all().find(|(known, wanted)| {
-            matches!(wanted, Placement::Fixed(place) if *place != known.table_place)
+            matches!(wanted, Placement::Fixed(places) if *places != known.table_places)
                 || step_places(known).is_some_and(|places| places != self.step_places(known))
         })?;
         let mut placed = Population::new(QueryLimits::STORED, self.cost_limit());
@@ -143,7 +143,7 @@ impl Population {
         let (fixed, others): (Vec<_>, Vec<_>) = all().partition(|(_, wanted)| matches!(wanted, Placement::Fixed(_)));
         for (subscription, placement) in fixed.into_iter().chain(others) {
             placed
-                .insert(subscription.registration(), placement, step_places(subscription))
+                .insert(subscription.registration(), &placement, step_places(subscription))
                 .expect("a query that was compiled before");
             placed.set_warning(&subscription.id, subscription.warning.clone());
         }
@@ -154,7 +154,7 @@ impl Population {
     fn insert(
         &mut self,
         registration: Registration,
-        placement: Placement,
+        placement: &Placement,
         step_places: Option<&[StepPlace]>,
     ) -> Result<(), RegisterError> {
         let Registration { id, query, namespaces, stream, parsed } = registration;
@@ -171,7 +171,7 @@ impl Population {
         }
         let mut equalities = IdList::new();
         let mut note_edges = |references: &PartReferences| equalities = IdList::from_slice(&references.edges);
-        let (steps, table_place) =
+        let (steps, table_places) =
             self.compile_steps(&parsed, stream.as_ref(), &namespaces, placement, step_places, &mut note_edges)?;
         self.remove(&id);
         let (shape, body) = match parsed.select {
@@ -207,7 +207,7 @@ impl Population {
             namespaces,
             stream,
             steps: IdList::from_slice(&steps),
-            table_place,
+            table_places,
             key_positions,
             template: shape,
             total,
@@ -420,7 +420,7 @@ impl Population {
         }
         remove_sorted(&mut self.queries[subscription.last_step()].subscriptions, number);
         self.count_late_readers(&subscription, false);
-        self.stale_filters.extend(subscription.table_place.and_then(|place| self.tables.release(place)));
+        self.stale_filters.extend(subscription.table_places.iter().filter_map(|place| self.tables.release(*place)));
         self.count_subscription(&subscription.steps, subscription.since, false);
         for query in subscription.steps.iter().rev() {
             self.release_query(*query);

@@ -10,14 +10,19 @@
 //! run, but its subscriptions are too new to see that tuple.
 //!
 //! This file has the tables. `placement.rs` chooses the blocks that go into them, and `order.rs` sorts their entries.
+//! `entry_sets.rs` and `node_conditions.rs` find the runs of a document without visiting each entry.
 
+pub(crate) mod entry_sets;
+pub(crate) mod node_conditions;
 mod order;
 pub(crate) mod placement;
 
 use super::parts::{PatternNodeId, SourceId};
 use super::patterns::paths::PathId;
 use crate::collections::persistent::{SharedMap, SharedSlab};
+use node_conditions::NodeConditions;
 use sardonyx_index::bytes::{Read, Reader, Writer};
+use std::ops::Range;
 
 /// Identifies a table in saved states too.
 pub(crate) type TableId = u64;
@@ -32,7 +37,7 @@ pub(crate) fn run_measures(first: i64, last: i64) -> [i64; 2] {
     [last, !first]
 }
 
-/// Which block of a subscription is in a table, and where. This depends on earlier registrations, so saved states
+/// A block of a subscription that is in a table, and its entry. This depends on earlier registrations, so saved states
 /// record it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct TablePlace {
@@ -58,19 +63,36 @@ pub(crate) struct TableEntry {
     pub(crate) source: SourceId,
     /// The root path as written.
     pub(crate) path: PathId,
-    /// Whether the path can select only the document element, so that a match of its filter needs no evaluation.
-    pub(crate) is_document_element: bool,
-    pub(crate) number: i64,
-    /// The number of the next entry of the table, or `i64::MAX`.
-    pub(crate) next_number: i64,
+    pub(crate) place: TablePlace,
     subscription_count: u32,
+}
+
+/// A table is never empty.
+#[derive(Clone, Debug)]
+pub(crate) struct PatternTable {
+    pub(crate) source: SourceId,
+    /// Whether the paths can select only the document element, so that a match of a filter needs no evaluation.
+    pub(crate) is_document_element: bool,
+    /// The numbers of the entries in ascending order, with their positions in `PatternTables::entries`.
+    numbers: Vec<(i64, u32)>,
+    conditions: NodeConditions,
+}
+
+impl PatternTable {
+    pub(crate) fn entry_at(&self, position: usize) -> EntryId {
+        self.numbers[position].1 + ENTRY_BIT
+    }
+
+    /// The measures of the run with these positions.
+    pub(crate) fn measures(&self, positions: Range<usize>) -> [i64; 2] {
+        run_measures(self.numbers[positions.start].0, self.numbers[positions.end - 1].0)
+    }
 }
 
 #[derive(Clone, Debug, Default)]
 pub(crate) struct PatternTables {
     entries: SharedSlab<TableEntry>,
-    /// The numbers of each table in ascending order, with their positions in `entries`. No table is empty.
-    tables: SharedMap<TableId, Vec<(i64, u32)>>,
+    tables: SharedMap<TableId, PatternTable>,
 }
 
 impl PatternTables {
@@ -85,7 +107,18 @@ impl PatternTables {
     }
 
     fn numbers(&self, table: TableId) -> &[(i64, u32)] {
-        self.tables.get(&table).map_or(&[], |numbers| numbers)
+        self.tables.get(&table).map_or(&[], |table| &table.numbers)
+    }
+
+    pub(crate) fn len_of(&self, table: TableId) -> usize {
+        self.numbers(table).len()
+    }
+
+    /// The table of an entry and its position there, or `None` as for [`Self::entry`].
+    #[inline]
+    pub(crate) fn locate(&self, id: EntryId) -> Option<(&PatternTable, usize)> {
+        let place = self.entry(id)?.place;
+        self.tables.get(&place.table).zip(self.position(place))
     }
 
     /// The position of an entry in its table.
@@ -110,17 +143,15 @@ impl PatternTables {
             return None;
         }
         if !self.tables.contains_key(&place.table) {
-            self.tables.insert_mut(place.table, Vec::new());
+            let (numbers, conditions) = Default::default();
+            self.tables.insert_mut(place.table, PatternTable { source, is_document_element, numbers, conditions });
         }
-        let (numbers, number) = (self.tables.get_mut(&place.table)?, place.number);
-        let position = numbers.partition_point(|(other, _)| *other < number);
-        let next_number = numbers.get(position).map_or(i64::MAX, |(next, _)| *next);
-        if let Some((_, previous)) = numbers[..position].last() {
-            self.entries[*previous].next_number = number;
-        }
-        let entry = TableEntry { source, path, is_document_element, number, next_number, subscription_count: 1 };
-        numbers.insert(position, (number, self.entries.insert(entry)));
-        Some(numbers[position].1 + ENTRY_BIT)
+        let table = self.tables.get_mut(&place.table)?;
+        let position = table.numbers.partition_point(|(other, _)| *other < place.number);
+        let id = self.entries.insert(TableEntry { source, path, place, subscription_count: 1 });
+        table.numbers.insert(position, (place.number, id));
+        table.conditions.count_edit();
+        Some(id + ENTRY_BIT)
     }
 
     /// Undoes [`Self::acquire`]. Returns the entry if it has lost its last subscription.
@@ -131,12 +162,11 @@ impl PatternTables {
         if entry.subscription_count > 0 {
             return None;
         }
-        let (removed, numbers) = (self.entries.remove(id - ENTRY_BIT)?, self.tables.get_mut(&place.table)?);
-        let position = numbers.partition_point(|(other, _)| *other < place.number);
-        numbers.remove(position);
-        if let Some((_, previous)) = numbers[..position].last() {
-            self.entries[*previous].next_number = removed.next_number;
-        } else if numbers.is_empty() {
+        self.entries.remove(id - ENTRY_BIT);
+        let (position, table) = (self.position(place)?, self.tables.get_mut(&place.table)?);
+        table.numbers.remove(position);
+        table.conditions.count_edit();
+        if table.numbers.is_empty() {
             self.tables.remove_mut(&place.table);
         }
         Some(id)

@@ -1,8 +1,8 @@
 //! Chooses the blocks that go into pattern tables. Every choice gives the same answers.
 //!
-//! A subscription has at most one such block, in its first step. All subscriptions of a table have the same *context*:
-//! the other pattern nodes of that step, and the structure of its operator. Otherwise each run would meet the tuples
-//! and conditions of many subscriptions that it does not serve.
+//! All subscriptions of a table have the same *context*: the other pattern nodes of the step, and the structure of its
+//! operator. Otherwise each run would meet the tuples and conditions of many subscriptions that it does not serve. Several
+//! blocks of a subscription go into tables only if their runs form fewer pairs than separate sources would.
 
 use super::order::ConstantOrder;
 use super::{PatternTables, TableId, TablePlace};
@@ -13,22 +13,28 @@ use std::sync::Arc;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 /// The first paths of a structure stay separate sources, so that a few joins never pay for a table.
-const SAMPLE_COUNT: usize = 16;
+const SEPARATE_PATHS: usize = 16;
+/// The order of entries is chosen from the separate paths, and again from this many paths.
+const SAMPLE_COUNT: usize = 128;
+/// The capacities of tables, largest first. An edit copies the list of a table's entries.
+const CAPACITIES: [usize; 8] = [16384, 8192, 4096, 2048, 1024, 512, 256, 128];
+/// The most runs that a table should have where the work can grow with their square.
+const MAX_COMPARED_RUNS: usize = 32;
 /// The first blocks in each context stay separate too, since a table of one entry gains nothing.
 const SEPARATE_BLOCKS: u32 = 2;
 /// The most entries for paths that differ only in thresholds or context. Further such blocks share an ordinary source.
-/// Paths below the document element get one entry, because each entry is evaluated.
+/// Paths below the document element get one entry, because further runs cost a tuple for each node.
 const MAX_ENTRIES_OF_PATH: u32 = 4;
 /// The distance between the numbers of entries that are added at either end of a table.
-const NUMBER_STEP: i64 = 1 << 40;
+const NUMBER_STEP: i64 = 1 << 47;
 /// Keeps numbers and their complements away from the bounds that have special meanings.
 const MAX_NUMBER: i64 = 1 << 62;
 
 /// How a new subscription gets its place.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Debug)]
 pub(crate) enum Placement {
     Automatic,
-    Fixed(Option<TablePlace>),
+    Fixed(Box<[TablePlace]>),
 }
 
 /// A block that may go into a table.
@@ -39,9 +45,8 @@ pub(crate) struct CandidateBlock {
     /// The root path as written, and without its thresholds.
     pub(crate) path: PathId,
     pub(crate) shared_path: PathId,
-    pub(crate) context_hash: u64,
-    /// The most entries that its table may have.
-    pub(crate) capacity: usize,
+    /// Whether the tuples of one node meet each other.
+    pub(crate) compares_runs: bool,
 }
 
 /// The stream of a block, the cells of its root path, and the number of its constants.
@@ -50,8 +55,8 @@ type Structure = (Option<Arc<str>>, Box<[Cell]>, usize);
 #[derive(Clone, Debug, Default)]
 struct SimilarBlocks {
     samples: Vec<PathId>,
-    /// Set once the samples are complete.
-    order: Option<ConstantOrder>,
+    /// Set once there are enough samples.
+    order: Option<Arc<ConstantOrder>>,
     by_context: SharedMap<u64, ContextBlocks>,
 }
 
@@ -60,6 +65,8 @@ struct ContextBlocks {
     separate_count: u32,
     /// The table that takes new entries.
     open_table: Option<TableId>,
+    /// The order of that table, which is unknown for a restored table.
+    order: Option<Arc<ConstantOrder>>,
     /// The latest place of each path. Its entry may have been removed.
     places: SharedMap<PathId, TablePlace>,
 }
@@ -85,63 +92,86 @@ fn structure(stream: Option<Arc<str>>, path: &CompiledPath) -> Structure {
     (stream, cells.into(), constants.len())
 }
 
-impl SimilarBlocks {
-    fn add_sample(&mut self, path: PathId, paths: &Paths) {
-        if self.order.is_none() && !self.samples.contains(&path) {
-            self.samples.push(path);
-            let constants: Vec<_> = self.samples.iter().map(|id| paths.get(*id).parts().2).collect();
-            self.order = (constants.len() == SAMPLE_COUNT).then(|| ConstantOrder::new(&constants));
+impl TablePlanner {
+    fn similar_blocks(&mut self, block: &CandidateBlock, paths: &Paths) -> &mut SimilarBlocks {
+        get_or_default(&mut self.by_structure, structure(block.stream.clone(), paths.get(block.path)))
+    }
+
+    fn order_of(&self, stream: Option<Arc<str>>, path: &CompiledPath) -> Option<&ConstantOrder> {
+        self.by_structure.get(&structure(stream, path))?.order.as_deref()
+    }
+
+    /// Learns the constants of a block. This must follow its placement.
+    pub(crate) fn add_sample(&mut self, block: &CandidateBlock, paths: &Paths) {
+        let SimilarBlocks { samples, order, .. } = self.similar_blocks(block, paths);
+        if samples.len() < SAMPLE_COUNT && !samples.contains(&block.path) {
+            samples.push(block.path);
+            if matches!(samples.len(), SEPARATE_PATHS | SAMPLE_COUNT) {
+                let samples: Vec<_> = samples.iter().map(|id| paths.get(*id)).collect();
+                *order = Some(Arc::new(ConstantOrder::new(&samples)));
+            }
         }
     }
-}
 
-impl TablePlanner {
+    /// Returns the most entries that the tables for some blocks of one subscription should have, or `None` if not all of
+    /// these blocks should be in tables.
+    pub(crate) fn capacity(&self, blocks: &[CandidateBlock], paths: &Paths) -> Option<usize> {
+        let orders = blocks.iter().map(|block| self.order_of(block.stream.clone(), paths.get(block.path)));
+        let orders: Vec<&ConstantOrder> = orders.collect::<Option<_>>()?;
+        CAPACITIES.into_iter().find(|capacity| {
+            let runs = || orders.iter().map(|order| order.expected_runs(*capacity));
+            runs().fold(1, usize::saturating_mul) <= capacity / 2
+                && runs().zip(blocks).all(|(runs, block)| !block.compares_runs || runs <= MAX_COMPARED_RUNS)
+        })
+    }
+
     /// Returns the place for a block, or `None` if it should have an ordinary source.
     pub(crate) fn place(
         &mut self,
         block: &CandidateBlock,
+        (context_hash, capacity): (u64, Option<usize>),
         paths: &Paths,
         tables: &PatternTables,
     ) -> Option<TablePlace> {
-        let similar = get_or_default(&mut self.by_structure, structure(block.stream.clone(), paths.get(block.path)));
-        let context = get_or_default(&mut similar.by_context, block.context_hash);
+        let entry_count = self.entry_counts.get(&block.shared_path).copied().unwrap_or(0);
+        let similar = self.similar_blocks(block, paths);
+        let context = get_or_default(&mut similar.by_context, context_hash);
         let former = context.places.get(&block.path).copied();
         let entry = former.and_then(|place| tables.entry(tables.find(place)?));
         if entry.is_some_and(|entry| entry.path == block.path) {
             return former.map(|place| TablePlace { block: block.block, ..place });
         }
-        let Some(order) = similar.order.as_ref().filter(|_| context.separate_count >= SEPARATE_BLOCKS) else {
+        let is_ready = context.separate_count >= SEPARATE_BLOCKS;
+        let Some((order, capacity)) = similar.order.as_ref().zip(capacity).filter(|_| is_ready) else {
             context.separate_count = context.separate_count.saturating_add(1);
-            similar.add_sample(block.path, paths);
             return None;
         };
         let max_entries = if paths.get(block.path).walk.is_of_document_element() { MAX_ENTRIES_OF_PATH } else { 1 };
-        if former.is_none() && self.entry_counts.get(&block.shared_path) >= Some(&max_entries) {
+        if former.is_none() && entry_count >= max_entries {
             return None;
         }
-        let free = context.open_table.and_then(|table| Some((table, tables.free_number(table, block, order, paths)?)));
+        let is_sorted = context.order.replace(order.clone()).is_some_and(|known| Arc::ptr_eq(&known, order));
+        let open =
+            context.open_table.filter(|table| (is_sorted || order.is_linear) && tables.len_of(*table) < capacity);
+        let free = open.and_then(|table| Some((table, tables.free_number(table, block, order, paths)?)));
         let (table, number) = free.unwrap_or_else(|| (self.new_table_id(block, paths), 0));
         let place = TablePlace { block: block.block, table, number };
-        self.record(block, place, paths);
+        self.record(block, context_hash, place, paths);
         Some(place)
     }
 
     /// Lets later blocks share the entry or the table of a block.
-    pub(crate) fn record(&mut self, block: &CandidateBlock, place: TablePlace, paths: &Paths) {
-        let similar = get_or_default(&mut self.by_structure, structure(block.stream.clone(), paths.get(block.path)));
-        similar.add_sample(block.path, paths);
-        let context = get_or_default(&mut similar.by_context, block.context_hash);
-        if !context.places.contains_key(&block.path) {
-            *get_or_default(&mut self.entry_counts, block.shared_path) += 1;
-        }
+    pub(crate) fn record(&mut self, block: &CandidateBlock, context_hash: u64, place: TablePlace, paths: &Paths) {
+        let context = get_or_default(&mut self.similar_blocks(block, paths).by_context, context_hash);
+        let is_new = !context.places.contains_key(&block.path);
         (context.separate_count, context.open_table) = (SEPARATE_BLOCKS, Some(place.table));
         context.places.insert_mut(block.path, place);
+        *get_or_default(&mut self.entry_counts, block.shared_path) += u32::from(is_new);
     }
 
-    /// Returns the positions of some constants of a path. Entries that agree in these tend to form one run.
-    pub(crate) fn dividers(&self, stream: Option<&str>, path: &CompiledPath) -> &[usize] {
-        let similar = self.by_structure.get(&structure(stream.map(Arc::from), path));
-        similar.and_then(|similar| similar.order.as_ref()).map_or(&[], ConstantOrder::dividers)
+    /// Estimates the runs of one node in a table of `count` paths like `path`.
+    pub(crate) fn expected_runs(&self, stream: Option<&str>, path: &CompiledPath, count: usize) -> usize {
+        self.order_of(stream.map(Arc::from), path).map_or(count, |order| order.expected_runs(count))
     }
 
     /// The id is a hash, so that a table does not take over the saved tuples of an unrelated table.
@@ -161,13 +191,14 @@ impl PatternTables {
     /// Returns a number between those of the block's neighbours in `order`, or `None` if the table has no room there.
     fn free_number(&self, table: TableId, block: &CandidateBlock, order: &ConstantOrder, paths: &Paths) -> Option<i64> {
         let (numbers, constants) = (self.numbers(table), |path| paths.get(path).parts().2);
-        let is_before = |path| order.compare(constants(path), constants(block.path)).is_le();
+        let compare = order.comparison_with(constants(block.path));
+        let is_before = |path| compare(constants(path)).is_le();
         let number = match numbers.split_at(numbers.partition_point(|(_, id)| is_before(self.entries[*id].path))) {
             ([], []) => 0,
             ([], [(next, _), ..]) => next - NUMBER_STEP,
             ([.., (previous, _)], []) => previous + NUMBER_STEP,
             ([.., (previous, _)], [(next, _), ..]) => (previous + 1 < *next).then(|| previous.midpoint(*next))?,
         };
-        (numbers.len() < block.capacity && number.abs() < MAX_NUMBER).then_some(number)
+        (number.abs() < MAX_NUMBER).then_some(number)
     }
 }

@@ -2,13 +2,13 @@
 //!
 //! Totals that aggregate the same values by the same keys form a *grouping*. There are two kinds. *Rising* totals ask
 //! whether one count or sum rises past a constant, and share a grouping whatever their windows and thresholds. Totals
-//! with any other, *general* `HAVING` store several columns, and must have the same thresholds in their block.
+//! with any other, *general* `HAVING` store several columns, and must have the same block or share a pattern table.
 
 use super::amount::Amount;
 use super::having::Columns;
 use super::having_index::{HavingEntry, HavingIndex};
 use super::rising_index::{RisingIndex, TotalCondition};
-use crate::collections::persistent::{IdList, add_sorted, remove_sorted};
+use crate::collections::persistent::{IdList, SharedMap, add_sorted, remove_sorted};
 use crate::plan::identity::stable_names::{StableName, StableNames};
 use crate::plan::parts::{OperandId, QueryId, Reading, SourceId};
 use crate::plan::patterns::bounds::{BlockBounds, NO_BOUNDS};
@@ -74,10 +74,24 @@ pub(crate) struct Grouping {
     pub(crate) thresholds: RisingIndex,
     /// For a general `HAVING`, this index is searched instead of `thresholds`.
     pub(crate) having_index: Option<HavingIndex>,
+    /// For a general `HAVING` on a pattern table, the conditions of each entry, by its bounds.
+    pub(crate) entry_indexes: SharedMap<BlockBounds, HavingIndex>,
     pub(crate) stream_set: StreamSetId,
 }
 
 impl Grouping {
+    fn update_entry_index(&mut self, entry: HavingEntry, is_added: bool) {
+        let bounds = entry.condition.bounds;
+        if let Some(index) = self.entry_indexes.get_mut(&bounds) {
+            index.update(entry, is_added);
+            if index.is_empty() {
+                self.entry_indexes.remove_mut(&bounds);
+            }
+        } else if is_added && bounds != NO_BOUNDS {
+            self.entry_indexes.insert_mut(bounds, HavingIndex::new(vec![entry]));
+        }
+    }
+
     /// All queries of a grouping have the same pattern nodes and outputs, so any query can represent them.
     pub(crate) fn any_query<'p>(&self, population: &'p Population) -> &'p Query {
         &population.queries()[self.queries[0]]
@@ -164,13 +178,20 @@ impl Groupings {
         queries.dedup();
         let (list, stream_set) =
             (self.0.entry(key.newest_operand()).or_default(), population.queries()[queries[0]].stream_set);
-        let entries = || conditions.iter().filter_map(|entry| tree_entry(population, *entry)).collect();
-        let havings = key.columns.is_some().then(|| HavingIndex::new(entries()));
+        let entries = || conditions.iter().filter_map(|entry| tree_entry(population, *entry));
+        let havings = key.columns.is_some().then(|| HavingIndex::new(entries().collect()));
+        let mut bounded: Vec<HavingEntry> = entries().filter(|entry| entry.condition.bounds != NO_BOUNDS).collect();
+        bounded.sort_by_key(|entry| entry.condition.bounds);
+        let mut entry_indexes = SharedMap::default();
+        for same in bounded.chunk_by(|a, b| a.condition.bounds == b.condition.bounds) {
+            entry_indexes.insert_mut(same[0].condition.bounds, HavingIndex::new(same.to_vec()));
+        }
         list.push(Arc::new(Grouping {
             key,
             queries,
             thresholds: RisingIndex::new(conditions),
             having_index: havings,
+            entry_indexes,
             stream_set,
         }));
     }
@@ -192,7 +213,8 @@ impl Groupings {
         list_query(&mut grouping.queries, id);
         if !grouping.queries.is_empty() {
             if let Some((tree, entry)) = grouping.having_index.as_mut().zip(tree_entry(population, entry)) {
-                tree.update(entry, is_added);
+                tree.update(entry.clone(), is_added);
+                grouping.update_entry_index(entry, is_added);
             }
             return grouping.thresholds.update(entry, is_added);
         }

@@ -236,6 +236,15 @@ impl HavingIndex {
         self.base.longest_finite_window.max(self.added.longest_finite_window)
     }
 
+    /// At least the longest window.
+    pub(crate) fn longest_window(&self) -> i64 {
+        self.roots().map(|root| root.views().windows.1).fold(0, i64::max)
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.added.entries.is_empty() && self.removed.len() == self.base.entries.len()
+    }
+
     /// At most the shortest window. Removed entries of the base still count.
     pub(crate) fn shortest_window(&self) -> i64 {
         self.roots().map(|root| root.views().windows.0).fold(i64::MAX, i64::min)

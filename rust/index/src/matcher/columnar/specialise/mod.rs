@@ -36,7 +36,7 @@ use common::{Occurrence, OccurrenceNumbers};
 use opaque::OpaqueState;
 use paths::PathUse;
 use reuse::ReusedResults;
-use sardonyx_document::Document;
+use sardonyx_document::{Document, NodeId};
 use sardonyx_query::eval::{EvaluateError, Evaluator, Focus};
 use sardonyx_query::ir::cells::{Binder, CompareOp, ConstantRef, Expr, Function, PathStart, Query, Type};
 use sardonyx_query::library::{self, Atomic, Environment, Failure, Item, Meter, Outcome, Sequence, effective_boolean};
@@ -190,9 +190,9 @@ impl<'s, 'd> Specialiser<'s, 'd> {
     }
 
     /// Builds the formula of a window, skipping the opaque subexpressions with more than `max_sets` sets of constants.
-    pub(super) fn run(mut self, window: Window, max_sets: usize) -> BuiltFormula<'d> {
+    pub(super) fn run(mut self, context: NodeId, window: Window, max_sets: usize) -> BuiltFormula<'d> {
         (self.window, self.opaque.max_sets) = (window, max_sets);
-        let (root, next) = match self.root() {
+        let (root, next) = match self.root(context) {
             _ if self.formula.is_too_large() => {
                 self.window.smaller().map_or((OPAQUE, None), |next| (NEVER, Some(next)))
             }
@@ -204,10 +204,10 @@ impl<'s, 'd> Specialiser<'s, 'd> {
     }
 
     /// Specialises the whole expression, and leaves the table's exception rows to verification.
-    fn root(&mut self) -> Specialised<Condition> {
+    fn root(&mut self, context: NodeId) -> Specialised<Condition> {
         let table = self.table;
         self.is_divisible = true;
-        let holds = self.condition(table.root(), &RowFocus::of(Item::Node(0)), true)?;
+        let holds = self.condition(table.root(), &RowFocus::of(Item::Node(context)), true)?;
         self.charge(table.exceptions.len() as u64)?;
         if table.exceptions.is_empty() {
             return Ok(holds);

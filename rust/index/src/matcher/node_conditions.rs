@@ -1,0 +1,72 @@
+//! Evaluates the filters of a segment as conditions on single nodes, for callers that need the matching nodes.
+//!
+//! Postings describe paths from the document node, so only columnar evaluation and verification take part.
+
+use super::columnar::{ColumnarEvaluator, CommonResults};
+use super::results::append;
+use crate::budget::Budget;
+use crate::segment::Segment;
+use sardonyx_document::{Document, NodeId};
+use sardonyx_query::eval::{Evaluator, NodeRef, Value};
+use sardonyx_query::ir::cells::Query;
+use sardonyx_query::ir::symbols::DocumentSymbols;
+use std::ops::Range;
+
+/// A node may cost this many times its equal share of the budget, so a hopeless attempt ends early.
+const MAX_SHARES: u64 = 4;
+
+/// Calls `report` with each node of `path` and the subscriptions that are true at that node. `report` returns its own
+/// cost. The path has no constants, and uses the symbols of the segment.
+///
+/// Subtracts all costs from `remaining`. Returns `None` as soon as any subscription is undecided.
+pub fn match_nodes(
+    segment: &Segment,
+    document: &Document,
+    path: Query<'_>,
+    remaining: &mut u64,
+    mut report: impl FnMut(NodeId, &[Range<u32>]) -> u64,
+) -> Option<()> {
+    let (view, mut symbols) = (segment.view(), DocumentSymbols::default());
+    symbols.fill(document, segment.symbols());
+    let mut evaluator = Evaluator::new(document, &symbols, *remaining);
+    let value = evaluator.value(path, &[], NodeRef::ROOT);
+    *remaining = remaining.saturating_sub(evaluator.cost());
+    let Value::Nodes(nodes) = value.ok()? else { return None };
+    let nodes: Vec<NodeId> = nodes.into_iter().filter(|node| !node.is_namespace()).map(NodeRef::id).collect();
+    let allowance = (*remaining / nodes.len().max(1) as u64).saturating_mul(MAX_SHARES);
+    let (mut columnar, mut common) = (ColumnarEvaluator::default(), CommonResults::default());
+    let (mut satisfied, mut to_verify, mut constants) = (Vec::new(), Vec::new(), Vec::new());
+    for node in nodes {
+        let mut budget = Budget::whole(allowance.min(*remaining));
+        satisfied.clear();
+        let outcome = (0..view.signature_count()).try_for_each(|number| {
+            let signature = view.signature(number);
+            let rows = std::iter::once(signature.rows.clone());
+            let collect = |rows, is_proven| match is_proven {
+                true => append(&mut satisfied, view.subscriptions_of_rows(rows)),
+                false => to_verify.push(rows),
+            };
+            columnar.context = node;
+            if columnar
+                .evaluate((&view, &signature), rows, (&mut evaluator, &mut common), &mut budget, collect)
+                .is_none()
+            {
+                to_verify.push(signature.rows.clone());
+            }
+            for row in to_verify.drain(..).flatten() {
+                view.constants(&signature, row, &mut constants);
+                evaluator.allow(budget.left());
+                let holds = evaluator.boolean_at(view.query(&signature), &constants, node);
+                budget.charge(evaluator.cost());
+                if holds.ok()? {
+                    append(&mut satisfied, view.subscriptions_of(row));
+                }
+            }
+            Some(())
+        });
+        *remaining -= budget.limit() - budget.left();
+        outcome?;
+        *remaining = remaining.checked_sub(report(node, &satisfied))?;
+    }
+    Some(())
+}
