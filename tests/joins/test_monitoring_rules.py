@@ -229,9 +229,9 @@ def test_extremes_of_a_long_window_equal_a_scan() -> None:
 
 
 def test_registration_warns_of_many_totals_that_share_no_series() -> None:
-    form = "/r[@v > {}] GROUP{{1 s}} HAVING count() < 5"
+    form = "/r[v[. > {}]->v] GROUP{{1 s}} HAVING sum(v) < 5"
     assert Broker().register_many((f"q{n}", form.format(n), "xscl") for n in range(200)).warnings
-    shared = "/r[@v > 1] GROUP{{{0} s}} HAVING count() < {0}"
+    shared = "/r[@v > {0}] GROUP{{{0} s}} HAVING count() < {0}"
     assert not Broker().register_many((f"q{n}", shared.format(n), "xscl") for n in range(200)).warnings
 
 

@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from sardonyx import Broker, BrokerSettings, Document, Limits
+from sardonyx import Broker, BrokerSettings, Document, JoinSettings, Limits
 from tests.joins.sharing import SLOTS, assert_tables_change_no_answer, rows_of
 from tests.support.drivers.composed import Population, assert_growth
 from tests.support.generators.composed import compose
@@ -86,6 +86,56 @@ def test_a_costly_entry_makes_only_its_own_total_uncertain() -> None:
     assert marks.pop("900000") == "unread_input"
     assert list(marks.values()) == [None] * 29
     assert {letter.subscription_id for report in reports for letter in report.dead_letters} == {"900000"}
+
+
+def outcomes(query: str, numbers: range, stream: list[tuple[int, str]], settings: BrokerSettings) -> list[object]:
+    """The marks and dead letters of the subscriptions in which a number replaces `#`, for documents at some minutes."""
+    broker = Broker(settings)
+    assert not broker.register_many((str(n), query.replace("#", str(n)), "xscl") for n in numbers).refused
+    reports = [
+        broker.publish_many([Document(str(minute), text, timestamp=NOW + timedelta(minutes=minute))])
+        for minute, text in stream
+    ]
+    reports.append(broker.advance(NOW + timedelta(days=1)))
+    found = [(item.subscription_id, item.uncertainty) for report in reports for item in report]
+    found += [(letter.subscription_id, letter.kind) for report in reports for letter in report.dead_letters]
+    return [[outcome for name, outcome in found if name == str(n)] for n in numbers]
+
+
+REQUEST = (0, "<a k='1'/>")
+LARGE = "<b k='1' v='5'>" + "<c>1</c>" * 3000 + "</b>"
+
+
+@pytest.mark.parametrize(
+    ("query", "stream"),
+    [
+        (
+            "/a[@k->k] NEXT{k = j, 1 h} /b[@v * # > 100][@k->j]",
+            [REQUEST, (20, "<a k='2'/>"), (1, "<b k='1' v='5'/>"), (30, "<b k='1' v='200'/>")],
+        ),
+        (
+            "/a[@k->k] NOT FOLLOWED BY{k = j, 1 h} /b[@v * # > 100 and xs:date(@on) > xs:date('2020-01-01')][@k->j]",
+            [REQUEST, (1, "<b k='1' v='5' on='soon'/>")],
+        ),
+        ("/a[@k->k] NOT FOLLOWED BY{k = j, 1 h} /b[@v * # > 100][c->j]", [REQUEST, (1, LARGE)]),
+        (
+            "/b[@v * # > 100][@k->k][c->c] GROUP{k, 1 h} HAVING avg(c) > 0",
+            [(0, LARGE), (1, "<b k='1' v='200'><c>1</c></b>")],
+        ),
+        (
+            "/a[@k->k] NOT FOLLOWED BY{k = j, 1 h} /a/b[count(for $i in 1 to # idiv 30 * 900000 return @k) > 0][@k->j]",
+            [REQUEST, (1, "<a><b k='1'/></a>")],
+        ),
+    ],
+    ids=["late partner", "unreadable reply", "refused reply", "refused value", "costly reply"],
+)
+def test_a_lost_document_affects_only_the_entries_that_select_it(query: str, stream: list[tuple[int, str]]) -> None:
+    joins = JoinSettings(lateness=timedelta(minutes=1), state_bytes=100_000)
+    settings = BrokerSettings(threads=1, joins=joins, limits=Limits(cost_limit=1_000_000))
+    shared = outcomes(query, range(1, 31), stream, settings)
+    assert shared[0] != shared[-1]
+    for number in (1, 20, 21, 29, 30):
+        assert [shared[number - 1]] == outcomes(query, range(number, number + 1), stream, settings)
 
 
 def test_entries_read_derived_streams() -> None:

@@ -36,14 +36,14 @@ LINEAR = [
     ("xscl", "/o[substring(k, 1, 1{n}) = 'k'][k->a]" + PARTNER),
     ("xscl", "/o[k->c] JOIN{{c = a, 1{n} s}} /p[k->a]" + PARTNER),
     ("xscl", "/o[k != 'k{n}'][k->a] JOIN{{a = b WHERE a mod 1{n} = 1, 1 h}} /ship[k->b]"),
-    ("xscl", "/o[k != 'k{n}'][k->a] JOIN{{a = b, 1 h}} /ship[s = 's{n}'][t != 1][k->b]"),
-    ("xscl", "/o[t > 0.{n} or l/p > 0.{n}][k->a]" + PARTNER),
-    ("xscl", "/o[l[p > 0.{n} and q > 0.{n}]][k->a]" + PARTNER),
+    ("xscl", "/o[k != 'k{n}'][k->a] JOIN{{a = b, 1 h}} /ship[s = 's{n}'][k->b]"),
+    ("xscl", "/o[k->a] JOIN{{a = b, 1{n} s}} /ship[k->b] QUIET{{a, 1 h}}"),
     ("xscl", "/o[t > 0.{n}]//l[s->a]" + PARTNER),
     ("xscl", "//l[concat(s, 'w{n}') = @c][s->a]" + PARTNER),
     ("xscl", "//l[concat(., 'w{n}') = @c][s->a]" + PARTNER),
 ]
 SHARED_JOINS = [
+    "/o[k != 'k{n}'][k->a] JOIN{{a = b, 1 h}} /ship[s != 's{n}'][k->b]",
     "/o[k = 'k{n}'][k->a] JOIN{{a = b WHERE a mod 7 = 1, 1 h}} /ship[s != 'z'][k->b]",
     "/o[k = ('k{n}', 'j{n}')][k->a]" + PARTNER,
     "/o[k = 'k{n}'][k->c] JOIN{{c = a, 1{n} s}} /p[k->a]" + PARTNER,
@@ -54,6 +54,8 @@ SHARED_JOINS = [
     "/o[k != 'z'][not(l/p > 9{n})][k->a]" + PARTNER,
 ]
 BLOCKS_IN_TABLES = [
+    "/o[t > 0.{n} or l/p > 0.{n}][k->a]",
+    "/o[l[p > 0.{n} and q > 0.{n}]][k->a]",
     "/o[k != 'k{n}'][k->a]",
     "/o[t > 3 or k = 'k{n}'][k->a]",
     "/o[t * 1.{n} > 3][k->a]",

@@ -64,8 +64,8 @@ impl Doubt {
     }
 }
 
-/// `suspects` are the pattern nodes whose doubt filters have matched. A block that costs more than `remaining` gets one
-/// doubt for all keys.
+/// `suspects` are the pattern nodes and entries of tables whose doubt filters have matched. A block that costs more than
+/// `remaining` gets one doubt for all keys.
 #[cold]
 pub(super) fn find_doubts(
     population: &Population,
@@ -75,18 +75,19 @@ pub(super) fn find_doubts(
     remaining: &mut u64,
 ) -> Vec<Doubt> {
     let parts = population.parts();
-    let sources: BTreeSet<SourceId> = suspects.iter().map(|id| parts.pattern_nodes[*id].key.source).collect();
+    let sources: BTreeSet<SourceId> = suspects.iter().filter_map(|id| population.source_of(*id)).collect();
     let absences = sources.into_iter().flat_map(|source| population.absences_awaiting(source));
     let mut names = StableNames::new(population);
+    let entry_id = |query| population.tables.find(population.right_entry(query)?.place);
     let blocks: BTreeMap<u64, &Query> = absences
-        .filter(|query| query.right.nodes.iter().any(|id| suspects.contains(id)))
+        .filter(|query| query.right.nodes.iter().copied().chain(entry_id(*query)).any(|id| suspects.contains(&id)))
         .map(|query| (population.awaited_block_hash(query, &mut names), query))
         .collect();
     let mut found = Vec::new();
     for (block, query) in blocks {
         let any_key =
             |error| Doubt { source: query.key.right, block_hash: block, key: Vec::new(), measures: Vec::new(), error };
-        let Some(choices) = choices(population, document, symbols, &query.right.nodes, remaining) else {
+        let Some(choices) = choices(population, document, symbols, query, remaining) else {
             found.push(any_key(COST_LIMIT_MESSAGE.into()));
             continue;
         };
@@ -108,7 +109,7 @@ pub(super) fn find_doubts(
             });
             let measures = query.key.bounds_of(false).iter().map(|bound| bound.dimension.operand).filter_map(|id| {
                 let (candidate, Reading::Measure(number)) = chosen(id)? else { return None };
-                Some((id, candidate.measures[number as usize]?))
+                Some((id, (*candidate.measures.get(number as usize)?)?))
             });
             found.push(Doubt { key: key.collect(), measures: measures.collect(), ..any_key(error) });
         }
@@ -126,18 +127,20 @@ struct CandidateNode {
     error: Option<Arc<str>>,
 }
 
-/// Returns all ways to choose a candidate for each of `nodes`, in which parents precede children. Returns `None` if the
+/// Returns all ways to choose a candidate for each pattern node of the query's right side. Returns `None` if the
 /// budget runs out.
 fn choices(
     population: &Population,
     document: &Document,
     symbols: &DocumentSymbols,
-    nodes: &[PatternNodeId],
+    query: &Query,
     remaining: &mut u64,
 ) -> Option<Vec<Vec<CandidateNode>>> {
+    let (nodes, entry) = (&query.right.nodes, population.right_entry(query));
     let mut choices: Vec<Vec<CandidateNode>> = vec![Vec::new()];
     for pattern_node in nodes.iter().map(|id| &population.parts().pattern_nodes[*id]) {
-        let path = population.paths().get(pattern_node.key.path);
+        let entry = entry.filter(|_| pattern_node.key.parent.is_none());
+        let path = population.paths().get(entry.map_or(pattern_node.key.path, |entry| entry.path));
         let mut builder = QueryBuilder { cells: path.query().cells.to_vec(), constants: Vec::new() };
         let relaxed = relaxed(&mut builder, path.query().root);
         let mut search = PathSearch {

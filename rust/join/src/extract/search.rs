@@ -147,7 +147,7 @@ fn list_targets<'p>(
     }
     for (filter, is_certain) in ids.iter().copied() {
         let id = filter & !DOUBT_FILTER_BIT;
-        let Some(source) = parts.pattern_nodes.get(id).map(|pattern_node| pattern_node.key.source) else { continue };
+        let Some(source) = population.source_of(id) else { continue };
         if !reads_document(source) {
             continue;
         }

@@ -7,7 +7,7 @@ use super::diagnostics::unselective_groups::UnselectiveJoins;
 use super::identity::stable_names::StableName;
 use super::pairs::set_trie::SetTrie;
 use super::pairs::step_groups::StepGroupId;
-use super::parts::{NO_PATH, Parts, PatternNodeId, QueryId, SourceId};
+use super::parts::{NO_PATH, OperandId, Parts, PatternNodeId, QueryId, Reading, SourceId, SourceKind};
 use super::patterns::paths::{Paths, SharedThresholds};
 use super::patterns::scratch::Scratch;
 use super::query::{Query, QueryKey, SubscriptionId};
@@ -95,6 +95,8 @@ pub struct Population {
     pub(super) unselective: UnselectiveJoins,
     /// New subscriptions whose unselective group can be determined only after their filters exist.
     pub(super) unclassified: Vec<SubscriptionId>,
+    /// The ids and sizes of new subscriptions that may yet move into a pattern table (`registration/unplaced.rs`).
+    pub(super) unplaced: Vec<(Arc<str>, usize)>,
     pub(crate) fingerprint: Fingerprint,
 }
 
@@ -157,6 +159,7 @@ impl Population {
             matcher: Arc::new(Inverted::new(Settings { cost_limit, ..Settings::default() })),
             unselective: UnselectiveJoins::default(),
             unclassified: Vec::new(),
+            unplaced: Vec::new(),
             fingerprint: Fingerprint::default(),
         }
     }
@@ -200,6 +203,23 @@ impl Population {
         let places = self.subscriptions[*query.subscriptions.first()?].table_places.iter();
         let mut entries = places.filter_map(|place| self.tables.entry(self.tables.find(*place)?));
         entries.rfind(|entry| entry.source == query.key.right)
+    }
+
+    /// The number of the entry for the right block of a query, if that block is in a table.
+    pub(crate) fn right_entry_number(&self, key: &QueryKey) -> Option<i64> {
+        let [last, _] = self.run_operands(key.right)?;
+        Some(key.bounds_of(false).iter().find(|bound| bound.dimension.operand == last)?.min)
+    }
+
+    /// The operands with the measures of runs, if a source is a table.
+    pub(crate) fn run_operands(&self, source: SourceId) -> Option<[OperandId; 2]> {
+        let source = self.parts.sources.get(source).filter(
+            |source| matches!(source.kind, SourceKind::Pattern { path, .. } if self.paths.get(path).is_table()),
+        )?;
+        let operands = &self.parts.pattern_nodes[source.pattern_nodes[0]].operands;
+        let measure =
+            |number| operands.iter().copied().find(|id| self.parts.operands[*id].reading == Reading::Measure(number));
+        Some([measure(0)?, measure(1)?])
     }
 
     /// The same population, with other limits for the queries added from now on.

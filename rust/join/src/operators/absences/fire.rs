@@ -18,6 +18,7 @@ use crate::operators::timer_output::{Silence, TimerOutput};
 use crate::plan::absences::shapes::{Awaited, Shape, ShapeMember};
 use crate::plan::budget::ExceededLimit;
 use crate::plan::population::Population;
+use crate::plan::query::{Query, QueryKey};
 use crate::plan::streams::flows::streams_of;
 use crate::state::results::failure::{Failure, FailureReason};
 use crate::state::results::query_result::{OutputNodes, QueryResult, Uncertainty};
@@ -148,22 +149,14 @@ impl AbsenceOperator<'_> {
                         shortest.map_or(i64::MAX, |shortest| shortest - 1)
                     },
                 )?;
-                let may_lack_entries = !self.state.possible_losses.is_empty() && !population.tables.is_empty();
-                if may_lack_entries
-                    || self.possible_loss_of(population, case, watch, case.shape.min_gap(), due).is_some()
+                if !self.state.possible_losses.is_empty()
+                    && (population.run_operands(watch.awaited.source).is_some()
+                        || self.possible_loss_of(population, case, watch, None, due).is_some())
                 {
                     for member in std::mem::take(&mut members) {
                         let (query, mut single) =
                             (&population.queries()[member.0.query], VersionedMembers::from_elem(member, 1));
-                        let loss_of_entry = || {
-                            let subject = entry_subject(population, population.right_entry(query)?);
-                            let times = left.time.saturating_add(query.key.min_gap)..=due;
-                            Some(self.state.possible_losses.find(subject, times)?.exceeded_limit(&self.state.settings))
-                        };
-                        match self
-                            .possible_loss_of(population, case, watch, query.key.min_gap, due)
-                            .or_else(loss_of_entry)
-                        {
+                        match self.possible_loss_of(population, case, watch, Some(query), due) {
                             None => members.push(member),
                             loss => self.add_results(
                                 population,
@@ -251,20 +244,21 @@ impl AbsenceOperator<'_> {
         let nodes: OutputNodes = nodes.collect();
         let key = if right.is_none() { case.shape.left.key(row) } else { &[] };
         let (key, certain) = (SmallVec::from_slice(key), self.certain_members(case, watch, row_match, elapsed)?);
-        let has_late_rival = right.is_some_and(|right| {
-            let between = self.state.tuples[watch.left].time + 1..=self.state.tuples[right].time - 1;
-            self.has_late_partner(population, case, between)
-        });
         let (mut unknown_partners, time) =
             (self.unknown_partners(case, watch, elapsed)?, self.state.tuples[watch.left].time);
         verdict.results.extend(members.iter().map(|&(member, since)| {
             let is_tied = certain.as_ref().is_some_and(|certain| certain.binary_search(&(member, since)).is_err());
             let (query, unknown) = (&population.queries()[member.query].key, unknown_partners.remove(&(member, since)));
             let times = time.saturating_add(query.min_gap)..=watch.due;
-            let has_late_rival = has_late_rival
-                || (right.is_none()
-                    && self.state.is_behind_ended_hold(*times.start())
-                    && self.has_late_partner(population, case, times.clone()));
+            let has_late_rival = match right {
+                Some(right) => {
+                    self.has_late_partner(population, case, query, &(time + 1..=self.state.tuples[right].time - 1))
+                }
+                None => {
+                    self.state.is_behind_ended_hold(*times.start())
+                        && self.has_late_partner(population, case, query, &times)
+                }
+            };
             let has_doubt = right.is_none() && self.state.has_doubt(population, case.shape, query, &key, times);
             DueResult {
                 member,
@@ -324,13 +318,21 @@ impl AbsenceOperator<'_> {
         }
     }
 
-    /// Whether a late document within `times` may have had the key of the case.
-    fn has_late_partner(&self, population: &Population, case: &Case<'_>, times: RangeInclusive<i64>) -> bool {
+    /// Whether a late document within `times` may have matched the right block of a query, with the key of the case.
+    fn has_late_partner(
+        &self,
+        population: &Population,
+        case: &Case<'_>,
+        query: &QueryKey,
+        times: &RangeInclusive<i64>,
+    ) -> bool {
         let Some(row) = case.row.filter(|_| !self.state.possible_losses.is_empty()) else { return false };
         let [_, operands] = case.shape.stable_names(population);
         operands.iter().zip(case.shape.left.key(row)).all(|(name, value)| {
-            let subjects = [Some(self.state.values.key(*value)), None].map(|key| late_subject(name, key));
-            subjects.into_iter().any(|subject| self.state.possible_losses.find(subject, times.clone()).is_some())
+            let (losses, subject) =
+                (&self.state.possible_losses, late_subject(name, Some(self.state.values.key(*value))));
+            losses.find(late_subject(name, None), times.clone()).is_some()
+                || losses.find_for_entry(subject, population.right_entry_number(query), times).is_some()
         })
     }
 
@@ -369,25 +371,36 @@ impl AbsenceOperator<'_> {
         Some(Some(certain))
     }
 
-    /// Returns the limit that may have hidden a reply with the key of the case, between `min_gap` and `due`.
+    /// Returns the limit that may have hidden a reply with the key of the case before `due`. Without a `query`,
+    /// all windows of the shape count, but no entry of a pattern table does.
     fn possible_loss_of(
         &self,
         population: &Population,
         case: &Case<'_>,
         watch: &Watch,
-        min_gap: i64,
+        query: Option<&Query>,
         due: i64,
     ) -> Option<ExceededLimit> {
         let row = case.row.filter(|_| !self.state.possible_losses.is_empty())?;
+        let min_gap = query.map_or(case.shape.min_gap(), |query| query.key.min_gap);
         let earliest = self.state.tuples[watch.left].time.saturating_add(min_gap);
         let find = |subject: u64| self.state.possible_losses.find(subject, earliest..=due);
         let [pattern_nodes, operands] = case.shape.stable_names(population);
         let streams = streams_of(population, [watch.awaited.source]).into_iter().flatten();
-        let mut subjects =
-            pattern_nodes.iter().map(pattern_node_subject).chain(streams.map(|stream| stream_subject(&stream)));
+        let entry = query.and_then(|query| population.right_entry(query));
+        let mut subjects = pattern_nodes
+            .iter()
+            .map(pattern_node_subject)
+            .chain(streams.map(|stream| stream_subject(&stream)))
+            .chain(entry.map(|entry| entry_subject(population, entry)));
+        let number = entry.map(|entry| entry.place.number);
+        let find_value = |subject| self.state.possible_losses.find_for_entry(subject, number, &(earliest..=due));
         let values = operands.iter().zip(case.shape.left.key(row));
-        let of_values =
-            || values.map(|(name, value)| find(value_subject(name, self.state.values.key(*value)))).reduce(Option::and);
+        let of_values = || {
+            values
+                .map(|(name, value)| find_value(value_subject(name, self.state.values.key(*value))))
+                .reduce(Option::and)
+        };
         subjects.find_map(find).or_else(|| of_values().flatten()).map(|loss| loss.exceeded_limit(&self.state.settings))
     }
 

@@ -181,7 +181,8 @@ impl TotalOperator<'_> {
         for found in found {
             let query = &population.queries()[found.query];
             let subscriptions = query.subscriptions.iter().map(|number| &population.subscriptions()[*number]);
-            let (key, times) = (&self.totals.entries[id].key, time.saturating_sub(query.key.window)..=time);
+            let key = (&*self.totals.entries[id].key, population.right_entry_number(&query.key));
+            let times = time.saturating_sub(query.key.window)..=time;
             let loss = subjects.find(&self.state.possible_losses, key, times.clone()).or_else(|| {
                 let total = subscriptions
                     .clone()

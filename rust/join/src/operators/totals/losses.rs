@@ -52,16 +52,19 @@ impl LossSubjects {
         grouping.map(|grouping| LossSubjects::of(&written, grouping)).unwrap_or_default()
     }
 
-    /// Returns a loss within `times` that may affect the series with the verbatim `key`.
+    /// Returns a loss within `times` that may affect the series with the verbatim `key`, as the `entry` of a pattern
+    /// table sees it.
     pub(super) fn find(
         &self,
         possible_losses: &PossibleLosses,
-        key: &str,
+        (key, entry): (&str, Option<i64>),
         times: RangeInclusive<i64>,
     ) -> Option<PossibleLoss> {
         let find = |subject: u64| possible_losses.find(subject, times.clone());
         let values = self.key_names.iter().zip(verbatim_texts(key));
-        let values = values.map(|(name, text)| find(value_subject(name, &value_key(&encode_verbatim([text])))));
+        let values = values.map(|(name, text)| {
+            possible_losses.find_for_entry(value_subject(name, &value_key(&encode_verbatim([text]))), entry, &times)
+        });
         // A lost document of this key has recorded every value of the key, so all must be found.
         self.for_all_keys.iter().copied().find_map(find).or_else(|| values.reduce(Option::and).flatten())
     }

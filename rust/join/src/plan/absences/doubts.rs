@@ -78,10 +78,10 @@ pub(crate) fn doubt_filter(builder: &mut QueryBuilder, path: ExprId) -> ExprId {
     builder.expr(Expr::And(possible, fails))
 }
 
-/// Identifies a block by the stable names of its pattern nodes and key operands, in any order. Saved states contain
-/// this hash.
-pub(crate) fn block_hash(names: impl Iterator<Item = StableName>) -> u64 {
-    names.map(|name| xxh3_64(&name)).fold(0, u64::wrapping_add)
+/// Identifies a block by the stable names of its pattern nodes and key operands, in any order, and by the number of
+/// its entry in a pattern table. Saved states contain this hash.
+pub(crate) fn block_hash(names: impl Iterator<Item = StableName>, entry: Option<i64>) -> u64 {
+    names.map(|name| xxh3_64(&name)).fold(entry.map_or(0, |number| xxh3_64(&number.to_le_bytes())), u64::wrapping_add)
 }
 
 impl Population {
@@ -99,7 +99,8 @@ impl Population {
 
     pub(crate) fn awaited_block_hash(&self, query: &Query, names: &mut StableNames<'_>) -> u64 {
         let nodes: Vec<StableName> = query.right.nodes.iter().map(|id| names.pattern_node(*id)).collect();
-        block_hash(nodes.into_iter().chain(self.awaited_key(query).map(|id| names.operand(id))))
+        let operands = self.awaited_key(query).map(|id| names.operand(id));
+        block_hash(nodes.into_iter().chain(operands), self.right_entry_number(&query.key))
     }
 
     /// Marks the pattern nodes of a new query that need doubt filters. Returns those whose existing filters must be

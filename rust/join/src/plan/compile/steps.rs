@@ -30,12 +30,17 @@ impl Population {
     pub(crate) fn parts_of(&mut self, registration: &Registration) -> Vec<PartReferences> {
         let Registration { parsed, stream, namespaces, .. } = registration;
         let mut parts = Vec::new();
-        let placement = Placement::Fixed(self.find(&registration.id).map(|known| known.table_places.clone()).unwrap_or_default());
+        let placement =
+            Placement::Fixed(self.find(&registration.id).map(|known| known.table_places.clone()).unwrap_or_default());
         let step_places = self.find(&registration.id).map(|known| self.step_places(known)).unwrap_or_default();
-        let steps =
-            self.compile_steps(parsed, stream.as_ref(), namespaces, &placement, Some(&step_places), &mut |references| {
-                parts.push(references.clone())
-            });
+        let steps = self.compile_steps(
+            parsed,
+            stream.as_ref(),
+            namespaces,
+            &placement,
+            Some(&step_places),
+            &mut |references| parts.push(references.clone()),
+        );
         steps.expect("a query that was compiled before");
         parts
     }

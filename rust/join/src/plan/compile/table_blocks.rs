@@ -4,8 +4,8 @@ use super::queries::ReducedBlocks;
 use crate::plan::parts::SourceKind;
 use crate::plan::patterns::paths::{PathId, Paths};
 use crate::plan::population::Population;
-use crate::plan::tables::TablePlace;
 use crate::plan::tables::placement::{CandidateBlock, Placement};
+use crate::plan::tables::{TableId, TablePlace};
 use foldhash::fast::FixedState;
 use sardonyx_query::syntax::xpath::parser::StaticContext;
 use sardonyx_query::syntax::xscl::ast::{Operator, OperatorKind};
@@ -35,30 +35,37 @@ impl Population {
         let Population { table_planner, paths, tables, .. } = self;
         let is_joint = matches!(placement, Placement::Fixed(_))
             || table_planner.as_ref().is_some_and(|planner| planner.capacity(&candidates, paths).is_some());
-        let mut place = |candidate: &CandidateBlock| {
+        let mut place = |candidate: &CandidateBlock, previous_table: TableId| {
             let together = if is_joint { &candidates[..] } else { std::slice::from_ref(candidate) };
-            let context_hash = blocks.context_hash(candidate.block, together, paths, context)?;
+            let context_hash = blocks.context_hash(candidate.block, together, paths, context)? ^ previous_table;
             if let Placement::Fixed(places) = placement {
                 let place = *places.iter().find(|place| place.block == candidate.block)?;
                 table_planner.iter_mut().for_each(|planner| planner.record(candidate, context_hash, place, paths));
                 return Some(place);
             }
             let planner = table_planner.as_mut()?;
-            planner.place(candidate, (context_hash, planner.capacity(together, paths)), paths, tables)
+            planner.place(candidate, context_hash, together, paths, tables)
         };
-        let placed = candidates.iter().filter_map(|candidate| Some((place(candidate)?, candidate.path)));
-        let placed = placed.take(if is_joint { candidates.len() } else { 1 }).collect();
+        let mut placed: Vec<(TablePlace, PathId)> = Vec::new();
+        for candidate in &candidates {
+            let found = place(candidate, placed.last().map_or(0, |(previous, _)| previous.table));
+            placed.extend(found.map(|place| (place, candidate.path)));
+            // Blocks that go into tables together need the first place, and otherwise one place is the limit.
+            if found.is_some() != is_joint {
+                break;
+            }
+        }
         if let Some(planner) = table_planner {
             candidates.iter().for_each(|candidate| planner.add_sample(candidate, paths));
         }
         placed
     }
 
-    /// Whether the root of a block has unselective constants, and would need a new source.
+    /// Whether the root of a block suits a table, and would need a new source.
     fn is_new_variant(&mut self, blocks: &ReducedBlocks<'_>, block: usize, context: &StaticContext<'_>) -> bool {
         blocks.intern_path(&blocks.reduced[block].nodes[0], &mut self.paths, context).is_ok_and(|(path, _)| {
             !self.parts.has_source(&SourceKind::Pattern { stream: blocks.stream(block).map(Arc::from), path })
-                && !self.paths.get(path).unselective_slots().is_empty()
+                && self.paths.get(path).suits_table()
         })
     }
 }
@@ -69,13 +76,13 @@ impl ReducedBlocks<'_> {
         self.query.operators.get(block.saturating_sub(1))
     }
 
-    /// A reply of an absence that can raise an error needs its own doubt filters.
+    /// In the reply of an absence, a path that can raise an error needs a doubt filter. A table has those only for its root.
     fn allows_table(&self, block: usize, paths: &mut Paths, context: &StaticContext<'_>) -> bool {
         let is_reply =
             block > 0 && self.operator_of(block).is_some_and(|operator| operator.kind == OperatorKind::Absence);
         let cannot_fail =
             |node| self.intern_path(node, paths, context).is_ok_and(|(path, _)| !paths.get(path).may_be_unknown());
-        block < 2 && (!is_reply || self.reduced[block].nodes.iter().all(cannot_fail))
+        block < 2 && (!is_reply || self.reduced[block].nodes[1..].iter().all(cannot_fail))
     }
 
     /// Returns `None` if the block cannot be in a table, or has an error that compiling it will report.

@@ -9,7 +9,6 @@ use crate::plan::parts::{PatternNode, PatternNodeId, QueryId, Reading, SourceId,
 use crate::plan::patterns::paths::CompiledPath;
 use crate::plan::population::Population;
 use crate::plan::subscription::Subscription;
-use crate::plan::tables::node_conditions::split;
 use foldhash::fast::FixedState;
 use sardonyx_query::ir::cells::Constant;
 use sardonyx_query::syntax::xscl::ast::OperatorKind;
@@ -19,6 +18,8 @@ use std::hash::{BuildHasher, Hash, Hasher};
 /// variants. The second weight applies if a document may have many roots of a block, each with its tuple.
 const WEIGHT: u64 = 6;
 const WEIGHT_OF_RECORDS: u64 = 32;
+/// A run needs no search of its own, so this many expected runs count as one variant.
+const RUNS_PER_VARIANT: usize = 6;
 /// Finding this many steps of a step group for a pair counts as one more partial match.
 const STEPS_PER_VARIANT: u16 = 64;
 
@@ -61,6 +62,11 @@ impl Population {
         for (_, variant) in &mut found {
             *variant = hash_of((*variant, hash_of(&subscription.query) % weight));
         }
+        // The pairs that `QUIET` suppresses are found for each query.
+        let last = &self.queries()[subscription.last_step()].key;
+        if last.quiet.is_some() && last.left.is_some() && last.kind != OperatorKind::Absence {
+            found.push((hash_of((self.hash_blocks(steps).finish(), "quiet")), hash_of(subscription.last_step())));
+        }
         found.sort_unstable();
         found.dedup_by_key(|(group, _)| *group);
         found
@@ -76,7 +82,7 @@ impl Population {
         let mut ids = subscription.table_places.iter().filter_map(|place| self.tables.find(*place));
         let id = ids.find(|id| self.source_of(*id) == Some(source))?;
         let (table, position) = self.tables.locate(id)?;
-        let (entry, last) = (self.tables.entry(id)?, &self.queries()[subscription.last_step()].key);
+        let entry = self.tables.entry(id)?;
         let (path, mut group) = (self.paths().get(entry.path), FixedState::default().build_hasher());
         let filter_group = self.group_of_filter(id);
         if filter_group.is_some() && path.unselective_slots().len() < path.parts().2.len() {
@@ -84,15 +90,11 @@ impl Population {
             return Some((hash_of((filter_group, stream)), hash_of(id)));
         }
         hash_selective(path, &mut group);
-        // The pairs that `QUIET` suppresses are found for each query.
-        if (!table.is_document_element && split(path).is_none())
-            || filter_group.is_some()
-            || (last.quiet.is_some() && last.left.is_some())
-        {
+        if !table.is_document_element || filter_group.is_some() {
             return Some((hash_of((group.finish(), stream)), hash_of(id)));
         }
         let runs = self.table_planner.as_ref()?.expected_runs(stream, path, self.tables.len_of(entry.place.table));
-        Some((hash_of((group.finish(), stream, "runs")), hash_of((source, position % runs))))
+        Some((hash_of((group.finish(), stream, "runs")), hash_of((source, position % runs.div_ceil(RUNS_PER_VARIANT)))))
     }
 
     /// Returns the pattern nodes in the blocks of some steps, each with its id and stream.

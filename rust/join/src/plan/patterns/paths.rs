@@ -12,7 +12,7 @@ use super::walks::Walk;
 use crate::collections::persistent::{SharedMap, SharedSlab, SharedSymbols};
 use foldhash::fast::FixedState;
 use sardonyx_query::ir::cells::{
-    Cell, Constant, ConstantRef, Expr, ExprId, Function, NONE, PathStart, Query, QueryBuilder, Step,
+    Cell, Constant, ConstantRef, Expr, ExprId, Function, NONE, PathStart, Query, QueryBuilder, Step, Type,
 };
 use sardonyx_query::ir::display::query_text;
 use sardonyx_query::syntax::xpath::error::XPathError;
@@ -81,6 +81,14 @@ impl CompiledPath {
         others.extend(self.thresholds.iter().map(|threshold| threshold.slot));
         others.sort_unstable();
         (0..self.constants.len() as u32).filter(|slot| others.binary_search(slot).is_err()).collect()
+    }
+
+    /// Whether a document may match many root paths that differ from this path only in constants. The records of a
+    /// document have many words, so below the document element that includes tests of texts.
+    pub(crate) fn suits_table(&self) -> bool {
+        let is_test = |id| self.query().call(id).is_some() && self.query().facts(id).kind() == Type::Boolean;
+        let tests_records = || !self.walk.is_of_document_element() && (0..self.cells.len() as ExprId).any(is_test);
+        self.has_unindexed_constants() && (tests_records() || !self.unselective_slots().is_empty())
     }
 
     /// Whether the path stands for the entries of a pattern table. It has their structure, but is never evaluated.
@@ -262,7 +270,7 @@ impl Paths {
             constants: entry.constants.clone(),
             thresholds: Box::default(),
             suffix: TABLE,
-            languages: Box::default(),
+            languages: entry.languages.clone(),
             walk: Walk::of(entry.query()),
             text: text.clone(),
         };

@@ -51,7 +51,10 @@ impl Population {
     /// If the subscription cannot be registered. A former subscription with its id then stays.
     pub fn add(&mut self, registration: Registration) -> Result<(), RegisterError> {
         self.begin_edits();
-        self.insert(registration, &Placement::Automatic, None)
+        let id = registration.id.clone();
+        self.insert(registration, &Placement::Automatic, None)?;
+        self.revisit_unplaced(id);
+        Ok(())
     }
 
     /// As [`Self::add`], but a subscription of the same id and meaning gets only the new text, and keeps its state.
@@ -151,7 +154,7 @@ impl Population {
         Some(placed.with_limits(self.limits))
     }
 
-    fn insert(
+    pub(super) fn insert(
         &mut self,
         registration: Registration,
         placement: &Placement,
@@ -191,6 +194,7 @@ impl Population {
             selected: total.selected.into(),
         });
         let has_condition = parsed.operators.iter().any(|operator| operator.condition.is_some());
+        let is_quiet_pair = parsed.quiet.is_some() && !parsed.operators.is_empty();
         let last = steps[steps.len() - 1];
         if let Some(publish) = &publish {
             self.count_publisher(&reads, publish, 1);
@@ -224,7 +228,7 @@ impl Population {
         add_sorted(&mut self.queries[last].subscriptions, number);
         self.count_subscription(&steps, self.version, true);
         self.count_quiet_member(number, true);
-        if has_condition || steps.len() > 1 || self.paths.has_unindexed_constants() {
+        if has_condition || is_quiet_pair || steps.len() > 1 || self.paths.has_unindexed_constants() {
             self.unclassified.push(number);
         }
         self.ids.insert_mut(id, number);
@@ -329,6 +333,7 @@ impl Population {
     /// If there are more distinct pattern nodes than one index can number.
     pub fn finish_edits(&mut self) {
         self.is_changing = false;
+        self.unplaced.clear();
         self.fingerprint = Fingerprint::default();
         self.update_filters();
         for subscription in std::mem::take(&mut self.unclassified) {
@@ -350,7 +355,11 @@ impl Population {
         let mut builder = SegmentBuilder::default();
         for id in wanted {
             if let Some(entry) = self.tables.entry(id) {
-                self.insert_filter(&mut builder, id, entry.source, self.paths.concatenate(&[entry.path], &[]));
+                let path = || self.paths.concatenate(&[entry.path], &[]);
+                self.insert_filter(&mut builder, id, entry.source, path());
+                if self.parts.pattern_nodes[self.parts.sources[entry.source].pattern_nodes[0]].has_doubt_filter {
+                    self.insert_doubt_filter(&mut builder, id, entry.source, path());
+                }
             } else {
                 self.insert_filters_of_node(&mut builder, id);
             }
@@ -384,12 +393,21 @@ impl Population {
         let (source, path) = (pattern_node.key.source, || self.paths.concatenate(&paths, &pattern_node.loosest_bounds));
         self.insert_filter(builder, id, source, self.common_filter(id).unwrap_or_else(path));
         if pattern_node.has_doubt_filter {
-            let (cells, constants) = path();
-            let (root, mut filter) = (cells.len() as u32 - 1, QueryBuilder { cells, constants });
-            doubt_filter(&mut filter, root);
-            self.insert_filter(builder, id + DOUBT_FILTER_BIT, source, (filter.cells, filter.constants));
+            self.insert_doubt_filter(builder, id, source, path());
         }
         self.parts.pattern_nodes[id].has_filter = true;
+    }
+
+    fn insert_doubt_filter(
+        &self,
+        builder: &mut SegmentBuilder,
+        id: PatternNodeId,
+        source: SourceId,
+        (cells, constants): (Vec<Cell>, Vec<Constant>),
+    ) {
+        let (root, mut filter) = (cells.len() as u32 - 1, QueryBuilder { cells, constants });
+        doubt_filter(&mut filter, root);
+        self.insert_filter(builder, id + DOUBT_FILTER_BIT, source, (filter.cells, filter.constants));
     }
 
     /// Adds a filter for the stream of `source`. Its root is its last cell.
@@ -408,7 +426,7 @@ impl Population {
         inserted.expect("as many pattern nodes as one index can number");
     }
 
-    fn remove(&mut self, id: &str) -> bool {
+    pub(super) fn remove(&mut self, id: &str) -> bool {
         let Some(number) = self.ids.get(id).copied() else { return false };
         self.ids.remove_mut(id);
         self.unselective.remove(number);

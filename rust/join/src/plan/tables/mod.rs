@@ -13,7 +13,7 @@
 //! `entry_sets.rs` and `node_conditions.rs` find the runs of a document without visiting each entry.
 
 pub(crate) mod entry_sets;
-pub(crate) mod node_conditions;
+mod node_conditions;
 mod order;
 pub(crate) mod placement;
 

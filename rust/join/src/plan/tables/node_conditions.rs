@@ -26,7 +26,7 @@ const RUN_COST: u64 = 8;
 
 /// Returns the bare path and the condition, each with its root as its last cell. Returns `None` if a predicate is
 /// positional, or if a selected node does not determine the node of a predicate.
-pub(crate) fn split(path: &CompiledPath) -> Option<[Vec<Cell>; 2]> {
+fn split(path: &CompiledPath) -> Option<[Vec<Cell>; 2]> {
     let query = path.query();
     let Expr::Path(_, first) = query.expr(query.root) else { return None };
     let steps: Vec<Step> = query.steps(first).collect();

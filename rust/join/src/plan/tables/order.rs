@@ -50,7 +50,9 @@ impl ConstantOrder {
         let mut counts: Vec<_> =
             (0..samples[0].len()).map(|position| (distinct(&[position]).len(), position)).collect();
         counts.sort_unstable();
-        let is_linear = counts.iter().filter(|(count, _)| *count > 1).count() == 1;
+        let is_copy = |a: usize, b: usize| samples.iter().all(|sample| compare(&sample[a], &sample[b]).is_eq());
+        let is_linear =
+            counts.iter().all(|(count, position)| *count == 1 || is_copy(*position, counts[counts.len() - 1].1));
         let has_quantities = |position: usize| samples.iter().all(|constants| is_quantity(&constants[position]));
         let finest = counts.iter().map(|(_, position)| *position).rfind(|position| has_quantities(*position));
         let [mut dividers, mut quantities, mut texts]: [Vec<usize>; 3] = Default::default();
@@ -63,7 +65,7 @@ impl ConstantOrder {
             }
         }
         let mut axes: Vec<usize> = quantities.iter().copied().take(MAX_CURVE_AXES).collect();
-        axes.dedup_by(|a, b| samples.iter().all(|constants| compare(&constants[*a], &constants[*b]).is_eq()));
+        axes.dedup_by(|a, b| is_copy(*a, *b));
         let with_values =
             |axis: &usize| (*axis, distinct(&[*axis]).iter().map(|sample| sample[*axis].clone()).collect());
         let negated = negated_slots(paths[0].query());

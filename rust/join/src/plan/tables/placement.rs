@@ -1,8 +1,9 @@
 //! Chooses the blocks that go into pattern tables. Every choice gives the same answers.
 //!
 //! All subscriptions of a table have the same *context*: the other pattern nodes of the step, and the structure of its
-//! operator. Otherwise each run would meet the tuples and conditions of many subscriptions that it does not serve. Several
-//! blocks of a subscription go into tables only if their runs form fewer pairs than separate sources would.
+//! operator. Otherwise each run would meet the tuples and conditions of many subscriptions that it does not serve. If several
+//! blocks of a subscription go into tables, the table of each block is part of the next block's context. The capacity of
+//! those tables keeps the expected pairs of runs below the number of entries.
 
 use super::order::ConstantOrder;
 use super::{PatternTables, TableId, TablePlace};
@@ -16,8 +17,10 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 const SEPARATE_PATHS: usize = 16;
 /// The order of entries is chosen from the separate paths, and again from this many paths.
 const SAMPLE_COUNT: usize = 128;
-/// The capacities of tables, largest first. An edit copies the list of a table's entries.
-const CAPACITIES: [usize; 8] = [16384, 8192, 4096, 2048, 1024, 512, 256, 128];
+/// The most entries of a table. An edit copies their list.
+const MAX_CAPACITY: usize = 16384;
+/// Tables of this capacity are affordable whatever their order. They pay off only for blocks with very many paths.
+const MIN_CAPACITY: usize = 16;
 /// The most runs that a table should have where the work can grow with their square.
 const MAX_COMPARED_RUNS: usize = 32;
 /// The first blocks in each context stay separate too, since a table of one entry gains nothing.
@@ -97,10 +100,6 @@ impl TablePlanner {
         get_or_default(&mut self.by_structure, structure(block.stream.clone(), paths.get(block.path)))
     }
 
-    fn order_of(&self, stream: Option<Arc<str>>, path: &CompiledPath) -> Option<&ConstantOrder> {
-        self.by_structure.get(&structure(stream, path))?.order.as_deref()
-    }
-
     /// Learns the constants of a block. This must follow its placement.
     pub(crate) fn add_sample(&mut self, block: &CandidateBlock, paths: &Paths) {
         let SimilarBlocks { samples, order, .. } = self.similar_blocks(block, paths);
@@ -116,23 +115,31 @@ impl TablePlanner {
     /// Returns the most entries that the tables for some blocks of one subscription should have, or `None` if not all of
     /// these blocks should be in tables.
     pub(crate) fn capacity(&self, blocks: &[CandidateBlock], paths: &Paths) -> Option<usize> {
-        let orders = blocks.iter().map(|block| self.order_of(block.stream.clone(), paths.get(block.path)));
-        let orders: Vec<&ConstantOrder> = orders.collect::<Option<_>>()?;
-        CAPACITIES.into_iter().find(|capacity| {
+        let similar =
+            blocks.iter().map(|block| self.by_structure.get(&structure(block.stream.clone(), paths.get(block.path))));
+        let similar: Vec<&SimilarBlocks> = similar.collect::<Option<_>>()?;
+        let orders: Vec<&ConstantOrder> =
+            similar.iter().map(|similar| similar.order.as_deref()).collect::<Option<_>>()?;
+        let are_many = similar.iter().all(|similar| similar.samples.len() == SAMPLE_COUNT);
+        let smallest = if are_many { MIN_CAPACITY } else { SAMPLE_COUNT };
+        (smallest.ilog2()..=MAX_CAPACITY.ilog2()).rev().map(|exponent| 1 << exponent).find(|capacity| {
             let runs = || orders.iter().map(|order| order.expected_runs(*capacity));
-            runs().fold(1, usize::saturating_mul) <= capacity / 2
+            runs().fold(1, usize::saturating_mul) <= *capacity
                 && runs().zip(blocks).all(|(runs, block)| !block.compares_runs || runs <= MAX_COMPARED_RUNS)
         })
     }
 
-    /// Returns the place for a block, or `None` if it should have an ordinary source.
+    /// Returns the place for a block, or `None` if it should have an ordinary source. `together` has this block and the
+    /// other blocks of its subscription that go into tables.
     pub(crate) fn place(
         &mut self,
         block: &CandidateBlock,
-        (context_hash, capacity): (u64, Option<usize>),
+        context_hash: u64,
+        together: &[CandidateBlock],
         paths: &Paths,
         tables: &PatternTables,
     ) -> Option<TablePlace> {
+        let (capacity, is_alone) = (self.capacity(together, paths), together.len() == 1);
         let entry_count = self.entry_counts.get(&block.shared_path).copied().unwrap_or(0);
         let similar = self.similar_blocks(block, paths);
         let context = get_or_default(&mut similar.by_context, context_hash);
@@ -141,13 +148,13 @@ impl TablePlanner {
         if entry.is_some_and(|entry| entry.path == block.path) {
             return former.map(|place| TablePlace { block: block.block, ..place });
         }
-        let is_ready = context.separate_count >= SEPARATE_BLOCKS;
+        let is_ready = together[0].block != block.block || context.separate_count >= SEPARATE_BLOCKS;
         let Some((order, capacity)) = similar.order.as_ref().zip(capacity).filter(|_| is_ready) else {
             context.separate_count = context.separate_count.saturating_add(1);
             return None;
         };
         let max_entries = if paths.get(block.path).walk.is_of_document_element() { MAX_ENTRIES_OF_PATH } else { 1 };
-        if former.is_none() && entry_count >= max_entries {
+        if is_alone && former.is_none() && entry_count >= max_entries {
             return None;
         }
         let is_sorted = context.order.replace(order.clone()).is_some_and(|known| Arc::ptr_eq(&known, order));
@@ -171,7 +178,8 @@ impl TablePlanner {
 
     /// Estimates the runs of one node in a table of `count` paths like `path`.
     pub(crate) fn expected_runs(&self, stream: Option<&str>, path: &CompiledPath, count: usize) -> usize {
-        self.order_of(stream.map(Arc::from), path).map_or(count, |order| order.expected_runs(count))
+        let similar = self.by_structure.get(&structure(stream.map(Arc::from), path));
+        similar.and_then(|similar| similar.order.as_ref()).map_or(count, |order| order.expected_runs(count))
     }
 
     /// The id is a hash, so that a table does not take over the saved tuples of an unrelated table.

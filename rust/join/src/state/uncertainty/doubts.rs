@@ -103,7 +103,7 @@ impl State {
             return false;
         }
         let [pattern_nodes, operands] = shape.stable_names(population);
-        let block = block_hash(pattern_nodes.iter().chain(operands).copied());
+        let block = block_hash(pattern_nodes.iter().chain(operands).copied(), population.right_entry_number(query));
         let values = operands.iter().zip(key).map(|(operand, value)| value_subject(operand, self.values.key(*value)));
         let key = values.fold(ANY, u64::wrapping_add);
         let bounds = bounds_hash(query.bounds_of(false), &mut StableNames::new(population));

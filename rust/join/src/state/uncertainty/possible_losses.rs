@@ -8,6 +8,7 @@
 //! The same structure remembers late documents, doubts and inherited marks, which make results uncertain. The seeds
 //! 0 to 3 keep the kinds of subject apart, and are part of the stored format.
 
+use super::lost_runs::subjects_for;
 use crate::plan::budget::{Budget, ExceededLimit};
 use crate::plan::identity::stable_names::{StableName, StableNames};
 use crate::plan::parts::Reading;
@@ -224,7 +225,9 @@ impl State {
                     .is_some_and(|operand| !matches!(operand.reading, Reading::Measure(_)))
                 {
                     let subject = value_subject(&names.operand(value.operand), &value_key(&value.value));
-                    self.record_possible_loss(population, subject, [arrived.time; 2], true);
+                    for subject in subjects_for(population, tuple, subject) {
+                        self.record_possible_loss(population, subject, [arrived.time; 2], true);
+                    }
                 }
             }
         }
@@ -256,15 +259,18 @@ impl State {
         let is_key =
             |operand| population.parts().operands.get(operand).is_some_and(|operand| !operand.as_right.is_empty());
         let mut names = StableNames::new(population);
-        let values = arrived.witnesses.iter().filter(|tuple| is_awaited(tuple.source)).flat_map(|tuple| &tuple.values);
-        for value in values.filter(|value| is_key(value.operand)) {
-            let key = (self.possible_losses.by_subject.len() < MAX_PRECISE_LOSSES / 2).then(|| value_key(&value.value));
-            self.record_possible_loss(
-                population,
-                late_subject(&names.operand(value.operand), key.as_deref()),
-                [arrived.time; 2],
-                false,
-            );
+        for witness in arrived.witnesses.iter().filter(|witness| is_awaited(witness.source)) {
+            for value in witness.values.iter().filter(|value| is_key(value.operand)) {
+                let name = names.operand(value.operand);
+                let subjects = if self.possible_losses.by_subject.len() < MAX_PRECISE_LOSSES / 2 {
+                    subjects_for(population, witness, late_subject(&name, Some(&value_key(&value.value))))
+                } else {
+                    [late_subject(&name, None)].into()
+                };
+                for subject in subjects {
+                    self.record_possible_loss(population, subject, [arrived.time; 2], false);
+                }
+            }
         }
     }
 
