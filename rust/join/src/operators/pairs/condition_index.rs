@@ -280,7 +280,9 @@ impl ConditionSearch<'_> {
             let payer = Payer::Condition(group.form);
             let allowance = self.budget.available_to(&payer);
             let mut rest = allowance;
-            let is_ruled_out = self.population.forms().clans.rule_out(condition, &values, cache, &mut rest);
+            let has_runs = !self.population.tables.is_empty()
+                && [pair.left, pair.right].iter().any(|tuple| self.population.run_operands(tuple.source).is_some());
+            let is_ruled_out = self.population.forms().clans.rule_out(condition, &values, has_runs, cache, &mut rest);
             (self.budget.charge(payer, allowance - rest + FORM_COST) && !is_ruled_out).then_some(())?;
         }
         self.search_values(group, form, &values)?;

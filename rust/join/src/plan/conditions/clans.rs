@@ -44,17 +44,18 @@ impl Clans {
     }
 
     /// Returns true only if no condition in the clan of `condition` is true for these inputs. Subtracts the cost from
-    /// `remaining`.
+    /// `remaining`. `is_costly` says that the caller would otherwise search many conditions.
     pub(crate) fn rule_out(
         &self,
         condition: &Condition,
         values: &[&str],
+        is_costly: bool,
         cache: &ResultCache,
         remaining: &mut u64,
     ) -> bool {
         let Some(split) = &condition.split else { return false };
         let Some((clan, references)) = split.clan.zip(split.family.references.as_ref()) else { return false };
-        cache.test_if_frequent(clan, values, || {
+        cache.test_if_frequent(clan, values, is_costly, || {
             let allowance = MAX_FILTER_COST.min(*remaining / 2);
             let (filters, mut rest) = (&self.filters[&clan], allowance);
             let is_ruled_out = filters.has_match(references, values, &mut rest) == Some(false);

@@ -83,7 +83,14 @@ pub(crate) struct ResultCache(Mutex<Entries>);
 
 impl ResultCache {
     /// Returns false until a clan has often been asked about these values, and from then on the result of one `test`.
-    pub(super) fn test_if_frequent(&self, clan: u32, values: &[&str], test: impl FnOnce() -> bool) -> bool {
+    /// If the search that the test may save `is_costly`, twice counts as often.
+    pub(super) fn test_if_frequent(
+        &self,
+        clan: u32,
+        values: &[&str],
+        is_costly: bool,
+        test: impl FnOnce() -> bool,
+    ) -> bool {
         let Entries { evaluations, clans, key, .. } = &mut *self.0.lock().unwrap_or_else(PoisonError::into_inner);
         *evaluations += 1;
         if *evaluations <= UNCACHED_EVALUATIONS || !write_key(key, &clan.to_le_bytes(), values.iter().copied()) {
@@ -96,9 +103,9 @@ impl ResultCache {
             clans.insert(key[..].into(), (1, false));
             return false;
         };
-        *count = count.saturating_add(1);
-        if *count == FREQUENT {
-            *result = test();
+        if *count < FREQUENT {
+            *count = if is_costly { FREQUENT } else { *count + 1 };
+            *result = *count == FREQUENT && test();
         }
         *result
     }

@@ -124,7 +124,9 @@ impl TablePlanner {
         let smallest = if are_many { MIN_CAPACITY } else { SAMPLE_COUNT };
         (smallest.ilog2()..=MAX_CAPACITY.ilog2()).rev().map(|exponent| 1 << exponent).find(|capacity| {
             let runs = || orders.iter().map(|order| order.expected_runs(*capacity));
-            runs().fold(1, usize::saturating_mul) <= *capacity
+            // A watch compares its partners. A block with few paths is then cheaper as separate sources.
+            let compared = runs().zip(blocks).skip(1).filter(|(_, block)| block.compares_runs && !are_many);
+            runs().chain(compared.map(|(runs, _)| runs)).fold(1, usize::saturating_mul) <= *capacity
                 && runs().zip(blocks).all(|(runs, block)| !block.compares_runs || runs <= MAX_COMPARED_RUNS)
         })
     }
