@@ -91,6 +91,7 @@ def test_a_costly_entry_makes_only_its_own_total_uncertain() -> None:
 def outcomes(query: str, numbers: range, stream: list[tuple[int, str]], settings: BrokerSettings) -> list[object]:
     """The marks and dead letters of the subscriptions in which a number replaces `#`, for documents at some minutes."""
     broker = Broker(settings)
+    broker.joins.use_clock()
     assert not broker.register_many((str(n), query.replace("#", str(n)), "xscl") for n in numbers).refused
     reports = [
         broker.publish_many([Document(str(minute), text, timestamp=NOW + timedelta(minutes=minute))])
@@ -126,8 +127,12 @@ LARGE = "<b k='1' v='5'>" + "<c>1</c>" * 3000 + "</b>"
             "/a[@k->k] NOT FOLLOWED BY{k = j, 1 h} /a/b[count(for $i in 1 to # idiv 30 * 900000 return @k) > 0][@k->j]",
             [REQUEST, (1, "<a><b k='1'/></a>")],
         ),
+        (
+            "/b[@v * # > 100][@k->k] GROUP{k, 1 h} HAVING avg(k) < 2",
+            [(20, "<b k='2' v='200'/>"), (1, "<b k='1' v='5'/>"), (30, "<b k='1' v='200'/>")],
+        ),
     ],
-    ids=["late partner", "unreadable reply", "refused reply", "refused value", "costly reply"],
+    ids=["late partner", "unreadable reply", "refused reply", "refused value", "costly reply", "late value"],
 )
 def test_a_lost_document_affects_only_the_entries_that_select_it(query: str, stream: list[tuple[int, str]]) -> None:
     joins = JoinSettings(lateness=timedelta(minutes=1), state_bytes=100_000)

@@ -34,7 +34,6 @@ LINEAR = [
     ("xquery", "for $l in /o/l where $l/@c = 'a' and concat($l/s, 'w{n}') = $l/p return $l"),
     ("xquery", "let $t := sum(/o/l[q > 0.{n}]/xs:float(p)) where $t > 99 return $t"),
     ("xscl", "/o[substring(k, 1, 1{n}) = 'k'][k->a]" + PARTNER),
-    ("xscl", "/o[k->c] JOIN{{c = a, 1{n} s}} /p[k->a]" + PARTNER),
     ("xscl", "/o[k != 'k{n}'][k->a] JOIN{{a = b WHERE a mod 1{n} = 1, 1 h}} /ship[k->b]"),
     ("xscl", "/o[k != 'k{n}'][k->a] JOIN{{a = b, 1 h}} /ship[s = 's{n}'][k->b]"),
     ("xscl", "/o[k->a] JOIN{{a = b, 1{n} s}} /ship[k->b] QUIET{{a, 1 h}}"),
@@ -43,6 +42,7 @@ LINEAR = [
     ("xscl", "//l[concat(., 'w{n}') = @c][s->a]" + PARTNER),
 ]
 SHARED_JOINS = [
+    "/o[k->c] JOIN{{c = a, 1{n} s}} /p[k->a]" + PARTNER,
     "/o[k != 'k{n}'][k->a] JOIN{{a = b, 1 h}} /ship[s != 's{n}'][k->b]",
     "/o[k = 'k{n}'][k->a] JOIN{{a = b WHERE a mod 7 = 1, 1 h}} /ship[s != 'z'][k->b]",
     "/o[k = ('k{n}', 'j{n}')][k->a]" + PARTNER,

@@ -200,9 +200,14 @@ impl Population {
 
     /// The entry for the right block of a query that is the last step of a subscription, if that block is in a table.
     pub(crate) fn right_entry(&self, query: &Query) -> Option<&TableEntry> {
-        let places = self.subscriptions[*query.subscriptions.first()?].table_places.iter();
+        self.entry_in(&self.subscriptions[*query.subscriptions.first()?], query.key.right)
+    }
+
+    /// The entry of a subscription in the table `source`. Each of its blocks has another table.
+    pub(crate) fn entry_in(&self, subscription: &Subscription, source: SourceId) -> Option<&TableEntry> {
+        let places = subscription.table_places.iter();
         let mut entries = places.filter_map(|place| self.tables.entry(self.tables.find(*place)?));
-        entries.rfind(|entry| entry.source == query.key.right)
+        entries.find(|entry| entry.source == source)
     }
 
     /// The number of the entry for the right block of a query, if that block is in a table.

@@ -5,6 +5,7 @@
 //! *subject*, which is a hash of key values. A notification whose key and time match a record is uncertain. When memory
 //! is short, records become coarser, so more notifications are marked but none is overlooked.
 
+use super::lost_runs::subjects_for;
 use super::possible_losses::{MAX_PRECISE_LOSSES, PossibleLoss, PossibleLosses};
 use crate::extract::witnesses::Witness;
 use crate::plan::identity::stable_names::StableNames;
@@ -183,7 +184,10 @@ impl State {
                 } else {
                     (to, to.saturating_add(reader.history))
                 };
-                let all = run.iter().flat_map(|tuple| subjects(population, tuple, reader).unwrap_or(vec![ALL_KEYS]));
+                let all = run.iter().flat_map(|tuple| {
+                    let of_keys = subjects(population, tuple, reader).unwrap_or(vec![ALL_KEYS]);
+                    of_keys.into_iter().flat_map(move |subject| subjects_for(population, tuple, subject))
+                });
                 self.missed.edit(reader_name(&mut names, run[0].source, reader), |losses| {
                     for subject in all {
                         let has_room = losses.len() < limit || losses.find(subject, i64::MIN..=i64::MAX).is_some();
@@ -223,7 +227,11 @@ impl State {
                 .iter()
                 .try_fold(ALL_KEYS, |subject, position| Some(extend_subject(subject, digest(position)?)));
             let times = time.saturating_sub(population.history_of(subscription) - reader.history)..=time;
-            subject.into_iter().chain([ALL_KEYS]).any(|subject| records.find(subject, times.clone()).is_some())
+            let entry = population.entry_in(subscription, *source).map(|entry| entry.place.number);
+            subject
+                .into_iter()
+                .chain([ALL_KEYS])
+                .any(|subject| records.find_for_entry(subject, entry, &times).is_some())
         })
     }
 }
