@@ -65,6 +65,22 @@ def test_the_work_for_lines_hardly_grows_with_the_entries(rest: str) -> None:
     assert_growth(shape, *(Population(shape, count).cost(lines=4) for count in (60, 240)), factor=1.5, allowance=0)
 
 
+@pytest.mark.parametrize(
+    "rest", ["GROUP{k, 1 h} HAVING avg(k) > 0", "JOIN{k = j, 1 h} /b[@customer = '#'][@k != 0][@k->j]"]
+)
+def test_the_joins_of_different_customers_do_not_meet(rest: str) -> None:
+    def work(count: int) -> int:
+        broker, query = Broker(), f"/a[@customer = '#'][@k != 0][@k->k] {rest}"
+        broker.register_many((str(n), query.replace("#", str(n)), "xscl") for n in range(count))
+        texts = [f"<{name} customer='{n}' k='1'/>" for name in "ab" for n in range(count)]
+        broker.publish_many(
+            [Document(text, text, timestamp=NOW + timedelta(seconds=n)) for n, text in enumerate(texts)]
+        )
+        return broker.stats()["join_pairs"] + broker.stats()["join_threshold_searches"]
+
+    assert work(80) <= 2 * work(40)
+
+
 def test_a_costly_entry_fails_alone() -> None:
     broker = Broker(BrokerSettings(threads=1, limits=Limits(cost_limit=200_000)))
     query = "/a/b[count(for $i in 1 to {} return $i + @k) != 0]"

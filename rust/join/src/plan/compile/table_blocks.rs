@@ -2,7 +2,8 @@
 
 use super::queries::ReducedBlocks;
 use crate::plan::parts::SourceKind;
-use crate::plan::patterns::paths::{PathId, Paths};
+use crate::plan::patterns::paths::{CompiledPath, PathId, Paths};
+use crate::plan::patterns::selectivity::{hash_constant, selective_slots};
 use crate::plan::population::Population;
 use crate::plan::tables::placement::{CandidateBlock, Placement};
 use crate::plan::tables::{TableId, TablePlace};
@@ -70,6 +71,14 @@ impl Population {
     }
 }
 
+/// Hashes the selective constants that have no alternative in an `or` or a list.
+fn hash_required_values(path: &CompiledPath, hasher: &mut impl Hasher) {
+    let [first, second] = [0, 1].map(|choice| selective_slots(path.query(), path.query().root, Some(choice)));
+    for slot in first.into_iter().filter(|slot| second.contains(slot)) {
+        hash_constant(&path.parts().2[slot as usize], hasher);
+    }
+}
+
 impl ReducedBlocks<'_> {
     /// The operator that first reads a block.
     fn operator_of(&self, block: usize) -> Option<&Operator> {
@@ -111,6 +120,10 @@ impl ReducedBlocks<'_> {
         for (number, reduced) in self.reduced.iter().enumerate().take(block.max(1) + 1) {
             let in_table = together.iter().find(|candidate| candidate.block == number);
             (self.stream(number), in_table.map(|candidate| paths.get(candidate.path).parts().0)).hash(&mut hasher);
+            // Blocks that require different values share few nodes, and their tuples should not have to meet.
+            if let Some(candidate) = in_table.filter(|candidate| together.len() > 1 || candidate.compares_runs) {
+                hash_required_values(paths.get(candidate.path), &mut hasher);
+            }
             for node in &reduced.nodes[usize::from(in_table.is_some())..] {
                 (node.parent, self.intern_path(node, paths, context).ok()?.0).hash(&mut hasher);
             }

@@ -7,10 +7,10 @@
 use crate::plan::conditions::{Condition, Form};
 use crate::plan::parts::{PatternNode, PatternNodeId, QueryId, Reading, SourceId, SourceKind};
 use crate::plan::patterns::paths::CompiledPath;
+use crate::plan::patterns::selectivity::hash_constant;
 use crate::plan::population::Population;
 use crate::plan::subscription::Subscription;
 use foldhash::fast::FixedState;
-use sardonyx_query::ir::cells::Constant;
 use sardonyx_query::syntax::xscl::ast::OperatorKind;
 use std::hash::{BuildHasher, Hash, Hasher};
 
@@ -173,12 +173,5 @@ fn hash_selective(path: &CompiledPath, state: &mut impl Hasher) {
     cells.hash(state);
     for (_, constant) in (0..).zip(constants).filter(|(slot, _)| unselective.binary_search(slot).is_err()) {
         hash_constant(constant, state);
-    }
-}
-
-fn hash_constant(constant: &Constant, state: &mut impl Hasher) {
-    match constant {
-        Constant::Number(number) => number.to_bits().hash(state),
-        Constant::String(text) => text.hash(state),
     }
 }

@@ -2,7 +2,8 @@
 //! `contains(title, 'rust')`. A document passes few of the expressions that differ in such a constant, whereas it may
 //! pass all that differ in any other constant. No answer depends on this estimate.
 
-use sardonyx_query::ir::cells::{Binder, CompareOp, Expr, ExprId, Function, Query, Type};
+use sardonyx_query::ir::cells::{Binder, CompareOp, Constant, Expr, ExprId, Function, Query, Type};
+use std::hash::{Hash, Hasher};
 
 /// Returns the positions of all constants in a subexpression.
 pub(crate) fn slots_below(query: Query<'_>, root: ExprId) -> Vec<u32> {
@@ -74,6 +75,13 @@ pub(crate) fn negated_slots(query: Query<'_>) -> Vec<u32> {
         }
     }
     slots
+}
+
+pub(crate) fn hash_constant(constant: &Constant, state: &mut impl Hasher) {
+    match constant {
+        Constant::Number(number) => number.to_bits().hash(state),
+        Constant::String(text) => text.hash(state),
+    }
 }
 
 fn is_constant(query: Query<'_>, id: ExprId) -> bool {
