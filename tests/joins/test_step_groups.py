@@ -34,6 +34,19 @@ def test_answers_across_edits_and_a_restart(first: str, later: str, tmp_path: Pa
     assert assert_tables_change_no_answer(Shape("xscl", 0, FIRST_STEPS[first] + LATER_STEPS[later], SLOTS), tmp_path)
 
 
+@pytest.mark.parametrize("operator", ["JOIN", "NEXT", "NOT FOLLOWED BY", "NOT PRECEDED BY"])
+def test_answers_with_a_later_block_in_a_pattern_table(operator: str, tmp_path: Path) -> None:
+    last = f" {operator}{{a = c, «1» min}} S/*/line[price * 1.«0» > 170][code->c]"
+    assert assert_tables_change_no_answer(Shape("xscl", 0, FIRST_STEPS["thresholds"] + last, SLOTS), tmp_path)
+
+
+def test_the_state_does_not_grow_with_the_variants_of_a_later_block() -> None:
+    shape = Shape("xscl", 0, FIRST_STEPS["sources"] + " JOIN{a = c, 1 h} S/refund[title != «2»][code->c]", SLOTS)
+    broker = Population(shape, 200).broker
+    broker.publish("<refund><code/><title/></refund>", stream="S", timestamp=NOW)
+    assert 0 < broker.stats()["join_state_units"] < 20
+
+
 @pytest.mark.parametrize("first", FIRST_STEPS)
 def test_the_state_does_not_grow_with_the_chains(first: str) -> None:
     shape = Shape("xscl", 0, FIRST_STEPS[first] + " NOT FOLLOWED BY{a = c, «0» h} S/refund[code->c]", SLOTS)

@@ -11,6 +11,7 @@ use foldhash::fast::FixedState;
 use sardonyx_query::syntax::xpath::parser::StaticContext;
 use sardonyx_query::syntax::xscl::ast::{Operator, OperatorKind};
 use std::hash::{BuildHasher, Hash, Hasher};
+use std::ops::Range;
 use std::sync::Arc;
 
 impl Population {
@@ -21,7 +22,18 @@ impl Population {
         placement: &Placement,
         context: &StaticContext<'_>,
     ) -> Vec<(TablePlace, PathId)> {
-        let candidates: Vec<CandidateBlock> = (0..blocks.reduced.len())
+        let steps = 0..blocks.query.operators.len().max(1);
+        steps.flat_map(|step| self.place_blocks(blocks, blocks.added_by(step), placement, context)).collect()
+    }
+
+    fn place_blocks(
+        &mut self,
+        blocks: &ReducedBlocks<'_>,
+        numbers: Range<usize>,
+        placement: &Placement,
+        context: &StaticContext<'_>,
+    ) -> Vec<(TablePlace, PathId)> {
+        let candidates: Vec<CandidateBlock> = numbers
             .filter_map(|block| {
                 let is_wanted = match placement {
                     Placement::Fixed(places) => places.iter().any(|place| place.block == block),
@@ -80,6 +92,12 @@ fn hash_required_values(path: &CompiledPath, hasher: &mut impl Hasher) {
 }
 
 impl ReducedBlocks<'_> {
+    /// The blocks that a step is the first to read. Their tables do not depend on earlier blocks, whose partial matches
+    /// a step group merges into one source.
+    fn added_by(&self, step: usize) -> Range<usize> {
+        if step == 0 { 0..self.reduced.len().min(2) } else { step + 1..step + 2 }
+    }
+
     /// The operator that first reads a block.
     fn operator_of(&self, block: usize) -> Option<&Operator> {
         self.query.operators.get(block.saturating_sub(1))
@@ -91,7 +109,7 @@ impl ReducedBlocks<'_> {
             block > 0 && self.operator_of(block).is_some_and(|operator| operator.kind == OperatorKind::Absence);
         let cannot_fail =
             |node| self.intern_path(node, paths, context).is_ok_and(|(path, _)| !paths.get(path).may_be_unknown());
-        block < 2 && (!is_reply || self.reduced[block].nodes[1..].iter().all(cannot_fail))
+        !is_reply || self.reduced[block].nodes[1..].iter().all(cannot_fail)
     }
 
     /// Returns `None` if the block cannot be in a table, or has an error that compiling it will report.
@@ -106,7 +124,7 @@ impl ReducedBlocks<'_> {
         })
     }
 
-    /// Hashes the blocks up to the step of `block`, and the operator of that step. Leaves out the window, and the constants
+    /// Hashes the blocks that the step of `block` adds, and the operator of that step. Leaves out the window, and the constants
     /// of thresholds, of `WHERE` and of the roots that go into tables `together`.
     fn context_hash(
         &self,
@@ -117,14 +135,14 @@ impl ReducedBlocks<'_> {
     ) -> Option<u64> {
         let mut hasher = FixedState::default().build_hasher();
         (block, self.query.total.is_some(), self.compares_runs(block)).hash(&mut hasher);
-        for (number, reduced) in self.reduced.iter().enumerate().take(block.max(1) + 1) {
+        for number in self.added_by(block.saturating_sub(1)) {
             let in_table = together.iter().find(|candidate| candidate.block == number);
             (self.stream(number), in_table.map(|candidate| paths.get(candidate.path).parts().0)).hash(&mut hasher);
             // Blocks that require different values share few nodes, and their tuples should not have to meet.
             if let Some(candidate) = in_table.filter(|candidate| together.len() > 1 || candidate.compares_runs) {
                 hash_required_values(paths.get(candidate.path), &mut hasher);
             }
-            for node in &reduced.nodes[usize::from(in_table.is_some())..] {
+            for node in &self.reduced[number].nodes[usize::from(in_table.is_some())..] {
                 (node.parent, self.intern_path(node, paths, context).ok()?.0).hash(&mut hasher);
             }
         }

@@ -2,7 +2,7 @@
 //!
 //! All subscriptions of a table have the same *context*: the other pattern nodes of the step, and the structure of its
 //! operator. Otherwise each run would meet the tuples and conditions of many subscriptions that it does not serve. If several
-//! blocks of a subscription go into tables, the table of each block is part of the next block's context. The capacity of
+//! blocks of a step go into tables, the table of each block is part of the next block's context. The capacity of
 //! those tables keeps the expected pairs of runs below the number of entries.
 
 use super::order::ConstantOrder;
