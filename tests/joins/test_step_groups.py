@@ -76,13 +76,14 @@ def test_chains_of_different_versions_share_the_pairs_of_next() -> None:
     assert len(broker.advance(NOW + timedelta(days=1)).notifications) == 29
 
 
-def test_a_chain_with_many_partial_matches_of_its_own_fails_alone() -> None:
+@pytest.mark.parametrize("long_windows", [[3600], [3600, 3601]])
+def test_only_the_chains_with_many_partial_matches_fail(long_windows: list[int]) -> None:
     broker = Broker(BrokerSettings(joins=JoinSettings(state_bytes=1_000_000)))
     query = "/a[k->a] FOLLOWED BY{a = b, %d s} /b[k->b] NOT FOLLOWED BY{a = c, 1 h} /c[k->c]"
-    broker.register_many((str(window), query % window, "xscl") for window in [*range(1, 9), 3600])
+    broker.register_many((str(window), query % window, "xscl") for window in [*range(1, 9), *long_windows])
     documents = [*(event("a", n) for n in range(60)), *(event("b", n) for n in range(60, 160))]
     letters = broker.publish_many(documents).dead_letters
-    assert {letter.subscription_id for letter in letters} == {"3600"}
+    assert {letter.subscription_id for letter in letters} == set(map(str, long_windows))
 
 
 def test_the_chains_of_a_group_are_warned_of_a_busy_key() -> None:

@@ -79,6 +79,14 @@ impl PartialMatch {
         let step = only.and_then(|(number, _)| population.parts().sources[self.key.source].grouped_steps.get(&number));
         step.map_or(Payer::Chain(self.key.source), |step| Payer::Query(*step))
     }
+
+    /// Like [`Self::payer`], but for memory.
+    pub(super) fn state_payer(&self, population: &Population) -> Payer {
+        match self.payer(population) {
+            Payer::Chain(source) if self.is_grouped() => Payer::SharedMatches(source),
+            payer => payer,
+        }
+    }
 }
 
 /// Copies the output `nodes` of a pair, and the values that later steps read, into the pattern nodes of `source`.

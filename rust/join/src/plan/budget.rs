@@ -22,6 +22,9 @@ pub(crate) enum Payer {
     PatternNode(PatternNodeId),
     /// The chains that continue the partial matches of a source.
     Chain(SourceId),
+    /// The memory of the partial matches that several steps of a step group share. Once it is excluded, the next
+    /// attempt refuses the steps that have such a partial match.
+    SharedMatches(SourceId),
     /// The queries whose edges are a subset of these edges.
     Edges(Arc<[EdgeId]>),
     /// Queries whose conditions have this form, family or variant.
@@ -162,6 +165,14 @@ impl ResourceBudget {
     pub(crate) fn spend(&mut self, payer: Payer, amount: u64) -> bool {
         let paid = amount.min(self.available_to(&payer));
         self.charge(payer.clone(), paid) && (paid == amount || self.charge(payer, amount - paid))
+    }
+
+    /// Makes this attempt fail, and excludes the payer from all further attempts. Does nothing to an excluded payer.
+    pub(crate) fn refuse(&mut self, payer: Payer) {
+        let account = self.accounts.entry(payer).or_insert(Account { allowance: 1, ..Account::default() });
+        if account.allowance > 0 {
+            (account.denied, self.is_short) = (u64::MAX, true);
+        }
     }
 
     pub(crate) fn available_to(&self, payer: &Payer) -> u64 {

@@ -11,9 +11,11 @@ use crate::plan::parts::SourceId;
 use crate::plan::query::Query;
 use crate::state::State;
 use crate::state::results::query_result::OutputNodes;
+use crate::state::tuples::step_sets::StepSet;
 use crate::state::tuples::tuple::Tuple;
 use foldhash::fast::FixedState;
 use hashbrown::HashMap;
+use std::collections::BTreeMap;
 use std::num::NonZeroU8;
 
 /// The cost of finding a query, and of setting or testing the bit of its step.
@@ -154,13 +156,27 @@ impl PairOperator<'_> {
     }
 
     fn queue_grouped_matches(&mut self, run: &mut JoinRun<'_>) {
+        let (population, mut without_room) = (run.population, BTreeMap::<SourceId, StepSet>::new());
         for mut merged in std::mem::take(&mut run.grouped).matches {
             let all_steps = std::mem::take(&mut merged.steps);
             for steps in all_steps.clusters() {
                 let cost = TUPLE_COST + BLOCK_COST * merged.roots.len() as u64 + steps.memory_bytes() as u64 / 8;
                 let partial_match = PartialMatch { steps, ..merged.clone() };
-                if run.budget.cost.charge(partial_match.payer(run.population), cost) {
-                    self.add_partial_match(run, partial_match);
+                if !run.budget.cost.charge(partial_match.payer(population), cost) {
+                    continue;
+                }
+                match partial_match.state_payer(population) {
+                    Payer::SharedMatches(source) if run.budget.is_excluded(&Payer::SharedMatches(source)) => {
+                        without_room.entry(source).or_default().insert_all(&partial_match.steps);
+                    }
+                    _ => self.add_partial_match(run, partial_match),
+                }
+            }
+        }
+        for (source, steps) in without_room {
+            for (number, step) in population.parts().sources[source].grouped_steps.iter() {
+                if steps.contains(*number) {
+                    run.budget.state.refuse(Payer::Query(*step));
                 }
             }
         }

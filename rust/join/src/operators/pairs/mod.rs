@@ -164,7 +164,7 @@ const BINDINGS_PER_UNIT: usize = 8;
 impl PairOperator<'_> {
     /// Turns a partial match into a tuple and queues it, if the state has room.
     pub(crate) fn add_partial_match(&mut self, run: &mut JoinRun<'_>, partial_match: PartialMatch) {
-        let (population, payer) = (run.population, partial_match.payer(run.population));
+        let (population, payer) = (run.population, partial_match.state_payer(run.population));
         let PartialMatch { key, roots, time, bindings, cells, steps } = partial_match;
         let MatchKey { source, version, since, is_uncertain, .. } = key;
         let mut tuple =

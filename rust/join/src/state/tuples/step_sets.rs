@@ -34,6 +34,11 @@ impl StepSet {
         (other.first_word..).zip(&other.words).for_each(|(word, bits)| *self.word_mut(word) |= bits);
     }
 
+    pub(crate) fn contains(&self, number: StepNumber) -> bool {
+        let position = usize::from((number / WORD_BITS).wrapping_sub(self.first_word));
+        self.words.get(position).is_some_and(|bits| *bits & (1_u128 << (number % WORD_BITS)) != 0)
+    }
+
     #[inline]
     fn word_mut(&mut self, word: StepNumber) -> &mut u128 {
         if self.words.is_empty() {
