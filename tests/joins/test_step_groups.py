@@ -86,6 +86,15 @@ def test_only_the_chains_with_many_partial_matches_fail(long_windows: list[int])
     assert {letter.subscription_id for letter in letters} == set(map(str, long_windows))
 
 
+def test_a_document_does_not_meet_the_partial_matches_of_other_customers() -> None:
+    broker, customers = Broker(), range(100)
+    query = "/a[n = '#'][k->a] FOLLOWED BY{a = b, 1 h} /b[n = '#'][k->b] FOLLOWED BY{a = c, 1 h} /c[n = '#'][k->c]"
+    broker.register_many((str(n), query.replace("#", str(n)), "xscl") for n in customers)
+    documents = [event(name, 100 * step + n, f"<n>{n}</n>") for step, name in enumerate("abc") for n in customers]
+    assert len(broker.publish_many(documents).notifications) == 100
+    assert broker.stats()["join_pairs"] < 1000
+
+
 def test_the_chains_of_a_group_are_warned_of_a_busy_key() -> None:
     broker, windows = Broker(), [1, 2, 3, 4, 500, 600]
     query = "/a[k->a] FOLLOWED BY{a = b, %d s} /b[k->b] NEXT{a = c, 1 h} /c[k->c]"

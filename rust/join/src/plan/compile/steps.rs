@@ -10,6 +10,7 @@ use super::queries::{
 use crate::plan::identity::stable_names::reading_name;
 use crate::plan::pairs::step_groups::{StepGroupId, StepPlace};
 use crate::plan::parts::{QueryId, Reading, SourceKind};
+use crate::plan::patterns::selectivity::selective_slots;
 use crate::plan::population::Population;
 use crate::plan::query::{PartReferences, QueryKey};
 use crate::plan::subscription::Registration;
@@ -45,12 +46,30 @@ impl Population {
         parts
     }
 
+    /// Returns the selective constants of a block as texts, except for those in a pattern table.
+    fn selective_constants(&self, block: &PartReferences) -> BTreeSet<String> {
+        let mut texts = BTreeSet::new();
+        for id in &block.pattern_nodes {
+            let path = self.paths.get(self.parts.pattern_nodes[*id].key.path);
+            if path.has_unindexed_constants() && !path.is_table() {
+                let (_, root, constants) = path.parts();
+                let slots = selective_slots(path.query(), root, None);
+                texts.extend(slots.into_iter().map(|slot| format!("{:?}", constants[slot as usize])));
+            }
+        }
+        texts
+    }
+
     /// Hashes what the steps of a step group have in common. Their partial matches must have the same streams, outputs
     /// and values, which are those that `later_readings` need. The operators and the words of the paths only keep
     /// unrelated chains from sharing a payer.
+    ///
+    /// `constants` has the selective constants of each block. A constant that the next block repeats, such as a
+    /// customer, divides the group. Otherwise that block's tuples would meet the partial matches of all customers.
     fn step_structure(
         &self,
         blocks: &ReducedBlocks<'_>,
+        constants: &[BTreeSet<String>],
         step: usize,
         later_readings: impl Iterator<Item = (NodeAt, Reading)>,
     ) -> StepGroupId {
@@ -61,7 +80,9 @@ impl Population {
         let nodes = blocks.reduced[..streams.len()].iter().flat_map(|block| &block.nodes);
         let unquoted = nodes.flat_map(|node| node.path.split(['\'', '"']).step_by(2)).flat_map(str::chars);
         let words: String = unquoted.filter(|character| character.is_alphabetic()).collect();
-        let text = format!("{:?}", (streams, blocks.needed_after(step), values, kinds, words));
+        let (earlier, next) = (&constants[..step + 2], &constants[step + 2]);
+        let repeated: Vec<&String> = earlier.iter().flat_map(|block| block.intersection(next)).collect();
+        let text = format!("{:?}", (streams, blocks.needed_after(step), values, kinds, words, repeated));
         StepGroupId::from_le_bytes(Blake2b::<U16>::digest(text).into())
     }
 
@@ -117,6 +138,9 @@ impl Population {
                 is_document_element,
             ));
         }
+        let may_be_grouped = operators.len() > 1 && self.table_planner.is_some();
+        let constants: Vec<BTreeSet<String>> =
+            references.iter().filter(|_| may_be_grouped).map(|block| self.selective_constants(block)).collect();
         let mut references = references.into_iter();
         let mut sides = sides.into_iter();
         let (Some(mut left), Some(mut step_references)) = (sides.next(), references.next()) else {
@@ -142,12 +166,12 @@ impl Population {
             let keys = quiet.iter().flatten().map(|(key, reading)| (key.at, *reading));
             self.step_structure(
                 &blocks,
+                &constants,
                 number,
                 operators[number + 1..].iter().flat_map(PreparedOperator::readings).chain(keys),
             )
         };
-        let structures: Vec<_> =
-            (0..operators.len() - 1).filter(|_| self.table_planner.is_some()).map(structure).collect();
+        let structures: Vec<_> = (0..operators.len() - 1).filter(|_| may_be_grouped).map(structure).collect();
         for (number, (operator, (right, right_references))) in
             operators.into_iter().zip(sides.zip(references)).enumerate()
         {
