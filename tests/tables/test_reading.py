@@ -98,6 +98,14 @@ def test_a_new_value_outside_the_records_is_a_dead_letter(start, value, encoding
     assert value in letter["message"]
 
 
+@pytest.mark.filterwarnings("ignore:.*dead letter")
+@pytest.mark.parametrize("text", ["", "closed"])
+def test_a_section_longer_than_the_buffer_is_a_dead_letter_only_if_it_has_text(text):
+    later = f"<posts><post n='1'><by>A</by></post><![CDATA[{' ' * 3_000_000}{text}]]></posts>".encode()
+    tables = dict(read_tables(later, read_tables(posts(3)).fields))
+    assert ["[closed]" in message for message in tables["dead_letters"]["message"].to_pylist()] == [True] * bool(text)
+
+
 @pytest.mark.parametrize("empty", ["<all n='7'/>", "<all n='7'> </all>"])
 def test_the_attributes_of_a_group_without_records_are_a_dead_letter(empty):
     dump = f"<d v='2'><all n='6'><post/></all>{empty}<all n='8'><post/></all></d>".encode()

@@ -345,9 +345,6 @@ impl<R: Read> Splitter<R> {
         if rest.starts_with(b"<!--") {
             self.skip(4, b"-->")
         } else if rest.starts_with(b"<![CDATA[") {
-            if self.record.is_none() && self.selection.takes_children_of(&self.ancestors) {
-                self.outer_values.section(rest);
-            }
             self.skip(9, b"]]>")
         } else if rest.starts_with(b"<?xml") && rest.get(5).is_some_and(|b| is_space(*b)) && self.ancestors.is_empty() {
             self.next_document()
@@ -374,9 +371,16 @@ impl<R: Read> Splitter<R> {
     /// Consumes `opening` bytes and everything up to and including `end`, in pieces.
     fn skip(&mut self, opening: usize, end: &[u8]) -> Step {
         self.take(opening);
+        let is_outer_value =
+            self.record.is_none() && end == b"]]>" && self.selection.takes_children_of(&self.ancestors);
         loop {
             let rest = self.window.rest();
             let found = memchr::memmem::find(rest, end);
+            // The end may begin in the last bytes of the window.
+            let text_bytes = found.unwrap_or(rest.len().saturating_sub(end.len() - 1));
+            if is_outer_value {
+                self.outer_values.section_text(&rest[..text_bytes]);
+            }
             if let Some(record) = &mut self.record {
                 record.may_nest_sections |= found.is_none_or(|at| memchr::memchr(b'<', &rest[..at]).is_some());
             }
@@ -384,9 +388,7 @@ impl<R: Read> Splitter<R> {
                 self.take(at + end.len());
                 return Ok(());
             }
-            // The end may begin in what is here already.
-            let kept = rest.len().min(end.len() - 1);
-            self.take(rest.len() - kept);
+            self.take(text_bytes);
             if self.ends_by_size() {
                 return Ok(());
             }

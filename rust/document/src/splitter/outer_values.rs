@@ -35,11 +35,10 @@ impl OuterValues {
         }
     }
 
-    /// Notes the CDATA section at the start of `rest`, unless it is seen to be blank.
-    pub(super) fn section(&mut self, rest: &[u8]) {
-        let end = memchr::memmem::find(rest, b"]]>").map_or(rest.len(), |at| at + b"]]>".len());
-        if rest[b"<![CDATA[".len()..end].trim_ascii_start() != b"]]>" {
-            self.note(&String::from_utf8_lossy(&rest[..end]));
+    /// Notes a piece of the text of a CDATA section, unless it is blank.
+    pub(super) fn section_text(&mut self, piece: &[u8]) {
+        if !piece.trim_ascii_start().is_empty() {
+            self.note(&format!("<![CDATA[{}]]>", String::from_utf8_lossy(piece.trim_ascii())));
         }
     }
 
