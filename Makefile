@@ -287,6 +287,7 @@ bench-full: release-core $(VENV)/.measuring ## the benchmarks at full size (hour
 
 figures: release-core $(VENV)/.measuring ## measure the README's figures and the main comparisons of docs/benchmarks.md (about half an hour)
 	$(BIN)/python -m benchmarks --only mixed --only spark_fields --only queues --only events --only beside --only rules --only sites
+	cp benchmarks/results/The-cost-of-one-order.png docs/images/cost.png
 	$(BIN)/python -m benchmarks --full --only esper --only service --output benchmarks/results/full
 
 docs: install ## write the generated pages of docs/ again

@@ -1,4 +1,4 @@
-"""Orders against 10 to 100,000 subscriptions of two equalities, beside Event Ruler, pugixml and simdxml."""
+"""Orders against 10 to 100,000 subscriptions of two equalities, beside Event Ruler, lxml, pugixml and simdxml."""
 
 from __future__ import annotations
 
@@ -19,6 +19,9 @@ _REGIONS = 10
 _ON_JSON = "Sardonyx on JSON"
 _LOOP_EVALUATIONS = 100_000
 """A loop gets only as many documents as take this many evaluations, and at least two."""
+_CHART = "The cost of one order"
+_CURVES = {"lxml": "lxml, query by query", "Event Ruler": "AWS Event Ruler, on JSON", "Sardonyx": "Sardonyx"}
+"""The contenders in the README's chart, with their labels."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -73,6 +76,7 @@ def orders(subscriptions: int, items: int, count: int = 2_000) -> Orders:
 
 def _compare(subscriptions: int, items: int, pythons: dict[str, str], rounds: int) -> Iterator[Figure]:
     from benchmarks.peers.event_ruler import event_ruler
+    from benchmarks.peers.lxml_loop import LxmlLoop
     from benchmarks.peers.xpath_loops import LOOPS
 
     work = orders(subscriptions, items)
@@ -88,13 +92,16 @@ def _compare(subscriptions: int, items: int, pythons: dict[str, str], rounds: in
             ours = sardonyx(sys.executable, work.json_queries(), events, method, json_documents=True)
             contenders[label] = stack.enter_context(ours)
         contenders["Event Ruler"] = stack.enter_context(event_ruler(work.rules, events))
-        for name, loop in LOOPS.items():
+        for name, loop in {"lxml": lambda queries: LxmlLoop(queries).match, **LOOPS}.items():
             contenders[name] = Local(loop(work.queries), work.documents[: max(2, _LOOP_EVALUATIONS // subscriptions)])
         require_same_answers(contenders)
         times = interleaved_us(contenders, rounds)
         peaks = {name: each.peak_megabytes() for name, each in contenders.items() if isinstance(each, Process)}
     for name, time in times.items():
         yield Figure(title, name, time, "µs/document")
+    if items:
+        for name, label in _CURVES.items():
+            yield Figure(_CHART, label, times[name], "µs of CPU time", at=subscriptions, axis="subscriptions")
     for name, peak in peaks.items():
         yield Figure(title, f"{name}, peak RSS", peak, "MB")
     ratio = times["Event Ruler"] / times["Sardonyx"]

@@ -183,7 +183,7 @@ def _plot(benchmark: str, figures: list[Figure], folder: Path) -> str:
     curves = [figure for figure in own if figure.at is not None]
     name = f"{benchmark.replace(' ', '-').replace(',', '').replace('/', '-')}.png"
     if curves:
-        drawing, axes = pyplot.subplots(figsize=(9, 5))
+        drawing, axes = pyplot.subplots(figsize=(7, 3.6), dpi=160)
         for curve in dict.fromkeys(figure.name for figure in curves):
             points = sorted((figure.at or 0, figure.value) for figure in curves if figure.name == curve)
             axes.plot([at for at, _ in points], [value for _, value in points], marker="o", label=curve)
@@ -192,6 +192,10 @@ def _plot(benchmark: str, figures: list[Figure], folder: Path) -> str:
                 axes.axhline(figure.value, linestyle="--", linewidth=0.8, label=figure.name)
         axes.set_xscale("log")
         axes.set_yscale("log")
+        for axis in (axes.xaxis, axes.yaxis):
+            axis.set_major_formatter("{x:,.10g}")
+        axes.grid(color="0.92")
+        axes.spines[["top", "right"]].set_visible(False)
         axes.set_xlabel(curves[0].axis)
         axes.set_ylabel(curves[0].unit)
         axes.legend(fontsize="small")
