@@ -110,6 +110,20 @@ def test_a_small_table_is_not_searched_row_by_row_at_every_node():
     assert broker.stats()["filter_work"] < 100 * LINES
 
 
+def test_few_candidates_do_not_search_the_strings_of_all_rows():
+    broker, form = Broker(), "/o[@k = 'k{few}']/l[ends-with('x{n}y', @c) or @n * {n} < -@n]"
+    broker.register_many((str(n), form.format(n=n, few=n % 75), "xpath3") for n in range(COUNT))
+    assert not broker.match("<o k='k1'>" + "".join(f"<l n='{n}' c='x'/>" for n in range(400)) + "</o>")
+    assert broker.stats()["filter_work"] < 150 * 400
+
+
+def test_one_large_precision_does_not_send_all_rows_to_the_evaluator():
+    broker, form = Broker(), "//l[round(@n * 1.{}, {}) > @n + {}]"
+    broker.register_many((str(n), form.format(n % 3, n % 2 if n else 18, n), "xpath3") for n in range(COUNT))
+    assert sorted(broker.match_batch([DOCUMENT]).ids()[0]) == ["1", "2", "5"]
+    assert broker.stats()["filter_work"] < EVALUATION * 50 * LINES
+
+
 def test_signatures_share_the_results_of_a_common_subexpression():
     form = "//l[sum(string-to-codepoints(string-join((1 to 20) ! '-', s))) * {n} < -@n + count(x%s)]"
     one, three = (measure(form % name)[1] for name in ("", "{side}"))

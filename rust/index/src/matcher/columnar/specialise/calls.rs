@@ -92,6 +92,26 @@ impl<'d> Specialiser<'_, 'd> {
         }
     }
 
+    /// Specialises a rounding whose precision differs between rows. If columns cannot round to one of the precisions,
+    /// the evaluator computes only the call, which has fewer constant sets than the enclosing condition.
+    pub(super) fn rounded_to_precisions(
+        &mut self,
+        function: Function,
+        subexpr: &Subexpr,
+        context: &RowFocus<'d>,
+    ) -> Specialised<RowSequence<'d>> {
+        let depth = self.selection.depth();
+        match self.call(function, false, &subexpr.operands, context) {
+            Err(NoFormula::Opaque) => {
+                self.selection.restore(depth);
+                let values = self.opaque_values(subexpr, context)?;
+                self.note_opaque_errors(subexpr, context)?;
+                Ok(values)
+            }
+            outcome => outcome,
+        }
+    }
+
     /// Converts an argument as `string()` does in XPath 1.0.
     fn xpath1_string(&mut self, subexpr: &Subexpr, context: &RowFocus<'d>) -> Specialised<RowSequence<'d>> {
         let mut values = self.xpath1_item(subexpr, context)?;

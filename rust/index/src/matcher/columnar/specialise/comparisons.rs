@@ -30,6 +30,8 @@ const DENSE_LIST_DIVISOR: usize = 4 * ZONE_ROWS;
 const MIN_SHARING_CANDIDATES: usize = 128;
 /// The fewest candidates that justify a dictionary for a substring test.
 const MIN_SEARCHED_CANDIDATES: usize = 256;
+/// Fewer candidates must be at least one in this many rows, since one search may read the whole dictionary.
+const SEARCHED_SHARE_DIVISOR: usize = 4;
 /// The fewest candidates that justify a dictionary for an equality.
 const MIN_LOOKED_UP_CANDIDATES: usize = 1024;
 
@@ -327,9 +329,10 @@ impl<'d> Specialiser<'_, 'd> {
         is_subject: bool,
         text: &str,
     ) -> Specialised<Condition> {
-        // Few candidates repay a dictionary too, once the searches of this formula have tested as many rows as it has.
+        // Few candidates repay a dictionary after repeated searches, unless it mostly has the strings of other rows.
         if self.candidates.1 < MIN_SEARCHED_CANDIDATES
-            && self.searched_rows < self.constants.rows.max(MIN_SEARCHED_CANDIDATES)
+            && (self.searched_rows < self.constants.rows.max(MIN_SEARCHED_CANDIDATES)
+                || self.constants.rows > SEARCHED_SHARE_DIVISOR * self.candidates.1)
         {
             self.searched_rows += self.candidates.1;
             return self.search_row_by_row(function, column, is_subject, text);

@@ -597,6 +597,11 @@ impl<'s, 'd> Specialiser<'s, 'd> {
             )
             | (Expr::And(..) | Expr::Or(..) | Expr::Compare(..) | Expr::General(..), _)
             | (Expr::Hinted(..) | Expr::Bind(..) | Expr::Fails(_), _) => return self.truth_values(subexpr, context),
+            (Expr::Apply(function @ (Function::Round | Function::RoundHalfToEven), _), [_, precision])
+                if precision.mode == EvaluationMode::Opaque =>
+            {
+                return self.rounded_to_precisions(function, subexpr, context);
+            }
             (call @ (Expr::Call(function, _) | Expr::Apply(function, _)), arguments) => {
                 return self.call(function, matches!(call, Expr::Call(..)), arguments, context);
             }

@@ -261,6 +261,8 @@ impl<'d> Specialiser<'_, 'd> {
                 && self.run_evaluator(|evaluator, query, row| evaluator.fails_at(query, input, row, focus))?;
             let items = self.run_evaluator(|evaluator, query, row| evaluator.items_in(query, input, row, focus))?;
             let Some(items) = items.filter(|_| !fails) else { return Ok(None) };
+            // Subexpressions with different inputs may have the same subject.
+            key.extend(input.to_le_bytes());
             key.extend(items.len().to_le_bytes());
             for item in &items {
                 key.push(matches!(item, Item::Atomic(_)).into());
