@@ -228,11 +228,18 @@ def test_extremes_of_a_long_window_equal_a_scan() -> None:
     assert [each.result for each in found] == [f"<r>{min(own)} {max(own)}</r>" for own in windows]
 
 
-def test_registration_warns_of_many_totals_that_share_no_series() -> None:
-    form = "/r[v[. > {}]->v] GROUP{{1 s}} HAVING sum(v) < 5"
-    assert Broker().register_many((f"q{n}", form.format(n), "xscl") for n in range(200)).warnings
-    shared = "/r[@v > {0}] GROUP{{{0} s}} HAVING count() < {0}"
-    assert not Broker().register_many((f"q{n}", shared.format(n), "xscl") for n in range(200)).warnings
+@pytest.mark.parametrize(
+    ("form", "warns"),
+    [
+        ("/r[@v > {}] GROUP{{1 s}} HAVING count() < 5", True),
+        ("/r[@v > {}][@w->w] GROUP{{1 s}} HAVING avg(w) > 5", True),
+        ("/r[v[. > {}]->v] GROUP{{1 s}} HAVING max(v) > 5", True),
+        ("/r[@v > 1] GROUP{{{0} s}} HAVING count() < {0}", False),
+        ("/r[@v > {0}][@w->w] GROUP{{{0} s}} HAVING max(w) > {0}", False),
+    ],
+)
+def test_registration_warns_of_many_totals_that_share_no_series(form: str, warns: bool) -> None:
+    assert bool(Broker().register_many((f"q{n}", form.format(n), "xscl") for n in range(200)).warnings) == warns
 
 
 def test_explain_shows_what_leaves_the_window_and_the_quiet_period() -> None:

@@ -90,7 +90,9 @@ impl Population {
             return Some((hash_of((filter_group, stream)), hash_of(id)));
         }
         hash_selective(path, &mut group);
-        if !table.is_document_element || filter_group.is_some() {
+        let having = self.queries()[subscription.last_step()].key.having();
+        let copies_series = having.is_some_and(|having| having.form.favours_subsets());
+        if !table.is_document_element || filter_group.is_some() || copies_series {
             return Some((hash_of((group.finish(), stream)), hash_of(id)));
         }
         let runs = self.table_planner.as_ref()?.expected_runs(stream, path, self.tables.len_of(entry.place.table));

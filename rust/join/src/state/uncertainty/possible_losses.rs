@@ -213,12 +213,12 @@ impl State {
         let (parts, mut names) = (population.parts(), StableNames::new(population));
         let is_timed = |source| parts.sources.get(source).is_some_and(|source| source.has_deadlines());
         for tuple in arrived.witnesses.iter().filter(|tuple| is_timed(tuple.source)) {
-            if self.possible_losses.by_subject.len() >= MAX_PRECISE_LOSSES || tuple.values.is_empty() {
-                let root = names.pattern_node(parts.sources[tuple.source].pattern_nodes[0]);
-                self.record_possible_loss(population, pattern_node_subject(&root), [arrived.time; 2], true);
-                continue;
-            }
+            let mut is_precise = !tuple.values.is_empty();
             for value in &tuple.values {
+                if self.possible_losses.len() >= MAX_PRECISE_LOSSES {
+                    is_precise = false;
+                    break;
+                }
                 if parts
                     .operands
                     .get(value.operand)
@@ -229,6 +229,10 @@ impl State {
                         self.record_possible_loss(population, subject, [arrived.time; 2], true);
                     }
                 }
+            }
+            if !is_precise {
+                let root = names.pattern_node(parts.sources[tuple.source].pattern_nodes[0]);
+                self.record_possible_loss(population, pattern_node_subject(&root), [arrived.time; 2], true);
             }
         }
         self.record_loss_downstream(
