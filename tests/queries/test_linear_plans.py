@@ -36,6 +36,7 @@ LINEAR = [
     ("xscl", "/o[substring(k, 1, 1{n}) = 'k'][k->a]" + PARTNER),
     ("xscl", "/o[k != 'k{n}'][k->a] JOIN{{a = b WHERE a mod 1{n} = 1, 1 h}} /ship[k->b]"),
     ("xscl", "/o[k != 'k{n}'][k->a] JOIN{{a = b, 1 h}} /ship[s = 's{n}'][k->b]"),
+    ("xscl", "/o[k != 'k{n}'][k->a] JOIN{{a = b, 1 h}} /ship[s = 's{n}'][t != 1][k->b]"),
     ("xscl", "/o[k->a] JOIN{{a = b, 1{n} s}} /ship[k->b] QUIET{{a, 1 h}}"),
     ("xscl", "/o[t > 0.{n}]//l[s->a]" + PARTNER),
     ("xscl", "//l[concat(s, 'w{n}') = @c][s->a]" + PARTNER),
