@@ -24,7 +24,7 @@ from sardonyx import Broker, BrokerSettings, Document
 __all__ = ["run"]
 
 SUBSCRIPTIONS = 10_000
-FIRST_SEED = 70_000
+FIRST_SEED = 80_000
 """Tune the engine with other seeds, so that the benchmark measures shapes that are new to it."""
 MOST_PARSES = 30
 PATIENCE_S = 0.1
