@@ -18,6 +18,7 @@ pub(crate) mod population;
 pub mod query;
 pub(crate) mod quiet;
 pub(crate) mod registration;
+pub(crate) mod scratch;
 pub(crate) mod streams;
 pub(crate) mod subscription;
 pub(crate) mod tables;

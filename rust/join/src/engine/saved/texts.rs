@@ -3,7 +3,7 @@
 //! A text is a byte of flags and a block. The block of a repeated text is the byte `REFERENCE` and the number of its
 //! first occurrence. UTF-8 does not have that byte.
 
-use crate::plan::patterns::scratch::RootText;
+use crate::plan::scratch::RootText;
 use foldhash::fast::FixedState;
 use hashbrown::HashMap;
 use sardonyx_index::bytes::{Malformed, Read, Reader, Writer};

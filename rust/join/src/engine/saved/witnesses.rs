@@ -7,8 +7,8 @@ use crate::engine::publish::ExtractedDocument;
 use crate::extract::doubts::Doubt;
 use crate::extract::value_text::ValueText;
 use crate::extract::witnesses::{Binding, Witness, WitnessValue, Witnesses};
-use crate::plan::patterns::scratch::RootText;
 use crate::plan::population::Population;
+use crate::plan::scratch::RootText;
 use crate::state::admission::UNKNOWN_CONTENT;
 use sardonyx_index::bytes::{Malformed, Read, Reader, Writer};
 

@@ -4,8 +4,8 @@
 //! can fail happens before the first query is added, and an error releases the parts that were acquired.
 
 use super::queries::{
-    PreparedOperator, ReducedBlocks, compile_pair, compile_single_block, compile_total, partial_match_side,
-    quiet_readings, total_readings,
+    CompiledStep, PreparedOperator, ReducedBlocks, compile_pair, compile_single_block, compile_total,
+    partial_match_side, quiet_readings, total_readings,
 };
 use crate::plan::identity::stable_names::reading_name;
 use crate::plan::pairs::step_groups::{StepGroupId, StepPlace};
@@ -46,6 +46,19 @@ impl Population {
         parts
     }
 
+    /// Interns a step as a member of a group.
+    fn acquire_grouped_step(&mut self, mut step: CompiledStep, place: StepPlace) -> QueryId {
+        let (source, _) = self.parts.acquire_source(self.group_source(&step.key, place.group));
+        step.references.sources.push(source);
+        step.key.step_group = Some(source);
+        let query = self.acquire_query(step);
+        if self.queries[query].ref_count == 1 {
+            self.queries[query].step_number = place.number;
+            self.parts.sources[source].grouped_steps.insert_mut(place.number, query);
+        }
+        query
+    }
+
     /// Returns the selective constants of a block as texts, except for those in a pattern table.
     fn selective_constants(&self, block: &PartReferences) -> BTreeSet<String> {
         let mut texts = BTreeSet::new();
@@ -60,7 +73,7 @@ impl Population {
         texts
     }
 
-    /// Hashes what the steps of a step group have in common. Their partial matches must have the same streams, outputs
+    /// Hashes the common structure of a step group's steps. Their partial matches must have the same streams, outputs
     /// and values, which are those that `later_readings` need. The operators and the words of the paths only keep
     /// unrelated chains from sharing a payer.
     ///

@@ -8,7 +8,6 @@
 //! As in a pattern table, the first and the last listed number are measures, and a number is two bounds. A number may
 //! be reused, since its new subscriptions are too new to see the stored partial matches.
 
-use crate::plan::compile::queries::CompiledStep;
 use crate::plan::parts::{OperandId, QueryId, SourceKind};
 use crate::plan::population::Population;
 use crate::plan::query::QueryKey;
@@ -40,8 +39,8 @@ pub(crate) struct GroupedStep {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct StepPlace {
     pub(crate) step: usize,
-    group: StepGroupId,
-    number: StepNumber,
+    pub(crate) group: StepGroupId,
+    pub(crate) number: StepNumber,
 }
 
 impl StepPlace {
@@ -79,7 +78,7 @@ impl Population {
         subscription.steps.iter().enumerate().filter_map(place).collect()
     }
 
-    fn group_source(&self, key: &QueryKey, id: StepGroupId) -> SourceKind {
+    pub(crate) fn group_source(&self, key: &QueryKey, id: StepGroupId) -> SourceKind {
         let streams = streams_of(self, key.sides().map(|(_, source)| source));
         SourceKind::StepGroup { id, streams: Arc::from(&streams[..]) }
     }
@@ -106,18 +105,5 @@ impl Population {
         }
         self.separate_steps.insert_mut(structure, separate + 1);
         None
-    }
-
-    /// Interns a step as a member of a group.
-    pub(crate) fn acquire_grouped_step(&mut self, mut step: CompiledStep, place: StepPlace) -> QueryId {
-        let (source, _) = self.parts.acquire_source(self.group_source(&step.key, place.group));
-        step.references.sources.push(source);
-        step.key.step_group = Some(source);
-        let query = self.acquire_query(step);
-        if self.queries[query].ref_count == 1 {
-            self.queries[query].step_number = place.number;
-            self.parts.sources[source].grouped_steps.insert_mut(place.number, query);
-        }
-        query
     }
 }

@@ -4,7 +4,6 @@
 pub(crate) mod bounds;
 pub(crate) mod graph_minor;
 pub mod paths;
-pub(crate) mod scratch;
 pub(crate) mod selectivity;
 pub(crate) mod thresholds;
 pub(crate) mod verbatim;

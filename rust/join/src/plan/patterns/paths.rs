@@ -5,11 +5,11 @@
 //! keeps its thresholds as ordinary constants is compiled *as written*.
 
 use super::bounds::MAX_BOUNDS;
-use super::scratch::Scratch;
 use super::selectivity::selective_slots;
 use super::thresholds::{Threshold, thresholds_of};
 use super::walks::Walk;
 use crate::collections::persistent::{SharedMap, SharedSlab, SharedSymbols};
+use crate::plan::scratch::Scratch;
 use foldhash::fast::FixedState;
 use sardonyx_query::ir::cells::{
     Cell, Constant, ConstantRef, Expr, ExprId, Function, NONE, PathStart, Query, QueryBuilder, Step, Type,

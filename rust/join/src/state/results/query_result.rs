@@ -4,10 +4,10 @@
 use super::crossing::Crossing;
 use crate::plan::parts::QueryId;
 use crate::plan::patterns::bounds::Measures;
-use crate::plan::patterns::scratch::RootText;
 use crate::plan::patterns::verbatim::{encode_verbatim, verbatim_texts};
 use crate::plan::query::{QueryKey, QuietOperand, SubscriptionId};
 use crate::plan::quiet::groups::QuietGroupId;
+use crate::plan::scratch::RootText;
 use crate::state::State;
 use crate::state::tuples::tuple::Tuple;
 use blake2::digest::consts::U16;

@@ -4,7 +4,7 @@ use super::classes::{ClassId, EdgeSetId};
 use crate::extract::witnesses::Binding;
 use crate::ids::ValueId;
 use crate::plan::parts::{OperandId, PatternNodeId, SourceId};
-use crate::plan::patterns::scratch::RootText;
+use crate::plan::scratch::RootText;
 use sardonyx_document::NodeId;
 use smallvec::SmallVec;
 use std::ops::Range;
