@@ -13,7 +13,7 @@ WITHIN_BUDGET = {
     "unequal", "positions", "long_constants", "nested_text", "nested_text_patterns", "nested_numbers",
     "different_names", "unknown_names", "chains", "many_values", "many_nodes", "copied_groups", "transformed_nodes",
     "transformed_chains", "sorted_texts", "crowd", "deepest_expressions", "backtracking_patterns", "whole_text",
-    "contains_and_not", "unequal_to_one",
+    "contains_and_not", "unequal_to_one", "products", "compared_values",
 }  # fmt: skip
 
 

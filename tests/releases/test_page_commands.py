@@ -4,6 +4,7 @@ import glob
 import json
 import re
 import shlex
+import shutil
 import signal
 import subprocess
 import sys
@@ -75,6 +76,8 @@ def test_command(line: str) -> None:
         call(f"sardonyx relational register {store[0]} -s rules.csv")
     if "-o orders.parquet" in line:
         Path("orders.parquet").unlink()
+    if LARGE.search(line):
+        shutil.rmtree("orders")  # a workload needs a new folder, and one page chooses this name
     if "news/" in line:
         Path("news").mkdir()
         for number, document in enumerate(documents("nitf-2-5.dtd", count=200)):
