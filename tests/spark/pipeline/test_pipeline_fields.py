@@ -126,6 +126,22 @@ def test_an_unedited_draft_is_accepted_under_free_column_names(tmp_path):
     assert len(told) == 2
 
 
+def test_with_a_draft_values_outside_the_records_are_dead_letters(spark, tmp_path):
+    drop(tmp_path, "s.jsonl", '{"id": "all", "query": "/*"}\n')
+    drop(tmp_path / "in", "a.xml", "<posts><post n='1'/><post n='2'/></posts>")
+    drafted = CliRunner().invoke(main, ["fields", "--record", "/posts/*", str(tmp_path / "in" / "a.xml")])
+    drop(tmp_path / "in", "b.xml", "<posts site='de'><post n='3'/></posts>")
+    drop(tmp_path / "in", "c.xml", "<users><user n='4'/></users>")
+    paths = {"source": tmp_path / "in", "subscriptions": tmp_path / "s.jsonl", "sink": tmp_path / "out"}
+    given = {name: str(path) for name, path in paths.items()} | yaml.safe_load(drafted.stdout)
+    run_pipeline(PipelineSettings(record="/posts/*", **given), spark=spark)
+    rows = read_results(spark, given["sink"]).collect()
+    assert sorted(int(row.n) for row in rows if row.error is None) == [1, 2, 3]
+    no_records, outer_value = sorted(row.error.message for row in rows if row.error)
+    assert "no element '/posts/*'" in no_records
+    assert "in no record: site='de'" in outer_value
+
+
 def test_a_wrong_explode_is_refused_before_spark_starts(tmp_path):
     fields = {"lines": {"each": "/o/l", "fields": {"result": "r"}}, "tags": ["//t", "array<string>"]}
     with pytest.raises(SettingsError, match="explode is 'line'; it must name one of the arrays"):

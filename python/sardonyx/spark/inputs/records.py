@@ -10,7 +10,7 @@ from __future__ import annotations
 import logging
 import os
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from itertools import groupby, starmap
 from typing import Any
 from urllib.parse import urlsplit
@@ -89,7 +89,7 @@ def document_rows(
     files: DataFrame, reader: FileReader, path: str = "path", chunks: DataFrame | None = None, **options: Any
 ) -> DataFrame:
     """`record_rows` with the options of `SplitTask`. Remote files need `chunks`, their `chunk_rows`."""
-    options |= {"extract": reader.extract, "trims": reader.trims}
+    options |= {"extract": reader.extract, "trims": reader.trims, "needs_all_values": reader.needs_all_values}
     task = SplitTask(reader.record, path, reader.limits.model_dump(), reader.entities, chunks is not None, **options)
     # Spark compares nullability, and the task's columns are all nullable, also those of literals.
     fields = [StructField(field.name, field.dataType, True, field.metadata) for field in files.schema.fields]
@@ -123,11 +123,14 @@ class SplitTask:
     trims: bool = True
     content_type: str | None = None
     """A column that has the content type of `content`."""
+    needs_all_values: bool = False
+    """Whether values outside the records, and files without records, are dead letters."""
 
     def __call__(self, batches: Iterable[pa.RecordBatch]) -> Iterator[pa.RecordBatch]:
         """The documents of all files of one task, in order."""
         reduce_task_overhead()
         reader = FileReader(self.record, self.entities, Limits(**self.limits), self.extract, self.trims)
+        reader = replace(reader, needs_records=self.needs_all_values, needs_all_values=self.needs_all_values)
         listed = (ListedFile(files, row) for files in batches for row in range(files.num_rows))
         runs: list[tuple[int, Item | Records]] = []
         files, size = None, 0

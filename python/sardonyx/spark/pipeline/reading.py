@@ -178,7 +178,9 @@ def _decoded(messages: DataFrame, settings: PipelineSettings) -> DataFrame:
 def _reader(settings: PipelineSettings, spark: SparkSession) -> FileReader:
     source = settings.source
     reader = FileReader.of(source.record, local_dtd(settings.dtd, spark), settings.limits, source.extract)
-    return replace(reader, trims=not settings.prefilter)
+    fields = settings.typed_fields()
+    rescues = fields is not None and fields.rescued is not None
+    return replace(reader, trims=not settings.prefilter, needs_all_values=rescues)
 
 
 def _in_session_zone(documents: DataFrame) -> DataFrame:
