@@ -15,7 +15,7 @@ use crate::state::tuples::step_sets::StepSet;
 use crate::state::tuples::tuple::{BlockRoot, DocumentId, NOT_POSTED, Tuple, TupleCell};
 use smallvec::SmallVec;
 
-/// What distinguishes partial matches. `Tuple` describes the versions.
+/// The identity of a partial match. `Tuple` describes the versions.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct MatchKey {
     pub(crate) source: SourceId,

@@ -39,7 +39,7 @@ pub(super) fn shapes_of(population: &Population, left: SourceId, awaited: Awaite
     population.watch_plan(left).and_then(|watch_plan| watch_plan.shapes.get(&awaited)).map_or(&[], |shapes| shapes)
 }
 
-/// Lists what a partial match of a step group waits for, if that is quicker than trying all shapes of the group.
+/// Lists the replies that a grouped partial match awaits, if that is quicker than trying all shapes of the group.
 #[inline]
 fn awaited_by_steps(watch_plan: &WatchPlan, tuple: &Tuple, values: &Values) -> Option<BTreeSet<Awaited>> {
     if watch_plan.awaited_after.is_empty() {

@@ -172,7 +172,7 @@ impl Awaited {
 pub(crate) struct WatchPlan {
     /// The queries that read the source on their left. A tuple opens one watch for each entry.
     pub(crate) shapes: SmallMap<Awaited, SmallVec<[Arc<Shape>; 1]>>,
-    /// For a step group, what the queries after each step wait for, with their counts.
+    /// For a step group, the replies that the queries after each step await, with their counts.
     pub(crate) awaited_after: RedBlackTreeMapSync<(StepNumber, Awaited), usize>,
     /// The distinct lists of key operands with their numbers of queries: at 0 for the right side, and at 1 for the
     /// left.

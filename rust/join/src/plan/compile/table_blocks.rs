@@ -103,7 +103,7 @@ impl ReducedBlocks<'_> {
         self.query.operators.get(block.saturating_sub(1))
     }
 
-    /// In the reply of an absence, a path that can raise an error needs a doubt filter. A table has those only for its root.
+    /// In the reply of an absence, a path that can raise an error needs a doubt filter. Only the root of a table has one.
     fn allows_table(&self, block: usize, paths: &mut Paths, context: &StaticContext<'_>) -> bool {
         let is_reply =
             block > 0 && self.operator_of(block).is_some_and(|operator| operator.kind == OperatorKind::Absence);
