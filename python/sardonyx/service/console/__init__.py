@@ -25,6 +25,7 @@ from sardonyx.service.console import (
     keys,
     matches,
     notices,
+    overview,
     sessions,
     sources,
     subscriptions,
@@ -49,4 +50,5 @@ def routes(service: Service) -> list[BaseRoute]:
     parts = [part.router(service, pages) for part in (documents, subscriptions, sessions, tenants, consent, digests)]
     parts += [part.router(pages) for part in (alerts, matches, trial, channels, endpoints, sources, dead_letters)]
     parts += [part.router(pages) for part in (keys, notices)]
+    parts += [overview.router(service, pages)]
     return [route for part in (*parts, static_files(), not_found(pages)) for route in part.routes]
