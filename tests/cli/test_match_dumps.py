@@ -253,6 +253,13 @@ def test_no_record_of_json_becomes_an_object(tmp_path, made, pattern, layout):
     assert (rows["document_id"][-1].as_py(), len(made) < 100) == ("in.json#19999", True)
 
 
+def test_records_can_have_the_ids_of_convert(tmp_path):
+    (tmp_path / "two.xml").write_text("<all><r>1</r><r>2</r></all>")
+    options = ["--record", "r", "--record-ids", "offset", "-f", "n=/r", "--json"]
+    lines = CliRunner().invoke(main, ["match", *options, "two.xml"]).stdout.splitlines()
+    assert [json.loads(line)["document_id"] for line in lines] == ["two.xml@5", "two.xml@13"]
+
+
 def test_sigterm_leaves_no_unfinished_table(tmp_path):
     command = [sys.executable, "-m", "sardonyx", "match", "-f", "n=/a", "-o", "out/table.parquet", "-"]
     with subprocess.Popen(command, stdin=subprocess.PIPE, stderr=subprocess.DEVNULL) as process:

@@ -32,6 +32,11 @@ RECORD = click.option(
     "concatenated documents and JSON Lines. In JSON, the key of an array, or 'item' for a top-level array. "
     "'node with ancestors' keeps the tags around each record, with their attributes.",
 )  # fmt: skip
+RECORD_IDS = click.option(
+    "--record-ids", type=click.Choice(["number", "offset"]),
+    help="Identify a record by its number (dump.xml#3), or by its byte offset (dump.xml@1207) as `sardonyx convert` "
+    "does.  [default: number]",
+)  # fmt: skip
 EXTRACT = click.option(
     "--extract", metavar="FIELD",
     help="The input is JSON messages, and this field of each holds the document, as text or Base64: /data/xml.",

@@ -16,7 +16,7 @@ import click
 import pyarrow as pa
 
 from sardonyx.cli import codes, common
-from sardonyx.cli.documents import EXTRACT, PROFILE, RECORD, load_profile, reported, unwrapped_runs
+from sardonyx.cli.documents import EXTRACT, PROFILE, RECORD, RECORD_IDS, load_profile, reported, unwrapped_runs
 from sardonyx.cli.fields import (
     EXPLODE,
     FIELD,
@@ -49,7 +49,7 @@ _SHOWN_UNREADABLE = 20
 
 _SECTIONS = {
     "Subscriptions": ("--subscriptions", "--namespace", "--ignore-namespaces"),
-    "Documents": ("--profile", "--record", "--extract", "--stream", "--dtd"),
+    "Documents": ("--profile", "--record", "--record-ids", "--extract", "--stream", "--dtd"),
     "Joins and time": ("--timestamp", "--until", "--arrival"),
     "Output": ("--json", "--nodes", "--field", "--fields", "--field-language", "--output", "--explode", "--overwrite"),
 }
@@ -79,6 +79,7 @@ With --json each line has at least the keys of one of these
 @click.command(cls=SectionedCommand, sections=_SECTIONS, epilog=_JSON_LINES)
 @functools.partial(common.subscription_options, required=False)
 @RECORD
+@RECORD_IDS
 @EXTRACT
 @PROFILE
 @click.option("--stream", metavar="NAME", help="The stream of documents that name none.")
@@ -107,6 +108,7 @@ def match(
     dtd: str | None,
     limits: dict[str, str],
     record: str | None,
+    record_ids: str | None,
     extract: str | None,
     profile_name: str | None,
     stream: str | None,
@@ -171,6 +173,7 @@ def match(
         fields = fields_of(field_specs, fields_path, prefixes, ignore_namespaces, field_language)
         record = fields._record if record is None and fields is not None else record
         reader = FileReader.of(record, settings.dtd, settings.limits, extract)
+        reader = replace(reader, by_offset=record_ids == "offset")
         if fields is not None and fields.rescued is not None and record == fields._record:
             reader = replace(reader, needs_records=True, needs_all_values=True)
         population = common.load_population(sources, namespaces, ignore_namespaces, settings, profile)

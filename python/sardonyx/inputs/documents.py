@@ -280,7 +280,7 @@ class FileReader:
             # The splitter decodes, so the encoding cannot be repaired record by record, as other faults are.
             content = Stream(with_repaired_encoding(member.content, repairs)) if self.limits.repair else member.content
             splitter = _core.Splitter(content, record, run_bytes, self.limits.for_core())
-            runs = self._xml_records(splitter, member.suffix, name, warn)
+            runs = self.xml_records(splitter, member.suffix, name, warn)
         count, failure, has_objects = 0, None, False
         try:
             for run in runs:
@@ -319,12 +319,12 @@ class FileReader:
             else:
                 warn(f"in {name!r}, {message}")
 
-    def _xml_records(
-        self, splitter: _core.Splitter, member: str, name: str, warn: Callable[[str], None]
+    def xml_records(
+        self, batches: Iterable[pa.RecordBatch], member: str, name: str, warn: Callable[[str], None]
     ) -> Iterator[Item | Records]:
-        """The errors of records, and the runs of records between them."""
+        """The errors of records in the batches of a `_core.Splitter`, and the runs of records between them."""
         entities = None if self.limits.doctype == "forbid" else self.entities
-        for batch, origins in with_origins(splitter, self.declared):
+        for batch, origins in with_origins(batches, self.declared):
             payloads = batch["payload"] if entities is None else entities.declare_each(batch["payload"])
             offsets = batch["offset"] if self.by_offset else None
             records = Records(member, batch["record"][0].as_py(), payloads, origins, offsets)

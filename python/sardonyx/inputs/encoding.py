@@ -8,6 +8,7 @@ from typing import NamedTuple
 __all__ = [
     "BEFORE_DECLARATION",
     "PLAIN_UTF8",
+    "XML_START",
     "DeclaredEncoding",
     "as_bytes",
     "declared_encoding",
@@ -25,6 +26,8 @@ BEFORE_DECLARATION = re.compile(rf"(?:\s|\xef\xbb\xbf)*+(?={_START})".encode())
 """White space and byte order marks that a declaration follows."""
 PLAIN_UTF8 = re.compile(rb"""<[A-Za-z]|<\?xml version=["']1\.0["'](?:\?>| encoding=["'](?i:utf-8)["'])""")
 """The usual starts of a text whose bytes in UTF-8 are read as the same document."""
+XML_START = re.compile(rf"(?:\xef\xbb\xbf)?(?:{_WHOLE})?(?=\s*<)(?!\s*{_START}|<\0)".encode())
+"""The optional byte order mark and declaration before the first markup, in an encoding that extends ASCII."""
 
 
 class DeclaredEncoding(NamedTuple):
