@@ -15,8 +15,9 @@ def test_only_the_identity_differs(tmp_path: Path, monkeypatch: pytest.MonkeyPat
     for number, way in enumerate((migrated.migrate, migrated.copy_or_migrate, migrated.copy_or_migrate)):
         monkeypatch.setattr(schema, "_upgrade", way)
         Store(path := tmp_path / f"{number}.db").close()
-        identities.update(sql(path, "SELECT identity FROM store"))
+        identities.update(sql(path, "SELECT identity FROM store UNION SELECT secret FROM sardonyx_stop_secret"))
+        sql(path, "UPDATE sardonyx_stop_secret SET secret = ''")
         order = sql(path, "UPDATE store SET identity = ''", "SELECT name FROM sqlite_master ORDER BY rowid")
         contents.append((order, snapshot(path), sql(path, "SELECT * FROM sqlite_sequence")))
     assert contents[0] == contents[1] == contents[2]
-    assert len(identities) == 3
+    assert len(identities) == 6

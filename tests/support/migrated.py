@@ -20,14 +20,14 @@ migrate = schema._upgrade
 
 
 @cache
-def _statements() -> tuple[list[str], str]:
-    """The SQL that recreates a store that was just migrated, and that store's identity."""
+def _statements() -> tuple[list[str], str, str]:
+    """The SQL that recreates a store that was just migrated, and that store's identity and secret."""
     with sa.create_engine("sqlite://", poolclass=sa.NullPool).begin() as connection:
         migrate(connection, None, None)
         objects = "SELECT sql FROM sqlite_master WHERE name NOT LIKE 'sqlite%' ORDER BY rowid"
         rows = [line for line in connection.connection.iterdump() if line.startswith("INSERT")]
         statements = [*connection.exec_driver_sql(objects).scalars(), *rows]
-        return statements, connection.exec_driver_sql("SELECT identity FROM store").scalar_one()
+        return statements, *connection.exec_driver_sql("SELECT identity, secret FROM store, sardonyx_stop_secret").one()
 
 
 def copy_or_migrate(connection: sa.Connection, name: str | None, revision: str | None) -> None:
@@ -35,10 +35,10 @@ def copy_or_migrate(connection: sa.Connection, name: str | None, revision: str |
     if revision is not None or connection.dialect.name != "sqlite":
         migrate(connection, name, revision)
         return
-    statements, identity = _statements()
+    statements, identity, secret = _statements()
     own = uuid.uuid4().hex
     for statement in statements:
-        connection.exec_driver_sql(statement.replace(identity, own))
+        connection.exec_driver_sql(statement.replace(identity, own).replace(secret, own[::-1]))
 
 
 @pytest.fixture(scope="session", autouse=True)

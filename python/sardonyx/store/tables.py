@@ -451,6 +451,7 @@ endpoint = Table(
     *(Column(name, Text) for name in ("time_zone", "digest_at", "quiet_hours", "link_secret")),
     Column("held_until", MOMENT),
     Column("digest_up_to", NUMBER),
+    Column("reader_links", Boolean, nullable=False, server_default=false()),
     Index("sardonyx_endpoint_unsubscribe_token", "unsubscribe_token"),
 )
 """Where the service delivers notifications: those up to the number `cursor` have arrived.
@@ -461,8 +462,32 @@ Requests are also signed with `former_secret` until `former_secret_expires_at`; 
 `headers` is a JSON object. An endpoint with a `channel` has an empty `url`. `confirmation` is null where the
 `recipient` need not agree, and otherwise `unsent`, `pending`, `confirmed` or `unsubscribed`.
 `digest_at` has times of day with spaces between them. Notifications wait for the schedule until `held_until`, and
-those up to `digest_up_to` are then sent as a digest. `link_secret` signs the links to what a digest leaves out.
+those up to `digest_up_to` are then sent as a digest. `link_secret` signs the links to what a digest leaves out,
+and to single matches. With `reader_links`, the messages of all subscriptions have links that need no API key.
 """
+
+linked_subscription = Table(
+    "sardonyx_linked_subscription", metadata, Column("subscription", BigInteger, primary_key=True, autoincrement=False)
+)
+"""The numbers of the subscriptions that have reader links, whatever their endpoint's `reader_links` says."""
+
+stop = Table(
+    "sardonyx_stop",
+    metadata,
+    Column("reader", Text, primary_key=True),
+    Column("subscription", BigInteger, primary_key=True, autoincrement=False),
+    Column("subscription_id", Text, nullable=False),
+    Column("stopped_at", MOMENT, nullable=False),
+)
+"""The subscriptions that a reader has stopped; see `store.service.delivery.readers`."""
+
+stop_secret = Table("sardonyx_stop_secret", metadata, Column("secret", Text, primary_key=True))
+"""One row: the key that signs stop links, which outlive endpoints."""
+
+stream_gaps = Table(
+    "sardonyx_stream_gaps", metadata, Column("stream", Text, primary_key=True), Column("history", Text, nullable=False)
+)
+"""The gaps between the documents of each stream, as JSON; see `service.notices.quiet_streams`."""
 
 channel = Table(
     "sardonyx_channel",
