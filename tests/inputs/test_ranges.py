@@ -149,7 +149,7 @@ def test_generated_dumps_cut_at_random_places(seeds):
 def test_usual_dumps_are_verified_in_one_parallel_round(dump, record):
     plan = Plan(dump, FileReader(record, by_offset=True), len(dump) // 4 + 1)
     plan.check()
-    assert (plan.rounds, len(plan.ranges), plan.warnings) == ([4], 4, [])
+    assert (plan.rounds, len(plan.ranges), plan.warnings) == ([3], 4, [])
 
 
 @pytest.mark.parametrize(
@@ -160,12 +160,12 @@ def test_a_wrong_guess_is_corrected(middle):
     dump = b"<all>%b</all>" % (ORDERS * 2 + middle % ORDERS + ORDERS * 2)
     plan = Plan(dump, READER, len(dump) // 4 + 1)
     plan.check()
-    assert (plan.rounds, len(plan.ranges), plan.warnings) == ([4, 1], 4, [])
+    assert (plan.rounds, len(plan.ranges), plan.warnings) == ([3, 1], 4, [])
 
 
 def test_offsets_are_right_where_decoding_changes_the_size():
     declared = b"<?xml version='1.0' encoding='latin1'?>" + DUMP
-    for place in (b"<r n='30'>", b"</all>"):
+    for place in (b"<r n='25'>", b"<r n='35'>", b"</all>"):
         Plan(declared.replace(place, b"<!--\xc3\xa4-->" + place), READER, 300).check()
         Plan(DUMP.replace(place, b"<!--\xe2\x82-->" + place), READER, 300).check()
 
@@ -174,7 +174,7 @@ def test_a_dump_of_many_blocks():
     dump = b"<all>%b</all>" % (b"<r>%b</r>\n" % ("ä€".encode() * 500) * 2000)
     plan = Plan(dump, READER, len(dump) // 3 + 1)
     plan.check()
-    assert (plan.rounds, plan.warnings) == ([3], [])
+    assert (plan.rounds, plan.warnings) == ([2], [])
     local = io.BufferedReader(io.BytesIO(dump))
     runs = (run for part in plan.ranges for run in part.document_runs(local, "d", READER, print, "s"))
     assert list(each_document(runs)) == list(READER.documents(dump, "d", "s"))
@@ -185,6 +185,22 @@ def test_one_task_reads_the_rest_after_an_unclosed_record():
     plan.check()
     assert [part.records for part in plan.ranges] == [11, 10, None]
     assert plan.warnings[0].startswith(f"one task reads 'd' from byte {plan.ranges[2].start} on, because a record is")
+
+
+@pytest.mark.parametrize("ending", [b"</all>", b"<r><v>", b"<r><r/></all>", b"</all>text"])
+def test_only_an_error_makes_the_last_range_read_earlier_bytes(ending):
+    plan = Plan(b"<all>" + ORDERS + ending, READER, 600)
+    plan.check(run_bytes=100)
+    assert (plan.rounds, len(plan.ranges)) == ([2], 2)
+    positions = []
+
+    class WatchedFile(io.BytesIO):
+        def read(self, size):
+            positions.append(self.tell())
+            return super().read(size)
+
+    list(plan.ranges[1].runs(WatchedFile(plan.dump), "d", READER, print))
+    assert min(positions) == (plan.ranges[1].start if ending == b"</all>" else 0)
 
 
 def test_the_names_of_earlier_ranges_decide_where_a_malformed_record_ends():
@@ -204,7 +220,7 @@ def test_each_dump_gets_its_own_ranges(tmp_path):
     files = [DumpFile("missing", 5000, partial(open, tmp_path / "missing", "rb"))]
     files += [DumpFile("d", len(dump), partial(io.BytesIO, dump)) for dump in (DUMP, b"<r/>", DUMP * 2)]
     plans = plan_ranges(files, READER, 300, lambda tasks: [task() for task in tasks], pytest.fail)
-    assert [sum(part.records for part in ranges) for ranges in plans] == [0, 40, 0, 80]
+    assert [len(ranges) for ranges in plans] == [0, 4, 0, 7]
 
 
 def test_a_scan_retains_a_bounded_number_of_bytes(monkeypatch):

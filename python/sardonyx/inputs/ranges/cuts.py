@@ -17,13 +17,26 @@ from itertools import chain
 from typing import IO
 
 import pyarrow as pa
+import pyarrow.compute as pc
 
 from sardonyx import _core
 from sardonyx.inputs.documents import WITH_ANCESTORS, FileReader
 from sardonyx.inputs.encoding import XML_START, declared_encoding
 from sardonyx.inputs.streams import CHUNK_BYTES
 
-__all__ = ["KNOWN_NAMES", "BlockFile", "Cut", "UnverifiedError", "blocks", "first_cut", "marker", "resumed_splitter"]
+__all__ = [
+    "KNOWN_NAMES",
+    "BlockFile",
+    "Cut",
+    "UnverifiedError",
+    "blocks",
+    "check_gap",
+    "check_nothing_skipped",
+    "check_records",
+    "first_cut",
+    "marker",
+    "resumed_splitter",
+]
 
 KNOWN_NAMES = 16
 """How many names of records the splitter remembers; `KNOWN_NAMES` in rust/document/src/splitter/mod.rs."""
@@ -110,6 +123,28 @@ def marker(name: bytes) -> bytes:
 def resumed_splitter(text: BlockFile, reader: FileReader, batch_bytes: int) -> _core.Splitter:
     """A splitter for a text that begins with `Cut.preamble`."""
     return _core.Splitter(text, f"{_MARKERS}|{reader.record}", batch_bytes, reader.limits.for_core())
+
+
+def check_nothing_skipped(splitter: _core.Splitter) -> None:
+    """Raise `UnverifiedError` if a splitter has skipped anything so far."""
+    if splitter.skipped or splitter.skipped_declaration:
+        raise UnverifiedError("there is text or malformed markup outside the records")
+
+
+def check_records(records: pa.RecordBatch, previous_end: int, reader: FileReader) -> None:
+    """Raise `UnverifiedError` if one of a splitter's consecutive records has an error, or follows too long a gap."""
+    if records["payload"].null_count:
+        raise UnverifiedError("a record is not closed, is too large or has invalid bytes")
+    starts = records["offset"]
+    if starts[-1].as_py() - previous_end > reader.limits.document_bytes:
+        ends = pa.concat_arrays([pa.array([previous_end], pa.uint64()), records["end"][:-1]])
+        check_gap(pc.max(pc.subtract(starts, ends)).as_py(), reader)
+
+
+def check_gap(size: int, reader: FileReader) -> None:
+    """Raise `UnverifiedError` if a gap could hold a tag above the limit, whose refusal depends on the chunks read."""
+    if size > reader.limits.document_bytes:
+        raise UnverifiedError("more than limits.document_bytes lie between two records")
 
 
 def blocks(file: IO[bytes], start: int, end: int, preamble: bytes = b"") -> Iterator[bytes]:

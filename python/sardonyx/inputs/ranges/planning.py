@@ -26,7 +26,7 @@ def plan_ranges(
 ) -> list[list[ByteRange]]:
     """The ranges of each dump, of up to about `range_bytes`. A file without ranges must be read whole.
 
-    `run_tasks` is called once to scan all ranges, and once more if a guess was wrong. A malformed or unreadable file
+    `run_tasks` is called once to scan the ranges, and once more if a guess was wrong. A malformed or unreadable file
     raises no error. From the first range that cannot be verified, the rest of the file is one range, and `warn` is told
     the reason.
     """
@@ -42,7 +42,7 @@ def plan_ranges(
         [
             (index, partial(scanner.scan_from_guess, boundary))
             for index, scanner in scanners.items()
-            for boundary in range(0, scanner.dump.size, scanner.range_bytes)
+            for boundary in range(0, scanner.end, scanner.scan_bytes)
         ]
     )
     add_scans(
@@ -64,13 +64,21 @@ def _scanner(dump: DumpFile, reader: FileReader, range_bytes: int) -> Scanner | 
             cut = first_cut(file.read(HEAD_BYTES))
     except OSError:  # the task that reads the file reports the error
         return None
-    return None if cut is None else Scanner(dump, reader, cut, ceil(dump.size / ceil(dump.size / range_bytes)))
+    if cut is None:
+        return None
+    ranges = ceil(dump.size / range_bytes)
+    scans_per_range = 2 if ranges == 2 else 1  # a single scan would leave the second core idle
+    scan_bytes = ceil(dump.size / ranges / scans_per_range)
+    range_bytes = scan_bytes * scans_per_range
+    # No cut depends on the last range. But a repair of its encoding would shift its offsets, which only a scan notices.
+    end = dump.size if reader.limits.repair else (ranges - 1) * range_bytes
+    return Scanner(dump, reader, cut, scan_bytes, range_bytes, end)
 
 
 def _chain(scanner: Scanner, scan_at: Callable[[Cut], Scan | str | None]) -> Iterator[tuple[Cut, Scan | str | None]]:
     """The verified cuts with their scans, up to the first scan that has failed or is missing."""
     cut: Cut | None = scanner.first_cut
-    while cut is not None:
+    while cut is not None and cut.position < scanner.end:
         scan = scan_at(cut)
         yield cut, scan
         cut = scan.next_cut if isinstance(scan, Scan) else None
@@ -84,16 +92,22 @@ def _missing_scans(scanner: Scanner, known: Scans) -> Scans:
 
 def _ranges(scanner: Scanner, scans: Scans, warn: Warn) -> list[ByteRange]:
     name, size, _ = scanner.dump
-    ranges, records, has_outer_values = [], 0, False
+    ranges: list[ByteRange] = []
+    records, can_resume = 0, True
+    last_cut: Cut | None = scanner.first_cut
     for cut, scan in _chain(scanner, scans.get):
-        if isinstance(scan, Scan):
-            end = size if scan.next_cut is None else scan.next_cut.position
-            ranges.append(ByteRange(cut, end, size, records, scan.records))
-            records += scan.records
-            has_outer_values |= scan.has_outer_values
-        else:
-            ranges.append(ByteRange(cut, size, size, records, None))
+        if not isinstance(scan, Scan):
             warn(f"one task reads {name!r}{f' from byte {cut.position:,} on' if records else ''}, because {scan}")
-    if has_outer_values and scanner.reader.needs_all_values:  # only a read of the whole file gives its dead letter
-        ranges[-1] = replace(ranges[-1], records=None)
+            can_resume = False
+            break
+        if not ranges or ranges[-1].start // scanner.range_bytes < cut.position // scanner.range_bytes:
+            ranges.append(ByteRange(cut, size, size, records))
+        last_cut, records = scan.next_cut, records + scan.records
+        if last_cut is not None:
+            ranges[-1] = replace(ranges[-1], end=last_cut.position, records=records - ranges[-1].first_record)
+        if scan.has_outer_values and scanner.reader.needs_all_values:
+            can_resume = False  # only a read of the whole file gives that dead letter
+    if last_cut is not None:
+        ranges.append(ByteRange(last_cut, size, size, records))
+    ranges[-1] = replace(ranges[-1], end=size, records=None, can_resume=can_resume)
     return ranges if len(ranges) > 1 else []

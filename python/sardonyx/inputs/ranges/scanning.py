@@ -15,16 +15,25 @@ import pyarrow.compute as pc
 from sardonyx.errors import DocumentError
 from sardonyx.inputs.documents import WITH_ANCESTORS, FileReader
 from sardonyx.inputs.items import joined_bytes
-from sardonyx.inputs.ranges.cuts import KNOWN_NAMES, BlockFile, Cut, UnverifiedError, blocks, resumed_splitter
+from sardonyx.inputs.ranges.cuts import (
+    KNOWN_NAMES,
+    BlockFile,
+    Cut,
+    UnverifiedError,
+    blocks,
+    check_gap,
+    check_nothing_skipped,
+    check_records,
+    resumed_splitter,
+)
 
 __all__ = ["DumpFile", "Scan", "Scanner", "Scans"]
 
-_BATCH_BYTES = 1024 * 1024
+_BATCH_BYTES = 2 * 1024 * 1024
 _SAMPLE_BYTES = 128 * 1024
 """The context at this position is the guess for all cuts."""
 _RETAINED_BYTES = 64 * 1024 * 1024
 _NAME_ENDS = r" \t\r\n/<>"
-_FAR_APART = "the records are too large or too far apart"
 
 
 class DumpFile(NamedTuple):
@@ -52,16 +61,20 @@ Scans = dict[Cut, Scan | str]
 
 @dataclass(frozen=True, slots=True)
 class Scanner:
-    """Finds the first record after each multiple of `range_bytes` in a dump. Thread-safe and picklable."""
+    """Finds the first record after each multiple of `scan_bytes` in a dump. Thread-safe and picklable."""
 
     dump: DumpFile
     reader: FileReader
     first_cut: Cut
+    scan_bytes: int
     range_bytes: int
+    """A multiple of `scan_bytes`."""
+    end: int
+    """No scan starts at or after this position."""
 
     def scan(self, cut: Cut) -> Scan | str:
         """Scan up to the next cut. A text is the reason why the range cannot be read on its own."""
-        boundary = (cut.position // self.range_bytes + 1) * self.range_bytes
+        boundary = (cut.position // self.scan_bytes + 1) * self.scan_bytes
         try:
             with self.dump.open() as file:
                 return self._scan(file, cut, boundary)
@@ -71,7 +84,7 @@ class Scanner:
             return str(error)
 
     def scan_from_guess(self, boundary: int) -> Scans:
-        """Guess the first cut after a multiple of `range_bytes`, and scan from it. Empty if there is no guess."""
+        """Guess the first cut after a multiple of `scan_bytes`, and scan from it. Empty if there is no guess."""
         cut = self._guess(boundary) if boundary else self.first_cut
         return {} if cut is None else {cut: self.scan(cut)}
 
@@ -80,12 +93,12 @@ class Scanner:
 
     def _guess(self, position: int) -> Cut | None:
         with suppress(DocumentError, UnverifiedError, OSError), self.dump.open() as file:
-            sample = self._scan(file, self.first_cut, min(_SAMPLE_BYTES, self.range_bytes)).next_cut
+            sample = self._scan(file, self.first_cut, min(_SAMPLE_BYTES, self.scan_bytes)).next_cut
             if sample is None:
                 return None
             names = b"|".join(map(re.escape, [*sample.names, *_last_steps(self.reader)]))
             start_tag = re.compile(rb"<(?:[\w.-]+:)?(?:%b)[\s/>]" % names)
-            for block in blocks(file, position, position + self.range_bytes):
+            for block in blocks(file, position, position + self.scan_bytes):
                 if found := start_tag.search(block):
                     return replace(sample, position=position + found.start())
                 position += len(block)
@@ -108,7 +121,7 @@ class _RetainingFile(BlockFile):
 
     def read(self, size: int = -1) -> bytes:
         if self._size > _RETAINED_BYTES:
-            raise UnverifiedError(_FAR_APART)
+            raise UnverifiedError("the records are too large or too far apart")
         self._chunks.append(data := super().read(size))
         self._size += len(data)
         return data
@@ -168,7 +181,7 @@ class _RangeScan:
         """The splitter's batches, without the records of the preamble."""
         is_in_preamble = True
         for batch in self._splitter:
-            self._check_nothing_skipped()
+            check_nothing_skipped(self._splitter)
             records = batch.slice(bisect_left(_integers(batch["offset"]), self._first_offset))
             if is_in_preamble and len(records):
                 if records["record"][0].as_py() != len(self._cut.names):
@@ -176,13 +189,9 @@ class _RangeScan:
                 self._text.release(len(self._cut.preamble))
                 is_in_preamble = False
             yield records
-        self._check_nothing_skipped()
+        check_nothing_skipped(self._splitter)
         if is_in_preamble:
             raise UnverifiedError("the file has no record")
-
-    def _check_nothing_skipped(self) -> None:
-        if self._splitter.skipped or self._splitter.skipped_declaration:
-            raise UnverifiedError("there is text or malformed markup outside the records")
 
     def _release(self, size: int | None) -> bytes:
         text = self._text.release(size)
@@ -194,8 +203,7 @@ class _RangeScan:
 
     def _gaps_before(self, records: pa.RecordBatch) -> bytes:
         """Count consecutive records, and return the gap before each, joined."""
-        if records["payload"].null_count:
-            raise UnverifiedError("a record is not closed, is too large or has invalid bytes")
+        check_records(records, self._offset, self._reader)
         count, base = len(records), pa.scalar(self._offset, pa.uint64())
         bounds = memoryview(bytearray(8 * (2 * count + 1))).cast("q")
         bounds[1::2], bounds[2::2] = (_integers(pc.subtract(records[name], base)) for name in ("offset", "end"))
@@ -205,18 +213,11 @@ class _RangeScan:
             self._note_names(_pieces(text, bounds[1::2].tobytes() + bounds[-1:].tobytes()))
         is_gap = pa.Array.from_buffers(pa.bool_(), 2 * count, [None, pa.py_buffer(bytes([0b01010101]) * count)])
         gaps = _pieces(text, bounds.tobytes()).filter(is_gap)
-        return self._checked_gap(bytes(joined_bytes(gaps)), pc.max(pc.binary_length(gaps)).as_py())
+        return _valid_utf8(bytes(joined_bytes(gaps)))
 
-    def _checked_gap(self, text: bytes, longest_bytes: int | None = None) -> bytes:
-        """Return one gap, or joined gaps of which the longest has `longest_bytes`. Raises `UnverifiedError`."""
-        # Whether the splitter refuses a tag above the limit depends on where its chunks begin.
-        if (len(text) if longest_bytes is None else longest_bytes) > self._reader.limits.document_bytes:
-            raise UnverifiedError(_FAR_APART)
-        try:
-            text.decode()
-        except UnicodeDecodeError:  # the splitter replaces invalid bytes, which shifts its offsets
-            raise UnverifiedError("there are bytes outside the records that are not UTF-8") from None
-        return text
+    def _checked_gap(self, text: bytes) -> bytes:
+        check_gap(len(text), self._reader)
+        return _valid_utf8(text)
 
     def _note_names(self, records: pa.Array) -> None:
         while len(self._names) < KNOWN_NAMES:
@@ -226,6 +227,14 @@ class _RangeScan:
                 return
             record = records[is_known.index(False).as_py()].as_py()
             self._names.append(re.split(f"[{_NAME_ENDS}]".encode(), record[1:], maxsplit=1)[0])
+
+
+def _valid_utf8(text: bytes) -> bytes:
+    try:
+        text.decode()
+    except UnicodeDecodeError:  # the splitter replaces invalid bytes, which shifts its offsets
+        raise UnverifiedError("there are bytes outside the records that are not UTF-8") from None
+    return text
 
 
 def _integers(column: pa.Array) -> memoryview:
