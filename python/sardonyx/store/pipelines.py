@@ -20,6 +20,7 @@ from sardonyx.store.db import engines
 from sardonyx.store.db.database import Database
 
 __all__ = [
+    "STOPPED",
     "Counts",
     "Key",
     "Options",
@@ -34,6 +35,9 @@ __all__ = [
     "load_in",
     "replace_offsets",
 ]
+
+STOPPED = "the run was stopped"
+"""The `Pipeline.error` of a run that the user has ended."""
 
 _pipeline, _offset = tables.pipeline.c, tables.pipeline_offset.c
 _MARK = "INSERT INTO sardonyx_pipeline_document (document) SELECT unnest(%s::bigint[])"

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import signal
 import threading
 import time
 import uuid
@@ -333,7 +334,9 @@ async def test_topics_take_bounded_turns_within_one_batch_and_reports_name_them(
 
 
 @on_event_loop
-async def test_a_backlog_raises_no_false_alarm_and_holds_little(setup: Setup, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_a_backlog_raises_no_false_alarm_and_holds_little(
+    setup: Setup, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
+) -> None:
     """One partition has all requests, and the other all replies but one."""
     monkeypatch.setattr("sardonyx.store.service.pipelines._PAGE_ROWS", 4)
     stop = threading.Event()
@@ -350,6 +353,7 @@ async def test_a_backlog_raises_no_false_alarm_and_holds_little(setup: Setup, mo
             await running
         assert (setup.told(service), service.dead_letters()) == (["late:0-3"], [])
         await soon(lambda: "the run was stopped" in (service.sources()[0].error or ""))
+    assert not [line for line in caplog.records if line.levelname == "ERROR" and setup.topic in line.message]
 
 
 @on_event_loop
@@ -451,3 +455,19 @@ def test_the_command_refuses_before_spark_starts(tmp_path: Path, settings: Any, 
     (file := tmp_path / "service.yaml").write_text(yaml.safe_dump(settings))
     result = CliRunner().invoke(main, ["run", "--service", str(file), *options])
     assert (result.exit_code, said in result.output) == (2, True), result.output
+
+
+@pytest.mark.parametrize(("trigger", "code"), [("1", 0), ("available_now", 130)])
+def test_sigterm_is_the_regular_end_of_an_endless_run(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, trigger: str, code: int
+) -> None:
+    monkeypatch.setattr("sardonyx.cli.run_service.topics_of", lambda *_: [])
+    monkeypatch.setattr("sardonyx.spark.publishing.driver.Driver", Mock())
+    monkeypatch.setattr("sardonyx.spark.local_session", lambda _cores: signal.raise_signal(signal.SIGTERM))
+    (file := tmp_path / "service.yaml").write_text("{}")
+    before = signal.signal(signal.SIGTERM, signal.SIG_DFL)
+    try:
+        result = CliRunner().invoke(main, ["run", "--service", str(file), "--trigger", trigger])
+    finally:
+        signal.signal(signal.SIGTERM, before)
+    assert (result.exit_code, result.stderr) == (code, "stopped; the next run resumes from here\n")

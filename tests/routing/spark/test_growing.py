@@ -374,4 +374,5 @@ def test_the_example(repository: Path) -> None:
         [sys.executable, "run.py"], cwd=folder, capture_output=True, text=True, env=FAST_JAVA | os.environ
     )
     assert done.returncode == 0, done.stderr[-3000:]
+    assert "ERROR" not in done.stderr
     assert [done.stdout] == manual.code((folder / "README.md").read_text(), "text")

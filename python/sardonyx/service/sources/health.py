@@ -11,9 +11,10 @@ from datetime import datetime, timedelta
 from sardonyx.inputs.feeds.links import mask_tokens
 from sardonyx.inputs.repair.references import FORBIDDEN_CHARACTERS
 from sardonyx.service.clock import Clock
+from sardonyx.service.contracts.sources import SourceError
 from sardonyx.service.notices.conditions import Reporter
 
-__all__ = ["Health", "printable"]
+__all__ = ["Health", "NoProducerError", "printable"]
 
 _logger = logging.getLogger("sardonyx")
 _PASSWORD = re.compile(r"(?<=://)[^/\s@:]*:[^/\s]*@")
@@ -32,6 +33,10 @@ _EARLY = " just after a start or a failure, so they are probably redeliveries"
 def printable(text: str, characters: int = 1000) -> str:
     """A source's text for the store and the console: short, and without secrets of URLs or control characters."""
     return FORBIDDEN_CHARACTERS.sub("\ufffd", mask_tokens(_PASSWORD.sub("***@", text))[:characters])
+
+
+class NoProducerError(SourceError):
+    """The process that feeds a pushed source has not started yet, or was stopped on purpose."""
 
 
 class Health:
@@ -71,8 +76,11 @@ class Health:
         self._resumed_at: float | None = None
         self._remark, self._duplicates_due_at = "", time.monotonic()
 
-    def note(self, error: str | None, *, is_partial: bool = False) -> None:
-        """Take the outcome of a poll or a pushed batch. The end of a logged error is logged too."""
+    def note(self, error: str | None, *, is_partial: bool = False, lacks_producer: bool = False) -> None:
+        """Take the outcome of a poll or a pushed batch. The end of a logged error is logged too.
+
+        A producer takes time to start or restart, so `lacks_producer` is logged as an error only after some minutes.
+        """
         has_failed = error is not None and not is_partial
         self.is_answering = error is None
         self.failures = self.failures + 1 if has_failed else 0
@@ -89,9 +97,12 @@ class Health:
             if self._is_reported:
                 _logger.warning("%s %s again", self.name, "works" if self._is_pushed else "is read without errors")
             self._is_reported = False
+        elif lacks_producer and self._clock.now() - (self.failing_since or self.started_at) < _TOLD_AFTER[True]:
+            if self.failures == 1:
+                _logger.info("%s is waiting: %s", self.name, error)
         elif self.is_disconnected:
-            self._is_reported = True
-            if self.failures.bit_count() == 1:
+            is_first, self._is_reported = not self._is_reported, True
+            if is_first or self.failures.bit_count() == 1:
                 _logger.error("%s: %s; retrying (attempt %d)", self.name, error, self.failures)
         else:
             now, last = self._clock.now(), self._logged_at.get(is_partial)

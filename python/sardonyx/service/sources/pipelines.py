@@ -12,10 +12,11 @@ from sardonyx.model import to_microseconds
 from sardonyx.service.contracts.sources import Batch, Source, SourceError
 from sardonyx.service.notices.conditions import Reporter
 from sardonyx.service.sources.context import Context, Shared
+from sardonyx.service.sources.health import NoProducerError
 from sardonyx.service.sources.named_streams import NamedStreams
 from sardonyx.service.sources.record_notices import report_reformatted
 from sardonyx.store import kafka_samples
-from sardonyx.store.pipelines import Key, Options, Pipeline, add_reformatted, add_repaired, add_replays, load
+from sardonyx.store.pipelines import STOPPED, Key, Options, Pipeline, add_reformatted, add_repaired, add_replays, load
 from sardonyx.store.service import pipelines
 
 __all__ = ["PipelineSource", "new_loss", "report_replay", "retire_pipelines", "take_back"]
@@ -144,9 +145,9 @@ class PipelineSource(Source):
         """What the pipeline has completed, all of which is joined."""
         is_followed = self._start is not None or state.interval_seconds is not None
         if state.error is not None:
-            raise SourceError(f"on Spark: {state.error}")
+            raise (NoProducerError if state.error == STOPPED else SourceError)(f"on Spark: {state.error}")
         if is_followed and state.silent_seconds is None:
-            raise SourceError("no run has begun; start one with `sardonyx run --service FILE`")
+            raise NoProducerError("no run has begun; start one with `sardonyx run --service FILE`")
         if is_followed and (state.silent_seconds or 0) > _SILENT_SECONDS:
             raise SourceError(f"Spark's driver has not reported for more than {_SILENT_SECONDS:g} s")
         # A loss lasts until its batch is joined, also across a restart.

@@ -26,7 +26,7 @@ from sardonyx.service.joins.time.outages import Input, SourceProgress
 from sardonyx.service.sources.context import Context, Shared, Tenancy
 from sardonyx.service.sources.extractor import Extractor
 from sardonyx.service.sources.first_poll import FirstPoll
-from sardonyx.service.sources.health import Health, printable
+from sardonyx.service.sources.health import Health, NoProducerError, printable
 from sardonyx.service.sources.masking import Masker
 from sardonyx.service.sources.memory import Memory
 from sardonyx.service.sources.pipelines import PipelineSource
@@ -509,12 +509,15 @@ class Runner:
         wait = asked or timedelta(seconds=backoff.seconds(failures + 1))
         # The text of an unexpected error may hold a secret.
         detail = getattr(error, "orig", error) if isinstance(error, DATABASE_ERRORS) else "the log has the details"
-        await self._report(reason or f"{type(error).__name__}: {detail}", wait, is_partial=False)
+        message = reason or f"{type(error).__name__}: {detail}"
+        await self._report(message, wait, is_partial=False, lacks_producer=isinstance(error, NoProducerError))
         return wait.total_seconds()
 
-    async def _report(self, error: str | None, wait: timedelta, *, is_partial: bool) -> None:
+    async def _report(
+        self, error: str | None, wait: timedelta, *, is_partial: bool, lacks_producer: bool = False
+    ) -> None:
         error = error and printable(error)
-        self.health.note(error, is_partial=is_partial)
+        self.health.note(error, is_partial=is_partial, lacks_producer=lacks_producer)
         try:
             if self.memory is not None:
                 self.memory.has_masked = self._masker.has_masked

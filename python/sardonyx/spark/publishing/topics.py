@@ -32,7 +32,7 @@ from sardonyx.spark.publishing.driver import CONNECTIONS, HEARTBEAT_S, Driver, P
 from sardonyx.spark.publishing.topic_task import Outcome, TopicTask, prefiltered
 from sardonyx.store import kafka_samples
 from sardonyx.store.db.failures import DATABASE_ERRORS
-from sardonyx.store.pipelines import Counts, Key, Pipeline, RevokedError, Run
+from sardonyx.store.pipelines import STOPPED, Counts, Key, Pipeline, RevokedError, Run
 from sardonyx.store.shared_settings import SettingsChangedError
 
 if TYPE_CHECKING:
@@ -191,7 +191,7 @@ class _Loop:
                     if failures.bit_count() == 1:
                         _LOG.warning("%s: %s; retrying (attempt %d)", self._topic.key, error, failures)
                 self._pause(pause_s)
-            self._report_error("the run was stopped")
+            self._report_error(STOPPED)
 
     def close(self) -> None:
         if self._probe is not None:
@@ -303,7 +303,7 @@ class _Loop:
             if not (ranges := [part for outcome in outcomes for part in outcome.unread]):
                 return
             if self._stop.is_set():
-                raise PublishingError("the run was stopped")
+                raise PublishingError(STOPPED)
             # Another topic may have replaced the broadcast of the index.
             task = replace(task, target=self._driver.target(self._executors.context, token))
 
