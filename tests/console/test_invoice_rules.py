@@ -12,7 +12,7 @@ from tests.support.invoices import dated_invoice
 
 __all__ = ["site", "web"]
 
-UNPAID = {"key": "cbc:ID", "reply_key": "invoice", "window": "5", "unit": "d"}
+UNPAID = {"key": "$Number", "reply_key": "invoice", "window": "5", "unit": "d"}
 WARNING = "*[@role = 'note']"
 SETTING = "clock: arrival under streams.invoices"
 

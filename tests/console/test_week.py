@@ -85,8 +85,8 @@ def set_up(operator, mail_port, ana_word, ben_word):
     save("ben@example.org")
 
     operator.open("/alerts/new?kind=filter&stream=invoices")
-    operator.fill(**{"path-1": "PayableAmount: ", "test-1": "is above", "value-1": "1000"})
-    browser.wait_for("[. > 1000]", "#matches")
+    operator.fill(**{"path-1": "Amount: ", "test-1": "is above", "value-1": "1000"})
+    browser.wait_for("Amount is above 1,000", "#matches")
     operator.look("filter-form")
     save(MISTYPED, name="Large invoices")
 

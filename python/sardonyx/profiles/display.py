@@ -14,7 +14,7 @@ from sardonyx.model import parse_time
 from sardonyx.profiles.prose import laid_out
 from sardonyx.settings import Settings
 
-__all__ = ["MOST_FIELDS", "DisplayField", "XPaths", "displayed", "places_of", "written"]
+__all__ = ["MOST_FIELDS", "DisplayField", "XPaths", "displayed", "formatted", "places_of", "written"]
 
 MOST_FIELDS = 20
 _VALUE_CHARACTERS = 200
@@ -52,6 +52,7 @@ class DisplayField(Settings, frozen=True):
     )
     unit: XPaths = Field((), description="XPaths of its currency or unit; the first that has a result is used.")
     headline: str = Field("", description="Its part of the subject, with `{}` for the value, such as `, due {}`.")
+    in_rules: bool = Field(default=True, description="Whether the console's rules offer it.")
 
 
 def places_of(fields: Sequence[DisplayField]) -> Iterator[tuple[str, tuple[str, ...]]]:
@@ -72,14 +73,22 @@ def displayed(fields: Sequence[DisplayField], texts: Mapping[str, str]) -> tuple
     headline, shown = "", []
     for number, each in enumerate(fields):
         text = texts.get(f"display.{number}.path", "")[: 10 * _VALUE_CHARACTERS]
-        if value := _typed(text, each.type):
-            unit = texts.get(f"display.{number}.unit", "")
-            if each.type == "number" and (amount := _DECIMAL.fullmatch(text)) and amount[3]:
-                value += "0" * (_DECIMALS_OF.get(unit, 0) - len(amount[3][1:]))
-            value = f"{value} {unit}".rstrip()
+        if value := formatted(text, each.type, texts.get(f"display.{number}.unit", "")):
             shown.append((each.label, _cut(value, _VALUE_CHARACTERS)))
             headline += each.headline.replace("{}", _cut(value, _HEADLINE_CHARACTERS))
     return headline.lstrip(" ,:;") or None, shown
+
+
+def formatted(text: str, kind: str, unit: str = "") -> str:
+    """A value of one of the types of `DisplayField` with its unit, written for people; empty for a blank value.
+
+    >>> formatted("9336.9", "number", "EUR"), formatted("20260603", "date")
+    ('9,336.90 EUR', '3 June 2026')
+    """
+    value = _typed(text, kind)
+    if kind == "number" and (amount := _DECIMAL.fullmatch(text)) and amount[3]:
+        value += "0" * (_DECIMALS_OF.get(unit, 0) - len(amount[3][1:]))
+    return value and f"{value} {unit}".rstrip()
 
 
 def _typed(text: str, kind: str) -> str:

@@ -27,6 +27,7 @@ from sardonyx.model import FILTER_LANGUAGES, Document, MatchedNode, parse_time
 from sardonyx.profiles.display import MOST_FIELDS, DisplayField, XPaths, displayed, places_of
 from sardonyx.profiles.prose import laid_out
 from sardonyx.profiles.regions import Region, regions_of
+from sardonyx.profiles.rule_terms import DocumentType, RuleField
 from sardonyx.settings import BrokerSettings, Limits, Settings
 from sardonyx.subscriptions.tabular import Defaults
 
@@ -172,6 +173,10 @@ class Profile(Settings, frozen=True):
     )
     display: tuple[DisplayField, ...] = Field(
         (), max_length=MOST_FIELDS, description=f"Up to {MOST_FIELDS} fields that messages show, in their order."
+    )
+    rule_fields: tuple[RuleField, ...] = Field((), description="Further fields for the console's rules.")
+    types: tuple[DocumentType, ...] = Field(
+        (), description="The types of document that a rule can be about, the usual type first."
     )
     feed: Feed | None = Field(
         None, description="How `Profile.split` splits feeds. The service splits only RSS, Atom and JSON Feed."

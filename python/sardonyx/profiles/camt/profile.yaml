@@ -46,6 +46,26 @@ display:
     path: //camt:GrpHdr/camt:CreDtTm
     type: date
 
+rule_fields:
+  - label: Payment reference
+    path: >-
+      //camt:Ntry[not(camt:Sts[normalize-space() != 'BOOK'] or camt:RvslInd[. = 'true' or . = '1'])]//camt:TxDtls[not(camt:RtrInf)]
+      //*[self::camt:EndToEndId or self::camt:Ustrd or self::camt:Ref[parent::camt:CdtrRefInf] or self::camt:Nb[parent::camt:RfrdDocInf]]
+    repeats: true
+    caveat: >-
+      Payment reference is a whole reference or remittance text of any booked entry, incoming or outgoing.
+      A return or reversal is no payment, but does not undo an earlier one.
+
+types:
+  - name: bank message
+    test: //camt:Document/* | /camt:*[camt:GrpHdr]
+  - name: payment
+    test: //camt:Ntry
+    default_for: [reply]
+    caveats:
+      filter: &whole A bank message with several payments counts once.
+      total: *whole
+
 # A message with an element around header and document stays whole: the paths above look inside it.
 envelopes:
   - root: AppHdr

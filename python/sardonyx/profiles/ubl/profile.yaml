@@ -46,20 +46,25 @@ document:
     - /rsm:*/*/*/ram:SellerTradeParty/ram:Name
     - /rsm:*/rsm:ExchangedDocument/ram:ID
 
+# An invoice with one of these type codes of UNTDID 1001 is a credit note.
 display:
   - label: Invoice
     path:
-      - /ubl:Invoice[not(cbc:InvoiceTypeCode = 381)]/cbc:ID
-      - /rsm:*/rsm:ExchangedDocument[not(ram:TypeCode = 381)]/ram:ID
+      - /ubl:Invoice[not(cbc:InvoiceTypeCode[matches(., '^\s*(81|83|261|262|296|308|381|396|420|458|532)\s*$')])]/cbc:ID
+      - /rsm:*/rsm:ExchangedDocument[not(ram:TypeCode[matches(., '^\s*(81|83|261|262|296|308|381|396|420|458|532)\s*$')])]/ram:ID
     headline: Invoice {}
+    in_rules: false
   - label: Credit note
     path:
-      - /ubl:CreditNote/cbc:ID | /ubl:Invoice[cbc:InvoiceTypeCode = 381]/cbc:ID
-      - /rsm:*/rsm:ExchangedDocument[ram:TypeCode = 381]/ram:ID
+      - /ubl:CreditNote/cbc:ID
+      - /ubl:Invoice[cbc:InvoiceTypeCode[matches(., '^\s*(81|83|261|262|296|308|381|396|420|458|532)\s*$')]]/cbc:ID
+      - /rsm:*/rsm:ExchangedDocument[ram:TypeCode[matches(., '^\s*(81|83|261|262|296|308|381|396|420|458|532)\s*$')]]/ram:ID
     headline: Credit note {}
+    in_rules: false
   - label: Order
     path: /ubl:Order/cbc:ID
     headline: Order {}
+    in_rules: false
   - label: Number
     path: /ubl:*[not(self::ubl:Invoice or self::ubl:CreditNote or self::ubl:Order)]/cbc:ID
     headline: Document {}
@@ -92,6 +97,51 @@ display:
       - /rsm:*/*/*/ram:SpecifiedTradePaymentTerms/ram:DueDateDateTime/udt:DateTimeString
     type: date
     headline: ", due {}"
+
+rule_fields:
+  - label: Number
+    path: [/ubl:*/cbc:ID, /rsm:*/rsm:ExchangedDocument/ram:ID]
+  - label: Supplier's VAT number
+    path:
+      - /ubl:*/cac:AccountingSupplierParty/cac:Party/cac:PartyTaxScheme[cac:TaxScheme/cbc:ID = 'VAT']/cbc:CompanyID
+      - /rsm:*/*/*/ram:SellerTradeParty/ram:SpecifiedTaxRegistration/ram:ID[@schemeID = 'VA']
+  - label: Buyer reference
+    path: [/ubl:*/cbc:BuyerReference, /rsm:*/*/*/ram:BuyerReference]
+  - label: Order number
+    path: [/ubl:*/cac:OrderReference/cbc:ID, /rsm:*/*/*/ram:BuyerOrderReferencedDocument/ram:IssuerAssignedID]
+  - label: Payment reference
+    path: [/ubl:*/cac:PaymentMeans/cbc:PaymentID, /rsm:*/*/*/ram:PaymentReference]
+
+# A credit note states a positive amount, so it must neither raise a total of invoices nor wait for a payment.
+types:
+  - name: invoice
+    test:
+      - &invoice_root /ubl:Invoice or /rsm:CrossIndustryInvoice
+      - &no_credit not((/*/cbc:InvoiceTypeCode | /*/rsm:ExchangedDocument/ram:TypeCode)[matches(., '^\s*(81|83|261|262|296|308|381|396|420|458|532)\s*$')])
+    default_for: [total, reply]
+    caveats:
+      filter: Credit notes do not count.
+      total: Credit notes are neither added nor subtracted. An invoice that comes again, corrected or in another syntax, counts again.
+      absence: Credit notes await no reply, and do not end an invoice's deadline.
+  - name: payable invoice
+    test:
+      - *invoice_root
+      - *no_credit
+      - not((/*/cac:LegalMonetaryTotal/cbc:PayableAmount | /rsm:*/*/*/*/ram:DuePayableAmount)[number() <= 0])
+    default_for: [absence]
+    caveats:
+      filter: Credit notes, and invoices with nothing to pay, do not count.
+      total: Credit notes and negative invoices are neither added nor subtracted.
+      absence: >-
+        Credit notes, and invoices with nothing to pay, await no payment. A credit note does not end an invoice's
+        deadline, and the invoice's own due date does not move it.
+  - name: credit note
+    test: /ubl:CreditNote or (/*/cbc:InvoiceTypeCode | /*/rsm:ExchangedDocument/ram:TypeCode)[matches(., '^\s*(81|83|261|262|296|308|381|396|420|458|532)\s*$')]
+  - name: invoice or credit note
+    test: /ubl:Invoice or /ubl:CreditNote or /rsm:CrossIndustryInvoice
+    default_for: [filter]
+    caveats:
+      total: Credit notes count like invoices, so their amounts are added, not subtracted.
 
 envelopes:
   - root: StandardBusinessDocument

@@ -21,6 +21,7 @@ from sardonyx.model import Document, Subscription, to_microseconds
 from sardonyx.publishing.clocks import apply_clocks
 from sardonyx.publishing.references import Streams
 from sardonyx.service.accounts.backtesting import SHOWN, Select, alone, holding
+from sardonyx.service.joins.details.rule_comments import comment_in
 from sardonyx.service.joins.details.wording import short
 from sardonyx.service.settings import RequestLimits
 from sardonyx.settings import BrokerSettings
@@ -140,7 +141,8 @@ class _Blocks:
         self.trials: list[BlockTrial] = []
         for number, block in enumerate(outline.blocks, 1):
             own = replace(join, subscription_id=str(number), query=block.filter, language="xpath", stream=block.stream)
-            if self._broker.index.register_one(**tabular.row_of(own)) is None:
+            drafts = [own, replace(own, language="xpath3")] if comment_in(join.query) else [own]
+            if any(self._broker.index.register_one(**tabular.row_of(draft)) is None for draft in drafts):
                 self.trials.append(BlockTrial(number, short(block.filter, _PATH_CHARACTERS), block.stream, 0, 0))
 
     def add(self, document: Document) -> None:

@@ -1,4 +1,8 @@
-"""Reading a rule back from its query. A query counts as a rule only if the rule gives exactly that query again."""
+"""Reading a rule back from its query.
+
+A rule with names is read from the query's comment. Any other query counts as a rule only if the rule gives exactly that
+query again.
+"""
 
 from __future__ import annotations
 
@@ -10,6 +14,7 @@ from sardonyx.service.accounts.rules import (
     AGGREGATES,
     COMPARISONS,
     NOTATIONS,
+    PATH,
     STEP,
     TESTS,
     UNITS,
@@ -18,6 +23,8 @@ from sardonyx.service.accounts.rules import (
     Selection,
 )
 from sardonyx.service.accounts.searches import Formats
+from sardonyx.service.accounts.vocabulary import vocabularies
+from sardonyx.service.joins.details.rule_comments import RuleComment, SelectionComment, comment_in
 from sardonyx.store.records import StoredSubscription
 from sardonyx.store.scope import prefix_in
 
@@ -52,7 +59,9 @@ def rule_of(account: Account, known: StoredSubscription) -> Rule | None:
     stored = known.subscription
     if prefix_in(stored.subscription_id) or stored.ignore_namespaces or "" in (stored.namespaces or {}):
         return None
-    if (rule := rule_in(stored.query, stored.stream)) is None or rule.language != stored.language:
+    comment = comment_in(stored.query)
+    rule = rule_in(stored.query, stored.stream) if comment is None else _commented(account, comment, stored.stream)
+    if rule is None or rule.language != stored.language:
         return None
     is_once = Formats.of(account.profile(rule.stream)).is_article_key(known.once_per)
     return replace(rule, namespaces=stored.namespaces or {}, area=known.area, is_once=is_once)
@@ -72,6 +81,42 @@ def rule_in(query: str, stream: str | None = None) -> Rule | None:
         return None
     first, second = (each and replace(each, stream=each.stream or stream) for each in (rule.documents, rule.replies))
     return replace(rule, documents=first or rule.documents, replies=second)
+
+
+def _commented(account: Account, comment: RuleComment, stream: str | None) -> Rule | None:
+    """The rule of a comment; None if it uses a term that the form or the profile does not have."""
+    documents = _commented_selection(account, comment.documents, stream)
+    replies = comment.replies and _commented_selection(account, comment.replies, stream)
+    rule = Rule(
+        documents=documents, replies=replies, **comment.model_dump(exclude={"documents", "replies", "total_unit"})
+    )
+    choices = (
+        rule.unit in UNITS,
+        rule.aggregate in AGGREGATES,
+        rule.comparison in COMPARISONS,
+        rule.notation in NOTATIONS,
+        (rule.kind == "absence") == (replies is not None),
+    )
+    return rule if all(choices) and all(_is_valid(rule, selection) for selection in rule.selections) else None
+
+
+def _commented_selection(account: Account, comment: SelectionComment, stream: str | None) -> Selection:
+    stream = comment.stream or stream
+    candidates = vocabularies(account.profile(stream))
+    vocabulary = next((candidate for candidate in candidates if candidate.profile.name == comment.profile), None)
+    conditions = tuple(Condition(*condition) for condition in comment.conditions)
+    return Selection(
+        comment.root, stream, conditions, comment.key, vocabulary, comment.type, comment.currency, comment.labels
+    )
+
+
+def _is_valid(rule: Rule, selection: Selection) -> bool:
+    return (
+        selection.type in ("", *(selection.vocabulary.types if selection.vocabulary else ()))
+        and len(selection.conditions) <= MOST_CONDITIONS
+        and all(condition.test in TESTS for condition in selection.conditions)
+        and all(selection.named(path) or PATH.fullmatch(path) for path in rule.paths(selection))
+    )
 
 
 class _NoRuleError(Exception):

@@ -1,6 +1,7 @@
 """Rules: filters, missing replies and totals that are made of fields, and the queries that they stand for.
 
-As of an alert, nothing but the query is stored. `rule_queries` reads it back.
+As of an alert, nothing but the query is stored. `rule_queries` reads it back. A rule that uses names, from a
+profile or from the user, records them in a comment of its query.
 """
 
 from __future__ import annotations
@@ -11,13 +12,17 @@ from dataclasses import dataclass, field
 from typing import Literal, NamedTuple
 
 from sardonyx.model import Subscription
+from sardonyx.profiles.display import formatted
 from sardonyx.service.accounts.account import Account
 from sardonyx.service.accounts.searches import Formats
+from sardonyx.service.accounts.vocabulary import NamedField, Vocabulary
+from sardonyx.service.joins.details.rule_comments import NAMED, RuleComment, SelectionComment, with_comment
 
 __all__ = [
     "AGGREGATES",
     "COMPARISONS",
     "NOTATIONS",
+    "PATH",
     "STEP",
     "TESTS",
     "UNITS",
@@ -25,11 +30,13 @@ __all__ = [
     "Rule",
     "Selection",
     "label_of",
+    "literal",
     "prefixes_in",
 ]
 
 STEP = r"@?(?:(?!->)[^\s/\[\]()@'\"=<>!,|*$+{}])+"
 """The pattern of an element or attribute in a path."""
+PATH = re.compile(rf"\.|{STEP}(?:/{STEP}){{0,99}}")
 
 
 class Check(NamedTuple):
@@ -66,6 +73,8 @@ TESTS = {
     "present": Check("has a value", "normalize-space()"),
     "missing": Check("is missing or empty", "normalize-space()", is_negated=True),
 }
+_ON_DAY = "sx:parse-dateTime(.) = xs:dateTime('{day}T00:00:00Z')"
+"""The template of `is` and `is_not` for a named date."""
 NOTATIONS = {
     "1234.50": ".",
     "1.234,50": "number(translate(., ',. ', '.'))",
@@ -81,34 +90,72 @@ class Condition(NamedTuple):
     """A test of a field."""
 
     path: str
-    """From the root element, which is `.`."""
+    """From the root element, which is `.`; or `NAMED` and the label of a named field."""
     test: str
     """A key of `TESTS`."""
     value: str = ""
     """A text, a plain decimal number, or a day in ISO 8601."""
 
-    def __str__(self) -> str:
-        """A phrase for people."""
-        return f"{label_of(self.path)} {TESTS[self.test].words} {self.value}".rstrip()
-
 
 @dataclass(frozen=True, slots=True)
 class Selection:
-    """The documents that have one root element, and satisfy some conditions."""
+    """The documents that have one type or root element, and satisfy some conditions."""
 
     root: str
     stream: str | None = None
     conditions: tuple[Condition, ...] = ()
     key: str = ""
     """The field that links a request to its reply, or by which a total is grouped."""
+    vocabulary: Vocabulary | None = None
+    type: str = ""
+    """A document type of the vocabulary. It replaces `root`, unless the rule also uses paths below that root."""
+    currency: str = ""
+    """The unit that the named amounts must have; empty for any."""
+    labels: Mapping[str, str] = field(default_factory=dict)
+    """The names that the user has given to paths."""
+
+    @property
+    def noun(self) -> str:
+        """What people call one such document."""
+        return self.type or label_of(self.root)
+
+    @property
+    def type_predicates(self) -> str:
+        """The predicates on the root element that test for `type`."""
+        tests = self.vocabulary.types[self.type].test if self.vocabulary and self.type else ()
+        return "".join(f"[{test}]" for test in tests)
+
+    def named(self, path: str) -> NamedField | None:
+        """The named field that a path stands for, if any."""
+        return None if self.vocabulary is None else self.vocabulary.fields.get(path)
+
+    def label(self, path: str) -> str:
+        """What people call a field."""
+        return self.labels.get(path) or label_of(path)
+
+    def unit_of(self, path: str) -> str:
+        """The currency in which a field is compared; empty for any, and for a field that is no amount."""
+        return self.currency if (named := self.named(path)) and named.has_unit else ""
 
     def __str__(self) -> str:
         """A phrase for people."""
         phrases: dict[object, str] = {}
-        for each in self.conditions:
-            group = each[:2] if TESTS[each.test].is_exclusive else each
-            phrases[group] = f"{phrases[group]} or {each.value}" if group in phrases else str(each)
-        return " whose ".join(filter(None, (label_of(self.root), " and ".join(phrases.values()))))
+        for condition in self.conditions:
+            test, value = TESTS[condition.test], self._shown_value(condition)
+            group = condition[:2] if test.is_exclusive else condition
+            start = f"{phrases[group]} or" if group in phrases else f"{self.label(condition.path)} {test.words}"
+            phrases[group] = f"{start} {value}".rstrip()
+        return " whose ".join(filter(None, (self.noun, " and ".join(phrases.values()))))
+
+    def _shown_value(self, condition: Condition) -> str:
+        path, test, value = condition
+        named, operand = self.named(path), TESTS[test].operand
+        if named is None and path not in self.labels:
+            return value
+        if operand == "day" or (named and named.type == "date"):
+            return formatted(value, "date")
+        is_quantity = test in COMPARISONS or (operand == "number" and named and named.type == "number")
+        return formatted(value, "number", self.unit_of(path)) if is_quantity else value
 
 
 @dataclass(frozen=True, slots=True)
@@ -147,19 +194,20 @@ class Rule:
         return self.documents.stream if self.kind == "filter" else None
 
     @property
+    def selections(self) -> list[Selection]:
+        """Its documents, and its replies if it has any."""
+        return [self.documents] if self.replies is None else [self.documents, self.replies]
+
+    @property
     def words(self) -> str:
         """A few words that can be its name."""
         own = self.documents
         if self.kind == "filter":
             return str(own).partition(" whose ")[2] or f"Every {own}"
         if self.replies is not None:
-            return f"{label_of(own.root)} without {label_of(self.replies.root)}"
-        what = (
-            f"{AGGREGATES[self.aggregate]} of {label_of(self.summand)}"
-            if self.summand
-            else f"number of {label_of(own.root)}"
-        )
-        return f"{what[0].upper()}{what[1:]} {TESTS[self.comparison].words} {self.threshold}"
+            return f"{_capitalised(own.type) or own.noun} without {self.replies.noun}"
+        what = f"{AGGREGATES[self.aggregate]} of {own.label(self.summand)}" if self.summand else f"number of {own.noun}"
+        return f"{_capitalised(what)} {self._limit}"
 
     @property
     def sentence(self) -> str:
@@ -169,28 +217,86 @@ class Rule:
             return f"Every {own}"
         if self.replies is not None:
             word = "and" if self.replies.conditions else "whose"
-            link = f"{word} {label_of(self.replies.key)} is its {label_of(own.key)}"
+            link = f"{word} {self.replies.label(self.replies.key)} is its {own.label(own.key)}"
             within += f" or up to {self._duration(self.earlier)} before" if self.earlier else ""
             return f"Every {own} that, {within}, gets no {self.replies} {link}"
-        what = (
-            "Number of" if self.aggregate == "count" else f"{AGGREGATES[self.aggregate]} of {label_of(self.summand)} in"
-        )
-        each = f" for one {label_of(own.key)}" if own.key else ""
-        return f"{what[0].upper()}{what[1:]} {own}{each} {TESTS[self.comparison].words} {self.threshold} {within}"
+        what = AGGREGATES[self.aggregate] + ("" if self.aggregate == "count" else f" of {own.label(self.summand)}")
+        group = f" for one {own.label(own.key)}" if own.key else ""
+        return f"{_capitalised(what)}{group} {self._limit} {within}, counting every {own}"
+
+    @property
+    def caveats(self) -> list[str]:
+        """Sentences that complete `sentence`: what does not count, and what counts although it may surprise."""
+        own, found = self.documents, []
+        for role, selection in zip((self.kind, "reply"), self.selections, strict=False):
+            if selection.vocabulary and selection.type:
+                caveats = selection.vocabulary.types[selection.type].caveats
+                found += [text for use, text in caveats.items() if use == role]
+                if paths := self._plain_paths(selection):
+                    label, root = selection.label(paths[0]), label_of(selection.root)
+                    found.append(f"Only the syntax <{root}> counts, because {label} was picked from it.")
+            fields = self._named_fields(selection)
+            found += [named.caveat for named in fields]
+            if selection.currency:
+                found.append(f"Only amounts in {selection.currency} count; nothing is converted.")
+            else:
+                found += [f"{named.label} counts in any currency, unconverted." for named in fields if named.has_unit]
+        if own.named(own.key) and self.replies is not None:
+            reply, key = self.replies.noun, own.label(own.key)
+            found.append(f"Any such {reply} answers every {own.noun} with that {key}; no amount or sender is compared.")
+        elif own.named(own.key):
+            found.append(f"Each spelling of {own.label(own.key)} has its own total.")
+        return list(dict.fromkeys(filter(None, found)))
 
     @property
     def language(self) -> str:
         """The language of `query`."""
         if self.kind != "filter":
             return "xscl"
-        return "xpath3" if any(TESTS[each.test].operand == "day" for each in self.documents.conditions) else "xpath"
+        has_days = any(TESTS[condition.test].operand == "day" for condition in self.documents.conditions)
+        return "xpath3" if has_days or self.has_names else "xpath"
+
+    @property
+    def has_names(self) -> bool:
+        """Whether it uses the terms of a profile, or names that the user has given."""
+        return any(self._uses_vocabulary(selection) or self._labels(selection) for selection in self.selections)
 
     @property
     def query(self) -> str:
-        """The query. Conditions, keys and summands below one element are about the same occurrence of it."""
+        """The query. Conditions, keys and summands below one element are about the same occurrence of it.
+
+        Raises `InvalidFieldError` if a join cannot bind one of the named fields.
+        """
+        return with_comment(self._expression(), self._comment()) if self.has_names else self._expression()
+
+    def paths(self, selection: Selection) -> list[str]:
+        """The fields that it reads of one of its selections."""
+        summand = self.summand if selection is self.documents else ""
+        return list(filter(None, (summand, selection.key, *(condition.path for condition in selection.conditions))))
+
+    def is_bound_to_root(self, selection: Selection) -> bool:
+        """Whether a selection takes only documents with its root element.
+
+        A path exists in one syntax only, so a negated condition on it would hold for every document in another syntax.
+        """
+        return not selection.type or bool(self._plain_paths(selection))
+
+    def currency_tests(self, selection: Selection) -> list[str]:
+        """The XPaths that test the currency of the amounts that it reads, or else of the format's first amount."""
+        if selection.vocabulary is None or not selection.currency:
+            return []
+        amounts = [named for named in selection.vocabulary.fields.values() if named.has_unit]
+        used = [named for named in amounts if named in self._named_fields(selection)] or amounts[:1]
+        return list(dict.fromkeys(f"{named.unit} = {literal(selection.currency)}" for named in used))
+
+    def number_of(self, named: NamedField) -> str:
+        """The XPath that reads a named field as a number."""
+        return _as_number(self.notation, named.nodes)
+
+    def _expression(self) -> str:
         own, window = self.documents, f"{self.window} {self.unit}"
         if self.kind == "filter":
-            return "/" + self._tree(own, {}).written(own.root)
+            return self._pattern(own, {})
         if self.replies is not None:
             # At least from 0 s, because a reply often has the timestamp of its request.
             start = f"-{self.earlier} {self.unit}" if self.earlier else "0 s"
@@ -205,35 +311,92 @@ class Rule:
 
     def subscription(self, account: Account, name: str) -> Subscription:
         """Its subscription, with the prefixes that its query and its suppression of repeats need."""
-        sides = [each for each in (self.documents, self.replies) if each is not None]
-        paths = [self.summand, *(path for it in sides for path in (it.root, it.key, *(c.path for c in it.conditions)))]
+        paths = [path for selection in self.selections for path in (selection.root, *self.paths(selection))]
         bound = dict(Formats.of(account.profile(self.stream)).namespaces) if self.is_once else {}
         used = {prefix: uri for prefix, uri in self.namespaces.items() if prefix in prefixes_in(paths)}
+        for selection in self.selections:
+            if selection.vocabulary is not None and self._uses_vocabulary(selection):
+                used |= selection.vocabulary.profile.prefixes()
         # Lists, as the store returns them.
         namespaces = {prefix: uri if isinstance(uri, str) else list(uri) for prefix, uri in (bound | used).items()}
         return account.complete(Subscription(name, self.query, self.language, namespaces or None, self.stream))
+
+    @property
+    def _limit(self) -> str:
+        unit = self.documents.unit_of(self.summand)
+        threshold = formatted(self.threshold, "number", unit) if self.has_names else self.threshold
+        return f"{TESTS[self.comparison].words} {threshold}"
+
+    def _plain_paths(self, selection: Selection) -> list[str]:
+        return [path for path in self.paths(selection) if not path.startswith(NAMED)]
+
+    def _named_fields(self, selection: Selection) -> list[NamedField]:
+        return list(filter(None, map(selection.named, self.paths(selection))))
+
+    def _uses_vocabulary(self, selection: Selection) -> bool:
+        return bool(selection.type or selection.currency or self._named_fields(selection))
+
+    def _labels(self, selection: Selection) -> dict[str, str]:
+        paths = self._plain_paths(selection)
+        return {path: selection.label(path) for path in paths if selection.label(path) != label_of(path)}
+
+    def _comment(self) -> RuleComment:
+        documents, *replies = (
+            SelectionComment(
+                root=selection.root,
+                stream=None if self.kind == "filter" else selection.stream,
+                profile=selection.vocabulary.profile.name if selection.vocabulary else "",
+                type=selection.type,
+                conditions=selection.conditions,
+                key=selection.key,
+                currency=selection.currency,
+                labels=self._labels(selection),
+            )
+            for selection in self.selections
+        )
+        return RuleComment(
+            kind=self.kind, documents=documents, replies=next(iter(replies), None), window=self.window, unit=self.unit,
+            earlier=self.earlier, aggregate=self.aggregate, summand=self.summand, comparison=self.comparison,
+            threshold=self.threshold, notation=self.notation, total_unit=self.documents.unit_of(self.summand),
+        )  # fmt: skip
 
     def _duration(self, count: str) -> str:
         return f"{count} {UNITS[self.unit]}{'' if count == '1' else 's'}"
 
     def _block(self, selection: Selection, **variables: str) -> str:
-        stream = "" if selection.stream is None else _literal(selection.stream)
-        return f"{stream}/{self._tree(selection, variables).written(selection.root, is_kept=True)}"
+        stream = "" if selection.stream is None else literal(selection.stream)
+        return stream + self._pattern(selection, variables)
 
-    def _tree(self, selection: Selection, variables: Mapping[str, str]) -> _Node:
-        root = _Node()
-        for each in dict.fromkeys(selection.conditions):
-            test = TESTS[each.test]
-            value = _literal(each.value) if test.operand == "text" else each.value
-            text = test.template.format(node=NOTATIONS[self.notation], text=value, number=value, day=value)
+    def _pattern(self, selection: Selection, variables: Mapping[str, str]) -> str:
+        root = _Node(tests={test: [test] for test in self.currency_tests(selection)})
+        for condition in dict.fromkeys(selection.conditions):
+            test, named = TESTS[condition.test], selection.named(condition.path)
+            text, path = self._test(condition, named), "." if named else condition.path
             if test.is_negated:
-                root.negations.append(f"not({text})" if each.path == "." else f"not({each.path}[{text}])")
+                root.negations.append(f"not({text})" if path == "." else f"not({path}[{text}])")
             else:
-                root.at(each.path).tests.setdefault(each.test if test.is_exclusive else text, []).append(text)
-        for name, path in variables.items():
-            if path:
-                root.at(path).variable = name
-        return root
+                root.at(path).tests.setdefault(condition[:2] if test.is_exclusive else text, []).append(text)
+        for variable, path in variables.items():
+            if named := selection.named(path):
+                root.tests[variable] = [named.binding(variable)]
+            elif path:
+                root.at(path).variable = variable
+        step = selection.root if self.is_bound_to_root(selection) else "*"
+        return "/" + root.written(step + selection.type_predicates, is_kept=self.kind != "filter")
+
+    def _test(self, condition: Condition, named: NamedField | None) -> str:
+        """The XPath of a condition without its negation: for the node of its path, or for a named field anywhere."""
+        template, value = TESTS[condition.test].template, condition.value
+        operands = {"text": literal(value), "number": value, "day": value}
+        if named is None or named.repeats:
+            # Names make a filter `xpath3`, where `. > 1` fails for a text that is no number.
+            is_xpath3 = named is not None or (self.kind == "filter" and self.has_names)
+            node = _as_number(self.notation, ".") if is_xpath3 else NOTATIONS[self.notation]
+            text = template.format(node=node, **operands)
+            return text if named is None else f"{named.nodes}[{text}]"
+        template = _ON_DAY if named.type == "date" and condition.test in ("is", "is_not") else template
+        template = template.replace("normalize-space()", "{field.text}").replace("(.)", "({field.time_text})")
+        return template.format(node=self.number_of(named), field=named, **operands)
 
 
 @dataclass(slots=True)
@@ -241,7 +404,7 @@ class _Node:
     """A step that the paths of a rule share."""
 
     children: dict[str, _Node] = field(default_factory=dict)
-    tests: dict[str, list[str]] = field(default_factory=dict)
+    tests: dict[object, list[str]] = field(default_factory=dict)
     """Groups of alternatives."""
     negations: list[str] = field(default_factory=list)
     variable: str = ""
@@ -261,10 +424,18 @@ class _Node:
         return step + (self.variable and f"->{self.variable}") + "".join(f"[{each}]" for each in predicates)
 
 
-def _literal(text: str) -> str:
+def _as_number(notation: str, node: str) -> str:
+    return f"number({node})" if NOTATIONS[notation] == "." else NOTATIONS[notation].replace(".", node, 1)
+
+
+def _capitalised(text: str) -> str:
+    return text[:1].upper() + text[1:]
+
+
+def literal(text: str) -> str:
     """A string of XPath 1.0, which has no escapes.
 
-    >>> print(_literal('''Joe's 5" nails'''))
+    >>> print(literal('''Joe's 5" nails'''))
     concat('Joe', "'", 's 5" nails')
     """
     if "'" not in text:
@@ -272,11 +443,13 @@ def _literal(text: str) -> str:
     if '"' not in text:
         return f'"{text}"'
     pieces = filter(None, re.split("(')", text))
-    return f"concat({', '.join(map(_literal, pieces))})"
+    return f"concat({', '.join(map(literal, pieces))})"
 
 
 def label_of(path: str) -> str:
-    """What people call a field or a root: the local name of its last step."""
+    """What people call a field or a root: its label, or the local name of its last step."""
+    if path.startswith(NAMED):
+        return path.removeprefix(NAMED)
     return "text" if path == "." else path.rpartition("/")[2].rpartition(":")[2].removeprefix("@")
 
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import re
 from collections import defaultdict
+from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from datetime import timedelta
 from typing import Annotated, Any
@@ -24,13 +25,16 @@ from sardonyx.service.accounts.backtesting import alone, cautions
 from sardonyx.service.accounts.names import is_named_after, name_of_words
 from sardonyx.service.accounts.plain_words import is_always_true, words_of
 from sardonyx.service.accounts.rule_queries import rule_of
+from sardonyx.service.accounts.rule_widening import widened
 from sardonyx.service.accounts.rules import Rule
 from sardonyx.service.accounts.searches import Formats, read_words, surprises
 from sardonyx.service.console.hints import ignored_area, remarks, why_none
 from sardonyx.service.console.joins import loss_by
 from sardonyx.service.console.previews import Preview, previews
 from sardonyx.service.console.rendering import Pages, place, route_class
-from sardonyx.service.console.rule_form import CHOICES, KINDS, IncompleteError, RuleFields, RuleForm
+from sardonyx.service.console.rule_coverage import Gap, gaps_of
+from sardonyx.service.console.rule_form import CHOICES, IncompleteError, RuleForm
+from sardonyx.service.console.rule_inputs import KINDS, RuleFields
 from sardonyx.service.console.summary import streams
 from sardonyx.service.schedules import Schedule, time_zones
 from sardonyx.service.tenants.throttle import ThrottledError
@@ -95,6 +99,7 @@ class Answer:
     todo: str | None = None
     """What an unfinished rule lacks."""
     rule: Rule | None = None
+    gaps: list[Gap] = field(default_factory=list)
     has_pasted_match: bool | None = None
     """Whether a pasted document satisfies a filter."""
 
@@ -107,10 +112,10 @@ def router(pages: Pages) -> APIRouter:
     @routes.get("/alerts/new")
     def look(
         account: Caller, request: Request, words: str = "", stream: str = "", channel: str = "", alert: str = "",
-        kind: str = "", document: Annotated[int | None, Query(ge=0, lt=2**63)] = None,
+        kind: str = "", document: Annotated[int | None, Query(ge=0, lt=2**63)] = None, widen: bool = False,
     ) -> Response:  # fmt: skip
         form = Form(account, pages)
-        fields = form.saved(alert) if alert else form.new(words, stream, channel)
+        fields = form.saved(alert, widen=widen) if alert else form.new(words, stream, channel)
         if kind in KINDS and not alert:
             fields.rule = RuleFields.new(account, kind, stream, document)
             for side in fields.rule.sides:
@@ -159,9 +164,13 @@ class Form:
         channel, recipient = used.pop() if len(used) == 1 else (next(iter(channels), None), None)
         return replace(fields, to="" if channel is None else f"channel:{channel}", address=recipient or "")
 
-    def saved(self, name: str) -> Fields:
-        """The fields of an alert or a rule, or of a filter that was meant as an alert."""
+    def saved(self, name: str, *, widen: bool = False) -> Fields:
+        """The fields of an alert or a rule, or of a filter that was meant as an alert.
+
+        `widen` proposes the rule that covers all syntaxes.
+        """
         known, alert = self._known(name)
+        proposed = widened(self._account, alert) if widen and isinstance(alert, Rule) else alert
         fields = Fields(
             alert.words,
             alert.stream or "",
@@ -171,7 +180,7 @@ class Form:
             once="on" if alert.is_once else "",
             name="" if is_named_after(known.shown_name, alert.words) else known.shown_name,
             changes=name,
-            rule=RuleFields.saved(alert) if isinstance(alert, Rule) else None,
+            rule=RuleFields.saved(proposed) if isinstance(proposed, Rule) else None,
         )
         endpoint = None if known.endpoint is None else self._account.endpoint(known.endpoint)
         if endpoint is None:
@@ -232,7 +241,12 @@ class Form:
         kind, _, name = fields.to.partition(":")
         if kind == "endpoint" and name not in (each.endpoint_id for each in endpoints):
             endpoints += filter(None, [account.endpoint(name)])
-        answer, rule = self._answer(fields), self._rule(fields)
+        pickers = {}
+        # The preview that follows each keystroke replaces only the matches.
+        if (rule := self._rule(fields)) is not None and not request.headers.get("HX-Target", "").endswith("matches"):
+            with suppress(ThrottledError), account.metered():  # the preview reports the throttling
+                pickers = rule.pickers()
+        answer = self._answer(fields)
         for sample in () if rule is None else rule.samples.values():
             self._pages.load_titles(sample.offered)
         has_articles = Formats.of(account.profile(fields.stream)).article_key is not None
@@ -245,6 +259,7 @@ class Form:
             changed=account.subscription(fields.changes) if fields.changes else None,
             streams=self._streams(fields.stream, *(each.stream for each in sides)),
             rule=rule,
+            pickers=pickers,
             kinds={"": "Words", **KINDS},
             choices=CHOICES,
             loss=loss,
@@ -310,6 +325,7 @@ class Form:
                 misleading = cautions(alone(account, draft), "draft", draft.query)
                 if isinstance(alert, Rule):
                     answer.rule, answer.hints = alert, [*remarks(account, draft, found), *misleading, *ignored]
+                    answer.gaps = gaps_of(account, alert)
                     answer.has_pasted_match = self._has_pasted_match(fields, draft)
                     return answer
                 notes = [*misleading, *ignored, why_none(account, draft, area, found)]

@@ -6,23 +6,25 @@ All of it is asked of a broker, so that the page and the service never disagree.
 
 from __future__ import annotations
 
-import re
+import json
 from collections.abc import Iterable, Iterator, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
+from itertools import islice
 
 from sardonyx import _core
-from sardonyx.broker import Broker
-from sardonyx.errors import SardonyxError
+from sardonyx.errors import DocumentError
 from sardonyx.explanation import Part, is_about_stream
+from sardonyx.fields.drafts import Draft
 from sardonyx.model import MatchedNode, Namespaces
+from sardonyx.service.accounts.rules import prefixes_in
+from sardonyx.service.console.picker import MOST_PATHS, Prefixes, occurrences, selected_nodes, uris_of
 from sardonyx.service.console.source_text import Mark
 from sardonyx.settings import BrokerSettings
 
 __all__ = ["Condition", "conditions_of", "marks", "with_condition"]
 
-_QUOTE = re.compile("[\"']|$")
 _LONGEST_VALUE = 80
-_SUGGESTED = 500
+_DRAFTED_CHARACTERS = 1_000_000
 
 
 @dataclass(frozen=True, slots=True)
@@ -37,6 +39,8 @@ class Condition:
     """Where the element or attribute stands in the document, in characters."""
     at: int
     """Where its value stands."""
+    new_prefixes: Namespaces = field(default_factory=dict)
+    """The prefixes that it needs, and that the query does not have yet."""
 
 
 def marks(
@@ -46,7 +50,7 @@ def marks(
 
     Also the lines of these values, by the text of the comparison.
 
-    >>> from sardonyx import Subscription
+    >>> from sardonyx import Broker, Subscription
     >>> document = "<a><b>1</b><c>2</c></a>"
     >>> explanation = Broker().explain(Subscription("draft", "/a[b = 1 and c = 1]"), document)
     >>> found, lines = marks(explanation.parts, document, None)
@@ -62,7 +66,7 @@ def marks(
     for number, (_, every, fitting) in enumerate(comparisons):
         queries[f"failed {number}"] = every
         queries[f"held {number}"] = fitting
-    nodes = _nodes(queries, text, namespaces, language)
+    nodes = selected_nodes(queries, text, namespaces, language)
     compared = {span: "failed" for name in nodes if name.startswith("failed") for span in _spans(nodes[name])}
     compared |= {span: "held" for name in nodes if name.startswith("held") for span in _spans(nodes[name])}
     lines = {}
@@ -89,19 +93,6 @@ def _compared(parts: Iterable[Part]) -> Iterator[tuple[str, str, str]]:
             yield outline["text"], *outline["comparison"]
 
 
-def _nodes(
-    queries: dict[str, str], text: str, namespaces: Namespaces | None, language: str = "xpath"
-) -> dict[str, tuple[MatchedNode, ...]]:
-    """The nodes that each query selects; what is no query selects nothing."""
-    # An explicit node limit cuts without a warning. The page itself reports JSON that the service refuses.
-    broker = Broker(BrokerSettings.from_environment(node_limit=1000, limits={"json_documents": True}))
-    broker.register_many((name, query, language, namespaces) for name, query in queries.items())
-    try:
-        return {result.subscription_id: result.nodes for result in broker.match(text, nodes=True)}
-    except SardonyxError:
-        return {}
-
-
 def _spans(nodes: Iterable[MatchedNode]) -> Iterator[tuple[int, int]]:
     return ((node.start, node.end) for node in nodes if node.start is not None and node.end is not None)
 
@@ -112,51 +103,32 @@ def conditions_of(text: str, namespaces: Namespaces | None) -> list[Condition]:
     >>> [found.text for found in conditions_of("<a><b>1</b><c name='x' value='5'/></a>", None)]
     ["b = '1'", "@name = 'x'", "@name = 'x' and @value = '5'"]
     """
-    queries = {f"prefix {prefix}": f"//{prefix}:*" for prefix in namespaces or {} if prefix}
-    queries |= {
-        "prefix ": "//*[namespace-uri() = '']",
-        "leaf": "//*[not(*)]",
-        "attribute": "//@*[namespace-uri() = '']",
-    }
-    nodes = _nodes(queries, text, namespaces)
-    names: dict[str, str] = {}
-    for prefix in [*(prefix for prefix in namespaces or {} if prefix), ""]:
-        for node in nodes.get(f"prefix {prefix}", ()):
-            name = node.path.rpartition("/")[2].partition("[")[0].rpartition(":")[2]
-            names.setdefault(node.path, f"{prefix}:{name}" if prefix else name)
-    found = [
-        *_of_elements(nodes.get("leaf", ()), names, text),
-        *_of_attributes(nodes.get("attribute", ()), names, text),
-    ]
-    return sorted(found, key=lambda condition: condition.start)[:_SUGGESTED]
-
-
-def _of_elements(leaves: Iterable[MatchedNode], names: dict[str, str], text: str) -> Iterator[Condition]:
-    has_tags = not _core.is_json(text)
-    for node in leaves:
-        above = names.get(node.path.rpartition("/")[0])
-        name, value = names.get(node.path), _literal(node.value)
-        if name and above and value and node.start is not None:
-            at = text.find(">", node.start) + 1 if has_tags else node.start
-            yield Condition(above, f"{name} = {value}", node.start, at)
-
-
-def _of_attributes(attributes: Iterable[MatchedNode], names: dict[str, str], text: str) -> Iterator[Condition]:
-    called = {}
-    for node in attributes:
-        element, _, attribute = node.path.rpartition("/")
-        value = _literal(node.value)
-        if attribute == "@name" and value:
-            called[element] = f"@name = {value}"
-        if element in names and value and node.start is not None:
-            # `value='5'` says little without the name beside it.
-            before = f"{called[element]} and " if element in called and attribute != "@name" else ""
-            yield Condition(names[element], f"{before}{attribute} = {value}", node.start, _quote(text, node.start))
-
-
-def _quote(text: str, start: int) -> int:
-    found = _QUOTE.search(text, start)
-    return len(text) if found is None else found.start()
+    given = {prefix: uris for prefix, uris in (namespaces or {}).items() if prefix}
+    prefixes = Prefixes(json.dumps(given))
+    draft = Draft(BrokerSettings.from_environment(limits={"json_documents": True}).limits, prefixes.of)
+    try:
+        draft.add(text, _DRAFTED_CHARACTERS)
+    except DocumentError:
+        return []
+    if not draft.roots:
+        return []
+    # The prefix `rss` covers names without a namespace, and also the other versions of the format.
+    bare = next((f"{prefix}:" for prefix, uris in given.items() if "" in uris_of(uris)), "")
+    root, paths = draft.roots[0], (value.path for value in islice(draft.values(), MOST_PATHS))
+    found, name_tests = [], dict[str, str]()
+    for path, node, start, at in occurrences(text, root, paths, prefixes):
+        if (value := _literal(node.value)) is None:
+            continue
+        steps = [root, *path.split("/")][-2:]
+        element, name = (step if ":" in step or step[0] in "@." else bare + step for step in steps)
+        test, parent = f"{name} = {value}", node.path.rpartition("/")[0]
+        if name == "@name":
+            name_tests[parent] = test
+        elif name.startswith("@") and parent in name_tests:  # `value='5'` says little without the name beside it
+            test = f"{name_tests[parent]} and {test}"
+        missing = sorted(prefixes_in(steps) - {"xml", *given})
+        found.append(Condition(element, test, start, at, {prefix: prefixes.bound[prefix] for prefix in missing}))
+    return found
 
 
 def _literal(value: str) -> str | None:

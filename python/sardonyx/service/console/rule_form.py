@@ -2,22 +2,18 @@
 
 from __future__ import annotations
 
-import json
 import re
-from dataclasses import dataclass, field, replace
-from itertools import zip_longest
-from typing import Any
-
-from starlette.datastructures import ImmutableMultiDict
+from dataclasses import replace
 
 from sardonyx.errors import InvalidFieldError
 from sardonyx.service.accounts.account import Account
 from sardonyx.service.accounts.rule_queries import MOST_CONDITIONS
+from sardonyx.service.accounts.rule_widening import named_path
 from sardonyx.service.accounts.rules import (
     AGGREGATES,
     COMPARISONS,
     NOTATIONS,
-    STEP,
+    PATH,
     TESTS,
     UNITS,
     Condition,
@@ -26,14 +22,15 @@ from sardonyx.service.accounts.rules import (
     label_of,
     prefixes_in,
 )
+from sardonyx.service.accounts.vocabulary import NamedField
+from sardonyx.service.console.picker import Picker, Prefixes
 from sardonyx.service.console.rule_clocks import clock_warnings
-from sardonyx.service.console.rule_samples import FEED_ROOTS, Prefixes, Sample, Samples, likely_request
+from sardonyx.service.console.rule_inputs import ONE_SYNTAX, Naming, RuleFields, Side
+from sardonyx.service.console.rule_samples import FEED_ROOTS, Sample, Samples
 from sardonyx.service.console.rule_values import notations_of, read_day, read_number
-from sardonyx.store.scope import NOTICES, prefix_in
 
-__all__ = ["CHOICES", "KINDS", "IncompleteError", "RuleFields", "RuleForm"]
+__all__ = ["CHOICES", "IncompleteError", "RuleForm"]
 
-KINDS = {"filter": "Field values", "absence": "Missing reply", "total": "Total"}
 CHOICES = {
     "tests": {name: test.words for name, test in TESTS.items()},
     "comparisons": {name: TESTS[name].words for name in COMPARISONS},
@@ -42,101 +39,9 @@ CHOICES = {
     "notations": {"": "as in the chosen document", **{each: each for each in NOTATIONS}},
 }
 """The options of the form's menus."""
-_PATH = re.compile(rf"\.|{STEP}(?:/{STEP}){{0,99}}")
 _VALUE_CHARACTERS = 300
 _AS_NUMBERS = {"is": "equals", "is_not": "differs"}
 _CURRENCY = re.compile("currency|ccy|unit", re.IGNORECASE)
-
-
-@dataclass(slots=True)
-class Side:
-    """What somebody chose for the documents of a rule, or for their replies."""
-
-    prefix: str
-    """Begins the names of its controls."""
-    stream: str = ""
-    document: str = ""
-    pasted: str = ""
-    root: str = ""
-    """The root element from which its paths start."""
-    key: str = ""
-    rows: list[Condition] = field(default_factory=list)
-
-    @classmethod
-    def of(cls, given: ImmutableMultiDict[str, Any], prefix: str) -> Side:
-        """Rows without a field and a value are left out."""
-        texts = {name: _text(given.get(prefix + name)) for name in ("stream", "document", "pasted", "root", "key")}
-        columns = (map(_text, given.getlist(prefix + name)) for name in Condition._fields)
-        rows = [Condition(*row) for row in zip_longest(*columns, fillvalue="") if row[0] or row[2]]
-        return cls(prefix, **texts, rows=rows[: MOST_CONDITIONS + 1])
-
-    @classmethod
-    def saved(cls, selection: Selection | None, prefix: str) -> Side:
-        """The side of a saved rule."""
-        if selection is None:
-            return cls(prefix)
-        return cls(prefix, selection.stream or "", "", "", selection.root, selection.key, list(selection.conditions))
-
-
-@dataclass(slots=True)
-class RuleFields:
-    """What somebody typed and chose."""
-
-    kind: str
-    documents: Side
-    replies: Side
-    window: str = "1"
-    unit: str = "d"
-    aggregate: str = "sum"
-    summand: str = ""
-    comparison: str = "above"
-    threshold: str = ""
-    notation: str = ""
-    namespaces: str = ""
-    """JSON."""
-    earlier: str = ""
-    """How long before its request a reply still counts. Empty: as long as the window for a payment, otherwise 0."""
-
-    @classmethod
-    def of(cls, given: ImmutableMultiDict[str, Any]) -> RuleFields | None:
-        """The fields of a form; None for an alert that looks for words."""
-        if given.get("kind") not in KINDS:
-            return None
-        names = (name for name in cls.__dataclass_fields__ if name not in ("documents", "replies"))
-        own = {name: _text(given[name]) for name in names if name in given}
-        return cls(documents=Side.of(given, ""), replies=Side.of(given, "reply_"), **own)
-
-    @classmethod
-    def new(cls, account: Account, kind: str, stream: str, document: int | None) -> RuleFields:
-        """The fields of a new rule, in the stream of a stored document; by default of the newest one or request."""
-        found = account.documents(stream=stream or None, numbers=None if document is None else [document])
-        found = [each for each in found if each.stream != NOTICES and not prefix_in(each.stream)]
-        first = (likely_request(account, found) if kind == "absence" else None) or next(iter(found), None)
-        stream, number = (stream, "") if first is None else (first.stream or "", str(first.number))
-        return cls(kind, Side("", stream, number), Side("reply_", stream))
-
-    @classmethod
-    def saved(cls, rule: Rule) -> RuleFields:
-        """The fields of a saved rule."""
-        return cls(
-            rule.kind, Side.saved(rule.documents, ""), Side.saved(rule.replies, "reply_"), rule.window, rule.unit,
-            rule.aggregate, rule.summand, rule.comparison, rule.threshold,
-            rule.notation if _reads_numbers(rule) else "", json.dumps(dict(rule.namespaces)), rule.earlier or "0",
-        )  # fmt: skip
-
-    @property
-    def sides(self) -> list[Side]:
-        """Those that its kind has."""
-        return [self.documents, self.replies] if self.kind == "absence" else [self.documents]
-
-
-def _text(value: object) -> str:
-    return value.strip() if isinstance(value, str) else ""
-
-
-def _reads_numbers(rule: Rule) -> bool:
-    sides = filter(None, (rule.documents, rule.replies))
-    return any(TESTS[each.test].operand == "number" for side in sides for each in side.conditions)
 
 
 class IncompleteError(InvalidFieldError):
@@ -151,7 +56,9 @@ class RuleForm:
         self._notes: list[str] = []
         self.samples: dict[str, Sample] = {}
         """By the prefix of a side."""
-        self._prefixes = Prefixes(fields.namespaces, account.profile(fields.documents.stream))
+        self.namings: dict[str, Naming] = {}
+        """By the prefix of a side, the clicked value that waits for its name."""
+        self._prefixes = Prefixes(fields.namespaces, *(account.profile(side.stream) for side in fields.sides))
         self._lost: list[str] = []
         self._numbers: dict[str, str] = {}
         samples, other_root = Samples(account, self._prefixes), ""
@@ -159,7 +66,12 @@ class RuleForm:
             sample = self.samples[side.prefix] = samples.of(
                 side.stream, side.document, side.pasted, side.root, other_root
             )
+            if not sample.root:
+                profile = account.profile(side.stream)
+                samples.adopt_profile(sample, side.profile if side.root or profile is None else profile.name)
             self._follow(side, sample)
+            self._take_click(side, sample)
+            self._take_name(side, sample)
             other_root = side.root
         offered = [path for each in self.samples.values() for path in each.values]
         chosen = [path for it in fields.sides for path in (it.root, it.key, *(row.path for row in it.rows))]
@@ -174,7 +86,12 @@ class RuleForm:
         Other keys, such as the name of a device, recur, so an earlier reply could hide a real absence. So do the keys
         of a rule that waits for the next invoice or the next payment.
         """
-        request, reply = (label_of(side.root).lower() for side in (self.fields.documents, self.fields.replies))
+        requests, replies = self.fields.documents, self.fields.replies
+        if requests.profile and requests.profile == replies.profile and ONE_SYNTAX not in (requests.type, replies.type):
+            return False
+        request, reply = (
+            (label_of(side.root) if side.type == ONE_SYNTAX else side.type).lower() for side in (requests, replies)
+        )
         return request != reply and ("invoice" in request or "payment" in reply)
 
     @property
@@ -187,12 +104,71 @@ class RuleForm:
         """What may surprise, of the samples and of the last `rule`."""
         return list(dict.fromkeys((*self._notes, *(note for each in self.samples.values() for note in each.notes))))
 
-    def _follow(self, side: Side, sample: Sample) -> None:
-        """A document with another root ends the choice of the fields that it lacks."""
-        side.document = side.document if sample.number is None else str(sample.number)
-        former, side.root = side.root, sample.root or side.root
-        if former in ("", side.root):
+    def pickers(self) -> dict[str, Picker]:
+        """By the prefix of a side, its document with the values that can be clicked."""
+        return {prefix: sample.picker(self._prefixes) for prefix, sample in self.samples.items() if sample.text}
+
+    def types(self, side: Side) -> dict[str, str]:
+        """The options of the menu of document types; none for a format without named fields."""
+        if (vocabulary := self.samples[side.prefix].vocabulary) is None:
+            return {}
+        one_syntax = {ONE_SYNTAX: f"<{label_of(side.root)}>, in this syntax only"} if side.root else {}
+        return {name: name for name in vocabulary.types} | one_syntax
+
+    def uses(self) -> dict[str, str]:
+        """The options of the menu that says what a clicked value is for."""
+        own = {
+            "absence": {"key": "to link request and reply"},
+            "total": {"summand": "as the value of the total", "key": "for a separate total each"},
+        }
+        return own.get(self.fields.kind, {}) | {"path": "in a condition"}
+
+    def named(self, side: Side, path: str) -> NamedField | None:
+        """The named field that a path stands for, if any."""
+        vocabulary = self.samples[side.prefix].vocabulary
+        return None if vocabulary is None else vocabulary.fields.get(path)
+
+    def _take_click(self, side: Side, sample: Sample) -> None:
+        """Propose a name and a use for the value that was clicked."""
+        offered = sample.occurrences(self._prefixes) if side.clicked and sample.text else ()
+        if (clicked := next((found for found in offered if str(found.start) == side.clicked), None)) is None:
             return
+        path = named_path(sample.vocabulary, side.root, clicked.path, self._prefixes.bound)
+        value = re.sub(r"[ \t\r\n]+", " ", clicked.node.value).strip()
+        needs_summand = self.fields.aggregate != "count" and not self.fields.summand and bool(notations_of(value))
+        is_open = {"summand": needs_summand, "key": not side.key, "path": True}
+        use = next(use for use in self.uses() if is_open[use])
+        shown = value if len(value) <= _VALUE_CHARACTERS else ""
+        self.namings[side.prefix] = Naming(path, _label(side, path), shown, use)
+
+    def _take_name(self, side: Side, sample: Sample) -> None:
+        """Add the value that was named to the menus, and put it to its use."""
+        if (naming := side.named) is None or naming.path not in sample.values:
+            return
+        if self.named(side, naming.path) is None:
+            side.labels[naming.path] = naming.label or _label(side, naming.path)
+        if naming.use == "key":
+            side.key = naming.path
+        elif naming.use == "summand":
+            self.fields.summand = naming.path
+        else:
+            side.rows.append(Condition(naming.path, "is", naming.value))
+
+    def _follow(self, side: Side, sample: Sample) -> None:
+        """A document with another root or format ends the choice of the fields that it lacks."""
+        side.document = side.document if sample.number is None else str(sample.number)
+        if sample.error is not None:
+            return
+        vocabulary, former_profile = sample.vocabulary, side.profile
+        side.profile = "" if vocabulary is None else vocabulary.profile.name
+        former, side.root = side.root, sample.root or side.root
+        is_other = former not in ("", side.root) or former_profile not in ("", side.profile)
+        if side.type not in self.types(side) or (is_other and (side.type == ONE_SYNTAX or not sample.has_type)):
+            role = "reply" if side.prefix else self.fields.kind
+            side.type = vocabulary.default_type(role) if vocabulary and sample.has_type else ONE_SYNTAX
+        if not is_other:
+            return
+        side.labels = {path: label for path, label in side.labels.items() if path in sample.values}
 
         def kept(path: str) -> str:
             self._lost += [path] if path and path not in sample.values else []
@@ -232,7 +208,7 @@ class RuleForm:
             raise IncompleteError("choose the field of the request and the field of the reply that have the same value")
         if repeated := self._repeated(fields.documents, own.key):
             self._notes.append(
-                f"A request may have several {repeated} elements. Each {label_of(own.key)} needs a reply."
+                f"A request may have several {repeated} elements. Each {own.label(own.key)} needs a reply."
             )
         return replace(rule, kind="absence", replies=replies[0], earlier=self._earlier(window))
 
@@ -246,21 +222,26 @@ class RuleForm:
 
     def _total(self, rule: Rule) -> Rule:
         fields, values = self.fields, self.samples[""].values
-        summand = "" if fields.aggregate == "count" else _path(fields.summand)
+        summand = "" if fields.aggregate == "count" else self._field(fields.documents, fields.summand)
         if fields.aggregate != "count" and not summand:
             raise IncompleteError(f"choose the field whose {AGGREGATES[fields.aggregate]} counts")
         if summand and summand == rule.documents.key:
             raise InvalidFieldError("a total cannot be kept separately for the field that it adds up")
         example = values[summand].example if summand in values else ""
         if example and next(iter(NOTATIONS)) not in notations_of(example.removeprefix("+")):
+            label = rule.documents.label(summand)
             raise InvalidFieldError(
-                f"a total reads only numbers that are written like 1234.50, but {label_of(summand)} is “{example[:40]}”"
+                f"a total reads only numbers that are written like 1234.50, but {label} is “{example[:40]}”"
             )
+        if summand in self.samples[""].units and not rule.documents.currency:
+            if not (currency := self.samples[""].units[summand]):
+                raise IncompleteError("type the currency of the total, since different currencies cannot be added up")
+            rule = replace(rule, documents=replace(rule.documents, currency=currency))
         if not fields.threshold:
             raise IncompleteError("type the limit of the total")
         compared = {rule.documents.key, *(each.path for each in rule.documents.conditions)}
         units = [path for path in values if path.startswith(f"{summand}/@") and _CURRENCY.search(label_of(path))]
-        if units and compared.isdisjoint(units):
+        if units and not rule.documents.currency and compared.isdisjoint(units):
             self._notes.append(f"Values are added up whatever their {label_of(units[0])}. A condition can choose one.")
         threshold = self._number(fields.threshold, "the limit")
         return replace(
@@ -272,19 +253,39 @@ class RuleForm:
         sample = self.samples[side.prefix]
         if sample.error is not None:
             raise InvalidFieldError(sample.error)
-        if not side.root:
+        if not side.root and side.type == ONE_SYNTAX:
             raise IncompleteError(f"choose or paste a {'reply' if side.prefix else 'document'} to see its fields")
         if len(side.rows) > MOST_CONDITIONS:
             raise InvalidFieldError(f"a rule has at most {MOST_CONDITIONS} conditions")
         conditions = tuple(self._condition(side, row) for row in side.rows)
-        return Selection(_path(side.root), side.stream or None, conditions, _path(side.key))
+        if (key := self.named(side, side.key)) is not None and not key.can_be_key:
+            raise InvalidFieldError(f"documents write {key.label} in several ways, so it cannot link or group them")
+        # Codes of currencies are in capitals, but other units, such as kg, need not be.
+        is_code = re.fullmatch("[a-zA-Z]{3}", side.currency) and all(
+            unit == unit.upper() for unit in sample.units.values()
+        )
+        currency = side.currency.upper() if is_code else side.currency
+        return Selection(
+            _path(side.root), side.stream or None, conditions, self._field(side, side.key), sample.vocabulary,
+            "" if side.type == ONE_SYNTAX else side.type, currency if sample.units else "", side.labels,
+        )  # fmt: skip
+
+    def _field(self, side: Side, path: str) -> str:
+        return path if self.named(side, path) else _path(path)
 
     def _condition(self, side: Side, row: Condition) -> Condition:
         if not row.path:
             raise IncompleteError(f"choose a field for the value “{row.value[:40]}”, or clear that value")
         if row.test not in TESTS:
             raise InvalidFieldError(f"{row.test!r} is none of the tests: {', '.join(TESTS)}")
-        name, known = label_of(_path(row.path)), self.samples[side.prefix].values.get(row.path)
+        name, known = _label(side, self._field(side, row.path)), self.samples[side.prefix].values.get(row.path)
+        named = self.named(side, row.path)
+        if named is not None and named.type == "number":
+            row = row._replace(test=_AS_NUMBERS.get(row.test, row.test))
+        elif named is not None and named.type != "text" and TESTS[row.test].operand in ("text", "number"):
+            if named.type == "date" and row.test in ("is", "is_not"):
+                return row._replace(value=read_day(row.value, name))
+            raise IncompleteError(f"{name} is a {named.type}; choose the test “is before” or “is on or after”")
         # 1000 is 1000.00, but a code such as 007 is not 7.
         is_numeric = known is not None and known.type.startswith(("bigint", "decimal", "double"))
         is_number = notations_of(row.value) and not re.match("0[0-9]|.{16}", row.value)  # a double has 15 digits
@@ -312,7 +313,7 @@ class RuleForm:
             raise InvalidFieldError(
                 f"{name}: a value has at most {_VALUE_CHARACTERS} characters, and no control character"
             )
-        text = re.sub(r"[ \t\r\n]+", " ", row.value)
+        text = re.sub(r"[ \t\r\n]+", " ", row.value.replace("\xa0", " ") if named and not named.repeats else row.value)
         return row._replace(value=text.lower() if "lower-case" in test.template else text)
 
     def _repeated(self, side: Side, path: str) -> str:
@@ -342,7 +343,11 @@ class RuleForm:
         return possible[0]
 
 
+def _label(side: Side, path: str) -> str:
+    return side.labels.get(path) or label_of(path)
+
+
 def _path(path: str) -> str:
-    if path and not _PATH.fullmatch(path):
+    if path and not PATH.fullmatch(path):
         raise InvalidFieldError(f"{path[:100]!r} is no field")
     return path

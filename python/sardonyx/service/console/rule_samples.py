@@ -2,75 +2,39 @@
 
 from __future__ import annotations
 
-import json
 from collections import Counter
-from collections.abc import Collection, Mapping, Sequence
-from contextlib import suppress
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
-from itertools import count, groupby, islice
+from itertools import islice
 
-from pydantic import TypeAdapter
-
-from sardonyx.errors import DocumentError
+from sardonyx import _core
+from sardonyx.errors import DocumentError, EvaluationError
 from sardonyx.fields.drafts import Draft, Value
 from sardonyx.inputs.envelopes import root_name
-from sardonyx.profiles import Profile
+from sardonyx.profiles.display import formatted
 from sardonyx.service.accounts.account import Account
 from sardonyx.service.accounts.backtesting import holding
 from sardonyx.service.accounts.rules import label_of
-from sardonyx.service.accounts.searches import Formats
+from sardonyx.service.accounts.vocabulary import Vocabulary, vocabularies
+from sardonyx.service.console.picker import MOST_PATHS, Choice, Occurrence, Picker, Prefixes, occurrences
+from sardonyx.service.console.source_text import as_text, lines
+from sardonyx.service.joins.details.rule_comments import NAMED
 from sardonyx.service.joins.details.wording import short
 from sardonyx.store.records import StoredDocument
 from sardonyx.store.scope import NOTICES, prefix_in
 
-__all__ = ["FEED_ROOTS", "Prefixes", "Sample", "Samples", "likely_request"]
+__all__ = ["FEED_ROOTS", "Sample", "Samples", "likely_request"]
 
 FEED_ROOTS = ("rss", "RDF", "Channel", "feed")
 _OFFERED = 30
-_MOST_VALUES = 500
+_LISTED_PATHS = 40
+"""With more paths than this, the menus list only the values that the user has picked."""
+_EXAMPLE_CHARACTERS = 200
 _LARGEST_BYTES = 8_000_000
 _GLANCED_BYTES = 256 * 1024
 """The root of a larger document is not looked at, unless the document is chosen."""
 _CANDIDATES = 5
 """Documents among which one with the root of a saved rule is looked for."""
-_BINDINGS = TypeAdapter(dict[str, str | list[str]])
-
-
-class Prefixes:
-    """Gives each namespace a prefix of its own, which stays the same while a form is filled in.
-
-    A namespace that a profile knows gets the profile's prefix, which also covers the other versions of the format.
-    """
-
-    def __init__(self, kept: str, profile: Profile | None) -> None:
-        """`kept` is an earlier result of `json`, and `profile` that of the stream."""
-        self.bound: dict[str, str | Sequence[str]] = {}
-        with suppress(ValueError):
-            self.bound |= _BINDINGS.validate_json(kept or "{}")
-        for usual in (Formats.of(profile).namespaces, *(Profile.load(name).prefixes() for name in Profile.names())):
-            self.bound |= {prefix: uris for prefix, uris in usual.items() if prefix not in self.bound}
-
-    def of(self, uri: str, own: str) -> str:
-        """The prefix for a URI that a document binds to `own`."""
-        listed = {prefix: [uris] if isinstance(uris, str) else uris for prefix, uris in self.bound.items()}
-        exact = (prefix for prefix, uris in listed.items() if uri in uris)
-        alike = (prefix for prefix, uris in listed.items() if any(_covers(each, uri) for each in uris))
-        if (known := next(exact, None) or next(alike, None)) is not None:
-            return known
-        own = "ns" if own in ("sx", "xs", "fn") else own  # the query languages bind these
-        free = next(
-            each for each in (f"{own}{number if number > 1 else ''}" for number in count(1)) if each not in listed
-        )
-        self.bound[free] = uri
-        return free
-
-    def json(self, used: Collection[str]) -> str:
-        """Some of the prefixes, for a hidden field."""
-        return json.dumps({prefix: uris for prefix, uris in self.bound.items() if prefix in used})
-
-
-def _covers(pattern: str, uri: str) -> bool:
-    return pattern.endswith("*") and uri.startswith(pattern[:-1])
 
 
 @dataclass(slots=True)
@@ -78,10 +42,18 @@ class Sample:
     """The documents that one side of a rule offers, and the fields of the chosen one."""
 
     offered: list[StoredDocument]
+    stream: str = ""
     number: int | None = None
     """None for a pasted document, or if there is none."""
     root: str = ""
     values: dict[str, Value] = field(default_factory=dict)
+    """By path, including the named fields."""
+    text: str = ""
+    vocabulary: Vocabulary | None = None
+    has_type: bool = False
+    """Whether the document has one of the vocabulary's types."""
+    units: dict[str, str] = field(default_factory=dict)
+    """The currency of each named amount; empty if the document states none."""
     notes: list[str] = field(default_factory=list)
     error: str | None = None
     roots: dict[int, str] = field(default_factory=dict)
@@ -92,14 +64,51 @@ class Sample:
         root = self.roots.get(document.number) if title == document.document_id else None
         return f"<{root}> {title}" if root else title
 
-    def groups(self) -> list[tuple[str, list[tuple[str, str]]]]:
-        """The options of a menu: by the path of an element, each of its fields with its label."""
-        rows = [(_parent(path), path, short(value.example, 40) or "(empty)") for path, value in self.values.items()]
-        order = {parent: at for at, (parent, *_) in reversed(list(enumerate(rows)))}
-        return [
-            (parent or label_of(self.root), [(path, f"{_name(path)}: {text}") for _, path, text in own])
-            for parent, own in groupby(sorted(rows, key=lambda row: order[row[0]]), lambda row: row[0])
-        ]  # fmt: skip
+    def groups(self, labels: Mapping[str, str], chosen: str, use: str) -> dict[str, dict[str, str]]:
+        """The options of a menu, by group and path. `use` is `key`, `summand` or `path`, which is a condition's."""
+        named = {
+            path: _option(entry.label, formatted(self._example(path), entry.type, self.units.get(path, "")))
+            for path, entry in (self.vocabulary.fields if self.vocabulary else {}).items()
+            if {"key": entry.can_be_key, "summand": entry.type == "number"}.get(use, True)
+        }
+        picked = {path: _option(label, self._example(path)) for path, label in labels.items()}
+        groups = {"Named fields": named, "Your fields": picked}
+        listed = self.values if self.vocabulary is None and len(self.values) <= _LISTED_PATHS else ()
+        for path in (*listed, chosen):
+            if path and path not in named and path not in picked:
+                groups.setdefault(self._group(path), {})[path] = _option(_name(path), self._example(path))
+        return {group: options for group, options in groups.items() if options}
+
+    def occurrences(self, prefixes: Prefixes) -> list[Occurrence]:
+        """The values that can be clicked."""
+        return occurrences(self.text, self.root, (path for path in self.values if not path.startswith(NAMED)), prefixes)
+
+    def picker(self, prefixes: Prefixes) -> Picker:
+        """The document with its clickable values."""
+        choices = [
+            Choice(start, at, self._group(path), _option(_name(path), node.value))
+            for path, node, start, at in self.occurrences(prefixes)
+        ]
+        return Picker(*lines(self.text, is_dense="\n" not in self.text.strip()), choices)
+
+    def adopt(self, vocabulary: Vocabulary, document: _core.Document | None) -> None:
+        """Add the named fields, with the values of a document as their examples."""
+        self.vocabulary, self.has_type = vocabulary, document is None or bool(vocabulary.types_of(document))
+        for path, named in vocabulary.fields.items():
+            example = "" if document is None else vocabulary.first_text(document, named.paths)[:_EXAMPLE_CHARACTERS]
+            self.values[path] = Value(path, "decimal" if named.type == "number" else "string", example, "")
+            if named.has_unit:
+                self.units[path] = "" if document is None else short(vocabulary.first_text(document, named.unit_paths))
+
+    def _example(self, path: str) -> str:
+        return self.values[path].example if path in self.values else ""
+
+    def _group(self, path: str) -> str:
+        return _parent(path) or label_of(self.root) or "Other fields"
+
+
+def _option(label: str, example: str) -> str:
+    return f"{label}: {short(example, 40)}" if example.strip() else label
 
 
 def _split(path: str) -> tuple[list[str], list[str]]:
@@ -130,7 +139,7 @@ class Samples:
         """
         account = self._account
         newest = account.documents(stream=stream or None, limit=_OFFERED)
-        sample = Sample([each for each in newest if stream or each.stream != prefix_in(each.stream) + NOTICES])
+        sample = Sample([each for each in newest if stream or each.stream != prefix_in(each.stream) + NOTICES], stream)
         if pasted.strip():
             return self._read(sample, pasted)
         small = (each.number for each in sample.offered if each.size <= _GLANCED_BYTES)
@@ -143,12 +152,20 @@ class Samples:
             alike = (each for each in sample.offered if roots.get(each.number) == label_of(root))
             chosen = next((it for it in islice(alike, _CANDIDATES) if self._stored(Sample([]), it).root == root), None)
         if chosen is None and (document or not root):  # a saved rule does not take the fields of other documents
-            others = (each for each in sample.offered if other_root and roots.get(each.number) != label_of(other_root))
+            other_kind = _kind(label_of(other_root))
+            others = (each for each in sample.offered if other_root and _kind(roots.get(each.number)) != other_kind)
             chosen = next(others, None) or next(iter(sample.offered), None)
         if chosen is not None:
             self._stored(sample, chosen)
             sample.notes += _other_roots(sample.root, roots)
         return sample
+
+    def adopt_profile(self, sample: Sample, name: str) -> None:
+        """Give a sample without a document the named fields of a profile, since a rule over them needs no example."""
+        candidates = vocabularies(self._account.profile(sample.stream))
+        vocabulary = next((candidate for candidate in candidates if candidate.profile.name == name), None)
+        if vocabulary is not None and self._prefixes.agree_with(vocabulary.profile):
+            sample.adopt(vocabulary, None)
 
     def _stored(self, sample: Sample, document: StoredDocument) -> Sample:
         sample.number = document.number
@@ -159,19 +176,33 @@ class Samples:
             return self._read(sample, self._account.payloads([document.number]).get(document.number, b""))
 
     def _read(self, sample: Sample, payload: bytes | str) -> Sample:
-        draft = Draft(self._account.owner.budget().limits, self._prefixes.of)
+        limits = self._account.owner.budget().limits
+        draft, payload = Draft(limits, self._prefixes.of), payload.strip() if isinstance(payload, str) else payload
         try:
-            draft.add(payload.strip() if isinstance(payload, str) else payload)
-        except DocumentError as error:
+            draft.add(payload)
+            self._read_named_fields(sample, _core.Document.parse(payload, limits.for_core()))
+        except (DocumentError, EvaluationError) as error:
             sample.error = f"the document cannot be read: {error}"
             return sample
         values = list(draft.values())
-        sample.root, sample.values = draft.roots[0], {each.path: each for each in values[:_MOST_VALUES]}
-        if draft.is_cut_short or len(values) > _MOST_VALUES:
+        sample.root, sample.text = draft.roots[0], payload if isinstance(payload, str) else as_text(payload)
+        sample.text = sample.text.replace("\r\n", "\n")  # browsers send either, and a click names an offset
+        sample.values |= {value.path: value for value in values[:MOST_PATHS]}
+        if draft.is_cut_short or len(values) > MOST_PATHS:
             sample.notes.append(
-                "The menus lack some fields of this document. Paste it without the parts that you do not need."
+                "Some values of this document cannot be picked. Paste it without the parts that you do not need."
             )
         return sample
+
+    def _read_named_fields(self, sample: Sample, document: _core.Document) -> None:
+        candidates = vocabularies(self._account.profile(sample.stream))
+        if (vocabulary := next((found for found in candidates if found.recognises(document)), None)) is None:
+            return
+        if self._prefixes.agree_with(vocabulary.profile):
+            sample.adopt(vocabulary, document)
+        else:
+            title = vocabulary.profile.title
+            sample.notes.append(f"The fields of “{title}” are not offered: this rule binds their prefixes differently.")
 
 
 def likely_request(account: Account, newest: Sequence[StoredDocument]) -> StoredDocument | None:
@@ -181,15 +212,19 @@ def likely_request(account: Account, newest: Sequence[StoredDocument]) -> Stored
     kinds: dict[tuple[str | None, str | None], list[StoredDocument]] = {}
     for each in small:
         if (root := root_name(payloads.get(each.number, b""))) not in FEED_ROOTS:
-            kinds.setdefault((each.stream, root), []).append(each)
+            kinds.setdefault((each.stream, _kind(root)), []).append(each)
     return min(islice(kinds.values(), 2), key=lambda own: own[-1].number)[0] if kinds else None
 
 
+def _kind(root: str | None) -> str | None:
+    """The root by which requests are told from replies. An invoice in one syntax is no reply to one in another."""
+    return "Invoice" if root in ("CreditNote", "CrossIndustryInvoice") else root
+
+
 def _other_roots(root: str, roots: Mapping[int, str]) -> list[str]:
-    """Invoices come in two syntaxes, and feeds in three."""
-    for family in (("Invoice", "CreditNote", "CrossIndustryInvoice"), ("rss", "RDF", "feed")):
-        others = Counter(each for each in roots.values() if each in family and each != label_of(root))
-        if others and label_of(root) in family:
-            names = " and ".join(f"<{name}> ({number})" for name, number in others.items())
-            return [f"This rule reads only <{label_of(root)}>. Make further rules for the recent {names}."]
-    return []
+    """Feeds come in several syntaxes, and have no named fields that would cover them all."""
+    others = Counter(other for other in roots.values() if other in FEED_ROOTS and other != label_of(root))
+    if not others or label_of(root) not in FEED_ROOTS:
+        return []
+    names = " and ".join(f"<{name}> ({number})" for name, number in others.items())
+    return [f"This rule reads only <{label_of(root)}>. Make further rules for the recent {names}."]

@@ -23,6 +23,7 @@ from sardonyx.service.console import joins
 from sardonyx.service.console.drawing import drawn
 from sardonyx.service.console.hints import ignored_area, offer_of, why_none
 from sardonyx.service.console.rendering import Pages, place, route_class
+from sardonyx.service.console.rule_coverage import coverage_of
 from sardonyx.service.console.summary import streams
 from sardonyx.service.joins.details.describer import duration
 from sardonyx.service.notices.notices import TIE, has_tie
@@ -145,6 +146,7 @@ def router(service: Service, pages: Pages) -> APIRouter:
             known=known,
             alert=alert_of(account, known),
             rule=rule_of(account, known),
+            coverage=coverage_of(account, known),
             offer=offer_of(known.subscription, has_matches),
             endpoint=None if known.endpoint is None else account.endpoint(known.endpoint),
             matches=matches,

@@ -36,12 +36,13 @@ from sardonyx.service.accounts.account import Account
 from sardonyx.service.accounts.backtesting import alone, cautions
 from sardonyx.service.accounts.editing import edit
 from sardonyx.service.console.clauses import essential
-from sardonyx.service.console.conditions import Condition, conditions_of, marks, with_condition
+from sardonyx.service.console.conditions import conditions_of, marks, with_condition
 from sardonyx.service.console.drawing import Drawing, drawn
 from sardonyx.service.console.hints import Offer, ignored_area, offer_of, search_instead, why_none
 from sardonyx.service.console.joins import loss_by
+from sardonyx.service.console.picker import Choice, Picker
 from sardonyx.service.console.rendering import Pages, place, route_class
-from sardonyx.service.console.source_text import Line, Mark, as_text, lines
+from sardonyx.service.console.source_text import Mark, as_text, lines
 from sardonyx.service.console.summary import streams
 from sardonyx.store import Delivery
 from sardonyx.store.records import Backtest, StoredDocument, StoredSubscription
@@ -109,9 +110,7 @@ class Answer:
     parts: list[Part] = field(default_factory=list)
     value_lines: dict[str, tuple[int, ...]] = field(default_factory=dict)
     """Where the values stand that a part compares."""
-    lines: list[Line] = field(default_factory=list)
-    left_out: int = 0
-    conditions: list[Condition] = field(default_factory=list)
+    picker: Picker | None = None
     error: SardonyxError | None = None
     """What is wrong with the query or the area."""
     document_error: SardonyxError | None = None
@@ -159,7 +158,7 @@ def router(pages: Pages) -> APIRouter:
             return await trial.save(request, fields)
         if button == "search":
             fields = await asyncio.to_thread(trial.as_search, fields)
-        if isinstance(value, str):
+        if isinstance(value, str) and value:
             fields.condition = value
         if button == "add" or value is not None:
             fields = await asyncio.to_thread(trial.with_condition, fields)
@@ -297,7 +296,10 @@ class Trial:
         text = self._text(fields, self._profile(fields))
         offered = conditions_of(text, self._draft(fields).namespaces)
         chosen = next((each for each in offered if str(each.start) == fields.condition), None)
-        return fields if chosen is None else replace(fields, query=with_condition(fields.query, chosen), condition="")
+        if chosen is None:
+            return fields
+        prefixes = f"{fields.prefixes.strip()}\n{_as_lines(chosen.new_prefixes)}".strip()
+        return replace(fields, query=with_condition(fields.query, chosen), prefixes=prefixes, condition="")
 
     def as_search(self, fields: Fields) -> Fields:
         """The fields with a query that searches for the words which were typed."""
@@ -396,8 +398,10 @@ class Trial:
                     self._note_suppression(answer, fields, document, number)
             except (DocumentError, EvaluationError) as error:
                 answer.document_error = error
-            answer.conditions = conditions_of(text, draft.namespaces or (profile.prefixes() if profile else None))
-        answer.lines, answer.left_out = lines(text, found)
+            namespaces = draft.namespaces or (profile.prefixes() if profile else None)
+            offered = conditions_of(text, namespaces) if fields.is_filter else []
+            choices = [Choice(offer.start, offer.at, offer.element, offer.text) for offer in offered]
+            answer.picker = Picker(*lines(text, found), choices)
         return answer
 
     def _note_suppression(self, answer: Answer, fields: Fields, document: Document, number: int) -> None:

@@ -51,12 +51,13 @@ document.querySelector("#try #stream")?.addEventListener("input", () => {
   form.addEventListener("input", (event) => {
     if (event.target.matches("[data-reloads]")) event.target.addEventListener("input", (same) => same.stopPropagation(), { once: true });
   }, true);
-  // Enter clicks the first button of a form. After the address, people expect it to save.
+  // Enter clicks the first button of a form. After the address, people expect it to save, and after a field's name to use it.
   document.getElementById("show-matches").addEventListener("click", (event) => {
-    if (event.detail || !document.activeElement.closest("#where")) return;
+    const part = document.activeElement.closest("#where, .naming");
+    if (event.detail || !part) return;
     event.preventDefault();
     event.stopImmediatePropagation();
-    form.elements.do.click();
+    (part.id === "where" ? form.elements.do : part.querySelector(".main")).click();
   }, true);
 })();
 

@@ -9,7 +9,9 @@ from sardonyx import _core
 from sardonyx.errors import SardonyxError
 from sardonyx.joins.outline import JoinOutline, Node
 from sardonyx.model import Notification, Subscription
+from sardonyx.profiles.display import formatted
 from sardonyx.service.contracts.transports import Pair
+from sardonyx.service.joins.details.rule_comments import RuleComment, comment_in
 from sardonyx.settings import Limits
 
 __all__ = ["Key", "Wording", "short"]
@@ -38,11 +40,13 @@ _FUNCTIONS = {
 class Wording:
     """Writes the summaries for one subscription, such as "No ship followed order 7".
 
-    Names come from the query's outline. Values come from the notification's key, its result or its document, and are
-    omitted if they cannot be read, so no document causes an error. Not thread-safe.
+    Names come from a rule's comment, or else from the query's outline. Values come from the notification's key, its
+    result or its document, and are omitted if they cannot be read, so no document causes an error. Not thread-safe.
     """
 
     def __init__(self, subscription: Subscription, outline: JoinOutline, limits: Limits) -> None:
+        self._comment = comment_in(subscription.query)
+        outline = outline if self._comment is None else _with_labels(outline, self._comment)
         self._subscription, self._outline, self._limits = subscription, outline, limits.for_core()
         self._keys = [*dict.fromkeys(outline.keys)][:_MAX_OPERANDS]
         self._matched_blocks = outline.blocks[:-1] if outline.is_absence else outline.blocks
@@ -80,11 +84,11 @@ class Wording:
             for node, values in zip(self._keys, key, strict=False)
         ]
         whose = f" for {', '.join(named)}" if named else ""
-        stated = [f"is {short(total)}" if total else "has no value" for total in totals]
+        stated = [f"is {self._amount(total)}" if total else "has no value" for total in totals]
         if len(outline.comparisons) == 1:
             ((_, operator, number),) = outline.comparisons
             is_fewer = operator == "<" and outline.aggregates[0][0] == "count"
-            threshold = f"{'fewer than' if is_fewer else _OPERATORS[operator]} {short(number)}"
+            threshold = f"{'fewer than' if is_fewer else _OPERATORS[operator]} {self._amount(number)}"
         else:
             threshold = short(outline.having or "", _CONDITION_CHARACTERS)
         if stated and len(stated) in (1, len(names)):
@@ -118,6 +122,9 @@ class Wording:
         values = {node: texts[0] for node, texts in found.items() if len(texts) == 1}
         return Pair(self._describe_change(subject, values) or self._describe_condition(subject, values), sides)
 
+    def _amount(self, number: str) -> str:
+        return short(number if self._comment is None else formatted(number, "number", self._comment.total_unit))
+
     def _describe_change(self, subject: str, values: Mapping[Node, str]) -> str | None:
         """Describe the changed values, if `NEXT` compares the same nodes in both documents."""
         if self._outline.operators != ("next",):
@@ -148,10 +155,11 @@ class Wording:
         known = [(node, values) for node, values in zip(self._keys, key, strict=True) if any(values)]
         if not known:
             return None
-        subject, others = short(known[0][0].names[0]), []
+        subject = noun = short(known[0][0].names[0])
+        others = []
         for node, values in known:
             shown = " or ".join([*values[:_MAX_VALUES], *["…"] * (len(values) > _MAX_VALUES)])
-            is_subject_block = node.block == known[0][0].block and " " not in subject
+            is_subject_block = node.block == known[0][0].block and subject == noun
             if is_subject_block and (len(node.names) == 1 or _label(node).lower() in _IDENTIFIERS):
                 subject += f" {shown}"
             else:
@@ -178,6 +186,22 @@ class Wording:
         assert isinstance(nodes, list)
         values = [short(value) for value in dict.fromkeys(node["value"] for node in nodes)]
         return [] if len(nodes) == _MAX_NODES_READ and len(values) <= _MAX_VALUES else values[: _MAX_VALUES + 1]
+
+
+def _with_labels(outline: JoinOutline, comment: RuleComment) -> JoinOutline:
+    """The outline of a rule, with its document types and labels in the place of element names."""
+    types = {0: comment.documents.type, 1: comment.replies.type if comment.replies else ""}
+    blocks = tuple(block._replace(name=types.get(number) or block.name) for number, block in enumerate(outline.blocks))
+
+    def labelled(node: Node, path: str) -> Node:
+        label = comment.documents.label(path)
+        return node._replace(names=(blocks[0].name, *([label] if label else node.names[1:])))
+
+    return outline._replace(
+        blocks=blocks,
+        keys=tuple(labelled(node, comment.documents.key) for node in outline.keys),
+        aggregates=tuple((name, node and labelled(node, comment.summand)) for name, node in outline.aggregates),
+    )
 
 
 def _aggregate(function: str, operand: Node | None, root: str) -> str:

@@ -1,0 +1,165 @@
+"""The inputs of the rule form: as a browser has sent them, for a new rule, or for a saved rule."""
+
+from __future__ import annotations
+
+import json
+from dataclasses import dataclass, field
+from itertools import islice, zip_longest
+from typing import Any
+
+from starlette.datastructures import ImmutableMultiDict
+
+from sardonyx.service.accounts.account import Account
+from sardonyx.service.accounts.rule_queries import MOST_CONDITIONS
+from sardonyx.service.accounts.rules import PATH, TESTS, Condition, Rule, Selection
+from sardonyx.service.console.rule_samples import likely_request
+from sardonyx.store.scope import NOTICES, prefix_in
+
+__all__ = ["KINDS", "ONE_SYNTAX", "Naming", "RuleFields", "Side"]
+
+KINDS = {"filter": "Field values", "absence": "Missing reply", "total": "Total"}
+ONE_SYNTAX = "-"
+"""As the type of a side: the documents with its root element."""
+_LABEL_CHARACTERS = 40
+_MOST_LABELS = 100
+
+
+@dataclass(frozen=True, slots=True)
+class Naming:
+    """A value that was clicked, with the name and the use that the user gives it."""
+
+    path: str
+    label: str
+    value: str
+    use: str
+    """`key`, `summand`, or `path` for a condition."""
+
+
+@dataclass(slots=True)
+class Side:
+    """What somebody chose for the documents of a rule, or for their replies."""
+
+    prefix: str
+    """Begins the names of its controls."""
+    stream: str = ""
+    document: str = ""
+    pasted: str = ""
+    root: str = ""
+    """The root element from which its paths start."""
+    key: str = ""
+    rows: list[Condition] = field(default_factory=list)
+    profile: str = ""
+    """The profile whose named fields it uses."""
+    type: str = ""
+    """A document type of that profile, or `ONE_SYNTAX`; empty for the default."""
+    currency: str = ""
+    labels: dict[str, str] = field(default_factory=dict)
+    """The names that the user has given to paths."""
+    clicked: str = ""
+    """The offset of the value that has just been clicked."""
+    named: Naming | None = None
+    """The value that has just been named."""
+
+    @classmethod
+    def of(cls, given: ImmutableMultiDict[str, Any], prefix: str) -> Side:
+        """Rows without a field and a value are left out."""
+
+        def text(name: str) -> str:
+            return _text(given.get(prefix + name))
+
+        columns = (map(_text, given.getlist(prefix + name)) for name in Condition._fields)
+        rows = [Condition(*row) for row in zip_longest(*columns, fillvalue="") if row[0] or row[2]]
+        paths, names = (map(_text, given.getlist(prefix + name)) for name in ("labelled", "label"))
+        pairs = islice(zip(paths, map(_label, names), strict=False), _MOST_LABELS)
+        naming = Naming(text("picked"), _label(text("picked_name")), text("picked_value"), text("picked_use"))
+        return cls(
+            prefix, text("stream"), text("document"), text("pasted"), text("root"), text("key"),
+            rows[: MOST_CONDITIONS + 1], text("profile"), text("type"), _label(text("currency")),
+            labels={path: label for path, label in pairs if label and PATH.fullmatch(path)},
+            clicked=text("pick") or text("pick_menu") if prefix + "pick" in given else "",
+            named=naming if prefix + "use" in given else None,
+        )  # fmt: skip
+
+    @classmethod
+    def saved(cls, selection: Selection | None, prefix: str) -> Side:
+        """The side of a saved rule."""
+        if selection is None:
+            return cls(prefix)
+        return cls(
+            prefix, selection.stream or "", "", "", selection.root, selection.key, list(selection.conditions),
+            selection.vocabulary.profile.name if selection.vocabulary else "", selection.type or ONE_SYNTAX,
+            selection.currency, dict(selection.labels),
+        )  # fmt: skip
+
+
+@dataclass(slots=True)
+class RuleFields:
+    """What somebody typed and chose."""
+
+    kind: str
+    documents: Side
+    replies: Side
+    window: str = "1"
+    unit: str = "d"
+    aggregate: str = "sum"
+    summand: str = ""
+    comparison: str = "above"
+    threshold: str = ""
+    notation: str = ""
+    namespaces: str = ""
+    """JSON."""
+    earlier: str = ""
+    """How long before its request a reply still counts. Empty: as long as the window for a payment, otherwise 0."""
+
+    @classmethod
+    def of(cls, given: ImmutableMultiDict[str, Any]) -> RuleFields | None:
+        """The fields of a form; None for an alert that looks for words."""
+        if given.get("kind") not in KINDS:
+            return None
+        names = (name for name in cls.__dataclass_fields__ if name not in ("documents", "replies"))
+        own = {name: _text(given[name]) for name in names if name in given}
+        return cls(documents=Side.of(given, ""), replies=Side.of(given, "reply_"), **own)
+
+    @classmethod
+    def new(cls, account: Account, kind: str, stream: str, document: int | None) -> RuleFields:
+        """The fields of a new rule, in the stream of a stored document; by default of the newest one or request."""
+        found = account.documents(stream=stream or None, numbers=None if document is None else [document])
+        found = [each for each in found if each.stream != NOTICES and not prefix_in(each.stream)]
+        first = (likely_request(account, found) if kind == "absence" else None) or next(iter(found), None)
+        stream, number = (stream, "") if first is None else (first.stream or "", str(first.number))
+        reply_stream = _likely_reply_stream(account, stream) if kind == "absence" else stream
+        return cls(kind, Side("", stream, number), Side("reply_", reply_stream))
+
+    @classmethod
+    def saved(cls, rule: Rule) -> RuleFields:
+        """The fields of a saved rule."""
+        return cls(
+            rule.kind, Side.saved(rule.documents, ""), Side.saved(rule.replies, "reply_"), rule.window, rule.unit,
+            rule.aggregate, rule.summand, rule.comparison, rule.threshold,
+            rule.notation if _reads_numbers(rule) else "", json.dumps(dict(rule.namespaces)), rule.earlier or "0",
+        )  # fmt: skip
+
+    @property
+    def sides(self) -> list[Side]:
+        """Those that its kind has."""
+        return [self.documents, self.replies] if self.kind == "absence" else [self.documents]
+
+
+def _text(value: object) -> str:
+    return value.strip() if isinstance(value, str) else ""
+
+
+def _label(text: str) -> str:
+    return "".join(filter(str.isprintable, " ".join(text[:_LABEL_CHARACTERS].split())))
+
+
+def _likely_reply_stream(account: Account, stream: str) -> str:
+    """For a stream of invoices, the first stream of bank messages. Otherwise the stream itself."""
+    formats = {name: profile.name for name in account.streams if (profile := account.profile(name))}
+    banks = (name for name, profile_name in formats.items() if profile_name == "camt")
+    return next(banks, stream) if formats.get(stream) == "ubl" else stream
+
+
+def _reads_numbers(rule: Rule) -> bool:
+    sides = filter(None, (rule.documents, rule.replies))
+    return any(TESTS[each.test].operand == "number" for side in sides for each in side.conditions)
