@@ -39,6 +39,7 @@ SELECTION = [
     "pipeline/test_remote.py::test_a_stream_follows_generations_that_are_published_to_a_uri",
     "pipeline/test_remote.py::test_remote_files_give_the_rows_of_local_ones",
     "pipeline/test_reruns.py",
+    "reading/",
     "column/test_shipping.py",
     "pipeline/test_tuning.py",
     "test_versions.py::test_subscriptions_in_a_dataframe",

@@ -10,7 +10,7 @@ import pyarrow.compute as pc
 from sardonyx.errors import SettingsError
 from sardonyx.fields.declarations import Field, each_field
 
-__all__ = ["Explosion"]
+__all__ = ["Explosion", "beside_parents"]
 
 _PART_BYTES = 16 * 1024 * 1024
 
@@ -76,14 +76,14 @@ def _exploded(table: pa.Table, steps: Sequence[Field]) -> Iterator[pa.Table]:
         return
     step, at = steps[0], table.column_names.index(steps[0].name)
     values, table = table.column(at).combine_chunks(), table.remove_column(at)
-    for rows, own in _beside_parents(table, *_elements(values)) if step.is_array else [(table, values)]:
+    for rows, own in beside_parents(table, *_elements(values)) if step.is_array else [(table, values)]:
         added = list(zip(step.members, own.flatten(), strict=True)) if step.members else [(step, own)]
         columns, names = rows.columns, rows.column_names
         columns[at:at], names[at:at] = [column for _, column in added], [each.name for each, _ in added]
         yield from _exploded(pa.table(columns, names), steps[1:])
 
 
-def _beside_parents(table: pa.Table, parents: pa.Array, values: pa.Array) -> Iterator[tuple[pa.Table, pa.Array]]:
+def beside_parents(table: pa.Table, parents: pa.Array, values: pa.Array) -> Iterator[tuple[pa.Table, pa.Array]]:
     """The rows `parents`, which ascend, with their `values`; in parts of one row, or of at most `_PART_BYTES`."""
     if not len(parents):
         return
@@ -94,8 +94,8 @@ def _beside_parents(table: pa.Table, parents: pa.Array, values: pa.Array) -> Ite
         yield rows.take(pc.subtract(parents, first)), values
         return
     half = len(parents) // 2
-    yield from _beside_parents(table, parents[:half], values[:half])
-    yield from _beside_parents(table, parents[half:], values[half:])
+    yield from beside_parents(table, parents[:half], values[:half])
+    yield from beside_parents(table, parents[half:], values[half:])
 
 
 def _check_distinct(columns: Sequence[Field]) -> None:
@@ -112,6 +112,8 @@ def _elements(arrays: pa.ListArray) -> tuple[pa.Array, pa.Array]:
     ends = pc.cumulative_sum(pc.max_element_wise(lengths, pa.scalar(1, pa.int32())))
     offsets = pa.concat_arrays([pa.array([0], pa.int32()), ends])
     parents = pa.ListArray.from_arrays(offsets, pa.nulls(offsets[-1].as_py())).value_parent_indices()
+    if pc.min(lengths).as_py():
+        return parents, arrays.flatten()
     is_element = pc.greater(lengths, 0).take(parents)
     places = pc.subtract(pc.cumulative_sum(is_element.cast(pa.int64())), 1)
     return parents, arrays.flatten().take(pc.if_else(is_element, places, None))

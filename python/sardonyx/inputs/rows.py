@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 import codecs
+import errno
 import gzip
 import json
 import os
 import zlib
 from collections.abc import Iterable, Iterator
-from typing import Any, NamedTuple
+from contextlib import nullcontext
+from typing import IO, Any, NamedTuple
 
 import pyarrow as pa
 
@@ -21,7 +23,9 @@ _JSON = (".jsonl", ".ndjson", ".jsonl.gz", ".ndjson.gz")
 _TABLES = (*_JSON, ".parquet")
 _LINES_ADVICE = "; if each line is a JSON document, use --record '*' --limit json_documents=true"
 _ROWS = 256
-"""Rows of Parquet that are read at a time."""
+"""Rows of Parquet that are read at a time, unless they are large."""
+_BUFFER_BYTES = 64 * 1024
+"""Without a buffer, PyArrow holds a whole column of a row group in memory."""
 _RUN_BYTES = 2 * 1024 * 1024
 _RUN_ROWS = 8192
 _TEXT = (pa.string(), pa.large_string())
@@ -31,6 +35,35 @@ class RowName(str):
     """`FILE:ROW`, as the id of a document that has none of its own."""
 
     __slots__ = ()
+
+
+class DocumentColumns(NamedTuple):
+    """The names of the columns that hold the documents of a table, and their ids."""
+
+    payload: str = "payload"
+    document_id: str = "document_id"
+
+    def among(self, names: Iterable[str]) -> dict[str, str]:
+        """For each attribute of `Document` that a table has, the name of its column.
+
+        Raises `ValueError` if the table lacks a column that was named in place of a default.
+        """
+        present = list(names)
+        if missing := [name for default, name in self._asdict().items() if name != default and name not in present]:
+            raise ValueError(f"there is no column {missing[0]!r}, only {', '.join(present)}")
+        wanted = {name: name for name in Document.__slots__ if name not in self} | self._asdict()
+        return {attribute: name for attribute, name in wanted.items() if name in present}
+
+
+DEFAULT_COLUMNS = DocumentColumns()
+
+
+class RowGroups(NamedTuple):
+    """Consecutive row groups of a Parquet file."""
+
+    groups: range
+    rows: range
+    """The numbers of their rows, from 1."""
 
 
 class Rows(NamedTuple):
@@ -84,19 +117,46 @@ def read_many(name: str, stream: str | None) -> Iterator[Document | DeadLetter]:
     return each_document(read_runs(name, stream))
 
 
-def read_runs(name: str, stream: str | None) -> Iterator[Document | DeadLetter | Rows]:
-    """The same, but the rows of Parquet stay in Arrow."""
+def read_runs(
+    name: str,
+    stream: str | None,
+    file: IO[bytes] | None = None,
+    columns: DocumentColumns = DEFAULT_COLUMNS,
+    part: RowGroups | None = None,
+) -> Iterator[Document | DeadLetter | Rows]:
+    """The same, but the rows of Parquet stay in Arrow.
+
+    An open, seekable `file` is read instead of the path `name`. Its I/O errors are raised, to allow a retry.
+    """
+    first = 1 if part is None else part.rows.start
     try:
-        if name.lower().endswith(".parquet"):
-            first = 1
-            for columns in _gathered(_parquet(name)):
-                yield Rows(name, stream, first, columns)
-                first += len(columns)
+        if is_parquet(name):
+            for batch in _gathered(_parquet(name, file, columns, part)):
+                yield Rows(name, stream, first, batch)
+                first += len(batch)
         else:
-            for number, row in _json_lines(name):
-                yield _document(row, f"{name}:{number}", stream, _LINES_ADVICE)
-    except (OSError, EOFError, zlib.error, pa.ArrowException) as error:
-        yield DeadLetter.of(MissingPayloadError(str(error), document_id=name))
+            for number, row in _json_lines(name, file):
+                yield _document(_renamed(row, columns), f"{name}:{number}", stream, _LINES_ADVICE)
+    except (OSError, EOFError, ValueError, zlib.error, pa.ArrowException) as error:
+        if file is not None and isinstance(error, OSError) and error.errno not in (None, errno.EINVAL):
+            raise
+        place = "" if part is None else f"rows {first} to {part.rows.stop - 1}: "
+        yield DeadLetter.of(MissingPayloadError(f"{place}{error}", document_id=name))
+
+
+def is_parquet(name: str) -> bool:
+    """Whether a file is taken for Parquet, by its name."""
+    return name.lower().endswith(".parquet")
+
+
+def _renamed(row: Any, columns: DocumentColumns) -> Any:
+    """The value of a JSON line with the default names for its `columns`, or the reason why it has none."""
+    if columns == DEFAULT_COLUMNS or not isinstance(row, dict):
+        return row
+    try:
+        return {attribute: row[name] for attribute, name in columns.among(row).items()}
+    except ValueError as error:
+        return error
 
 
 def read_lines(
@@ -126,9 +186,12 @@ def _document(row: Any, place: str, stream: str | None, advice: str) -> Document
         return DeadLetter.of(MissingPayloadError(f"not a document: {error}", document_id=place))
 
 
-def _json_lines(name: str) -> Iterator[tuple[int, Any]]:
+def _json_lines(name: str, given: IO[bytes] | None) -> Iterator[tuple[int, Any]]:
     """The number of each line from 1, with its value or the reason why it has none; blank lines are skipped."""
-    with gzip.open(name) if name.lower().endswith(".gz") else open(name, "rb") as file:
+    with (
+        open(name, "rb") if given is None else nullcontext(given) as raw,
+        gzip.open(raw) if name.lower().endswith(".gz") else nullcontext(raw) as file,
+    ):
         for number, line in enumerate(file, 1):
             if line.strip():
                 yield number, _json(line)
@@ -141,18 +204,28 @@ def _json(line: bytes) -> Any:
         return ValueError(f"not JSON: {error}")
 
 
-def _parquet(name: str) -> Iterator[pa.RecordBatch]:
+def _parquet(
+    name: str, given: IO[bytes] | None, columns: DocumentColumns, part: RowGroups | None
+) -> Iterator[pa.RecordBatch]:
     import pyarrow.parquet  # slow to import
 
     # As bytes, because names need not be UTF-8. Spark writes times that count nanoseconds, which Python's do not.
     with (
-        pa.OSFile(os.fsencode(name)) as raw,
-        pyarrow.parquet.ParquetFile(raw, coerce_int96_timestamp_unit="us") as file,
+        pa.OSFile(os.fsencode(name)) if given is None else nullcontext(given) as raw,
+        pyarrow.parquet.ParquetFile(
+            raw, coerce_int96_timestamp_unit="us", buffer_size=_BUFFER_BYTES, pre_buffer=False
+        ) as file,
     ):
-        columns = [column for column in file.schema_arrow.names if column in Document.__slots__]
-        for batch in file.iter_batches(_ROWS, columns=columns):
-            batch.validate(full=True)  # writers such as Spark do not check that strings are UTF-8
-            yield _in_microseconds(batch)
+        names = columns.among(file.schema_arrow.names)
+        for number in range(file.num_row_groups) if part is None else part.groups:
+            group = file.metadata.row_group(number)
+            count = min(_RUN_BYTES * group.num_rows // max(group.total_byte_size, 1) + 1, _ROWS)
+            for batch in file.iter_batches(count, [number], list(names.values()), use_threads=False):
+                batch.validate(full=True)  # writers such as Spark do not check that strings are UTF-8
+                is_renamed = columns != DEFAULT_COLUMNS
+                yield _in_microseconds(
+                    batch.select([*names.values()]).rename_columns(list(names)) if is_renamed else batch
+                )
 
 
 def _in_microseconds(batch: pa.RecordBatch) -> pa.RecordBatch:

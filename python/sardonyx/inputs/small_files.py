@@ -37,12 +37,15 @@ class SmallFiles:
     def _buffer(self) -> memoryview:
         return memoryview(pa.allocate_buffer(_RUN_BYTES + self._most_bytes)).cast("B")
 
-    def add(self, name: str) -> bool:
-        """Read a regular file. False if it needs the general reader: it is large, packed, empty or unreadable."""
+    def add(self, name: str, path: str | None = None) -> bool:
+        """Read a regular file. False if it needs the general reader: it is large, packed, empty or unreadable.
+
+        `name` is the id of the document, and by default also the path.
+        """
         start = self._ends[-1]
         room = self._buffer[start : start + self._most_bytes]
         try:
-            descriptor = os.open(name, os.O_RDONLY)
+            descriptor = os.open(path or name, os.O_RDONLY)
             try:
                 size = os.readv(descriptor, [room])
                 if not size or os.read(descriptor, 1):

@@ -1,6 +1,7 @@
 """Sardonyx on Apache Spark: the same subscriptions and answers, for DataFrames and streams of your own.
 
-Needs PySpark 3.5 or later, see docs/install.md. `matcher` makes a column function of subscriptions:
+Needs PySpark 3.5 or later, see docs/install.md. `read` makes a DataFrame of files. For the documents in a table or
+a topic, `matcher` makes a column function of subscriptions:
 
     from sardonyx.spark import matcher, notification_rows
 
@@ -32,6 +33,7 @@ if TYPE_CHECKING:
     from sardonyx.spark.pipeline.runner import BatchReport, run_pipeline
     from sardonyx.spark.pipeline.settings import PipelineSettings, SinkSettings, SourceSettings
     from sardonyx.spark.publishing.each_batch import publish_each_batch
+    from sardonyx.spark.reading.api import read
     from sardonyx.spark.streams.each_batch import match_each_batch
     from sardonyx.spark.streams.own_readers import skipped_files
 
@@ -54,6 +56,7 @@ _PLACES = {
     "notification_rows": "column.functions",
     "prepare": "column.population",
     "publish_each_batch": "publishing.each_batch",
+    "read": "reading.api",
     "read_results": "pipeline.results",
     "record_rows": "inputs.records",
     "run_pipeline": "pipeline.runner",
@@ -79,6 +82,7 @@ __all__ = [
     "notification_rows",
     "prepare",
     "publish_each_batch",
+    "read",
     "read_results",
     "record_rows",
     "run_pipeline",

@@ -21,7 +21,15 @@ from sardonyx.model import DeadLetter
 from sardonyx.reports import MatchReport
 from sardonyx.tables.layouts import DEAD_LETTERS, Layout, NamedRows
 
-__all__ = ["Converted", "Converter", "document_letters", "document_rows", "field_tally", "parsed_rows"]
+__all__ = [
+    "Converted",
+    "Converter",
+    "bounded_batches",
+    "document_letters",
+    "document_rows",
+    "field_tally",
+    "parsed_rows",
+]
 
 _BATCH_CELLS = 2_000_000
 """A batch has at most so many documents times fields, since a null takes memory too."""
@@ -60,10 +68,7 @@ class Converter:
 
     def convert(self, batches: Iterable[Batch], broker: Broker) -> Iterator[Converted]:
         """Convert batches, in parts if large, with the limits and threads of a broker, which counts the repairs."""
-        most_rows = min(_BATCH_CELLS // len(list(each_field(self.fields._columns))) + 1, _BATCH_DOCUMENTS)
-        for batch in batches:
-            for start in range(0, len(batch), most_rows):
-                yield self._convert(batch.slice(start, most_rows), broker)
+        return (self._convert(batch, broker) for batch in bounded_batches(batches, self.fields))
 
     def _convert(self, batch: Batch, broker: Broker) -> Converted:
         documents, streams = batch.for_matching()
@@ -86,6 +91,14 @@ class Converter:
         errors = pa.concat_tables([pa.Table.from_pylist(rows, schema), report.field_errors], promote_options="default")
         documents, *others = errors.sort_by("document").select(schema.names).columns
         return pa.table([batch.ids().take(documents), *others], schema=_DEAD_LETTERS_SCHEMA)
+
+
+def bounded_batches(batches: Iterable[Batch], fields: Fields | None) -> Iterator[Batch]:
+    """The batches, in parts if their columns of fields would take much memory."""
+    columns = 1 if fields is None else len(list(each_field(fields._columns)))
+    most_rows = min(_BATCH_CELLS // columns + 1, _BATCH_DOCUMENTS)
+    for batch in batches:
+        yield from (batch.slice(start, most_rows) for start in range(0, len(batch), most_rows))
 
 
 def parsed_rows(report: MatchReport) -> pa.Array:

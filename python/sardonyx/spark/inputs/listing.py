@@ -16,7 +16,7 @@ from sardonyx.spark.hadoop import is_glob
 from sardonyx.spark.jvm.files import write_listing
 from sardonyx.system.storage.copies import TemporaryPath
 
-__all__ = ["ANY_FILE_AGE", "FILE_SOURCES", "Listed", "SourceFiles", "listing", "without_authority"]
+__all__ = ["ANY_FILE_AGE", "FILE_SOURCES", "WITHOUT_CHECKSUMS", "Listed", "SourceFiles", "listing", "without_authority"]
 
 FILE_SOURCES = ("avro", "binaryfile", "csv", "json", "orc", "parquet", "text", "xml")
 """The formats, in lower case, whose files Spark finds by listing folders."""
@@ -27,6 +27,9 @@ ANY_FILE_AGE = {"maxFileAge": "36500000d"}
 Spark's log in the checkpoint keeps every file whatever its age, and a restart loads all of it. So an existing stream
 repeats nothing under this option, and takes up the files that it has ignored.
 """
+
+WITHOUT_CHECKSUMS = {"fs.file.impl": "org.apache.hadoop.fs.RawLocalFileSystem", "fs.file.impl.disable.cache": "true"}
+"""Hadoop fails on a local file with a colon in its name when it looks for that file's checksum."""
 
 _AUTHORITY = re.compile(r"[A-Za-z][A-Za-z0-9+.-]*:(?://[^/]*)?")
 

@@ -13,7 +13,6 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from itertools import groupby, starmap
 from typing import Any
-from urllib.parse import urlsplit
 
 import pyarrow as pa
 import pyarrow.compute as pc
@@ -32,11 +31,11 @@ from sardonyx.settings import Limits
 from sardonyx.spark.accumulators import logging_on_driver
 from sardonyx.spark.column.population import local_dtd
 from sardonyx.spark.inputs.chunks import ListedFile, chunk_rows, reassembled
+from sardonyx.spark.inputs.local_files import is_about_file, settled_times, without_scheme
 from sardonyx.spark.interpreters import for_workers
 from sardonyx.spark.portability import Py4JError, is_connect
 from sardonyx.spark.schemas import REASON, arrow_type
 from sardonyx.spark.task_overhead import reduce_task_overhead
-from sardonyx.system.growing import wait_for_writer
 
 __all__ = ["SplitTask", "document_rows", "record_rows"]
 
@@ -90,6 +89,7 @@ def document_rows(
 ) -> DataFrame:
     """`record_rows` with the options of `SplitTask`. Remote files need `chunks`, their `chunk_rows`."""
     options |= {"extract": reader.extract, "trims": reader.trims, "needs_all_values": reader.needs_all_values}
+    options |= {"by_offset": reader.by_offset, "needs_records": reader.needs_records}
     task = SplitTask(reader.record, path, reader.limits.model_dump(), reader.entities, chunks is not None, **options)
     # Spark compares nullability, and the task's columns are all nullable, also those of literals.
     fields = [StructField(field.name, field.dataType, True, field.metadata) for field in files.schema.fields]
@@ -125,12 +125,15 @@ class SplitTask:
     """A column that has the content type of `content`."""
     needs_all_values: bool = False
     """Whether values outside the records, and files without records, are dead letters."""
+    needs_records: bool = False
+    by_offset: bool = False
 
     def __call__(self, batches: Iterable[pa.RecordBatch]) -> Iterator[pa.RecordBatch]:
         """The documents of all files of one task, in order."""
         reduce_task_overhead()
         reader = FileReader(self.record, self.entities, Limits(**self.limits), self.extract, self.trims)
-        reader = replace(reader, needs_records=self.needs_all_values, needs_all_values=self.needs_all_values)
+        reader = replace(reader, by_offset=self.by_offset, needs_all_values=self.needs_all_values)
+        reader = replace(reader, needs_records=self.needs_records or self.needs_all_values)
         listed = (ListedFile(files, row) for files in batches for row in range(files.num_rows))
         runs: list[tuple[int, Item | Records]] = []
         files, size = None, 0
@@ -168,13 +171,12 @@ class SplitTask:
 
     def _local_runs(self, reader: FileReader, path: str) -> Iterator[Item | Records]:
         try:
-            path = _local(path)
+            path = without_scheme(path)
             if self.waits:
-                status = wait_for_writer(path)
-                self._note_opened(path, (status.st_mtime_ns // 10**6, status.st_ctime_ns))
+                self._note_opened(path, settled_times(path))
             file = open(path, "rb")  # noqa: SIM115
         except (OSError, ValueError) as error:  # a path can be no path at all
-            if self.record is None and isinstance(error, OSError) and not _is_about_file(error, path):
+            if self.record is None and isinstance(error, OSError) and not is_about_file(error, path):
                 raise
             yield reader.failure(unreadable(str(error)))
             return
@@ -187,12 +189,13 @@ class SplitTask:
         for are_items, group in groupby(runs, lambda each: isinstance(each[1], Item)):
             own = list(group)
             parts += [_item_columns(*zip(*own, strict=True))] if are_items else starmap(_record_columns, own)
-        rows, members, records, payloads, errors = map(pa.concat_arrays, zip(*parts, strict=True))
+        rows, members, records, offsets, payloads, errors = map(pa.concat_arrays, zip(*parts, strict=True))
         columns = {name: files[name].take(rows) for name in files.schema.names if name != self.content}
         columns |= {"record": records, "payload": payloads, "error": errors}
         if self.suffix is not None:
             numbered = pc.binary_join_element_wise(members, records.cast(pa.string()), "#")
-            columns[self.suffix] = pc.coalesce(numbered, members)
+            located = pc.binary_join_element_wise(members, offsets.cast(pa.string()), "@")
+            columns[self.suffix] = pc.coalesce(located, numbered, members)
         elif any(run.member for _, run in runs):
             text = columns[self.path].type
             columns[self.path] = pc.binary_join_element_wise(
@@ -211,12 +214,13 @@ def _bounded(runs: Iterable[Item | Records]) -> Iterator[Item | Records]:
 
 
 def _item_columns(rows: Sequence[int], items: Sequence[Item]) -> list[pa.Array]:
-    """The file's row, the member, the record, the payload and the error of each item."""
-    members, records, payloads, _offsets = zip(*items, strict=True)
+    """The file's row, the member, the record, the offset, the payload and the error of each item."""
+    members, records, payloads, offsets = zip(*items, strict=True)
     return [
         pa.array(rows, pa.int64()),
         pa.array(members, pa.string()),
         pa.array(records, pa.int64()),
+        pa.array(offsets, pa.int64()),
         pa.array([each if isinstance(each, bytes) else None for each in payloads], pa.binary()),
         pa.array([None if isinstance(each, bytes) else _reason(each) for each in payloads], arrow_type(REASON)),
     ]
@@ -226,21 +230,8 @@ def _record_columns(row: int, run: Records) -> list[pa.Array]:
     """The same for a run of records."""
     count = len(run.payloads)
     same = [pa.repeat(pa.scalar(row, pa.int64()), count), pa.repeat(pa.scalar(run.member, pa.string()), count)]
-    return [*same, run.numbers(), run.payloads, pa.nulls(count, arrow_type(REASON))]
-
-
-def _local(path: str) -> str:
-    if path.startswith("file:/") and not path.startswith("file://"):  # Spark's form; parsing costs as much as reading
-        return path.removeprefix("file:")
-    parts = urlsplit(path)
-    if parts.scheme not in ("", "file") or (parts.scheme and parts.netloc):
-        raise ValueError(f"{path}: this session reads local or mounted files only; other URIs need classic Spark")
-    return path.removeprefix("file:")
-
-
-def _is_about_file(error: OSError, path: str) -> bool:
-    """False if this executor lacks the mount, which is no fault of the document."""
-    return isinstance(error, FileNotFoundError | PermissionError) and os.access(os.path.dirname(path), os.X_OK)
+    offsets = pa.nulls(count, pa.int64()) if run.offsets is None else run.offsets.cast(pa.int64())
+    return [*same, run.numbers(), offsets, run.payloads, pa.nulls(count, arrow_type(REASON))]
 
 
 def _reason(error: DocumentError) -> dict[str, Any]:

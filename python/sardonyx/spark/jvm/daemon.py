@@ -18,6 +18,7 @@ _PRELOADED = (
     "sardonyx.broker",
     "sardonyx.spark.column.task",
     "sardonyx.spark.inputs.records",
+    "sardonyx.spark.reading.task",
 )
 
 

@@ -15,7 +15,7 @@ from sardonyx.system.locations import redacted
 from sardonyx.system.storage.copies import TemporaryPath
 from sardonyx.system.storage.remote import SMALL_BYTES, Entry, FileSystem
 
-__all__ = ["HadoopFileSystem", "configuration"]
+__all__ = ["HadoopFileSystem", "configuration", "default_file_system", "given_settings"]
 
 _BUFFER_BYTES = 1024 * 1024
 _PURPOSE = "using Hadoop's file systems"
@@ -28,6 +28,23 @@ def configuration(spark: Any, options: Mapping[str, str] | None = None) -> Any:
     for name, value in (options or {}).items():
         made.set(name, value)
     return made
+
+
+@private(_PURPOSE)
+def default_file_system(spark: Any, options: Mapping[str, str]) -> str:
+    """The URI of the file system that Spark uses for a path without a scheme."""
+    return str(configuration(spark, options).get("fs.defaultFS", "file:///"))
+
+
+@private(_PURPOSE)
+def given_settings(spark: Any, options: Mapping[str, str], prefix: str) -> dict[str, str]:
+    """The settings of `configuration` that are not Hadoop's defaults and have a prefix, without that prefix."""
+    settings = configuration(spark, options)
+    defaults = java_class(spark, "org.apache.hadoop.conf.Configuration")(False)
+    defaults.addResource("core-default.xml")
+    given = settings.getPropsWithPrefix(prefix)
+    given.entrySet().removeAll(defaults.getPropsWithPrefix(prefix).entrySet())
+    return dict(given)
 
 
 class HadoopFileSystem(FileSystem):

@@ -7,14 +7,11 @@ import os
 from pyspark.sql import SparkSession
 
 from sardonyx.spark.hadoop import HadoopPath, escaped, is_glob
-from sardonyx.spark.inputs.listing import ANY_FILE_AGE, FILE_SOURCES, SourceFiles, without_authority
+from sardonyx.spark.inputs.listing import ANY_FILE_AGE, FILE_SOURCES, WITHOUT_CHECKSUMS, SourceFiles, without_authority
 from sardonyx.spark.pipeline.settings import SourceSettings
 from sardonyx.system.locations import uri_scheme
 
 __all__ = ["is_read_by", "resolved", "source_files"]
-
-_WITHOUT_CHECKSUMS = {"fs.file.impl": "org.apache.hadoop.fs.RawLocalFileSystem", "fs.file.impl.disable.cache": "true"}
-"""Hadoop fails on a local file with a colon in its name when it looks for that file's checksum."""
 
 
 def source_files(spark: SparkSession, source: SourceSettings) -> SourceFiles:
@@ -24,7 +21,7 @@ def source_files(spark: SparkSession, source: SourceSettings) -> SourceFiles:
     is_local = is_binary and (location is None or HadoopPath(spark, location, source.options).is_local)
     defaults = dict(ANY_FILE_AGE) if source.format.lower() in FILE_SOURCES else {}
     if is_binary:
-        defaults |= {"recursiveFileLookup": "true", **(_WITHOUT_CHECKSUMS if is_local else {})}
+        defaults |= {"recursiveFileLookup": "true", **(WITHOUT_CHECKSUMS if is_local else {})}
     if source.format == "kafka":  # Spark's default includes aborted records
         defaults["kafka.isolation.level"] = "read_committed"
         if "includeheaders" not in map(str.lower, source.options):

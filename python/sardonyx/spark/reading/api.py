@@ -1,0 +1,124 @@
+"""`read`: from files to a DataFrame in one call."""
+
+from __future__ import annotations
+
+import os
+import warnings
+from collections.abc import Iterable, Mapping
+from dataclasses import replace
+from typing import Any
+
+from pyarrow.fs import FileSystem
+from pyspark.sql import DataFrame, SparkSession
+
+from sardonyx.errors import SettingsError
+from sardonyx.fields import Fields, FieldSpec, given_fields
+from sardonyx.inputs.documents import FileReader
+from sardonyx.inputs.rows import DocumentColumns
+from sardonyx.model import check_stream
+from sardonyx.notification_ids import IdRule, NotificationIds
+from sardonyx.settings import BrokerSettings, Limits
+from sardonyx.spark.column.functions import Matcher
+from sardonyx.spark.column.population import given_limits, local_dtd, prepare
+from sardonyx.spark.column.shipping import ShippedIndex
+from sardonyx.spark.column.streams import input_streams
+from sardonyx.spark.column.task import MatchTask
+from sardonyx.spark.reading.documents import SplitReader
+from sardonyx.spark.reading.rows import FlatRows
+from sardonyx.spark.reading.sources import FileSource
+from sardonyx.spark.reading.storage import LocalStorage
+from sardonyx.spark.reading.task import ReadTask
+from sardonyx.spark.worker import IndexReference
+from sardonyx.tables.sources import path_list
+
+__all__ = ["read"]
+
+
+def read(
+    path: str | os.PathLike[str] | Iterable[str | os.PathLike[str]],
+    fields: Fields | Mapping[str, FieldSpec] | str | os.PathLike[str] | None = None,
+    *,
+    subscriptions: Any = None,
+    explode: str | None = None,
+    record: str | None = None,
+    streaming: bool = False,
+    stream: str | None = None,
+    payload: str = "payload",
+    document_id: str = "document_id",
+    error_column: str = "error",
+    dtd: str | os.PathLike[str] | None = None,
+    extract: str | None = None,
+    limits: Limits | None = None,
+    notification_ids: IdRule | None = None,
+    filesystem: FileSystem | None = None,
+    options: Mapping[str, str] | None = None,
+    spark: SparkSession | None = None,
+) -> DataFrame:
+    """Read XML files, archives, dumps or a Parquet column as a DataFrame of fields, notifications or both.
+
+        lines = read("invoices/", "fields.yaml", explode="lines")
+        lines.where("error IS NULL").groupBy("item").sum("amount")
+
+    **Input.** `path` is a file, a folder or a pattern, or several in one file system. Folders are read with their
+    subfolders, without names that start with a dot and markers such as `_SUCCESS`. In files named `*.parquet` or
+    `*.jsonl`, each row is a document, in the columns that `payload` and `document_id` name. `fields` is a `Fields`, its
+    mapping or its local YAML file. `subscriptions` and `notification_ids` are as for `matcher`, and `record`, `stream`,
+    `dtd`, `extract` and `limits` as for `sardonyx.read_documents`. `spark` is the active session by default.
+
+    **Rows.** There is a row for each document, with its `document_id` and its fields. With `subscriptions`, there is a
+    row for each notification instead, which adds `subscription_id`, `notification_id` and `result`. `explode` repeats
+    a row for each element of an array. As in `sardonyx convert`, an id is the path as you gave it, then `!/` and the
+    member of an archive, then `@` and the byte offset of a record.
+
+    **Errors.** Each error of a file, document, subscription or value is an extra row without fields. Its `error_column`
+    has `kind`, `message`, `line`, `column`, `field` and `value`, and is null in all other rows.
+
+    **Tasks.** This call lists the files, and divides them by the cores and `spark.sql.files.maxPartitionBytes`. It
+    cuts large Parquet files and uncompressed dumps, and runs a job that verifies the cuts of dumps. If a file changes
+    after it was cut, the query fails. Each action on the DataFrame reads the files again, with all fields.
+
+    **Storage.** The workers open local and mounted files, `s3a://` if the session has static keys and an endpoint or
+    region, and any `filesystem` of PyArrow that you give. Other URIs are read through Hadoop, which is slower. On
+    Spark Connect, that holds for all URIs without a `filesystem`, and each file must then fit into memory.
+
+    **Streams.** With `streaming`, the result is a stream of the new files in one folder or pattern, which continues
+    from its query's checkpoint. `options` are those of Spark's file sources, such as `maxFilesPerTrigger`. For streams,
+    such options and Hadoop, Spark lists the files. Then no file is cut, and Spark skips empty files and names that
+    start with `_`. Except on Spark Connect, this call logs the skipped files that exist already.
+
+    Raises `FileNotFoundError` if a path names nothing, what `prepare` raises, and `SettingsError` for a wrong argument
+    or a Delta table. For tables with a transaction log, use `field_reader` or `matcher`. Thread-safe.
+    """
+    paths = path_list(path)
+    typed = Fields.read(os.path.expanduser(fields)) if isinstance(fields, str | os.PathLike) else given_fields(fields)
+    if typed is None and subscriptions is None:
+        raise SettingsError("give fields, subscriptions or both; `sardonyx fields` drafts the fields from a sample")
+    if isinstance(subscriptions, Matcher):
+        raise SettingsError("subscriptions is a matcher; give its subscriptions, or what `prepare` returns for them")
+    if isinstance(stream, bool):
+        raise SettingsError("stream is the name of the documents' stream; to follow a folder, use streaming=True")
+    if stream is not None:
+        check_stream(stream)
+    if not isinstance(filesystem, FileSystem | None):
+        raise SettingsError("filesystem must be one of pyarrow.fs; for fsspec, use PyFileSystem(FSSpecHandler(...))")
+    layout = FlatRows(typed, explode, subscriptions is not None, error_column)
+    spark, limits = spark or SparkSession.active(), given_limits(limits)
+    source = FileSource(
+        spark, paths, {name: str(value) for name, value in (options or {}).items()}, filesystem, streaming
+    )
+
+    if record is None and typed is not None:
+        record = typed._record
+    reader = FileReader.of(record, local_dtd(dtd or BrokerSettings.from_environment().dtd, spark), limits, extract)
+    rescues = typed is not None and typed.rescued is not None
+    reader = replace(reader, by_offset=True, needs_records=True, needs_all_values=rescues)
+    documents = SplitReader(LocalStorage(), reader, stream, DocumentColumns(payload, document_id))
+
+    match = MatchTask(IndexReference.of(limits), ids=NotificationIds(notification_ids), fields=typed)
+    if subscriptions is not None:
+        population = prepare(subscriptions, limits=limits, spark=spark)
+        for warning in () if population is subscriptions else population.problems(with_joins=True):
+            warnings.warn(warning, stacklevel=2)
+        index = ShippedIndex(population.generation, limits).reference(spark)
+        match = replace(match, index=index, streams=input_streams(population.generation), areas=population.areas)
+    return source.rows(ReadTask(documents, match, layout))

@@ -1,0 +1,84 @@
+"""The flat rows of `read`, from the nested values of the matcher's column."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+
+import pyarrow as pa
+
+from sardonyx.errors import SettingsError
+from sardonyx.fields import Fields
+from sardonyx.fields.exploding import Explosion, beside_parents
+from sardonyx.spark.schemas import REASON, arrow_type, field_types
+from sardonyx.spark.worker import as_type, structs
+
+__all__ = ["FlatRows"]
+
+_NOTIFICATION = ("subscription_id", "notification_id", "result")
+_ERROR = pa.struct([*arrow_type(REASON), ("field", pa.string()), ("value", pa.string())])
+
+
+class FlatRows:
+    """A row for each document or notification, times the elements of `explode`, and a row for each error.
+
+    Immutable and picklable.
+    """
+
+    def __init__(self, fields: Fields | None, explode: str | None, has_subscriptions: bool, error_column: str) -> None:
+        """Raises `SettingsError` for a wrong `explode`, and if two columns would have one name."""
+        keys = ["document_id", *(_NOTIFICATION if has_subscriptions else ())]
+        self._explosion = Explosion(() if fields is None else fields._columns, explode, keys, "the rows have")
+        self._field_names = [] if fields is None else fields.schema.names
+        self._has_subscriptions, self._error_column = has_subscriptions, error_column
+        if error_column.lower() in map(str.lower, [*keys, *self._explosion.schema.names]):
+            raise SettingsError(f"the rows have a column {error_column!r} already; choose another error_column")
+        columns = [*((key, pa.string()) for key in keys), *self._explosion.schema, (error_column, _ERROR)]
+        self.schema = field_types(pa.schema(columns))
+        """Spark's type of the rows."""
+        self._arrow_schema = pa.schema(arrow_type(self.schema))
+
+    def __call__(self, documents: pa.RecordBatch) -> Iterator[pa.RecordBatch]:
+        """The rows for a result of `matched`, in parts of bounded size."""
+        ids, matches = documents.columns
+        errors = matches.field("error")
+        if errors.null_count < len(errors):
+            yield self._error_rows(ids.filter(errors.is_valid()), errors.drop_null())
+            ids, matches = documents.filter(errors.is_null()).columns
+        for table in self._results(ids, matches) if len(ids) else ():
+            for part in self._explosion(table):
+                for rows in part.to_batches():
+                    yield self._rows(dict(zip(rows.schema.names, rows.columns, strict=True)))
+        for member in ("undecided", "field_errors") if self._field_names else ("undecided",):
+            for parents, reasons in _with_elements(pa.table([ids], ["document_id"]), matches.field(member)):
+                yield self._error_rows(parents.column(0).combine_chunks(), reasons)
+
+    def _results(self, ids: pa.Array, matches: pa.StructArray) -> Iterator[pa.Table]:
+        values = matches.field("fields").flatten() if self._field_names else []
+        table = pa.table([ids, *values], ["document_id", *self._field_names])
+        if not self._has_subscriptions:
+            yield table
+            return
+        for rows, notifications in _with_elements(table, matches.field("notifications")):
+            yield pa.table([*rows.columns, *notifications.flatten()], [*rows.column_names, *_NOTIFICATION])
+
+    def _error_rows(self, ids: pa.Array, errors: pa.StructArray) -> pa.RecordBatch:
+        reasons = pa.RecordBatch.from_struct_array(errors)
+        columns = {"document_id": ids, self._error_column: structs(reasons, _ERROR)}
+        if "subscription_id" in reasons.schema.names:
+            columns["subscription_id"] = reasons["subscription_id"]
+        return self._rows(columns)
+
+    def _rows(self, columns: Mapping[str, pa.Array]) -> pa.RecordBatch:
+        """Rows of the schema, with nulls for the columns that are not given."""
+        count = len(columns["document_id"])
+        arrays = [
+            as_type(columns[field.name], field.type) if field.name in columns else pa.nulls(count, field.type)
+            for field in self._arrow_schema
+        ]
+        return pa.RecordBatch.from_arrays(arrays, schema=self._arrow_schema)
+
+
+def _with_elements(table: pa.Table, lists: pa.ListArray) -> Iterator[tuple[pa.Table, pa.Array]]:
+    """The elements of a column of lists, beside a copy of the table's row for each element."""
+    if len(elements := lists.flatten()):
+        yield from beside_parents(table, lists.value_parent_indices(), elements)

@@ -1,0 +1,146 @@
+"""Choosing who lists the files of `read`, and who opens them."""
+
+from __future__ import annotations
+
+import logging
+import os
+import re
+from collections.abc import Mapping, Sequence
+from dataclasses import replace
+from functools import partial
+from typing import Any
+
+from pyspark.errors import AnalysisException
+from pyspark.sql import DataFrame, SparkSession
+
+from sardonyx.errors import SettingsError
+from sardonyx.spark.hadoop import HadoopPath, escaped
+from sardonyx.spark.jvm.hadoop import default_file_system
+from sardonyx.spark.portability import Py4JError, is_connect
+from sardonyx.spark.reading.access import direct_storage
+from sardonyx.spark.reading.frames import over_splits, plan, run_lookups
+from sardonyx.spark.reading.listing import find_splits, located
+from sardonyx.spark.reading.locations import Location, locate
+from sardonyx.spark.reading.spark_listing import ListedTask, Transport, listed_files, listed_rows
+from sardonyx.spark.reading.splits import Split
+from sardonyx.spark.reading.storage import ArrowStorage, LocalStorage, Storage
+from sardonyx.spark.reading.table_logs import refuse_tables, table_folder
+from sardonyx.spark.reading.task import ReadTask
+from sardonyx.spark.streams.own_readers import skipped_files
+from sardonyx.system.locations import is_remote, redacted, uri_scheme
+
+__all__ = ["FileSource"]
+
+_FILE_SYSTEM = re.compile(r"[^/]*(?://[^/]*)?")
+_PASSWORD = re.compile(r"[^/]*://[^/@]*:(?![0-9]*/)[^@]*@")
+_SECRET_OPTION = re.compile(r"secret|password|token$|\.sas\.|\.key\b", re.IGNORECASE)
+_LOG = logging.getLogger("sardonyx")
+
+
+class FileSource:
+    """The paths of one call of `read`, on the driver."""
+
+    def __init__(
+        self, spark: SparkSession, paths: Sequence[str], options: Mapping[str, str], filesystem: Any, streaming: bool
+    ) -> None:
+        """Raises `SettingsError` for paths that cannot be read together, and for secrets that would be shown."""
+        if not (paths and all(paths)):
+            raise SettingsError("path is empty; give a file, a folder or a pattern")
+        if streaming and len(paths) > 1:
+            raise SettingsError("a stream reads one folder or pattern; for several, take the union of their streams")
+        if with_password := next(filter(_PASSWORD.match, paths), None):
+            raise SettingsError(
+                f"{redacted(with_password)} holds credentials, which would appear in the ids of documents; put them "
+                "into the session's configuration"
+            )
+        if streaming and (secret := next(filter(_SECRET_OPTION.search, options), None)):
+            raise SettingsError(f"Spark prints the options of a stream in its plan; set {secret} with spark.conf.set")
+        self._spark, self._paths, self._options, self._streaming = spark, paths, options, streaming
+        self._default = _default_file_system(spark, options)
+        self._has_jvm = self._default is not None
+        self._is_listed_by_spark = streaming or not all(name.startswith("fs.") for name in options)
+        if filesystem is not None and self._is_listed_by_spark and not all(map(uri_scheme, paths)):
+            raise SettingsError("Spark lists the files for a stream or for options, so give the path as a URI")
+        self._storage = self._direct_storage() if filesystem is None else ArrowStorage(filesystem)
+
+    def rows(self, task: ReadTask) -> DataFrame:
+        """The rows that a task makes of the files. Raises `FileNotFoundError`, `SettingsError` and `OSError`."""
+        if (storage := self._storage) is None:
+            locations = [locate(path, self._qualified, self._exists) for path in self._paths]
+            refuse_tables(_table_folders(locations), self._exists)
+            return self._listed_rows(task, locations, "chunks" if self._has_jvm else "content")
+        lookup = partial(_look_up, storage, self._paths, os.getcwd(), lists=not self._is_listed_by_spark)
+        ((locations, splits, warnings),) = run_lookups(self._spark, [lookup])
+        for warning in warnings:
+            _LOG.warning("%s", warning)
+        if isinstance(storage, LocalStorage):
+            files = {split.path for split in splits} if len(locations) > 1 else set()
+            storage = LocalStorage(tuple(location.root for location in locations if location.root not in files))
+        task = replace(task, source=replace(task.source, storage=storage, waits=self._streaming))
+        if self._is_listed_by_spark:
+            return self._listed_rows(task, locations, "direct")
+        return over_splits(self._spark, plan(self._spark, splits, task.source), task, task.layout.schema)
+
+    def _listed_rows(self, task: ReadTask, locations: Sequence[Location], transport: Transport) -> DataFrame:
+        try:
+            files = listed_files(self._spark, locations, self._options, streaming=self._streaming)
+            _ = files.schema  # Spark Connect resolves the paths only now
+        except AnalysisException as error:
+            if _is_missing_path(error):
+                raise FileNotFoundError(str(error).partition("\n")[0]) from None
+            raise
+        if self._has_jvm:
+            skipped_files(files)
+        return listed_rows(files, ListedTask(task, locations, transport), self._options)
+
+    def _direct_storage(self) -> Storage | None:
+        uris = [self._qualified(path) for path in self._paths]
+        systems = sorted({_FILE_SYSTEM.findall(uri)[0] if is_remote(uri) else "file:" for uri in uris})
+        if len(systems) > 1:
+            raise SettingsError(f"the paths are in {systems[0]} and in {systems[1]}; read each, and take the union")
+        if is_remote(uris[0]) and not (self._has_jvm and uris == list(self._paths)):
+            return None
+        return direct_storage(self._spark, uris[0], self._options)
+
+    def _qualified(self, path: str) -> str:
+        """As in Spark, a path without a scheme is in Hadoop's default file system."""
+        if uri_scheme(path) or not is_remote(self._default):
+            return path
+        return str(HadoopPath(self._spark, path or ".", self._options))
+
+    def _exists(self, uri: str) -> bool:
+        if self._has_jvm:
+            return HadoopPath(self._spark, uri, self._options).exists()
+        try:
+            return bool(self._spark.read.format("binaryFile").options(**self._options).load(escaped(uri)).schema)
+        except AnalysisException as error:
+            if _is_missing_path(error):
+                return False
+            raise
+
+
+def _default_file_system(spark: SparkSession, options: Mapping[str, str]) -> str | None:
+    """None if the JVM cannot be asked: on Spark Connect, and on platforms that restrict calls."""
+    try:
+        return None if is_connect(spark) else default_file_system(spark, options)
+    except Py4JError:
+        return None
+
+
+def _is_missing_path(error: AnalysisException) -> bool:
+    return "[PATH_NOT_FOUND]" in str(error)
+
+
+def _table_folders(locations: Sequence[Location]) -> list[str]:
+    return sorted({table_folder(location.root) for location in locations})
+
+
+def _look_up(
+    storage: Storage, paths: Sequence[str], directory: str, *, lists: bool
+) -> tuple[list[Location], list[Split], list[str]]:
+    """The locations of paths, and if it `lists` them, their files and the warnings of the listing."""
+    locations, warnings = [located(storage, path, directory) for path in paths], list[str]()
+    if lists:
+        return locations, find_splits(storage, locations, warnings.append), warnings
+    refuse_tables(_table_folders(locations), lambda path: storage.entry(path) is not None)
+    return locations, [], warnings

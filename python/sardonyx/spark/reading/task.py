@@ -1,0 +1,36 @@
+"""The work of one task of `read`."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+from dataclasses import dataclass
+
+import pyarrow as pa
+
+from sardonyx.inputs.file_batches import Batch
+from sardonyx.spark.column.task import MatchTask
+from sardonyx.spark.reading.documents import SplitReader
+from sardonyx.spark.reading.matching import matched
+from sardonyx.spark.reading.rows import FlatRows
+from sardonyx.spark.reading.splits import Split
+from sardonyx.tables.converter import bounded_batches
+
+__all__ = ["ReadTask"]
+
+
+@dataclass(frozen=True, slots=True)
+class ReadTask:
+    """Reads, matches and casts, with one parse of each document. Thread-safe and picklable."""
+
+    source: SplitReader
+    match: MatchTask
+    layout: FlatRows
+
+    def __call__(self, splits: Iterable[Split], now_us: int) -> Iterator[pa.RecordBatch]:
+        """The rows of some splits. `now_us` is the value of `current-dateTime()`."""
+        return self.rows(self.source.batches(splits), now_us)
+
+    def rows(self, batches: Iterable[Batch], now_us: int) -> Iterator[pa.RecordBatch]:
+        """The rows of documents that have been read."""
+        for documents in matched(self.match, bounded_batches(batches, self.match.fields), now_us, self.source.reader):
+            yield from self.layout(documents)

@@ -1,0 +1,179 @@
+"""The planner and the task of `read`, without a JVM."""
+
+from __future__ import annotations
+
+import io
+import pickle
+import random
+import shutil
+from contextlib import nullcontext
+from dataclasses import replace
+
+import pyarrow as pa
+import pyarrow.parquet as pq
+import pytest
+from pyarrow import fs
+
+pytest.importorskip("pyspark")
+from sardonyx import Fields, Limits, Subscription
+from sardonyx.errors import SettingsError
+from sardonyx.inputs.documents import FileReader
+from sardonyx.inputs.rows import DocumentColumns
+from sardonyx.spark import prepare, read
+from sardonyx.spark.column.task import MatchTask
+from sardonyx.spark.inputs.records import SplitTask
+from sardonyx.spark.reading.documents import SplitReader
+from sardonyx.spark.reading.listing import find_splits, located
+from sardonyx.spark.reading.planning import Cluster, plan_tasks
+from sardonyx.spark.reading.rows import FlatRows
+from sardonyx.spark.reading.spark_listing import ListedTask
+from sardonyx.spark.reading.splits import Split
+from sardonyx.spark.reading.storage import ArrowStorage, LocalStorage
+from sardonyx.spark.reading.task import ReadTask
+from sardonyx.spark.worker import IndexReference
+from tests.spark.reading.orders import FIELDS, SUBSCRIPTIONS, counted, expected, write_dump, write_inbox, write_table
+
+LOCAL, ARROW = LocalStorage(), ArrowStorage(fs.LocalFileSystem())
+each_storage = pytest.mark.parametrize("storage", [LOCAL, ARROW], ids=["local", "arrow"])
+
+
+class LocalIndex(IndexReference):
+    def path(self):
+        return nullcontext(self.file)
+
+
+def read_task(storage=LOCAL, fields=FIELDS, *, explode=None, record=None, subscriptions=None, **options):
+    index, typed = LocalIndex.of(Limits()), fields and Fields(fields)
+    if subscriptions:
+        generation = prepare(subscriptions).generation
+        index = LocalIndex.of(Limits(), str(generation.path), generation.content_hash)
+    source = SplitReader(storage, FileReader(record, by_offset=True, needs_records=True), **options)
+    return ReadTask(source, MatchTask(index, fields=typed), FlatRows(typed, explode, bool(subscriptions), "error"))
+
+
+def planned(task, path, task_bytes=1 << 27):
+    return plan_tasks(find_splits(task.source.storage, [str(path)], print), task.source, Cluster(2, task_bytes), print)
+
+
+def rows_of(task, tasks):
+    return [row for splits in tasks for batch in task(splits, 0) for row in batch.to_pylist()]
+
+
+@pytest.fixture(scope="module")
+def inbox(tmp_path_factory):
+    return write_inbox(tmp_path_factory.mktemp("inbox"))
+
+
+@each_storage
+@pytest.mark.parametrize("explode", [None, "lines"])
+@pytest.mark.parametrize("subscriptions", [None, SUBSCRIPTIONS])
+def test_rows_equal_those_of_convert_and_broker(inbox, storage, explode, subscriptions):
+    task = read_task(storage, explode=explode, subscriptions=subscriptions)
+    task = replace(task, match=replace(task.match, output_bytes=10_000))
+    task, tasks = pickle.loads(pickle.dumps((task, planned(task, inbox))))
+    assert counted(rows_of(task, tasks)) == expected(inbox, explode=explode, subscriptions=subscriptions)
+
+
+@each_storage
+@pytest.mark.parametrize(("name", "write"), [("a.parquet", write_table), ("a.xml", write_dump)])
+def test_a_large_file_is_cut_and_must_not_change_afterwards(tmp_path, storage, name, write):
+    write(path := tmp_path / name, 1000)
+    task = read_task(storage, record="order")
+    tasks = pickle.loads(pickle.dumps(planned(task, path, 2000)))
+    assert len(tasks) >= 3
+    assert counted(rows_of(task, tasks)) == expected(path, record="order")
+    write(path, 1001)
+    with pytest.raises(OSError, match="has changed since it was divided"):
+        rows_of(task, tasks[1:])
+
+
+@pytest.mark.parametrize("transport", ["direct", "content"])
+def test_files_that_spark_lists_have_the_same_rows(inbox, monkeypatch, transport):
+    monkeypatch.chdir(inbox)
+    files = [{"path": f"file:{path}", "now_us": 0, "content": path.read_bytes()} for path in inbox.rglob("*.*")]
+    for path in (".", "**/*.xml"):
+        batches = ListedTask(read_task(), [located(LOCAL, path)], transport)([pa.RecordBatch.from_pylist(files)])
+        assert counted(row for batch in batches for row in batch.to_pylist()) == expected(path)
+
+
+def test_records_that_pass_through_the_jvm_have_the_same_offsets():
+    task = SplitTask("r", "path", {}, suffix="suffix", content="content", by_offset=True, needs_records=True)
+    (rows,) = task([pa.record_batch({"path": ["a", "b"], "content": ["<a><r/><r/></a>", "<b>1</b>"]})])
+    assert rows["suffix"].to_pylist() == ["@3", "@7", ""]
+
+
+def test_small_files_fill_all_slots_evenly():
+    splits = [Split(f"/{number}", str(number), 6000) for number in range(20_000)]
+    tasks = plan_tasks(splits, read_task().source, Cluster(4, 40_000_000), print)
+    assert [len(task) for task in tasks] == [2500] * 8
+    assert [split for task in tasks for split in task] == splits
+    assert plan_tasks([], read_task().source, Cluster(4, 1000), print) == []
+
+
+def test_a_vanished_file_is_a_row_but_a_missing_mount_fails_the_task(tmp_path):
+    (folder := tmp_path / "mount" / "day").mkdir(parents=True)
+    (folder / "a.xml").write_text("<order/>")
+    task = read_task(LocalStorage((str(folder.parent),)))
+    tasks = planned(task, folder.parent)
+    shutil.rmtree(folder)
+    for (row,) in (rows_of(task, tasks), rows_of(read_task(ARROW), tasks)):
+        assert (row["document_id"], row["error"]["kind"]) == (f"{folder}/a.xml", "missing_payload")
+        assert "No such file" in row["error"]["message"]
+    folder.parent.rmdir()
+    with pytest.raises(FileNotFoundError, match="every executor"):
+        rows_of(task, tasks)
+
+
+@pytest.mark.parametrize("name", ["packed.xml.gz", "two.zip", "table.parquet", "rows.jsonl"])
+def test_an_outage_is_not_taken_for_a_corrupt_file(inbox, name):
+    class Unreachable(io.BytesIO):
+        def read(self, _size):
+            raise OSError("connection reset")
+
+    class Store:
+        def open_input_file(self, path):
+            return pa.PythonFile(Unreachable((inbox / path).read_bytes()), "r")
+
+    with pytest.raises(OSError, match="connection reset"):
+        rows_of(read_task(ArrowStorage(Store())), [[Split(name, name)]])
+
+
+def test_named_columns_streams_and_failing_subscriptions(tmp_path):
+    columns = {"payload": [0, 0], "key": [1, 2], "xml": ["<a>1</a>", "<b/>"], "stream": ["own", None]}
+    pq.write_table(pa.table(columns), tmp_path / "a.parquet")
+    pq.write_table(pa.table({"xml": ["<a/>"]}), tmp_path / "b.parquet")
+    failing = Subscription("failing", "for $a in /a return <r>{$a idiv 0}</r>", "xquery")
+    subscriptions = [Subscription("eu", "/*", stream="eu"), failing]
+    task = read_task(fields=None, subscriptions=subscriptions, stream="eu", columns=DocumentColumns("xml", "key"))
+    rows = {row["subscription_id"]: row for row in rows_of(task, planned(task, tmp_path))}
+    assert (rows["eu"]["document_id"], rows["eu"]["error"]) == ("2", None)
+    assert (rows["failing"]["document_id"], rows["failing"]["notification_id"]) == ("1", None)
+    assert rows["failing"]["error"]
+    assert rows[None]["error"]["message"] == "there is no column 'key', only xml"
+
+
+def test_a_row_group_of_large_payloads_is_read_in_small_batches(tmp_path):
+    payloads = [random.Random(number).randbytes(500_000) for number in range(40)]
+    pq.write_table(pa.table({"payload": payloads}), path := tmp_path / "a.parquet", write_batch_size=1)
+    sizes = [len(run.columns) for run in read_task().source.runs([Split(str(path), path.name)])]
+    assert sum(sizes) == 40
+    assert max(sizes) <= 8
+
+
+@pytest.mark.parametrize(
+    ("arguments", "message"),
+    [
+        ({"fields": None}, "give fields, subscriptions or both"),
+        ({"fields": {"Error": "/a"}}, "choose another error_column"),
+        ({"fields": {"result": "/a"}, "subscriptions": []}, "field 'result'"),
+        ({"explode": "number"}, "one of the arrays lines"),
+        ({"stream": True}, "streaming=True"),
+        ({"streaming": True, "options": {"fs.s3a.secret.key": "x"}}, "set fs.s3a.secret.key with spark.conf.set"),
+        ({"path": []}, "path is empty"),
+        ({"path": ["a", "b"], "streaming": True}, "union of their streams"),
+        ({"path": "s3a://key:se/cret@lake/in"}, r"^s3a://\*\*\*@lake/in holds credentials"),
+    ],
+)
+def test_wrong_arguments_are_refused_before_spark_is_used(arguments, message):
+    with pytest.raises(SettingsError, match=message):
+        read(**{"path": "in", "fields": FIELDS} | arguments, spark=object())
