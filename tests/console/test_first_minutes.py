@@ -44,6 +44,6 @@ def test_alerts_of_a_feed_are_in_the_browser_after_one_command(
             "<info><severity>Severe</severity><headline>Hail in Port City</headline></info></alert>"
         )
         publish(service, "cap", "next", storm)
-        browser.wait_for("Hail in Port City", "#live li:first-child")
-        assert "1 subscription" in browser.find("#live li:first-child").text
+        browser.wait_for("Hail in Port City", "#live tr:first-child")
+        assert "1 alert" in browser.find("#live tr:first-child").text
         assert browser.errors() == []

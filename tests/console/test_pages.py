@@ -21,12 +21,13 @@ HOSTILE = (
 )
 TRIED = "//cap:info[cap:severity = 'Severe' and cap:urgency = 'Past']"
 LIVE_ALERTS = "/live?stream=alerts"
-"""The view of all streams also shows the notices that the service publishes a minute after its first dead letter."""
 
 PAGES = {
     "overview": "/",
     "matches": "/matches",
     "live": "/live",
+    "documents": "/documents?q=alert",
+    "upload": "/upload",
     "alert-form": "/alerts/new?words=thunderstorm",
     "document": "/documents/4",
     "try": f"/try?stream=alerts&document=4&area=47.6,9.3+20&query={TRIED}",
@@ -187,22 +188,22 @@ def test_the_live_view_pauses_and_goes_on(signed_in: Browser, service: Process) 
     signed_in.wait_for("Resume (1 new)", "#pause")
     assert "While it paused" not in signed_in.find("#live").text
     signed_in.find("#pause").click()
-    signed_in.wait_for("While it paused", "#live li:first-child")
+    signed_in.wait_for("While it paused", "#live tr:first-child")
     assert signed_in.errors() == []
 
 
 def test_the_live_view_can_leave_out_what_nobody_asked_for(signed_in: Browser, service: Process) -> None:
     signed_in.open(service.url + LIVE_ALERTS)
-    signed_in.find("input[name='matched']").click()
-    signed_in.find(".filter button").click()
-    signed_in.find("input[name='matched'][checked]")  # only the filtered page has this attribute
-    signed_in.wait_for("1 subscription", "#live")
+    signed_in.find("#show option[value='matched']").click()
+    signed_in.find("#search").click()
+    signed_in.find("#show option[value='matched'][selected]")  # only the filtered page has this attribute
+    signed_in.wait_for("press", "#live")
     assert "no match" not in signed_in.find("#live").text
     info = "<info><severity>{}</severity><event>{}</event></info>"
     alert = f"<alert xmlns='urn:oasis:names:tc:emergency:cap:1.2'>{info}</alert>"
     publish(service, "alerts", "minor", alert.format("Minor", "Drizzle"))
     publish(service, "alerts", "severe", alert.format("Severe", "Whirlwind"))
-    signed_in.wait_for("Whirlwind", "#live li:first-child")
+    signed_in.wait_for("Whirlwind", "#live tr:first-child")
     assert "Drizzle" not in signed_in.find("#live").text
 
 
@@ -210,16 +211,19 @@ def test_the_live_view_goes_on_after_an_interruption(signed_in: Browser, service
     signed_in.open(service.url + LIVE_ALERTS)
     alert = "<alert xmlns='urn:oasis:names:tc:emergency:cap:1.2'><note>{}</note></alert>"
     publish(service, "alerts", "before", alert.format("Before"))
-    signed_in.wait_for("Before", "#live li:first-child")
+    signed_in.wait_for("Before", "#live tr:first-child")
     window = signed_in.driver.current_window_handle
     signed_in.driver.switch_to.new_window("tab")  # a hidden page ends its stream
     publish(service, "alerts", "meanwhile", alert.format("Meanwhile"))
     signed_in.driver.close()
     signed_in.driver.switch_to.window(window)
     publish(service, "alerts", "after", alert.format("After"))
-    signed_in.wait_for("After", "#live li:first-child")
-    assert signed_in.texts("#live li a")[:3] == ["After", "Meanwhile", "Before"]
-    shown = [link.get_attribute("href") for link in signed_in.driver.find_elements(By.CSS_SELECTOR, "#live li a")]
+    signed_in.wait_for("After", "#live tr:first-child")
+    assert signed_in.texts("#live td:first-child > a")[:3] == ["After", "Meanwhile", "Before"]
+    shown = [
+        link.get_attribute("href")
+        for link in signed_in.driver.find_elements(By.CSS_SELECTOR, "#live td:first-child > a")
+    ]
     assert len(shown) == len(set(shown)), "nothing is there twice"
 
 

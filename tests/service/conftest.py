@@ -43,8 +43,11 @@ def stop_jobs(monkeypatch: pytest.MonkeyPatch, *names: str) -> None:
 
 @pytest.fixture(autouse=True)
 def _notices_on_request(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Notices about conditions are documents, so they come only when a test calls `Service.report_conditions`."""
-    stop_jobs(monkeypatch, "reporting conditions")
+    """Notices about conditions are documents, so they come only when a test calls `Service.report_conditions`.
+
+    Documents are indexed on request too, since that would add to the parses and statements that tests count.
+    """
+    stop_jobs(monkeypatch, "reporting conditions", "indexing documents")
 
 
 @pytest.fixture

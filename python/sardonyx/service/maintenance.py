@@ -78,6 +78,7 @@ class Maintenance:
             every(1, "firing deadlines", self.fire_deadlines, longest_pause=5),
             every(1, "checking the lock", keep_claim),
             every(15, "retrying confirmation requests", retry_confirmations),
+            every(10, "indexing documents", self.index_documents),
             every(60, "counting matches", self.watch),
             every(1, "retention", self.make_room),
             every(600, "retention and saving state", partial(self.tidy, _RUN_SECONDS)),
@@ -107,6 +108,11 @@ class Maintenance:
         """Make the notifications of joins that are due because time has passed."""
         if not self._stages.is_displaced:
             await self._publishing.pass_time(partial(asyncio.get_running_loop().call_soon_threadsafe, self._log.look))
+
+    async def index_documents(self) -> None:
+        """Extend the index of the page Documents, unless the room that is left is needed for publishing."""
+        if not self._stages.is_displaced and not await asyncio.to_thread(self._is_room_short):
+            await self._stages.document_index.catch_up()
 
     async def report_join_warnings(self) -> None:
         """Tell the owners of joins of the warnings about these joins."""

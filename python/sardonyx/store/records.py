@@ -168,6 +168,8 @@ class StoredDocument:
     """How many subscriptions it matched."""
     payload: bytes | None = None
     """The bytes as received; None in lists."""
+    is_sample: bool = False
+    """Whether it was uploaded as a sample or as history, and not published."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -34,10 +34,13 @@ __all__ = [
     "derived_document",
     "document",
     "document_alias",
+    "document_day",
+    "document_key",
     "endpoint",
     "feed",
     "former_subscription",
     "held_notification",
+    "indexed",
     "join_advance",
     "join_clock",
     "join_queue",
@@ -50,6 +53,7 @@ __all__ = [
     "pipeline",
     "pipeline_document",
     "pipeline_offset",
+    "sample",
     "seen",
     "shared_result",
     "single_watermark",
@@ -206,6 +210,51 @@ document_alias = Table(
 )
 """Hashes of the sender and id that an alert states and, after a `>`, of those that it refers to.
 The alias of the id that the alert is stored under may be empty."""
+
+document_key = Table(
+    "sardonyx_document_key",
+    metadata,
+    Column("document", NUMBER, primary_key=True, autoincrement=False),
+    Column("search_key", LargeBinary, index=True),
+    Column("day", Integer),
+)
+"""The number that a document states, without case and punctuation, and the ordinal of the date that it states.
+
+A foreign key would make PostgreSQL lock and write each document again, so retention deletes these rows itself."""
+
+document_day = Table(
+    "sardonyx_document_day",
+    metadata,
+    Column("is_stated", Boolean, primary_key=True),
+    Column("day", Integer, primary_key=True, autoincrement=False),
+    *(Column(name, NUMBER, nullable=False) for name in ("first_document", "last_document")),
+)
+"""The range of the documents that arrived on a day, or that state it. An undated document states its day of arrival."""
+
+indexed = Table(
+    "sardonyx_indexed",
+    metadata,
+    Column("profiles", Text, primary_key=True),
+    Column("last_document", NUMBER, nullable=False),
+)
+"""At most one row: how far `document_key` and `document_day` are complete, and a hash of the profiles behind them."""
+
+sample = Table(
+    "sardonyx_sample",
+    metadata,
+    Column("number", NUMBER, primary_key=True, autoincrement=False),
+    *(Column(name, Text, nullable=False) for name in ("owner", "stream", "digest", "document_id")),
+    Column("received_at", MOMENT, nullable=False),
+    Column("search_key", LargeBinary, index=True),
+    Column("day", Integer),
+    Column("payload", LargeBinary, nullable=False),
+    UniqueConstraint("owner", "stream", "digest"),
+    Index(None, "stream", "number"),
+)
+"""The documents that were uploaded without being published; see `store.samples`.
+
+`owner` is a tenant's prefix, or empty. `digest` is a hash of the payload. `search_key` and `day` are as in
+`document_key`."""
 
 alert_outline = Table(
     "sardonyx_alert_outline",

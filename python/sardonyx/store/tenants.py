@@ -202,7 +202,7 @@ def save(connection: sa.Connection, tenant: Tenant, now: datetime) -> Tenant:
 
 
 def delete_history(database: Database, scope: Scope) -> None:
-    """Delete a tenant's notifications, delivery attempts, dead letters and notices, some at a time."""
+    """Delete a tenant's notifications, delivery attempts, dead letters, notices and samples, some at a time."""
     last = sa.select(sa.func.max(_notification.number)).scalar_subquery()
     with database.writing() as connection:
         for table in (tables.former_subscription, tables.held_notification, tables.suppressed):
@@ -230,6 +230,7 @@ def _history(scope: Scope) -> Iterator[tuple[sa.Table, sa.ColumnElement[bool]]]:
     yield tables.dead_letter, scope.owns(tables.dead_letter.c.subscription_id)
     yield tables.attempt, scope.owns(tables.attempt.c.endpoint)
     yield tables.document, tables.document.c.stream == scope.prefix + NOTICES
+    yield tables.sample, tables.sample.c.owner == scope.prefix
 
 
 def delete(database: Database, tenant_id: str) -> None:

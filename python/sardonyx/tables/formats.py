@@ -101,6 +101,12 @@ class _JsonLines(Writer):
         self._file.write(joined_bytes(_core.concatenated([json_objects(rows), "\n"])))
 
 
+def spreadsheet_text(text: str, is_string: bool = True) -> str:
+    """A cell of CSV with an apostrophe wherever a formula could begin. Unless it `is_string`, it may have a sign."""
+    safe = _INNER_FORMULA.sub(r"\1'", text)
+    return f"'{safe}" if is_string and _FORMULA.match(text) else safe
+
+
 class _Csv(Writer):
     """CSV for spreadsheets: a byte order mark declares UTF-8, and no text can be taken for a formula."""
 
@@ -117,9 +123,7 @@ class _Csv(Writer):
         return [self._cell(text or "", is_string) for text in as_texts(values)]
 
     def _cell(self, text: str, is_string: bool = True) -> str:
-        safe = _INNER_FORMULA.sub(r"\1'", text)
-        if is_string and _FORMULA.match(text):
-            safe = f"'{safe}"
+        safe = spreadsheet_text(text, is_string)
         self.escaped_texts += safe != text
         return safe
 

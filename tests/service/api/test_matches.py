@@ -53,9 +53,9 @@ def test_matches_are_read_by_alert_and_by_page(site, monkeypatch):
 
     visitor = Visitor(site, user.key)
     first = html.fromstring(visitor.get("/matches?subscription=heron").text)
-    assert first.xpath("//ol/li[1]//mark/text()") == ["heron"]
+    assert first.xpath("//tbody/tr[1]//mark/text()") == ["heron"]
     second = html.fromstring(visitor.get(first.xpath("//a[@rel = 'next']/@href")[0]).text)
-    titles = [each for page in (first, second) for each in page.xpath("//ol/li/a/text()")]
+    titles = [each for page in (first, second) for each in page.xpath("//tbody/tr/td[1]/a/text()")]
     assert (titles, second.xpath("//a[@rel = 'next']")) == ([f"Day {n}" for n in range(30, -1, -1)], [])
 
     monkeypatch.setattr(matches, "_READ_BYTES", 2000)
@@ -80,7 +80,14 @@ def test_a_document_adds_no_markup_and_no_other_links(site):
     user.publish("shop", "order", f"<order><note>{escape(HOSTILE)}</note></order>")
     visitor, outside = Visitor(site, user.key), set()
     site.service.stages.publishing.conditions.about("feed", "news").event("source-loss", HOSTILE)
-    paths = ["/matches", "/subscriptions", "/subscriptions/all", "/notices", *(f"/documents/{n}" for n in range(1, 6))]
+    paths = [
+        "/documents",
+        "/matches",
+        "/subscriptions",
+        "/subscriptions/all",
+        "/notices",
+        *(f"/documents/{n}" for n in range(1, 6)),
+    ]
     paths += [f"/alerts/new?kind={kind}&document=5" for kind in ("filter", "absence", "total")]
     for page in (*map(visitor.get, paths), visitor.post("/alerts/new", words="more", stream="news")):
         (main,) = html.fromstring(page.text).xpath("//main")

@@ -68,6 +68,8 @@ def furnish(site):
     victim.publish("shop", "o1", "<order><sku>K</sku></order>")
     victim.publish("shop", "s1", "<ship><sku>K</sku></ship>")
     assert victim.ask("PUT", f"/v1/streams/shop/documents/{SECRET}-broken", f"<{SECRET}").status_code == 422
+    for user in (victim, operator):
+        user.ok("POST", "/upload", files={"files": (f"{SECRET}.xml", f"<a>{SECRET}</a>")}, data={"stream": "shop"})
     site.service.suspend({f"@{VICTIM}:{SECRET}-suspended": SECRET}, None)
     site.settle()
     assert victim.told(f"{SECRET}-pairs")
@@ -82,6 +84,7 @@ def holdings(operator):
     lists = ("subscriptions", "endpoints", "keys", "notifications", "dead-letters", "documents", "tenants", "sources")
     rows = [row for name in lists for row in operator.get(f"/v1/{name}?limit=1000")]
     rows.append(operator.get(f"/v1/channels/{SECRET}-operator"))
+    rows.append({"samples": operator.get("/documents.csv?show=samples")})
     varying = {"notifications", "usage", "match_count", "last_matched_at"}
     polled = {"status", "checked_at", "due_at", "failures", "error"}
     rows = [{name: row[name] for name in row.keys() - (polled if "address" in row else varying)} for row in rows]
@@ -119,6 +122,8 @@ def variants(positions):
         yield {"draft": {"query": JOIN, "language": "xscl"}, "payload": "<a/>", "others": [{"document": at + 1}]}
     yield {"title": "taken", "every_seconds": 3600, "edit": VALUES["source_id"][1], "checked": VALUES["source_id"][0]}
     yield {"search": SECRET[:-1], "q": SECRET[:-1], "after": 0, "matched": True}
+    yield {"q": SECRET[:-1], "since": "2000-01-01", "after": 0}
+    yield {"q": f"{SECRET}-1", "show": "samples", "after": 0}
     yield {"name": "other", "scopes": ["admin"], "tenant": VICTIM, "follow": True, "suspended": True, "after": 0}
     yield {"paused": True, "display_name": "other"}
 
@@ -219,5 +224,6 @@ def test_a_tenants_key_opens_the_routes_of_its_scope(site, scope):
     for route, rule in RULES.items():
         method, path = re.sub(r"{.*?}", "x", route).split()
         status, _ = site.client.portal.call(response_to, site.client.app, key, method, path, "", "text/xml", "")
-        assert rule == ANYBODY or (status != 403) == (rule in allowed), (route, status)
+        is_open = rule in allowed and (path.startswith("/v1/") or "read" in allowed)  # a form's response is a page
+        assert rule == ANYBODY or (status != 403) == is_open, (route, status)
     assert User(site, "sx_unknown").ask("GET", "/v1/tenant").status_code == 401

@@ -166,6 +166,8 @@ class Gate:
     def _limit(self, method: str, path: str, account: Account) -> BodyLimit:
         if path.startswith("/v1/streams/"):
             return self._document if method == "PUT" else self._batch
+        if path == "/upload":
+            return self._document
         limits, is_operator = account.owner.limits, account.tenant_id is None  # a tenant cannot raise a limit
         if path in ("/v1/subscriptions", "/v1/endpoints"):  # goes to a file
             limits = account.owner.endpoint_limits if path == "/v1/endpoints" else limits

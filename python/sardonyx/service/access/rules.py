@@ -61,6 +61,8 @@ _ROUTES = {
     "publish": """
         PUT /v1/streams/{stream}/documents/{document_id:path}
         POST /v1/streams/{stream}/documents
+        POST /upload
+        POST /remove-samples
     """,
     "read": """
         GET /v1/openapi.json
@@ -92,6 +94,9 @@ _ROUTES = {
         GET /v1/endpoints/{endpoint_id}
         GET /v1/endpoints/{endpoint_id}/attempts
         GET /
+        GET /documents
+        GET /documents.csv
+        GET /upload
         GET /matches
         GET /live
         GET /live/events

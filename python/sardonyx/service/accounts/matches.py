@@ -61,10 +61,16 @@ class MatchPage:
 
 
 def match_page(
-    account: Account, subscription_id: str | None = None, *, before: int | None = None, limit: int = 25
+    account: Account,
+    subscription_id: str | None = None,
+    *,
+    before: int | None = None,
+    limit: int = 25,
+    numbers: list[int] | None = None,
 ) -> MatchPage:
     """The matches of one subscription or of all, below a number. Those of all leave notices out.
 
+    `numbers` restricts it to these notifications.
     A page with large documents or with notices has fewer than `limit`. It blocks.
     Raises `QuotaError` while a tenant's CPU time is used up.
     """
@@ -79,7 +85,7 @@ def match_page(
     with account.metered():
         page = account.notification_page(
             subscription_id=subscription_id, before=before, limit=limit + 1, newest=True,
-            most_bytes=2 * PART_BYTES, longest=_LARGEST_BYTES, payload_bytes=LONGEST_PAYLOAD,
+            most_bytes=2 * PART_BYTES, longest=_LARGEST_BYTES, payload_bytes=LONGEST_PAYLOAD, numbers=numbers,
         )  # fmt: skip
         found = page.notifications
         sizes = account.document_sizes([each.document for each in found if each.document])

@@ -1,20 +1,25 @@
-"""Chooses the stream of a new feed, and the profile of a stream that is made for it."""
+"""Chooses the stream of a new feed or an upload, and the profile of a stream that is made for it."""
 
 from __future__ import annotations
 
+from collections import Counter
+from collections.abc import Mapping, Sequence
 from typing import NamedTuple
 
 from sardonyx.errors import SettingsError
 from sardonyx.profiles import Profile
 from sardonyx.service.accounts.account import Account
 from sardonyx.service.connectors.feed.preview import Finding
+from sardonyx.store import feeds
 from sardonyx.store.documents import is_storable
 from sardonyx.store.reading.queries import Queries
 
-__all__ = ["Place", "document_profiles", "is_new", "open_streams", "place_of"]
+__all__ = ["Place", "document_profiles", "is_new", "make_streams", "open_streams", "place_of", "stream_of_upload"]
 
 _FEEDS = "feeds"
 """The stream for entries, as with `sardonyx serve --feed`. It has no profile, since RSS and Atom mix there."""
+_UPLOADS = "uploads"
+"""The stream for uploaded documents of no known format."""
 _STREAM_CHARACTERS = 200
 
 
@@ -50,9 +55,7 @@ def place_of(account: Account, stream: str | None, profile: str | None, found: F
     wanted = next((each.name for each in document_profiles(account) if each.name == (profile or detected)), None)
     if stream is None:
         stream = _default_stream(account, wanted)
-    if not 0 < len(stream) <= _STREAM_CHARACTERS or not is_storable(stream) or not stream.isprintable():
-        raise SettingsError(f"the name of a stream has 1 to {_STREAM_CHARACTERS} printable characters")
-    account.require_publishing(stream)
+    _check_stream(account, stream)
     taken = _taken_by(account, stream)
     if taken is None and wanted in Profile.names() and is_new(account, stream):
         return Place(stream, wanted)
@@ -63,6 +66,45 @@ def place_of(account: Account, stream: str | None, profile: str | None, found: F
             f"the stream {stream!r} takes {_kind(taken)}, but the feed has {_kind(wanted)}; choose another stream"
         )
     return Place(stream, taken)
+
+
+def _check_stream(account: Account, stream: str) -> None:
+    if not 0 < len(stream) <= _STREAM_CHARACTERS or not is_storable(stream) or not stream.isprintable():
+        raise SettingsError(f"the name of a stream has 1 to {_STREAM_CHARACTERS} printable characters")
+    account.require_publishing(stream)
+
+
+def stream_of_upload(account: Account, stream: str, profile: Profile | None) -> str:
+    """The given stream, or if that is empty the one for documents of a format.
+
+    Raises `SettingsError` if several streams fit, and `InvalidFieldError` for a stream that is not open.
+    """
+    if not stream:
+        offered, wanted = open_streams(account), None if profile is None else profile.name
+        fitting = [name for name in offered if (own := account.stages.intake.profile(name)) and own.name == wanted]
+        if account.tenant_id is not None:
+            fitting = fitting or offered
+        if len(fitting) > 1:
+            raise SettingsError(f"several streams take such documents; choose one of {', '.join(fitting)}")
+        stream = fitting[0] if fitting else wanted or _UPLOADS
+    _check_stream(account, stream)
+    return stream
+
+
+def make_streams(account: Account, formats: Mapping[str, Sequence[Profile | None]]) -> None:
+    """Give each new stream the included profile that most of its uploaded documents have, and no retention.
+
+    It blocks. Hold `AddedFeeds.changing`.
+    """
+    made = []
+    for stream, profiles in formats.items():
+        ((name, _),) = Counter(profile.name if profile else "" for profile in profiles).most_common(1)
+        if name in Profile.names() and is_new(account, stream):
+            clock = "arrival" if Profile.load(name).time_is_business_date else None
+            made.append(feeds.AddedStream(stream, name, None, clock))
+    if made:
+        feeds.add(account.store, [], made)
+        account.stages.publishing.population.load_streams()
 
 
 def _default_stream(account: Account, wanted: str | None) -> str:
@@ -83,7 +125,7 @@ def _taken_by(account: Account, stream: str) -> str | None:
 def is_new(account: Account, stream: str) -> bool:
     """Whether a feed would make the stream. One that has documents gets neither a profile nor a retention."""
     is_unknown = account.tenant_id is None and stream not in account.streams
-    return is_unknown and not Queries(account.store).documents(stream=stream, limit=1)
+    return is_unknown and not Queries(account.store).documents(stream=stream, limit=1, with_samples=False)
 
 
 def _kind(profile: str | None) -> str:

@@ -199,7 +199,7 @@ def router(service: Service) -> APIRouter:
         limit: Annotated[int, Query(ge=1, le=1000)] = 50,
     ) -> Any:
         """The newest documents first."""
-        return account.documents(stream=stream, before=before, limit=limit)
+        return account.documents(stream=stream, before=before, limit=limit, with_samples=False)
 
     @routes.get(
         "/documents/{number}",

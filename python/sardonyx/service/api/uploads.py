@@ -36,7 +36,7 @@ from sardonyx.service.service import Service
 from sardonyx.settings import Limits
 from sardonyx.system.memory import release_memory
 
-__all__ = ["Upload"]
+__all__ = ["FormUpload", "Upload"]
 
 _DOCUMENT_OVERHEAD_BYTES = 2048
 _LOWERED_BY = {"unpacked_bytes": "broker.limits.document_bytes", "archive_members": "limits.request_documents"}
@@ -44,6 +44,8 @@ _LOWERED_BY = {"unpacked_bytes": "broker.limits.document_bytes", "archive_member
 
 class Upload:
     """The documents of one request."""
+
+    _policy = UPLOADS
 
     def __init__(
         self,
@@ -278,11 +280,11 @@ class Upload:
             name = event_name(payload, (key := self._retry_key()) and f"{key}\n{len(self.items)}")
         message = Message(payload, name, document.document_id, document.timestamp)
         try:
-            found = intake.read(message, self.stream, UPLOADS, self._limits)
+            found = intake.read(message, self.stream, self._policy, self._limits)
         except DocumentError as error:
             if isinstance(error, LimitError) and intake.may_be_envelope(self.stream, payload):
                 raise self._unreadable(error, "the envelope") from None
-            return [whole(message, self.stream, UPLOADS)]
+            return [whole(message, self.stream, self._policy)]
         if was_wrapped(found[0]):  # each part repeats the namespaces that it inherits
             self._keep(max(0, sum(len(each.payload or b"") for each in found) - len(payload)))
         return found
@@ -303,6 +305,48 @@ class Upload:
         self._unpacked_bytes += size
         self._request.state.body_limit.check(self._unpacked_bytes)
         self._request.state.memory.add(size)
+
+
+class FormUpload(Upload):
+    """The files of a form. Each is read like the body of a POST, and together they have the limits of one request."""
+
+    _policy = UPLOADS._replace(unwraps="all")
+    """As for a folder: the user still has the envelope, and rules read its contents."""
+
+    def __init__(self, service: Service, request: Request) -> None:
+        super().__init__(service, request, "", None, None)
+        self._files = self._documents = 0
+        self.warnings: list[str] = []
+        """What was skipped or repaired."""
+
+    def unpack(self, name: str, body: bytes) -> list[tuple[str, bytes]]:
+        """The name and payload of a file, or of each member of an archive. It blocks, and raises `Problem`."""
+        found, repairer = [], self._service.intake.repairer
+        for item in each_item(self._unpacked(body)):
+            self._files += 1
+            self._check_count(self._files)
+            self._request.state.memory.add(_DOCUMENT_OVERHEAD_BYTES)
+            path, payload = "/".join(filter(None, (name, _member(item.suffix)))), cast("bytes", item.payload)
+            if repairer.is_on:
+                repaired, kinds = repairer.check(payload)
+                payload = as_bytes(repaired)
+                self.warnings += [f"{path} was malformed, and is repaired: {kind}" for kind in sorted(kinds)]
+            found.append((path, payload))
+        return found
+
+    def documents(self, stream: str, payload: bytes) -> list[Document]:
+        """The documents of a payload with the ids that they have in a stream. It blocks, and raises `Problem`."""
+        self.stream = stream
+        self.items.append(found := self._contents(self._document(payload)))
+        self._documents += len(found)
+        self._check_count(self._documents)
+        return found
+
+    def _message(self, body: bytes) -> Message:
+        return Message(body, "upload")
+
+    def _warn(self, warning: str) -> None:
+        self.warnings.append(warning)
 
 
 def _member(suffix: str) -> str:

@@ -23,7 +23,6 @@ from sardonyx.service.console import (
     documents,
     endpoints,
     keys,
-    matches,
     notices,
     overview,
     sessions,
@@ -32,6 +31,8 @@ from sardonyx.service.console import (
     tenants,
     trial,
 )
+from sardonyx.service.console.listing import routes as listing
+from sardonyx.service.console.listing import upload
 from sardonyx.service.console.rendering import Pages, not_found, static_files
 from sardonyx.service.problems import Problem
 from sardonyx.service.service import Service
@@ -47,8 +48,10 @@ def refusal_page(service: Service) -> Callable[[Request, Problem], Response]:
 def routes(service: Service) -> list[BaseRoute]:
     """All pages, and the files that they need."""
     pages = Pages(service)
-    parts = [part.router(service, pages) for part in (documents, subscriptions, sessions, tenants, consent, digests)]
-    parts += [part.router(pages) for part in (alerts, matches, trial, channels, endpoints, sources, dead_letters)]
+    parts = [
+        part.router(service, pages) for part in (documents, upload, subscriptions, sessions, tenants, consent, digests)
+    ]
+    parts += [part.router(pages) for part in (alerts, listing, trial, channels, endpoints, sources, dead_letters)]
     parts += [part.router(pages) for part in (keys, notices)]
     parts += [overview.router(service, pages)]
     return [route for part in (*parts, static_files(), not_found(pages)) for route in part.routes]

@@ -39,6 +39,11 @@ def facts_of(profile: Profile, payload: bytes) -> Facts:
     return profile.facts(contents[0] if len(contents) == 1 else payload)
 
 
+def notice_title(payload: bytes) -> str | None:
+    """The title of a notice. Raises `DocumentError`."""
+    return str(_core.Document.parse(payload).evaluate("string((/*/@title | /*/text())[1])")) or None
+
+
 class Titles:
     """What documents are called, read once from their payloads, where the profile of their stream says."""
 
@@ -70,7 +75,7 @@ class Titles:
             return None
         try:
             if document.stream == prefix_in(document.stream) + NOTICES:
-                return str(_core.Document.parse(payload).evaluate("string((/*/@title | /*/text())[1])")) or None
+                return notice_title(payload)
             profile = profile_of(self._service, document.stream, payload)
             facts = None if profile is None else facts_of(profile, payload)
             return None if facts is None else facts.headline or facts.title

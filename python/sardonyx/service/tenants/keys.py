@@ -58,7 +58,7 @@ def needed(method: str, path: str) -> str | None:
         return "read"
     if page in _SUBSCRIBERS_PAGES:
         return "subscribe"
-    if path.startswith(("/v1/streams/", "/v1/dead-letters")):
+    if path.startswith(("/v1/streams/", "/v1/dead-letters")) or page in ("upload", "remove-samples"):
         return "publish"
     return "subscribe" if path.startswith(("/v1/subscriptions", "/v1/endpoints", "/v1/feeds")) else "admin"
 

@@ -21,7 +21,7 @@ STORE = Component(
     implicit=[
         f"{VERSION_TABLE}_pkc",
         *(str(key.name) for table in _TABLES for key in table.constraints - table.foreign_key_constraints),
-        *(f"{table.name}_number_seq" for table in _TABLES if "number" in table.columns),
+        *(f"{table.name}_number_seq" for table in _TABLES if "number" in table.columns and table is not tables.sample),
     ],
     functions=["sardonyx_record_change"],
     triggers=[f"sardonyx_subscription_{each}" for each in ("replacing", "inserted", "updating", "updated", "deleting")],

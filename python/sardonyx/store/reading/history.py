@@ -2,27 +2,46 @@
 
 from __future__ import annotations
 
+import heapq
 from collections import Counter
 from collections.abc import Collection, Iterator, Sequence
 from datetime import datetime, timedelta
+from operator import attrgetter
 from typing import Any
 
 import sqlalchemy as sa
 
 from sardonyx.model import Document
-from sardonyx.store import Store, tables
+from sardonyx.store import Store, samples, tables
 from sardonyx.store.reading.by_subscription import by_subscription
 from sardonyx.store.scope import EVERYTHING, TENANT_NOTICES, Scope
 
 _PAGE_ROWS = 50
 _INLINE_BYTES = 64 * 1024
-_document, _notification = tables.document.c, tables.notification.c
+_document, _notification, _sample = tables.document.c, tables.notification.c, tables.sample.c
 _IS_OWN = ~sa.exists().where(tables.pipeline_document.c.document == _document.number)
 """Whether no pipeline has stored a document."""
 
 
 def newest_documents(store: Store, stream: str | None, scope: Scope = EVERYTHING) -> Iterator[Any]:
-    """Rows of `document` with their `size`, newest first. A large payload is None."""
+    """Rows of documents and samples with their `size`, newest first, to try a draft on. A large payload is None."""
+    both = (_newest_published(store, stream, scope), _newest_samples(store, stream, scope))
+    yield from heapq.merge(*both, key=attrgetter("number"), reverse=True)
+
+
+def _newest_samples(store: Store, stream: str | None, scope: Scope) -> Iterator[Any]:
+    payload = sa.case((sa.func.length(_sample.payload) <= _INLINE_BYTES, _sample.payload)).label("payload")
+    before = None
+    while True:
+        with store.reading() as connection:
+            rows = connection.execute(samples.newest(scope, stream, before, _PAGE_ROWS).add_columns(payload)).all()
+        yield from rows
+        if len(rows) < _PAGE_ROWS:
+            return
+        before = rows[-1].number
+
+
+def _newest_published(store: Store, stream: str | None, scope: Scope) -> Iterator[Any]:
     size = sa.func.length(_document.payload)
     payload = sa.case((size <= _INLINE_BYTES, _document.payload)).label("payload")
     query = sa.select(*(each for each in _document if each.name != "payload"), size.label("size"), payload)
@@ -96,9 +115,11 @@ def first_arrival(store: Store, stream: str) -> datetime | None:
 
 
 def payload_of(store: Store, number: int) -> bytes | None:
-    """The payload of a document; None if it has been deleted."""
+    """The payload of a document or sample; None if it has been deleted."""
     with store.reading() as connection:
         payload: bytes | None = connection.scalar(sa.select(_document.payload).where(_document.number == number))
+        if payload is None:
+            payload = connection.scalar(sa.select(_sample.payload).where(_sample.number == number))
     return payload
 
 

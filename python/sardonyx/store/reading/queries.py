@@ -12,7 +12,7 @@ import sqlalchemy as sa
 
 from sardonyx.model import Subscription
 from sardonyx.settings import BrokerSettings
-from sardonyx.store import Store, tables
+from sardonyx.store import Store, samples, tables
 from sardonyx.store.documents import LONGEST_MESSAGE, shortened_message
 from sardonyx.store.reading import history, search
 from sardonyx.store.reading.by_subscription import by_subscription
@@ -48,6 +48,7 @@ _Record = TypeVar("_Record")
 
 _subscription, _document, _notification = tables.subscription.c, tables.document.c, tables.notification.c
 _letter, _attempt, _endpoint = tables.dead_letter.c, tables.attempt.c, tables.endpoint.c
+_sample = tables.sample.c
 
 _DOCUMENT = (
     _document.number,
@@ -243,6 +244,7 @@ class Queries:
         limit: int = 50,
         only_matched: bool = False,
         numbers: list[int] | None = None,
+        with_samples: bool = True,
     ) -> list[StoredDocument]:
         """The newest documents first; `before` a number for the next page, `after` one for what is new."""
         conditions = []
@@ -257,26 +259,39 @@ class Queries:
             conditions.append(sa.exists().where(_notification.document == _document.number, is_own))
         asked = self.scope.newest_documents(sa.select(*self._document_columns()), stream, limit, *conditions)
         with self.store.reading() as connection:
-            return [self.scope.record(_as_document(row)) for row in connection.execute(asked)]
+            found = [self.scope.record(_as_document(row)) for row in connection.execute(asked)]
+            if with_samples and not only_matched:
+                uploaded = samples.newest(self.scope, stream, before, limit, numbers)
+                found += map(_as_sample, connection.execute(uploaded.where(_sample.number > (after or 0))))
+        return sorted(found, key=lambda document: -document.number)[:limit]
 
     def document(self, number: int) -> StoredDocument | None:
         """A document with its payload."""
         asked = sa.select(*self._document_columns(), _document.payload).where(_document.number == number)
         with self.store.reading() as connection:
             row = connection.execute(asked.where(self.scope.documents())).one_or_none()
-        return None if row is None else self.scope.record(_as_document(row))
+            if row is None:
+                uploaded = samples.newest(self.scope, None, None, 1, [number]).add_columns(_sample.payload)
+                return next(map(_as_sample, connection.execute(uploaded).all()), None)
+        return self.scope.record(_as_document(row))
 
     def document_size(self, *numbers: int | None) -> int:
         """The size of the largest of some documents, without loading it; 0 if none is stored."""
-        asked = sa.select(sa.func.max(sa.func.length(_document.payload))).where(_document.number.in_(numbers))
-        with self.store.reading() as connection:
-            return int(connection.scalar(asked.where(self.scope.documents())) or 0)
+        return max(self.document_sizes([number for number in numbers if number]).values(), default=0)
 
     def document_sizes(self, numbers: Sequence[int]) -> dict[int, int]:
         """The sizes of some documents by number, without loading them."""
-        asked = sa.select(_document.number, sa.func.length(_document.payload)).where(_document.number.in_(numbers))
+        return self._of_payloads(numbers, sa.func.length)
+
+    def _of_payloads(self, numbers: Sequence[int], value_of: Callable[[Any], Any]) -> dict[int, Any]:
+        """By number, an SQL expression on the payloads of some documents and samples."""
+        published = sa.select(_document.number, value_of(_document.payload)).where(_document.number.in_(numbers))
         with self.store.reading() as connection:
-            return {row[0]: row[1] for row in connection.execute(asked.where(self.scope.documents()))}
+            found = {row[0]: row[1] for row in connection.execute(published.where(self.scope.documents()))}
+            if missing := set(numbers) - found.keys():
+                uploaded = sa.select(_sample.number, value_of(_sample.payload)).where(_sample.number.in_(missing))
+                found |= {row[0]: row[1] for row in connection.execute(uploaded.where(samples.visible(self.scope)))}
+        return found
 
     def document_number(self, stream: str | None, document_id: str) -> int | None:
         """The number of the document that has this id in a stream."""
@@ -289,9 +304,8 @@ class Queries:
 
     def payloads(self, numbers: Sequence[int]) -> dict[int, bytes]:
         """The payloads of some documents, by number."""
-        asked = sa.select(_document.number, _document.payload).where(_document.number.in_(numbers))
-        with self.store.reading() as connection:
-            return {row.number: row.payload for row in connection.execute(asked.where(self.scope.documents()))}
+        # SQLite keeps a payload as text if a program inserts it so.
+        return self._of_payloads(numbers, lambda payload: sa.cast(payload, sa.LargeBinary))
 
     def stored_streams(self, limit: int = 100) -> list[str]:
         """The first streams that have documents, by name; for a tenant, those that it may read."""
@@ -301,6 +315,7 @@ class Queries:
         with self.store.reading() as connection:
             while len(found) <= limit and (stream := next_stream(connection, found[-1])):
                 found.append(stream)
+            found = sorted({*found, *samples.streams(connection, limit)})[: limit + 1]
         return found[1:]
 
     def sources(self) -> list[SourceState]:
@@ -377,17 +392,20 @@ class Queries:
         most_bytes: int | None = None,
         longest: int | None = None,
         payload_bytes: int = -1,
+        numbers: Sequence[int] | None = None,
     ) -> Page:
         """As `notifications`, below the number `before`, and only the first that fit into `most_bytes`.
 
         A notification of more than `longest` bytes comes without its result and payload. Stored documents are
-        included up to `payload_bytes`.
+        included up to `payload_bytes`. `numbers` restricts it to these notifications.
         """
         asked = NOTIFICATIONS.where(_notification.number > after)
         if before is not None:
             asked = asked.where(_notification.number < before)
+        if numbers is not None:
+            asked = asked.where(_notification.number.in_(numbers))
         if subscription_id is None and endpoint is None:  # these have the prefix, and better indexes
-            owns = self.scope.owns if document is None else self.scope.owns_row
+            owns = self.scope.owns if document is None and numbers is None else self.scope.owns_row
             asked = asked.where(owns(_notification.subscription_id))
         if endpoint is not None:
             asked = asked.where(_notification.endpoint == self.scope.stored(endpoint))
@@ -567,6 +585,13 @@ def _as_document(row: Any) -> StoredDocument:
         row.size,
         row.notifications,
         getattr(row, "payload", None),
+    )
+
+
+def _as_sample(row: Any) -> StoredDocument:
+    payload = getattr(row, "payload", None)
+    return StoredDocument(
+        row.number, row.document_id, row.stream, None, row.received_at, row.size, 0, payload, is_sample=True
     )
 
 

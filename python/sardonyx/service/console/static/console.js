@@ -94,3 +94,12 @@ document.querySelector("#try #stream")?.addEventListener("input", () => {
     }
   }).observe(live, { childList: true });
 })();
+
+// The server closes the connection of an oversized upload, and a browser may then not show the reason.
+document.getElementById("files")?.addEventListener("change", ({ target }) => {
+  const headerBytes = 300;
+  const bytes = [...target.files].reduce((sum, file) => sum + file.size + headerBytes, headerBytes);
+  const isTooMuch = bytes > Number(target.dataset.limit) || target.files.length > 1000;
+  target.setCustomValidity(isTooMuch ? "That is more than one upload takes. Choose fewer or smaller files." : "");
+  target.reportValidity();
+});

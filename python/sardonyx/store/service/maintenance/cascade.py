@@ -40,6 +40,7 @@ def delete_documents(connection: sa.Connection, numbers: Sequence[int]) -> Seque
     # The foreign key would delete these without a gap for their endpoint.
     if connection.scalar(sa.text(f"SELECT count(*) FROM notification WHERE document {among}"), chosen):
         raise ConflictError("notifications of expired documents appear while retention deletes them")
+    connection.execute(sa.text(f"DELETE FROM sardonyx_document_key WHERE document {among}"), chosen)
     connection.execute(sa.text(f"DELETE FROM document WHERE number {among}"), chosen)
     return deleted
 

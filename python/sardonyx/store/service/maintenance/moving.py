@@ -15,7 +15,15 @@ from sardonyx.store.horizon import sequence_sql
 
 __all__ = ["copy_to_postgresql"]
 
-_USED = (tables.subscription, tables.document, tables.endpoint, tables.tenant, tables.channel, tables.feed)
+_USED = (
+    tables.subscription,
+    tables.document,
+    tables.endpoint,
+    tables.tenant,
+    tables.channel,
+    tables.feed,
+    tables.sample,
+)
 _REPORTED_ROWS = 1000
 
 

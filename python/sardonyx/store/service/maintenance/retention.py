@@ -1,4 +1,4 @@
-"""Retention: deletes old documents, notifications, attempts, dead letters and keys of `once_per`."""
+"""Retention: deletes old documents, samples, notifications, attempts, dead letters and keys of `once_per`."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ _UNFINISHED = (tables.waiting_document, tables.notification_batch, tables.held_n
 
 _document, _told, _unjoined = tables.document.c, tables.notification.c, tables.pipeline_document.c
 _endpoint, _letter, _attempt = tables.endpoint.c, tables.dead_letter.c, tables.attempt.c
-_outline = tables.alert_outline.c
+_outline, _sample, _key = tables.alert_outline.c, tables.sample.c, tables.document_key.c
 _IS_ON_SCHEDULE = sa.and_(
     _endpoint.time_zone.is_not(None),
     _endpoint.paused_at.is_(None),
@@ -86,6 +86,8 @@ def delete_old(
     rounds = Rounds(usable_connections(store, connections), stop)
     unfinished = rounds.run(backlogs, seconds)
     if not is_resumed and not stop.is_set():
+        for stream, before in _cutoffs(store, _sample.stream, keep_days, now).items():
+            batches.delete_all(_sample.number, (_sample.stream == stream) & (_sample.received_at < before))
         _delete_other_rows(batches, now, is_start)
     if rounds.errors:
         raise rounds.errors[0]
@@ -104,6 +106,8 @@ def _delete_other_rows(batches: Batches, now: datetime, is_start: bool) -> None:
         is_old = _told.document.is_(None) & (_told.notified_at < month_ago)
         batches.delete_all(_told.number, is_old, delete_notifications)
         batches.delete_all(derived.document_id, derived.document.is_(None) & (derived.made_at < month_ago))
+        # Keys are left over where another program has deleted documents, or where indexing has raced with retention.
+        batches.delete_all(_key.document, _key.document < sa.select(sa.func.min(_document.number)).scalar_subquery())
         once.delete_expired(store, now)
         forget_unregistered(store)
     join_advances.delete_old(store, month_ago)

@@ -1,0 +1,1 @@
+"""The page Documents: its filters, search, rows, export and upload."""

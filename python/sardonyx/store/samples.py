@@ -1,0 +1,121 @@
+"""Documents that were uploaded as samples or history.
+
+They have a table of their own, so that no join, replay, site or check for duplicates can meet them. Their numbers come
+from the sequence of `document`, so a number identifies a document of either kind.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from datetime import datetime
+from typing import Any, NamedTuple
+
+import sqlalchemy as sa
+from sqlalchemy.dialects import postgresql, sqlite
+
+from sardonyx.store import tables
+from sardonyx.store.db.database import Database
+from sardonyx.store.horizon import sequence_sql
+from sardonyx.store.scope import Scope
+
+__all__ = ["COLUMNS", "Sample", "add", "newest", "remove", "streams", "visible"]
+
+_REMOVED_AT_A_TIME = 200
+_sample, _document, _key = tables.sample.c, tables.document.c, tables.document_key.c
+
+COLUMNS = (
+    *_sample["number", "document_id", "stream"],
+    sa.null().label("timestamp"),
+    _sample.received_at,
+    sa.func.length(_sample.payload).label("size"),
+)
+"""The columns that a sample has in common with a published document."""
+
+_IS_SAME = (_document.stream == _sample.stream) & (_document.payload == _sample.payload)
+_IS_PUBLISHED = sa.or_(
+    *(
+        # With EXISTS, PostgreSQL might hash the payloads of all documents.
+        sa.select(_document.number).where(_IS_SAME, is_candidate).limit(1).scalar_subquery().is_not(None)
+        for is_candidate in (
+            _document.document_id == _sample.document_id,
+            _document.document_id == _sample.digest,
+            (_key.search_key == _sample.search_key) & (_key.document == _document.number),
+        )
+    )
+)
+
+
+class Sample(NamedTuple):
+    """The columns of a new sample."""
+
+    stream: str
+    digest: str
+    document_id: str
+    search_key: bytes | None
+    day: int | None
+    payload: bytes
+
+
+def visible(scope: Scope) -> sa.ColumnElement[bool]:
+    """Whether a scope may see a sample. A tenant sees only its own uploads, also in a shared stream."""
+    return sa.true() if scope.tenant is None else _sample.owner == scope.prefix
+
+
+def newest(
+    scope: Scope, stream: str | None, before: int | None, limit: int, numbers: Sequence[int] | None = None
+) -> sa.Select[*tuple[Any, ...]]:
+    """A query for the newest visible samples. A sample that was also published is found only by its number."""
+    query = sa.select(*COLUMNS).where(
+        visible(scope), ~_IS_PUBLISHED if numbers is None else _sample.number.in_(numbers)
+    )
+    if stream is not None:
+        query = query.where(_sample.stream == stream)
+    if before is not None:
+        query = query.where(_sample.number < before)
+    return query.order_by(_sample.number.desc()).limit(limit)
+
+
+def streams(connection: sa.Connection, limit: int) -> list[str]:
+    """The first streams that have samples of any owner, by name."""
+    first, found = sa.select(sa.func.min(_sample.stream)), [""]
+    while len(found) <= limit and (stream := connection.scalar(first.where(_sample.stream > found[-1]))):
+        found.append(stream)
+    return found[1:]
+
+
+def add(database: Database, scope: Scope, samples: Sequence[Sample], now: datetime) -> list[tuple[int, bool]]:
+    """Store samples in one transaction. Returns the number of each, and whether the owner had uploaded it before."""
+    results = []
+    with database.writing() as connection:
+        dialect = sqlite if connection.dialect.name == "sqlite" else postgresql
+        insert = dialect.insert(tables.sample).on_conflict_do_nothing().returning(_sample.number)
+        for number, sample in zip(_draw_numbers(database, connection, len(samples)), samples, strict=True):
+            row = {**sample._asdict(), "number": number, "owner": scope.prefix, "received_at": now}
+            if connection.scalar(insert, row) is not None:
+                results.append((number, False))
+            else:
+                same = {"owner": scope.prefix, "stream": sample.stream, "digest": sample.digest}
+                results.append((connection.execute(sa.select(_sample.number).filter_by(**same)).scalar_one(), True))
+    return results
+
+
+def _draw_numbers(database: Database, connection: sa.Connection, count: int) -> Sequence[int]:
+    if connection.dialect.name == "postgresql":
+        drawn = sa.func.nextval(sa.literal_column(sequence_sql(database.namespace, "document"), sa.Text))
+        return sorted(connection.scalars(sa.select(drawn).select_from(sa.func.generate_series(1, count))))
+    last = connection.exec_driver_sql("SELECT max(seq) FROM sqlite_sequence WHERE name = 'document'").scalar() or 0
+    connection.exec_driver_sql("DELETE FROM sqlite_sequence WHERE name = 'document'")
+    connection.exec_driver_sql("INSERT INTO sqlite_sequence VALUES ('document', ?)", (last + count,))
+    return range(last + 1, last + count + 1)
+
+
+def remove(database: Database, scope: Scope, *, number: int | None = None, stream: str | None = None) -> None:
+    """Delete the visible sample with a number, or else the scope's own samples, of one stream or of all."""
+    chosen = sa.select(_sample.number).where(visible(scope)).limit(_REMOVED_AT_A_TIME).correlate(None)
+    chosen = chosen.where(_sample.owner == scope.prefix if number is None else _sample.number == number)
+    if stream is not None:
+        chosen = chosen.where(_sample.stream == stream)
+    removed = _REMOVED_AT_A_TIME
+    while removed == _REMOVED_AT_A_TIME:
+        with database.writing() as connection:
+            removed = connection.execute(sa.delete(tables.sample).where(_sample.number.in_(chosen))).rowcount

@@ -1,0 +1,138 @@
+"""Uploading documents in the console, as samples or as new documents."""
+
+import io
+import shutil
+import zipfile
+from datetime import timedelta
+
+from lxml import html
+
+from sardonyx.profiles import Profile
+from sardonyx.service import ServiceSettings
+from sardonyx.service.operations.backup import backup, restore
+from tests.service.clock import SimulatedClock
+from tests.service.documents.conftest import STREAMS, UBL, exported, index, invoice, names, said, upload
+from tests.service.tenants.conftest import User, on_both
+from tests.service.tenants.visitor import text_of
+
+JOINS = {
+    "unpaid": "shop/bill[id->a] NOT FOLLOWED BY{a = b, 20 s} shop/payment[id->b]",
+    "unknown": "shop/payment[id->b] NOT PRECEDED BY{a = b, 20 s} shop/bill[id->a]",
+    "total": "shop/bill GROUP{1 d} HAVING count() >= 2",
+}
+
+
+def archive(*payloads):
+    with zipfile.ZipFile(file := io.BytesIO(), "w", zipfile.ZIP_DEFLATED) as packed:
+        for position, payload in enumerate(payloads):
+            packed.writestr(f"{position}.xml", payload)
+    return file.getvalue()
+
+
+def test_an_upload_leads_from_an_empty_service_to_an_alert(site):
+    user = site.start()
+    assert "Upload a few invoices" in said(user, "")
+    envelope = UBL.envelopes[0]
+    wrapped = f"<{envelope.root} xmlns='{envelope.namespace}'>{invoice('R-2').partition('?>')[2]}</{envelope.root}>"
+    statement = Profile.load("camt").sample("statement.xml")
+    response = upload(user, invoice("R-1"), archive(wrapped, "<cut>", invoice("R-1")), statement, "<note/>", "")
+    for text in (
+        "2 samples to the stream ubl. 1 was there",
+        "stream camt",
+        "stream uploads",
+        "2 files could not",
+        "/1.xml:",
+    ):
+        assert text in text_of(response)
+    for link in html.fromstring(response.text).xpath("//*[@id = 'next']/*[1]//a/@href"):
+        assert "R-1" in user.get(link)
+    assert "Kept as a sample" in user.get("/documents/1")
+    user = site.start()
+    stream = site.service.streams["ubl"]
+    assert (stream.profile, stream.clock, stream.keep_days) == ("ubl", "arrival", None)
+    draft = {"query": "/ubl:Invoice", "stream": "ubl"}
+    assert user.ok("POST", "/v1/backtest", {"draft": draft})["matched"] == 2
+    user.subscribe("all", **draft)
+    assert "Published 1 document to the stream ubl; 1 matched" in text_of(upload(user, wrapped, mode="publish"))
+    user.publish("ubl", "own-id", invoice("R-1"))
+    index(site)
+    assert [row["Outcome"] for row in exported(user, "stream=ubl")] == ["matched", "matched"]
+    assert "another document" in text_of(upload(user, invoice("R-2", amount="1"), mode="publish"))
+
+
+@on_both
+def test_no_alert_sees_a_sample_until_it_really_arrives(site):
+    clock = SimulatedClock()
+    clock.move(timedelta(hours=-1))  # a timestamp in the future would not move the watermark
+    user = site.start(clock)
+    bills = [f"<bill><id>{number}</id></bill>" for number in range(3)]
+    user.subscribe("all", "/bill")
+    for name, query in JOINS.items():
+        user.subscribe(name, query, language="xscl")
+
+    def counts_after_the_window():
+        for _ in range(6):  # a longer step would count as downtime
+            site.client.portal.call(site.service.fire_deadlines)
+            clock.move(timedelta(seconds=9))
+        return [len(user.told(name)) for name in ("all", *JOINS)]
+
+    user.publish("shop", "first", "<payment><id>9</id></payment>")
+    before = counts_after_the_window()
+    assert upload(user, *bills, stream="shop").status_code == 200
+    site.running.close()
+    shutil.rmtree(site.folder / "data" / "joins", ignore_errors=True)  # SQLite then replays the documents
+    user = site.start(clock)
+    user.publish("shop", "paid", "<payment><id>2</id></payment>")
+    assert counts_after_the_window() == [0, 0, before[2] + 1, 0]
+    assert not user.ok("POST", "/v1/streams/shop/documents", bills[0])["duplicate"]
+    upload(user, bills[1], stream="shop", mode="publish")
+    assert counts_after_the_window() == [2, 2, before[2] + 1, 1]
+    assert names(user, "show=samples") == ["file-2.xml"]
+    assert len(names(user, "subscription=unpaid")) == 2
+
+
+@on_both
+def test_samples_belong_to_whoever_uploaded_them(site):
+    operator = site.start(streams=STREAMS)
+    acme, other = (site.tenant(name, ["bills"], publish_streams=["bills"]) for name in ("acme", "other"))
+    upload(acme, invoice("A"), invoice("B"))
+    assert "Added 1 sample" in text_of(upload(other, invoice("B")))
+    assert (names(acme), names(other), names(other, "q=A&show=samples")) == (["B", "A"], ["B"], ["B"])
+    assert other.ask("GET", "/documents/1/payload").status_code == 404
+    assert upload(other, "<a/>", stream="new").status_code == 403
+    reader = User(site, site.service.keys.make("reader", ["read", "subscribe"]))
+    assert upload(reader, "<a/>").status_code == 403
+    for user, fields in ((other, {"document": 1}), (other, {}), (operator, {}), (acme, {"document": 2})):
+        user.ok("POST", "/remove-samples", data=fields)
+    assert names(operator) == ["A"]
+    operator.ok("DELETE", "/v1/tenants/acme")
+    assert names(operator) == []
+
+
+def test_an_upload_beyond_a_limit_stores_nothing(site):
+    user = site.start(limits={"request_documents": 3}, broker={"limits": {"document_bytes": 20_000}})
+    large = f"<a>{' ' * 12_000}</a>"
+    for files in ([large, large], [archive(large, large)], [archive(1000 * large)], 3 * ["<a/>"]):
+        assert upload(user, invoice("R-1"), *files).status_code == 413
+    for stream in ("notices", "a\0b", 201 * "x"):
+        assert upload(user, invoice("R-1"), stream=stream).status_code == 422
+    assert (names(user), dict(site.service.streams)) == ([], {})
+
+
+@on_both
+def test_a_backup_keeps_samples_and_the_index(site, tmp_path):
+    target, site.store = site.store, None
+    user = site.start()
+    upload(user, invoice("R-1"), mode="publish")
+    upload(user, invoice("R-2"))
+    index(site)
+    site.running.close()
+    backup(site.service.settings, tmp_path / "copy")
+    site.folder, site.store, options = tmp_path / "new", target, {"schema": "Moved"} if target else {}
+    restore(ServiceSettings(data=site.folder / "data", store=target, **options), tmp_path / "copy")
+    user = site.start(**options)
+    assert site.service.stages.document_index.last_number() == 1
+    assert user.publish("ubl", "next", invoice("R-3"))["number"] == 3
+    upload(user, invoice("R-4"))
+    index(site)
+    assert [names(user, f"q=r{n}") for n in range(1, 5)] == [[f"R-{n}"] for n in range(1, 5)]
