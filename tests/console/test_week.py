@@ -209,7 +209,7 @@ def test_each_reader_gets_the_wanted_mails_and_no_others(browser, mailbox, tmp_p
         return Decimal(etree.fromstring(invoice).findtext("{*}LegalMonetaryTotal/{*}PayableAmount"))
 
     large = [(moment, amount_of(invoice)) for moment, _, invoice in sent[1:] if amount_of(invoice) > 1000]
-    address, source = "The endpoint carla-exmaple.org", f"The source “The Wire” at {week.site.url}{wire.path}"
+    address, source = "carla@exmaple.org", "The source “The Wire”"
     wanted = {
         "ana": found(ana_word),
         "ben": [(digest_at(moment), title) for moment, title in found(ben_word) if digest_at(moment)],

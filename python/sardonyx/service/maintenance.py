@@ -10,9 +10,11 @@ import time
 from collections.abc import Awaitable, Callable
 from datetime import datetime, timedelta
 from functools import partial
+from zoneinfo import ZoneInfo
 
 from sardonyx.service.contracts.backoff import Backoff
 from sardonyx.service.delivery.failure_log import FailureLog
+from sardonyx.service.notices.quiet_streams import QuietStreams
 from sardonyx.service.watching import Watch
 from sardonyx.service.wiring import Stages
 from sardonyx.store import notifications
@@ -45,6 +47,8 @@ class Maintenance:
     def __init__(self, stages: Stages) -> None:
         self._stages, self._store, self._log, self._publishing = stages, stages.store, stages.log, stages.publishing
         self._watch, self._counting = Watch(stages), asyncio.Lock()
+        zone = ZoneInfo(stages.settings.time_zone)
+        self._quiet_streams = QuietStreams(stages.store, stages.publishing.conditions, stages.clock, zone)
         self._was_stuck = False
         self._deleting = asyncio.Lock()
         self._not_before = 0.0
@@ -135,22 +139,30 @@ class Maintenance:
         await asyncio.to_thread(self._watch.close)
 
     async def watch(self, *, learnt: bool = False) -> None:
-        """Count matches, and tell the owners of subscriptions that nothing matches any more."""
+        """See `Service.watch`."""
         if self._stages.is_displaced:
             return
-        # A second count would take the first for one that was interrupted, and add the same matches again.
-        async with self._counting:
-            while await asyncio.to_thread(count_matches, self._store, self._log.end, can_wait=not learnt):
-                pass
+        await self._count_matches(can_wait=not learnt)
         now = self._stages.clock.now()
         for silence in await asyncio.to_thread(silent, self._store, now, learnt=learnt):
             await self._publishing.notices.about_silence(silence)
             await asyncio.to_thread(mark_reported, self._store, silence, now)
+        await asyncio.to_thread(self._quiet_streams.check)
+        await self._stages.stops.tidy()
+
+    async def _count_matches(self, *, can_wait: bool) -> None:
+        if self._stages.is_displaced:
+            return
+        # A second count would take the first for one that was interrupted, and add the same matches again.
+        async with self._counting:
+            while await asyncio.to_thread(count_matches, self._store, self._log.end, can_wait=can_wait):
+                pass
 
     async def tidy(self, seconds: float = math.inf) -> None:
         """Delete what is too old, for about `seconds` at most, look for unusual silence, and save the index."""
         await self._delete_old(self._stages.clock.now(), seconds)
-        await self.watch(learnt=True)
+        await self._count_matches(can_wait=False)
+        await self.watch()
         await asyncio.to_thread(self._publishing.save)
         self._stages.tenants.strikes.expire()
 

@@ -185,7 +185,11 @@ class Service(Account, OldService):
         await self._maintenance.report_conditions()
 
     async def watch(self, *, learnt: bool = False) -> None:
-        """Count matches, and tell the owners of subscriptions that nothing matches any more."""
+        """Count matches, and look for quiet streams and for subscriptions that are past their `expect_every_seconds`.
+
+        With `learnt`, which the service itself never sets, also notify the subscriptions that have had no match for
+        ten times their average interval.
+        """
         await self._maintenance.watch(learnt=learnt)
 
     async def tidy(self) -> None:

@@ -186,7 +186,7 @@ class Watch:
                 # The operator's own ids may look like those of a tenant.
                 owner = prefix if self._stages.tenants.get(tenant_of(prefix)) else ""
                 where = f"in the stream {stream.removeprefix(owner)}: " if stream else ""
-                text = f"{where}{message[:500]}. The console's page Dead letters has the details"
+                text = f"{where}{message[:500]}"
                 # Advice about a stream's clock has its own condition, so that no other dead letter displaces it.
                 reporter = self._conditions.about(owner, advised_stream or "")
                 reporter.event("dead-letters", text, cause=kind, count=count, logs=False)

@@ -17,6 +17,8 @@ from sardonyx.service.delivery.channels import Channels
 from sardonyx.service.delivery.dispatcher import Dispatcher
 from sardonyx.service.delivery.facts import FactsReader
 from sardonyx.service.delivery.log import Log
+from sardonyx.service.delivery.reader_links import LinkSigner
+from sardonyx.service.delivery.stops import Stops
 from sardonyx.service.intake.indexing import DocumentIndex
 from sardonyx.service.intake.intake import Intake
 from sardonyx.service.intake.stage import Publishing
@@ -89,8 +91,12 @@ class Stages:
         self.channels.context.searches_of = self.facts.searches_of
         self.channels.context.name_of = self.facts.name_of
         self.channels.context.passage_of = self.facts.passage_of
+        self.channels.context.links_for = lambda endpoint: LinkSigner(
+            store, self.channels.base_url, endpoint.row, clock.now()
+        )
         tell = self.publishing.notices.about_endpoint
         self.delivery = Dispatcher(store, self.log, clock, self.channels, tell, self.metrics.answered)
+        self.stops = Stops(store, self.delivery, self.publishing.conditions, clock)
 
         self.exported_up_to: int | None = None
         """With a site, the number of the last document that retention may delete."""

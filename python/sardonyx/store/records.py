@@ -282,6 +282,8 @@ class EndpointState:
     """When it gets nothing, such as `22:00-07:00`."""
     held_until: datetime | None = None
     """Until when its notifications are held for a digest, or by quiet hours."""
+    reader_links: bool = False
+    """Whether all its messages have links that open a match, or stop a subscription, without an API key."""
 
 
 @dataclass(frozen=True, slots=True)

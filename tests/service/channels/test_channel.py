@@ -123,7 +123,7 @@ def test_threads_are_bounded_also_after_a_timeout(listener):
 
     async def run():
         sends = [asyncio.create_task(slow.send(None, "slow", "Text", {})) for _ in range(3)]
-        assert [(await each).text for each in sends[:2]] == ["no response within 0.5 s (timeout_seconds)"] * 2
+        assert [(await each).text for each in sends[:2]] == ["no response within 0.5 s"] * 2
         assert sum(thread.name == "channel c" for thread in threading.enumerate()) == 2
         assert not sends[2].done()
         slow.settings = slow.settings.model_copy(update={"timeout_seconds": 60})
@@ -148,4 +148,4 @@ def test_a_server_that_never_responds_does_not_keep_the_process_alive():
     with socket.create_server(("127.0.0.1", 0)) as silent:
         url = f"json://127.0.0.1:{silent.getsockname()[1]}?rto=3600"
         done = subprocess.run([sys.executable, "-c", program, url], capture_output=True, text=True, timeout=120)
-    assert (done.returncode, done.stdout) == (0, "no response within 0.1 s (timeout_seconds)\n")
+    assert (done.returncode, done.stdout) == (0, "no response within 0.1 s\n")

@@ -135,7 +135,9 @@ def test_an_unknown_mailbox_pauses_and_its_owner_reads_why(opened, settings, mai
 
     asyncio.run(run())
     assert listener.taken[0]["title"] == "Sardonyx: endpoint paused"
-    assert re.fullmatch(r"The endpoint ana .* UTC: SMTP 550 5.1.1 no such user", listener.taken[0]["message"])
+    assert re.fullmatch(
+        r"ana@\u200bexample.org .* UTC: SMTP 550 5.1.1 no such user\n.*resume it.", listener.taken[0]["message"]
+    )
 
 
 def test_results_gaps_tests_and_documents_without_a_profile(opened, settings, listener):

@@ -50,9 +50,9 @@ def test_the_mail_form_takes_the_address_that_is_told_of_a_mistyped_one(site, ma
     let_pass(site, clock, minutes=1)
     until(lambda: mailbox.mails)
     (mail,) = mailbox.mails
-    title = "The endpoint typo-example.org gets no notifications"
+    title = "typo@example.org gets no notifications"
     assert (mail.recipients, mail["Subject"]) == (["ops@example.org"], f"Sardonyx: {title}")
-    assert "Sending to typo@example.org has failed: SMTP 550 5.1.1 no such user. Its notifications wait" in mail.text
+    assert "Sending to typo@example.org has failed: SMTP 550 5.1.1 no such user.\nIts notifications wait" in mail.text
     assert "until you resume it" in mail.text
     assert mail.text.endswith("/notices")
     assert [each["link"] for each in operator.get("/v1/matches?subscription_id=all notices")] == [None]
@@ -106,11 +106,13 @@ def test_a_tenants_feed_tells_only_that_tenant(site, mailbox, listener):
     let_pass(site, clock, hours=1)
     until(lambda: len(mailbox.mails) == 2)
     assert mailbox.mails[1].recipients == ["acme@example.org"]
-    heading = f"The source “<b>{{0}} Bcc: {'x' * 27}…” at {feed} fails"
+    heading = f"The source “<b>{{0}} Bcc: {'x' * 27}…” fails"
     assert mailbox.subjects()[1] == f"Sardonyx: {heading}"
     assert [each["title"] for each in acme.get("/v1/notices/conditions")] == [heading]
     assert "<b>{0}" not in mailbox.mails[1].html + acme.get("/notices")
     assert "@acme:" not in mailbox.mails[1].text
+    assert mailbox.mails[1].text.count(feed) == 1
+    assert "Check its address" in mailbox.mails[1].text
     assert "private.rss" in acme.get("/notices")
     for user in (other, operator):
         assert "private.rss" not in user.get("/notices")

@@ -68,7 +68,7 @@ def test_a_failing_source_is_told_once_and_so_is_its_end_across_restarts(rig):
     (begun,) = rig.notices_after(seconds=1)
     assert (begun.get("kind"), begun.get("source")) == ("source-failing", "warehouse")
     assert begun.get("title") == "The source warehouse fails"
-    assert begun.text.endswith("UTC: it is down")
+    assert "UTC: it is down.\nCheck its address" in begun.text
     rig.stop()
     poll = start_with(rig, depot)
     poll()
@@ -141,7 +141,9 @@ def test_the_warnings_of_batches_are_told_whatever_their_numbers(rig):
     push(Batch(warnings=["it is 5 s behind"]))
     assert rig.wait(minutes=1) == ["source-warning"]
     push(Batch(warnings=["it is 1,200 s behind", "it is not durable"]))
-    assert [each.text.rpartition("UTC: ")[2] for each in rig.notices_after(minutes=1)] == ["it is not durable"]
+    assert [each.text.rpartition("UTC: ")[2] for each in rig.notices_after(minutes=1)] == [
+        "it is not durable.\nStream: s"
+    ]
     assert rig.service.sources()[0].warnings == ("it is 1,200 s behind", "it is not durable")
     push(Batch())
     assert rig.wait(minutes=10) == ["source-warning-ended"]
@@ -198,7 +200,7 @@ def test_a_stuck_source_and_its_removal(rig, monkeypatch):
     assert rig.wait(minutes=5) == ["source-failing"]
     rig.run(supervisor.remove(supervisor.runners))
     (ended,) = rig.notices_after(minutes=10)
-    assert ended.text.endswith("it is down. The source is now paused or removed")
+    assert "it is down. The source is now paused or removed.\n" in ended.text
     assert ended.get("title").endswith(" is paused or removed")
 
 
@@ -228,7 +230,7 @@ def test_each_new_kind_of_dead_letter_is_told_to_its_owner(rig):
     rig.account.register(Subscription("bad", "<a>{xs:integer(/order/id)}</a>", "xquery", stream="shop"))
     rig.publish(order("x"), order("y"), Document("cut", "<secret", "private"))
     (own,) = rig.notices_after(minutes=1)
-    assert (own.get("title"), "2 times" in own.text) == ("New dead letters: dynamic_error", True)
+    assert (own.get("title"), "2 times" in own.text) == ("An alert failed on some documents", True)
     rig.become(None)
     rig.seen = 0
     (own,) = rig.notices_after(minutes=1)

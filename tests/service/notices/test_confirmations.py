@@ -54,7 +54,7 @@ def test_a_failed_request_is_retried_after_a_restart_and_told(rig, mailbox, retr
     rig.stop()
     rig.start(**settings(mailbox))
     mailbox.refuse_recipient = lambda _: None
-    assert [each.get("title") for each in retry(minutes=10) + retry(hours=1)] == ["The endpoint ana no longer fails"]
+    assert [each.get("title") for each in retry(minutes=10) + retry(hours=1)] == ["ana@example.org no longer fails"]
     state = rig.account.endpoint("ana")
     assert (state.confirmation, state.attempts, state.due_at, len(mailbox.mails)) == ("pending", 0, None, 1)
 
@@ -74,7 +74,7 @@ def test_a_mistyped_address_is_told_and_so_is_its_removal(rig, mailbox, retry):
     assert [each.get("kind") for each in told] == ["endpoint-paused", "endpoint-unreachable"]
     assert (retry(days=1), len(rig.account.attempts("ana"))) == ([], 1)
     rig.run(endpoints.remove(rig.account, "ana"))
-    assert [each.get("title") for each in retry(minutes=10)] == ["The endpoint ana is removed"]
+    assert [each.get("title") for each in retry(minutes=10)] == ["typo@example.org is removed"]
     add(rig, "typo@example.org")
     corrected = add(rig)
     assert (corrected.confirmation, corrected.paused_at) == ("pending", None)

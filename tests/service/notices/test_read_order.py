@@ -95,7 +95,7 @@ def test_a_pair_that_is_lost_in_a_restart_gives_one_notice(rig, tenant):
     assert (rig.absent("shipped"), len(rig.told("long"))) == ([], 1)
     (text,) = texts(rig)
     assert f"'depot', 'shop' waited in a source from about {since:%Y-%m-%d %H:%M}" in text
-    assert ": 'shipped', 'short'. " in text and text.endswith("covers the longest backlog")
+    assert ": 'shipped', 'short'. " in text and text.endswith("covers the longest backlog.")
 
 
 @pytest.mark.parametrize("delayed", ["shop", "depot"])
@@ -165,7 +165,7 @@ def test_an_undated_backlog_that_fills_the_state_gives_a_notice(rig, tenant):
     rig.service.stages.publishing.follow()
     rig.run(rig.service.stages.publishing.notices.report_suspensions())
     told = {notice.get("title") or notice.get("kind") for notice in rig.notices_after(minutes=2)}
-    assert ("subscription-suspended" if tenant else "New dead letters: state_limit") in told
+    assert ("subscription-suspended" if tenant else "have run out of memory") in told
 
 
 def test_chains_and_joins_of_derived_or_all_streams_are_named(rig):

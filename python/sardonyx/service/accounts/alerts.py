@@ -1,16 +1,17 @@
 """Alerts: a filter that searches for words, saved together with the endpoint that it needs.
 
-Nothing else is stored of an alert. It is recognised by its query, so every route and command can handle it.
+An alert is recognised by its query, so every route and command can handle it.
 """
 
 from __future__ import annotations
 
 import asyncio
 import re
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import AsyncExitStack, suppress
 from dataclasses import dataclass, replace
 from datetime import timedelta
+from functools import partial
 from itertools import count, product
 from typing import Any
 
@@ -30,6 +31,7 @@ from sardonyx.store import Delivery
 from sardonyx.store.once import DEFAULT_SECONDS
 from sardonyx.store.records import EndpointState, StoredSubscription
 from sardonyx.store.scope import prefix_in
+from sardonyx.store.service.delivery import readers
 from sardonyx.store.service.delivery.endpoints import PAUSED_BY_USER
 
 __all__ = ["Alert", "Target", "alert_of", "save"]
@@ -68,6 +70,8 @@ class Target:
     channel: str | None = None
     recipient: str | None = None
     delay: timedelta | None = None
+    has_reader_links: bool = False
+    expect_every_seconds: float | None = None
 
 
 def alert_of(account: Account, known: StoredSubscription) -> Alert | None:
@@ -105,10 +109,13 @@ async def save(
     """
     known = await asyncio.to_thread(account.subscription, name) if replaces else None
     endpoint, settings = await asyncio.to_thread(_endpoint_for, account, target, known)
-    wishes = _wishes(account, alert, endpoint, known)
+    wishes = replace(_wishes(account, alert, endpoint, known), expect_every_seconds=target.expect_every_seconds)
     if not replaces:
         name = await asyncio.to_thread(_name_for, account, alert, wishes, target.delay, name)
     status = {"display_name": display_name, "paused": None if replaces else False}
+    set_links = partial(
+        readers.set_links, subscription_id=account.scope.stored(name), has_links=target.has_reader_links
+    )
     async with AsyncExitStack() as undo:
         state = None
         if endpoint is not None and settings is not None:
@@ -118,14 +125,21 @@ async def save(
                 undo.push_async_callback(endpoints.remove, account, endpoint)
             else:
                 undo.push_async_callback(endpoints.put, account, endpoint, **_settings_of(former), ask=False)
-        await editing.edit(account, alert.subscription(account, name), wishes, target.delay, **status)
+        subscription = alert.subscription(account, name)
+        await editing.edit(account, subscription, wishes, target.delay, before_commit=set_links, **status)
         undo.pop_all()
+    await asyncio.to_thread(_write, account, set_links)  # an edit does not always call `before_commit`
     if known is not None and known.endpoint not in (None, endpoint):
         await _remove_if_useless(account, known.endpoint or "")
     if state is not None and state.confirmation == "unsent":  # last, because a mail cannot be taken back
         with suppress(TooManyConfirmationsError):  # the alert's page says that the link was not sent
             await endpoints.ask_to_confirm(account, state.endpoint_id)
     return name
+
+
+def _write(account: Account, change: Callable[[Any], None]) -> None:
+    with account.store.writing() as connection:
+        change(connection)
 
 
 async def _remove_if_useless(account: Account, endpoint_id: str) -> None:
@@ -208,7 +222,8 @@ def _endpoint_for(
     stem = re.sub(r"[^A-Za-z0-9._]+", "-", recipient or channel).strip("-.")[:_LONGEST_NAME] or "alerts"
     stem += "-daily" if schedule["digest_at"] else "-quiet" if is_scheduled else ""
     name = next(each for each in _numbered(stem, "-") if account.endpoint(each) is None)
-    return name, {"channel": channel, "recipient": recipient, **times}
+    has_links = current is not None and current.reader_links
+    return name, {"channel": channel, "recipient": recipient, "reader_links": has_links, **times}
 
 
 def _spelling(recipient: str | None) -> str | None:

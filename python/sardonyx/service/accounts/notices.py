@@ -16,7 +16,7 @@ from sardonyx.model import Subscription
 from sardonyx.service.accounts import endpoints
 from sardonyx.service.accounts.account import Account
 from sardonyx.service.accounts.destination import Destination, check_destination
-from sardonyx.service.notices.condition_texts import feed_titles, heading, name_of, text_with_advice
+from sardonyx.service.notices.condition_texts import heading, name_of, subject_labels, text_with_advice
 from sardonyx.service.notices.conditions import KINDS
 from sardonyx.store import Delivery
 from sardonyx.store.db.failures import DATABASE_ERRORS
@@ -71,7 +71,7 @@ def faults(account: Account, *, with_new: bool = False) -> list[Fault]:
         for key, each in account.stages.publishing.conditions.all().items()
         if prefix_in(key.subject) == prefix and key.kind in KINDS and (with_new or each.events or each.due_at <= now)
     }
-    titles = feed_titles(account.store, own)
+    titles = subject_labels(account.store, own)
     found = [
         Fault(
             key.kind, name_of(key) or None, account.scope.shown(key.stream) or None, heading(key, titles),

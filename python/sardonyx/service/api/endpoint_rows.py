@@ -77,6 +77,7 @@ def _row(name: str, cells: Mapping[str, str | None], source: str) -> EndpointRow
         raise ValueError(f"{first['loc'][0]}: {first['msg']}") from None
     destination = Destination(fields.url, fields.secret, fields.headers, fields.channel, fields.recipient)
     options = {key: given[key] for key in _OPTIONS if key in given}
+    options["reader_links"] = fields.reader_links
     return EndpointRow(name, destination, options, source, cells.get("header_names") not in (None, "", "[]"))
 
 

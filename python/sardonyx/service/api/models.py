@@ -371,12 +371,18 @@ class EndpointFields(_Destination):
     headers: dict[str, str] | None = Field(
         default=None, description="Custom headers of a webhook; values are never shown again. Null keeps them."
     )
+    reader_links: bool | None = Field(
+        default=None,
+        description="For mail, chat or push: whether messages have links that open a match, or stop a subscription, "
+        "without an API key. Null keeps the setting, which is off at first.",
+    )
 
 
 class EndpointState(_Destination):
     """An endpoint, and how delivery to it goes."""
 
     endpoint_id: str = Field(description="Its name.")
+    reader_links: bool = Field(default=False, description="Whether all its messages have links that need no API key.")
     cursor: Number = Field(description="The number of the last delivered notification.")
     waiting: Number = Field(description="Pending notifications; counted up to 10,000.")
     attempts: Number = Field(description="Consecutive failures.")

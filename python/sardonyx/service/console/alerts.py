@@ -40,6 +40,7 @@ from sardonyx.service.schedules import Schedule, time_zones
 from sardonyx.service.tenants.throttle import ThrottledError
 from sardonyx.store.records import Backtest, EndpointState, StoredSubscription
 from sardonyx.store.scope import NOTICES, prefix_in
+from sardonyx.store.service.delivery import readers
 
 __all__ = ["router"]
 
@@ -47,6 +48,7 @@ _SHOWN = 5
 _ENDPOINTS = 100
 """Endpoints that the form offers."""
 _HOUR = timedelta(hours=1)
+_LONGEST_SILENCE_SECONDS = 1e10
 _KEPT = "kept"
 """As `when`: a delay that the form does not offer, and that stays."""
 _XPATH_ADVICE = re.compile(r"sx:search\(\)|[:;] use (?:contains|matches)\(\).*")
@@ -71,6 +73,10 @@ class Fields:
     quiet_until: str = ""
     time_zone: str = ""
     once: str = ""
+    links: str | None = None
+    """Empty for no reader links. None, in a request without the field, keeps the saved option, as for `silence`."""
+    silence: str | None = None
+    """The seconds without a match after which the reader is told; empty for never."""
     name: str = ""
     changes: str = ""
     """The subscription that is being changed."""
@@ -146,6 +152,15 @@ def router(pages: Pages) -> APIRouter:
     return routes
 
 
+def _seconds(text: str | None) -> float | None:
+    if not text:
+        return None
+    with suppress(ValueError):
+        if 0 < (seconds := float(text)) <= _LONGEST_SILENCE_SECONDS:
+            return seconds
+    raise InvalidFieldError("choose from the menu when to say that nothing has matched")
+
+
 class Form:
     """Fills in, reads and answers the form for one account."""
 
@@ -207,6 +222,8 @@ class Form:
         if fields.when == _KEPT and known is not None and known.delay_seconds is not None:
             delay = timedelta(seconds=known.delay_seconds)
         target = Target(Schedule.of(zone, digest_at, quiet_hours), delay=delay)
+        fields = self._with_options(fields)
+        target = replace(target, has_reader_links=bool(fields.links), expect_every_seconds=_seconds(fields.silence))
         kind, _, name = fields.to.partition(":")
         if kind == "channel":
             takes_recipient = self._account.stages.channels.find(
@@ -255,7 +272,7 @@ class Form:
             request,
             "alert.html",
             status=409 if loss else 200 if error is None else 429 if isinstance(error, ThrottledError) else 422,
-            fields=fields,
+            fields=self._with_options(fields),
             changed=account.subscription(fields.changes) if fields.changes else None,
             streams=self._streams(fields.stream, *(each.stream for each in sides)),
             rule=rule,
@@ -269,6 +286,18 @@ class Form:
             zones=(account.settings.time_zone, time_zones()),
             answer=answer,
             error=None if error is None else error.message if isinstance(error, SubscriptionError) else str(error),
+        )
+
+    def _with_options(self, fields: Fields) -> Fields:
+        """Fill in `links` and `silence` where they are not given: as saved, or as for a new alert."""
+        links, silence = "on", ""
+        if fields.changes and (known := self._account.subscription(fields.changes)) is not None:
+            _, has_links = readers.link_status(self._account.store, self._account.scope.stored(fields.changes))
+            links, silence = "on" if has_links else "", str(known.expect_every_seconds or "").removesuffix(".0")
+        return replace(
+            fields,
+            links=links if fields.links is None else fields.links,
+            silence=silence if fields.silence is None else fields.silence,
         )
 
     def _rule(self, fields: Fields) -> RuleForm | None:

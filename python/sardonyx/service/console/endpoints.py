@@ -40,6 +40,7 @@ class _Fields:
     digest_at: Text = ""
     quiet_hours: Text = ""
     time_zone: Text = ""
+    reader_links: Annotated[bool, Form()] = False
 
     async def save(self, account: Account, endpoint_id: str) -> tuple[int, str] | None:
         """Create or change the endpoint; returns status and reason if that is refused."""
@@ -58,6 +59,7 @@ class _Fields:
                 digest_at=self.digest_at.replace(",", " ").split(),
                 quiet_hours=self.quiet_hours.strip() or None,
                 time_zone=self.time_zone.strip() or None,
+                reader_links=self.reader_links,
                 **kind,
             )
         except (SettingsError, QuotaError) as error:

@@ -33,6 +33,7 @@ __all__ = [
     "Outcome",
     "OutgoingMessage",
     "Pair",
+    "ReaderLinks",
     "Transport",
     "TransportContext",
     "Verdict",
@@ -191,6 +192,16 @@ class Pair:
     """For each block, a label and the XML of its root."""
 
 
+@dataclass(frozen=True, slots=True)
+class ReaderLinks:
+    """The URLs that the reader of a notification can use without an API key."""
+
+    match: str
+    """Shows what the subscription delivers for this notification."""
+    stop: str
+    """Stops the subscription for this reader. Empty if the endpoint has no recipient of its own."""
+
+
 @dataclass(slots=True)
 class TransportContext:
     """What the service offers its transports. The fields from `identity` on are final only at the first `send`."""
@@ -212,6 +223,8 @@ class TransportContext:
     """The line in which some searches match a feed's entry, in any of its fields. It blocks."""
     name_of: Callable[[str | None, str], str | None] = lambda *_: None
     """The display name of a subscription of a tenant or the operator, if it has one. It blocks."""
+    links_for: Callable[[Endpoint], Callable[[StoredNotification], ReaderLinks | None]] = lambda _: lambda _: None
+    """For one message, a blocking function that gives a notification's reader links, or None if they are off."""
 
 
 class Transport(ABC):

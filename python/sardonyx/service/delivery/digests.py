@@ -13,7 +13,7 @@ from sardonyx.store.records import StoredNotification
 from sardonyx.store.scope import prefix_in, without_prefix
 from sardonyx.store.service.delivery import endpoints, log
 
-__all__ = ["Rest", "read"]
+__all__ = ["Rest", "read", "signature"]
 
 _AT_A_TIME = 100
 _BYTES = 2**20
@@ -41,6 +41,11 @@ def read(
                 yield without_prefix(each, prefix_in(endpoint_id))
 
 
+def signature(secret: str, claim: str) -> str:
+    """The 24 hexadecimal digits that end the token of a link."""
+    return hmac.digest(secret.encode(), claim.encode(), "sha256")[:12].hex()
+
+
 @dataclass(frozen=True, slots=True)
 class Rest:
     """The notifications that a digest had no room for. Its token opens these alone, until the recipient changes."""
@@ -54,7 +59,7 @@ class Rest:
     def token(self, secret: str) -> str:
         """The end of the link, signed with the endpoint's `link_secret`. No chat finds markup in it."""
         claim = f"{self.endpoint_id.encode().hex()}-{self.after}-{self.up_to}-{self.count}"
-        return f"{claim}-{hmac.digest(secret.encode(), claim.encode(), 'sha256')[:12].hex()}"
+        return f"{claim}-{signature(secret, claim)}"
 
     @classmethod
     def of(cls, store: Store, token: str) -> Rest | None:

@@ -13,7 +13,7 @@ from sardonyx.service.delivery.journal import Journal
 from sardonyx.service.delivery.log import Entry, Log
 from sardonyx.service.schedules import Schedule
 from sardonyx.store import Store
-from sardonyx.store.service.delivery import digests
+from sardonyx.store.service.delivery import digests, readers
 from sardonyx.store.service.delivery.endpoints import Progress
 
 __all__ = ["Holding"]
@@ -68,6 +68,11 @@ class Holding:
         progress.held_until = None
         self._journal.note(progress)
         return has_waited
+
+    async def withhold_stopped(self, up_to: int) -> bool:
+        """Take the matches of stopped alerts out of the backlog, up to a number; returns whether there were any."""
+        backlog = (self._store, self._progress.endpoint_id, self._progress.cursor)
+        return await self._log.stalls.run(_STEP, readers.withhold, *backlog, up_to)
 
     def _is_released(self, entry: Entry) -> bool:
         return entry.number <= (self._progress.digest_up_to or 0)

@@ -69,6 +69,8 @@ class Worker:
         """The last number of the message in which the cause of a refusal is being sought."""
         self._refused_probes: dict[int, int] = {}
         """By number, how often later notifications were refused while the current one was failing."""
+        self._withheld_up_to = 0
+        """The end of the last message that was dropped because it had matches of stopped alerts."""
         self._follower = log.follow(endpoint=progress.endpoint_id, after=max(progress.cursor, empty_up_to))
         self._follower.needs_documents = sender.sends_documents
 
@@ -141,11 +143,18 @@ class Worker:
         if self._size < _MOST and self._waiting[0].number > self._refused_up_to and self.sender.makes_digests:
             self._size = _MOST  # doubling it with each message would cut the digests of the next days short
         offered, digest = self._batch(), None
+        before = min(self._ahead, default=None)
+        if offered[0].number <= self._withheld_up_to:
+            # If the message could grow, a busy stopped alert would keep it from ever being sent.
+            offered = [entry for entry in offered if entry.number <= self._withheld_up_to]
+            before = min([self._withheld_up_to + 1, *self._ahead])
         # A notification that may be the cause of refusals is tried alone.
         if self.sender.makes_digests and self._size > 1:
             most_shown = self._size if self._size < _MOST else None
-            last, digest = await self._holding.next_message(offered[0], min(self._ahead, default=None), most_shown)
+            last, digest = await self._holding.next_message(offered[0], before, most_shown)
             offered = [each for each in offered if each.number <= last]
+        if await self._withholds(follower, offered[-1].number if digest is None else digest.last):
+            return True
         attempt = await self._send("notifications", notifications=offered, digest=digest)
         self.progress.tried_up_to = None
         count, is_refusal = len(offered[: attempt.outcome.count]), attempt.outcome.verdict == "refused"
@@ -161,6 +170,14 @@ class Worker:
             self._size, self._refused_up_to = max(count // 2, 1), attempt.last
         elif not (is_refusal and await self._goes_on_without(follower, attempt)):
             await self._failed(attempt)
+        return True
+
+    async def _withholds(self, follower: Follower, up_to: int) -> bool:
+        """Whether the backlog up to a number had matches of stopped alerts. It is then read again without them."""
+        if not (self.sender.row.has_stops and await self._holding.withhold_stopped(up_to)):
+            return False
+        self._withheld_up_to = up_to
+        self._rest(follower)
         return True
 
     def _batch(self) -> list[Entry]:
@@ -222,7 +239,7 @@ class Worker:
         after, document = (follower.position, None) if refused is None else (refused.number, _document(refused))
         # Only refused documents are skipped, so that the accepted ones keep their order.
         entry = await follower.another(after, document, self._ahead, self._refused_probes)
-        if entry is None:
+        if entry is None or await self._withholds(follower, entry.number):
             return False
         attempt = await self._send("notifications", notifications=[entry])
         if attempt.is_taken:

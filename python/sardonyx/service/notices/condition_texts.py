@@ -2,20 +2,28 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+import re
+from collections.abc import Mapping
 from datetime import datetime
+from typing import Any
+from urllib.parse import urlsplit
 
 from sardonyx.service.notices.conditions import KINDS, DueNotice
+from sardonyx.service.notices.remedies import CONDITION_REMEDIES, letter_kind
 from sardonyx.store import Store, feeds
 from sardonyx.store.scope import prefix_in
 from sardonyx.store.service.conditions import Condition, Key
+from sardonyx.store.service.delivery import endpoints, readers
 
 __all__ = [
     "ENDPOINT_GONE",
     "SOURCE_GONE",
-    "feed_titles",
+    "STREAM_GONE",
+    "endpoint_label",
     "heading",
     "name_of",
+    "readable_sizes",
+    "subject_labels",
     "text_of",
     "text_with_advice",
     "title_of",
@@ -23,17 +31,35 @@ __all__ = [
 
 _MAX_LISTED = 20
 _TITLE_CHARACTERS = 40
-"""The length to which a feed's title is cut, so that a mail's subject has room for the address and the fault."""
+"""The length to which a feed's title is cut, so that a mail's subject has room for the fault."""
+_LABELLED = ("source", "endpoint", "subscription")
+_FAILED_ADDRESS = re.compile(r"Sending to (\S+) has failed: ")
+_BYTES = re.compile(r"(?<![\w.,])([0-9][0-9,]{4,20}) bytes\b")
+_BINARY_UNITS = (("GiB", 2**30), ("MiB", 2**20), ("KiB", 2**10))
+_DECIMAL_UNITS = (("GB", 10**9), ("MB", 10**6), ("kB", 10**3))
 _ADVICE = {
-    ("endpoint-unreachable", "endpoint-failing"): "Its notifications wait, and are tried again",
+    (
+        "endpoint-unreachable",
+        "endpoint-failing",
+    ): "Its notifications wait, and are tried again. Check the address and its server",
     ("endpoint-unreachable", "endpoint-paused"): (
-        "Its notifications wait until you resume it on the page Endpoints, or correct its address there or in the alert"
+        "Its notifications wait until you resume it in the console, or correct the address in the alert"
+    ),
+    ("stream-quiet", ""): "Check that its sender still runs and reaches the service, unless you expect this pause",
+    ("subscription-stopped", ""): (
+        "Its matches are kept, but not sent. The reader can undo this with the same link, or you can give the alert "
+        "another address or remove it"
     ),
 }
 """By kind and cause, the advice that applies only while a condition lasts."""
 ENDPOINT_GONE = "No subscription is delivered there any more, as when an alert has got another address"
 SOURCE_GONE = "The source is now paused or removed"
-_ENDED_BY = {ENDPOINT_GONE: "{} is removed", SOURCE_GONE: "{} is paused or removed"}
+STREAM_GONE = "The stream is watched again when it gets documents regularly"
+_ENDED_BY = {
+    STREAM_GONE: "{} is no longer watched",
+    ENDPOINT_GONE: "{} is removed",
+    SOURCE_GONE: "{} is paused or removed",
+}
 """The headings of conditions that have ended without a recovery, by the remark at the end of their text."""
 
 
@@ -42,56 +68,84 @@ def name_of(key: Key) -> str:
     return (key.stream if KINDS[key.kind].noun == "stream" else key.subject).removeprefix(prefix_in(key.subject))
 
 
-def feed_titles(store: Store, keys: Iterable[Key]) -> dict[Key, str]:
-    """For the conditions of feeds that have a title, the start of that title. It blocks."""
-    source_keys = [key for key in keys if KINDS[key.kind].noun == "source"]
-    titles = feeds.titles(store, {key.subject for key in source_keys})
-    return {
-        key: title if len(title) <= _TITLE_CHARACTERS else f"{title[: _TITLE_CHARACTERS - 1].rstrip()}…"
-        for key in source_keys
-        if (title := titles.get((key.subject, key.stream)))
-    }
+def subject_labels(store: Store, conditions: Mapping[Key, Condition]) -> dict[Key, str]:
+    """What people call the subjects of conditions: a feed's title, an address, or an alert's name. It blocks."""
+    keys = {noun: [key for key in conditions if KINDS[key.kind].noun == noun] for noun in _LABELLED}
+    titles, labels = feeds.titles(store, {key.subject for key in keys["source"]}), {}
+    for key in keys["source"]:
+        if title := titles.get((key.subject, key.stream)):
+            title = title if len(title) <= _TITLE_CHARACTERS else f"{title[: _TITLE_CHARACTERS - 1].rstrip()}…"
+            labels[key] = f"The source “{title}”"
+    rows = {row.endpoint_id: row for row in endpoints.named(store, (key.subject for key in keys["endpoint"]))}
+    for key in keys["endpoint"]:
+        if found := _FAILED_ADDRESS.match(conditions[key].text):  # the endpoint may be removed or corrected by now
+            labels[key] = found[1]
+        elif key.subject in rows:
+            labels[key] = endpoint_label(rows[key.subject])
+    names = readers.display_names(store, (key.subject for key in keys["subscription"]))
+    return labels | {key: f"The alert “{names.get(key.subject) or name_of(key)}”" for key in keys["subscription"]}
 
 
-def heading(key: Key, titles: Mapping[Key, str], *, ended: Condition | None = None) -> str:
-    """One condition, or its end, in a few words. `titles` is the result of `feed_titles`.
+def endpoint_label(row: Any) -> str:
+    """An endpoint at the start of a sentence. Of a URL it shows only the host, since the rest may hold a secret."""
+    if row.channel is not None:
+        return str(row.recipient or f"The channel {row.channel}")
+    return f"The webhook “{row.endpoint_id.removeprefix(prefix_in(row.endpoint_id))}” at {urlsplit(row.url).hostname}"
 
-    >>> key = Key("@acme:https://example.org/rss", "news", "source-failing", "")
-    >>> heading(key, {key: "Port News"})
-    'The source “Port News” at https://example.org/rss fails'
+
+def heading(key: Key, labels: Mapping[Key, str], *, ended: Condition | None = None) -> str:
+    """One condition, or its end, in a few words. `labels` is the result of `subject_labels`.
+
+    >>> heading(Key("@acme:https://example.org/rss", "news", "source-failing", ""), {})
+    'The source https://example.org/rss fails'
     """
-    kind, title = KINDS[key.kind], f"“{titles[key]}” at " if key in titles else ""
+    kind = KINDS[key.kind]
     wording = kind.begun
     if ended is not None:
         wording = next((template for remark, template in _ENDED_BY.items() if ended.text.endswith(remark)), kind.ended)
-    return wording.format(f"The {kind.noun} {title}{name_of(key)}", key.cause)
+    return wording.format(labels.get(key) or f"The {kind.noun} {name_of(key)}", letter_kind(key.cause).title)
+
+
+def readable_sizes(text: str) -> str:
+    """A text whose large numbers of bytes are rounded to a larger unit.
+
+    >>> readable_sizes("67,108,864 bytes, 2500000 bytes, 20,000 bytes and 512 bytes")
+    '64 MiB, 2.5 MB, 20 kB and 512 bytes'
+    """
+
+    def rounded(found: re.Match[str]) -> str:
+        size = int(found[1].replace(",", ""))
+        units = _BINARY_UNITS if size % 1024 == 0 and size % 1000 else _DECIMAL_UNITS
+        return next((f"{round(size / factor, 1):,g} {unit}" for unit, factor in units if size >= factor), found[0])
+
+    return _BYTES.sub(rounded, text)
 
 
 def text_with_advice(key: Key, condition: Condition) -> str:
     """The text of a condition, followed by advice if the condition still lasts."""
     advice = _ADVICE.get((key.kind, key.cause)) if condition.until is None else None
-    return f"{condition.text.rstrip('.')}. {advice}" if advice else condition.text
+    text = readable_sizes(condition.text)
+    return f"{text.rstrip('.')}. {advice}" if advice else text
 
 
-def title_of(due: DueNotice, titles: Mapping[Key, str]) -> str:
+def title_of(due: DueNotice, labels: Mapping[Key, str]) -> str:
     """The subject of a notice's mail."""
     (key, first), more = next(iter(due.conditions.items())), len(due.conditions) - 1
-    return heading(key, titles, ended=first if due.is_end else None) + (f" (and {more:,} more)" if more else "")
+    return heading(key, labels, ended=first if due.is_end else None) + (f" (and {more:,} more)" if more else "")
 
 
-def text_of(due: DueNotice, titles: Mapping[Key, str]) -> str:
+def text_of(due: DueNotice, labels: Mapping[Key, str]) -> str:
     """A paragraph for each of the first conditions."""
     first = list(due.conditions.items())[:_MAX_LISTED]
-    listed = [_paragraph(key, condition, titles, is_end=due.is_end) for key, condition in first]
+    listed = [_paragraph(key, condition, labels, is_end=due.is_end) for key, condition in first]
     if more := len(due.conditions) - len(listed):
-        listed.append(f"The console's page Notices lists {more:,} more.")
+        listed.append(f"The console lists {more:,} more.")
     return "\n\n".join(listed)
 
 
-def _paragraph(key: Key, condition: Condition, titles: Mapping[Key, str], *, is_end: bool) -> str:
+def _paragraph(key: Key, condition: Condition, labels: Mapping[Key, str], *, is_end: bool) -> str:
     stream = key.stream.removeprefix(prefix_in(key.subject))
-    first_line = heading(key, titles, ended=condition if is_end else None)
-    first_line += f" (stream {stream})" if stream and KINDS[key.kind].noun != "stream" else ""
+    first_line = heading(key, labels, ended=condition if is_end else None)
     since, until = _format_time(condition.since), _format_time(condition.until or condition.since)
     if condition.events > 1:
         when = f"{condition.events:,} times from {since} to {until}. The last time"
@@ -99,7 +153,21 @@ def _paragraph(key: Key, condition: Condition, titles: Mapping[Key, str], *, is_
         when = f"At {since}"
     else:
         when = f"From {since} to {until}" if is_end else f"Since {since}"
-    return f"{first_line}.\n{when}: {text_with_advice(key, condition)}"
+    text, noun = readable_sizes(condition.text), KINDS[key.kind].noun
+    if noun == "source" and "://" in (address := name_of(key)):
+        text = re.sub(rf"{re.escape(address)}(?=[:;,]?(?: |$))", "its address", text)
+    lines = [f"{first_line}.", f"{when}: {text.rstrip('.')}."]
+    if condition.until is None and (advice := _ADVICE.get((key.kind, key.cause))):
+        lines.append(f"{advice}.")
+    elif not is_end:
+        lines.append(
+            letter_kind(key.cause).remedy if key.kind == "dead-letters" else CONDITION_REMEDIES.get(key.kind, "")
+        )
+    if noun == "source" and key in labels:
+        lines.append(f"Address: {name_of(key)}")
+    if stream and noun != "stream":
+        lines.append(f"Stream: {stream}")
+    return "\n".join(filter(None, lines))
 
 
 def _format_time(moment: datetime) -> str:

@@ -43,7 +43,7 @@ _NOTE = "note:"
 
 
 class Kind(NamedTuple):
-    """How the notices of one kind of condition are worded. `{0}` is the subject with its noun, `{1}` the cause."""
+    """How the notices of one kind of condition are worded. `{0}` is the subject, `{1}` a kind of dead letter."""
 
     noun: Literal["source", "endpoint", "subscription", "stream", ""]
     """The attribute that names the subject."""
@@ -60,7 +60,9 @@ KINDS: Mapping[str, Kind] = {
     "source-loss": Kind("source", "{} may have lost documents", "{} has had no further losses"),
     "source-repeat": Kind("source", "{} may have repeated documents", "{} has had no further repeats"),
     "stream-warning": Kind("stream", "{} has a warning", "{} no longer has a warning", _WEEK),
-    "subscription-repeat": Kind("subscription", "{} cannot apply once_per", "{} applies once_per again", _WEEK),
+    "stream-quiet": Kind("stream", "{} has stopped", "{} gets documents again"),
+    "subscription-stopped": Kind("subscription", "{} was stopped by its reader", "{} is no longer stopped"),
+    "subscription-repeat": Kind("subscription", "{} cannot recognise repeats", "{} recognises repeats again", _WEEK),
     "subscription-warning": Kind("subscription", "{} has a warning", "{} no longer has a warning", _WEEK),
     "endpoint-unreachable": Kind("endpoint", "{} gets no notifications", "{} no longer fails"),
     "endpoint-loss": Kind("endpoint", "{} has lost notifications", "{} has had no further losses", _WEEK),
@@ -70,7 +72,7 @@ KINDS: Mapping[str, Kind] = {
     "join-queue-full": Kind("", "Too many documents wait for joins", "The queue for joins has not been full again"),
     "join-order": Kind("", "Joins may have lost results in a backlog", "Joins have had no further undated backlog"),
     "join-warning": Kind("", "Joins depend on when documents are read", "Joins have had no further warning", _WEEK),
-    "dead-letters": Kind("", "New dead letters: {1}", "No further dead letters: {1}", _WEEK),
+    "dead-letters": Kind("", "{1}", "No further cases: {1}", _WEEK),
     "disk-filling": Kind("", "The disk is filling up", "The disk is no longer filling up"),
     "disk-full": Kind("", "The disk is full", "The disk is no longer full"),
     "delivery-held": Kind("", "Delivery waits for a transaction", "Delivery no longer waits for a transaction"),

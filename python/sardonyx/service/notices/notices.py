@@ -15,7 +15,14 @@ from sardonyx.publishing.conditions import CONDITION_ID
 from sardonyx.publishing.intake.reader import REPAIRED
 from sardonyx.publishing.subscriptions import LiveSubscriptions
 from sardonyx.service.clock import Clock
-from sardonyx.service.notices.condition_texts import feed_titles, name_of, text_of, title_of
+from sardonyx.service.notices.condition_texts import (
+    endpoint_label,
+    name_of,
+    readable_sizes,
+    subject_labels,
+    text_of,
+    title_of,
+)
 from sardonyx.service.notices.conditions import KINDS, Conditions, DueNotice
 from sardonyx.service.tenants.registry import Owner, Tenants
 from sardonyx.store import suspension
@@ -23,7 +30,7 @@ from sardonyx.store.details import Outage
 from sardonyx.store.reading.queries import Queries
 from sardonyx.store.records import StoredSubscription
 from sardonyx.store.scope import NOTICES, Scope, tenant_of
-from sardonyx.store.service.delivery import endpoints
+from sardonyx.store.service.delivery import endpoints, readers
 from sardonyx.store.service.maintenance.counting import Silence
 from sardonyx.store.suspension import Suspension
 
@@ -96,12 +103,12 @@ class Notices:
 
     async def _publish_due(self, owner: Owner, due: DueNotice, timestamp: datetime | None) -> None:
         (key, first), noun = next(iter(due.conditions.items())), KINDS[due.kind].noun
-        titles = await asyncio.to_thread(feed_titles, self._store, due.conditions)
-        about = {"kind": f"{due.kind}-ended" if due.is_end else due.kind, "title": title_of(due, titles)}
+        labels = await asyncio.to_thread(subject_labels, self._store, due.conditions)
+        about = {"kind": f"{due.kind}-ended" if due.is_end else due.kind, "title": title_of(due, labels)}
         about |= {noun: name_of(key)} if noun else {}
         identity = "\n".join(f"{key} {condition.since.isoformat()}" for key, condition in due.conditions.items())
         name = CONDITION_ID + notification_id(owner.scope.stored(about["kind"]), identity)
-        await self._publish_once(owner, about, first.since, text_of(due, titles), [], timestamp, name)
+        await self._publish_once(owner, about, first.since, text_of(due, labels), [], timestamp, name)
         _notice_log.info("notice%s: %s", f" for tenant {owner.tenant_id}" if owner.tenant_id else "", about["title"])
 
     async def about_endpoint(self, kind: str, endpoint_id: str, since: datetime, answer: str) -> None:
@@ -110,19 +117,26 @@ class Notices:
         if kind == "endpoint-repeat":
             reporter.event(kind, f"A message was sent again after an attempt without an answer: {answer}", logs=False)
             return
+        name = owner.scope.shown(endpoint_id)
+        label = f"The endpoint {name}"
         for row in await asyncio.to_thread(endpoints.named, self._store, [endpoint_id]):
+            label = endpoint_label(row)
             if row.owner is None:
                 failure = f"Sending to {row.recipient} has failed: {answer}" if row.recipient else answer
                 reporter.begin("endpoint-unreachable", failure, cause=kind, since=since)
-        name = owner.scope.shown(endpoint_id)
-        text = f"The endpoint {name} has not accepted notifications since {since:%Y-%m-%d %H:%M} UTC: {answer}"
+        text = f"{label} has not accepted notifications since {since:%Y-%m-%d %H:%M} UTC: {answer}"
+        text += "\nCheck the address and its server" + (", and then resume it." if kind == "endpoint-paused" else ".")
         await self._publish_once(owner, {"kind": kind, "endpoint": name}, since, text, [])
 
     async def about_silence(self, silence: Silence) -> None:
         """Notify a subscription that no document has matched it for too long."""
         owner = self._tenants.owner_of(silence.subscription_id)
         name, since = owner.scope.shown(silence.subscription_id), silence.since
-        text = f"No document has matched the subscription {name} since {since:%Y-%m-%d %H:%M} UTC."
+        names = await asyncio.to_thread(readers.display_names, self._store, [silence.subscription_id])
+        text = (
+            f"No document has matched the subscription “{names.get(silence.subscription_id) or name}” since "
+            f"{since:%Y-%m-%d %H:%M} UTC.\nIf you expected one, check that documents still arrive in the same format."
+        )
         await self._publish_once(
             owner, {"kind": "subscription-silent", "subscription": name}, since, text, [silence.subscription_id]
         )
@@ -203,7 +217,7 @@ class Notices:
         """
         attributes = {**about, "since": since.isoformat()}
         given = " ".join(f"{name}={quoteattr(_printable(value))}" for name, value in attributes.items())
-        lines = "\n".join(map(_printable, text.split("\n")))
+        lines = "\n".join(map(_printable, readable_sizes(text).split("\n")))
         payload = f"<notice {given}>{escape(lines)}</notice>".encode("utf-8", "replace")
         name = name or _document_id(owner.scope, about, since)
         if await asyncio.to_thread(Queries(self._store, scope=owner.scope).document_number, NOTICES, name) is None:

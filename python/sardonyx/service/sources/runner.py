@@ -415,7 +415,9 @@ class Runner:
         except TimeoutError:
             if not limit.expired():
                 raise
-            raise SourceError(f"it did not {action} within {seconds:g} s, its connector's timeout_seconds") from None
+            raise SourceError(
+                f"it did not {action} within {seconds:g} s, which is its connector's time limit"
+            ) from None
 
     async def _read_in_task(self) -> float:
         """A source may cancel the task that it runs in, as its `TaskGroup` does. That must not look like a shutdown."""

@@ -249,7 +249,7 @@ class Channel:
             reply = running.result()
         else:
             shipment.overdue = running
-            reply = Reply("retry", f"no response within {seconds:g} s (timeout_seconds)", seconds=seconds)
+            reply = Reply("retry", f"no response within {seconds:g} s", seconds=seconds)
         return reply if reply.is_accepted else self._attributed(reply, shipment)
 
     def _attributed(self, reply: Reply, shipment: Shipment) -> Reply:

@@ -46,7 +46,7 @@ class Report:
             error = error.__cause__ or error.__context__
         for error in reversed(chain):
             if isinstance(error, TimeoutError):
-                return "the server did not respond in time (timeout_seconds)"
+                return "the server did not respond in time"
             if isinstance(error, ssl.SSLError):
                 return f"TLS: {getattr(error, 'verify_message', None) or error.reason or error}"
             if isinstance(error, OSError):

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+from dataclasses import replace
 from urllib.parse import quote
 from xml.etree.ElementTree import fromstring
 
@@ -10,7 +11,7 @@ from sardonyx._core import is_json
 from sardonyx.inputs.envelopes import root_name
 from sardonyx.profiles.display import written
 from sardonyx.service.connectors.apprise.messages import TEXT_CHARACTERS, TITLE_CHARACTERS, Item
-from sardonyx.service.contracts.transports import TransportContext
+from sardonyx.service.contracts.transports import ReaderLinks, TransportContext
 from sardonyx.service.delivery import timed
 from sardonyx.service.delivery.log import as_fields
 from sardonyx.service.delivery.passages import passage, spans
@@ -18,7 +19,7 @@ from sardonyx.service.delivery.text import excerpt, one_line, plain, readable, r
 from sardonyx.store.records import StoredNotification
 from sardonyx.store.scope import NOTICES
 
-__all__ = ["item_of", "outside_link"]
+__all__ = ["item_of", "outside_link", "with_reader_links"]
 
 _HASH = re.compile(r"\A[0-9a-f]{32}\Z|[#~][0-9a-f]{16,32}\Z")
 """What the service makes of a document's content, if it has no id of its own or that id is taken."""
@@ -39,14 +40,12 @@ def item_of(
     """
     payload: str = as_fields(shown).get("payload", "")
     if shown.stream == NOTICES and shown.result is None and payload.startswith("<notice "):
-        notice = fromstring(payload)  # noqa: S314  it has no prolog, so no DTD
-        title = f"Sardonyx: {notice.get('title') or notice.get('kind', 'notice').replace('-', ' ')}"
-        link = f"{context.base_url}/notices" if notice.get("title") else ""  # that page lists the kinds with a title
-        return Item(title, notice.text or "", link, document_id=shown.document_id)
+        return _notice(context, tenant, shown.document_id, payload)
     facts = context.facts_of(tenant, shown)
     own = "\n".join(facts.paragraphs)
     as_lines = readable_json if is_json(payload) else readable
     text = readable(shown.result) if shown.result else own or ("" if facts.title or facts.fields else as_lines(payload))
+    text = "" if shown.result == "" else text  # the query has chosen to show nothing of the document
     name, link = name or shown.subscription_id, web_link(facts.link) or ""
     if not (has_link := bool(link)):
         link = "" if shown.document is None else f"{context.base_url}/documents/{shown.document}"
@@ -88,6 +87,31 @@ def item_of(
         title, text, link, name, shown.document_id, frozenset(essential), searches, matched, is_hit,
         fields, f"{context.base_url}/subscriptions/{quote(shown.subscription_id, safe='')}", facts.timestamp,
     )  # fmt: skip
+
+
+def _notice(context: TransportContext, tenant: str | None, document_id: str, payload: str) -> Item:
+    notice = fromstring(payload)  # noqa: S314  it has no prolog, so no DTD
+    kind, text = notice.get("kind", "notice"), notice.text or ""
+    if title := notice.get("title"):  # the console lists the kinds with a title
+        text, link = text.removeprefix(f"{title}.\n"), f"{context.base_url}/notices"
+        return Item(f"Sardonyx: {title}", text, link, document_id=document_id, link_label="Open the console")
+    if kind == "subscription-silent" and (name := notice.get("subscription")):
+        name = context.name_of(tenant, name) or name
+        return Item(f"Sardonyx: Nothing has matched “{name}”", text, "", name, document_id)
+    return Item(f"Sardonyx: {kind.replace('-', ' ')}", text, document_id=document_id)
+
+
+def with_reader_links(
+    context: TransportContext, item: Item, shown: StoredNotification, links: ReaderLinks | None
+) -> Item:
+    """An item with reader links in place of its links to the console. An article keeps the link to its website."""
+    if links is None or not item.subscription_id:
+        return item
+    item = replace(item, alert_link="", stop_link=links.stop)
+    if outside_link(context, item) or (shown.stream == NOTICES and not item.link):
+        return item
+    label = "Open the document" if shown.result is None else "Open this match"
+    return replace(item, link=links.match, link_label=label, replaced_link=item.link)
 
 
 def outside_link(context: TransportContext, item: Item) -> str:

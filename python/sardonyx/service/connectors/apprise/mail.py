@@ -13,24 +13,24 @@ from sardonyx.service.delivery.text import host_of
 __all__ = ["Item", "page"]
 
 _STYLE = """\
-body{margin:0;background:#fff;color:#261a14}
+body{margin:0;background:#fff;color:#1c2128}
 .page{max-width:640px;margin:0 auto;padding:20px 16px;overflow-wrap:anywhere;word-break:break-word;\
 font:16px/1.5 system-ui,-apple-system,"Segoe UI",Roboto,Arial,sans-serif}
 h1{font-size:22px;line-height:1.3;margin:0 0 12px}
-h2{font-size:17px;line-height:1.35;margin:14px 0 4px;padding-top:14px;border-top:1px solid #e5d9cd}
+h2{font-size:17px;line-height:1.35;margin:14px 0 4px;padding-top:14px;border-top:1px solid #e0e2e4}
 p{margin:6px 0}
-a{color:#96330f}
+a{color:#1f5799}
 h1 a,h2 a{text-decoration:none}
-blockquote{margin:8px 0;padding:2px 12px;border-left:3px solid #96330f}
+blockquote{margin:8px 0;padding:2px 12px;border-left:3px solid #1f5799}
 table{border-collapse:collapse;margin:8px 0}
 th,td{padding:3px 0;text-align:start;vertical-align:top}
-th{padding-inline-end:16px;color:#6a574c;font-weight:400;white-space:nowrap}
+th{padding-inline-end:16px;color:#565f6b;font-weight:400;white-space:nowrap}
 .hit{background:#fbeed0}
-.soft{color:#6a574c;font-size:14px}
+.soft{color:#565f6b;font-size:14px}
 .more{margin:20px 0;font-size:17px;font-weight:600}
-.end{margin-top:24px;padding-top:8px;border-top:1px solid #e5d9cd}
-@media (prefers-color-scheme:dark){body{background:#17110e;color:#f1e8e0}a{color:#f4a27c}.soft,th{color:#bda99b}\
-h2,.end{border-color:#3d3029}blockquote{border-color:#f4a27c}.hit{background:#423315}}"""
+.end{line-height:2;margin-top:24px;padding-top:8px;border-top:1px solid #e0e2e4}
+@media (prefers-color-scheme:dark){body{background:#121519;color:#e8ebef}a{color:#8fbdf5}.soft,th{color:#a8b1bd}\
+h2,.end{border-color:#30363f}blockquote{border-color:#8fbdf5}.hit{background:#423315}}"""
 
 
 @dataclass(frozen=True, slots=True)
@@ -57,6 +57,17 @@ class Item:
     """The page of the subscription."""
     timestamp: datetime | None = None
     """The time that the document states."""
+    link_label: str = ""
+    """What a link to this service opens. Other links are labelled with their host."""
+    stop_link: str = ""
+    """Where the reader can stop the subscription."""
+    replaced_link: str | None = None
+    """The document's link, if `link` is signed for this one notification instead."""
+
+    @property
+    def content(self) -> tuple[str, ...]:
+        """Equal for the notifications that a message shows only once."""
+        return self.document_id, self.title, self.text, self.link if self.replaced_link is None else self.replaced_link
 
     def field_lines(self, separator: str) -> str:
         """The fields as plain text."""
@@ -80,7 +91,7 @@ def page(
     body += (_block(*each, "h2" if heading else "h1") for each in blocks)
     if more:
         body.append(f'<p class="more">{_labelled(more)}</p>')
-    if end := " · ".join(filter(None, (escape(note), *map(_labelled, filter(None, footers))))):
+    if end := "<br>".join(filter(None, (escape(note), *map(_labelled, filter(None, footers))))):
         body.append(f'<p class="end soft">{end}</p>')
     if last_line:
         label, _, url = last_line.rpartition(": ")
@@ -125,7 +136,9 @@ def _block(block: Item, source: str, tag: str) -> str:
     for line in filter(None, block.text.split("\n")):
         text = _highlighted(line, block.searches)
         parts.append(f'<p dir="auto"><b>{text}</b></p>' if line in block.essential else f'<p dir="auto">{text}</p>')
-    host = host_of(block.link)
+    if block.link_label and tag == "h1":
+        parts.append(f'<p class="more">{_link(block.link, block.link_label)}</p>')
+    host = "" if block.link_label else host_of(block.link)
     origin = _link(block.link, f"Read at {host}") if host and tag == "h1" else escape(host)
     if below := " · ".join(filter(None, (origin, escape(source)))):
         parts.append(f'<p class="soft">{below}</p>')

@@ -118,7 +118,7 @@ def _gathered(items: Iterable[Item], size: int) -> list[Item]:
     known: dict[tuple[str, int], Item] = {}
     used, texts = 0, dict.fromkeys(_EXCERPTS, 0)
     for item in items:
-        key = (item.document_id, hash((item.title, item.text, item.link)))
+        key = (item.document_id, hash(item.content))
         if key in known:
             used += _REPEAT_CHARACTERS
         else:
@@ -139,8 +139,11 @@ def _merged(items: Sequence[Item]) -> list[tuple[Item, list[str]]]:
     """Each item with its subscriptions: a document that several of them match is shown once."""
     found: dict[tuple[str, ...], tuple[Item, list[str]]] = {}
     for item in items:
-        first, names = found.setdefault(key := (item.document_id, item.title, item.text, item.link), (item, []))
+        first, names = found.setdefault(key := item.content, (item, []))
         names.append(item.subscription_id)
+        if item.replaced_link is not None and first.replaced_link is None:
+            first = replace(first, link=item.link, link_label=item.link_label, replaced_link=item.replaced_link)
+            found[key] = first, names
         if item.searches != first.searches and len(first.searches) < MOST_SEARCHES:
             searches = tuple(dict.fromkeys(first.searches + item.searches))
             found[key] = replace(first, searches=searches, passage=first.passage or item.passage), names
@@ -186,6 +189,13 @@ class _Draft:
             return [f"Open the alert: {link}" for link in names]
         return [f"Open the alert {cut(one_line(name), 60)}: {link}" for link, name in names.items()][:_ALERT_LINKS]
 
+    def _stop_links(self, items: Sequence[Item]) -> list[str]:
+        """The lines with which a mail's reader stops each alert. A chat has several readers, and gets none."""
+        names = {item.stop_link: item.subscription_id for item in items if item.stop_link and self._layout.is_plain}
+        if len(names) == 1 and all(item.stop_link for item in items):
+            return [f"Stop this alert: {link}" for link in names]
+        return [f"Stop the alert “{cut(one_line(name), 60)}”: {link}" for link, name in names.items()]
+
     def _page(self, heading: str, blocks: Sequence[tuple[Item, str]], more: str, note: str, links: list[str]) -> str:
         if self._layout.lacks_text_part:
             return page(heading, blocks, more, note, links, self._footer)
@@ -222,6 +232,7 @@ class _Draft:
             for each, source in blocks
         )
         links = self._alert_links(items) if self._layout.has_html or characters else []
+        links += self._stop_links(items)
         html = self._page(heading, blocks, more, note, links) if self._layout.has_html else ""
         return Message(title, _join("\n\n", self._safe(text), more, note, "\n".join(links), self._footer), html)
 
@@ -239,7 +250,7 @@ class _Draft:
         text = excerpt(plain(item.text), TEXT_CHARACTERS, item.essential)
         note = _SHORTENED if _is_cut(item, TEXT_CHARACTERS) else ""
         fields, names = item.field_lines("\n"), _source(subscription_ids)
-        for source, links in ((names, self._alert_links(items)), (names, []), ("", [])):
+        for source, links in ((names, self._alert_links(items) + self._stop_links(items)), (names, []), ("", [])):
             end = _join("\n", source, *links)
             if self.fits(whole := message(heading, fields, _matched(item.passage), text, item.link, end, note)):
                 if not self._layout.has_html:

@@ -12,7 +12,7 @@ from itertools import islice
 
 from sardonyx.errors import SettingsError
 from sardonyx.service.connectors.apprise.channel import Channel, Shipment, is_mail_address
-from sardonyx.service.connectors.apprise.items import item_of
+from sardonyx.service.connectors.apprise.items import item_of, with_reader_links
 from sardonyx.service.connectors.apprise.messages import Item, Layout, Message, compose, compose_digest
 from sardonyx.service.contracts.transports import (
     CONFIRMATION_DAYS,
@@ -72,12 +72,12 @@ class AppriseTransport(Transport):
         """Compose and send one message; tests and confirmation requests do not queue behind notifications."""
         endpoint, is_urgent = message.endpoint, message.kind in ("test", "confirmation")
         if is_urgent:
-            composed, count = await asyncio.to_thread(self._compose, message)
+            composed, count, stop_link = await asyncio.to_thread(self._compose, message)
         else:
             async with self._composing:
-                composed, count = await asyncio.to_thread(self._compose, message)
+                composed, count, stop_link = await asyncio.to_thread(self._compose, message)
         headers = {"Auto-Submitted": "auto-generated"}  # RFC 3834: no out-of-office replies
-        if message.kind != "confirmation" and (url := self._unsubscribe_url(endpoint)):
+        if message.kind != "confirmation" and (url := self._unsubscribe_url(endpoint) or stop_link):
             headers["List-Unsubscribe"] = f"<{url}>"
             if url.lower().startswith("https://"):  # RFC 8058 requires it
                 headers["List-Unsubscribe-Post"] = "List-Unsubscribe=One-Click"
@@ -104,29 +104,36 @@ class AppriseTransport(Transport):
         token = endpoint.row.unsubscribe_token
         return None if token is None else f"{self._context.base_url}/unsubscribe/{token}"
 
-    def _compose(self, message: OutgoingMessage) -> tuple[Message, int | None]:
-        """What is sent, and how many notifications it covers; None for all of a digest."""
+    def _compose(self, message: OutgoingMessage) -> tuple[Message, int | None, str]:
+        """What is sent, how many notifications it covers (None for a whole digest), and its only alert's stop link."""
         endpoint = message.endpoint
         try:
             layout = self._channel.layout(endpoint.recipient)
         except SettingsError:
             layout = _ANY_LAYOUT  # the settings have changed; sending will say so
         if message.kind == "confirmation":
-            return Message(*_request(message, layout)), 0
+            return Message(*_request(message, layout)), 0, ""
         footer = f"Unsubscribe: {url}" if (url := self._unsubscribe_url(endpoint)) else ""
         if message.digest is not None and (whole := self._digest(message, message.digest, layout, footer)):
-            return whole, None
+            return whole, None, ""
         read = self._reader(endpoint)
         items = [read(entry.shown) for entry in message.notifications]
-        return compose(items or [_FIXED[message.kind]], layout, footer)
+        composed, count = compose(items or [_FIXED[message.kind]], layout, footer)
+        stop_links = {item.stop_link for item in items[:count]}
+        return composed, count, stop_links.pop() if len(stop_links) == 1 else ""
 
     def _reader(self, endpoint: Endpoint) -> Callable[[StoredNotification], Item]:
         """Makes the items of one message, with the same look-ups for all notifications of a subscription."""
         searches_of = cache(partial(self._context.searches_of, endpoint.tenant))
         name_of = cache(partial(self._context.name_of, endpoint.tenant))
-        return lambda shown: item_of(
-            self._context, endpoint.tenant, shown, searches_of(shown.subscription_id), name_of(shown.subscription_id)
-        )
+        links_of = self._context.links_for(endpoint)
+
+        def read(shown: StoredNotification) -> Item:
+            searches, name = searches_of(shown.subscription_id), name_of(shown.subscription_id)
+            item = item_of(self._context, endpoint.tenant, shown, searches, name)
+            return with_reader_links(self._context, item, shown, links_of(shown))
+
+        return read
 
     def _digest(self, message: OutgoingMessage, digest: Digest, layout: Layout, footer: str) -> Message | None:
         """None if the channel has no room for a link; the notifications then follow in further messages."""

@@ -12,6 +12,7 @@ import sqlalchemy as sa
 from sardonyx.errors import SettingsError
 from sardonyx.store import Store, tables
 from sardonyx.store.contents import select_among
+from sardonyx.store.service.delivery.readers import READER
 
 _endpoint, _subscription, _document = tables.endpoint.c, tables.subscription.c, tables.document.c
 
@@ -23,7 +24,10 @@ Columns = dict[str, dict[str, Any]]
 # Making a statement takes longer than running it.
 _log = tables.notification.c
 _HAS_BACKLOG = sa.exists().where(_log.endpoint == _endpoint.endpoint_id, _log.number > _endpoint.cursor)
-_ALL = sa.select(tables.endpoint, _HAS_BACKLOG.label("has_backlog"))
+_HAS_STOPS = sa.exists().where(tables.stop.c.reader == READER)
+_ALL = sa.select(
+    tables.endpoint, _HAS_BACKLOG.label("has_backlog"), READER.label("reader"), _HAS_STOPS.label("has_stops")
+)
 _NAMED = _ALL.where(_endpoint.endpoint_id.in_(sa.bindparam("keys", expanding=True)))
 _END = sa.select(sa.func.coalesce(sa.func.max(_log.number), 0))
 _INSERT = sa.insert(tables.endpoint)
@@ -58,7 +62,7 @@ class Outcomes:
 
 
 def load(store: Store, **wanted: str) -> list[Any]:
-    """The rows of all endpoints, or of those with the given column values, each with `has_backlog`."""
+    """The rows of all endpoints, or those with some column values, with `has_backlog`, `reader` and `has_stops`."""
     with store.reading() as connection:
         return list(connection.execute(_ALL.where(*(_endpoint[name] == value for name, value in wanted.items()))))
 
