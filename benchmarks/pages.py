@@ -40,6 +40,8 @@ _PAGES = {
     "a tenant with few matches": ("small", "/matches"),
     "a tenant that was busy long ago": ("old", "/matches"),
     "the API, an alert with few matches": ("", "/v1/matches?subscription_id=rare"),
+    "the list of alerts": ("", "/"),
+    "health": ("", "/health"),
     "the page of a busy alert": ("", "/subscriptions/busy-0"),
     "the page of an alert that was busy long ago": ("", "/subscriptions/former"),
     "the page of a document": ("", "/documents/5"),

@@ -57,7 +57,7 @@ def test_from_a_cap_feed_to_a_mail(phone, mailbox, tmp_path):  # noqa: F811
 
         phone.open(f"{base}/try?stream=alerts&query=//cap:info[cap:severity = 'Severe']")
         phone.find("#subscription_id").send_keys("severe weather")
-        Select(phone.find("#endpoint")).select_by_visible_text("ana")
+        Select(phone.find("#endpoint")).select_by_visible_text("ana@example.org")
         phone.find("button[value='save']").click()
         phone.wait_for("severe weather", "h1")
 
@@ -129,7 +129,7 @@ def test_forms_change_headers_and_the_kind_of_an_endpoint(mailbox, tmp_path):  #
         for _ in range(2):  # the deferred request reached nobody, and does not count among the three
             post("/desk/confirmation")
         assert "too many unanswered" in post("/desk/confirmation", 429)
-        assert "mail: a@example.org" in client.get("/endpoints?q=a@example").text
+        assert ">a@example.org</a>" in client.get("/endpoints?q=a@example").text
 
 
 def test_a_test_message_leaves_the_password_in_the_form(phone, mailbox, tmp_path):  # noqa: F811

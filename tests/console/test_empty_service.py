@@ -39,6 +39,7 @@ def test_every_page_and_form(streams, tmp_path, monkeypatch, repository):
         "/endpoints",
         "/dead-letters",
         "/notices",
+        "/health",
         "/keys",
         "/tenants",
     }

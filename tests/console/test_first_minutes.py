@@ -17,7 +17,8 @@ def test_alerts_of_a_feed_are_in_the_browser_after_one_command(
 ) -> None:
     with feed_of_alerts() as feed, serving(tmp_path, "--profile", "cap", "--feed", feed) as service:
         browser.open(service.sign_in)
-        browser.find("nav a[href='/live']").click()
+        browser.find("nav a[href='/documents']").click()
+        browser.find("#watch").click()
         browser.wait_for("Severe thunderstorms over Lake Morven until 17:00")
         browser.wait_for("Leave Pine Hills now")
         picture("alerts-live")
@@ -38,7 +39,8 @@ def test_alerts_of_a_feed_are_in_the_browser_after_one_command(
         browser.wait_for("2 of the last 5 documents match it")
 
         # The next storm is for us.
-        browser.find("nav a[href='/live']").click()
+        browser.find("nav a[href='/documents']").click()
+        browser.find("#watch").click()
         storm = (
             "<alert xmlns='urn:oasis:names:tc:emergency:cap:1.2'><identifier>next</identifier>"
             "<info><severity>Severe</severity><headline>Hail in Port City</headline></info></alert>"

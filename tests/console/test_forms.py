@@ -236,8 +236,9 @@ def test_a_paused_endpoint_is_on_the_first_page(browser: TestClient, service: Se
     with service.store.writing() as connection:
         connection.execute(sa.update(tables.endpoint).values(paused))
         connection.execute(sa.insert(tables.document).values(notice))
-    page = browser.get("/").text
-    assert 'The endpoint <a href="/endpoints/away">away</a> was paused' in page
+    assert "attention" in browser.get("/").text
+    page = browser.get("/health").text
+    assert re.search(r'(?s)do not reach 127.0.0.1:9<.*it answered 410.*href="/endpoints/away"', page)
     assert ">The endpoint away is paused: 410 &amp; gone</a>" in page
     browser.post("/endpoints/away/remove")
 

@@ -1,4 +1,4 @@
-"""The page of notices, in a browser as wide as a phone."""
+"""The page Health, in a browser as wide as a phone."""
 
 import asyncio
 
@@ -15,7 +15,7 @@ def test_a_fault_leads_from_the_overview_to_an_address(browser, mailbox, tmp_pat
         browser.set_width(390)
         try:
             browser.open(f"{base}/sign-in?code={service.keys.sign_in_code()}")
-            browser.find("main .problem a").click()
+            browser.find(".attention a").click()
             browser.wait_for("<b>changed</b>")
             browser.find("#recipient").send_keys("ops@example.org\n")
             browser.wait_for("Notices go to ops@example.org")

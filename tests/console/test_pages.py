@@ -23,7 +23,7 @@ TRIED = "//cap:info[cap:severity = 'Severe' and cap:urgency = 'Past']"
 LIVE_ALERTS = "/live?stream=alerts"
 
 PAGES = {
-    "overview": "/",
+    "health": "/health",
     "matches": "/matches",
     "live": "/live",
     "documents": "/documents?q=alert",
@@ -32,7 +32,7 @@ PAGES = {
     "document": "/documents/4",
     "try": f"/try?stream=alerts&document=4&area=47.6,9.3+20&query={TRIED}",
     "try-error": "/try?stream=alerts&query=//cap:info[",
-    "subscriptions": "/subscriptions",
+    "subscriptions": "/",
     "subscription": "/subscriptions/lake%20storms",
     "endpoints": "/endpoints",
     "endpoint": "/endpoints/press-desk",
@@ -94,7 +94,7 @@ def test_a_page_is_usable_for_everybody_in_light_and_dark(
         signed_in.set_theme(theme)
         # Only colours differ between the two.
         assert signed_in.faults("color-contrast" if theme == "dark" else None) == []
-        if theme == "light" or name in ("overview", "try"):
+        if theme == "light" or name == "try":
             picture(f"{name}-dark" if theme == "dark" else name)
     signed_in.set_width(390)
     assert signed_in.cut_off() == []
@@ -175,7 +175,7 @@ def test_subscriptions_are_found_while_somebody_types(signed_in: Browser, servic
     signed_in.wait_for("traffic", "#found mark, #found td a")
     signed_in.driver.execute_script("window.isSamePage = true")
     signed_in.find("#q").send_keys("x")
-    signed_in.wait_for("No subscription has", "#found")
+    signed_in.wait_for("No alert has", "#found")
     assert "q=traffx" in signed_in.driver.current_url
     assert signed_in.errors() == []
 
@@ -239,7 +239,7 @@ def test_a_subscription_is_made_with_the_keyboard_alone(signed_in: Browser, serv
                 return
         pytest.fail(f"Tab does not lead to {selector}")
 
-    go_to("nav a[href='/try']")
+    go_to("main a[href='/try']")
     keys.send_keys(Keys.ENTER).perform()
     signed_in.wait_for("Try a query", "h1")
     go_to("#query")
@@ -256,4 +256,4 @@ def test_a_browser_without_the_link_signs_in_with_a_key(browser: Browser, servic
     browser.wait_for("sardonyx serve prints one")
     assert browser.faults() == []
     browser.find("#key").send_keys(service.headers["Authorization"].split()[1], Keys.ENTER)
-    browser.wait_for("Subscriptions", "h1")
+    browser.wait_for("Alerts", "h1")

@@ -24,11 +24,10 @@ def test_from_a_new_tenant_to_its_subscription_on_a_phone(browser, tmp_path):
         browser.open(browser.find("#link").text)
         browser.wait_for("Get started")
         assert browser.find("#account b").text == "acme"
-        assert browser.find(".top").size["height"] < 70
-        assert not browser.find("nav").is_displayed()
-        browser.find(".menu").click()
+        assert browser.find(".top").size["height"] < 100
+        assert browser.texts("#menu a") == ["Alerts", "Documents", "Health", "Settings"]
         assert browser.faults() == []
-        browser.find("nav a[href='/try']").click()
+        browser.find("main a[href='/try']").click()
         browser.find("#stream").send_keys("news")
         browser.find("#query").send_keys("/item")
         browser.wait_for("This document matches", "#verdict")

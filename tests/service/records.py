@@ -93,8 +93,8 @@ def announcement(url, content=None, name=None):
 
 
 def shown(service):
-    """The overview's text on the source, without its name."""
+    """The console's text on the source, without its name."""
     client = TestClient(create_app(service))
     client.get("/sign-in", params={"code": service.keys.sign_in_code()})
-    text = re.search(r'<ul class="sources">(.*?)</ul>', client.get("/").text, re.DOTALL)[1]
-    return " ".join(re.sub(r'"name">[^<]*', ">", text).split())
+    text = re.search(r'<ul id="followed" class="sources">(.*?)</ul>', client.get("/sources").text, re.DOTALL)[1]
+    return " ".join(re.sub(r'"(name|hidden)">[^<]*', ">", text).split())

@@ -59,7 +59,7 @@ def test_removed_sources_leave_overview_and_metrics_and_return_without_repeating
         service = make(tmp_path, streams={"s": {"sources": sources}})
         async with listening(service) as client:
             await soon(lambda: is_done(service))
-            pages = [await (await client.get(path)).text() for path in ("/", "/metrics")]
+            pages = [await (await client.get(path)).text() for path in ("/sources", "/metrics")]
             return [str(folder) in page for page in pages], ["/news" in page for page in pages], len(stored(service))
 
     async def go():

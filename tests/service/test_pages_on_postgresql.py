@@ -15,7 +15,17 @@ from tests.service.conftest import make
 from tests.support.feeds import folder_poller
 
 CAP = Profile.load("cap")
-PATHS = ("/", "/try?stream=alerts", "/live", "/subscriptions?q=sever", "/endpoints", "/dead-letters", "/documents/1")
+PATHS = (
+    "/",
+    "/health",
+    "/sources",
+    "/try?stream=alerts",
+    "/live",
+    "/subscriptions?q=sever",
+    "/endpoints",
+    "/dead-letters",
+    "/documents/1",
+)
 
 
 def test_every_page_and_a_folder(database: str, tmp_path: Path) -> None:

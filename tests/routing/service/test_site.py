@@ -74,7 +74,7 @@ def test_registrations_follow_the_store_through_restarts_and_outages(tmp_path: P
     service = make_service(tmp_path, site=file)
     service.unregister("modern")
     with ExitStack() as opened, client_of(service) as client:
-        until(lambda: client.get("/").text.count("Kafka does not respond") == 3, "the overview")
+        until(lambda: client.get("/health").text.count("Kafka does not respond") == 3, "the page Health")
         assert client.get("/readyz").text.startswith("ready, but a link to Kafka is down")
         assert client.get("/readyz?strict=true").status_code == 503
         client.delete("/v1/tenants/acme").raise_for_status()
@@ -186,13 +186,13 @@ def test_the_service_says_where_its_subscriptions_are_in_force(tmp_path, cluster
             (key,) = (each.key() for each in sites.records("a", "registrations"))
             assert key.decode().rpartition(":")[0] + ":" == f"subscription/{found.pop('prefix')}"
             assert found == {"site": a, "in_force": True, "not_in_force_at": [], "problem": None}
-            assert "in force at all sites" in client.get("/").text
+            assert "in force at all sites" in client.get("/health").text
             sites.publish("b", [Document("1", b"<first/>")])
             until(lambda: sites.matched("a") == ["1"], "the document")
         client.put("/v1/subscriptions/second", json={"query": "/second"}).raise_for_status()
         assert client.get("/v1/site").json()["in_force"] is False
         until(lambda: client.get("/v1/site").json()["not_in_force_at"] == [b], "the stopped site alone")
-        assert f"not yet in force at {b}." in client.get("/").text
+        assert f"not yet in force at {b}." in client.get("/health").text
 
 
 def test_a_transformation_that_is_edited_in_an_outage_gets_the_waiting_document(tmp_path, cluster):

@@ -34,7 +34,7 @@ def test_everything_stays_under_the_public_url(tmp_path: Path, prefix: str) -> N
                 path = html.unescape(link).removeprefix("/apps/xml")
                 if path not in pages and re.search(f'(href|src)="{re.escape(link)}', response.text):
                     pages.append(path)
-        assert {"/documents/1", "/dead-letters/1", "/subscriptions/a", "/live"} <= set(pages)
+        assert {"/documents/1", "/dead-letters/1", "/subscriptions/a", "/documents", "/health"} <= set(pages)
         assert f"{PUBLIC}/v1/feed.atom?" in client.post("/feed-address/a").text
         assert f"{PUBLIC}/documents/1" in client.get("/v1/feed.atom?subscription_id=a").text
         assert f"{PUBLIC}/sign-in?code=" in client.post("/another-browser").text

@@ -66,5 +66,5 @@ def test_only_those_who_may_add_feeds_get_the_forms(site):
     allowed = {"publish_streams": ["shop"], "feeds": 1}
     assert "Add a feed" in site.tenant("a", **allowed).get("/sources")
     assert "needs an API key with the scope admin" in site.tenant("b", scopes=["subscribe"], **allowed).get("/sources")
-    assert '<a href="/sources">Sources' in site.tenant("a", **allowed).get("/")
+    assert '<a href="/sources" accesskey="o">Sources' in site.tenant("a", **allowed).get("/")
     assert "has not allowed you" in site.tenant("c").get("/sources")

@@ -151,7 +151,16 @@ def test_credentials_are_used_and_never_shown(site, web, caplog):
     poll_again(operator, source)
     for wrong in (address, f"{address}:x", f"ftp{address[4:]}", f"{address}/{'a' * 2000}"):
         shown.append(operator.refused(422, "POST", "/v1/sources", {"url": wrong}))
-    paths = ("/v1/sources", "/v1/sources.opml", "/sources", "/", "/metrics", "/v1/documents", "/v1/documents/1")
+    paths = (
+        "/v1/sources",
+        "/v1/sources.opml",
+        "/sources",
+        "/",
+        "/health",
+        "/metrics",
+        "/v1/documents",
+        "/v1/documents/1",
+    )
     shown += [operator.ask("GET", each).text for each in paths]
     assert [each for each in (*shown, caplog.text) if "s3cret" in each or "ann:" in each] == []
     operator.ok("DELETE", f"/v1/sources/{source['id']}")

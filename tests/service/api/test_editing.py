@@ -112,7 +112,7 @@ def test_a_corrected_address_gets_the_missed_matches_under_the_new_name(site, ma
     assert "Earlier matches are still delivered" in text_of(visitor.post("/pause-subscription/rust"))
     assert 'value="Languages"' in visitor.get("/alerts/new?alert=rust").text
     visitor.post("/alerts/new", changes="rust", words="go", name="Languages", address="ana@example.org", **form)
-    assert "Languages go in titles and texts○paused" in visitor.read("/subscriptions?suspended=true")
+    assert "Languages go in titles and texts ○paused" in visitor.read("/subscriptions?suspended=true")
     assert "<title>Languages</title>" in user.get("/v1/feed.atom?subscription_id=rust")
     visitor.post("/subscriptions/rust")
     assert user.publish("news", "go", article("Go 1"))["subscriptions"] == ["rust"]

@@ -292,7 +292,7 @@ def test_the_forms_work_without_javascript_and_never_show_a_secret(site, mailbox
     assert "Check user and password" in post("/channels/mail", **login | {"password": "wrong-s3cret"}, do="test")
     assert "is saved" in post("/channels/mail", **login | {"password": "", "sender_name": "<b>Lake</b>"})
     assert "Not saved" in post("/channels", kind="chat", name="desk", url="https://example.org/s3cret")
-    assert "Slack · 0 endpoints" in post("/channels", kind="chat", name="desk", url=SLACK)
+    assert "Slack · 0 recipients" in post("/channels", kind="chat", name="desk", url=SLACK)
     subscribe(site.operator)
     assert "The test was delivered" in post("/endpoints/bo/test")
     assert mailbox.logins[-1] == (login["user"], PASSWORD)

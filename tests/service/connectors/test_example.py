@@ -71,13 +71,13 @@ def test_an_installed_connector_is_source_and_channel(example, tmp_path, monkeyp
         execute(
             "inbox.db", "INSERT INTO queue (body) VALUES (?), (?), (?)", "<order total='250'/>", "<torn", "<order/>"
         )
-        until(lambda: "no such table" in call(service, "/"))
+        until(lambda: "no such table" in call(service, "/sources"))
         assert (ids(), waiting()) == ([], 3)
 
         # While the acknowledgement fails, the batch comes again, and is not published twice.
         execute("inbox.db", "CREATE TRIGGER kept BEFORE DELETE ON queue BEGIN SELECT RAISE(ABORT, 'read-only'); END")
         execute(store, "DROP TRIGGER away")
-        until(lambda: "inbox.db: read-only" in call(service, "/"))
+        until(lambda: "inbox.db: read-only" in call(service, "/sources"))
         assert (sorted(ids()), waiting()) == (["inbox-1", "inbox-3"], 3)
         execute("inbox.db", "DROP TRIGGER kept")
         until(lambda: not waiting())

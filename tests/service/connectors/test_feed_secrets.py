@@ -129,9 +129,9 @@ def test_masking_is_shown_beside_repairs_until_it_is_turned_off(tmp_path):
             await Poller(service, "s", SourceSettings(**source)).look()
         console = TestClient(create_app(service))
         console.get("/sign-in", params={"code": service.keys.sign_in_code()})
-        pages = [console.get(page).text for page in ("/", "/sources")]
+        page = console.get("/sources").text
         await service.close()
-        return {("Not well-formed" in each, "repeats a password or token" in each) for each in pages}
+        return {("Not well-formed" in page, "repeats a password or token" in page)}
 
     async def test():
         async with serving() as site:

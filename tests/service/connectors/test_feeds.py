@@ -28,12 +28,12 @@ def ids(service):
 
 
 def pages(folder):
-    """The console's first page and the metrics, without a start, which would retire the feed."""
+    """The console's pages of sources and the metrics, without a start, which would retire the feed."""
     service = make(folder, data=folder)
     headers = {"Authorization": f"Bearer {(folder / 'key').read_text().strip()}"}
     client = TestClient(create_app(service), headers=headers)
     try:
-        return client.get("/").text, client.get("/metrics").text
+        return client.get("/sources").text + client.get("/health").text, client.get("/metrics").text
     finally:
         asyncio.run(service.close())
 

@@ -122,4 +122,4 @@ def test_routes_and_pages_show_what_is_pending_and_explain_it(site, is_tenant):
     for text in ("No ship followed order 1 within 1 minute", "1 open deadline", "00:02:01 UTC", 'class="clauses"'):
         assert text in page
     assert "is stored in the stream of its block" in user.get("/subscriptions/watch?document=s3")
-    assert "</strong> open deadline<" in user.get("/")
+    assert "</strong> open deadline<" in user.get("/health")

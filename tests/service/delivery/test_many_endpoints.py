@@ -69,12 +69,12 @@ def test_no_statement_per_endpoint(tmp_path, request, dialect):
     async def run() -> None:
         async with listening(service) as client:
             metrics, page, paused = [
-                await (await client.get(path)).text() for path in ("/metrics", "/", "/v1/endpoints?search=E111")
+                await (await client.get(path)).text() for path in ("/metrics", "/health", "/v1/endpoints?search=E111")
             ]
         for series in ("notifications_waiting 10003", "endpoints_failing 10", "endpoints_paused 10"):
             assert f"sardonyx_{series}.0" in metrics
-        assert "e100</a> began to fail" in page
-        assert "20 endpoints are failing or paused" in page
+        assert '"/endpoints/e100">Open the recipient' in page
+        assert "20</strong> recipients not reached" in page
         assert '"waiting":3,' in paused
 
     with statements_on_endpoints(service) as statements:
@@ -106,12 +106,12 @@ def test_pages_of_the_console(service, client):
         page = client.get(path).text
         found = re.findall(item, page)
         assert len(found) <= 50
-        link = re.search('href="([^"]*)">(Next page|Older requests|More sources)', page)
+        link = re.search('href="([^"]*)">(Next page|Older attempts)', page)
         return found + (walk(html.unescape(link[1]), item) if link else [])
 
-    assert walk("/endpoints?q=e0", r">(e\d+)<") == NAMES[:100]
+    assert walk("/endpoints?q=e0", r"/endpoints/(e\d+)") == NAMES[:100]
     assert walk("/endpoints/e000", r'"soft">(e\d+)<') == NAMES[::-1]
-    assert walk("/", r'"name">(e\d+)<') == NAMES[60:] + NAMES[:60]
+    assert walk("/sources", r'"name">(e\d+)<') == NAMES[60:] + NAMES[:60]
     assert '<input id="endpoint"' in client.get("/try").text
     first = client.get("/v1/endpoints/e000/attempts").json()
     rest = client.get(f"/v1/endpoints/e000/attempts?limit=100&before={first[-1]['number']}").json()

@@ -105,7 +105,7 @@ def test_an_unrecognised_document_is_shown(client: TestClient, caplog: pytest.Lo
     assert f"{warning} <Invoice>" in response["warning"]
     assert warning in caplog.text
     assert warning in client.get(f"/documents/{response['number']}").text
-    assert "2 unrecognised documents" in client.get("/").text
+    assert "2 unrecognised documents" in client.get("/health").text
     assert 'sardonyx_documents_unrecognised_total{stream="camt"} 2.0' in client.get("/metrics").text
 
 

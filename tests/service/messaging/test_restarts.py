@@ -186,7 +186,7 @@ def test_the_api_the_console_the_metrics_and_the_log_have_the_warning(rabbitmq, 
             assert (shown["status"], shown["error"], LOST in shown["warnings"][0]) == ("warning", None, True)
             console = TestClient(create_app(service))
             console.get("/sign-in", params={"code": service.keys.sign_in_code()})
-            assert all(LOST in console.get(page).text for page in ("/", "/sources"))
+            assert all(LOST in console.get(page).text for page in ("/health", "/sources"))
             assert "sardonyx_sources_with_warnings 1" in await (await client.get("/metrics")).text()
 
     asyncio.run(run())

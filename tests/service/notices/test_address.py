@@ -56,8 +56,8 @@ def test_the_mail_form_takes_the_address_that_is_told_of_a_mistyped_one(site, ma
     assert "until you resume it" in mail.text
     assert mail.text.endswith("/notices")
     assert [each["link"] for each in operator.get("/v1/matches?subscription_id=all notices")] == [None]
-    assert "Every notice of a failure" in operator.get("/subscriptions")
-    assert title in operator.get("/")
+    assert "Every notice of a failure" in operator.get("/subscriptions?stream=notices")
+    assert "1 problem needs attention" in operator.get("/")
     assert "no such user" in operator.get("/notices")
     assert [(each["title"], each["until"]) for each in operator.get("/v1/notices/conditions")] == [(title, None)]
 
@@ -147,13 +147,13 @@ def test_a_wrong_address_in_the_settings_is_refused(rig, mailbox):
 def test_the_page_shows_a_fault_before_its_notice_is_due(site, mailbox):
     mailbox.refuse_recipient = lambda _: "550 5.1.1 no such user"
     operator = site.start(SimulatedClock(), channels={"mail": {"url": mailbox.url()}})
-    assert "None of your own sources or endpoints is failing now" in operator.get("/notices")
+    assert "Nothing needs your attention" in operator.get("/notices")
     operator.ok("PUT", "/v1/endpoints/me", {"channel": "mail", "recipient": "typo@example.org"})
     operator.subscribe("a", "/a", endpoint="me")
     operator.publish("s", "a", "<a/>")
     until(lambda: operator.get("/v1/endpoints/me")["paused_at"])
     site.service.stages.publishing.conditions.about("feed", "s").begin("source-failing", "it returned 503")
     page = operator.get("/notices")
-    assert all(each in page for each in ("it returned 503", "no such user", "1 endpoint is failing or paused"))
-    assert "is failing now" not in page
+    assert all(each in page for each in ("it returned 503", "no such user", "do not reach typo@example.org"))
+    assert "Nothing needs" not in page
     assert "1 notification waits." in operator.get("/endpoints/me")

@@ -264,10 +264,9 @@ def test_the_operator_sees_lag_counts_and_dead_letters(tmp_path: Path, database:
         metrics = client.get("/metrics").text
         assert 'sardonyx_pipeline_dead_letters_total{source="pipeline:job",stream="s"} 3.0' in metrics
         assert 'sardonyx_pipeline_lag_seconds{source="pipeline:job"' in metrics
-        for page in ("/", "/sources"):
-            text = client.get(page).text
-            assert "5 documents read, 1 stored" in text
-            assert "3 dead letters" in text
+        text = client.get("/sources").text
+        assert "5 documents read, 1 stored" in text
+        assert "3 dead letters" in text
 
 
 @on_event_loop

@@ -122,7 +122,7 @@ def test_alerts_in_force_notify_with_what_follows_them(tmp_path):
 
     asyncio.run(run())
     with client_of(make(tmp_path, streams={"s": {"sources": [{"folder": tmp_path / "in"}]}})) as client:
-        assert "3 old documents" in client.get("/").text
+        assert "3 old documents" in client.get("/sources").text
         assert "the backlog of a new source" in client.get("/documents/2").text
 
 

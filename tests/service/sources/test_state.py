@@ -1,4 +1,4 @@
-"""What the log and the overview say of a source."""
+"""What the log and the console say of a source."""
 
 from __future__ import annotations
 
@@ -72,10 +72,10 @@ def test_the_overview_tells_failing_links_from_a_failing_feed(tmp_path):
     async def test(service, reader, site):
         site.put("/feed", INDEX)
         await reader.look()
-        assert re.search(r">entries failing<.*into s, read <time.*returned 404", shown(service))
+        assert re.search(r">entries failing<.*into <a[^>]*>s</a> · last poll <time.*returned 404", shown(service))
         site.put("/feed", "", 503)
         await reader.look()
-        assert re.search(r">failing<.*tried <time.*last read without errors never.*returned 503", shown(service))
+        assert re.search(r">failing<.*last poll <time.*never read without errors.*returned 503", shown(service))
 
     run(tmp_path, test, "cap")
 

@@ -62,7 +62,7 @@ def test_matches_and_suspensions_agree_on_all_pages(site):
     for count in (1, 2):
         operator.publish("shop", str(count), "<a/>")
         for _ in ("before counting", "after"):
-            assert re.search(rf"hook (just now|\d+ s ago) {count} ", acme.read("/subscriptions"))
+            assert re.search(rf"127.0.0.1:9 (just now|\d+ s ago) [^:]*: {count} {count} ", acme.read("/subscriptions"))
             assert re.search(rf"match(just now|\d+ s ago) Matches since saved{count} ", acme.read("/subscriptions/a/b"))
             counting.count_matches(site.service.store, site.service.ends()[1])
 

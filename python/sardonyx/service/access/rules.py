@@ -88,6 +88,7 @@ _ROUTES = {
         GET /v1/notices/conditions
         GET /v1/notices/address
         GET /notices
+        GET /health
         GET /v1/channels
         GET /v1/endpoints
         GET /v1/endpoints.jsonl

@@ -118,8 +118,11 @@ class ImportReport(NamedTuple):
     refused: list[Refusal]
 
 
-def listed(account: Account) -> list[Listed]:
-    """Its sources, by id; for the operator also those of the settings and of tenants. Blocks."""
+def listed(account: Account, *, with_internal: bool = False) -> list[Listed]:
+    """Its sources, by id; for the operator also those of the settings and of tenants. Blocks.
+
+    `with_internal` adds the operator's other sources that have a stored state, such as the topics of a site.
+    """
     stages, found = account.stages, dict[SourceKey, Listed]()
     rows = feeds.listed(account.store, account.tenant_id)
     for (feed, _), state in zip(rows, stages.supervisor.with_quiet_polls([state for _, state in rows]), strict=True):
@@ -135,6 +138,8 @@ def listed(account: Account) -> list[Listed]:
                 state = states.get(key) or SourceState(*key, None, None, None, 0, None)
                 interval, notifies = runner.poll_seconds, runner.notifies_backlog
                 found[key] = Listed(_id(key), *key, state, True, every_seconds=interval, notify_backlog=notifies)
+        for key in states.keys() - found.keys() if with_internal else ():
+            found[key] = Listed(_id(key), *key, states[key], True)
     return sorted(found.values(), key=lambda each: each.id)
 
 

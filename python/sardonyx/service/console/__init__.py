@@ -15,6 +15,7 @@ from fastapi import Request, Response
 from starlette.routing import BaseRoute
 
 from sardonyx.service.console import (
+    alert_list,
     alerts,
     channels,
     consent,
@@ -22,9 +23,8 @@ from sardonyx.service.console import (
     digests,
     documents,
     endpoints,
+    health,
     keys,
-    notices,
-    overview,
     sessions,
     sources,
     subscriptions,
@@ -52,6 +52,6 @@ def routes(service: Service) -> list[BaseRoute]:
         part.router(service, pages) for part in (documents, upload, subscriptions, sessions, tenants, consent, digests)
     ]
     parts += [part.router(pages) for part in (alerts, listing, trial, channels, endpoints, sources, dead_letters)]
-    parts += [part.router(pages) for part in (keys, notices)]
-    parts += [overview.router(service, pages)]
+    parts += [part.router(pages) for part in (keys, health)]
+    parts += [alert_list.router(service, pages)]
     return [route for part in (*parts, static_files(), not_found(pages)) for route in part.routes]

@@ -92,7 +92,7 @@ async def _save_address(account: Account, name: str, form: Form) -> _Result | No
         elif current:
             await notices.unset(account)
     except SettingsError as error:
-        return _Result(f"The channel is saved, but not your address; give it on the page Notices: {error}", status=422)
+        return _Result(f"The channel is saved, but not your address; give it on the page Health: {error}", status=422)
     return None
 
 

@@ -19,6 +19,7 @@ from sardonyx.service.accounts.account import Account
 from sardonyx.service.accounts.retries import refused_message
 from sardonyx.service.console.rendering import HEADERS, Pages, place, route_class
 from sardonyx.service.console.source_text import Mark, as_text, attachment, lines
+from sardonyx.service.console.states import endpoints_named
 from sardonyx.service.tenants.throttle import ThrottledError
 from sardonyx.store.records import Published, StoredLetter
 from sardonyx.store.sources import origin_of
@@ -81,6 +82,7 @@ def router(pages: Pages) -> APIRouter:
             "dead-letters.html",
             causes=account.causes(),
             letters=found[:_ROWS],
+            names=account.display_names([letter.subscription_id for letter in found if letter.subscription_id]),
             has_more=len(found) > _ROWS,
             kind=kind,
             outcome=outcome,
@@ -119,6 +121,8 @@ def router(pages: Pages) -> APIRouter:
             "dead-letter.html",
             status=200 if refused is None else 422,
             letter=letter,
+            names=account.display_names([letter.subscription_id or ""]),
+            endpoint=endpoints_named(account, [letter.endpoint]).get(letter.endpoint or ""),
             lines=shown,
             left_out=left_out,
             text=corrected or (text if len(text) <= _EDITABLE else ""),

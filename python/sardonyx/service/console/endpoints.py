@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 from dataclasses import dataclass
 from datetime import UTC, datetime
+from itertools import groupby
 from typing import Annotated, Any
 
 from fastapi import APIRouter, Depends, Form, HTTPException, Query, Request
@@ -15,9 +16,12 @@ from sardonyx.service.access.rules import Caller
 from sardonyx.service.accounts import endpoints
 from sardonyx.service.accounts.account import Account
 from sardonyx.service.accounts.consent import TooManyConfirmationsError
+from sardonyx.service.console.charts import RangeName, axis_of
 from sardonyx.service.console.rendering import Pages, place, route_class
+from sardonyx.service.console.states import addresses
 from sardonyx.service.delivery.attempts import Attempt
 from sardonyx.service.schedules import time_zones
+from sardonyx.store.service import histograms
 from sardonyx.store.service.activity import batch_sizes
 
 __all__ = ["router"]
@@ -100,22 +104,27 @@ def router(pages: Pages) -> APIRouter:
         before: int | None = None,
         refusal: tuple[int, str] | None = None,
         given: _Fields | None = None,
+        span: str = "week",
     ) -> Response:
         known = account.endpoint(endpoint_id)
         if known is None:
             raise HTTPException(404, f"there is no endpoint {endpoint_id!r}")
         found = account.attempts(endpoint_id, _ROWS + 1, before=before)
-        attempts = found[:_ROWS]
+        attempts, axis = found[:_ROWS], axis_of(account, span)
+        runs = groupby(attempts, lambda attempt: (attempt.first_notification, attempt.status, attempt.answer))
+        repeats = [list(run) for _, run in runs]
         status, error = refusal or (200, None)
         return pages(
             request,
             "endpoint.html",
             status=status,
             endpoint=known,
-            attempts=list(zip(attempts, batch_sizes(account, attempts), strict=True)),
+            attempts=list(zip(repeats, batch_sizes(account, [run[0] for run in repeats]), strict=True)),
+            axis=axis,
+            history=histograms.of_attempts(account, axis.starts, endpoint_id),
             answer=answer,
             has_more=len(found) > _ROWS,
-            names=account.endpoint_names(),
+            names=addresses(account),
             error=error,
             given=given or known,
             channels=_channels(account),
@@ -132,7 +141,7 @@ def router(pages: Pages) -> APIRouter:
         form |= {
             "q": q.strip(),
             "unhealthy": unhealthy,
-            "names": account.endpoint_names(),
+            "names": addresses(account),
             "channels": _channels(account),
             "zones": _zones(account),
         }
@@ -160,8 +169,10 @@ def router(pages: Pages) -> APIRouter:
         return await asyncio.to_thread(listing, account, request, status=status, error=error, given=fields, name=name)
 
     @routes.get("/endpoints/{endpoint_id}")
-    def look(account: Caller, request: Request, endpoint_id: str, before: int | None = None) -> Response:
-        return one(account, request, endpoint_id, before=before)
+    def look(
+        account: Caller, request: Request, endpoint_id: str, before: int | None = None, span: RangeName = "week"
+    ) -> Response:
+        return one(account, request, endpoint_id, before=before, span=span)
 
     @routes.post("/endpoints/{endpoint_id}/change")
     async def change(account: Caller, request: Request, endpoint_id: str, fields: Fields) -> Response:

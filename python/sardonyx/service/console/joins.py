@@ -12,9 +12,12 @@ from sardonyx.joins.outline import outline_of
 from sardonyx.model import Subscription
 from sardonyx.service.accounts.account import Account
 from sardonyx.service.accounts.backtesting import alone, holding
+from sardonyx.service.joins.time.timekeeper import OpenDeadlines
 from sardonyx.store.documents import is_storable
+from sardonyx.store.records import StoredDocument
+from sardonyx.store.service.activity import unique_numbers
 
-__all__ = ["JoinQuestion", "ask", "loss_by"]
+__all__ = ["JoinQuestion", "ask", "loss_by", "openers"]
 
 
 @dataclass(slots=True)
@@ -50,6 +53,21 @@ def _number(account: Account, stream: str | None, document_id: str) -> int | Non
     streams = [stream] if stream is not None else ["", *account.stored_streams()]
     numbers = (account.document_number(each, document_id) for each in streams if is_storable(document_id))
     return next(filter(None, numbers), None)
+
+
+def openers(account: Account, join: Subscription, deadlines: OpenDeadlines | None) -> dict[str, StoredDocument]:
+    """By id, the first document of each pending deadline, if it is stored and its id is unambiguous."""
+    if deadlines is None or not deadlines.pending:
+        return {}
+    try:
+        outline = outline_of(alone(account, join).index, join.subscription_id)
+    except SubscriptionError:
+        return {}
+    assert outline is not None
+    streams = ["", *account.stored_streams()] if outline.streams[0] is None else [outline.streams[0]]
+    ids = [name for pending in deadlines.pending for name in pending.documents[:1] if is_storable(name)]
+    numbers = unique_numbers(account, streams, ids)
+    return {document.document_id: document for document in account.documents(numbers=numbers)}
 
 
 def ask(account: Account, subscription: Subscription, document_ids: Sequence[str]) -> JoinQuestion:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import hashlib
 import os
+import re
 from collections.abc import Callable, Coroutine, Iterable, Sequence
 from datetime import UTC, datetime
 from functools import cache
@@ -23,9 +24,12 @@ from starlette.types import Scope
 
 from sardonyx import __version__
 from sardonyx.errors import SardonyxError
+from sardonyx.service.console.charts import RANGES, top_of_scale
+from sardonyx.service.console.states import address_of, delivery_state
 from sardonyx.service.console.summary import Titles
 from sardonyx.service.delivery.passages import spans
 from sardonyx.service.delivery.text import host_of
+from sardonyx.service.notices.remedies import letter_kind
 from sardonyx.service.problems import Problem, problem_of
 from sardonyx.service.service import Service
 from sardonyx.service.tenants.throttle import ThrottledError
@@ -79,6 +83,15 @@ def counted(number: int, thing: str = "") -> str:
     return f"{shown} {thing}{'' if number == 1 else 's'}" if thing else shown
 
 
+def document_name(document_id: str | None) -> str:
+    """What a page calls a document that has no title. A hash is shortened.
+
+    >>> document_name("R-17"), document_name(8 * "5a4f")
+    ('R-17', 'Document 5a4f5a4f…')
+    """
+    return re.sub(r"^([0-9a-f]{8})[0-9a-f]{24}$", r"Document \1…", document_id or "")
+
+
 def size(number: int) -> str:
     """Bytes, for people.
 
@@ -87,6 +100,8 @@ def size(number: int) -> str:
     """
     if number < 1000:
         return f"{number} bytes"
+    if number >= 10**9:
+        return f"{number / 10**9:.1f} GB"
     return f"{number / 1000:.1f} kB" if number < 1_000_000 else f"{number / 1_000_000:.1f} MB"
 
 
@@ -150,9 +165,14 @@ class Pages:
             undefined=StrictUndefined,
         )
         self._templates.filters.update(ago=ago, counted=counted, found=found, host=host_of, marked=marked, size=size)
+        self._templates.filters.update(address=address_of, delivery_state=delivery_state, letter_kind=letter_kind)
         root = service.settings.root_path
         self._templates.globals.update(
             place=lambda *parts, **query: root + place(*parts, **query),
+            root=root,
+            document_name=document_name,
+            ranges=RANGES,
+            top_of_scale=top_of_scale,
             version=__version__,
             title_of=self.titles.of,
             static=lambda name: f"{root}/static/{name}?{_mark_of(name)}",
@@ -165,7 +185,6 @@ class Pages:
     def __call__(self, request: Request, template: str, *, status: int = 200, **values: Any) -> HTMLResponse:
         """A whole page, for the request's key. Templates ask `can(scope)` before they offer an action."""
         key, account = getattr(request.state, "signed_in", None), getattr(request.state, "account", None)
-        has_count = account is not None and template != "problem.html"  # which is also rendered on the event loop
         return self.public(
             template,
             status=status,
@@ -176,7 +195,6 @@ class Pages:
             has_tenants=key is not None and key.tenant is None and len(self._tenants) > 0,
             is_only_here=is_only_here(request),
             here=request.scope["path"][1:].partition("/")[0],
-            subscription_count=request.state.account.subscription_count() if has_count else None,
             **values,
         )
 

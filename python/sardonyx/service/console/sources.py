@@ -16,12 +16,16 @@ from sardonyx.service.accounts import sources
 from sardonyx.service.accounts.account import Account
 from sardonyx.service.accounts.placement import document_profiles, open_streams
 from sardonyx.service.api.sources import LONGEST_SECONDS
+from sardonyx.service.console.charts import SMALL_CHART_ROWS, axis_of
 from sardonyx.service.console.rendering import Pages, place, route_class
 from sardonyx.service.problems import problem_of
+from sardonyx.store.scope import NOTICES, prefix_in
+from sardonyx.store.service import histograms
 
 __all__ = ["router"]
 
 _ROWS = 50
+_STREAMS = 12
 _INTERVALS = {
     60: "every minute",
     300: "every 5 minutes",
@@ -67,19 +71,26 @@ def router(pages: Pages) -> APIRouter:
 
         The page is that of a source that is being edited, or was just saved or checked, since that may have moved it.
         """
-        every = sources.listed(account)
+        every = sources.listed(account, with_internal=True)
         every.sort(key=lambda each: (each.id != added, not each.state.error, (each.title or each.address).casefold()))
         own = shown.get("edit") or shown.get("saved") or shown.get("checked")
         texts = ((each, f"{each.title or ''} {each.address} {each.stream}") for each in every)
         found = [each for each, text in texts if q.casefold() in text.casefold() or each.id == own]
         page = next((at // _ROWS for at, each in enumerate(found) if each.id == own), page)
         error = shown.get("error") or shown.get("import_error") or shown.get("edit_error")
-        seen = shown.get("seen")
+        seen, axis = shown.get("seen"), axis_of(account, "week")
+        streams = [name for name in account.stored_streams() if not prefix_in(name) and name != NOTICES]
         return pages(
             request,
             "sources.html",
             status=200 if error is None else problem_of(error).status_code,
             sources=found[page * _ROWS : (page + 1) * _ROWS],
+            axis=axis,
+            arrivals={
+                name: histograms.of_documents(account, axis.starts, name, SMALL_CHART_ROWS)
+                for name in streams[:_STREAMS]
+            },
+            has_more_streams=len(streams) > _STREAMS,
             total=len(every),
             has_more=len(found) > (page + 1) * _ROWS,
             q=q,

@@ -1,9 +1,8 @@
-"""Pages of subscriptions: search among all, and one with what it matched."""
+"""The page of one alert, with what it has matched, and its actions."""
 
 from __future__ import annotations
 
 from contextlib import suppress
-from functools import partial
 from typing import Annotated
 
 from fastapi import APIRouter, Form, HTTPException, Request
@@ -12,30 +11,31 @@ from fastapi.responses import RedirectResponse, Response
 from sardonyx.errors import SardonyxError, SubscriptionError, UnknownSubscriptionError
 from sardonyx.publishing.areas.geometry import read_area
 from sardonyx.service.access.rules import Caller
-from sardonyx.service.accounts import editing, notices
+from sardonyx.service.accounts import editing
 from sardonyx.service.accounts.account import Account
 from sardonyx.service.accounts.alerts import alert_of
 from sardonyx.service.accounts.backtesting import alone, cautions
 from sardonyx.service.accounts.matches import match_page
 from sardonyx.service.accounts.rule_queries import rule_of
+from sardonyx.service.accounts.standings import standings_of
 from sardonyx.service.api.keys import make_feed_url
 from sardonyx.service.console import joins
+from sardonyx.service.console.alert_list import rows_of
+from sardonyx.service.console.charts import RangeName, axis_of
 from sardonyx.service.console.drawing import drawn
 from sardonyx.service.console.hints import ignored_area, offer_of, why_none
 from sardonyx.service.console.rendering import Pages, place, route_class
 from sardonyx.service.console.rule_coverage import coverage_of
-from sardonyx.service.console.summary import streams
 from sardonyx.service.joins.details.describer import duration
 from sardonyx.service.notices.notices import TIE, has_tie
 from sardonyx.service.service import Service
 from sardonyx.service.tenants.throttle import ThrottledError
 from sardonyx.store.once import DEFAULT_SECONDS
+from sardonyx.store.reading.queries import MANY
 from sardonyx.store.records import Backtest, StoredSubscription
-from sardonyx.store.service.matches import Matches, matches_of
 
 __all__ = ["router"]
 
-_ROWS = 50
 _NEWEST = 10
 
 
@@ -43,26 +43,6 @@ def _known(account: Account, subscription_id: str) -> StoredSubscription:
     if (known := account.subscription(subscription_id)) is None:
         raise HTTPException(404, f"there is no subscription {subscription_id!r}")
     return known
-
-
-def _with_matches(account: Account, found: list[StoredSubscription]) -> list[tuple[StoredSubscription, Matches]]:
-    matches = matches_of(account, (each.number for each in found))
-    return [(each, matches.get(each.number, Matches(each.match_count, each.last_matched_at))) for each in found]
-
-
-def _sentence_of(account: Account, known: StoredSubscription) -> str | None:
-    """What a subscription that a form has made looks for, if not for words."""
-    if notices.is_for_address(known):
-        return "Every notice of a failure"
-    return None if (rule := rule_of(account, known)) is None else rule.sentence
-
-
-def _is_silent(known: StoredSubscription, matches: Matches) -> bool:
-    """Whether a reported silence lasts. The notice of a suspension sets `silence_told_at` too."""
-    told = known.silence_told_at
-    return (
-        told is not None and known.is_active and max(matches.last_at or told, known.last_suppressed_at or told) <= told
-    )
 
 
 def _backtest(account: Account, known: StoredSubscription) -> tuple[Backtest | None, str | None]:
@@ -80,37 +60,9 @@ def router(service: Service, pages: Pages) -> APIRouter:
     """The routes of subscriptions."""
     routes = APIRouter(route_class=route_class(pages), include_in_schema=False)
 
-    @routes.get("/subscriptions")
-    def search(
-        account: Caller, request: Request, q: str = "", stream: str = "", after: int = 0, suspended: bool = False
-    ) -> Response:
-        parts = account.subscription_parts(
-            q.strip(),
-            stream=stream or None,
-            after=after,
-            limit=_ROWS + 1,
-            only_suspended=suspended,
-            only_paused=suspended,
-        )
-        found, is_last = next(parts)
-        return pages(
-            request,
-            "subscriptions.html",
-            found=_with_matches(account, found[:_ROWS]),
-            alert_of=partial(alert_of, account),
-            sentence_of=partial(_sentence_of, account),
-            suspended=suspended,
-            is_silent=_is_silent,
-            has_more=len(found) > _ROWS or not is_last,
-            q=q,
-            stream=stream,
-            after=after,
-            streams=streams(account, stream),
-        )
-
     @routes.get("/subscriptions/{subscription_id:text}")
-    def look(account: Caller, request: Request, subscription_id: str) -> Response:
-        return one(account, request, subscription_id)
+    def look(account: Caller, request: Request, subscription_id: str, span: RangeName = "week") -> Response:
+        return one(account, request, subscription_id, span=span)
 
     def one(
         account: Account,
@@ -118,11 +70,19 @@ def router(service: Service, pages: Pages) -> APIRouter:
         subscription_id: str,
         feed: str | None = None,
         error: str | None = None,
+        span: str = "week",
     ) -> Response:
-        ((known, matches),) = _with_matches(account, [_known(account, subscription_id)])
+        known, axis = _known(account, subscription_id), axis_of(account, span)
+        (row,) = rows_of(account, [known], axis, MANY)
+        deadlines = account.pending(subscription_id)
+        openers = joins.openers(account, known.subscription, deadlines)
+        pages.load_titles(openers.values())
         told = None
         with suppress(ThrottledError):  # the page must open, so that a costly subscription can be paused
             told = match_page(account, subscription_id, limit=_NEWEST)
+        standings = None
+        with suppress(ThrottledError, SubscriptionError):  # the notes below report these errors
+            standings = standings_of(account, known)
         area = None if known.area is None else read_area(known.area)
         # A saved index has the warnings of filters only.
         is_filter = known.subscription.language in ("xpath", "xpath3")
@@ -138,7 +98,7 @@ def router(service: Service, pages: Pages) -> APIRouter:
             backtest, hint = _backtest(account, known)
         except SubscriptionError as refusal:  # such as a look-up that was withdrawn; the page can change or remove it
             notes, backtest, hint = [f"It cannot be matched: {refusal.message}"], None, None
-        has_matches = matches.since_change > 0 or (backtest is not None and backtest.matched > 0)
+        has_matches = row.matches.since_change > 0 or (backtest is not None and backtest.matched > 0)
         return pages(
             request,
             "subscription.html",
@@ -149,11 +109,14 @@ def router(service: Service, pages: Pages) -> APIRouter:
             coverage=coverage_of(account, known),
             offer=offer_of(known.subscription, has_matches),
             endpoint=None if known.endpoint is None else account.endpoint(known.endpoint),
-            matches=matches,
+            matches=row.matches,
             window=duration(known.once_per_seconds or DEFAULT_SECONDS),
-            is_silent=_is_silent,
+            row=row,
+            standings=standings,
+            axis=axis,
+            openers=openers,
             told=told,
-            deadlines=account.pending(subscription_id),
+            deadlines=deadlines,
             losses=editing.losses_by_pause(account, known),
             question=question,
             backtest=backtest,

@@ -20,6 +20,7 @@ from sardonyx.service.api.keys import LinkFields, sign_in_link
 from sardonyx.service.api.tenants import state_of
 from sardonyx.service.console.rendering import Pages, place, route_class
 from sardonyx.service.console.summary import streams
+from sardonyx.service.joins.details.describer import duration
 from sardonyx.service.service import Service
 from sardonyx.store.scope import NOTICES, Tenant
 
@@ -29,14 +30,17 @@ _ROWS = 50
 _UNLIMITED = "unlimited"
 _LABELS = {
     "keys": "API keys",
+    "subscriptions": "Alerts",
+    "endpoints": "Recipients",
     "feed_interval_seconds": "Shortest polling interval (seconds)",
+    "delay_seconds": "Longest delay (seconds)",
     "event_streams": "Open event streams",
     "cpu_seconds_per_minute": "CPU seconds per minute",
     "cost_limit": "Cost limit per document",
-    "once_per_seconds": "Window of once_per (seconds)",
+    "once_per_seconds": "Memory of repeats (seconds)",
     "join_window_seconds": "Join window (seconds)",
     "join_state_bytes": "Join state (bytes)",
-    "subscription_bytes": "Size of subscriptions and endpoints (bytes)",
+    "subscription_bytes": "Size of alerts and recipients (bytes)",
     "notification_bytes_per_day": "Stored notifications (bytes per day)",
     "buffered_bytes": "Buffered notifications (bytes)",
 }
@@ -87,7 +91,13 @@ def router(service: Service, pages: Pages) -> APIRouter:
     def page(request: Request, template: str, error: object, **values: Any) -> Response:
         is_operator = request.state.account.tenant_id is None
         known = [name for name in streams(service) if name != NOTICES and name[0] != "@"] if is_operator else []
-        values |= {"labels": _QUOTAS, "quota_text": _quota_text, "defaults": service.settings.quotas, "known": known}
+        values |= {
+            "labels": _QUOTAS,
+            "quota_text": _quota_text,
+            "duration": duration,
+            "defaults": service.settings.quotas,
+            "known": known,
+        }
         return pages(request, template, status=200 if error is None else 422, error=error, **values)
 
     def listing(request: Request, form: Mapping[str, str], error: object, q: str = "", after: str = "") -> Response:

@@ -43,6 +43,7 @@ from sardonyx.service.console.joins import loss_by
 from sardonyx.service.console.picker import Choice, Picker
 from sardonyx.service.console.rendering import Pages, place, route_class
 from sardonyx.service.console.source_text import Mark, as_text, lines
+from sardonyx.service.console.states import addresses
 from sardonyx.service.console.summary import streams
 from sardonyx.store import Delivery
 from sardonyx.store.records import Backtest, StoredDocument, StoredSubscription
@@ -207,7 +208,7 @@ class Trial:
             formats=[Profile.load(name) for name in Profile.names()],
             streams=streams(self._account, fields.stream),
             offered=offered,
-            endpoints=self._account.endpoint_names(),
+            endpoints=addresses(self._account),
             answer=answer,
             delays=_DELAYS
             if not fields.delay or fields.delay in _DELAYS

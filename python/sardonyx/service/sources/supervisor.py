@@ -127,7 +127,7 @@ class Supervisor:
     def faults(self) -> Iterator[str]:
         """What `/readyz` says of the sources."""
         for peer in sorted({each.peer if each.pipeline is None else "Spark" for each in self.disconnected}):
-            yield f"a link to {peer} is down or still connecting; the console's overview has the cause"
+            yield f"a link to {peer} is down or still connecting; the console's page Health has the cause"
 
     def progress(self, tenants: Collection[str] = ()) -> list[SourceProgress]:
         """How far the sources have been read: the operator's, and those of the tenants with some prefixes."""
@@ -172,12 +172,12 @@ class Supervisor:
                 yield each.text
 
     def record_followed(self) -> list[tuple[str, str]]:
-        """Keep only the sources that have a runner on the overview and in the metrics; returns those taken off."""
+        """Keep only the sources that have a runner in the console and in the metrics; returns those taken off."""
         followed, shared = {(each.name, each.stream) for each in self.runners}, self.shared
         return set_followed(shared.store, lambda name, stream: (name, stream) in followed, shared.clock.now())
 
     def retire_others(self) -> None:
-        """Take the sources of earlier runs off the overview and the metrics, unless they still have a runner."""
+        """Take the sources of earlier runs out of the console and the metrics, unless they still have a runner."""
         try:
             ended = self.record_followed()
             succeed(self.shared.store, self._predecessors(ended))

@@ -25,7 +25,7 @@ _IS_OWN = ~sa.exists().where(tables.pipeline_document.c.document == _document.nu
 
 def newest_documents(store: Store, stream: str | None, scope: Scope = EVERYTHING) -> Iterator[Any]:
     """Rows of documents and samples with their `size`, newest first, to try a draft on. A large payload is None."""
-    both = (_newest_published(store, stream, scope), _newest_samples(store, stream, scope))
+    both = (newest_published(store, stream, scope), _newest_samples(store, stream, scope))
     yield from heapq.merge(*both, key=attrgetter("number"), reverse=True)
 
 
@@ -41,7 +41,8 @@ def _newest_samples(store: Store, stream: str | None, scope: Scope) -> Iterator[
         before = rows[-1].number
 
 
-def _newest_published(store: Store, stream: str | None, scope: Scope) -> Iterator[Any]:
+def newest_published(store: Store, stream: str | None, scope: Scope) -> Iterator[Any]:
+    """As `newest_documents`, without samples."""
     size = sa.func.length(_document.payload)
     payload = sa.case((size <= _INLINE_BYTES, _document.payload)).label("payload")
     query = sa.select(*(each for each in _document if each.name != "payload"), size.label("size"), payload)

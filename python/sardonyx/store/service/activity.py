@@ -81,3 +81,30 @@ def batch_sizes(queries: Queries, attempts: Sequence[Attempt]) -> list[int]:
     ]
     with queries.store.reading() as connection:
         return [connection.execute(count).scalar_one() for count in counts]
+
+
+def last_failures(queries: Queries, since: datetime) -> dict[str, datetime]:
+    """By subscription, the time of its last dead letter after `since`, among the newest 10,000 dead letters."""
+    letters = sa.select(_letter.subscription_id, _letter.refused_at).where(queries.scope.owns(_letter.subscription_id))
+    name, moment = letters.order_by(_letter.number.desc()).limit(MANY).subquery().c
+    query = sa.select(name, sa.func.max(moment)).where(name.is_not(None), moment > since).group_by(name)
+    with queries.store.reading() as connection:
+        return {queries.scope.shown(stored_id): last for stored_id, last in connection.execute(query)}
+
+
+def unique_numbers(queries: Queries, streams: Sequence[str], document_ids: Sequence[str]) -> list[int]:
+    """The numbers of the visible documents with some ids, except for an id that several of the streams have."""
+    is_wanted = _document.stream.in_([queries.scope.stored_stream(stream) for stream in streams])
+    query = sa.select(sa.func.min(_document.number)).where(
+        is_wanted, _document.document_id.in_(document_ids), queries.scope.documents()
+    )
+    with queries.store.reading() as connection:
+        return list(connection.scalars(query.group_by(_document.document_id).having(sa.func.count() == 1)))
+
+
+def resumed_at(queries: Queries, subscription_id: str) -> datetime | None:
+    """When the last pause of a subscription ended, if it has had a pause."""
+    query = sa.select(tables.subscription.c.resumed_at).filter_by(subscription_id=queries.scope.stored(subscription_id))
+    with queries.store.reading() as connection:
+        moment: datetime | None = connection.scalar(query)
+    return moment

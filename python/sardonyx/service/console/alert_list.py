@@ -1,0 +1,143 @@
+"""The first page: the list of alerts, or the steps to a first alert."""
+
+from __future__ import annotations
+
+import shlex
+from functools import partial
+from typing import Annotated, Any, NamedTuple
+from urllib.parse import quote
+
+from fastapi import APIRouter, Form, HTTPException, Request
+from fastapi.responses import RedirectResponse, Response
+
+from sardonyx.model import Document
+from sardonyx.service.access.rules import Caller
+from sardonyx.service.accounts import notices
+from sardonyx.service.accounts.account import Account
+from sardonyx.service.accounts.alerts import alert_of
+from sardonyx.service.accounts.rule_queries import rule_of
+from sardonyx.service.accounts.sources import may_add
+from sardonyx.service.console.charts import SMALL_CHART_ROWS, RangeName, TimeAxis, axis_of
+from sardonyx.service.console.faults import RECENT, faults_of
+from sardonyx.service.console.rendering import Pages, route_class
+from sardonyx.service.console.states import State, alert_state, endpoints_named
+from sardonyx.service.console.summary import streams
+from sardonyx.service.service import Service
+from sardonyx.store.records import EndpointState, StoredSubscription
+from sardonyx.store.scope import NOTICES
+from sardonyx.store.service.activity import last_failures
+from sardonyx.store.service.delivery import readers
+from sardonyx.store.service.histograms import Histogram, of_matches
+from sardonyx.store.service.matches import Matches, matches_of
+
+__all__ = ["Row", "router", "rows_of"]
+
+_ROWS = 50
+
+
+class Row(NamedTuple):
+    """An alert with its state and history."""
+
+    known: StoredSubscription
+    state: State
+    matches: Matches
+    history: Histogram
+    endpoint: EndpointState | None
+
+
+def rows_of(account: Account, found: list[StoredSubscription], axis: TimeAxis, limit: int) -> list[Row]:
+    """The rows of some alerts. Each history counts about `limit` matches at most. It blocks."""
+    counts = matches_of(account, (known.number for known in found))
+    endpoints = endpoints_named(account, (known.endpoint for known in found))
+    names = [known.subscription.subscription_id for known in found]
+    histories = of_matches(account, axis.starts, names, limit)
+    stops = readers.stopped(account.store, [account.scope.stored(name) for name in names])
+    failures, rows = last_failures(account, account.clock.now() - RECENT), []
+    for known in found:
+        name, endpoint = known.subscription.subscription_id, endpoints.get(known.endpoint or "")
+        matches = counts.get(known.number, Matches(known.match_count, known.last_matched_at))
+        state = alert_state(
+            known, matches, endpoint, failures.get(name), is_stopped=account.scope.stored(name) in stops
+        )
+        rows.append(Row(known, state, matches, histories[name], endpoint))
+    return rows
+
+
+def _sentence_of(account: Account, known: StoredSubscription) -> str | None:
+    """What a subscription that a form has made looks for, if not for words."""
+    if notices.is_for_address(known):
+        return "Every notice of a failure"
+    return None if (rule := rule_of(account, known)) is None else rule.sentence
+
+
+def _publish_command(service: Service, request: Request) -> str:
+    """A shell command that publishes a first document. It names the file of the API key, never the key."""
+    stream = next((name for name in service.settings.streams if name != NOTICES), "shop")
+    url = f"{request.base_url}v1/streams/{quote(stream, safe='')}/documents/order-1"
+    authorization = f"Authorization: Bearer $(cat {shlex.quote(str(service.settings.data / 'key'))})"
+    return f"""curl -H "{authorization}" -X PUT -d '<order total="250"/>' {shlex.quote(url)}"""
+
+
+def router(service: Service, pages: Pages) -> APIRouter:
+    """The routes of the first page."""
+    routes = APIRouter(route_class=route_class(pages), include_in_schema=False)
+
+    def first_steps(account: Account, request: Request) -> dict[str, Any]:
+        pages.load_titles(documents := account.documents(limit=5))
+        return {
+            "documents": documents,
+            "has_sources": bool(account.sources()),
+            "may_add_feeds": may_add(account),
+            "may_upload": account.scope.tenant is None or bool(account.scope.tenant.publish_streams),
+            "has_channels": bool(account.stages.channels.usable_by(account.tenant_id)),
+            "streams": account.streams,
+            "publish_command": None if account.tenant_id else _publish_command(service, request),
+        }
+
+    @routes.get("/")
+    @routes.get("/subscriptions")
+    def search(
+        account: Caller, request: Request, q: str = "", stream: str = "", after: int = 0, suspended: bool = False,
+        span: RangeName = "week",
+    ) -> Response:  # fmt: skip
+        parts = account.subscription_parts(
+            q.strip(), stream=stream or None, after=after, limit=_ROWS + 1,
+            only_suspended=suspended, only_paused=suspended,
+        )  # fmt: skip
+        found, is_last = next(parts)
+        following = found[:_ROWS][-1].number if len(found) > _ROWS or not is_last else None
+        is_search = bool(q or stream or suspended)
+        # The page Health manages the subscription to notices.
+        shown = [known for known in found[:_ROWS] if is_search or not notices.is_for_address(known)]
+        faults = [] if is_search or after else faults_of(account)[0]
+        if not (shown or is_search or after or following):
+            return pages(request, "first-steps.html", faults=faults, **first_steps(account, request))
+        axis = axis_of(account, span)
+        return pages(
+            request,
+            "subscriptions.html",
+            rows=rows_of(account, shown, axis, SMALL_CHART_ROWS),
+            axis=axis,
+            faults=faults,
+            has_documents=bool(account.documents(limit=1)),
+            total=account.subscription_count() if following or after else None,
+            alert_of=partial(alert_of, account),
+            sentence_of=partial(_sentence_of, account),
+            following=following,
+            suspended=suspended,
+            q=q,
+            stream=stream,
+            streams=streams(account, stream),
+        )
+
+    @routes.post("/samples")
+    async def publish_samples(stream: Annotated[str, Form()]) -> Response:
+        """Publish the samples of a stream's profile: something to look at before the first real document."""
+        profile = service.profile(stream)
+        if profile is None:
+            raise HTTPException(404, f"the stream {stream!r} has no profile")
+        found = [(profile.facts(profile.sample(name)).document_id or name, name) for name in profile.samples()]
+        await service.publish_many([Document(name, profile.sample(sample), stream) for name, sample in found])
+        return RedirectResponse("/", 303)
+
+    return routes

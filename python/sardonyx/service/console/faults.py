@@ -1,0 +1,172 @@
+"""Collects what is wrong for an account into one list, in which each fault appears once.
+
+The present states of recipients, alerts and sources come first. A condition adds only what these do not say.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+from dataclasses import dataclass, field
+from datetime import datetime, timedelta
+
+from sardonyx.service.accounts import notices, sources
+from sardonyx.service.accounts.account import Account
+from sardonyx.service.console.rendering import counted, place
+from sardonyx.service.console.states import address_of, delivery_state, endpoints_named
+from sardonyx.service.notices.conditions import KINDS
+from sardonyx.service.notices.remedies import CONDITION_REMEDIES, letter_kind
+
+__all__ = ["RECENT", "Entry", "faults_of"]
+
+RECENT = timedelta(days=1)
+"""For so long after an event, such as a dead letter, the event needs attention."""
+_LISTED = 10
+"""Recipients, alerts or outages that are listed one by one."""
+_ERRORS = ("source-failing", "source-stuck", "endpoint-loss", "disk-full", "delivery-held", "store-rewound")
+_Key = tuple[str | None, ...]
+
+
+@dataclass(slots=True)
+class Entry:
+    """One fault. All of its text is plain, and untrusted."""
+
+    tone: str
+    title: str
+    details: list[str] = field(default_factory=list)
+    remedy: str = ""
+    action: tuple[str, str] | None = None
+    """The label and the path of a link to where the fault can be repaired."""
+    since: datetime | None = None
+    until: datetime | None = None
+    """When it has ended, or when the last of its events has happened."""
+    events: int = 0
+
+
+def faults_of(account: Account) -> tuple[list[Entry], list[Entry]]:
+    """The faults that need attention, errors first, and the earlier faults of the last week. It blocks."""
+    current = {
+        key: entry for find in (_recipients, _alerts, _sources, _streams, _letters) for key, entry in find(account)
+    }
+    earlier, now, conditions = [], account.clock.now(), notices.faults(account, with_new=True)
+    names = _names(account, conditions)
+    for condition in conditions:
+        key = (condition.kind, condition.subject, condition.stream)
+        if condition.kind == "dead-letters":
+            # Only the advice about a stream's clock has a stream. Newer dead letters must not displace that advice.
+            late = current.get(("dead-letters", "late_document"))
+            if condition.stream and late is not None and late.details[0][:200] not in condition.text:
+                late.details.append(condition.text)
+        elif not condition.is_recent(now):
+            earlier.append(_entry(condition, names, is_over=True))
+        elif key in current:
+            entry = current[key]
+            entry.since = entry.since or condition.since
+            if condition.kind != "source-failing" and not any(text in condition.text for text in entry.details):
+                entry.details.append(condition.text)
+        elif condition.kind != "endpoint-unreachable":
+            current[key] = _entry(condition, names, is_over=False)
+    return sorted(current.values(), key=lambda entry: entry.tone != "bad"), earlier
+
+
+def _recipients(account: Account) -> Iterator[tuple[_Key, Entry]]:
+    found = account.endpoints(only_unhealthy=True, limit=_LISTED + 1)
+    for endpoint in found[:_LISTED]:
+        name, state = endpoint.endpoint_id, delivery_state(endpoint)
+        if state.tone == "quiet":
+            continue
+        reason = endpoint.paused_reason or next(
+            (last.answer or f"it answered {last.status}" for last in account.attempts(name, 1)), None
+        )
+        waiting = f"{counted(endpoint.waiting, 'notification')} {'waits' if endpoint.waiting == 1 else 'wait'}."
+        title, details = f"Messages do not reach {address_of(endpoint)}", [reason] if reason else []
+        action, since = ("Open the recipient", place("endpoints", name)), endpoint.failing_since or endpoint.paused_at
+        yield ("endpoint", name), Entry(state.tone, title, details, f"{state.remedy} {waiting}", action, since)
+    if len(found) > _LISTED:
+        action = "List them all", place("endpoints", unhealthy="true")
+        yield ("endpoint",), Entry("bad", "More recipients are failing or paused", action=action)
+
+
+def _alerts(account: Account) -> Iterator[tuple[_Key, Entry]]:
+    found, is_last = next(account.subscription_parts(only_suspended=True, limit=_LISTED + 1))
+    for known in found[:_LISTED]:
+        name, title = known.subscription.subscription_id, f"The alert “{known.shown_name}” is suspended"
+        remedy = "It matches nothing until you change it, or remove the cause and resume it."
+        action = "Open the alert", place("subscriptions", name)
+        yield ("alert", name), Entry("bad", title, [known.suspended_reason or ""], remedy, action, known.suspended_at)
+    if len(found) > _LISTED or not is_last:
+        action = "List them all", place("subscriptions", suspended="true")
+        yield ("alert",), Entry("bad", "More alerts are suspended", action=action)
+    if account.tenant_id is None and (in_force := account.stages.in_force) is not None:
+        remedy = "Check that Kafka and the sites are running."
+        if in_force.problem:
+            yield ("sites",), Entry("warn", "It is not known where the alerts are in force", [in_force.problem], remedy)
+        elif in_force.waiting:
+            title = f"The newest alerts are not yet in force at {', '.join(in_force.waiting)}"
+            yield ("sites",), Entry("warn", title, remedy=remedy)
+
+
+def _sources(account: Account) -> Iterator[tuple[_Key, Entry]]:
+    wordings = {
+        "failing": ("source-failing", "cannot be read", CONDITION_REMEDIES["source-failing"]),
+        "entries_failing": ("source-warning", "has unreadable entries", "If this lasts, tell the source's publisher."),
+        "suspended": ("source-failing", "is suspended", "Ask the operator of this service, or remove the source."),
+    }
+    for source in sources.listed(account, with_internal=True):
+        if source.tenant == account.tenant_id and source.status in wordings:
+            kind, verb, remedy = wordings[source.status]
+            title = f"The source {f'“{source.title}”' if source.title else source.address} {verb}"
+            reason = source.suspended_reason or source.state.error or ""
+            action = "Open the source", place("sources", q=source.address)
+            yield (kind, source.address, source.stream or None), Entry("bad", title, [reason], remedy, action)
+    if outages := [str(outage) for outage in account.deadlines().held]:
+        outages[_LISTED:] = [f"And {counted(len(outages) - _LISTED, 'more source')}."] if outages[_LISTED:] else []
+        kind, action = "deadlines-held", ("Open the sources", place("sources"))
+        yield (kind, None, None), Entry("warn", KINDS[kind].begun, outages, CONDITION_REMEDIES[kind], action)
+
+
+def _streams(account: Account) -> Iterator[tuple[_Key, Entry]]:
+    for stream, found in () if account.tenant_id else list(account.stages.remarks.unrecognised.items()):
+        title = f"The stream {stream} has received {counted(found.total, 'unrecognised document')}"
+        remedy = "Alerts may miss these documents. Check whether the sender has changed its format."
+        action = "Open the last document", place("documents", found.last.number)
+        yield ("stream-warning", stream, stream), Entry("warn", title, [found.last.warning or ""], remedy, action)
+
+
+def _letters(account: Account) -> Iterator[tuple[_Key, Entry]]:
+    for cause in account.causes():
+        if account.clock.now() - (last := cause.newest).refused_at < RECENT:
+            title, remedy = letter_kind(cause.kind)
+            action = "Review them", place("dead-letters", kind=cause.kind)
+            entry = Entry("bad", title, [last.message], remedy, action, until=last.refused_at, events=cause.count)
+            yield ("dead-letters", cause.kind), entry
+
+
+def _names(account: Account, conditions: list[notices.Fault]) -> dict[tuple[str, str | None], str]:
+    """By noun and id, what the console calls the endpoints and subscriptions of some conditions."""
+
+    def subjects(noun: str) -> list[str]:
+        return [fault.subject for fault in conditions if fault.subject and KINDS[fault.kind].noun == noun][:1000]
+
+    names: dict[tuple[str, str | None], str] = {
+        ("endpoint", name): f"The recipient {address_of(endpoint)}"
+        for name, endpoint in endpoints_named(account, subjects("endpoint")).items()
+    }
+    shown = account.display_names(alerts := subjects("subscription"))
+    names.update({("subscription", name): f"The alert “{shown.get(name, name)}”" for name in alerts})
+    return names
+
+
+def _entry(condition: notices.Fault, names: Mapping[tuple[str, str | None], str], *, is_over: bool) -> Entry:
+    kind, subject = KINDS[condition.kind], condition.subject
+    title = kind.begun.format(names[kind.noun, subject]) if (kind.noun, subject) in names else condition.title
+    entry = Entry("quiet", title, [condition.text], "", None, condition.since, condition.until, condition.events)
+    if not is_over:
+        actions = {
+            "source": ("Open the source", place("sources", q=subject)),
+            "endpoint": ("Open the recipient", place("endpoints", subject)),
+            "subscription": ("Open the alert", place("subscriptions", subject)),
+            "stream": ("Open its documents", place("documents", stream=subject)),
+        }
+        entry.tone = "bad" if condition.kind in _ERRORS else "warn"
+        entry.remedy, entry.action = CONDITION_REMEDIES.get(condition.kind, ""), actions.get(kind.noun)
+    return entry

@@ -1,0 +1,94 @@
+"""The one state that the console shows for an alert or a recipient, and the recipient's address."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from datetime import datetime
+from typing import Literal, NamedTuple
+
+from sardonyx.service.accounts.account import Account
+from sardonyx.store.reading.queries import as_endpoint
+from sardonyx.store.records import EndpointState, StoredSubscription
+from sardonyx.store.service.delivery import endpoints
+from sardonyx.store.service.matches import Matches
+
+__all__ = ["State", "address_of", "addresses", "alert_state", "delivery_state", "endpoints_named"]
+
+_ADDRESS_CHARACTERS = 80
+
+
+class State(NamedTuple):
+    """A state in a few words. Only the tone `bad` has the colour of errors."""
+
+    tone: Literal["good", "wait", "quiet", "warn", "bad"]
+    text: str
+    remedy: str = ""
+
+
+def address_of(endpoint: EndpointState) -> str:
+    """The recipient, or else the channel, or else the webhook's URL without its scheme, login and query."""
+    host, slash, path = (endpoint.url or "").partition("://")[2].partition("?")[0].partition("/")
+    address = endpoint.recipient or endpoint.channel or f"{host.rpartition('@')[2]}{slash}{path}".rstrip("/")
+    if len(address) > _ADDRESS_CHARACTERS:
+        return f"{address[: _ADDRESS_CHARACTERS - 1]}…"
+    return address or endpoint.endpoint_id
+
+
+def endpoints_named(account: Account, names: Iterable[str | None]) -> dict[str, EndpointState]:
+    """Some of an account's endpoints by id, without a count of their waiting notifications. It blocks."""
+    stored_ids = {account.scope.stored(name) for name in names if name}
+    rows = endpoints.named(account.store, stored_ids) if stored_ids else ()
+    return {account.scope.shown(row.endpoint_id): account.scope.record(as_endpoint(row)) for row in rows}
+
+
+def addresses(account: Account) -> dict[str, str] | None:
+    """By id, the label of each endpoint in a menu; None if there are too many. Equal addresses get their ids too."""
+    if (names := account.endpoint_names()) is None:
+        return None
+    labels = {name: address_of(endpoint) for name, endpoint in sorted(endpoints_named(account, names).items())}
+    every = list(labels.values())
+    return {name: f"{label} ({name})" if every.count(label) > 1 else label for name, label in labels.items()}
+
+
+def delivery_state(endpoint: EndpointState) -> State:
+    """Whether messages reach an endpoint."""
+    if endpoint.confirmation == "unsubscribed":
+        return State("quiet", "unsubscribed", "The recipient has unsubscribed. A new confirmation restarts delivery.")
+    if endpoint.paused_at and endpoint.paused_reason == endpoints.PAUSED_BY_USER:
+        return State("warn", "delivery paused", "Matches wait until you resume delivery.")
+    if endpoint.paused_at:
+        return State("bad", "not delivered", "Correct the address, or resume delivery once the receiver works again.")
+    if endpoint.confirmation == "unsent":
+        return State("bad", "confirmation not sent", "Check the address and its channel, and then ask again.")
+    if endpoint.confirmation == "pending":
+        return State(
+            "wait", "awaiting confirmation", "The recipient was sent a link. Messages wait until it is confirmed."
+        )
+    if endpoint.attempts:
+        return State("bad", "delivery failing", "Check the address, and that its server runs. Sardonyx keeps trying.")
+    return State("good", "healthy")
+
+
+def alert_state(
+    known: StoredSubscription,
+    matches: Matches,
+    endpoint: EndpointState | None,
+    failed_at: datetime | None,
+    *,
+    is_stopped: bool,
+) -> State:
+    """The first obstacle between a document and the alert's reader. `failed_at` is its last recent dead letter."""
+    if not known.is_active:
+        return State("quiet", "paused") if known.paused else State("bad", "suspended")
+    if is_stopped:
+        return State("warn", "stopped by its reader", "Only the reader can undo that. You can choose another address.")
+    if known.endpoint is not None and endpoint is None:
+        return State("bad", "no recipient", "Its recipient does not exist. Change the alert to choose another.")
+    if endpoint is not None and (delivery := delivery_state(endpoint)).tone != "good":
+        return delivery._replace(remedy="")  # the page shows the remedy with the recipient
+    if failed_at is not None and failed_at >= known.changed_at.replace(microsecond=0):
+        return State("warn", "recent errors", "Some documents were not checked or delivered. Health has the reasons.")
+    told = known.silence_told_at
+    if told is not None and max(matches.last_at or told, known.last_suppressed_at or told) <= told:
+        return State("warn", "silent", "Nothing has matched for longer than expected. Have the documents changed?")
+    return State("good", "active")

@@ -1,0 +1,145 @@
+"""The states of alerts, their charts, and the faults on the page Health."""
+
+from datetime import UTC, datetime, timedelta
+from decimal import Decimal
+
+import pytest
+import sqlalchemy as sa
+from lxml import html
+
+from sardonyx.service.accounts import standings
+from sardonyx.store import tables
+from sardonyx.store.service import histograms
+from tests.service.tenants.conftest import on_both, site
+from tests.support.invoices import dated_invoice
+
+__all__ = ["site"]
+
+NOON = datetime(2026, 5, 1, 12, tzinfo=UTC)
+
+
+def texts(user, path, xpath):
+    return [" ".join(node.text_content().split()) for node in html.fromstring(user.get(path)).xpath(xpath)]
+
+
+def change(site, table, where, **values):
+    with site.service.store.writing() as connection:
+        connection.execute(sa.update(table).filter_by(**where).values(values))
+
+
+def test_the_state_of_an_alert_includes_delivery(site):
+    site.start()
+    user = site.tenant("acme")
+    endpoints = {
+        "✓active": {},
+        "✕not delivered": {"paused_at": NOON, "paused_reason": "it answered 410"},
+        "✕delivery failing": {"attempts": 2},
+        "!delivery paused": {"paused_at": NOON, "paused_reason": "a user paused it"},
+        "…awaiting confirmation": {"confirmation": "pending"},
+        "✕confirmation not sent": {"confirmation": "unsent"},
+        "○unsubscribed": {"confirmation": "unsubscribed"},
+    }
+    for number, values in enumerate(endpoints.values()):
+        user.ok("PUT", f"/v1/endpoints/e{number}", {"url": f"http://127.0.0.1:9/{number}?token=x"})
+        user.subscribe(f"s{number}", "/b", endpoint=f"e{number}")
+        change(site, tables.endpoint, {"endpoint_id": f"@acme:e{number}"}, cursor=0, **values)
+    user.subscribe("s7", "/b", endpoint="e1", paused=True)
+    user.subscribe("s8", "<n>{xs:integer(/a)}</n>", language="xquery")
+    site.operator.publish("shop", "a", "<a>x</a>")
+    states = [*endpoints, "○paused", "!recent errors"]
+    assert texts(user, "/", "//td[2]") == states
+    assert texts(user, "/", "//td[3]")[::8] == ["127.0.0.1:9/0", "nobody"]
+    assert [texts(user, f"/subscriptions/s{number}", "//h1/../span")[0] for number in range(9)] == states
+    assert texts(site.tenant("other"), "/health", "//h3") == []
+
+
+def test_each_fault_is_shown_once_with_a_remedy(site):
+    user = site.start()
+    assert texts(user, "/", "//nav/a") == ["Alerts", "Documents", "Sources", "Health", "Settings"]
+    user.ok("PUT", "/v1/endpoints/erp", {"url": "http://127.0.0.1:9/erp"})
+    change(site, tables.endpoint, {}, paused_at=NOON, failing_since=NOON, paused_reason="it answered 410")
+    attempt = {"first_notification": 1, "last_notification": 1, "attempted_at": NOON, "duration_ms": 1, "status": 503}
+    with site.service.store.writing() as connection:
+        connection.execute(sa.insert(tables.source).values(source_id="in", stream="s", error="it is gone", failures=1))
+        connection.execute(sa.insert(tables.attempt), 24 * [{"endpoint": "erp", **attempt}])
+    user.refused(422, "PUT", "/v1/streams/s/documents/a", "<a>")
+    about = site.service.stages.publishing.conditions.about
+    about("erp").begin("endpoint-unreachable", "it answered 410", cause="endpoint-paused")
+    about("in", "s").begin("source-failing", "it is gone")
+    about().event("dead-letters", "a tag is open", cause="not_well_formed")
+    about("erp").event("endpoint-repeat", "no response")
+    for path in ("/health", "/notices"):
+        assert texts(user, path, "//li[a]/div[p[not(@class)]]/h3") == [
+            "Messages do not reach 127.0.0.1:9/erp",
+            "The source in cannot be read",
+            "Documents are not well formed XML",
+            "The recipient 127.0.0.1:9/erp may have got a message twice",
+        ]
+    (page,) = texts(user, "/health", "//main")
+    assert [page.count(text) for text in ("it answered 410", "it is gone", "not_well_formed")] == [1, 1, 0]
+    assert "4 problems need attention" in user.get("/")
+    (line,) = texts(user, "/endpoints/erp", "//*[@class = 'attempts']/li")
+    assert "24 times" in line
+
+
+@on_both
+def test_charts_count_only_what_the_account_sees_and_say_where_counting_ends(site):
+    operator, tenant = site.start(), site.tenant("acme")
+    operator.subscribe("all", "/*")
+    tenant.subscribe("all", "/a")
+    start = datetime.now(UTC).replace(microsecond=0) - timedelta(hours=3)
+    starts = [start + timedelta(hours=hours) for hours in range(3)]
+    documents = [("shop", "a", -1), ("shop", "a", 0), ("shop", "b", 3599), ("hr", "a", 3600), ("shop", "a", 7200)]
+    for number, (stream, root, seconds) in enumerate(documents):
+        operator.publish(stream, number, f"<{root}/>")
+        where, moment = {"document_id": str(number)}, start + timedelta(seconds=seconds)
+        change(site, tables.document, where, received_at=moment)
+        change(site, tables.notification, where, notified_at=moment)
+    acme = site.service.account("acme")
+    assert histograms.of_documents(site.service, starts) == ([2, 1, 1], [2, 1, 1], 0)
+    assert histograms.of_documents(acme, starts) == ([2, 0, 1], [1, 0, 1], 0)
+    assert histograms.of_documents(acme, starts, "hr").counts == [0, 0, 0]
+    assert histograms.of_attempts(acme, starts, "none").counts == [0, 0, 0]
+    assert histograms.of_matches(acme, starts, ["all"])["all"].counts == [1, 0, 1]
+    limited = (histograms.of_matches(site.service, starts, ["all"], limit)["all"] for limit in (1, 4))
+    assert [(found.counts, found.incomplete) for found in limited] == [([0, 1, 1], 2), ([2, 1, 1], 0)]
+    for span, count in {"hour": "0", "day": "3", "week": "3", "month": "3"}.items():
+        assert texts(tenant, f"/?range={span}", "//td[5]//b") == [count]
+        assert texts(tenant, f"/subscriptions/all?range={span}", "//figcaption//b") == [count]
+
+
+@pytest.mark.parametrize(
+    ("having", "expected"),
+    [
+        ("sum(v) > 50", {"A": "60.5", "<B>": "40"}),
+        ("count() >= 50", {"A": "2", "<B>": "1"}),
+        ("avg(v) < 50", {"A": "30.25", "<B>": "40"}),
+    ],
+)
+def test_a_total_shows_how_near_each_key_is(site, monkeypatch, having, expected):
+    def publish(stream, key, amount):
+        operator.publish(stream, f"{key[0]}{amount}", f"<bill><from>{key}</from><sum>{amount}</sum></bill>")
+
+    operator, user = site.start(), site.tenant("acme")
+    publish("shop", "Earlier", 1)
+    user.subscribe("t", f"shop/bill[from->k][sum->v] GROUP{{k, 1 d}} HAVING {having}", language="xscl")
+    for stream, key, amount in (("shop", "A", 30), ("shop", "&lt;B>", 40), ("hr", "A", 9), ("shop", "A", 30.5)):
+        publish(stream, key, amount)
+    sample = {"files": ("a.xml", "<bill><from>A</from><sum>7</sum></bill>")}
+    operator.ok("POST", "/upload", data={"stream": "shop"}, files=sample)
+    keys, totals = (texts(user, "/subscriptions/t", f"//*[@class = 'standings']//{name}") for name in ("bdi", "b"))
+    assert (keys, list(map(Decimal, totals))) == (list(expected), list(map(Decimal, expected.values())))
+    assert "are incomplete" not in user.get("/subscriptions/t")
+    monkeypatch.setattr(standings, "_DOCUMENTS", 2)
+    assert "are incomplete" in user.get("/subscriptions/t")
+    for action in ("pause", "resume"):
+        user.ok("POST", f"/v1/subscriptions/t/{action}")
+        assert "<meter" not in user.get("/subscriptions/t")
+
+
+def test_an_open_deadline_has_the_title_of_its_document(site):
+    user = site.start()
+    user.subscribe("late", "shop/*/*[1]->a NOT FOLLOWED BY{a = b, 1 h} bank/paid->b", language="xscl")
+    user.publish("shop", "3f9a", dated_invoice("R-17", 1))
+    (title,) = texts(user, "/subscriptions/late", "//*[@id = 'pending']/..//a[@href = '/documents/1']")
+    assert "R-17" in title
