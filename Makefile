@@ -49,6 +49,7 @@ SHORT_JVM := -XX:TieredStopAtLevel=1 -XX:ReservedCodeCacheSize=512m -XX:+UseSeri
 UNVERIFIED := -XX:+UnlockDiagnosticVMOptions -XX:-BytecodeVerificationRemote
 SPARK_CLASSES := $(VENV)/spark-classes.jsa
 SPARK_WORKERS ?= 2
+LONG_WORKERS ?= auto
 
 RUST_SOURCES := $(shell find rust -name '*.rs' -not -path '*/target/*') $(wildcard rust/*/Cargo.toml) Cargo.toml Cargo.lock
 
@@ -187,8 +188,10 @@ test-others: install browser pgbouncer ## the tiers that `make test` leaves out;
 	+@status=0; $(TOGETHER) --keep-going test-costly test-rust || status=1; \
 		$(MAKE) --no-print-directory test-alone && exit $$status
 
-test-costly: ## test-servers, test-spark and test-long, one after the other
-	@$(MAKE) --keep-going --no-print-directory OVERLAP= test-servers test-spark test-long
+# Spark's tests often wait for triggers, and the long tier uses that time.
+test-costly: ## test-servers, and then test-spark beside test-long
+	+@status=0; $(MAKE) --no-print-directory OVERLAP= test-servers || status=1; \
+		$(TOGETHER) --keep-going LONG_WORKERS=$$(nproc) test-spark test-long && exit $$status
 
 BUDGETED = $(TESTING) $(PYTHON) tests/tiers/budget.py $(@:test-%=%)
 # tests/tiers/selection.py selects the tests, and scheduling.py beside it forms the groups and orders them.
@@ -199,14 +202,14 @@ test-everyday: install browser ## the tests of `make test`, without lints and ty
 	$(TIER) $(call workers,auto)
 
 test-long: install ## the costly tests that need no server, and the random comparisons in full
-	$(TIER) $(call workers,auto)
+	$(TIER) $(call workers,$(LONG_WORKERS))
 
 test-servers: install browser pgbouncer ## the tests on PostgreSQL, Kafka, message brokers and Chromium
 	$(TIER) $(call workers,auto)
 
 test-spark: CLASS_ARCHIVE = -XX:SharedArchiveFile="$(abspath $(SPARK_CLASSES))"
 test-spark: install $(SPARK_CLASSES) ## the tests on Spark
-	$(TIER) $(call workers,$(SPARK_WORKERS))
+	$(TIER) $(call workers,$(SPARK_WORKERS)) $$(grep -rli --include 'test_*.py' spark tests | LC_ALL=C sort)
 
 test-alone: install ## the few tests that need an idle machine
 	$(TIER) $$(grep -rl --include 'test_*.py' mark.alone tests)

@@ -14,7 +14,7 @@ _STARTUP = Path(loopback.__file__).with_name("startup")
 collect_ignore = [str(_STARTUP), "tests/releases/writers"]
 pytest_plugins = [
     *(f"tests.support.{name}" for name in ("compiled_once", "migrated", "spark_session")),
-    *(f"tests.tiers.{name}" for name in ("scheduling", "selection", "soak")),
+    *(f"tests.tiers.{name}" for name in ("combinations", "scheduling", "selection", "soak")),
 ]
 
 gc.set_threshold(20_000)  # with Python's default, a sixth of the time goes into garbage collection
@@ -29,10 +29,16 @@ def pytest_collect_file(file_path: Path):
     return collectors
 
 
+def pytest_collectstart() -> None:
+    """Suspend garbage collection, since nearly all objects that the collection of tests creates stay alive."""
+    gc.disable()
+
+
 def pytest_collection_finish() -> None:
     """Exempt the modules and the collected tests, which stay to the end, from garbage collection."""
     gc.collect()
     gc.freeze()
+    gc.enable()
 
 
 @pytest.fixture(scope="session", autouse=True)

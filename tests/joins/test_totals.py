@@ -387,8 +387,12 @@ def test_other_thresholds_get_a_warning_unless_a_pattern_table_takes_them(block:
 
 
 @pytest.mark.parametrize("aggregate", AGGREGATES)
-@pytest.mark.parametrize("step", [7, pytest.param(1, marks=pytest.mark.soak)], ids=["some", "all"])
-def test_shared_thresholds_on_a_busy_key_answer_as_each_alone(aggregate: str, step: int, tmp_path: Path) -> None:
+@pytest.mark.parametrize(
+    ("step", "seconds"), [(7, 260), pytest.param(1, 600, marks=pytest.mark.soak)], ids=["some", "all"]
+)
+def test_shared_thresholds_on_a_busy_key_answer_as_each_alone(
+    aggregate: str, step: int, seconds: int, tmp_path: Path
+) -> None:
     """Windows are long, so that totals slide; documents come after advances, so that totals slide back."""
     random, settings = Random(aggregate), BrokerSettings(joins=JoinSettings(lateness=timedelta(seconds=20)))
     least = {"count()": (10, 70), "count(distinct v)": (8, 28), "sum(v)": (-50, 400)}[aggregate]
@@ -399,7 +403,7 @@ def test_shared_thresholds_on_a_busy_key_answer_as_each_alone(aggregate: str, st
     ]
     shared, alone = Broker(settings), [Broker(settings) for _ in queries]
     found: list[list[Notification]] = [[], []]
-    for second in range(600):
+    for second in range(seconds):
         for number in range(20) if second == 0 else range(20, 40) if second % 100 == 50 else ():
             if number % 6 == second // 100 or second == 0:
                 for broker in (shared, alone[number]):

@@ -44,6 +44,11 @@ def test_waits_for_nobody(): pass
 @pytest.mark.soak
 def test_for_hours(): pass
 
+@pytest.mark.combinations_in_soak
+@pytest.mark.parametrize("number", [pytest.param(0, marks=pytest.mark.soak), 1, 2, 3])
+@pytest.mark.parametrize("letter", "ab")
+def test_product(spark, letter, number): pass
+
 @given(strategies.integers())
 def test_random(number): pass
 """
@@ -56,13 +61,13 @@ costs._recorded = lambda: {
     "test_sample.py::test_costly": costs.Cost(0.3, 0.3), "test_sample.py::test_waiting": costs.Cost(0.0, 2.0)
 }
 selection._WHOLE_PATH_IDS = {"test_sample.py::test_whole_path"}
-pytest_plugins = ["tests.tiers.selection"]
+pytest_plugins = ["tests.tiers.combinations", "tests.tiers.selection"]
 """
 SAMPLE_TIERS = {
     "everyday": ["test_cheap", "test_whole_path", "test_store[sqlite]", "test_random"],
     "long": ["test_costly", "test_waiting", "test_random"],
     "servers": ["test_on_a_server", "test_store[postgresql]"],
-    "spark": ["test_on_spark", "test_program"],
+    "spark": ["test_on_spark", "test_program", "test_product[a-1]", "test_product[a-3]", "test_product[b-2]"],
     "alone": ["test_waits_for_nobody"],
 }
 
@@ -116,6 +121,12 @@ def test_the_alone_tier_looks_into_every_file_with_such_tests(collected):
     """To save time, `make test-alone` collects only the files that mention the marker."""
     for item in collected:
         assert "alone" not in tiers_of(item) or "mark.alone" in item.path.read_text()
+
+
+def test_the_spark_tier_looks_into_every_file_with_such_tests(collected):
+    """To save time, `make test-spark` collects only the test files that mention Spark."""
+    for file in {item.path for item in collected if "spark" in tiers_of(item)}:
+        assert file.match("test_*.py") and "spark" in file.read_text().lower(), file
 
 
 def test_the_whole_paths_exist_and_run_every_day(repository, collected):

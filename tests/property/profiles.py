@@ -13,18 +13,22 @@ from hypothesis import HealthCheck, settings
 
 @dataclass(frozen=True)
 class Profile:
-    """Numbers of a profile; `seconds` is how long threads work at once."""
+    """Numbers of a profile; `seconds` is how long threads work at once.
+
+    `costly_populations` is for the tests in this folder in which one population takes a fifth of a second or more.
+    """
 
     pairs: int
     populations: int
+    costly_populations: int
     seconds: int
 
 
 PROFILES = {
-    "quick": Profile(pairs=3_000, populations=6, seconds=1),
-    "ci": Profile(pairs=30_000, populations=30, seconds=5),
-    "soak": Profile(pairs=150_000, populations=150, seconds=60),
-    "long": Profile(pairs=10_000_000, populations=5_000, seconds=60),
+    "quick": Profile(pairs=3_000, populations=6, costly_populations=6, seconds=1),
+    "ci": Profile(pairs=30_000, populations=30, costly_populations=10, seconds=5),
+    "soak": Profile(pairs=150_000, populations=150, costly_populations=150, seconds=60),
+    "long": Profile(pairs=10_000_000, populations=5_000, costly_populations=5_000, seconds=60),
 }
 PROFILE = PROFILES.get(settings.get_current_profile_name(), PROFILES["quick"])
 PAIRS = int(os.environ.get("SARDONYX_TEST_PAIRS", PROFILE.pairs))
@@ -57,5 +61,5 @@ def rounds(usual: int, soak: int, few: int | None = None) -> pytest.MarkDecorato
 
 
 def shortened(count: int) -> pytest.MarkDecorator:
-    """`rounds` for a long run whose `count` follows the profile: `make test-all` runs a sixth of the soak's rounds."""
-    return _counts(count // 3, 2 * count) if PROFILE is PROFILES["ci"] else _counts(count, count)
+    """`rounds` for a long run whose `count` follows the profile: the soak has 16 times the rounds of its tier."""
+    return _counts(count // 8, 2 * count) if PROFILE is PROFILES["ci"] else _counts(count, count)

@@ -288,14 +288,14 @@ def _compare_with_naive(language: str, grammar: Grammar, count: int) -> tuple[in
 
 
 @pytest.mark.parametrize("language", GRAMMARS)
-@rounds(usual=60, soak=3_000)
+@rounds(usual=24, soak=3_000, few=12)
 def test_formulas_judge_as_the_exact_evaluator(language: str, count: int) -> None:
     columnar, verified = _compare_with_naive(language, GRAMMARS[language], count)
     assert columnar > 2 * verified
 
 
 @pytest.mark.parametrize("language", GRAMMARS)
-@rounds(usual=30, soak=2_000)
+@rounds(usual=12, soak=2_000, few=6)
 def test_opaque_operations_judge_as_the_exact_evaluator(language: str, count: int) -> None:
     columnar, verified = _compare_with_naive(language, OPAQUE_GRAMMARS[language], count)
     assert columnar > verified

@@ -51,7 +51,7 @@ def _document(pick: random.Random) -> str:
 def test_columns_judge_as_the_exact_evaluator() -> None:
     """One anchor and several, with and without zones, in one segment and in two."""
     matched = {1: 0, 2: 0}
-    for round_ in range(PROFILE.populations):
+    for round_ in range(PROFILE.costly_populations):
         pick = random.Random(SEED * 1_000_003 + round_)
         queries = _queries(pick)
         fast, naive = Broker(matcher="inverted"), Broker(matcher="naive")

@@ -87,7 +87,7 @@ def make_rounds(first: int, count: int) -> Iterator[Round]:
     assert 0.2 < matched / pairs < 0.7
 
 
-@rounds(25, 600)
+@rounds(10, 600, few=5)
 def test_registered_in_bulk(count: int) -> None:
     for made in make_rounds(0, count):
         for matcher in INDEXED:

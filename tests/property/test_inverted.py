@@ -136,7 +136,7 @@ def test_small_populations(batch: list[Subscription], document: Document) -> Non
 def test_changing_populations(ids: int, tmp_path: Path) -> None:
     """Random orders of register, replace, unregister, compact and save + load; every answer after every change."""
     matched = 0
-    for round_ in range(PROFILE.populations):
+    for round_ in range(PROFILE.costly_populations):
         pick = RandomPick(SEED * 1_000_003 + round_ * 1000 + ids)
         population = Population(tmp_path)
         messages = [documents.generate(pick) for _ in range(3)]

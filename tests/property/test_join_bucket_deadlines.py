@@ -120,7 +120,7 @@ def distinct(messages):
 
 
 @each_generator
-@rounds(20, 1500, few=10)
+@rounds(12, 1500, few=10)
 def test_random_streams(tmp_path, count, make):
     met = Counter()
     for seed, made in scenarios(count, make):

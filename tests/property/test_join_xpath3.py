@@ -117,7 +117,7 @@ def scenario(seed):
     return subscriptions, documents, expected(all_conditions, events)
 
 
-@rounds(40, 1500)
+@rounds(16, 1500, few=8)
 def test_agrees_with_filters_across_a_restart(tmp_path, count):
     kinds = Counter()
     for seed in range(SEED, SEED + count):

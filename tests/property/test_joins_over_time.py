@@ -42,7 +42,7 @@ def _cases(
 
 
 @each_generator
-@rounds(QUICK, 2_400)
+@rounds(64, 2_400, few=32)
 def test_agrees_with_definition(tmp_path: Path, count: int, make: Callable[[int], Scenario]) -> None:
     """Each call gives the same notifications, due times and dead letters, also with restarts and shuffled batches."""
     plays = (

@@ -58,7 +58,7 @@ def _is_row_by_row(spelling: str) -> bool:
     return has_opaque_word and has_range and is_alternative
 
 
-@rounds(25, 200)
+@rounds(10, 200, few=5)
 def test_equivalent_spellings_cost_the_same(count: int) -> None:
     """Where the best spelling is decided without verification, the others may still verify what matches."""
     for number in range(count):

@@ -6,7 +6,7 @@ from collections import Counter
 from datetime import UTC, datetime
 
 from sardonyx import Broker
-from tests.property.profiles import PROFILE, SEED, shortened
+from tests.property.profiles import PROFILE, SEED, few_or, shortened
 from tests.support.generators.pick import RandomPick
 
 COMPARED = {"<": operator.lt, "<=": operator.le, ">": operator.gt, ">=": operator.ge}
@@ -45,7 +45,7 @@ def holds(sign: str, value: str, constant: str) -> bool:
     return bool(COMPARED[sign](moment(value), moment(constant)))
 
 
-@shortened(PROFILE.populations * 60)
+@shortened(few_or(120, PROFILE.populations * 60))
 def test_suggestions_compare_dates(count: int) -> None:
     counts: Counter[str] = Counter()
     pick = RandomPick(SEED + 95_000)

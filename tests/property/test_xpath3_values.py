@@ -95,7 +95,7 @@ def cases(kind: str, first: int, count: int) -> Iterator[tuple[list[str], list[s
         yield list(map(tamed, expressions)), [tamed(typed_documents.generate(pick)) for _ in range(DOCUMENTS)]
 
 
-@rounds(20, 300)
+@rounds(8, 300, few=4)
 def test_values(count: int) -> None:
     """Where only one of the two raises an error, the other may have skipped what fails (XPath 3.1, 2.3.4)."""
     seen: Counter[str] = Counter()
@@ -115,7 +115,7 @@ def test_values(count: int) -> None:
     assert seen["one error"] < 0.02 * seen.total()
 
 
-@rounds(15, 200)
+@rounds(6, 200, few=3)
 def test_filters(count: int) -> None:
     """Wherever strict evaluation raises no error, a filter matches if its effective boolean value is true."""
     seen: Counter[bool | None] = Counter()

@@ -111,6 +111,7 @@ def test_unwanted_documents_hold_their_ids(rig, make_rig, size):
     assert rig.column("SELECT document_id FROM sardonyx_alert_outline ORDER BY 1") == ["1", "key", "t-0-4"]
 
 
+@pytest.mark.combinations_in_soak
 @pytest.mark.parametrize("expressions", [1, 17])
 @pytest.mark.parametrize("kind", ["Cancel", "Update"])
 def test_the_key_of_an_unwanted_alert_ends_as_in_the_service(rig, make_rig, kind, expressions):

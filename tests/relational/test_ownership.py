@@ -57,7 +57,7 @@ def serve(tmp_path: Path) -> Callable[[Database], None]:
 
 
 @pytest.mark.timeout(600)
-@pytest.mark.parametrize("every", [5, pytest.param(1, marks=pytest.mark.soak)])
+@pytest.mark.parametrize("every", [11, pytest.param(1, marks=pytest.mark.soak)])
 def test_each_name_in_postgresql(server: str, database: str, serve: Callable[[Database], None], every: int) -> None:
     """Each alone is refused; with all of them at once, the `schema` option works."""
     model, kinds, theirs = empty_database(server), itertools.cycle(KINDS.items()), []

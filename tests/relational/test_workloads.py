@@ -35,6 +35,7 @@ def test_yfilter_suites(engine: str, opened: Open) -> None:
         assert set(ids) == {f"{group}/{number}" for group in groups for number in answers(group, position)}
 
 
+@pytest.mark.combinations_in_soak
 @pytest.mark.parametrize("workload", ["stock", "nasa"])
 @pytest.mark.parametrize("engine", [*ENGINES, ALONE])
 def test_workloads(engine: str, opened: Open, workload: str) -> None:

@@ -201,12 +201,13 @@ def test_a_damaged_index_is_never_recompiled(folder: Path) -> None:
                 _core.Index.load(str(path), verify=False, recompile=True)
 
 
-def test_damage_under_a_matching_checksum_is_no_panic(folder: Path) -> None:
+@pytest.mark.parametrize("stride", [211, pytest.param(53, marks=pytest.mark.soak)])
+def test_damage_under_a_matching_checksum_is_no_panic(folder: Path, stride: int) -> None:
     path = folder / "index.sdx"
     content = path.read_bytes()
     assert sealed(content) == content
     refused = 0
-    for at in range(HEADER_BYTES, len(content), 53):
+    for at in range(HEADER_BYTES, len(content), stride):
         path.write_bytes(sealed(content[:at] + bytes([content[at] ^ 0x81]) + content[at + 1 :]))
         try:
             _core.Index.load(str(path), recompile=True)

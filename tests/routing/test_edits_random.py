@@ -151,7 +151,7 @@ class Chain:
         return [news.result for news in self.known[version].publish_many([document])]
 
 
-@rounds(10, 400)
+@rounds(4, 400, few=2)
 @pytest.mark.parametrize("shard_count", [1, 3])
 def test_every_document_gets_the_answer_of_one_version(count, shard_count):
     seen = Counter()

@@ -31,7 +31,7 @@ def tally(journey: Journey) -> Counter[str]:
     return found
 
 
-@rounds(20, 1000, few=8)
+@rounds(10, 1000, few=8)
 @pytest.mark.parametrize("family", [Family, Constructing])
 def test_as_one_broker(count: int, family: type[Family], monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(router, "part_of", at_any_size)
@@ -50,7 +50,7 @@ def test_as_one_broker(count: int, family: type[Family], monkeypatch: pytest.Mon
     assert family is Family or seen["constructed"] > 2 * count, seen
 
 
-@rounds(8, 500, few=3)
+@rounds(4, 500, few=3)
 @pytest.mark.parametrize("family", [Family, Constructing])
 def test_subscriptions_that_change_on_the_way_get_the_result_of_one_version(
     count: int, family: type[Family], monkeypatch: pytest.MonkeyPatch

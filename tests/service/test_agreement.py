@@ -16,7 +16,7 @@ SEED = 22
 
 
 @pytest.mark.filterwarnings("ignore:.*can never match")
-@pytest.mark.parametrize("count", [35, pytest.param(100, marks=pytest.mark.soak)])
+@pytest.mark.parametrize("count", [20, pytest.param(100, marks=pytest.mark.soak)])
 def test_drafts_match_as_they_will(opened: Open, count: int) -> None:
     """All pairs of `count` random drafts and as many documents: explained, tried on the store, and published."""
 

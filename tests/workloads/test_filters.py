@@ -144,6 +144,7 @@ class TestDocuments:
 class TestQueries:
     SAMPLES = tuple(documents("psd", count=20))
 
+    @pytest.mark.combinations_in_soak
     @pytest.mark.parametrize(
         "shape",
         [
@@ -256,6 +257,7 @@ class TestTransformations:
         TransformationShape(predicates=1, equality=0.5, order_by=1, nested=0.5, aggregates=0.5, distinct=False),
     )
 
+    @pytest.mark.combinations_in_soak
     @pytest.mark.parametrize("shape", SHAPES)
     @pytest.mark.parametrize("sample", ["bib", "book", "psd", "feeds", "bib-flwr", "book-flwr"])
     def test_each_is_accepted_and_has_a_result_for_a_sample(self, shape: TransformationShape, sample: str) -> None:

@@ -302,6 +302,7 @@ class TestViews:
         assert reference.publish([(2, "c")], *flat({1: "x"})) == [Match(1, 0, 1, 1, 1), Match(1, 1, 0, 1, 1)]
 
 
+@pytest.mark.combinations_in_soak
 @pytest.mark.parametrize("name", ["join-flat", "join-complex", "join-feeds"])
 @pytest.mark.parametrize("sharing", ["templates", "views"])
 def test_the_broker_finds_the_same(name: str, sharing: Sharing) -> None:

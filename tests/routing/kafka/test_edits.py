@@ -83,12 +83,13 @@ def overtaken(sites, old=OLD, new=NEW):
         yield
 
 
-def test_edits_under_traffic(cluster, tmp_path):
+@pytest.mark.parametrize("edits", [2, pytest.param(4, marks=pytest.mark.soak)])
+def test_edits_under_traffic(cluster, tmp_path, edits):
     sites, sent = Sites(tmp_path, cluster[0], CHAIN, partitions=2), []
     sites.register("c", version("s", "$o/id"))
 
     def edit():
-        for result in ("$o/name", "sum($o/line/price)", "$o[note]", "$o/city"):
+        for result in ("$o/name", "sum($o/line/price)", "$o[note]", "$o/city")[:edits]:
             sites.register("c", version("s", result))
             in_force(sites, "c")
 

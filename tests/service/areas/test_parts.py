@@ -124,7 +124,7 @@ def test_a_national_alert_is_within_the_budget_of_a_tenant_with_thousands_of_que
     asyncio.run(run())
 
 
-@pytest.mark.parametrize("count", [30, pytest.param(100, marks=pytest.mark.soak)])
+@pytest.mark.parametrize("count", [12, pytest.param(100, marks=pytest.mark.soak)])
 def test_over_its_budget_a_tenant_is_undecided_and_can_retry_while_others_are_answered(opened, caplog, count):
     async def run():
         async with opened(streams=STREAMS) as service:

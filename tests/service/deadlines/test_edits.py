@@ -15,6 +15,7 @@ def reworded(query):
     return "(: ask Ana :)\r\n" + query.replace(" ", "\n  ") + "\n"
 
 
+@pytest.mark.combinations_in_soak
 @on_both
 @for_both_owners
 @pytest.mark.parametrize("then", ["nothing", "crash", "rebuild"])

@@ -200,6 +200,7 @@ def lose_snapshots(rig):
         path.unlink()
 
 
+@pytest.mark.combinations_in_soak
 @on_both
 @for_both_owners
 @pytest.mark.parametrize("end", [Rig.stop, Rig.crash, lose_snapshots])

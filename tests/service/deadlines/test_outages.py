@@ -124,6 +124,7 @@ def test_other_streams_force_no_absence_and_it_names_the_outage_also_after_a_res
     assert str(said["failing"]).startswith("The source warehouse of the stream depot was failing between ")
 
 
+@pytest.mark.combinations_in_soak
 @on_both
 @for_both_owners
 @pytest.mark.parametrize("end", [Rig.stop, Rig.crash])

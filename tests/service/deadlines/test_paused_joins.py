@@ -11,6 +11,7 @@ from sardonyx.store import tables
 from tests.service.deadlines.conftest import GRACE, SPENT, START, for_both_owners, on_both, order, payment, ship
 
 
+@pytest.mark.combinations_in_soak
 @for_both_owners
 @pytest.mark.parametrize("restart", [None, "while paused", "after resuming"])
 def test_a_resumed_join_starts_empty(rig, tenant, restart):

@@ -48,6 +48,7 @@ def test_a_reply_that_waited_in_a_failing_source_is_in_time(past, tenant, is_bus
     assert (rig.told("shipped"), rig.service.dead_letters()) == ([], [])
 
 
+@pytest.mark.combinations_in_soak
 @on_both
 @for_both_owners
 def test_replies_that_waited_for_the_service_are_in_time_also_through_further_restarts(past, tenant):

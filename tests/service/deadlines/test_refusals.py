@@ -43,6 +43,7 @@ def assert_one_is_refused(rig, ids=("o1", "o2", "o3")):
     assert "house_rule" in letter.message
 
 
+@pytest.mark.combinations_in_soak
 @for_both_owners
 @pytest.mark.parametrize("cause", ["time", "document"])
 @on_both

@@ -148,6 +148,7 @@ def test_a_cancellation_has_the_area_of_its_alert(driver: Driver) -> None:
     assert (driver.received("here"), driver.received("there")) == (["unknown"], ["chain", "words", "unknown"])
 
 
+@pytest.mark.combinations_in_soak
 @pytest.mark.parametrize("query", [SEVERE, CANCELS])
 @pytest.mark.parametrize("ahead", [0, 15])
 def test_explain_backtest_and_delays_agree_with_publishing(driver: Driver, query: str, ahead: int) -> None:

@@ -109,6 +109,7 @@ async def test_a_batch_is_joined_when_it_is_complete_and_in_the_order_of_time(
         assert account.dead_letters() == []
 
 
+@pytest.mark.combinations_in_soak
 @pytest.mark.parametrize("tenant", [None, "acme"])
 @pytest.mark.parametrize("has_snapshot", [True, False])
 @on_event_loop
