@@ -15,7 +15,6 @@ ELSEWHERE = {
     ("guides/relational.md", "Follow notifications"): "tests/relational/test_page.py",
     ("guides/routing.md", "Publish and subscribe at a site"): "tests/routing/kafka/test_sites.py",
     ("guides/delivery.md", "Receive notifications by webhook"): "tests/service/test_page.py",
-    ("guides/service-operations.md", "Publish from your own Spark job"): "tests/spark/publishing/test_publishing.py",
     ("guides/connectors.md",): "tests/service/connectors/test_example.py",
     ("guides/public-alerts.md",): "tests/console/test_forms.py",
 }

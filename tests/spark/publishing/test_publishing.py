@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
+from textwrap import dedent
 from typing import Any
 
 import httpx2
@@ -46,9 +47,10 @@ def test_the_job_of_the_manual(spark: Any, database: str, tmp_path: Path, monkey
         "big": {"query": "/order[@total > 100] | /ship[@to = 'é']"},
         "unshipped": {"query": "/order[id->a] NOT FOLLOWED BY{a = b, 2 s} /ship[id->b]", "language": "xscl"},
     }
-    (code,) = manual.code(manual.read("guides/service-operations.md", "Publish from your own Spark job"), "python")
+    code = dedent(manual.read("reference/api.md", "publish_each_batch").rstrip().rpartition("\n\n")[2])
     code = code.replace('"orders")', '"orders", payload="xml", document_id="id")')  # the form for files
-    names = {"orders": spark.readStream.schema("id string, xml string").json(str(inbox))}
+    records = spark.readStream.schema("id string, xml string").json(str(inbox))
+    names = {"records": records, "publish_each_batch": publish_each_batch}
     with (
         serving(tmp_path, **settings) as service,
         httpx2.Client(base_url=f"{service.url}/v1", headers=service.headers, timeout=60) as client,

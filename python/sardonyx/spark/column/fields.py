@@ -33,6 +33,9 @@ def field_reader(fields: Fields | Mapping[str, FieldSpec], *, limits: Limits | N
     `matcher`, the function is deterministic, so filters on other columns reach the scan. Raises `SettingsError` for a
     wrong field, and for a field that reads the current time.
 
+    Unless you cache the column, Spark parses a document twice if you filter or join by one of its members, use `inline`
+    rather than `inline_outer`, or call the function both inside and beside `inline_outer`.
+
         read_order = field_reader({"total": ("/order/total", "decimal(12,2)")})
         df.select("day", read_order("payload").alias("order")).select("day", "order.fields.*", "order.error")
     """
@@ -68,7 +71,8 @@ class FieldReader:
     def register(self, name: str, spark: SparkSession | None = None) -> None:
         """Make the column available to Spark SQL as the temporary function `name(payload)`.
 
-        It belongs to `spark` (default: the active session), and replaces a function of that name.
+        It belongs to `spark` (default: the active session), and replaces a function of that name. A permanent view
+        cannot use it.
 
             field_reader({"total": ("/order/total", "double")}).register("read_order")
             spark.sql("SELECT sum(read_order(payload).fields.total) FROM orders")

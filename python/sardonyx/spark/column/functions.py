@@ -55,6 +55,10 @@ def matcher(
     `prepare` returned, because that has been checked before. Raises what `prepare` raises. `notification_ids` is that
     of `BrokerSettings`.
 
+    Spark ships the index to the executors, whose Python workers share it in memory. It stays until the session ends, so
+    do not create a matcher for each batch. Filters with `sx:lookup` are refused: read the values as fields instead, and
+    join the notifications with your table.
+
         matches = matcher("subscriptions.yaml")
         df.select("*", matches("payload", document_id="id").alias("matches"))
     """
@@ -111,6 +115,10 @@ class Matcher:
         `fields` is a `sardonyx.Fields`, or its mapping. These typed values are read in the same parse, into the members
         `fields` and `field_errors`; a wrong field raises `SettingsError`, and the logger `sardonyx` names a field that
         is in no document of a task. For fields without subscriptions, use `field_reader`.
+
+        The column is non-deterministic, so Spark evaluates it once for each action, even if you filter by it. Create it
+        in an earlier `select`: used twice in one `select`, it matches twice, and Spark refuses it inside an aggregate.
+        An `orderBy` also matches twice. A payload may be an archive of only one document.
 
             matches("payload", document_id="id", fields={"total": ("/order/total", "decimal(12,2)")})
         """

@@ -94,6 +94,16 @@ def prepare(
     `BrokerSettings`. A compiled index keeps its own DTD, and passing one with it raises `SettingsError`. `defaults` is
     that of `Broker.register_many`. Paths may be URIs of any file system of `spark`, by default the active session.
 
+    A DataFrame is collected to the driver, and has `namespaces` as JSON text. A stream reads the DataFrame of a
+    function only when its version changes, whereas it hashes all rows of `table:NAME` before each batch.
+
+    A store, such as `postgresql://user@host/db?schema=sardonyx` or `sqlite:///store.db`, needs the extra `store`, and
+    is never migrated. Delayed subscriptions and tenants' joins are left out, and `once_per` and the references of
+    updates are ignored. An `area` is compared with the document's own coordinates, for which executors need the extra
+    `service`; a pipeline's `source.profile` finds these, or else the included profile that recognises the document.
+    For geocodes, cancellations without an area, other formats and the results of joins, the match becomes a dead letter
+    of the kind `area`. `sardonyx run --service` has none of these limits.
+
     Raises `SubscriptionFileError`, `IndexFormatError` or `GenerationError`. Single subscriptions that cannot be
     registered are in `Population.refused`.
     """

@@ -95,6 +95,20 @@ def join(
     `joins_on="executors"` joins in one hash bucket for each shuffle partition, and warns of hot keys. With `"driver"`,
     the driver holds the state and the results. Raises `SettingsError`, and what `prepare` raises.
 
+    The following also holds for the joins of `match_each_batch`.
+
+    - A join runs in one task if its three or more blocks share no compared value, if it reads a derived stream, if it
+      has `PUBLISH` in a stream, or if its `QUIET` lacks a key of its last operator or follows a single block. So does
+      an operator without a key.
+    - A batch is slow if a `NEXT` join gets thousands of documents with one key, or a total has a very long window.
+    - A block with many key values is copied for each, so write `//entry[ref->a]` instead of `/feed[entry/ref->a]`.
+    - On the executors, a stream's DataFrame is computed twice, so it must have no random expressions such as `uuid()`.
+    - In a stream, undated documents get the current time until the first batch in which `timestamp` has a value. To
+      date them later too, pass `timestamp=expr("coalesce(sent, current_timestamp())")`.
+    - Derived documents are matched in the batch that produced them, and their notifications are among the joined rows.
+
+    For example:
+
         join(df, "subscriptions.yaml", payload="payload", document_id="id", timestamp="sent").show()
     """
     check_joins_on(joins_on)

@@ -76,6 +76,10 @@ def publish_each_batch(
     Raises `SettingsError` unless the store is in PostgreSQL, and the service has run with this source. A batch
     raises it if a source of the stream has `failOnDataLoss` off, or if it needs Kafka's columns and lacks one.
 
+    `follow` waits for the query's end, and reports its progress to the service's joins. Give files and tables a
+    `timestamp`, or a backlog can cause false absences. Start a new checkpoint at the earliest offsets, or the job may
+    skip records. You may filter the rows of Kafka's DataFrame, but keep all its columns:
+
         each = publish_each_batch("service.yaml", "orders")
         each.follow(records.writeStream.foreachBatch(each).option("checkpointLocation", "state").start())
     """
