@@ -60,6 +60,7 @@ BENCHMARKS = {
     "catching_up": "the peak join state of the service with a backlog, and with ten times as much",
     "retention": "CPU time of retention beside the tasks of Spark that store the documents; bytes for a document",
     "once": "CPU time of publishing with `once_per` and a million live keys, beside publishing without it",
+    "documents": "CPU time of the page Documents with ten times the invoices, and what its index adds to publishing",
     "pages": "CPU time of the lists of matches with 300,000 notifications beside 30,000, on SQLite and PostgreSQL",
     "endpoints": "CPU time of the service with 10,000 endpoints: start-up, metrics, overview, keys, publishing",
     "fan_out": "CPU time and memory of importing webhooks and of one alert to all, beside a bare aiohttp client",

@@ -18,7 +18,7 @@ from benchmarks.measure import Figure, median_ratio, process_tree
 from benchmarks.service import serving
 from sardonyx.store import Store, tables
 
-__all__ = ["run"]
+__all__ = ["run", "thread_seconds"]
 
 _BAR = 2
 _SIZES = (300_000, 30_000)
@@ -72,7 +72,7 @@ def _fill(url: str, size: int) -> None:
             connection.exec_driver_sql("ANALYZE")
 
 
-def _thread_seconds(pids: list[int]) -> dict[Path, float]:
+def thread_seconds(pids: list[int]) -> dict[Path, float]:
     """The CPU time of each thread of some processes; clock ticks would be too coarse."""
     found = {}
     for task in (task for pid in pids for task in Path(f"/proc/{pid}/task").glob("*")):
@@ -113,9 +113,9 @@ class _Site:
 
     async def cpu_ms(self, tenant: str, path: str) -> float:
         """CPU time of one request, in the service and in its database."""
-        before = _thread_seconds(self._pids())
+        before = thread_seconds(self._pids())
         await self.installation.request("GET", path.format(deep=self.size // 2), headers=self.headers[tenant])
-        return 1000 * sum(now - before.get(task, 0) for task, now in _thread_seconds(self._pids()).items())
+        return 1000 * sum(now - before.get(task, 0) for task, now in thread_seconds(self._pids()).items())
 
 
 async def _measure(folder: Path, server: str | None, rounds: int) -> list[Figure]:

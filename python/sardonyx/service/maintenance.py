@@ -37,6 +37,7 @@ _BEHIND_SECONDS = 1800
 """The operator is told when retention has not finished for so long."""
 _SLOW = "Look for locks and load on the database. On PostgreSQL, raise retention_connections or run fewer Spark tasks"
 _UNSAVED = "The join state cannot be saved, so the documents since its last snapshot are kept. The log has the cause"
+_INDEX_SECONDS = 10
 _LISTED_STREAMS = 5
 _logger = logging.getLogger("sardonyx")
 
@@ -82,7 +83,7 @@ class Maintenance:
             every(1, "firing deadlines", self.fire_deadlines, longest_pause=5),
             every(1, "checking the lock", keep_claim),
             every(15, "retrying confirmation requests", retry_confirmations),
-            every(10, "indexing documents", self.index_documents),
+            every(_INDEX_SECONDS, "indexing documents", self.index_documents),
             every(60, "counting matches", self.watch),
             every(1, "retention", self.make_room),
             every(600, "retention and saving state", partial(self.tidy, _RUN_SECONDS)),

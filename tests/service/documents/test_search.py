@@ -1,13 +1,18 @@
 """Searching, filtering and exporting documents. No search says "no" about documents that it has not seen."""
 
+import asyncio
 from datetime import UTC, datetime, timedelta
+from itertools import count
+from types import SimpleNamespace
 
 import pytest
 import sqlalchemy as sa
 
 from sardonyx import _core
 from sardonyx.service.console.listing import export, routes, search
+from sardonyx.service.intake import indexing
 from sardonyx.store import tables
+from sardonyx.store.service import document_index
 from tests.service.clock import SimulatedClock
 from tests.service.documents.conftest import STREAMS, UBL, exported, index, invoice, names, pages, said, upload
 from tests.service.tenants.conftest import on_both
@@ -33,6 +38,7 @@ def test_the_answers_are_the_same_with_and_without_the_index(site):
         "": ["S-1", "order-7", "X/1", *(f"R-{n}" for n in reversed(range(30)))],
         "q=r+2&since=&until=&show=": ["R-2"],
         "q=R-2&in_text=true": [*(f"R-{n}" for n in range(29, 19, -1)), "R-2"],
+        "q=Invoice+R-17": ["R-17"],
         "q=x1": ["X/1"],
         "q=s1": ["S-1"],
         "q=d1": ["R-1"],
@@ -48,6 +54,7 @@ def test_the_answers_are_the_same_with_and_without_the_index(site):
         assert [row["Invoice"] for row in exported(user, list(expected)[-1])] == february
         index(site)
     assert next(pages(user)).xpath("//th/text()")[:4] == ["Document", "Supplier", "Amount", "Issued"]
+    assert "old has no document that arrived before 31 May 2026" in said(user, "q=R-99")
     before = _core.parse_count()
     assert (names(user, "q=R-3"), _core.parse_count() - before) == (["R-3"], 1)
     assert user.ask("GET", "/documents?since=2026-02-02&until=2026-02-01").status_code == 422
@@ -108,6 +115,20 @@ def test_a_document_that_commits_late_is_indexed(site):
         assert names(user, "q=r2") == ["R-2"]
     index(site)
     assert (site.service.stages.document_index.last_number(), names(user, "q=r1")) == (2, ["R-1"])
+
+
+def test_indexing_yields_to_a_burst_and_catches_up_afterwards(site, monkeypatch):
+    site.start().publish_many("shop", {f"d{n}": "<a/>" for n in range(105)})
+    pauses = []
+
+    async def sleep(seconds):
+        pauses.append(seconds)
+
+    monkeypatch.setattr(document_index, "_BATCH_ROWS", 15)
+    monkeypatch.setattr(indexing, "time", SimpleNamespace(monotonic=count().__next__))
+    monkeypatch.setattr(indexing, "asyncio", SimpleNamespace(to_thread=asyncio.to_thread, sleep=sleep))
+    site.client.portal.call(site.service._maintenance.index_documents)
+    assert (pauses, site.service.stages.document_index.last_number()) == (5 * [19] + 2 * [1], 105)
 
 
 def test_a_database_in_latin_1_finds_any_number(site, server):

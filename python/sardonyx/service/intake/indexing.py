@@ -6,7 +6,6 @@ import asyncio
 import re
 import threading
 import time
-from collections.abc import Iterator
 
 from sardonyx.errors import DocumentError
 from sardonyx.profiles import Profile
@@ -30,10 +29,9 @@ _MARKS = {
     b"www.w3.org/2005/Atom": "atom",
 }
 """Bytes that suggest an included profile. Trying each profile on each document would cost more than publishing it."""
-_MARK = re.compile(b"|".join(map(re.escape, _MARKS)))
 _MARKED_BYTES = 16 * 1024
-_BUSY_DOCUMENTS = 100
-"""The service counts as busy if so many documents arrive during one batch and the pause before it."""
+_BUSY_DOCUMENTS, _BUSY_SECONDS = 100, 10
+"""The service counts as busy for so many seconds after so many documents have arrived between two batches."""
 _BUSY_PAUSE = 19
 """A busy service pauses so many times as long as a batch took, which leaves 95 % of the time to publishing."""
 _LONGEST_PAUSE_SECONDS = 30.0
@@ -68,26 +66,23 @@ class DocumentIndex:
 
     def keys_of(self, stream: str, payload: bytes) -> tuple[bytes | None, int | None]:
         """The search key of the number that a document states, and the ordinal of its date."""
-        for profile in self._likely_profiles(stream, payload):
-            if (reader := self._readers.get(profile.folder)) is None:
-                reader = self._readers[profile.folder] = KeyReader(profile)
-            try:
-                number, day = reader.read(payload)
-            except DocumentError:
-                break
-            if number or day:
-                return search_key(number or "") or None, day.toordinal() if day else None
+        if (own := self._profile_of(stream)) is not None and any(keys := self._read(own, payload)):
+            return keys
+        start = payload[:_MARKED_BYTES].replace(b"\0", b"")  # the marks are then also found in UTF-16
+        if start.find(b"xmlns") >= 0 or start.find(b"<rss") >= 0:
+            for mark, name in _MARKS.items():
+                if mark in start and any(keys := self._read(Profile.load(name), payload)):
+                    return keys
         return None, None
 
-    def _likely_profiles(self, stream: str, payload: bytes) -> Iterator[Profile]:
-        if (own := self._profile_of(stream)) is not None:
-            yield own
-        start = payload[:_MARKED_BYTES].replace(b"\0", b"")  # the marks are then also found in UTF-16
-        tried = set[str]()
-        for mark in _MARK.finditer(start):
-            if (name := _MARKS[mark[0]]) not in tried:
-                tried.add(name)
-                yield Profile.load(name)
+    def _read(self, profile: Profile, payload: bytes) -> tuple[bytes | None, int | None]:
+        if (reader := self._readers.get(profile.folder)) is None:
+            reader = self._readers[profile.folder] = KeyReader(profile)
+        try:
+            number, day = reader.read(payload)
+        except DocumentError:
+            return None, None
+        return search_key(number or "") or None, day.toordinal() if day else None
 
     def extend(self) -> bool:
         """Index a batch of documents. Returns whether more may be waiting."""
@@ -96,12 +91,14 @@ class DocumentIndex:
 
     async def catch_up(self) -> None:
         """Index all waiting documents, with pauses that let publishing go first."""
-        newest = 0
+        newest, busy_until = 0, 0.0
         while True:
             started = time.monotonic()
             if not await asyncio.to_thread(self.extend):
                 return
             seconds, previous = time.monotonic() - started, newest
             newest = await asyncio.to_thread(last_document, self._store)
-            factor = _BUSY_PAUSE if newest - previous >= _BUSY_DOCUMENTS else 1
+            if newest - previous >= _BUSY_DOCUMENTS:
+                busy_until = started + _BUSY_SECONDS
+            factor = _BUSY_PAUSE if started < busy_until else 1
             await asyncio.sleep(min(seconds * factor, _LONGEST_PAUSE_SECONDS))

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from datetime import date
 from typing import Annotated, Literal, Self
 
@@ -12,6 +13,7 @@ from sardonyx.service.api.models import Number
 __all__ = ["Filters"]
 
 _ALERT = "alert:"
+_LABEL = re.compile(r"^(invoice|credit note|order|document|bank message)\s+(no\.\s*|#)?(?=\S*\d)", re.IGNORECASE)
 _Day = Annotated[date | None, BeforeValidator(lambda value: value or None)]
 
 
@@ -40,6 +42,11 @@ class Filters(BaseModel):
         self.show = "" if self.subscription else "matched" if self.matched else self.show
         self.q, self.matched = self.q.strip(), False
         return self
+
+    @property
+    def wanted(self) -> str:
+        """`q` without the label that pages and mails put before a number, since the document need not contain it."""
+        return _LABEL.sub("", self.q)
 
     @property
     def lists_matches(self) -> bool:

@@ -10,7 +10,8 @@ from typing import NamedTuple
 from sardonyx.service.accounts.account import Account
 from sardonyx.service.console.listing.filters import Filters
 from sardonyx.service.console.listing.words import Words
-from sardonyx.store.scope import NOTICES
+from sardonyx.store.reading.history import first_arrival
+from sardonyx.store.scope import NOTICES, prefix_in
 from sardonyx.store.service.document_search import DocumentReads
 
 __all__ = ["Gaps", "gaps_of"]
@@ -40,6 +41,8 @@ class Gaps:
     """The streams that store only what some subscription wants."""
     retention: dict[float, list[str]] = field(default_factory=dict)
     """The streams that delete old documents, by the days for which they keep them."""
+    beginnings: dict[str, datetime] = field(default_factory=dict)
+    """When the oldest document of some other streams arrived. These may have had a retention earlier."""
 
 
 def gaps_of(account: Account, filters: Filters) -> Gaps:
@@ -54,14 +57,18 @@ def gaps_of(account: Account, filters: Filters) -> Gaps:
     for stream, days in sorted(population.keep_days.items()):
         if days is not None and is_searched(stream):
             gaps.retention.setdefault(days, []).append(stream)
+    others = (stream for stream in account.stored_streams() if population.keep_days.get(stream) is None)
+    for stream in islice((stream for stream in others if is_searched(stream) and not prefix_in(stream)), _SHOWN):
+        if (arrival := first_arrival(account.store, stream)) is not None:
+            gaps.beginnings[stream] = arrival
     outlined = reads.outlined_streams()
     prefiltered = (stream for stream in population.streams.filtered.copy() if stream and is_searched(stream))
     gaps.selective_streams = sorted({*outlined, *prefiltered})
-    words = Words(filters.q)
+    words = Words(filters.wanted)
     for letter in islice(reads.refused(_LETTER_BYTES), _LETTERS if filters.q else 1):
         gaps.has_refused, name = True, letter.document_id or ""
         if filters.q and len(gaps.traces) < _SHOWN and words.are_in(name, letter.payload or b""):
             gaps.traces.append(Trace(name, letter.refused_at, letter.number))
     for stream in outlined[:_SHOWN] if filters.q else ():
-        gaps.traces += (Trace(*row) for row in reads.outlines(stream, filters.q, _OUTLINES, _SHOWN))
+        gaps.traces += (Trace(*row) for row in reads.outlines(stream, filters.wanted, _OUTLINES, _SHOWN))
     return gaps

@@ -62,9 +62,9 @@ class Search:
         self._numbered = list(filter(self._may_be_wanted, numbered or ()))
         self.is_by_number = bool(self._numbered)
         """Whether `q` is the number or id of some documents. Only these are then found."""
-        self.is_number_unknown = numbered == [] and not self.is_index_behind
+        self.is_number_unknown = numbered == [] and any(map(str.isdigit, filters.q)) and not self.is_index_behind
         """Whether no stored document of a known format has the number `q`, in the chosen streams."""
-        self._words = Words(filters.q) if filters.q and not self.is_by_number else None
+        self._words = Words(filters.wanted) if filters.q and not self.is_by_number else None
 
     def rows(self, describe: Callable[[Candidate, bytes], _Row]) -> Iterator[_Row]:
         """What `describe` makes of each document that is found, and of its payload."""
@@ -88,14 +88,14 @@ class Search:
 
     def _with_number(self, text: str) -> list[Candidate] | None:
         """The documents whose number or id is a text; None if they are too many."""
-        key = search_key(text)
-        found = self._reads.with_key(key, _NAMESAKES)
+        keys = {search_key(text), search_key(self._filters.wanted)}
+        found = [candidate for key in keys for candidate in self._reads.with_key(key, _NAMESAKES)]
         if len(found) >= _NAMESAKES:
             return None
         found += self._reads.with_id(text, [self._filters.stream, *self._account.stored_streams()])
         found += self._load(
             self._unindexed(),
-            lambda candidate, payload: self._index.keys_of(candidate.stream, payload)[0] == key,
+            lambda candidate, payload: self._index.keys_of(candidate.stream, payload)[0] in keys,
             lambda candidate, _: candidate,
         )
         by_position = {candidate.position: candidate for candidate in found}

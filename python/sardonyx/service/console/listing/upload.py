@@ -99,7 +99,7 @@ class _Uploading:
         except Problem as problem:
             if problem.status_code != 422:
                 raise
-            self.report.refused.append((name, problem.detail))
+            self.report.refused.append((name, problem.detail.removeprefix("the body: ")))
             return []
 
     def documents(self, by_stream: dict[str, list[_File]]) -> list[tuple[str, Document]]:
