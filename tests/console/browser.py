@@ -34,6 +34,16 @@ _SILENT = (
     "--window-size=1280,880",
 )
 _WAIT_SECONDS = 20
+_RUN_AXE = """
+const [options, done] = arguments;
+const rest = [...document.querySelectorAll("#zones option:nth-child(n+4)")];
+for (const option of rest) option.remove();
+axe.run(options).then(results => results.violations, String).then(found => {
+  document.getElementById("zones")?.append(...rest);
+  done(found);
+});
+"""
+"""Hundreds of time zones with the same markup would double the cost of a check, so axe sees only three of them."""
 
 
 class Browser:
@@ -93,8 +103,7 @@ class Browser:
             self.driver.execute_script(Axe().axe_script)
         # Describing the elements that pass would take longer than checking them.
         options = {"resultTypes": ["violations"]} | ({} if rule is None else {"runOnly": [rule]})
-        script = "axe.run(arguments[0]).then(results => results.violations, String).then(arguments[1])"
-        found = self.driver.execute_async_script(script, options)
+        found = self.driver.execute_async_script(_RUN_AXE, options)
         assert isinstance(found, list), found
         return [f"{fault['id']}: {fault['help']}: {fault['nodes'][0]['html'][:200]}" for fault in found]
 

@@ -46,10 +46,13 @@ def test_the_state_of_an_alert_includes_delivery(site):
     user.subscribe("s7", "/b", endpoint="e1", paused=True)
     user.subscribe("s8", "<n>{xs:integer(/a)}</n>", language="xquery")
     site.operator.publish("shop", "a", "<a>x</a>")
-    states = [*endpoints, "○paused", "!recent errors"]
+    user.ok("PUT", "/v1/endpoints/e9", {"url": "http://127.0.0.1:9/9"})
+    user.subscribe("s9", "/b", endpoint="e9")
+    change(site, tables.subscription, {"subscription_id": "@acme:s9"}, silence_told_at=NOON)
+    states = [*endpoints, "○paused", "!recent errors", "!silent"]
     assert texts(user, "/", "//td[2]") == states
     assert texts(user, "/", "//td[3]")[::8] == ["127.0.0.1:9/0", "nobody"]
-    assert [texts(user, f"/subscriptions/s{number}", "//h1/../span")[0] for number in range(9)] == states
+    assert [texts(user, f"/subscriptions/s{number}", "//h1/../span")[0] for number in range(10)] == states
     assert texts(site.tenant("other"), "/health", "//h3") == []
 
 
@@ -73,7 +76,7 @@ def test_each_fault_is_shown_once_with_a_remedy(site):
             "Messages do not reach 127.0.0.1:9/erp",
             "The source in cannot be read",
             "Documents are not well formed XML",
-            "The recipient 127.0.0.1:9/erp may have got a message twice",
+            "The webhook “erp” at 127.0.0.1 may have got a message twice",
         ]
     (page,) = texts(user, "/health", "//main")
     assert [page.count(text) for text in ("it answered 410", "it is gone", "not_well_formed")] == [1, 1, 0]

@@ -5,14 +5,15 @@ The present states of recipients, alerts and sources come first. A condition add
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator
 from dataclasses import dataclass, field
 from datetime import datetime, timedelta
 
 from sardonyx.service.accounts import notices, sources
 from sardonyx.service.accounts.account import Account
 from sardonyx.service.console.rendering import counted, place
-from sardonyx.service.console.states import address_of, delivery_state, endpoints_named
+from sardonyx.service.console.states import address_of, delivery_state
+from sardonyx.service.notices.condition_texts import readable_sizes
 from sardonyx.service.notices.conditions import KINDS
 from sardonyx.service.notices.remedies import CONDITION_REMEDIES, letter_kind
 
@@ -48,7 +49,6 @@ def faults_of(account: Account) -> tuple[list[Entry], list[Entry]]:
         key: entry for find in (_recipients, _alerts, _sources, _streams, _letters) for key, entry in find(account)
     }
     earlier, now, conditions = [], account.clock.now(), notices.faults(account, with_new=True)
-    names = _names(account, conditions)
     for condition in conditions:
         key = (condition.kind, condition.subject, condition.stream)
         if condition.kind == "dead-letters":
@@ -57,14 +57,14 @@ def faults_of(account: Account) -> tuple[list[Entry], list[Entry]]:
             if condition.stream and late is not None and late.details[0][:200] not in condition.text:
                 late.details.append(condition.text)
         elif not condition.is_recent(now):
-            earlier.append(_entry(condition, names, is_over=True))
+            earlier.append(_entry(condition, is_over=True))
         elif key in current:
             entry = current[key]
             entry.since = entry.since or condition.since
             if condition.kind != "source-failing" and not any(text in condition.text for text in entry.details):
                 entry.details.append(condition.text)
         elif condition.kind != "endpoint-unreachable":
-            current[key] = _entry(condition, names, is_over=False)
+            current[key] = _entry(condition, is_over=False)
     return sorted(current.values(), key=lambda entry: entry.tone != "bad"), earlier
 
 
@@ -115,7 +115,7 @@ def _sources(account: Account) -> Iterator[tuple[_Key, Entry]]:
         if source.tenant == account.tenant_id and source.status in wordings:
             kind, verb, remedy = wordings[source.status]
             title = f"The source {f'“{source.title}”' if source.title else source.address} {verb}"
-            reason = source.suspended_reason or source.state.error or ""
+            reason = readable_sizes(source.suspended_reason or source.state.error or "")
             action = "Open the source", place("sources", q=source.address)
             yield (kind, source.address, source.stream or None), Entry("bad", title, [reason], remedy, action)
     if outages := [str(outage) for outage in account.deadlines().held]:
@@ -137,29 +137,17 @@ def _letters(account: Account) -> Iterator[tuple[_Key, Entry]]:
         if account.clock.now() - (last := cause.newest).refused_at < RECENT:
             title, remedy = letter_kind(cause.kind)
             action = "Review them", place("dead-letters", kind=cause.kind)
-            entry = Entry("bad", title, [last.message], remedy, action, until=last.refused_at, events=cause.count)
+            entry = Entry(
+                "bad", title, [readable_sizes(last.message)], remedy, action, until=last.refused_at, events=cause.count
+            )
             yield ("dead-letters", cause.kind), entry
 
 
-def _names(account: Account, conditions: list[notices.Fault]) -> dict[tuple[str, str | None], str]:
-    """By noun and id, what the console calls the endpoints and subscriptions of some conditions."""
-
-    def subjects(noun: str) -> list[str]:
-        return [fault.subject for fault in conditions if fault.subject and KINDS[fault.kind].noun == noun][:1000]
-
-    names: dict[tuple[str, str | None], str] = {
-        ("endpoint", name): f"The recipient {address_of(endpoint)}"
-        for name, endpoint in endpoints_named(account, subjects("endpoint")).items()
-    }
-    shown = account.display_names(alerts := subjects("subscription"))
-    names.update({("subscription", name): f"The alert “{shown.get(name, name)}”" for name in alerts})
-    return names
-
-
-def _entry(condition: notices.Fault, names: Mapping[tuple[str, str | None], str], *, is_over: bool) -> Entry:
+def _entry(condition: notices.Fault, *, is_over: bool) -> Entry:
     kind, subject = KINDS[condition.kind], condition.subject
-    title = kind.begun.format(names[kind.noun, subject]) if (kind.noun, subject) in names else condition.title
-    entry = Entry("quiet", title, [condition.text], "", None, condition.since, condition.until, condition.events)
+    entry = Entry(
+        "quiet", condition.title, [condition.text], "", None, condition.since, condition.until, condition.events
+    )
     if not is_over:
         actions = {
             "source": ("Open the source", place("sources", q=subject)),
