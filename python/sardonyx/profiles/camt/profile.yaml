@@ -50,7 +50,8 @@ rule_fields:
   - label: Payment reference
     path: >-
       //camt:Ntry[not(camt:Sts[normalize-space() != 'BOOK'] or camt:RvslInd[. = 'true' or . = '1'])]//camt:TxDtls[not(camt:RtrInf)]
-      //*[self::camt:EndToEndId or self::camt:Ustrd or self::camt:Ref[parent::camt:CdtrRefInf] or self::camt:Nb[parent::camt:RfrdDocInf]]
+      //*[self::camt:EndToEndId[. != 'NOTPROVIDED'] or self::camt:Ustrd
+      or self::camt:Ref[parent::camt:CdtrRefInf] or self::camt:Nb[parent::camt:RfrdDocInf]]
     repeats: true
     caveat: >-
       Payment reference is a whole reference or remittance text of any booked entry, incoming or outgoing.
