@@ -19,6 +19,7 @@ from sardonyx.joins.reception import Reception
 from sardonyx.model import Document, Notification, to_microseconds
 from sardonyx.service.accounts.account import Account
 from sardonyx.service.accounts.backtesting import alone, holding
+from sardonyx.service.joins.details.rule_comments import without_comment
 from sardonyx.store.reading import history
 from sardonyx.store.records import StoredSubscription
 from sardonyx.store.service.activity import resumed_at
@@ -57,6 +58,7 @@ def standings_of(account: Account, known: StoredSubscription) -> Standings | Non
     join, name = known.subscription, known.subscription.subscription_id
     if join.language != "xscl" or not known.is_active or known.area:
         return None
+    join = replace(join, query=without_comment(join.query))
     with account.metered():
         outline = outline_of(alone(account, join).index, name)
         if outline is None or outline.window_us is None or outline.has_constructor:

@@ -12,7 +12,7 @@ from zlib import crc32
 
 from pydantic import BaseModel, ValidationError
 
-__all__ = ["NAMED", "RuleComment", "SelectionComment", "comment_in", "with_comment"]
+__all__ = ["NAMED", "RuleComment", "SelectionComment", "comment_in", "with_comment", "without_comment"]
 
 NAMED = "$"
 """Followed by the label of a profile's field, it takes the place of a path in a rule."""
@@ -72,6 +72,12 @@ def comment_in(query: str) -> RuleComment | None:
         return RuleComment.model_validate_json(found[2])
     except ValidationError:
         return None
+
+
+def without_comment(query: str) -> str:
+    """A query without the comment that `with_comment` has added, even if the query has been edited since."""
+    body, _, last_line = query.strip().rpartition("\n")
+    return body if _COMMENT.fullmatch(last_line) else query
 
 
 def _checksum(query: str, text: str) -> str:
