@@ -165,7 +165,7 @@ def test_an_undated_backlog_that_fills_the_state_gives_a_notice(rig, tenant):
     rig.service.stages.publishing.follow()
     rig.run(rig.service.stages.publishing.notices.report_suspensions())
     told = {notice.get("title") or notice.get("kind") for notice in rig.notices_after(minutes=2)}
-    assert ("subscription-suspended" if tenant else "have run out of memory") in told
+    assert ("subscription-suspended" if tenant else "Totals and missing replies have run out of memory") in told
 
 
 def test_chains_and_joins_of_derived_or_all_streams_are_named(rig):
