@@ -39,9 +39,14 @@ def test_the_pipeline_with_deadlines_is_valid() -> None:
     assert pytest.importorskip("sardonyx.spark").PipelineSettings(**given).joins.grace.total_seconds() == 30
 
 
-def test_the_pipeline_with_fields_is_valid() -> None:
+def test_the_pipeline_with_fields_is_valid(tmp_path, monkeypatch) -> None:
+    monkeypatch.chdir(tmp_path)
+    (fields,) = manual.code(manual.read("guides/typed-columns.md", "Draft the fields"), "yaml")
+    (tmp_path / "invoice.yaml").write_text(fields)
     (text,) = manual.code(manual.read("guides/spark-pipelines.md", "Load documents into a table"), "yaml")
     assert list(pytest.importorskip("sardonyx.spark").PipelineSettings(**yaml.safe_load(text)).fields) == [
-        "customer",
-        "total",
+        "number",
+        "issued",
+        "lines",
+        "rescued",
     ]

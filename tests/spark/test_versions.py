@@ -41,6 +41,7 @@ SELECTION = [
     "pipeline/test_reruns.py",
     "reading/",
     "column/test_shipping.py",
+    "pipeline/test_tables.py",
     "pipeline/test_tuning.py",
     "test_versions.py::test_subscriptions_in_a_dataframe",
 ]

@@ -57,13 +57,15 @@ def check_subscriptions(path: str) -> None:
 
 def check_sink(path: str, is_new: bool) -> None:
     """Raise `SettingsError` if a folder for results cannot be made or written to, or `is_new` and holds something."""
+    from sardonyx.spark.pipeline.run_files import STAGING  # needs the extra `spark`
+
     local = _local(path)
     if local is None:
         return
     place = os.path.abspath(local)
     while not os.path.lexists(place):
         place = os.path.dirname(place)
-    is_used = is_new and os.path.isdir(local) and bool(os.listdir(local))
+    is_used = is_new and os.path.isdir(local) and bool(set(os.listdir(local)) - {STAGING})
     remedy = "replace them with --overwrite (sink.overwrite), or use another folder, or a stream with --checkpoint"
     _need(not is_used, f"the sink {path} holds results already; {remedy}")
     _need(os.path.isdir(place), f"the sink {path} cannot be a folder: {place} is not a folder")

@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Any
 import click
 
 from sardonyx.cli import codes, common, java, places
-from sardonyx.cli.documents import EXTRACT, PROFILE, RECORD
+from sardonyx.cli.documents import EXTRACT, PROFILE, RECORD, RECORD_IDS
 from sardonyx.cli.run_service import run_service
 from sardonyx.compat.cli import old_flag
 from sardonyx.errors import MissingExtraError, SardonyxError, SettingsError
@@ -92,6 +92,7 @@ def _options(whose: str) -> Callable[[Callable[..., Any]], Callable[..., Any]]:
 @old_flag("--source-kind", "--source-format", ("files", "records", "parquet", "jsonl"))
 @_options("source")
 @RECORD
+@RECORD_IDS
 @EXTRACT
 @PROFILE
 @click.option(
@@ -105,6 +106,13 @@ def _options(whose: str) -> Callable[[Callable[..., Any]], Callable[..., Any]]:
     metavar="PATH",
     help="A subscriptions file or folder, a saved index, table:NAME, or the URL of a store.",
 )
+@click.option(
+    "--fields",
+    metavar="FILE",
+    help="A YAML file of typed columns. Without --subscriptions, all documents are written as tables below the sink.",
+)
+@click.option("--explode", metavar="NAME", help="Write a row for each element of this array among the fields.")
+@click.option("--linked", is_flag=True, help="Without --subscriptions: write a table for each array among the fields.")
 @click.option("--dtd", metavar="FILE", help="The DTD that most documents follow. Files get their entities from it.")
 @common.LIMITS
 @click.option("--sink", metavar="PATH", help="Where the results go.  [default: print them]")
@@ -138,6 +146,11 @@ def _options(whose: str) -> Callable[[Callable[..., Any]], Callable[..., Any]]:
     help="For streams: take up subscriptions that have become empty, instead of keeping the previous ones.",
 )
 @click.option(
+    "--allow-field-changes",
+    is_flag=True,
+    help="For streams: continue although a changed path or explode gives the sink's rows another meaning.",
+)
+@click.option(
     "--joins-on",
     type=click.Choice(["driver", "executors"]),
     help="Where joins run. A stream continues as it began.  [default: executors; driver for a stream]",
@@ -150,7 +163,7 @@ def _options(whose: str) -> Callable[[Callable[..., Any]], Callable[..., Any]]:
 def run(
     context: click.Context, /, config_file: Path | None, service_file: Path | None, as_json: bool, **given: Any
 ) -> None:
-    """Run subscriptions over documents with Spark.
+    """Match documents, or load them into tables, with Spark.
 
     Spark reads the documents and writes the results, in any of its formats: files, tables, topics. With a checkpoint
     it is a stream, which resumes where it stopped and picks up changed subscriptions between batches. Paths may be URIs
@@ -161,6 +174,7 @@ def run(
       sardonyx run --source inbox/ -s alerts.yaml
       sardonyx run --source inbox/ -s alerts.yaml --sink results/ --checkpoint state/ --trigger 5
       sardonyx run --source dump.xml --record article -s queries.txt --sink out/
+      sardonyx run --source invoices/ --fields invoice.yaml --linked --sink tables/
       sardonyx run --config pipeline.yaml
       sardonyx run --service service.yaml
 
@@ -177,6 +191,7 @@ def run(
     with common.failures():
         spark = load_spark()
         from sardonyx.compat import spark_config, spark_pipeline, spark_progress
+        from sardonyx.spark.pipeline.edits import fingerprint
 
         old_totals = spark_progress.Totals()
         if service_file is not None:
@@ -186,6 +201,8 @@ def run(
             if spark_config.old_keys(merged):
                 context.exit(spark_pipeline.run_command(merged, as_json))
             settings: PipelineSettings = spark.PipelineSettings(**merged)
+            if config_file is not None:
+                settings._files |= fingerprint(config_file)
             _check(settings)
             start, resumes = partial(spark.run_pipeline, settings), settings.checkpoint is not None
         totals: dict[str, int] = {}
@@ -223,7 +240,7 @@ def read_settings(file: Path | None, given: Mapping[str, Any]) -> dict[str, Any]
         own["kind"] = given.get(f"{part}_kind")
         if part == "source":
             own |= {"record": given["record"], "stream": given["stream"], "profile": given.get("profile_name")}
-            own["extract"] = given.get("extract")
+            own |= {"extract": given.get("extract"), "record_ids": given.get("record_ids")}
         else:
             own["overwrite"] = given.get("overwrite") or None
         own = {name: value for name, value in own.items() if value is not None}
@@ -233,14 +250,15 @@ def read_settings(file: Path | None, given: Mapping[str, Any]) -> dict[str, Any]
             if "options" in own:
                 own["options"] = {**(of_file.get("options") or {}), **own["options"]}
             settings[part] = {**of_file, **own}
-    for name in ("subscriptions", "dtd", "checkpoint", "trigger", "joins_on", "arrival", "until", "cores"):
+    of_rows = ("subscriptions", "fields", "explode", "dtd")
+    for name in (*of_rows, "checkpoint", "trigger", "joins_on", "arrival", "until", "cores"):
         if given.get(name) is not None:
             settings[name] = given[name]
     if given.get("limits"):
         of_file = settings.get("limits") or {}
         limits = of_file | given["limits"] if isinstance(of_file, dict) else of_file
         settings["limits"] = common.settings_from(limits=limits).limits
-    flags = ("allow_state_loss", "allow_empty_subscriptions", "prefilter")
+    flags = ("allow_state_loss", "allow_empty_subscriptions", "allow_field_changes", "linked", "prefilter")
     return settings | {name: True for name in flags if given.get(name)}
 
 
@@ -285,7 +303,7 @@ def _check(settings: PipelineSettings) -> None:
         check_record(settings.source.record)
     if not is_remote(settings.dtd) and (dtd := local_dtd(settings.dtd)) is not None:
         read_schema(dtd)
-    if not is_external(settings.subscriptions):
+    if settings.subscriptions is not None and not is_external(settings.subscriptions):
         subscriptions = local_path(settings.subscriptions, "subscriptions")
         if not is_published(subscriptions):
             _check_subscriptions(str(subscriptions), settings.checkpoint)
@@ -333,6 +351,8 @@ def counted(counts: Mapping[str, int]) -> str:
         common.counted(counts.get("notifications", 0) + of_joins, "notification")
         + (f" ({of_joins:,} of joins)" if of_joins else ""),
     ]
+    if "rows" in counts:
+        found = [common.counted(counts["rows"], "row")]
     parts = [
         common.counted(counts.get("documents", 0), "document"),
         *([f"{counts['handed_over']:,} handed over"] if "handed_over" in counts else found),

@@ -60,6 +60,10 @@ class HadoopPath:
         self._files.delete(file)
         self._files.rename(temporary, file)
 
+    def touch(self, name: str) -> None:
+        """Create an empty file, and the directories above it."""
+        self._files.create(child(self._uri, name), b"")
+
     def delete(self, name: str) -> None:
         """Delete a file or subdirectory, if it exists."""
         self._files.delete(child(self._uri, name), recursive=True)

@@ -211,7 +211,7 @@ def test_what_tasks_skip_is_logged_on_the_driver(spark, tmp_path, caplog):
     dated(tmp_path / "in", "other.xml", 0, "<all><Order/></all>")
     run_pipeline(pipeline(tmp_path, {"path": f"{tmp_path}/in", "record": "order"}, checkpoint=None), spark=spark)
     warnings = [each.message for each in caplog.records if (each.name, each.levelno) == ("sardonyx", logging.WARNING)]
-    assert warnings == [f"'{tmp_path}/in/other.xml' is skipped: it has no element 'order'"]
+    assert warnings == ["'other.xml' is skipped: it has no element 'order'"]
 
 
 def test_output_inside_the_source_is_named(spark, tmp_path):

@@ -11,6 +11,7 @@ import sys
 import threading
 import time
 
+import pyarrow.parquet as pq
 import pytest
 
 pytest.importorskip("pyspark")
@@ -68,6 +69,24 @@ def test_once_over_what_is_there_and_never_over_earlier_results(spark, folder):
     with pytest.raises(AnalysisException, match="already exists"):
         run_pipeline(once, spark=spark)
     assert spark.read.parquet(str(folder / "out")).count() == len(rows)
+
+
+def test_workers_write_the_rows_and_counts_of_sparks_writer(spark, folder):
+    orders(folder / "in", range(3))
+    drop(folder / "in", "odd.xml", "<order><n>many</n></order>")
+    drop(folder / "in", "torn.xml", "<order")
+    drop(folder, "s.yaml", "- {id: all, query: /order}\n- {id: t, language: xquery, query: '//n[. > 0]'}\n")
+    reports, tables = [], []
+    for name, options in {"workers": {}, "spark": {"compression": "gzip"}}.items():
+        given = {"subscriptions": str(folder / "s.yaml"), "sink": {"path": str(folder / name), "options": options}}
+        run_pipeline(settings(folder, checkpoint=None, **given), reports.append, spark)
+        writer = pq.read_metadata(next(folder.glob(f"{name}/part-*"))).created_by
+        assert ("arrow" in writer) == (name == "workers")
+        table = pq.read_table(folder / name)
+        tables.append((table.schema.types, sorted(table.to_pylist(), key=str)))
+    assert tables[0] == tables[1]
+    assert reports[0].counts == reports[1].counts
+    assert reports[0].counts["undecided_pairs"] == 1
 
 
 def test_the_console_sink_counts_the_documents_that_it_does_not_print(spark, folder):

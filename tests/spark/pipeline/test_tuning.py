@@ -11,7 +11,7 @@ import pytest
 pytest.importorskip("pyspark")
 from sardonyx.errors import SettingsError
 from sardonyx.spark import PipelineSettings, run_pipeline
-from sardonyx.spark.pipeline import runner
+from sardonyx.spark.pipeline.direct import ListedFiles
 from sardonyx.spark.pipeline.tuning import tuning
 from sardonyx.spark.portability import SPARK
 from tests.spark.spark_support import configured, drop, orders
@@ -26,16 +26,16 @@ def test_many_small_files_take_one_job_and_give_few_files(spark, tmp_path, monke
     drop(tmp_path, "s.txt", "/order\n")
     places = {"source": "in", "subscriptions": "s.txt", "sink": "out", **({"checkpoint": "state"} if is_stream else {})}
     settings = PipelineSettings(**{setting: str(tmp_path / name) for setting, name in places.items()})
-    scheduler, seen, rows = spark.sparkContext._jsc.sc().dagScheduler(), [], runner.result_rows
+    scheduler, seen, read = spark.sparkContext._jsc.sc().dagScheduler(), [], ListedFiles.map
 
     def all_settings():
         return sorted(spark._jsparkSession.conf().getAll().mkString("\0").split("\0"))  # Spark 3.5 has no conf.getAll
 
-    def watched(matched, *more):
-        seen.append((matched.sparkSession.conf.get(ARROW_BYTES), all_settings()))
-        return rows(matched, *more)
+    def watched(files, listing, *more):
+        seen.append((listing.sparkSession.conf.get(ARROW_BYTES), all_settings()))
+        return read(files, listing, *more)
 
-    monkeypatch.setattr(runner, "result_rows", watched)
+    monkeypatch.setattr(ListedFiles, "map", watched)
     with configured(spark, {ARROW_BYTES: "1m"}):
         spark.conf.unset(ARROW_BYTES)  # as in a session of the user's
         before, jobs, reports = all_settings(), scheduler.numTotalJobs(), []

@@ -169,6 +169,36 @@ def test_a_pipeline_appends_to_delta_again_only_if_asked(tmp_path):
     assert done.stdout.endswith("2 2 refused 4 [2, 2, 2]\n"), done.stderr[-3000:]
 
 
+LINKED_TABLES = """
+from sardonyx.errors import SettingsError
+from sardonyx.spark import PipelineSettings, run_pipeline
+
+def run(**members):
+    given = {"source": f"{folder}/in", "sink": {"format": "delta", "path": f"{folder}/out"}, "linked": True}
+    run_pipeline(PipelineSettings(fields={"n": {"each": "//n", "fields": members}}, checkpoint=f"{folder}/c", **given))
+
+run(a=".")
+for commit in Path(folder, "c", "commits").iterdir():
+    commit.unlink()
+Path(folder, "in", "new").write_text("<n>7</n>")
+run(a=".", b="name()")
+try:
+    run(a="..")
+except SettingsError:
+    print(sorted(map(tuple, spark.read.load(f"{folder}/out/n", "delta").collect())))
+"""
+
+
+@pytest.mark.soak
+@pytest.mark.timeout(900)
+def test_linked_delta_tables_skip_a_replay_and_gain_a_column_but_keep_their_paths(tmp_path):
+    orders(tmp_path / "in", range(1))
+    environment = {**os.environ, "PYSPARK_PYTHON": sys.executable, "SPARK_LOCAL_IP": "127.0.0.1"}
+    command = [sys.executable, "-c", START + DELTA + LINKED_TABLES, str(tmp_path), ""]
+    done = subprocess.run(command, capture_output=True, text=True, env=environment)
+    assert done.stdout.endswith("[('000.xml', 0, '0', None), ('new', 0, '7', 'n')]\n"), done.stderr[-3000:]
+
+
 RESTORED_CHECKPOINT = """
 import shutil
 from sardonyx.errors import SettingsError

@@ -130,6 +130,10 @@ class StreamAdvice:
         names = sf.from_json(sf.lit(json.dumps(list(self._read))), "array<string>")
         return [sf.to_json(sf.array_intersect(sf.collect_set("stream"), names)).alias(_STREAMS)]
 
+    def of_one_stream(self, stream: str | None) -> dict[str, Any]:
+        """The values of the last `metrics` for documents that all have this stream."""
+        return {_STREAMS: json.dumps([stream] if stream in self._read else [])}
+
     def check(self, counts: dict[str, Any]) -> None:
         """Take the `metrics` out of the counts of a batch, and log the unseen streams."""
         seen = json.loads(counts.pop(_STREAMS, "[]"))

@@ -42,6 +42,10 @@ class DeltaTable:
         """Whether the table exists and is not empty."""
         return self.exists() and not self._rows().isEmpty()
 
+    def column_names(self) -> list[str]:
+        """The columns of the table, which must exist."""
+        return self._rows().columns
+
     def has_columns(self, rows: DataFrame) -> bool:
         """Whether the table, which must exist, has the names and types of some rows."""
         return self._rows().dtypes == rows.dtypes

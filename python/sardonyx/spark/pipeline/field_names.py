@@ -21,8 +21,10 @@ class FreeNames(NamedTuple):
     """The new name of each column whose field has another."""
 
 
-def with_free_names(fields: Mapping[str, Any], explode: str | None, reserved: Collection[str]) -> FreeNames:
-    """Rename the fields, and the members that `explode` makes columns. Raises `SettingsError` for a wrong field.
+def with_free_names(
+    fields: Mapping[str, Any], explode: str | None, reserved: Collection[str], linked: bool = False
+) -> FreeNames:
+    """Rename the fields, and the members that `explode` or `linked` may make columns. Raises `SettingsError`.
 
     >>> with_free_names({"line": {"each": "//line", "fields": {"kind": "@kind"}}}, "line", {"line", "kind"})[1:]
     ('field_line', {'kind': 'field_kind'})
@@ -38,9 +40,9 @@ def with_free_names(fields: Mapping[str, Any], explode: str | None, reserved: Co
             result[new_name] = spec
             if is_step := name in remaining[:1]:
                 new_steps.append(new_name)
-            if is_step and isinstance(spec, Mapping) and "fields" in spec:
+            if (is_step or linked) and isinstance(spec, Mapping) and "fields" in spec:
                 result[new_name] = {**spec, "fields": rename(spec["fields"], remaining[1:])}
-            elif new_name != name:
+            if new_name != name and (linked or result[new_name] is spec):
                 renamed[name] = new_name
         return result
 

@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+import posixpath
 import re
 from dataclasses import replace
+from functools import partial
 from typing import Any
 
 from pyspark.sql import Column, DataFrame, SparkSession
@@ -13,8 +15,10 @@ from pyspark.sql.types import BinaryType, IntegralType, StringType
 from sardonyx.errors import SettingsError
 from sardonyx.inputs.documents import FileReader
 from sardonyx.inputs.messages import CONTENT_HEADERS
+from sardonyx.inputs.rows import DocumentColumns
 from sardonyx.profiles import Profile
 from sardonyx.spark.column.population import local_dtd
+from sardonyx.spark.hadoop import HadoopPath
 from sardonyx.spark.inputs.chunks import chunk_rows
 from sardonyx.spark.inputs.envelopes import unwrapped
 from sardonyx.spark.inputs.kafka_frames import STATED, headers_of, known_headers, read_task, transport_time
@@ -22,14 +26,25 @@ from sardonyx.spark.inputs.listing import SourceFiles, without_authority
 from sardonyx.spark.inputs.messages import headers_named
 from sardonyx.spark.inputs.records import document_rows
 from sardonyx.spark.jvm.plans import in_session
+from sardonyx.spark.pipeline.direct import (
+    DirectSource,
+    ListedFileReader,
+    ListedFiles,
+    ParquetFiles,
+    note_opened,
+    plain_parquet,
+)
 from sardonyx.spark.pipeline.location import source_files
 from sardonyx.spark.pipeline.settings import PipelineSettings
 from sardonyx.spark.pipeline.tuning import private_session, tuning
 from sardonyx.spark.portability import try_timestamp
+from sardonyx.spark.reading.access import direct_storage
+from sardonyx.spark.reading.documents import SplitReader
+from sardonyx.spark.reading.storage import Storage
 from sardonyx.spark.streams.backlog import PARTITION_COLUMNS
 from sardonyx.spark.streams.skipped import OpenedFiles
 
-__all__ = ["source_documents"]
+__all__ = ["check_payload", "file_reader", "source_documents", "source_rows"]
 
 _SQL_SETTINGS = {
     "spark.sql.session.timeZone": "UTC",
@@ -54,24 +69,80 @@ def source_documents(spark: SparkSession, settings: PipelineSettings, opened: Op
     Kafka's records keep `key` and `headers`. Otherwise a stream from Kafka keeps `topic` and `partition`. Raises
     `SettingsError`, and Spark's errors.
     """
+    found, files = _load(spark, settings)
+    return in_session(spark, _documents(found, settings, files, opened))
+
+
+def source_rows(
+    spark: SparkSession, settings: PipelineSettings, opened: OpenedFiles | None
+) -> tuple[DataFrame, DirectSource | None]:
+    """If the workers can read the files themselves, a `DirectSource` after its rows. Otherwise `source_documents`."""
+    (found, files), source = _load(spark, settings), settings.source
+    if files.root is not None and (storage := _storage_for_workers(spark, settings, files)) is not None:
+        reader = file_reader(settings, spark)
+        if source.format == "binaryFile":
+            on_open = None if opened is None else partial(note_opened, opened.accumulator)
+            splits = ListedFileReader(storage, reader, source.stream, None, _waits(settings), on_open)
+            unpack = partial(_listed_documents, settings, reader, files.is_local, opened)
+            return in_session(spark, _listing(found, settings, files.root)), ListedFiles(splits, unpack)
+        if (uris := plain_parquet(found, source)) is not None:
+            root, columns = f"{without_authority(files.root)}/", DocumentColumns(source.payload, source.document_id)
+            names = {uri: uri.partition(root)[2] or posixpath.basename(uri) for uri in uris}
+            return in_session(spark, found), ParquetFiles(SplitReader(storage, reader, None, columns), names)
+    return in_session(spark, _documents(found, settings, files, opened)), None
+
+
+def _storage_for_workers(spark: SparkSession, settings: PipelineSettings, files: SourceFiles) -> Storage | None:
+    """None if the documents need SQL expressions or a step of their own, or if only Hadoop can open them."""
+    source = settings.source
+    if source.format == "binaryFile":
+        has_defaults = source.is_of_transport("document_id") and source.is_of_transport("timestamp")
+        is_plain = has_defaults and source.payload == "content" and source.stream_column is None
+    else:
+        is_plain = source.format == "parquet" and settings.subscriptions is None and settings.checkpoint is None
+    if not is_plain or settings.prefilter or (source.profile is not None and Profile.load(source.profile).envelopes):
+        return None
+    ignores_errors = files.option("ignoreCorruptFiles") or str(spark.conf.get("spark.sql.files.ignoreCorruptFiles"))
+    if ignores_errors.lower() == "true" and not files.is_local:  # only the JVM's readers obey it
+        return None
+    return direct_storage(spark, str(HadoopPath(spark, files.root or "/", source.options)), source.options)
+
+
+def _listing(found: DataFrame, settings: PipelineSettings, root: str) -> DataFrame:
+    """The rows for `ListedFiles`, with the columns that the documents of each file share."""
+    shared = {"document_id": _below("path", root), "stream": sf.lit(settings.source.stream).cast("string")}
+    listing = _select(
+        found, **shared, timestamp=sf.col("modificationTime"), path=sf.col("path"), length=sf.col("length")
+    )
+    return listing.withColumn("timestamp", transport_time(settings.joins)) if settings.joins.timestamps else listing
+
+
+def _listed_documents(
+    settings: PipelineSettings, reader: FileReader, is_local: bool, opened: OpenedFiles | None, listing: DataFrame
+) -> DataFrame:
+    found = _unpacked(listing, settings, reader, is_local, opened)
+    return found.selectExpr("concat(document_id, suffix) AS document_id", "payload", "stream", "`timestamp`", "error")
+
+
+def _load(spark: SparkSession, settings: PipelineSettings) -> tuple[DataFrame, SourceFiles]:
+    """The source as Spark's reader gives it, in a private session."""
     # Spark binds these settings when it analyses a plan, and packs files as the reader's session says. So a private
     # copy of the session reads, and the caller's, unchanged, gets the plan: a query is then among its `streams`.
-    files = source_files(spark, settings.source)
+    source, files = settings.source, source_files(spark, settings.source)
     interpreted = {name: settings.spark.get(name, value) for name, value in _SQL_SETTINGS.items()}
     private = private_session(spark, interpreted | tuning(spark, settings, has_local_documents=files.is_local))
-    return in_session(spark, _documents(private, settings, files, opened))
+    reader: Any = (private.read if settings.checkpoint is None else private.readStream).format(source.format)
+    if source.columns is not None:
+        reader = reader.schema(source.columns)
+    return reader.options(**files.options).load(*([] if files.path is None else [files.path])), files
 
 
 def _documents(
-    spark: SparkSession, settings: PipelineSettings, files: SourceFiles, opened: OpenedFiles | None
+    found: DataFrame, settings: PipelineSettings, files: SourceFiles, opened: OpenedFiles | None
 ) -> DataFrame:
     source, streaming = settings.source, settings.checkpoint is not None
-    path, root, options, is_local = files
+    spark, root, is_local = found.sparkSession, files.root, files.is_local
     is_files = source.format == "binaryFile"
-    reader: Any = (spark.readStream if streaming else spark.read).format(source.format)
-    if source.columns is not None:
-        reader = reader.schema(source.columns)
-    found: DataFrame = reader.options(**options).load(*([] if path is None else [path]))
     for name in ("payload", "document_id"):
         column = getattr(source, name)
         if column == name and column not in found.columns and not is_files:
@@ -96,13 +167,15 @@ def _documents(
         found, columns = _with_headers(found, columns, settings, is_binary)
     has_paths = is_files or (source.extract is None and {"path", "modificationTime"} <= set(found.columns))
     if source.record is not None and has_paths:
-        found = _unpacked(found.select("path", "modificationTime"), settings, is_local, opened)
+        found = _unpacked(
+            found.select("path", "modificationTime"), settings, file_reader(settings, spark), is_local, opened
+        )
         columns["document_id"] = sf.concat(columns["document_id"], "suffix")
         documents = _select(found, **columns | {"payload": sf.col("payload"), "error": sf.col("error")})
     elif is_files and source.is_read_by_tasks:
         about = {name: column for name, column in columns.items() if name != "payload"}
-        found = _unpacked(_select(found, **about, path=sf.col("path")), settings, is_local, opened)
-        documents = found.withColumn("document_id", sf.concat("document_id", "suffix")).select(*columns, "error")
+        listing = _select(found, **about, path=sf.col("path"))
+        documents = _listed_documents(settings, file_reader(settings, spark), is_local, opened, listing)
     else:
         documents = _select(found, **columns)
         if is_split:
@@ -154,33 +227,44 @@ def _is_binary(frame: DataFrame, column: Column) -> bool:
     return isinstance(frame.select(column).schema[0].dataType, BinaryType)
 
 
-def _unpacked(files: DataFrame, settings: PipelineSettings, is_local: bool, opened: OpenedFiles | None) -> DataFrame:
+def _waits(settings: PipelineSettings) -> bool:
+    """Whether tasks wait for local files that are still being written."""
+    return settings.checkpoint is not None or settings.source.record is not None
+
+
+def _unpacked(
+    files: DataFrame, settings: PipelineSettings, reader: FileReader, is_local: bool, opened: OpenedFiles | None
+) -> DataFrame:
     """A row for each file, member or record. Files are streamed, so their size does not matter."""
-    source = settings.source
-    reader = _reader(settings, files.sparkSession)
-    chunks = None if is_local else chunk_rows(files, "path", source.options)
-    waits = files.isStreaming or source.record is not None
+    chunks = None if is_local else chunk_rows(files, "path", settings.source.options)
     accumulator = None if opened is None else opened.accumulator
-    return document_rows(files, reader, chunks=chunks, suffix="suffix", waits=waits, opened=accumulator)
+    return document_rows(files, reader, chunks=chunks, suffix="suffix", waits=_waits(settings), opened=accumulator)
+
+
+def check_payload(messages: DataFrame) -> None:
+    """Raise `SettingsError` unless the column `payload` can hold documents."""
+    kind = messages.schema["payload"].dataType
+    if not isinstance(kind, BinaryType | StringType):
+        raise SettingsError(f"source.payload must be binary or a string, but it is {kind.simpleString()}")
 
 
 def _decoded(messages: DataFrame, settings: PipelineSettings) -> DataFrame:
     """A row for each document in the payloads of a table or a topic."""
-    kind = messages.schema["payload"].dataType
-    if not isinstance(kind, BinaryType | StringType):
-        raise SettingsError(f"source.payload must be binary or a string, but it is {kind.simpleString()}")
-    reader, named = _reader(settings, messages.sparkSession), messages.withColumnRenamed("payload", "content")
+    check_payload(messages)
+    reader, named = file_reader(settings, messages.sparkSession), messages.withColumnRenamed("payload", "content")
     label = "content_type" if "content_type" in named.columns else None
     found = document_rows(named, reader, "document_id", content="content", content_type=label, suffix="suffix")
     return found.withColumn("document_id", sf.concat("document_id", "suffix"))
 
 
-def _reader(settings: PipelineSettings, spark: SparkSession) -> FileReader:
+def file_reader(settings: PipelineSettings, spark: SparkSession) -> FileReader:
+    """How the pipeline unpacks and splits files; raises `SettingsError`."""
     source = settings.source
     reader = FileReader.of(source.record, local_dtd(settings.dtd, spark), settings.limits, source.extract)
     fields = settings.typed_fields()
     rescues = fields is not None and fields.rescued is not None
-    return replace(reader, trims=not settings.prefilter, needs_all_values=rescues)
+    reader = replace(reader, needs_records=rescues or settings.subscriptions is None, needs_all_values=rescues)
+    return replace(reader, trims=not settings.prefilter, by_offset=source.record_ids == "offset")
 
 
 def _in_session_zone(documents: DataFrame) -> DataFrame:

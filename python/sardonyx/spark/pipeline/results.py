@@ -18,7 +18,11 @@ That file also lists `kind` and `due`, once a batch has had subscriptions with d
 layout by outcome, notifications and dead letters share the column `kind`.
 
 Spark's readers skip that folder when they read the directory, but can be given the file in it. They never open
-`_SARDONYX_FIELDS`, which has the same content for readers of release 0.3.0.
+`_SARDONYX_FIELDS`, which has the same content for readers of release 0.3.0. A stream also keeps its
+`changes.Definition` in that folder.
+
+A pipeline without subscriptions has a directory in the flat layout for each table, whose `fields.json` lists all
+columns, including `document_id`. Without a checkpoint, one `_SARDONYX_FILES` above the tables lists all their files.
 """
 
 from __future__ import annotations
@@ -42,14 +46,16 @@ from sardonyx.spark.pipeline.settings import FILE_FORMATS
 from sardonyx.spark.portability import is_connect
 from sardonyx.spark.schemas import JOINED, REASON
 from sardonyx.system.storage.remote import child
+from sardonyx.tables.layouts import DOCUMENTS
 
-__all__ = ["Owner", "outcome_rows", "read_results", "store_fields", "stored_fields"]
+__all__ = ["FIELDS_FILE", "SCHEMA_FOLDER", "Owner", "outcome_rows", "read_results", "store_fields", "stored_fields"]
 
 _BATCH_ID, _GENERATION, _OFFSET = (StructField(name, LongType()) for name in ("batch_id", "generation", "offset"))
 BY_OUTCOME = StructType([*JOINED.fields[:-1], _GENERATION, *REASON.fields, _OFFSET])
 _RESULTS = StructType([*JOINED.fields, _BATCH_ID, _GENERATION, _OFFSET])
 _MARKERS = {False: "_SARDONYX", True: "_sardonyx.json"}
-_FIELDS, _OLD_FIELDS = "_sardonyx-schema/fields.json", "_SARDONYX_FIELDS"
+SCHEMA_FOLDER = "_sardonyx-schema"
+FIELDS_FILE, _OLD_FIELDS = f"{SCHEMA_FOLDER}/fields.json", "_SARDONYX_FIELDS"
 _OUTCOMES = ("outcome=notification", "outcome=dead_letter")
 _NOTIFICATION_KINDS = ("match", "absence", "total")
 
@@ -82,7 +88,7 @@ class Owner:
 
 def stored_fields(directory: HadoopPath) -> StructType:
     """The typed columns that the results in a directory have; raises `SettingsError` if their record is damaged."""
-    for name in (_FIELDS, _OLD_FIELDS):
+    for name in (FIELDS_FILE, _OLD_FIELDS):
         if (content := directory.read(name)) is not None:
             return _recorded_fields(content, f"{directory}/{name}")
     return StructType()
@@ -97,7 +103,7 @@ def _recorded_fields(content: bytes, path: str) -> StructType:
 
 def store_fields(directory: HadoopPath, fields: StructType) -> None:
     """Record the typed columns, because JSON has no types, and the files of a stream may have different columns."""
-    for name, own in ((_FIELDS, posixpath.dirname(_FIELDS)), (_OLD_FIELDS, _OLD_FIELDS)):
+    for name, own in ((FIELDS_FILE, SCHEMA_FOLDER), (_OLD_FIELDS, _OLD_FIELDS)):
         if fields.names:
             directory.write(name, fields.json())
         elif directory.exists(name):
@@ -128,16 +134,25 @@ def read_results(spark: SparkSession, path: str | os.PathLike[str], file_format:
     is detected. Thread-safe. Raises `SettingsError` if the directory holds no results, and on Spark Connect for
     the typed columns of release 0.3.0, with the remedy.
 
+    For a pipeline without subscriptions, give the folder of one table, such as `tables/lines`. The result has the
+    columns that any batch of that table has had, each with its widest type.
+
         read_results(spark, "results").where("error IS NULL")
     """
     directory = _Directory(spark, os.fspath(path))
     fields, in_batches = directory.fields(), directory.files("batch_id=*")
+    if not (fields.names or in_batches) and directory.has(f"{DOCUMENTS}/{FIELDS_FILE}"):
+        raise SettingsError(f"{directory.path} holds several tables; give the folder of one, such as {DOCUMENTS}")
     by_outcome = [file for file in in_batches if _folder_name(file).startswith("outcome=")]
     refused = directory.files("refused/generation=*.jsonl") if by_outcome or not in_batches else []
     alone = [] if in_batches or refused else directory.files("[!_.]*")
     kind = file_format or _detected_format(in_batches or [file for file in alone if "/part-" in file])
     if kind is None and (in_batches or not (refused or directory.has(f"{{{','.join(_MARKERS.values())}}}"))):
         raise SettingsError(f"{directory.path} holds no results of a pipeline; give the path of its sink")
+    if "document_id" in fields.names:
+        if kind is None:
+            return spark.createDataFrame([], fields)
+        return spark.read.schema(fields).load(escaped(directory.path), kind).select(*map(quoted, fields.names))
     rows = spark.createDataFrame([], StructType([*_RESULTS, *fields]))
 
     def load(paths: Iterable[str], schema: StructType) -> DataFrame:
@@ -180,14 +195,14 @@ class _Directory:
 
     def fields(self) -> StructType:
         """`stored_fields`."""
-        if (found := self._read(_FIELDS)) is not None and (row := found.select("content").first()) is not None:
-            return _recorded_fields(bytes(row[0]), child(self.path, _FIELDS))
+        if (found := self._read(FIELDS_FILE)) is not None and (row := found.select("content").first()) is not None:
+            return _recorded_fields(bytes(row[0]), child(self.path, FIELDS_FILE))
         if not self.has(_OLD_FIELDS):
             return StructType()
         if is_connect(self.spark):
             raise SettingsError(
                 f"Spark Connect cannot read {child(self.path, _OLD_FIELDS)}, in which release 0.3.0 has recorded the "
-                f"columns: copy that file to {child(self.path, _FIELDS)}, or run the pipeline again"
+                f"columns: copy that file to {child(self.path, FIELDS_FILE)}, or run the pipeline again"
             )
         return stored_fields(HadoopPath(self.spark, self.path))
 

@@ -1,21 +1,22 @@
 """`sardonyx run`: source, subscriptions and sink put together, with nothing but what users of Spark have themselves.
 
-Results are rows of `schemas.JOINED` and the typed `fields`, one for each notification and for each fault.
+Results are rows of `schemas.JOINED` and the typed `fields`, one for each notification and for each fault. A pipeline
+without subscriptions writes the tables of `tables.py` instead.
 """
 
 from __future__ import annotations
 
 import logging
 import os
-import signal
 import threading
 import time
-import uuid
 import warnings
+from collections import Counter
 from collections.abc import Callable
-from concurrent.futures import ThreadPoolExecutor, wait
-from contextlib import nullcontext
+from contextlib import closing, nullcontext
 from dataclasses import dataclass
+from datetime import datetime
+from functools import partial
 from typing import TYPE_CHECKING, Any
 
 from pyspark.errors import StreamingQueryException
@@ -23,10 +24,9 @@ from pyspark.sql import Column, DataFrame, Observation, SparkSession
 from pyspark.sql import functions as sf
 
 from sardonyx import compat
-from sardonyx.errors import SettingsError
 from sardonyx.fields import Fields
-from sardonyx.generations import Generation
 from sardonyx.inputs.entities import Entities
+from sardonyx.model import from_microseconds, to_microseconds
 from sardonyx.profiles import Profile
 from sardonyx.spark.column.functions import Matcher, match_counts
 from sardonyx.spark.column.population import local_dtd, prepare
@@ -35,12 +35,19 @@ from sardonyx.spark.joins.buckets.stream import STATE_STORE
 from sardonyx.spark.joins.deadlines import OPEN_DEADLINES
 from sardonyx.spark.jvm.plans import in_session
 from sardonyx.spark.pipeline.advice import SHARED_TIMES, DocumentAdvice, JoinAdvice, StreamAdvice, lossy_options
+from sardonyx.spark.pipeline.batches import PipelineBatch, TableBatch, keep_purpose, matched_files
+from sardonyx.spark.pipeline.direct import DirectSource, ListedFiles
+from sardonyx.spark.pipeline.edits import EditWatcher
+from sardonyx.spark.pipeline.interrupts import cancellable, interruptible, to_the_end
 from sardonyx.spark.pipeline.location import source_files
-from sardonyx.spark.pipeline.reading import source_documents
+from sardonyx.spark.pipeline.parquet import ParquetOutput, storage_for_workers
+from sardonyx.spark.pipeline.reading import source_rows
 from sardonyx.spark.pipeline.rows import exploded, result_rows
 from sardonyx.spark.pipeline.settings import FILE_FORMATS, PipelineSettings
+from sardonyx.spark.pipeline.tables import TableLoader
+from sardonyx.spark.pipeline.tasks import MATCH_COUNTS, RESULT_SCHEMAS, ResultTask
 from sardonyx.spark.pipeline.tuning import private_session, tuning
-from sardonyx.spark.pipeline.writing import Sink, open_sink
+from sardonyx.spark.pipeline.writing import RunDirectory, Sink, open_sink
 from sardonyx.spark.portability import require_classic
 from sardonyx.spark.session import local_session
 from sardonyx.spark.streams.checkpoint import Checkpoint
@@ -56,9 +63,6 @@ if TYPE_CHECKING:
 
 __all__ = ["BatchReport", "result_rows", "run_pipeline"]
 
-POLL_S = 0.2
-"""How often the caller's thread looks for the end and for Ctrl-C."""
-
 OBSERVATION_WAIT_S = 2.0
 """How long Spark's listeners may take to deliver the counts of a written batch, before it is counted separately."""
 
@@ -67,9 +71,6 @@ START_ATTEMPTS = 3
 
 _GROWING_FORMATS = (*FILE_FORMATS, "console", "delta", "kafka", "noop")
 """Sinks that take further columns while a stream runs."""
-
-_PREFILTER = "sardonyx-prefilter.json"
-"""Marks a checkpoint whose pinned generations are a prefilter's."""
 
 _LOG = logging.getLogger("sardonyx")
 
@@ -87,7 +88,8 @@ class BatchReport:
     any, `repaired_documents`, `rescued_values`, `join_dead_letters` and `oversized_records`
     (counted results that were too large for Kafka, and were written as dead letters). A single run with deadlines has
     `open_deadlines`. With `prefilter`: `documents`, `handed_over`, `dead_letters` and, if there are any, `outlines`
-    (unwanted alerts of which only id and area were forwarded)."""
+    (unwanted alerts of which only id and area were forwarded). Without subscriptions: `documents`, `rows` (of all
+    tables but the dead letters), `dead_letters`, `field_errors`, and any repairs and rescued values."""
     refused_subscriptions: int
     """Subscriptions that could not be registered, and so match nothing."""
     duration_s: float
@@ -138,7 +140,8 @@ def run_pipeline(
     require_classic("a pipeline", session)  # its settings may have chosen Spark Connect
     opens_files = settings.source.format == "binaryFile" and settings.source.is_read_by_tasks
     opened = OpenedFiles(session) if opens_files and settings.checkpoint is not None else None
-    run_documents(source_documents(session, settings, opened), settings, on_batch or (lambda _: None), Hooks(), opened)
+    rows, direct = source_rows(session, settings, opened)
+    run_documents(rows, settings, on_batch or (lambda _: None), Hooks(), opened, direct)
 
 
 def run_documents(
@@ -147,27 +150,32 @@ def run_documents(
     on_batch: Callable[[BatchReport], None],
     hooks: Hooks,
     opened: OpenedFiles | None = None,
+    direct: DirectSource | None = None,
 ) -> None:
-    """Run a pipeline over the result of `source_documents`, which was given `opened`."""
-    prefilter = None
+    """Run a pipeline over the result of `source_rows`, which was given `opened`."""
+    prefilter, files = None, direct if isinstance(direct, ListedFiles) else None
     if settings.prefilter:
         from sardonyx.spark.pipeline.prefilter.stage import Prefilter  # needs the extra `store`
 
         prefilter = Prefilter(settings)
     if settings.checkpoint is not None:
-        _run_stream(documents, settings, settings.checkpoint, on_batch, hooks, prefilter, opened)
+        _run_stream(documents, settings, settings.checkpoint, on_batch, hooks, prefilter, opened, files)
         return
     spark = documents.sparkSession
     for warning in lossy_options(spark, settings, is_new_stream=False):
         _LOG.warning("%s", warning)
     skipped = _skipped_files(spark, settings, hooks)
-    _interruptible(skipped.check, lambda: None, hooks.poll)
+    interruptible(skipped.check, lambda: None, hooks.poll)
     documents = in_session(private_session(spark, tuning(spark, settings)), documents)
     with keeping_active_session(documents.sparkSession):
         if prefilter is not None:
             _prefilter_once(documents, settings, on_batch, prefilter)
+        elif settings.subscriptions is None:
+            _load_once(documents, settings, on_batch, direct)
         else:
-            _run_once(documents, settings, on_batch, hooks)
+            with closing(open_sink(documents.sparkSession, settings, None)) as sink:
+                _run_once(documents, settings, on_batch, hooks, sink, files)
+    EditWatcher(settings._files).check()
 
 
 def _skipped_files(
@@ -200,12 +208,35 @@ def _profile_fields(settings: PipelineSettings) -> dict[str, Any] | None:
     return None if name is None else Profile.load(name).model_dump()
 
 
+def _arrival_us(settings: PipelineSettings) -> int:
+    return time.time_ns() // 1000 if settings.arrival is None else to_microseconds(settings.arrival)
+
+
+def _load_once(
+    rows: DataFrame, settings: PipelineSettings, on_batch: Callable[[BatchReport], None], direct: DirectSource | None
+) -> None:
+    spark, started, arrival = rows.sparkSession, time.monotonic(), from_microseconds(_arrival_us(settings))
+    findings = DocumentAdvice(settings.typed_fields(), spark)
+    counts: dict[str, int] = {}
+    with closing(TableLoader(spark, settings, None, direct, findings)) as tables:
+        cancellable(spark, lambda: counts.update(tables.write(rows, 0, arrival)), lambda: None)
+        to_the_end(tables.commit)
+    findings.warn(is_complete=True)
+    report = BatchReport(0, 0, counts, 0, time.monotonic() - started, {})
+    _warn_if_empty(report, settings)
+    on_batch(report)
+
+
 def _run_once(
-    documents: DataFrame, settings: PipelineSettings, on_batch: Callable[[BatchReport], None], hooks: Hooks
+    documents: DataFrame,
+    settings: PipelineSettings,
+    on_batch: Callable[[BatchReport], None],
+    hooks: Hooks,
+    sink: Sink,
+    files: ListedFiles | None,
 ) -> None:
     spark = documents.sparkSession
-    started, counts, advice = time.monotonic(), Observation(), JoinAdvice(settings)
-    sink = open_sink(spark, settings, None)
+    started, advice = time.monotonic(), JoinAdvice(settings)
     dtd, defaults = _index_dtd(settings, spark), _defaults(settings)
     population = prepare(settings.subscriptions, limits=settings.limits, dtd=dtd, defaults=defaults, spark=spark)
     for problem in population.problems():
@@ -213,10 +244,10 @@ def _run_once(
     matches = Matcher(population, settings.limits, settings.notification_ids)
     profile, fields = _profile_fields(settings), settings.typed_fields()
     findings = DocumentAdvice(fields, spark)
-    column = matches._column("payload", "document_id", "stream", settings.arrival, profile, fields, findings.collector)
-    matched = documents.select("*", column.alias("matches"))
     joined = None
     if population.generation.joins:
+        if files is not None:
+            documents, files = files.documents(documents), None
         names = {name: name for name in ("payload", "document_id", "stream", "timestamp")}
         joined = only_of_joins(
             join(
@@ -234,15 +265,30 @@ def _run_once(
         )
     streams = StreamAdvice(settings)
     metrics = [*_metrics(settings, hooks), *streams.metrics(population.generation)]
-    results = _observed_results(matched, joined, counts, metrics, advice, settings, fields)
+    counts: dict[str, Any] = {}
+    if files is None:
+        given = ("payload", "document_id", "stream", settings.arrival, profile, fields, findings.collector)
+        column = matches._column(*given).alias("matches")
+    else:
+        task = ResultTask(
+            matches._task(SparkSession.active(), profile, fields, findings.collector, tallies_streams=False),
+            _arrival_us(settings),
+        )
 
     def write() -> None:
         sink.claim()
+        if files is not None and (written := _write_in_workers(documents, files, task, settings, sink)) is not None:
+            counts.update(written | streams.of_one_stream(settings.source.stream))
+            return
+        matched = documents.select("*", column) if files is None else matched_files(files, documents, task)
+        observation = Observation()
+        results = _observed_results(matched, joined, observation, metrics, advice, settings, fields)
         sink.write(results, 0, matches)
         if settings.sink.format not in FILE_FORMATS:  # a connector such as Kafka's may deliver no `Observation`
-            _ensure_observed(results, counts)
+            _ensure_observed(results, observation)
+        counts.update(observation.get)
 
-    _cancellable(spark, write, hooks.poll)
+    cancellable(spark, write, hooks.poll)
     report = _report(0, matches, counts, joined, started, {}, advice, sink)
     if joined is not None and "due" in joined.columns:
         report.counts[OPEN_DEADLINES] = joined.schema["due"].metadata[OPEN_DEADLINES]
@@ -251,9 +297,25 @@ def _run_once(
     findings.end_batch(report.counts)
     findings.warn(is_complete=True)
     hooks.count(report, joined)
-    sink.finish(0, matches, report.counts)
+    to_the_end(lambda: sink.finish(0, matches, report.counts))
     _warn_if_empty(report, settings)
     on_batch(report)
+
+
+def _write_in_workers(
+    listing: DataFrame, files: ListedFiles, task: ResultTask, settings: PipelineSettings, sink: Sink
+) -> dict[str, int] | None:
+    """Let the workers write a single run's results, and return the counts. None if Spark's writer is needed.
+
+    Results with fields need it, because their readers rely on how Spark stores timestamps and decimals.
+    """
+    if settings.fields or settings.with_uncertainty or not isinstance(sink, RunDirectory):
+        return None
+    if (storage := storage_for_workers(listing.sparkSession, settings.sink)) is None:
+        return None
+    counts, over_documents = Counter(dict.fromkeys(MATCH_COUNTS, 0)), partial(files.map, listing)
+    sink.write_with(lambda folder: ParquetOutput(storage, folder, RESULT_SCHEMAS).run(over_documents, task, counts))
+    return dict(counts)
 
 
 def _prefilter_once(
@@ -263,7 +325,7 @@ def _prefilter_once(
     population = prepare(prefilter.filters, limits=settings.limits, dtd=settings.dtd, spark=spark)
     decided = documents.select("*", prefilter.column(Matcher(population, settings.limits)))
     counts: dict[str, int] = {}
-    _cancellable(spark, lambda: counts.update(prefilter.hand_over(decided)), lambda: None)
+    cancellable(spark, lambda: counts.update(prefilter.hand_over(decided)), lambda: None)
     report = BatchReport(0, population.generation.number, counts, 0, time.monotonic() - started, {})
     _warn_if_empty(report, settings)
     on_batch(report)
@@ -274,40 +336,6 @@ def _warn_if_empty(report: BatchReport, settings: PipelineSettings) -> None:
         source = settings.source
         what = "document" if source.record is None else f"element {source.record!r}"
         warnings.warn(f"there is no {what} in {source.path or source.format}", stacklevel=3)
-
-
-def _cancellable(spark: SparkSession, work: Callable[[], Any], poll: Callable[[], None]) -> None:
-    """Work whose Spark jobs Ctrl-C cancels."""
-    tag = f"sardonyx-{uuid.uuid4().hex}"
-
-    def tagged() -> None:
-        spark.sparkContext.addJobTag(tag)  # of this thread only
-        work()
-
-    _interruptible(tagged, lambda: spark.sparkContext.cancelJobsWithTag(tag), poll)
-
-
-class _PipelineBatch(EachBatch):
-    """Skips a replay whose input has shrunk: Spark ignores deleted files, so it would erase results and join state."""
-
-    sink_grows = False
-    """Whether the sink takes further columns while the stream runs."""
-
-    def _has_kind(self, generation: Generation) -> bool:
-        return self._has_deadlines(generation) if self.sink_grows else super()._has_kind(generation)
-
-    def _skips(self, documents: DataFrame, batch_id: int) -> bool:
-        if written := self.checkpoint.written_documents(batch_id):
-            if (left := documents.count()) < written:
-                _LOG.warning(
-                    "batch %s is replayed, but the source has only %s of its %s documents: its results are kept",
-                    batch_id, left, written,
-                )  # fmt: skip
-                if self.checkpoint.joins_on == "executors":
-                    _LOG.warning("Spark has rebuilt the join state of that batch without the missing documents")
-                return True
-            self.checkpoint.record_written(batch_id, None)
-        return False
 
 
 class _PrefilterBatch(EachBatch):
@@ -339,16 +367,6 @@ class _PrefilterBatch(EachBatch):
         self._on_batch(BatchReport(batch_id, generation, counts, 0, time.monotonic() - self._started, {}))
 
 
-def _keep_purpose(checkpoint: Checkpoint, is_prefilter: bool) -> None:
-    """Raise `SettingsError` if the stream began in the other mode, whose generation a replayed batch would get."""
-    if checkpoint.last_batch < 0:
-        if is_prefilter or checkpoint.folder.read_json(_PREFILTER):
-            checkpoint.folder.write_json(_PREFILTER, {"prefilter": is_prefilter})
-    elif (checkpoint.folder.read_json(_PREFILTER) or {}).get("prefilter", False) != is_prefilter:
-        began = "without" if is_prefilter else "with"
-        raise SettingsError(f"the stream of {checkpoint.folder} began {began} prefilter: use a new checkpoint")
-
-
 def _run_stream(
     documents: DataFrame,
     settings: PipelineSettings,
@@ -357,6 +375,7 @@ def _run_stream(
     hooks: Hooks,
     prefilter: Prefilter | None,
     opened: OpenedFiles | None,
+    files: ListedFiles | None,
 ) -> None:
     started, busy, advice = time.monotonic(), threading.Lock(), JoinAdvice(settings)
     fields = settings.typed_fields()
@@ -369,7 +388,7 @@ def _run_stream(
         results = _observed_results(matched, joined, counts, observed, advice, settings, fields)
         sink.write(results, batch_id, each.matcher)
         _ensure_observed(results, counts)
-        report = _report(batch_id, each.matcher, counts, joined, started, dict(each.join_stats), advice, sink)
+        report = _report(batch_id, each.matcher, counts.get, joined, started, dict(each.join_stats), advice, sink)
         streams.check(report.counts)
         findings.end_batch(report.counts)
         findings.warn(is_complete=False)
@@ -378,15 +397,21 @@ def _run_stream(
         each.checkpoint.record_written(batch_id, report.counts["documents"])
         on_batch(report)
 
+    def load(rows: DataFrame, batch_id: int, arrival: datetime) -> None:
+        counts = tables.write(rows, batch_id, arrival)
+        findings.warn(is_complete=False)
+        each.checkpoint.record_written(batch_id, counts["documents"])
+        on_batch(BatchReport(batch_id, 0, counts, 0, time.monotonic() - started, {}))
+
     def match(batch: DataFrame, batch_id: int) -> None:
         nonlocal started
         started = time.monotonic()
         with busy:
             while untuned:  # Spark runs a stream in a copy of the session, which is the batch's
                 batch.sparkSession.conf.set(*untuned.popitem())
-            if prefilter is None:
-                sink.claim()
-            if batch_id <= last_begun and (prefilter is not None or sink.repeats_replays):
+            if target is not None:
+                target.claim()
+            if batch_id <= last_begun and (target is None or target.repeats_replays):
                 _LOG.warning(
                     "batch %s is replayed, so the %s sink may get its rows twice", batch_id, settings.sink.format
                 )
@@ -396,6 +421,9 @@ def _run_stream(
     each: EachBatch
     if prefilter is not None:
         each = _PrefilterBatch(spark, settings, checkpoint, on_batch, prefilter)
+    elif settings.subscriptions is None:
+        each = TableBatch(spark, settings, checkpoint, load)
+        each.files = files
     else:
         columns, dtd = ("payload", "document_id", "stream", "timestamp"), _index_dtd(settings, spark)
         options = (settings.joins, settings.limits, dtd, settings.allow_state_loss, _defaults(settings))
@@ -407,17 +435,25 @@ def _run_stream(
             settings.allow_empty_subscriptions,
         )
         named: dict[str, Any] = {"fields": fields, "with_uncertainty": settings.with_uncertainty}
-        each = _PipelineBatch(settings.subscriptions, checkpoint, handle, columns, *options, *more, **named)
+        each = PipelineBatch(settings.subscriptions, checkpoint, handle, columns, *options, *more, **named)
         each._findings = findings.collector
         each._profile, each.sink_grows = _profile_fields(settings), settings.sink.format in _GROWING_FORMATS
+        if files is not None and each.checkpoint.joins_on == "executors":  # their operator is in the stream's plan
+            documents = files.documents(documents)
+        else:
+            each.files = files
     each.checkpoint.check_start()
     last_begun = each.checkpoint.last_batch
-    _keep_purpose(each.checkpoint, prefilter is not None)
-    if prefilter is None:
-        sink = open_sink(spark, settings, each.checkpoint)
+    keep_purpose(each.checkpoint, settings)
+    target: Sink | TableLoader | None = None
+    if settings.subscriptions is None:
+        target = tables = TableLoader(spark, settings, each.checkpoint, files, findings)
+    elif prefilter is None:
+        target = sink = open_sink(spark, settings, each.checkpoint)
     for warning in lossy_options(spark, settings, is_new_stream=each.checkpoint.logs.last_planned() < 0):
         _LOG.warning("%s", warning)
     skipped = _skipped_files(spark, settings, hooks, each.checkpoint, opened)
+    edits = EditWatcher(settings._files)
     writer = each.attach(documents).foreachBatch(match)
     trigger: dict[str, Any] = {"availableNow": True}
     if not isinstance(settings.trigger, str):
@@ -426,9 +462,11 @@ def _run_stream(
     def watch() -> None:
         """Wait for the end of the query. A skipped file starts no batch, so the checks follow the clock."""
         while not query.awaitTermination(1):
+            edits.check()
             skipped.check_if_due()
             if reporter is not None:
                 reporter.follow(query)
+        edits.check()
         skipped.check(only_if_quick=settings.trigger != "available_now")
 
     def stop() -> None:
@@ -445,7 +483,7 @@ def _run_stream(
             with nullcontext() if reporter is None else reporter.starting():
                 query = writer.trigger(**trigger).start()
             try:
-                _interruptible(watch, stop, hooks.poll)
+                interruptible(watch, stop, hooks.poll)
                 findings.warn(is_complete=True)
                 if reporter is not None:
                     reporter.finish(query)
@@ -485,34 +523,17 @@ def _ensure_observed(results: DataFrame, counts: Observation) -> None:
         results.write.save(format="noop", mode="append")
 
 
-def _interruptible(work: Callable[[], Any], stop: Callable[[], Any], poll: Callable[[], None]) -> None:
-    """Work in a thread, so that Ctrl-C finds this one outside of a call to the JVM, whose connection it would break."""
-    in_main = threading.current_thread() is threading.main_thread()
-    # PySpark's own handler would cancel a batch in flight.
-    former = signal.signal(signal.SIGINT, signal.default_int_handler) if in_main else None
-    with ThreadPoolExecutor(1) as executor:
-        job = executor.submit(work)
-        try:
-            while not wait([job], POLL_S).done:
-                poll()
-        finally:
-            stop()
-            if in_main:
-                signal.signal(signal.SIGINT, former)
-        job.result()
-
-
 def _report(
     batch_id: int,
     matches: Matcher,
-    counts: Observation,
+    counts: dict[str, Any],
     joined: DataFrame | None,
     started: float,
     joins: dict[str, Any],
     advice: JoinAdvice,
     sink: Sink,
 ) -> BatchReport:
-    numbers = {**counts.get, "joined": 0}
+    numbers = {**counts, "joined": 0}
     numbers |= {"oversized_records": sink.oversized_records} if sink.oversized_records else {}
     if joined is not None:
         totals = ("count_if(error IS NULL)", "count(error)", "count_if(error.kind = 'late_document')")

@@ -3,28 +3,44 @@
 from __future__ import annotations
 
 import math
+import os
 import warnings
 from contextlib import suppress
 from datetime import datetime
+from pathlib import Path
 from typing import Annotated, Any, Literal
 
-from pydantic import AfterValidator, BeforeValidator, Field, PlainValidator, field_validator, model_validator
+from pydantic import (
+    AfterValidator,
+    BeforeValidator,
+    Field,
+    ModelWrapValidatorHandler,
+    PlainValidator,
+    PrivateAttr,
+    field_validator,
+    model_validator,
+)
 from pydantic_core import PydanticCustomError
 
 from sardonyx.errors import SettingsError
 from sardonyx.fields import Fields
 from sardonyx.fields.declarations import declared
 from sardonyx.fields.exploding import Explosion
+from sardonyx.fields.files import read_fields
 from sardonyx.inputs.extraction import check_extract
+from sardonyx.model import Namespaces
 from sardonyx.notification_ids import IdRule
 from sardonyx.profiles import Profile
 from sardonyx.settings import Dtd, JoinSettings, Limits, Settings
 from sardonyx.spark.column.population import given_joins, given_limits
 from sardonyx.spark.inputs.kafka_frames import POSITION_ID
 from sardonyx.spark.joins import JoinsOn
+from sardonyx.spark.pipeline.edits import fingerprint
 from sardonyx.spark.pipeline.field_names import FreeNames, with_free_names
 from sardonyx.spark.schemas import JOINED_WITH_KIND, REASON, UNCERTAINTY
 from sardonyx.spark.subscriptions import is_store
+from sardonyx.system.locations import is_remote, local_path
+from sardonyx.tables.layouts import Layout, LinkedTables, OneTable
 
 __all__ = ["PipelineSettings", "SinkSettings", "SourceSettings"]
 
@@ -87,6 +103,11 @@ class SourceSettings(Settings, frozen=True):
     record: str | None = Field(
         default=None,
         description="The element that is one document, to split files or payloads: a name, a path or alternatives.",
+    )
+    record_ids: Literal["number", "offset"] = Field(
+        default="number",
+        description="Whether a record's id ends in `#` and its number, or in `@` and its byte offset. With offsets, "
+        "many tasks can read one uncompressed dump.",
     )
     extract: Annotated[str, AfterValidator(check_extract)] | None = Field(
         default=None, description="For JSON messages that hold their documents: that field, such as `/data/xml`."
@@ -200,6 +221,27 @@ class FieldOptions(Settings, frozen=True):
     language: Literal["xpath", "xpath3"] = Field(default="xpath", description="The language of the paths.")
 
 
+def _with_fields_file(given: dict[str, Any], file: Path) -> dict[str, Any]:
+    """The settings with the content of a file of fields. The pipeline's own options outrank those of the file."""
+    fields, options, record = read_fields(file)
+    own = given.get("field_options") or {}
+    if isinstance(own, FieldOptions):
+        own = own.model_dump(exclude_unset=True)
+    if isinstance(own, dict) and isinstance(own.get("namespaces", {}), dict):
+        own = options | own | {"namespaces": options.get("namespaces", {}) | own.get("namespaces", {})}
+    return {"record": record} | given | {"fields": fields, "field_options": own}
+
+
+def _with_record_of_draft(given: Any) -> Any:
+    """The draft of a dump has `record` beside its `fields`. That is the default of `source.record`."""
+    if not (isinstance(given, dict) and {"record", "fields"} <= given.keys()):
+        return given
+    others, source = {name: value for name, value in given.items() if name != "record"}, _path(given.get("source"))
+    if isinstance(source, SourceSettings):
+        source = source.model_dump(exclude_unset=True)
+    return others | {"source": {"record": given["record"], **source}} if isinstance(source, dict) else others
+
+
 class PipelineSettings(Settings, frozen=True):
     """A whole pipeline: documents, subscriptions, results, and how to run it.
 
@@ -208,21 +250,29 @@ class PipelineSettings(Settings, frozen=True):
     """
 
     source: SourceSettings = Field(description="The documents.")
-    subscriptions: str = Field(
+    subscriptions: str | None = Field(
+        default=None,
         description="The path or URI of a file or folder of subscriptions, a saved index, or published generations; "
-        "`table:NAME`; or the URL of a store. A stream picks up changes with its next micro-batch.",
+        "`table:NAME`; or the URL of a store. A stream picks up changes with its next micro-batch. None: write the "
+        "`fields` of all documents as the tables of `sardonyx convert`, in folders below the sink.",
         repr=False,  # a URL may hold a password
     )
     fields: dict[str, str | list[str] | dict[str, Any]] = Field(
         default={},
         description="Typed columns of the results: by name, an XPath expression for a string, `{path, type}`, or "
-        "`{each, fields}` for an array of structs. A value that cannot be cast is null, and gives a dead letter.",
+        "`{each, fields}` for an array of structs. A value that cannot be cast is null, and gives a dead letter. "
+        "It may instead be the path of a file of fields, which also gives defaults for `field_options` and "
+        "`source.record`.",
     )
     field_options: FieldOptions = Field(default_factory=FieldOptions, description="How the paths of `fields` are read.")
     explode: str | None = Field(
         default=None,
-        description="An array among the `fields`, such as `lines`. Each notification has a row for each of its "
-        "elements, with the members of structs as columns.",
+        description="An array among the `fields`, such as `lines`. Each notification or document has a row for "
+        "each of its elements, with the members of structs as columns.",
+    )
+    linked: bool = Field(
+        default=False,
+        description="Without `subscriptions`: write a table for each array among the `fields`, with its parent's keys.",
     )
     sink: SinkSettings = Field(default_factory=lambda: SinkSettings(format="console"), description="The results.")
     prefilter: bool = Field(
@@ -287,10 +337,18 @@ class PipelineSettings(Settings, frozen=True):
         description="Let a stream take up a file, folder or table that has lost all its subscriptions. By default the "
         "previous ones stay in force, because a table is empty while it is overwritten.",
     )
+    allow_field_changes: bool = Field(
+        default=False,
+        description="Continue a stream although the path of a field, `explode` or another setting has changed the "
+        "meaning of the sink's rows. It is needed until one batch is written.",
+    )
     cores: int = Field(default=2, ge=1, description="Parallel tasks, if the pipeline starts a local session.")
     spark: dict[str, _Option] = Field(
         default={}, description="Spark configuration, if the pipeline starts the session."
     )
+
+    _files: dict[Path, bytes] = PrivateAttr(default_factory=dict)
+    """The fingerprints of the files that these settings were read from."""
 
     def typed_fields(self, *, warns: bool = False) -> Fields | None:
         """The compiled `fields`, if there are any; raises `SettingsError`, which names the field.
@@ -299,11 +357,7 @@ class PipelineSettings(Settings, frozen=True):
         """
         if not self.fields:
             return None
-        options, profile = self.field_options, self.source.profile
-        namespaces = {
-            **({} if profile is None else Profile.load(profile).prefixes(options.language)),
-            **options.namespaces,
-        }
+        options, namespaces = self.field_options, self._namespaces()
         with warnings.catch_warnings():
             if not warns:
                 warnings.filterwarnings("ignore", "field ")
@@ -315,26 +369,41 @@ class PipelineSettings(Settings, frozen=True):
                 )
             return Fields(names.fields, namespaces or None, options.ignore_namespaces, options.language)
 
+    def _namespaces(self) -> Namespaces:
+        """The prefixes that the paths of `fields` can use; raises `SettingsError` for an unknown profile."""
+        options, profile = self.field_options, self.source.profile
+        return {**({} if profile is None else Profile.load(profile).prefixes(options.language)), **options.namespaces}
+
     def explosion(self) -> Explosion:
         """How the `fields` become columns of the results; raises `SettingsError`."""
         names = self._free_names()
-        reserved = UNCERTAINTY.names if self.with_uncertainty else ()
-        return Explosion(declared(names.fields), names.explode, reserved, "the results have")
+        return Explosion(declared(names.fields), names.explode, (), "the results have")
+
+    def _layout(self, fields: Fields) -> Layout:
+        """The tables that the `typed_fields` become without subscriptions."""
+        return LinkedTables(fields) if self.linked else OneTable(fields, self._free_names().explode)
 
     def _free_names(self) -> FreeNames:
-        # A field `uncertainty` is not renamed, because earlier batches may have stored it under that name.
-        return with_free_names(self.fields, self.explode, _RESULT_COLUMNS)
+        if self.subscriptions is not None:
+            reserved = _RESULT_COLUMNS.union(UNCERTAINTY.names if self.with_uncertainty else ())
+        else:
+            has_batches = self.checkpoint is not None and self.sink.format in FILE_FORMATS
+            reserved = {"document_id", "batch_id"} if has_batches else {"document_id"}
+        return with_free_names(self.fields, self.explode, reserved, self.linked)
 
-    @model_validator(mode="before")
+    @model_validator(mode="wrap")
     @classmethod
-    def _with_record_of_draft(cls, given: Any) -> Any:
-        """The pasted draft of a dump has `record` beside its `fields`. That is the default of `source.record`."""
-        if not (isinstance(given, dict) and {"record", "fields"} <= given.keys()):
-            return given
-        others, source = {name: value for name, value in given.items() if name != "record"}, _path(given.get("source"))
-        if isinstance(source, SourceSettings):
-            source = source.model_dump(exclude_unset=True)
-        return others | {"source": {"record": given["record"], **source}} if isinstance(source, dict) else others
+    def _with_draft(cls, given: Any, validate: ModelWrapValidatorHandler[PipelineSettings]) -> PipelineSettings:
+        """A file of fields may be named, or pasted into the settings."""
+        files: dict[Path, bytes] = {}
+        if isinstance(given, dict) and isinstance(path := given.get("fields"), str | os.PathLike):
+            if is_remote(path):
+                raise SettingsError("fields must be a file on the driver; ship it with spark-submit --files")
+            file = local_path(path, "fields")
+            files, given = fingerprint(file), _with_fields_file(given, file)
+        settings = validate(_with_record_of_draft(given))
+        settings._files |= files
+        return settings
 
     @field_validator("fields", mode="before")
     @classmethod
@@ -343,6 +412,26 @@ class PipelineSettings(Settings, frozen=True):
         if isinstance(given, dict):
             declared(given)
         return given
+
+    @model_validator(mode="after")
+    def _matches_or_writes_tables(self) -> PipelineSettings:
+        if self.linked and (self.subscriptions is not None or self.explode is not None):
+            raise SettingsError("linked writes each array of all documents, so it takes no subscriptions or explode")
+        if self.subscriptions is not None:
+            return self
+        if not self.fields:
+            raise SettingsError("subscriptions is missing; without it, a pipeline needs fields to write as tables")
+        sink = self.sink
+        has_folders = sink.format in ("delta", *FILE_FORMATS) and sink.location is not None
+        if not has_folders and sink.format not in ("console", "noop"):
+            raise SettingsError(
+                f"without subscriptions, a pipeline writes several tables, as files or Delta tables below sink.path. "
+                f"To write all documents to this {sink.format} sink, subscribe to /*"
+            )
+        unused = [name for name in ("joins_on", "with_uncertainty", "until") if getattr(self, name)]
+        if unused := unused + ["sink.by_outcome"] * sink.by_outcome:
+            raise SettingsError(f"{unused[0]} needs subscriptions")
+        return self
 
     @model_validator(mode="after")
     def _has_valid_fields(self) -> PipelineSettings:
@@ -373,6 +462,7 @@ class PipelineSettings(Settings, frozen=True):
             and "topic" in self.sink.options,
             "no joins_on, since the service joins": self.joins_on is None,
             "no with_uncertainty, since the service joins": not self.with_uncertainty,
+            "numbered records, as the service has them": self.source.record_ids == "number",
             "no fields, since it writes whole documents": not self.fields,
         }
         if self.prefilter and (missing := [what for what, is_given in needs.items() if not is_given]):

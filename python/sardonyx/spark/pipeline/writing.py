@@ -5,10 +5,9 @@ from __future__ import annotations
 import json
 import logging
 import re
-from collections.abc import Iterable, Mapping
-from dataclasses import asdict
+from collections.abc import Callable, Mapping
+from dataclasses import asdict, replace
 
-from pyspark.errors import AnalysisException
 from pyspark.sql import DataFrame, SparkSession
 from pyspark.sql.types import StructType
 
@@ -16,24 +15,25 @@ from sardonyx.errors import SettingsError
 from sardonyx.spark.column.functions import Matcher
 from sardonyx.spark.hadoop import HadoopPath
 from sardonyx.spark.inputs.listing import FILE_SOURCES
+from sardonyx.spark.pipeline.changes import Definition, SchemaMerger, definitions
 from sardonyx.spark.pipeline.delta import SINGLE_RUN, DeltaTable
 from sardonyx.spark.pipeline.location import resolved, source_files
 from sardonyx.spark.pipeline.messages import as_messages, kafka_record_bytes
-from sardonyx.spark.pipeline.results import Owner, outcome_rows, store_fields, stored_fields
+from sardonyx.spark.pipeline.results import SCHEMA_FOLDER, Owner, outcome_rows, store_fields, stored_fields
 from sardonyx.spark.pipeline.rows import EXACT_TIMES
+from sardonyx.spark.pipeline.run_files import STAGING, RunFiles, exists_error, refuse_foreign
 from sardonyx.spark.pipeline.settings import FILE_FORMATS, PipelineSettings, SinkSettings, SourceSettings
-from sardonyx.spark.schemas import KIND_AND_DUE, UNCERTAINTY, field_types
+from sardonyx.spark.schemas import JOINED_IN_FULL, KIND_AND_DUE, UNCERTAINTY, field_types
 from sardonyx.spark.streams.checkpoint import Checkpoint
+from sardonyx.tables.layouts import DOCUMENTS
 
-__all__ = ["Sink", "open_sink"]
+__all__ = ["TABLE_ENTRY", "RunDirectory", "Sink", "check_not_source", "open_sink", "open_table", "writer_options"]
 
 _BATCH = re.compile(r"batch_id=(\d+)")
-_STAGING = "_sardonyx-staging"
-_TABLE = re.compile(r"part-.*|[^._].*=.*|_delta_log|_spark_metadata")
+TABLE_ENTRY = re.compile(r"part-.*|[^._].*=.*|_delta_log|_spark_metadata")
 """Entries that show that a directory is a table already."""
-_RUN_FILES = "_SARDONYX_FILES"
-_FOREIGN = re.compile(r"[^._].*|_.*=.*|_delta_log|_spark_metadata|_SARDONYX|_sardonyx\.json")
-"""Entries that a reader takes for data, or that mark another kind of table."""
+_DEFINITION = f"{SCHEMA_FOLDER}/definition.json"
+_SHOWN_CHANGES = 3
 _PARQUET_OPTIONS = {
     "parquet.page.size.row.check.min": "1",
     "parquet.page.size.row.check.max": "10",
@@ -49,32 +49,78 @@ def open_sink(spark: SparkSession, settings: PipelineSettings, checkpoint: Check
     Raises `SettingsError` if it holds results that this run neither continues nor may replace, and `AnalysisException`
     if a single run finds results without `sink.overwrite`.
     """
-    sink, directory, table = settings.sink, None, None
     fields = field_types(settings.explosion().schema)
     if settings.with_uncertainty:
         fields = StructType([*UNCERTAINTY, *fields])
+    return open_table(spark, settings, checkpoint, fields, definitions(settings, settings.typed_fields())[DOCUMENTS])
+
+
+def open_table(
+    spark: SparkSession,
+    settings: PipelineSettings,
+    checkpoint: Checkpoint | None,
+    fields: StructType,
+    definition: Definition,
+) -> Sink:
+    """`open_sink` for rows with some typed columns."""
+    sink, directory, table = settings.sink, None, None
     if sink.location is not None and sink.format in ("delta", *FILE_FORMATS):
         directory = HadoopPath(spark, sink.location, sink.options)
         if sink.overwrite:
-            _check_not_source(spark, settings.source, directory)
+            check_not_source(spark, settings.source, directory)
         if sink.format == "delta":
             table = DeltaTable(spark, sink, directory)
             if checkpoint is None:
                 return _DeltaRun(sink, directory, table)
         elif sink.by_outcome or (checkpoint is not None and sink.path is not None):
-            return _BatchDirectories(sink, checkpoint, directory, fields)
+            return _BatchDirectories(settings, checkpoint, directory, fields, definition)
         elif checkpoint is None:
-            return _RunFiles(sink, directory, fields)
+            return RunDirectory(sink, directory, fields)
     if checkpoint is None:
         return Sink(sink, None)
     if checkpoint.last_batch < 0 and sink.format not in ("console", "noop"):
         has_rows = None  # a writer may not be allowed to read a sink such as Kafka
         if directory is not None:
-            has_rows = any(map(_TABLE.fullmatch, directory.names())) if table is None else table.has_rows()
+            has_rows = any(map(TABLE_ENTRY.fullmatch, directory.names())) if table is None else table.has_rows()
         _check_new_stream(settings, checkpoint, has_rows)
-    if table is not None:
-        table.check_version(checkpoint, settings.allow_state_loss)
-    return Sink(sink, checkpoint)
+    if table is None or directory is None:
+        return Sink(sink, checkpoint)
+    table.check_version(checkpoint, settings.allow_state_loss)
+    if table.exists():
+        definition = _continued(settings, directory, definition, table.column_names)
+    return _DeltaStream(sink, checkpoint, directory, definition)
+
+
+def _continued(
+    settings: PipelineSettings, directory: HadoopPath, new: Definition, stored_columns: Callable[[], list[str]]
+) -> Definition:
+    """The definition to store for a sink that has rows; raises `SettingsError` for a change that is not confirmed."""
+    if (content := directory.read(_DEFINITION)) is None:
+        if settings.subscriptions is None:  # no release wrote such a table
+            return new
+        earlier = [name for name in stored_columns() if name not in JOINED_IN_FULL.names]
+        if new.columns and (lost := [name for name in earlier if name not in new.columns]):
+            _LOG.warning(
+                "the sink %s has the column %r, which new rows lack. If you have changed explode, its rows mix two "
+                "meanings", directory, lost[0],
+            )  # fmt: skip
+        return replace(new, is_enforced=not earlier)
+    stored = Definition.from_json(content, f"{directory}/{_DEFINITION}")
+    if changes := list(stored.changes(new)):
+        more = f"; and {len(changes) - _SHOWN_CHANGES:,} more changes" if len(changes) > _SHOWN_CHANGES else ""
+        found = f"the rows in the sink {directory} have another meaning: {'; '.join(changes[:_SHOWN_CHANGES])}{more}"
+        if stored.is_enforced and not settings.allow_field_changes:
+            raise SettingsError(
+                f"{found}. Give a changed field a new name, use a new sink and checkpoint, or set allow_field_changes "
+                "(--allow-field-changes) until the next batch is written, to mix both meanings"
+            )
+        _LOG.warning("%s. Earlier rows stay as they are", found)
+    return stored.updated(new)
+
+
+def _store_definition(directory: HadoopPath, definition: Definition) -> None:
+    if definition.columns and directory.read(_DEFINITION) != definition.to_json().encode():
+        directory.write(_DEFINITION, definition.to_json())
 
 
 def _check_new_stream(settings: PipelineSettings, checkpoint: Checkpoint, has_rows: bool | None) -> None:
@@ -88,7 +134,7 @@ def _check_new_stream(settings: PipelineSettings, checkpoint: Checkpoint, has_ro
         _LOG.warning("%s: results that the %s sink has of the same documents are duplicated", start, kind)
 
 
-def _check_not_source(spark: SparkSession, source: SourceSettings, sink: HadoopPath) -> None:
+def check_not_source(spark: SparkSession, source: SourceSettings, sink: HadoopPath) -> None:
     """The results of an earlier run can be the documents of this run, which must not replace them."""
     if source.format.lower() not in (*FILE_SOURCES, "delta"):
         return
@@ -99,36 +145,23 @@ def _check_not_source(spark: SparkSession, source: SourceSettings, sink: HadoopP
             raise SettingsError(f"sink.overwrite would replace the source, which is in {sink}: use another sink")
 
 
-def _refuse_foreign(directory: HadoopPath, names: Iterable[str]) -> None:
-    """Raise `SettingsError` if some entries, which no run has recorded, are data."""
-    if foreign := list(filter(_FOREIGN.fullmatch, names)):
-        raise SettingsError(
-            f"the sink {directory} holds {min(foreign)}, which no single run has recorded as its own in this format, "
-            "and sink.overwrite does not delete such files: move them away, or use another sink"
-        )
-
-
-def _exists(directory: HadoopPath) -> AnalysisException:
-    """Spark's own error for this case advises a mode, which is no setting of a pipeline."""
-    return AnalysisException(
-        f"[PATH_ALREADY_EXISTS] the sink {directory} already exists: set sink.overwrite (--overwrite) to replace the "
-        "results of an earlier run, or use another sink"
-    )
-
-
 def _with_kind(fields: StructType, results: DataFrame) -> StructType:
     """The columns to record for `read_results`: the fields, after `kind` and `due` if the results have these."""
     is_missing = "due" in results.columns and "due" not in fields.names
     return StructType([*KIND_AND_DUE, *fields]) if is_missing else fields
 
 
-def _writer_options(sink: SinkSettings) -> dict[str, str]:
+def writer_options(sink: SinkSettings) -> dict[str, str]:
+    """The options for Spark's writer."""
     defaults = {"parquet": _PARQUET_OPTIONS, "json": EXACT_TIMES, "xml": EXACT_TIMES}
     return defaults.get(sink.format, {}) | sink.options
 
 
 class Sink:
     """Any format of Spark: a stream appends to it, and a single run creates it."""
+
+    _gains_columns = False
+    """Whether a Delta table takes added fields."""
 
     def __init__(self, settings: SinkSettings, checkpoint: Checkpoint | None) -> None:
         self._settings = settings
@@ -144,7 +177,7 @@ class Sink:
     def claim(self) -> None:
         """Make sure that the sink is this run's, before a batch is pinned."""
 
-    def write(self, results: DataFrame, batch_id: int, matcher: Matcher) -> None:  # noqa: ARG002
+    def write(self, results: DataFrame, batch_id: int, matcher: Matcher | None) -> None:  # noqa: ARG002
         """Write the rows of a batch, with the columns of `schemas.JOINED`, perhaps the optional ones, and fields."""
         sink = self._settings
         if sink.format == "console":
@@ -172,12 +205,32 @@ class Sink:
             writer = writer.mode("append")
             if sink.format == "delta":
                 writer = writer.options(txnAppId=self._checkpoint.stream_id, txnVersion=str(batch_id))
-                if {"due", "uncertainty"} & {*rows.columns}:  # these columns may come while the stream runs
+                if self._gains_columns or {"due", "uncertainty"} & {*rows.columns}:  # these may come in any batch
                     writer = writer.options(mergeSchema="true")
-        writer.format(sink.format).options(**_writer_options(sink)).save(sink.path)
+        writer.format(sink.format).options(**writer_options(sink)).save(sink.path)
 
-    def finish(self, batch_id: int, matcher: Matcher, counts: Mapping[str, int]) -> None:
+    def finish(self, batch_id: int, matcher: Matcher | None, counts: Mapping[str, int]) -> None:
         """Store what is known of a batch once its rows are written."""
+
+    def close(self) -> None:
+        """Delete the temporary files of a single run, also after a failure."""
+
+
+class _DeltaStream(Sink):
+    """The Delta table of a stream. Delta Lake itself decides which changes of type it accepts."""
+
+    def __init__(
+        self, settings: SinkSettings, checkpoint: Checkpoint, directory: HadoopPath, definition: Definition
+    ) -> None:
+        super().__init__(settings, checkpoint)
+        self._directory, self._definition, self._claimed = directory, definition, False
+        self._gains_columns = bool(definition.columns)
+
+    def claim(self) -> None:
+        """Store the definition on the first call. Delta's `VACUUM` skips its folder."""
+        if not self._claimed:
+            _store_definition(self._directory, self._definition)
+            self._claimed = True
 
 
 class _DeltaRun(Sink):
@@ -188,12 +241,12 @@ class _DeltaRun(Sink):
         self._directory, self._table = directory, table
         if table.exists():
             if not settings.overwrite:
-                raise _exists(directory)
+                raise exists_error(directory)
             table.check_replaceable()
         elif settings.overwrite and "_delta_log" not in (names := directory.names()):
-            _refuse_foreign(directory, names)  # Delta would write beside them, and its VACUUM would delete them
+            refuse_foreign(directory, names)  # Delta would write beside them, and its VACUUM would delete them
 
-    def write(self, results: DataFrame, batch_id: int, matcher: Matcher) -> None:  # noqa: ARG002
+    def write(self, results: DataFrame, batch_id: int, matcher: Matcher | None) -> None:  # noqa: ARG002
         """Create the table, or replace its rows."""
         sink, writer = self._settings, results.write.options(userMetadata=SINGLE_RUN)
         if sink.overwrite:
@@ -204,62 +257,68 @@ class _DeltaRun(Sink):
         writer.format("delta").options(**sink.options).save(sink.path)
 
 
-class _RunFiles(Sink):
-    """The files of a single run, whose names are recorded, so that a rerun deletes no others."""
+class RunDirectory(Sink):
+    """The files of a single run's results."""
 
     def __init__(self, settings: SinkSettings, directory: HadoopPath, fields: StructType) -> None:
         super().__init__(settings, None)
         self._directory, self._fields = directory, fields
-        self._is_staged = directory.exists()
-        """Earlier results then stay until the new ones are complete."""
-        if self._is_staged and not settings.overwrite and directory.names():
-            raise _exists(directory)
-        self._previous = self._checked_files() if self._is_staged else []
+        self._files = RunFiles(directory, settings.overwrite)
+        self._staged: list[str] | None = None
 
-    def _checked_files(self) -> list[str]:
-        """The files of earlier runs; raises `SettingsError` if the directory has other data."""
-        recorded = set((self._directory.read(_RUN_FILES) or b"").decode(errors="replace").splitlines())
-        names = self._directory.names()
-        _refuse_foreign(self._directory, (name for name in names if name not in recorded))
-        return [name for name in names if name in recorded]
-
-    def write(self, results: DataFrame, batch_id: int, matcher: Matcher) -> None:  # noqa: ARG002
-        """Write the files, beside earlier ones if the directory exists."""
+    def write(self, results: DataFrame, batch_id: int, matcher: Matcher | None) -> None:  # noqa: ARG002
+        """Write the files with Spark's writer. Earlier results stay until the new results are complete."""
         self._fields = _with_kind(self._fields, results)
-        options = {name: value for name, value in _writer_options(self._settings).items() if name != "path"}
+        options = {name: value for name, value in writer_options(self._settings).items() if name != "path"}
         writer = results.write.format(self._settings.format).options(**options)
-        if self._is_staged:
-            writer.save(f"{self._directory}/{_STAGING}", mode="overwrite")
+        if self._directory.exists():
+            writer.save(self._files.stage())
+            self._staged = self._files.staged()
         else:
             writer.save(str(self._directory))
 
-    def finish(self, batch_id: int, matcher: Matcher, counts: Mapping[str, int]) -> None:  # noqa: ARG002
-        """Record the files, and put them in the place of earlier ones. After a crash, a rerun can replace both."""
-        directory = self._directory
-        names = directory.names(_STAGING if self._is_staged else None)
-        written = [name for name in names if not name.startswith(("_", "."))]  # a session may rename `part-`
-        directory.write(_RUN_FILES, "".join(f"{name}\n" for name in (*self._previous, *written)))
-        store_fields(directory, self._fields)
-        if not self._is_staged:
-            return
-        for name in ("_SUCCESS", *self._previous):
-            directory.delete(name)
-        for name in (*written, *{"_SUCCESS"}.intersection(names)):
-            directory.replace(f"{_STAGING}/{name}", name)
-        directory.delete(_STAGING)
+    def write_with(self, write: Callable[[str], list[str]]) -> None:
+        """Instead of `write`, call a function that writes files into a folder and returns their names."""
+        self._staged = write(self._files.stage())
+
+    def finish(self, batch_id: int, matcher: Matcher | None, counts: Mapping[str, int]) -> None:  # noqa: ARG002
+        """Record the files, and put them in the place of earlier files."""
+        if self._staged is not None:
+            self._files.commit(self._staged, lambda: store_fields(self._directory, self._fields))
+        else:
+            self._files.adopt()
+            store_fields(self._directory, self._fields)
+
+    def close(self) -> None:
+        """Delete the staged files that are left."""
+        self._files.discard()
 
 
 class _BatchDirectories(Sink):
     """Files in a directory for each batch, which a replay replaces; `results.py` has the layouts."""
 
     def __init__(
-        self, settings: SinkSettings, checkpoint: Checkpoint | None, directory: HadoopPath, fields: StructType
+        self,
+        settings: PipelineSettings,
+        checkpoint: Checkpoint | None,
+        directory: HadoopPath,
+        fields: StructType,
+        definition: Definition,
     ) -> None:
-        super().__init__(settings, checkpoint)
+        super().__init__(settings.sink, checkpoint)
         self._directory = directory
         self._claimed = False
         self._owner = self._checked_owner()
-        self._fields = fields if checkpoint is None else self._with_earlier_fields(fields)
+        self._fields, self._definition = fields, definition
+        if checkpoint is not None and directory.has("batch_id=*"):
+            stored, merger = stored_fields(directory), SchemaMerger(str(directory), settings.sink.format)
+            self._fields = merger.merge(stored, fields)
+            self._definition = _continued(settings, directory, definition, stored.fieldNames)
+            if merger.retyped:
+                _LOG.warning(
+                    "the type of %s differs between the files in %s: read them with read_results, or with a schema "
+                    "that has the wider type, since mergeSchema fails", ", ".join(map(repr, merger.retyped)), directory,
+                )  # fmt: skip
 
     @property
     def repeats_replays(self) -> bool:
@@ -279,8 +338,10 @@ class _BatchDirectories(Sink):
         if batches and found is None:
             by_outcome = self._directory.has(f"batch_id={min(batches)}/{{outcome=*,_manifest.json}}")
         if not batches:
-            if taken := [name for name in names if _TABLE.fullmatch(name)]:
+            if taken := [name for name in names if TABLE_ENTRY.fullmatch(name)]:
                 raise self._refusal(f"another table ({min(taken)})", "use an empty directory")
+            if DOCUMENTS in names and self._directory.exists(f"{DOCUMENTS}/{SCHEMA_FOLDER}"):
+                raise self._refusal("the tables of a pipeline without subscriptions", "use an empty directory")
         elif last < 0 or (found is not None and found.run != run):
             raise self._refusal("results of another run", "use the checkpoint that wrote them, or an empty directory")
         elif max(batches) > last:
@@ -292,18 +353,6 @@ class _BatchDirectories(Sink):
             raise self._refusal(f"{found.format} files", f"keep sink.format {found.format}, or use an empty directory")
         return Owner(run, self._settings.format, by_outcome)
 
-    def _with_earlier_fields(self, fields: StructType) -> StructType:
-        """The fields of all batches; raises `SettingsError` if one changes its type, since Spark cannot read both."""
-        if not self._directory.has("batch_id=*"):
-            return fields
-        known = {field.name.lower(): field for field in stored_fields(self._directory)}
-        for field in fields:
-            earlier = known.setdefault(field.name.lower(), field)
-            if earlier != field:
-                held = f"the field {earlier.name!r} of the type {earlier.dataType.simpleString()}"
-                raise self._refusal(held, "keep its spelling and type, or give the changed field a new name")
-        return StructType(list(known.values()))
-
     def _refusal(self, held: str, remedy: str) -> SettingsError:
         return SettingsError(f"the sink {self._directory} holds {held}: {remedy}")
 
@@ -314,13 +363,14 @@ class _BatchDirectories(Sink):
             return
         self._owner, self._claimed = self._checked_owner(), True
         if self._checkpoint is not None:
+            _store_definition(self._directory, self._definition)
             store_fields(self._directory, self._fields)
         if found != self._owner:
             self._owner.mark(self._directory)
         elif self._checkpoint is None:
             _LOG.warning("replacing the results of the previous run in %s", self._directory)
 
-    def write(self, results: DataFrame, batch_id: int, matcher: Matcher) -> None:
+    def write(self, results: DataFrame, batch_id: int, matcher: Matcher | None) -> None:
         """Write or replace the directory of a batch."""
         if Owner.of(self._directory) != self._owner:
             raise self._refusal("the marker of another running pipeline", "give each pipeline its own sink")
@@ -329,15 +379,15 @@ class _BatchDirectories(Sink):
             if self._checkpoint is not None:
                 store_fields(self._directory, fields)
         writer, name = results.write, f"batch_id={batch_id}"
-        if self._owner.by_outcome:
+        if self._owner.by_outcome and matcher is not None:
             # A single run replaces results that no replay would bring back, so they stay until `finish`.
-            writer, name = outcome_rows(results, matcher.generation.number).write.partitionBy("outcome"), _STAGING
-        writer = writer.options(**_writer_options(self._settings)).option("partitionOverwriteMode", "static")
+            writer, name = outcome_rows(results, matcher.generation.number).write.partitionBy("outcome"), STAGING
+        writer = writer.options(**writer_options(self._settings)).option("partitionOverwriteMode", "static")
         writer.save(f"{self._directory}/{name}", self._settings.format, "overwrite")
 
-    def finish(self, batch_id: int, matcher: Matcher, counts: Mapping[str, int]) -> None:
+    def finish(self, batch_id: int, matcher: Matcher | None, counts: Mapping[str, int]) -> None:
         """In the layout by outcome, write the manifest and the refused subscriptions, and publish the batch."""
-        if not self._owner.by_outcome:
+        if not self._owner.by_outcome or matcher is None:
             return
         generation = {"generation": matcher.generation.number}
         refused = f"refused/generation={matcher.generation.number}.jsonl"
@@ -345,7 +395,7 @@ class _BatchDirectories(Sink):
             rows = ({"outcome": "dead_letter", **generation, **asdict(letter)} for letter in matcher.refused)
             self._directory.write(refused, "".join(f"{json.dumps(row)}\n" for row in rows))
         manifest = {"batch_id": batch_id, **generation, "counts": counts}
-        self._directory.write(f"{_STAGING}/_manifest.json", json.dumps(manifest))
-        self._directory.replace(_STAGING, f"batch_id={batch_id}")
+        self._directory.write(f"{STAGING}/_manifest.json", json.dumps(manifest))
+        self._directory.replace(STAGING, f"batch_id={batch_id}")
         if self._checkpoint is None:
             store_fields(self._directory, self._fields)

@@ -326,6 +326,11 @@ class EachBatch:
             self._column = key, column.alias("matches")
         return self._column[1]
 
+    def _matched(self, documents: DataFrame, matcher: Matcher, arrival_us: int) -> DataFrame:
+        """The documents with the column `matches`."""
+        arrived = documents.selectExpr("*", f"timestamp_micros({arrival_us}) AS {_PINNED}")
+        return arrived.select("*", self._matches(matcher)).drop(_PINNED, STATED)
+
     def _has_clock(self, spark: SparkSession, batch_id: int) -> bool:
         """Whether the ticks of this query will let time pass for each stream set by itself."""
         return bool(self.checkpoint.logs.offsets(batch_id)) and runs_until_stopped(spark)
@@ -387,8 +392,7 @@ class EachBatch:
                 joined = only_of_joins(chosen_columns(with_area_letters(joined, population.areas), **chosen))
             if not is_tick or (joined is not None and not joined.isEmpty()):
                 arrival_us = pinned_arrival(self._home, batch_id) or time.time_ns() // 1000
-                arrived = documents.selectExpr("*", f"timestamp_micros({arrival_us}) AS {_PINNED}")
-                self._handle(arrived.select("*", self._matches(self.matcher)).drop(_PINNED, STATED), joined, batch_id)
+                self._handle(self._matched(documents, self.matcher, arrival_us), joined, batch_id)
         finally:
             if caches:
                 batch.unpersist()

@@ -46,6 +46,7 @@ class Prefilter:
         names = dict.fromkeys([*Profile.names(), settings.source.profile, *settings.prefilter_profiles])
         self._profiles = [Profile.load(name) for name in names if name]
         self._warns_of_keys = settings.source.key_is_id is None and settings.source.is_of_transport("document_id")
+        assert settings.subscriptions is not None
         self.filters = FilterSource(settings.subscriptions, self._profiles)
         """What the batches are matched with."""
 

@@ -1,0 +1,128 @@
+"""What a pipeline's stream does with each micro-batch, beyond what `EachBatch` does for any stream."""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Callable
+from datetime import datetime
+
+from pyspark.sql import DataFrame, SparkSession
+from pyspark.sql import functions as sf
+from pyspark.sql.types import StructType
+
+from sardonyx.broker import Broker
+from sardonyx.errors import SettingsError
+from sardonyx.generations import Generation
+from sardonyx.model import from_microseconds, to_microseconds
+from sardonyx.settings import BrokerSettings
+from sardonyx.spark.column.functions import Matcher
+from sardonyx.spark.pipeline.direct import ListedFiles
+from sardonyx.spark.pipeline.settings import PipelineSettings
+from sardonyx.spark.pipeline.tasks import ResultTask
+from sardonyx.spark.streams.checkpoint import Checkpoint
+from sardonyx.spark.streams.each_batch import EachBatch
+from sardonyx.spark.subscriptions import Built, Source
+from sardonyx.subscriptions.tabular import Defaults
+
+__all__ = ["PipelineBatch", "TableBatch", "keep_purpose", "matched_files"]
+
+_PURPOSE = "sardonyx-prefilter.json"
+"""Marks a checkpoint whose pinned generations are those of a `prefilter`, or are empty because it writes `tables`."""
+_LOG = logging.getLogger("sardonyx")
+
+
+def keep_purpose(checkpoint: Checkpoint, settings: PipelineSettings) -> None:
+    """Raise `SettingsError` if the stream began in another mode, whose generation a replayed batch would get."""
+    purpose = {"prefilter": settings.prefilter, "tables": settings.subscriptions is None}
+    stored = dict.fromkeys(purpose, False) | (checkpoint.folder.read_json(_PURPOSE) or {})
+    if stored == purpose:
+        return
+    if checkpoint.last_batch < 0:
+        checkpoint.folder.write_json(_PURPOSE, purpose)
+        return
+    if stored["prefilter"] != purpose["prefilter"]:
+        began = "with prefilter" if stored["prefilter"] else "without prefilter"
+    else:
+        began = "without subscriptions" if stored["tables"] else "with subscriptions"
+    raise SettingsError(f"the stream of {checkpoint.folder} began {began}: use a new checkpoint")
+
+
+def matched_files(files: ListedFiles, listing: DataFrame, task: ResultTask) -> DataFrame:
+    """The `document_id`, `matches` and `stream` of each document in the listed files."""
+    matched = files.map(listing, task.matches, StructType().add("document_id", "string").add("matches", task.task.kind))
+    return matched.withColumn("stream", sf.lit(files.reader.stream).cast("string"))
+
+
+class PipelineBatch(EachBatch):
+    """Skips a replay whose input has shrunk: Spark ignores deleted files, so it would erase results and join state."""
+
+    sink_grows = False
+    """Whether the sink takes further columns while the stream runs."""
+    files: ListedFiles | None = None
+    """The reader of the batches, if they are listings of files and not documents."""
+
+    def __call__(self, batch: DataFrame, batch_id: int) -> None:
+        """Process a batch. The documents of a listing enter the JVM only for joins, and to check a replay."""
+        self._source_rows = batch
+        super().__call__(batch if self.files is None else self.files.documents(batch), batch_id)
+
+    def _arrival_us(self, pinned_us: int) -> int:
+        return to_microseconds(self._arrival) if isinstance(self._arrival, datetime) else pinned_us
+
+    def _matched(self, documents: DataFrame, matcher: Matcher, arrival_us: int) -> DataFrame:
+        if self.files is None or documents.is_cached:  # joins have read the files already
+            return super()._matched(documents, matcher, arrival_us)
+        task = matcher._task(SparkSession.active(), self._profile, self._fields, self._findings, tallies_streams=False)
+        return matched_files(self.files, self._source_rows, ResultTask(task, self._arrival_us(arrival_us)))
+
+    def _has_kind(self, generation: Generation) -> bool:
+        return self._has_deadlines(generation) if self.sink_grows else super()._has_kind(generation)
+
+    def _skips(self, documents: DataFrame, batch_id: int) -> bool:
+        if written := self.checkpoint.written_documents(batch_id):
+            if (left := documents.count()) < written:
+                _LOG.warning(
+                    "batch %s is replayed, but the source has only %s of its %s documents: its results are kept",
+                    batch_id, left, written,
+                )  # fmt: skip
+                if self.checkpoint.joins_on == "executors":
+                    _LOG.warning("Spark has rebuilt the join state of that batch without the missing documents")
+                return True
+            self.checkpoint.record_written(batch_id, None)
+        return False
+
+
+class _NoSubscriptions(Source):
+    name = "no subscriptions"
+    is_store = True  # so that being empty is no fault
+
+    def poll(self) -> object:
+        return 0
+
+    def build(self, settings: BrokerSettings, defaults: Defaults | None) -> Built:  # noqa: ARG002
+        return Built(0, Broker(settings))
+
+
+class TableBatch(PipelineBatch):
+    """Loads tables. It pins an empty generation, which gives a replay the same time and the same checks."""
+
+    def __init__(
+        self,
+        spark: SparkSession,
+        settings: PipelineSettings,
+        checkpoint: str,
+        load: Callable[[DataFrame, int, datetime], None],
+    ) -> None:
+        """`load` gets the source's rows, the number and the arrival time of each batch."""
+        options = (None, settings.limits, None, settings.allow_state_loss)
+        super().__init__(
+            _NoSubscriptions(), checkpoint, self._write, (), *options, spark=spark, arrival=settings.arrival
+        )
+        self._load = load
+
+    def _matched(self, documents: DataFrame, matcher: Matcher, arrival_us: int) -> DataFrame:  # noqa: ARG002
+        self._batch_arrival = from_microseconds(self._arrival_us(arrival_us))
+        return self._source_rows
+
+    def _write(self, rows: DataFrame, _joined: DataFrame | None, batch_id: int) -> None:
+        self._load(rows, batch_id, self._batch_arrival)

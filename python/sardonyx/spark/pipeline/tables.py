@@ -1,0 +1,174 @@
+"""The sink of a pipeline without subscriptions: a folder for each table of `sardonyx convert`."""
+
+from __future__ import annotations
+
+import json
+import logging
+from collections import Counter
+from collections.abc import Callable, Iterable, Iterator, Mapping
+from datetime import UTC, datetime
+from functools import partial
+
+import pyarrow as pa
+from pyspark import StorageLevel
+from pyspark.sql import DataFrame, SparkSession
+from pyspark.sql import functions as sf
+from pyspark.sql.types import StructType
+
+from sardonyx.errors import SettingsError
+from sardonyx.inputs.files import Run
+from sardonyx.spark.hadoop import HadoopPath
+from sardonyx.spark.pipeline.advice import DocumentAdvice
+from sardonyx.spark.pipeline.changes import definitions
+from sardonyx.spark.pipeline.direct import DirectSource, Work
+from sardonyx.spark.pipeline.parquet import MapDocuments, ParquetOutput, RowTask, storage_for_workers
+from sardonyx.spark.pipeline.reading import check_payload, file_reader
+from sardonyx.spark.pipeline.results import FIELDS_FILE, store_fields
+from sardonyx.spark.pipeline.run_files import RunFiles
+from sardonyx.spark.pipeline.settings import FILE_FORMATS, PipelineSettings
+from sardonyx.spark.pipeline.tasks import TABLE_COUNTS, TableTask, runs_of
+from sardonyx.spark.pipeline.writing import TABLE_ENTRY, Sink, check_not_source, open_table, writer_options
+from sardonyx.spark.reading.frames import map_in_workers
+from sardonyx.spark.schemas import arrow_type, field_types
+from sardonyx.spark.streams.checkpoint import Checkpoint
+from sardonyx.tables.converter import Converter
+
+__all__ = ["TableLoader"]
+
+_PACKED = StructType().add("name", "string").add("content", "binary")
+"""Rows of a table as a message of Arrow. The last row of a task has no name, and holds its counts and tables."""
+_LOG = logging.getLogger("sardonyx")
+
+
+class TableLoader:
+    """Parses the documents of each batch once, and writes all tables. Not thread-safe."""
+
+    repeats_replays = False
+    """As for a `Sink`. Each table takes a batch only once."""
+
+    def __init__(
+        self,
+        spark: SparkSession,
+        settings: PipelineSettings,
+        checkpoint: Checkpoint | None,
+        direct: DirectSource | None,
+        findings: DocumentAdvice,
+    ) -> None:
+        """Writes nothing; raises what `open_sink` raises."""
+        fields, sink = settings.typed_fields(), settings.sink
+        assert fields is not None
+        self._sink, self._direct, self._findings = sink, direct, findings
+        self._converter = partial(Converter, fields, settings._layout(fields), file_reader(settings, spark))
+        self._schemas = self._converter(datetime.now(UTC)).schemas
+        self._types = {name: field_types(schema) for name, schema in self._schemas.items()}
+        self._directory = None if sink.location is None else HadoopPath(spark, sink.location, sink.options)
+        self._files: RunFiles | None = None
+        """The files of a single run. Otherwise each table has one of the `_sinks`."""
+        self._staged: list[str] = []
+        self._sinks: dict[str, Sink] = {}
+        self._has_written = False
+        if self._directory is not None:
+            if sink.overwrite:
+                check_not_source(spark, settings.source, self._directory)
+            if checkpoint is None and sink.format in FILE_FORMATS:
+                self._files = RunFiles(self._directory, sink.overwrite)
+                return
+            self._check_entries(self._directory)
+        options = {name: value for name, value in sink.options.items() if name != "path"}
+        defined = definitions(settings, fields)
+        for name, columns in self._types.items():
+            path = None if self._directory is None else f"{self._directory}/{name}"
+            of_table = settings.model_copy(update={"sink": sink.model_copy(update={"path": path, "options": options})})
+            self._sinks[name] = open_table(spark, of_table, checkpoint, columns, defined[name])
+
+    def _check_entries(self, directory: HadoopPath) -> None:
+        names = sorted(set(directory.names()) - self._types.keys())
+        if taken := next(filter(TABLE_ENTRY.fullmatch, names), None):
+            raise SettingsError(f"the sink {directory} holds another table ({taken}): use an empty directory")
+        if other := next((name for name in names if not name.startswith(("_", "."))), None):
+            _LOG.warning("the sink %s also holds %s, which is no table of these fields, and stays", directory, other)
+
+    def claim(self) -> None:
+        """Make sure that the tables are this run's, before a batch is pinned."""
+        for sink in self._sinks.values():
+            sink.claim()
+
+    def write(self, rows: DataFrame, batch_id: int, arrival: datetime) -> dict[str, int]:
+        """Write the tables for the rows of a source, and return the counts. A single run then needs `commit`."""
+        over_documents = partial(_map_documents if self._direct is None else self._direct.map, rows)
+        task = TableTask(self._converter(arrival), self._findings.collector)
+        counts = Counter(dict.fromkeys(TABLE_COUNTS, 0))
+        if self._files is None:
+            self._write_with_spark(over_documents, task, counts, partial(self._append, batch_id))
+        elif (storage := storage_for_workers(rows.sparkSession, self._sink)) is not None:
+            self._staged = ParquetOutput(storage, self._files.stage(), self._schemas).run(over_documents, task, counts)
+        else:
+            self._write_with_spark(over_documents, task, counts, partial(self._stage, self._files, self._files.stage()))
+        self._has_written, totals = True, dict(counts)
+        self._findings.end_batch(totals)
+        return totals
+
+    def _write_with_spark(
+        self, over_documents: MapDocuments, task: RowTask, counts: Counter[str], save: Callable[[str, DataFrame], None]
+    ) -> None:
+        """Spark writes one table in each job, so the rows of all tables wait on the executors' disks."""
+        schemas = {name: pa.schema(arrow_type(columns)) for name, columns in self._types.items()}
+        packed = over_documents(partial(_pack, task, schemas), _PACKED).persist(StorageLevel.DISK_ONLY)
+        try:
+            filled: set[str] = set()
+            for row in packed.where("name IS NULL").collect():
+                tables, task_counts = json.loads(row.content)
+                filled.update(tables)
+                counts.update(task_counts)
+            for name, columns in self._types.items():
+                # The first batch of a run creates the tables, and only that batch can replace an earlier attempt.
+                if name in filled or not self._has_written:
+                    messages = packed.where(sf.col("name") == name)
+                    table = map_in_workers(messages, partial(_unpack, schemas[name]), columns)
+                    save(name, table if name in filled else table.limit(0))
+        finally:
+            packed.unpersist()
+
+    def _append(self, batch_id: int, name: str, table: DataFrame) -> None:
+        self._sinks[name].write(table, batch_id, None)
+
+    def _stage(self, files: RunFiles, folder: str, name: str, table: DataFrame) -> None:
+        options = {option: value for option, value in writer_options(self._sink).items() if option != "path"}
+        table.write.options(**options).save(f"{folder}/{name}", self._sink.format)
+        self._staged += files.staged(name)
+
+    def commit(self) -> None:
+        """Make the files of a single run visible."""
+        if self._files is not None and self._directory is not None:
+            self._files.commit(self._staged, partial(self._store_schemas, self._directory))
+
+    def _store_schemas(self, directory: HadoopPath) -> None:
+        store_fields(directory, StructType())  # the tables may replace results that had fields
+        for name, columns in self._types.items():
+            directory.write(f"{name}/{FIELDS_FILE}", columns.json())
+
+    def close(self) -> None:
+        """Delete the temporary files of a single run, also after a failure."""
+        if self._files is not None:
+            self._files.discard()
+
+
+def _map_documents(documents: DataFrame, work: Work, schema: StructType) -> DataFrame:
+    """`DirectSource.map` for the rows of `source_documents`."""
+    check_payload(documents)
+    columns = ["document_id", "payload", "string(NULL) AS stream", *{"error"}.intersection(documents.columns)]
+    return map_in_workers(documents.selectExpr(*columns), lambda batches: work(runs_of(batches)), schema)
+
+
+def _pack(task: RowTask, schemas: Mapping[str, pa.Schema], documents: Iterator[Run]) -> Iterator[pa.RecordBatch]:
+    counts: Counter[str] = Counter()
+    tables, schema = set(), pa.schema(arrow_type(_PACKED))
+    for name, rows in task(documents, counts):
+        tables.add(name)
+        for batch in rows.cast(schemas[name]).to_batches():
+            yield pa.record_batch([[name], [batch.serialize().to_pybytes()]], schema=schema)
+    yield pa.record_batch([[None], [json.dumps([sorted(tables), counts]).encode()]], schema=schema)
+
+
+def _unpack(schema: pa.Schema, packed: Iterable[pa.RecordBatch]) -> Iterator[pa.RecordBatch]:
+    return (pa.ipc.read_record_batch(message.as_buffer(), schema) for batch in packed for message in batch["content"])
