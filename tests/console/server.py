@@ -49,12 +49,14 @@ def fill_a_day(service: Process, folder: Path) -> None:
     for number in range(60):
         event, severity = events[number * 7 % 11 % 5]
         headline = f"{event} warning for {places[number * 3 % 5]}"
-        info = f"<info><event>{event}</event><severity>{severity}</severity><headline>{headline}</headline></info>"
+        info = f"<info><event>{event}</event><severity>{severity}</severity><headline>{headline}</headline>"
+        info += "<senderName>Morven Weather Service</senderName></info>"
         alert = f"<alert xmlns='{CAP.namespaces['cap'][1]}'><identifier>day-{number}</identifier>{info}</alert>"
         lines.append(json.dumps({"document_id": f"day-{number}", "payload": alert}))
     send(service, "POST", "/v1/streams/alerts/documents", "application/x-ndjson", "\n".join(lines).encode())
     with closing(sqlite3.connect(folder / "data" / "sardonyx.db", timeout=30)) as store, store:
         (last,) = store.execute("SELECT max(number) FROM document").fetchone()
+        store.execute("UPDATE subscription SET changed_at = datetime('now', '-2 days')")
         for number in range(1, last + 1):
             # More came in the afternoon than at night.
             minutes = round(1400 * ((last - number) / last) ** 1.6)

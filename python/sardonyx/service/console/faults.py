@@ -24,6 +24,10 @@ RECENT = timedelta(days=1)
 _LISTED = 10
 """Recipients, alerts or outages that are listed one by one."""
 _ERRORS = ("source-failing", "source-stuck", "endpoint-loss", "disk-full", "delivery-held", "store-rewound")
+_REMEDIES = CONDITION_REMEDIES | {
+    "stream-warning": "Look at the stream's latest documents, and tell their sender if they are wrong.",
+    "source-warning": "Check what the source delivers, and its settings.",
+}
 _Key = tuple[str | None, ...]
 
 
@@ -156,5 +160,5 @@ def _entry(condition: notices.Fault, *, is_over: bool) -> Entry:
             "stream": ("Open its documents", place("documents", stream=subject)),
         }
         entry.tone = "bad" if condition.kind in _ERRORS else "warn"
-        entry.remedy, entry.action = CONDITION_REMEDIES.get(condition.kind, ""), actions.get(kind.noun)
+        entry.remedy, entry.action = _REMEDIES.get(condition.kind, ""), actions.get(kind.noun)
     return entry
