@@ -24,6 +24,7 @@ _TABLES = (*_JSON, ".parquet")
 _LINES_ADVICE = "; if each line is a JSON document, use --record '*' --limit json_documents=true"
 _ROWS = 256
 """Rows of Parquet that are read at a time, unless they are large."""
+_LARGE_ROW_BYTES = 2048
 _BUFFER_BYTES = 64 * 1024
 """Without a buffer, PyArrow holds a whole column of a row group in memory."""
 _RUN_BYTES = 2 * 1024 * 1024
@@ -218,14 +219,19 @@ def _parquet(
     ):
         names = columns.among(file.schema_arrow.names)
         for number in range(file.num_row_groups) if part is None else part.groups:
-            group = file.metadata.row_group(number)
-            count = min(_RUN_BYTES * group.num_rows // max(group.total_byte_size, 1) + 1, _ROWS)
+            count = _rows_at_once(file.metadata.row_group(number))
             for batch in file.iter_batches(count, [number], list(names.values()), use_threads=False):
                 batch.validate(full=True)  # writers such as Spark do not check that strings are UTF-8
                 is_renamed = columns != DEFAULT_COLUMNS
                 yield _in_microseconds(
                     batch.select([*names.values()]).rename_columns(list(names)) if is_renamed else batch
                 )
+
+
+def _rows_at_once(group: Any) -> int:
+    """Enough rows of a row group for a run. Rows that seem small may be large values of a dictionary."""
+    row_bytes: int = group.total_byte_size // max(group.num_rows, 1)
+    return _ROWS if row_bytes < _LARGE_ROW_BYTES else max(2 * _RUN_BYTES // row_bytes, 1)
 
 
 def _in_microseconds(batch: pa.RecordBatch) -> pa.RecordBatch:

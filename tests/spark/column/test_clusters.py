@@ -37,7 +37,7 @@ beats = spark.range(5).selectExpr("id", "concat('<a>', id % 2, '</a>') AS payloa
 small, large = matcher([("small", "/a < 5")]), matcher([("large", "/a >= 35"), double])
 typed = small("payload", document_id="id", fields={"a": ("/a", "decimal(4,1)")})
 matched = documents.select("*", typed.alias("small"), large("payload", document_id="id").alias("large"))
-small.register("small")
+matcher([("small", "/a < 5")]).register("small")  # an index that has been shipped before
 if sys.argv[1] == "connect":
     here = os.getcwd()
 
@@ -120,6 +120,28 @@ for name, message in {"old": "copy that file to .*/old/_sardonyx-schema/fields.j
         read_results(spark, f"{here}/{name}")
 field_reader({"n": ("/a", "int")}).register("read_a")
 assert spark.sql("SELECT read_a('<a>7</a>').fields.n").first()[0] == 7
+"""
+
+READ = """
+import pathlib, sys, pytest
+sys.path.append(sys.argv[1])
+from sardonyx.spark import local_session, read
+from tests.spark.reading.orders import FIELDS, SUBSCRIPTIONS, counted, expected, write_dump, write_inbox
+from tests.support.storage import mount
+
+spark, arguments = local_session(), {"record": "order", "explode": "lines", "subscriptions": SUBSCRIPTIONS}
+write_dump(write_inbox(pathlib.Path("in"), 3) / "dump.xml", 3000)
+stream = read("in", FIELDS, **arguments, streaming=True).writeStream.trigger(availableNow=True)
+stream.start(format="memory", queryName="streamed").awaitTermination()
+assert counted(spark.table("streamed").collect()) == expected("in", **arguments)
+lake, options = mount(pathlib.Path.cwd())
+remote = read(f"{lake}/in", FIELDS, options=options)
+assert counted(remote.collect()) == expected(f"{pathlib.Path.cwd()}/in", shown_as=f"{lake}/in")
+spark.conf.set("spark.sql.files.maxPartitionBytes", "20k")
+assert counted(read("in", FIELDS, **arguments).collect()) == expected("in", **arguments)
+for path in ("missing", f"{lake}/missing"):
+    with pytest.raises(FileNotFoundError, match="missing"):
+        read(path, FIELDS, options=options)
 """
 
 TABLES = """
@@ -212,6 +234,13 @@ def test_the_index_travels_with_a_connect_session(tmp_path, server, client):
 @pytest.mark.parametrize("client", CLIENTS)
 def test_what_connect_cannot_do_is_a_settings_error(tmp_path, server, client):
     done = python(tmp_path, client_variables(client) | {"SPARK_REMOTE": server}, "-c", CLASSIC_ONLY)
+    assert done.returncode == 0, done.stderr[-3000:]
+
+
+@pytest.mark.spark
+@pytest.mark.soak
+def test_files_are_read_on_connect(tmp_path, server, repository):
+    done = python(tmp_path, client_variables("pyspark-client") | {"SPARK_REMOTE": server}, "-c", READ, repository)
     assert done.returncode == 0, done.stderr[-3000:]
 
 

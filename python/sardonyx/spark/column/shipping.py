@@ -39,8 +39,8 @@ RETIRED_BYTES = 64 * 1024 * 1024
 
 _RETIRED: deque[FileBroadcast] = deque()
 """Oldest first. Finalizers only append: they may interrupt a call to the JVM, and so must not make one."""
-_SERVED: set[ShippedIndex] = set()
-"""Those whose files the driver serves to new executors, until the process ends."""
+_SERVED: dict[str, TemporaryPath] = {}
+"""By name, the files that the driver serves to new executors. A cluster refuses a second path for one name."""
 _LOCK = threading.Lock()
 _LOG = logging.getLogger("sardonyx")
 
@@ -73,10 +73,9 @@ class ShippedIndex:
             if self._transient and is_classic and (broadcast := self._broadcast_in(session.sparkContext)):
                 return replace(self._reference, broadcast=broadcast)
             if session not in self._sessions:
-                add_file(session, str(self._file))
+                file = _SERVED.setdefault(self._reference.file, self._file) if is_classic else self._file
+                add_file(session, str(file))
                 self._sessions.add(session)
-                if is_classic:
-                    _SERVED.add(self)
         return self._reference
 
     def _broadcast_in(self, context: SparkContext) -> FileBroadcast | None:

@@ -44,18 +44,17 @@ def find_splits(storage: Storage, paths: Iterable[str | Location], warn: Warn) -
     Raises `FileNotFoundError` if a path names nothing, `SettingsError` as `committed` does, and `OSError`.
     """
     locations = [located(storage, path) if isinstance(path, str) else path for path in paths]
-    splits = []
-    for location in locations:
-        for entry in committed(storage, location.root, _entries(storage, location, warn)):
-            relative = entry.path[len(location.root) :].lstrip("/")
-            if not _BOOKKEEPING.search(relative) and (entry.error or location.selects(relative)):
-                splits.append(Split(entry.path, location.name_of(relative), entry.size, None, None, entry.error))
     real_folder = cache(os.path.realpath) if isinstance(storage, LocalStorage) else str
-    first_splits: dict[tuple[str, str], Split] = {}
-    for split in splits:
-        folder, _, name = split.path.rpartition("/")
-        first_splits.setdefault((real_folder(folder), name), split)
-    return list(first_splits.values())
+    splits: dict[str, Split] = {}
+    for location in locations:
+        start, selects_all = len(location.root.rstrip("/")) + 1, "**" not in location.pattern
+        for path, size, _is_folder, error in committed(storage, location.root, _entries(storage, location, warn)):
+            relative = path[start:]
+            if not _BOOKKEEPING.search(relative) and (selects_all or error or location.selects(relative)):
+                folder, _, file = path.rpartition("/")
+                split = Split(path, location.name_of(relative), size, None, None, error)
+                splits.setdefault(f"{real_folder(folder)}/{file}", split)
+    return list(splits.values())
 
 
 def _entries(storage: Storage, location: Location, warn: Warn) -> list[Entry]:
