@@ -77,7 +77,8 @@ def _slots(spark: SparkSession) -> int:
     if given := spark.conf.get("spark.sql.files.minPartitionNum", None):
         return int(given)
     if is_connect(spark):  # a range has a partition for each core
-        return int(spark.range(1 << 16).selectExpr("max(spark_partition_id()) + 1").collect()[0][0])
+        partitions = spark.range(1 << 16).selectExpr("spark_partition_id() AS number")
+        return int(partitions.selectExpr("max(number) + 1").collect()[0][0])
     return spark.sparkContext.defaultParallelism
 
 
