@@ -72,6 +72,8 @@ BENCHMARKS = {
     "spark_files": "CPU time of `sardonyx run` on many small files, beyond its start-up, once and as a stream",
     "spark_fields": "ten filters and two typed fields on Spark, beside match_batch, from_xml and xpath_boolean",
     "spark_lines": "tables of invoices and their lines on Spark, beside from_xml",
+    "spark_read": "Parquet, small files and a dump that Spark's workers read, beside match_batch and Spark's XML",
+    "spark_dump": "elapsed time and memory of one dump of 1 GB on Spark, on one core and on two",
     "spark_buckets": "CPU time of stream joins on the driver and on the executors, and with ten times the state",
     "spark_joins": "joins in micro-batches on Spark, beside its own stream-stream join over the same rows",
 }
