@@ -47,7 +47,9 @@ def over_splits(spark: SparkSession, tasks: Sequence[Sequence[Split]], work: Wor
     """A DataFrame with a partition for each task. `work` gets its splits, and the query's time in microseconds."""
     # Every worker gets the whole plan, which may have a million files, and unpacks only the splits of its task.
     packed = [_packed(list(zip(*splits, strict=True))) for splits in tasks]
-    numbers = spark.range(0, len(tasks), 1, max(len(tasks), 1)).selectExpr("id", NOW)
+    # Spark would compile new code for each query that has the time as a number.
+    now = "string(unix_micros(current_timestamp())) AS now_us"
+    numbers = spark.range(0, len(tasks), 1, max(len(tasks), 1)).selectExpr("id", now)
     return map_in_workers(numbers, partial(_work_on, packed, work), schema)
 
 
@@ -99,7 +101,7 @@ def _in_task(function: ArrowFunction, batches: Iterable[pa.RecordBatch]) -> Iter
 def _work_on(packed: Sequence[bytes], work: Work, batches: Iterable[pa.RecordBatch]) -> Iterator[pa.RecordBatch]:
     for task in (row for batch in batches for row in batch.to_pylist()):
         columns = _unpacked(packed[task["id"]])
-        yield from work(list(map(Split._make, zip(*columns, strict=True))), task["now_us"])
+        yield from work(list(map(Split._make, zip(*columns, strict=True))), int(task["now_us"]))
 
 
 def _call(functions: Sequence[bytes], batches: Iterable[pa.RecordBatch]) -> Iterator[pa.RecordBatch]:

@@ -62,7 +62,8 @@ class FlatRows:
             yield pa.table([*rows.columns, *notifications.flatten()], [*rows.column_names, *_NOTIFICATION])
 
     def _error_rows(self, ids: pa.Array, errors: pa.StructArray) -> pa.RecordBatch:
-        reasons = pa.RecordBatch.from_struct_array(errors)
+        # In PyArrow 18, `from_struct_array` ignores the length of a slice.
+        reasons = pa.record_batch(errors.flatten(), schema=pa.schema(errors.type))
         columns = {"document_id": ids, self._error_column: structs(reasons, _ERROR)}
         if "subscription_id" in reasons.schema.names:
             columns["subscription_id"] = reasons["subscription_id"]
