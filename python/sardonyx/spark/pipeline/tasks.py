@@ -53,11 +53,11 @@ class ResultTask:
         """The rows of `result_rows` without fields, and the `MATCH_COUNTS`."""
         for batch in self.matches(documents):
             ids, (notifications, errors, undecided) = batch["document_id"], batch["matches"].flatten()
-            pairs = pa.RecordBatch.from_struct_array(undecided.flatten())
+            pairs = _elements(undecided)
             pairs = pairs.append_column("error", structs(pairs, arrow_type(REASON)))
             notified = notifications.value_parent_indices()
             outcomes = {
-                "notifications": (notified, pa.RecordBatch.from_struct_array(notifications.flatten())),
+                "notifications": (notified, _elements(notifications)),
                 "undecided_pairs": (undecided.value_parent_indices(), pairs),
                 "dead_letters": (pc.indices_nonzero(errors.is_valid()), pa.record_batch({"error": errors.drop_null()})),
             }
@@ -69,6 +69,11 @@ class ResultTask:
                 for start in range(0, len(rows), step):
                     part = rows.slice(start, step).append_column("document_id", ids.take(parents.slice(start, step)))
                     yield "", pa.Table.from_struct_array(structs(part, _RESULT))
+
+
+def _elements(lists: pa.ListArray) -> pa.RecordBatch:
+    """The structs in lists, as rows. In PyArrow 18, `from_struct_array` ignores the length of a slice."""
+    return pa.record_batch(lists.flatten().flatten(), schema=pa.schema(lists.type.value_type))
 
 
 @dataclass(frozen=True, slots=True)
