@@ -13,6 +13,7 @@ from tests.support.shared_data import DATA, IS_GENERATED
 
 UBL = Profile.load("ubl")
 LARGE, LIMIT = 1000, 5000
+_OTHER_CURRENCY, _NUMBER_TWICE = "Currency is not EUR", "Number of payable invoice is above 1"
 _UBL_PATHS = (
     "ID",
     "AccountingSupplierParty/Party/PartyLegalEntity/RegistrationName AccountingSupplierParty/Party/PartyName/Name",
@@ -95,7 +96,7 @@ class Books:
         files = [] if IS_GENERATED else sorted(DATA.glob("docs/invoices-xrechnung/*.xml"))
         real = [Invoice.read(file.stem, file.read_bytes()) for file in files]
         sample, *made = (
-            Invoice.read(row[1], invoice(*row).encode())
+            Invoice.read(f"{row[1]}-{row[0]}", invoice(*row).encode())
             for row in (
                 ("ubl", "S-1", "Below Ltd", "4000.00"),
                 # Only both syntaxes together pass the limit.
@@ -108,6 +109,8 @@ class Books:
                 ("ubl", "B-4", "Below Ltd", "2000.00", "EUR", 381),
                 ("cii", "B-5", "Below Ltd", "2000.00", "USD"),
                 ("ubl", "B-6", "Below Ltd", "2000.00", "USD"),
+                # The payment for another supplier's B-1 ends this deadline too.
+                ("cii", "B-1", "Namesake Ltd", "10.00"),
                 ("cii", "prepaid", "Below Ltd", "0.00"),
             )
         )
@@ -124,7 +127,8 @@ class Books:
 
     def alarms(self):
         """For each rule, the sorted pairs of a document's name and the summary."""
-        alarms, sums = {"large": [], "total": [], "unpaid": []}, Counter()
+        alarms = {name: [] for name in ("large", "total", "unpaid", _OTHER_CURRENCY, _NUMBER_TWICE)}
+        sums, numbers = Counter(), Counter()
         for document in self.invoices:
             if document.amount > LARGE:
                 alarms["large"].append((document.name, None))
@@ -133,6 +137,12 @@ class Books:
             if document.amount > 0 and document.number not in self.paid:
                 summary = f"No payment followed payable invoice {document.number} within 1 hour"
                 alarms["unpaid"].append((document.name, summary))
+            numbers[document.number] += document.amount > 0
+            if document.amount > 0 and numbers[document.number] == 2:
+                summary = f"Count of payable invoice for Number {document.number} is 2 within 2 hours (more than 1)"
+                alarms[_NUMBER_TWICE].append((document.name, summary))
+            if document.currency != "EUR":
+                alarms[_OTHER_CURRENCY].append((document.name, None))
             before = sums[document.supplier]
             sums[document.supplier] += document.amount if document.currency == "EUR" else 0
             if before <= LIMIT < (total := sums[document.supplier]):

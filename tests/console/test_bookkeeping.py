@@ -40,6 +40,8 @@ def test_three_rules_give_the_alarms_of_lxml(site, tmp_path, monkeypatch):
         Form(user, new + "filter").save(("$Amount", "above", LARGE), name="large")
         Form(user, new + "total").save(summand="$Amount", key="$Supplier", threshold=LIMIT, window=30, name="total")
         Form(user, new + "absence").save(key="$Number", reply_key="$Payment reference", unit="h", name="unpaid")
+        for name in ("large", "total"):  # samples do not count
+            assert "has been received yet" in Form(user, f"/subscriptions/{name}").text("main")
         for document in books.published:
             site.client.portal.call(week.clock.move, timedelta(seconds=1))
             user.publish(*document)

@@ -1,10 +1,13 @@
 """Rules over a profile's named fields and over values that the user has clicked and named."""
 
+import re
 from copy import copy
+from dataclasses import replace
 from datetime import datetime
+from itertools import product
 
 import pytest
-from lxml import html
+from lxml import etree, html
 
 from sardonyx import Broker, Document
 from sardonyx.profiles import Profile
@@ -13,6 +16,7 @@ from sardonyx.service.accounts.vocabulary import Vocabulary
 from tests.console.bookkeeping import UBL, Books, invoice, variant
 from tests.console.forms import Form
 from tests.service.added_feeds.conftest import site, until
+from tests.support.shared_data import DATA, needs_data
 
 __all__ = ["site"]
 
@@ -77,7 +81,7 @@ def test_a_join_binds_the_displayed_node_of_every_field(name):
     profile = Profile.load(name)
     vocabulary = Vocabulary.of(profile)
     broker = Broker()
-    for field in vocabulary.fields.values():
+    for field in (field for field in vocabulary.fields.values() if not field.is_currency):
         query = f"SELECT <v>{{string($v)}}</v> FROM /*[{field.binding('v')}]"
         broker.register(field.label, query, language="xscl", namespaces=profile.namespaces)
     for sample in map(profile.sample, profile.samples()):
@@ -86,6 +90,19 @@ def test_a_join_binds_the_displayed_node_of_every_field(name):
             if field := vocabulary.fields.get(f"${label}"):
                 (value,) = (value for own, value in bound if own == label)
                 assert field.type != "text" or shown.startswith(value)
+
+
+@needs_data
+def test_credit_notes_have_the_type_codes_of_en_16931():
+    rules = etree.parse(DATA / "modern-filters/en16931/rules/EN16931-UBL-validation-preprocessed.sch")
+    lists = re.findall("' ([0-9 ]+) '", rules.xpath("string(//*[@id = 'BR-CL-01']/@test)"))
+    invoice_codes, credit_codes = map(str.split, lists)
+    types = ("invoice", "credit note")
+    broker = broker_of({name: Rule("filter", replace(invoices(), type=name)) for name in types})
+    for syntax, code in product(("ubl", "cii"), invoice_codes + credit_codes):
+        document, expected = invoice(syntax, "1", "A", "5", code=code), types[code in credit_codes]
+        assert broker.match(document) == [expected], code
+        assert [label.lower() for label, _ in UBL.facts(document).fields if label.lower() in types] == [expected]
 
 
 def test_rules_that_differ_in_constants_are_shared_and_indexed():
@@ -161,6 +178,27 @@ def test_the_form_says_what_counts_and_what_is_left_out(site):
     assert "2 of the last 4 documents, because it reads only the syntax <Invoice>" in form.text()
 
 
+def test_an_unreadable_date_is_reported(site):
+    user = site.start()
+    user.publish_many("in", {day: variant("paper.xml", ("2026-04-30", day)) for day in ("soon", "2026-04-29")})
+    form = Form(user, "/alerts/new?kind=filter")
+    for test in ("before", "is_not"):
+        preview = form.send(("$Issued", test, "2026-06-01")).text()
+        assert "1 of the last 2 documents, because Issued is missing or unreadable" in preview
+
+
+def test_the_second_alert_is_optional_and_its_refusal_is_shown(site):
+    operator = site.start()
+    user = site.tenant("acme", ["in"], subscriptions=3)
+    operator.publish("in", "sample", invoice("ubl", "1", "A", "5"))
+    form = Form(user, "/alerts/new?kind=total").send(summand="$Amount", threshold="9")
+    for safeguard, count in (("", 1), ("on", 2), ("on", 2)):
+        copy(form).save(safeguard=safeguard)
+        assert len(user.get("/v1/subscriptions")) == count
+    assert "Left out of the total in EUR" in user.get("/subscriptions")
+    assert "The first alert is saved" in form.send(currency="USD", do="save").text("main")
+
+
 def test_a_saved_rule_keeps_its_query_and_its_page_offers_the_wider_rule(site):
     user = site.start()
     name = f"{SUPPLIER}cac:PartyLegalEntity/cbc:RegistrationName"
@@ -221,12 +259,13 @@ def test_a_clicked_value_gets_a_name_in_sentences_and_summaries(site):
     form.send(pick="", pick_menu=click(form.page, "D7")["pick"]).send(use="yes", picked_name="Driver")
     form.save(threshold="1000", name="far")
     assert "Sum of <b>Distance :) for one Driver is above 1,000" in form.text("main")
+    user.publish("trips", "before the edit", TRACK.format("D8", "100"))
     form = Form(user, "/alerts/new?alert=far")
-    form.send(**click(form.page, "D7")).send(use="yes", picked_name="Pilot", picked_use="key").save()
+    form.send(**click(form.page, "D8")).send(use="yes", picked_name="Pilot", picked_use="key").save()
     for name in "ab":
         user.publish("trips", name, TRACK.format("D8", "1200.5"))
     (found,) = until(lambda: user.get("/v1/notifications?subscription_id=far"))
-    assert found["summary"] == "Sum of <b>Distance :) for Pilot D8 is 1,200.5 within 1 day (more than 1,000)"
+    assert found["summary"] == "Sum of <b>Distance :) for Pilot D8 is 1,300.5 within 1 day (more than 1,000)"
 
 
 def test_try_binds_the_prefixes_of_a_clicked_value(site):

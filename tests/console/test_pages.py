@@ -145,7 +145,7 @@ def test_the_answer_follows_the_query_while_it_is_typed(signed_in: Browser, serv
     query.send_keys("//cap:info[cap:severity = 'Minor'")
     signed_in.wait_for("The query cannot be used", "#verdict > .bad")
     query.send_keys("]")
-    signed_in.wait_for("This document does not match", "#verdict")
+    signed_in.wait_for("This document does not match", "#verdict > .missed")
     signed_in.wait_for('values seen of cap:severity: "Severe"', ".clauses")
     query.send_keys(Keys.BACKSPACE * 7, "Severe']")
     signed_in.wait_for("This document matches", "#verdict > .good")

@@ -20,9 +20,9 @@ class DocumentType(Settings, frozen=True):
     name: str = Field(min_length=2, max_length=40, description="A singular noun, such as `credit note`.")
     test: XPaths = Field(min_length=1, description="Absolute XPaths that such a document satisfies together.")
     default_for: tuple[_Role, ...] = Field(
-        (), description="Where the form preselects it: `filter`, `total`, `absence` (the request) or `reply`."
+        default=(), description="Where the form preselects it: `filter`, `total`, `absence` (the request) or `reply`."
     )
-    caveats: dict[_Role, str] = Field({}, description="By the same words, a sentence on what does not count.")
+    caveats: dict[_Role, str] = Field(default={}, description="By the same words, a sentence on what does not count.")
 
 
 class RuleField(Settings, frozen=True):

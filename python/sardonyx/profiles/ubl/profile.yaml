@@ -46,19 +46,19 @@ document:
     - /rsm:*/*/*/ram:SellerTradeParty/ram:Name
     - /rsm:*/rsm:ExchangedDocument/ram:ID
 
-# An invoice with one of these type codes of UNTDID 1001 is a credit note.
+# An invoice with one of these type codes is a credit note: see the rule BR-CL-01 of EN 16931.
 display:
   - label: Invoice
     path:
-      - /ubl:Invoice[not(cbc:InvoiceTypeCode[matches(., '^\s*(81|83|261|262|296|308|381|396|420|458|532)\s*$')])]/cbc:ID
-      - /rsm:*/rsm:ExchangedDocument[not(ram:TypeCode[matches(., '^\s*(81|83|261|262|296|308|381|396|420|458|532)\s*$')])]/ram:ID
+      - /ubl:Invoice[not(cbc:InvoiceTypeCode[matches(., '^\s*(81|83|261|262|296|308|381|396|420|458|502|503|532)\s*$')])]/cbc:ID
+      - /rsm:*/rsm:ExchangedDocument[not(ram:TypeCode[matches(., '^\s*(81|83|261|262|296|308|381|396|420|458|502|503|532)\s*$')])]/ram:ID
     headline: Invoice {}
     in_rules: false
   - label: Credit note
     path:
       - /ubl:CreditNote/cbc:ID
-      - /ubl:Invoice[cbc:InvoiceTypeCode[matches(., '^\s*(81|83|261|262|296|308|381|396|420|458|532)\s*$')]]/cbc:ID
-      - /rsm:*/rsm:ExchangedDocument[ram:TypeCode[matches(., '^\s*(81|83|261|262|296|308|381|396|420|458|532)\s*$')]]/ram:ID
+      - /ubl:Invoice[cbc:InvoiceTypeCode[matches(., '^\s*(81|83|261|262|296|308|381|396|420|458|502|503|532)\s*$')]]/cbc:ID
+      - /rsm:*/rsm:ExchangedDocument[ram:TypeCode[matches(., '^\s*(81|83|261|262|296|308|381|396|420|458|502|503|532)\s*$')]]/ram:ID
     headline: Credit note {}
     in_rules: false
   - label: Order
@@ -117,7 +117,7 @@ types:
   - name: invoice
     test:
       - &invoice_root /ubl:Invoice or /rsm:CrossIndustryInvoice
-      - &no_credit not((/*/cbc:InvoiceTypeCode | /*/rsm:ExchangedDocument/ram:TypeCode)[matches(., '^\s*(81|83|261|262|296|308|381|396|420|458|532)\s*$')])
+      - &no_credit not((/*/cbc:InvoiceTypeCode | /*/rsm:ExchangedDocument/ram:TypeCode)[matches(., '^\s*(81|83|261|262|296|308|381|396|420|458|502|503|532)\s*$')])
     default_for: [total, reply]
     caveats:
       filter: Credit notes do not count.
@@ -136,7 +136,7 @@ types:
         Credit notes, and invoices with nothing to pay, await no payment. A credit note does not end an invoice's
         deadline, and the invoice's own due date does not move it.
   - name: credit note
-    test: /ubl:CreditNote or (/*/cbc:InvoiceTypeCode | /*/rsm:ExchangedDocument/ram:TypeCode)[matches(., '^\s*(81|83|261|262|296|308|381|396|420|458|532)\s*$')]
+    test: /ubl:CreditNote or (/*/cbc:InvoiceTypeCode | /*/rsm:ExchangedDocument/ram:TypeCode)[matches(., '^\s*(81|83|261|262|296|308|381|396|420|458|502|503|532)\s*$')]
   - name: invoice or credit note
     test: /ubl:Invoice or /ubl:CreditNote or /rsm:CrossIndustryInvoice
     default_for: [filter]

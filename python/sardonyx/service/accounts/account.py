@@ -537,22 +537,29 @@ class Account(Queries):
         return DraftRecipient(self.references, stored, area, lambda: backtesting.alone(self, draft), budget, by_log)
 
     def backtest(
-        self, draft: Subscription, *, documents: int = 1000, area: str | None = None, payloads: bool = True
+        self,
+        draft: Subscription,
+        *,
+        documents: int = 1000,
+        area: str | None = None,
+        payloads: bool = True,
+        with_samples: bool = True,
     ) -> Backtest:
         """Which of the newest stored documents a draft would have matched, within `settings.limits`.
 
         A join gets them in their order, and matches the document of each notification. With `payloads` the matches in
-        the result have their bytes. Raises `SubscriptionError`.
+        the result have their bytes. `with_samples` includes uploaded samples. Raises `SubscriptionError`.
         """
         draft = self.complete(draft)
         with self.metered():
             select = self.recipient(draft, area).select
+            limits, streams = self.settings.limits, self.references.streams
             if draft.language == "xscl":
                 found = join_backtests.backtest(
-                    self, self.settings.limits, draft, documents, select if area else None, self.references.streams
+                    self, limits, draft, documents, select if area else None, streams, with_samples=with_samples
                 )
             else:
-                found = backtesting.backtest(self, self.settings.limits, draft, documents, select)
+                found = backtesting.backtest(self, limits, draft, documents, select, with_samples=with_samples)
         if payloads:
             return replace(found, documents=tuple(self.document(each.number) or each for each in found.documents))
         return found

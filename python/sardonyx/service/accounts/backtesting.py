@@ -88,6 +88,8 @@ def backtest(
     documents: int,
     select: Select = _all,
     is_enough: Callable[[], bool] = lambda: False,
+    *,
+    with_samples: bool = True,
 ) -> Backtest:
     """Which of the newest stored documents a draft would have matched; of its stream only, if it has one.
 
@@ -102,7 +104,8 @@ def backtest(
     unreadable = UnreadableTally(tested.index)
     scale = max(1, documents / 1000) if queries.scope.tenant is None else 1
     deadline = time.thread_time() + scale * limits.backtest_seconds
-    newest = islice(history.newest_documents(queries.store, draft.stream, queries.scope), max(documents, 0))
+    read = history.newest_documents if with_samples else history.newest_published
+    newest = islice(read(queries.store, draft.stream, queries.scope), max(documents, 0))
     for rows in _batches(newest, _BATCH_DOCUMENTS if tested.uses_lookups else 1):
         size += sum(row.size for row in rows)
         is_too_large = size > scale * limits.backtest_bytes

@@ -47,6 +47,8 @@ def backtest(
     documents: int,
     select: Select | None,
     streams: Streams,
+    *,
+    with_samples: bool = True,
 ) -> Backtest:
     """What a join would have notified, had it been registered before the newest stored documents of its streams.
 
@@ -59,7 +61,7 @@ def backtest(
     scale = max(1, documents / 1000) if queries.scope.tenant is None else 1
     deadline = time.thread_time() + scale * limits.backtest_seconds
     rows, size, cut_short = list[Any](), 0, None
-    for row in islice(_newest(queries, outline.streams), max(documents, 0)):
+    for row in islice(_newest(queries, outline.streams, with_samples=with_samples), max(documents, 0)):
         if (size := size + row.size) > scale * limits.backtest_bytes and rows:
             cut_short = "limits.backtest_bytes"
             break
@@ -119,10 +121,11 @@ def warnings(queries: Queries, limits: RequestLimits, join: Subscription) -> lis
     return [str(each) for each in blocks.trials if each.tried and not each.matched]
 
 
-def _newest(queries: Queries, streams: Sequence[str | None]) -> Iterator[Any]:
+def _newest(queries: Queries, streams: Sequence[str | None], *, with_samples: bool = True) -> Iterator[Any]:
     """The documents of some streams that joins get, newest first."""
     read = [None] if None in streams else set(streams)
-    rows = (history.newest_documents(queries.store, stream, queries.scope) for stream in read)
+    newest = history.newest_documents if with_samples else history.newest_published
+    rows = (newest(queries.store, stream, queries.scope) for stream in read)
     for row in heapq.merge(*rows, key=attrgetter("number"), reverse=True):
         if not (prefix := prefix_in(row.stream)) or row.stream != prefix + NOTICES:
             yield row

@@ -86,7 +86,7 @@ def rule_in(query: str, stream: str | None = None) -> Rule | None:
 def _commented(account: Account, comment: RuleComment, stream: str | None) -> Rule | None:
     """The rule of a comment; None if it uses a term that the form or the profile does not have."""
     documents = _commented_selection(account, comment.documents, stream)
-    replies = comment.replies and _commented_selection(account, comment.replies, stream)
+    replies = None if comment.replies is None else _commented_selection(account, comment.replies, stream)
     rule = Rule(
         documents=documents, replies=replies, **comment.model_dump(exclude={"documents", "replies", "total_unit"})
     )

@@ -67,12 +67,14 @@ def _with_currency(selection: Selection, namespaces: Namespaces) -> Selection:
     if (vocabulary := selection.vocabulary) is None or selection.currency:
         return selection
     unit_paths = [path for field in vocabulary.fields.values() if field.has_unit for path in field.unit_paths]
-    on_units = [
-        condition
-        for condition in selection.conditions
-        if (skeleton := _skeleton(selection.root, condition.path, namespaces)) is not None
-        and any(_selects_leaf(vocabulary, skeleton, path) for path in unit_paths)
-    ]
+
+    def is_unit(path: str) -> bool:
+        if (named := selection.named(path)) is not None:
+            return named.is_currency
+        skeleton = _skeleton(selection.root, path, namespaces)
+        return skeleton is not None and any(_selects_leaf(vocabulary, skeleton, unit) for unit in unit_paths)
+
+    on_units = [condition for condition in selection.conditions if is_unit(condition.path)]
     if [condition.test for condition in on_units] != ["is"]:
         return selection
     others = tuple(condition for condition in selection.conditions if condition not in on_units)

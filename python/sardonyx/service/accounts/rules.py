@@ -281,12 +281,16 @@ class Rule:
         """
         return not selection.type or bool(self._plain_paths(selection))
 
-    def currency_tests(self, selection: Selection) -> list[str]:
-        """The XPaths that test the currency of the amounts that it reads, or else of the format's first amount."""
+    def restricted_amounts(self, selection: Selection) -> list[NamedField]:
+        """The fields that must have a selection's currency: the amounts that it reads, or else the format's first."""
         if selection.vocabulary is None or not selection.currency:
             return []
         amounts = [named for named in selection.vocabulary.fields.values() if named.has_unit]
-        used = [named for named in amounts if named in self._named_fields(selection)] or amounts[:1]
+        return [named for named in amounts if named in self._named_fields(selection)] or amounts[:1]
+
+    def currency_tests(self, selection: Selection) -> list[str]:
+        """The XPaths that test for a selection's currency."""
+        used = self.restricted_amounts(selection)
         return list(dict.fromkeys(f"{named.unit} = {literal(selection.currency)}" for named in used))
 
     def number_of(self, named: NamedField) -> str:

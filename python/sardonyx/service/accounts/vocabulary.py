@@ -33,6 +33,8 @@ class NamedField:
     unit_paths: tuple[str, ...] = ()
     repeats: bool = False
     caveat: str = ""
+    is_currency: bool = False
+    """Whether it is the unit of another field. Only conditions can use it."""
 
     @property
     def has_unit(self) -> bool:
@@ -42,7 +44,7 @@ class NamedField:
     @property
     def can_be_key(self) -> bool:
         """Keys are compared as texts, but two syntaxes may write one number or date differently."""
-        return self.type == "text" or len(self.paths) == 1
+        return (self.type == "text" or len(self.paths) == 1) and not self.is_currency
 
     @property
     def nodes(self) -> str:
@@ -110,9 +112,17 @@ class Vocabulary:
             fields[NAMED + extra.label] = NamedField(
                 extra.label, extra.path, repeats=extra.repeats, caveat=extra.caveat
             )
+        for amount in [named for named in fields.values() if named.has_unit]:
+            if all(named.paths != amount.unit_paths for named in fields.values()):
+                label = f"Currency of {amount.label}" if f"{NAMED}Currency" in fields else "Currency"
+                fields[NAMED + label] = NamedField(label, amount.unit_paths, is_currency=True)
         marks = profile.document.root or profile.document.id
         types = profile.types or (DocumentType(name="document", test=(_any_of(marks),)),)
         return cls(profile, fields, {entry.name: entry for entry in types}) if fields else None
+
+    def currency_of(self, amount: NamedField) -> str:
+        """The key in `fields` of an amount's currency."""
+        return next(name for name, named in self.fields.items() if named.paths == amount.unit_paths)
 
     def default_type(self, role: str) -> str:
         """The type that the form preselects for a kind of rule, or for a `reply`."""

@@ -25,6 +25,7 @@ from sardonyx.service.accounts.backtesting import alone, cautions
 from sardonyx.service.accounts.names import is_named_after, name_of_words
 from sardonyx.service.accounts.plain_words import is_always_true, words_of
 from sardonyx.service.accounts.rule_queries import rule_of
+from sardonyx.service.accounts.rule_safeguards import save_safeguard
 from sardonyx.service.accounts.rule_widening import widened
 from sardonyx.service.accounts.rules import Rule
 from sardonyx.service.accounts.searches import Formats, read_words, surprises
@@ -82,6 +83,8 @@ class Fields:
     """The subscription that is being changed."""
     drop_state: str = ""
     """Not empty once the user has agreed that a changed join starts with an empty state."""
+    safeguard: str = ""
+    """Not empty to save the second alert of `rule_safeguards` too, where the form offers it."""
     rule: RuleFields | None = None
     """None for an alert that looks for words."""
 
@@ -145,6 +148,8 @@ def router(pages: Pages) -> APIRouter:
                     name = await alerts.save(account, alert, target, fields.changes, replaces=True, display_name=shown)
                 else:
                     name = await alerts.save(account, alert, target, fields.name)
+                if isinstance(alert, Rule) and form.wants_safeguard(fields):
+                    await save_safeguard(account, alert, target)
         except SardonyxError as error:
             return await asyncio.to_thread(form.page, request, fields, error)
         return RedirectResponse(place("subscriptions", name), 303)
@@ -171,7 +176,7 @@ class Form:
 
     def new(self, words: str, stream: str, preferred: str) -> Fields:
         """The fields of a new alert. Whoever has only one address need not type it again."""
-        fields = Fields(words, stream, once="on")
+        fields = Fields(words, stream, once="on", safeguard="on")
         if self._account.tenant_id is not None and not stream:
             fields.stream = next(iter(self._streams()), "")
         channels = [preferred] if preferred in self._channels() else list(self._channels())
@@ -195,6 +200,7 @@ class Form:
             once="on" if alert.is_once else "",
             name="" if is_named_after(known.shown_name, alert.words) else known.shown_name,
             changes=name,
+            safeguard="on" if widen else "",
             rule=RuleFields.saved(proposed) if isinstance(proposed, Rule) else None,
         )
         endpoint = None if known.endpoint is None else self._account.endpoint(known.endpoint)
@@ -233,6 +239,10 @@ class Form:
                 raise InvalidFieldError("type the address to send to")
             return alert, replace(target, channel=name, recipient=fields.address if takes_recipient else None)
         return alert, replace(target, endpoint=name or None)
+
+    def wants_safeguard(self, fields: Fields) -> bool:
+        """Whether the form has offered a second alert, and the user has accepted it. Call `read` first."""
+        return bool(fields.safeguard) and self._rule_form is not None and self._rule_form.offers_safeguard
 
     def display_name(self, fields: Fields, alert: Alert | Rule) -> str | None:
         """The `display_name` to register a changed alert with. An empty field names the alert after its words."""

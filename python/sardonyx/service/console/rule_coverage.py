@@ -43,11 +43,11 @@ def coverage_of(account: Account, known: StoredSubscription) -> Coverage | None:
     coverage = Coverage(rule.caveats)
     with suppress(SardonyxError):  # the page must open for a throttled tenant too, and its backtest says why
         coverage.is_outdated = rule.query.split() != known.subscription.query.split()
-        coverage.gaps = gaps_of(account, rule) if known.is_active else []
+        coverage.gaps = gaps_of(account, rule, with_samples=False) if known.is_active else []
     return coverage
 
 
-def gaps_of(account: Account, rule: Rule) -> list[Gap]:
+def gaps_of(account: Account, rule: Rule, *, with_samples: bool = True) -> list[Gap]:
     """The gaps among the documents that a backtest reads. It blocks, and raises the errors of a backtest."""
     wider, gaps = widened(account, rule), []
     for selection, wide in zip(rule.selections, wider.selections, strict=True):
@@ -63,11 +63,11 @@ def gaps_of(account: Account, rule: Rule) -> list[Gap]:
             for reason, query in {"": " | ".join(queries.values()), **queries}.items()
         }
         # Usually there is no gap, and one backtest of all queries together shows that.
-        if queries and account.backtest(drafts.pop(""), payloads=False).matched:
+        if queries and account.backtest(drafts.pop(""), payloads=False, with_samples=with_samples).matched:
             gaps += [
                 Gap(reason, found, reason == other_syntax and not wider.is_bound_to_root(wide))
                 for reason, draft in drafts.items()
-                if (found := account.backtest(draft, payloads=False)).matched
+                if (found := account.backtest(draft, payloads=False, with_samples=with_samples)).matched
             ]
     return gaps
 
@@ -82,9 +82,14 @@ def _gap_queries(rule: Rule, selection: Selection) -> Iterator[tuple[str, str]]:
         yield reason, f"/*[local-name() = ({', '.join(envelopes)})]"
     if in_currency := " or ".join(rule.currency_tests(selection)):
         yield f"the currency is not {selection.currency}", f"{documents}[not({in_currency})]"
-    compared = (path for path, test, _ in selection.conditions if TESTS[test].operand in ("number", "day"))
+    compared = (
+        path
+        for path, test, _ in selection.conditions
+        if (operand := TESTS[test].operand) and (known := selection.named(path)) and {operand, known.type} != {"text"}
+    )
     for path in (selection.key, rule.summand, *compared):
         if (named := selection.named(path)) is not None and not named.repeats:
-            # An unreadable date is an error, which the rule's own backtest reports.
             readable = f"string({rule.number_of(named)}) != 'NaN'" if named.type == "number" else named.nodes
+            if named.type in ("date", "time"):  # a predicate drops the node if the cast fails
+                readable = f"self::*[exists(sx:parse-dateTime({named.time_text}))]"
             yield f"{named.label} is missing or unreadable", f"{documents}[not({readable})]"

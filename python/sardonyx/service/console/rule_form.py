@@ -95,6 +95,13 @@ class RuleForm:
         return request != reply and ("invoice" in request or "payment" in reply)
 
     @property
+    def offers_safeguard(self) -> bool:
+        """Whether the form offers the second alert of `rule_safeguards`."""
+        if self.fields.kind == "absence":
+            return self.awaits_payment and self.samples[""].vocabulary is not None
+        return self.fields.kind == "total" and bool(self.samples[""].units)
+
+    @property
     def is_about_articles(self) -> bool:
         """Whether the rule, finished or not, filters the entries of feeds."""
         return self.fields.kind == "filter" and label_of(self.fields.documents.root) in FEED_ROOTS

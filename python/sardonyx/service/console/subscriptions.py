@@ -50,7 +50,7 @@ def _backtest(account: Account, known: StoredSubscription) -> tuple[Backtest | N
     if known.suspended_at is not None:
         return None, None
     try:
-        backtest = account.backtest(known.subscription, area=known.area, payloads=False)
+        backtest = account.backtest(known.subscription, area=known.area, payloads=False, with_samples=False)
         return backtest, why_none(account, known.subscription, known.area, backtest)
     except ThrottledError as error:
         return None, f"No backtest: {error}"
