@@ -97,12 +97,12 @@ class Browser:
         """What the browser complained of since the last time."""
         return [entry["message"] for entry in self.driver.get_log("browser")]
 
-    def faults(self, rule: str | None = None) -> list[str]:
-        """What people with other eyes, ears or hands could not use, by one rule of axe or all."""
+    def faults(self) -> list[str]:
+        """What people with other eyes, ears or hands could not use, according to axe."""
         if not self.driver.execute_script("return 'axe' in window"):
             self.driver.execute_script(Axe().axe_script)
         # Describing the elements that pass would take longer than checking them.
-        options = {"resultTypes": ["violations"]} | ({} if rule is None else {"runOnly": [rule]})
+        options = {"resultTypes": ["violations"]}
         found = self.driver.execute_async_script(_RUN_AXE, options)
         assert isinstance(found, list), found
         return [f"{fault['id']}: {fault['help']}: {fault['nodes'][0]['html'][:200]}" for fault in found]

@@ -85,17 +85,22 @@ def signed_in(_session: None, browser: Browser) -> Browser:
     return browser
 
 
-@pytest.mark.parametrize("name", PAGES)
+def themed_pages() -> Iterator[object]:
+    """The tiers check each page in one theme, which is that of its picture. The soak checks the other theme."""
+    for name in PAGES:
+        is_dark = name in ("try", "document", "documents", "endpoint", "dead-letters", "sources", "channels")
+        yield name, "dark" if is_dark else "light"
+        yield pytest.param(name, "light" if is_dark else "dark", marks=pytest.mark.soak)
+
+
+@pytest.mark.parametrize(("name", "theme"), list(themed_pages()))
 def test_a_page_is_usable_for_everybody_in_light_and_dark(
-    signed_in: Browser, service: Process, picture: Callable[[str], None], name: str
+    signed_in: Browser, service: Process, picture: Callable[[str], None], name: str, theme: str
 ) -> None:
+    signed_in.set_theme(theme)
     signed_in.open(service.url + PAGES[name])
-    for theme in ("dark", "light"):
-        signed_in.set_theme(theme)
-        # Only colours differ between the two.
-        assert signed_in.faults("color-contrast" if theme == "dark" else None) == []
-        if theme == "light" or name == "try":
-            picture(f"{name}-dark" if theme == "dark" else name)
+    assert signed_in.faults() == []
+    picture(f"{name}-dark" if theme == "dark" else name)
     signed_in.set_width(390)
     assert signed_in.cut_off() == []
     expected = ["404 (Not Found)"] if name == "problem" else []

@@ -113,6 +113,7 @@ def made(monkeypatch):
 
 @on_both
 @pytest.mark.parametrize("has_tenants", [False, True])
+@pytest.mark.combinations_in_soak
 def test_columns_are_answered_and_stored_as_objects_are(site, request, monkeypatch, made, has_tenants):
     def run(site):
         operator = site.start(SimulatedClock(), streams={"shop": {}}, broker={"limits": {"document_bytes": 50_000}})

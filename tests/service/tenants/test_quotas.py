@@ -67,6 +67,7 @@ def test_a_query_that_is_too_costly_on_stored_documents_is_refused(site):
 @on_both
 @pytest.mark.parametrize("way", ["one by one", "in bulk", "delayed", "beside a join"])
 @pytest.mark.usefixtures("only_settle")
+@pytest.mark.combinations_in_soak
 def test_the_cause_is_suspended_and_nobody_else_loses_a_notification(site, way):
     operator = site.start(**SMALL)
     victims, hog = [operator, *(site.tenant(name) for name in "ac")], site.tenant("b")
