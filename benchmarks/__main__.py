@@ -62,7 +62,7 @@ BENCHMARKS = {
     "once": "CPU time of publishing with `once_per` and a million live keys, beside publishing without it",
     "documents": "CPU time of the page Documents with ten times the invoices, and what its index adds to publishing",
     "pages": "CPU time of the lists of matches with 300,000 notifications beside 30,000, on SQLite and PostgreSQL",
-    "endpoints": "CPU time of the service with 10,000 endpoints: start-up, metrics, overview, keys, publishing",
+    "endpoints": "CPU time of the service with 10,000 endpoints: start-up, metrics, first page, keys, publishing",
     "fan_out": "CPU time and memory of importing webhooks and of one alert to all, beside a bare aiohttp client",
     "tenants": "CPU time of publishing with 10,000 tenants, and beside one with costly filters and an endless join",
     "lookups": "CPU time of a store whose filters all use one look-up, beside the same filters with a constant",

@@ -118,7 +118,7 @@ async def measure(folder: Path, pythons: Sequence[str], customers: int, rounds: 
             await each.request("GET", "/readyz")
         report("start-up", [[await each.cpu_when_idle() * 1000 for each in running]])
         await compare("/metrics", lambda each: each.request("GET", "/metrics"), 0.1)
-        await compare("overview page", lambda each: each.request("GET", "/health"), 0.1)
+        await compare("first page", lambda each: each.request("GET", "/"), 0.1)
         await compare("new key", lambda each: each.request("POST", "/v1/keys", json={"name": "k", "scopes": ["read"]}))
         await compare("publish and deliver to one", lambda each: deliver(each, "0", 1), 1)
         await compare("publish and deliver to all", lambda each: deliver(each, "all", customers), times=1)

@@ -1,5 +1,6 @@
 """The states of alerts, their charts, and the faults on the page Health."""
 
+import shutil
 from datetime import UTC, datetime, timedelta
 from decimal import Decimal
 
@@ -8,12 +9,16 @@ import sqlalchemy as sa
 from lxml import html
 
 from sardonyx.service.accounts import standings
+from sardonyx.service.console import alert_list, faults
 from sardonyx.store import tables
 from sardonyx.store.service import histograms
+from tests.service.channels.alerts import until
+from tests.service.channels.conftest import mailbox
+from tests.service.conftest import stop_jobs
 from tests.service.tenants.conftest import on_both, site
 from tests.support.invoices import dated_invoice
 
-__all__ = ["site"]
+__all__ = ["mailbox", "site"]
 
 NOON = datetime(2026, 5, 1, 12, tzinfo=UTC)
 
@@ -37,7 +42,7 @@ def test_the_state_of_an_alert_includes_delivery(site):
         "!delivery paused": {"paused_at": NOON, "paused_reason": "a user paused it"},
         "…awaiting confirmation": {"confirmation": "pending"},
         "✕confirmation not sent": {"confirmation": "unsent"},
-        "○unsubscribed": {"confirmation": "unsubscribed"},
+        "!unsubscribed": {"confirmation": "unsubscribed"},
     }
     for number, values in enumerate(endpoints.values()):
         user.ok("PUT", f"/v1/endpoints/e{number}", {"url": f"http://127.0.0.1:9/{number}?token=x"})
@@ -61,7 +66,8 @@ def test_each_fault_is_shown_once_with_a_remedy(site):
     assert texts(user, "/", "//nav/a") == ["Alerts", "Documents", "Sources", "Health", "Settings"]
     user.ok("PUT", "/v1/endpoints/erp", {"url": "http://127.0.0.1:9/erp"})
     change(site, tables.endpoint, {}, paused_at=NOON, failing_since=NOON, paused_reason="it answered 410")
-    attempt = {"first_notification": 1, "last_notification": 1, "attempted_at": NOON, "duration_ms": 1, "status": 503}
+    now = datetime.now(UTC)  # retention deletes old attempts
+    attempt = {"first_notification": 1, "last_notification": 1, "attempted_at": now, "duration_ms": 1, "status": 503}
     with site.service.store.writing() as connection:
         connection.execute(sa.insert(tables.source).values(source_id="in", stream="s", error="it is gone", failures=1))
         connection.execute(sa.insert(tables.attempt), 24 * [{"endpoint": "erp", **attempt}])
@@ -83,6 +89,59 @@ def test_each_fault_is_shown_once_with_a_remedy(site):
     assert "4 problems need attention" in user.get("/")
     (line,) = texts(user, "/endpoints/erp", "//*[@class = 'attempts']/li")
     assert "24 times" in line
+
+
+def test_an_alert_is_not_active_if_its_first_message_could_not_leave(site, mailbox, monkeypatch):
+    stop_jobs(monkeypatch, "reporting conditions")
+    operator, user = site.start(channels={"mail": {"url": mailbox.url()}}), site.tenant("acme")
+    user.ok("PUT", "/v1/endpoints/e", {"url": "http://127.0.0.1:9"})
+    user.subscribe("s", "/b", endpoint="e")
+    change(site, tables.endpoint, {}, channel="mail", recipient="ana@example.org")
+    assert texts(user, "/", "//td[2]") == ["✓active"]
+    service = site.service.stages.publishing.conditions.about()
+    service.begin("delivery-held", "a transaction is open")
+    assert texts(user, "/", "//td[2]") == ["✕delivery held"]
+    service.end("delivery-held")
+    site.start(channels={"mail": {"url": mailbox.url(), "tenants": []}})
+    assert texts(user, "/", "//td[2]") == texts(operator, "/", "//td[2]") == ["✕no channel"]
+    assert texts(user, "/endpoints/e", "//h1/../span") == ["✕no channel"]
+    assert texts(user, "/health", "//h3") == ["The channel mail cannot be used"]
+    assert texts(site.tenant("other"), "/health", "//h3") == []
+    site.start()
+    assert texts(operator, "/health", "//h3") == ["The channel mail cannot be used"]
+
+
+@on_both
+def test_a_refusal_is_shown_until_the_next_match(site, monkeypatch):
+    monkeypatch.setattr(alert_list, "RECENT", -timedelta(hours=1))
+    user = site.start()
+    user.subscribe("s", "/a")
+    user.publish("shop", "a", "<a/>")
+    with site.service.store.writing() as connection:
+        letter = {"subscription_id": "s", "kind": "refused_by_endpoint", "message": "too large"}
+        connection.execute(sa.insert(tables.dead_letter).values(letter))
+    assert texts(user, "/", "//td[2]") == ["✕message refused"]
+    change(site, tables.dead_letter, {}, refused_at=datetime.now(UTC) - timedelta(hours=1))
+    assert texts(user, "/", "//td[2]") == ["✓active"]
+
+
+def test_an_alert_whose_deadlines_wait_says_so(site, tmp_path):
+    (folder := tmp_path / "in").mkdir()
+    user = site.start(streams={"bank": {"sources": [{"folder": folder, "every_seconds": 1}]}})
+    user.subscribe("late", "shop/bill->a NOT FOLLOWED BY{a = b, 1 h} bank/paid->b", language="xscl")
+    user.subscribe("other", "/bill")
+    shutil.rmtree(folder)
+    folder.write_text("not a folder")
+    until(lambda: texts(user, "/", "//td[2]") == ["!waiting for a source", "✓active"])
+
+
+def test_dead_letters_stay_on_the_page_when_they_are_gone_or_displaced(site, monkeypatch):
+    user = site.start()
+    user.refused(422, "PUT", "/v1/streams/s/documents/a", "<a>")
+    site.service.stages.publishing.conditions.about().event("dead-letters", "it has 9 GB", cause="limit")
+    assert texts(user, "/health", "//details//h3") == ["Documents are too large"]
+    monkeypatch.setattr(faults, "MANY", 1)
+    assert texts(user, "/health", "//main/ul//h3") == ["Documents are not well formed XML", "Documents are too large"]
 
 
 @on_both
@@ -138,6 +197,30 @@ def test_a_total_shows_how_near_each_key_is(site, monkeypatch, having, expected)
     for action in ("pause", "resume"):
         user.ok("POST", f"/v1/subscriptions/t/{action}")
         assert "<meter" not in user.get("/subscriptions/t")
+
+
+@pytest.mark.parametrize("has_tenant", [False, True])
+def test_totals_do_not_silently_differ_from_the_join(site, has_tenant):
+    def publish(stream, hours):
+        when = {"timestamp": (datetime.now(UTC) - timedelta(hours=hours)).isoformat()}
+        operator.ok("PUT", f"/v1/streams/{stream}/documents/{hours}", f"<a>{hours}</a>", params=when)
+
+    def shown(name):
+        path = f"/subscriptions/{name}"
+        return texts(user, path, "//*[@class = 'standings']//b"), "are incomplete" in user.get(path)
+
+    operator = site.start(streams={"shop": {"keep_days": 1}})
+    user = site.tenant("acme", streams=("shop", "old")) if has_tenant else operator
+    user.subscribe("source", "SELECT <a/> FROM shop/b PUBLISH derived", language="xscl")
+    for stream in ("shop", "old", "derived"):
+        user.subscribe(stream, f"{stream}/a GROUP{{30 h}} HAVING count() > 5", language="xscl")
+    for stream, hours in (("old", 100), ("shop", 0), ("shop", 20)):
+        publish(stream, hours)
+    assert shown("shop") == (["1"], False), "the second document was late"
+    assert shown("old") == ([], True)
+    assert "How near" not in user.get("/subscriptions/derived")
+    change(site, tables.subscription, {}, changed_at=datetime.now(UTC) - timedelta(days=2))
+    assert shown("shop") == (["1"], True), "the window outlasts retention"
 
 
 def test_an_open_deadline_has_the_title_of_its_document(site):

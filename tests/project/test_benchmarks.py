@@ -87,7 +87,7 @@ def test_transformations_in_tiny_sizes(tmp_path: Path) -> None:
 @pytest.mark.soak
 def test_endpoints_in_tiny_sizes(tmp_path: Path) -> None:
     figures = asyncio.run(endpoints.measure(tmp_path, [sys.executable], customers=5, rounds=1, seconds=0.005))
-    assert {"/metrics", "overview page", "new key", "publish and deliver to all"} < {each.name for each in figures}
+    assert {"/metrics", "first page", "new key", "publish and deliver to all"} < {each.name for each in figures}
 
 
 def test_plans_in_sql_agree() -> None:

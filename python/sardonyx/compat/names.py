@@ -74,7 +74,7 @@ NAMES: dict[str, dict[str, tuple[str, str]]] = {
     "sardonyx.service.tenants.quotas": _moved("service.tenants.throttle", "Throttle ThrottledError"),
     "sardonyx.service.sources": _adapted("sources", run="create_app"),
     "sardonyx.service.summary": {
-        **_moved("store.service.activity", "Activity activity"),
+        **_adapted("activity", Activity="the route /metrics", activity="the route /metrics"),
         **_moved("store.records", "SourceState"),
         "brought": ("store.service.activity:batch_sizes", "sardonyx.store.service.activity.batch_sizes"),
         "sources": ("store.reading.queries:Queries.sources", "Service.sources"),

@@ -192,7 +192,7 @@ def test_the_service_says_where_its_subscriptions_are_in_force(tmp_path, cluster
         client.put("/v1/subscriptions/second", json={"query": "/second"}).raise_for_status()
         assert client.get("/v1/site").json()["in_force"] is False
         until(lambda: client.get("/v1/site").json()["not_in_force_at"] == [b], "the stopped site alone")
-        assert f"not yet in force at {b}." in client.get("/health").text
+        assert f"not yet in force at {b}<" in client.get("/health").text
 
 
 def test_a_transformation_that_is_edited_in_an_outage_gets_the_waiting_document(tmp_path, cluster):

@@ -79,7 +79,7 @@ def test_no_statement_per_endpoint(tmp_path, request, dialect):
 
     with statements_on_endpoints(service) as statements:
         asyncio.run(run())
-    assert len(statements) == 7  # start-up, metrics, the totals; sizes and rows for the page and for the list
+    assert len(statements) == 8  # start-up, metrics, totals, channels; sizes and rows for the page and for the list
 
 
 def test_pages_of_the_api(service, client):

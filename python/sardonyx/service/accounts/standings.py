@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import time
 from dataclasses import dataclass, replace
-from datetime import timedelta
+from datetime import UTC, datetime, timedelta
 from decimal import Decimal, InvalidOperation
 from typing import NamedTuple
 from xml.etree.ElementTree import fromstring
@@ -22,7 +22,7 @@ from sardonyx.service.accounts.backtesting import alone, holding
 from sardonyx.service.joins.details.rule_comments import without_comment
 from sardonyx.store.reading import history
 from sardonyx.store.records import StoredSubscription
-from sardonyx.store.service.activity import resumed_at
+from sardonyx.store.service.activity import resumed_at, untimely_documents
 
 __all__ = ["Standing", "Standings", "standings_of"]
 
@@ -46,17 +46,23 @@ class Standings:
     key_count: int
     threshold: Decimal
     is_partial: bool
-    """Whether a limit or an error has left out some documents or keys."""
+    """Whether the join may have counted documents or keys that are left out here."""
 
 
 def standings_of(account: Account, known: StoredSubscription) -> Standings | None:
     """The totals of the documents in the current window that have arrived since a subscription was saved or resumed.
 
-    None unless it is an active total over one block, whose query ends with its only comparison.
+    None unless it is an active total over one block of stored documents, whose query ends with its only comparison.
     It blocks, within the limits of a backtest. Raises `SubscriptionError` and `QuotaError`.
     """
     join, name = known.subscription, known.subscription.subscription_id
     if join.language != "xscl" or not known.is_active or known.area:
+        return None
+    stored_id, publishing = account.scope.stored(name), account.stages.publishing
+    if (running := publishing.deadlines.find(stored_id)) is None:
+        return None
+    owner, _, running_outline = running
+    if running_outline.reads_derived:
         return None
     join = replace(join, query=without_comment(join.query))
     with account.metered():
@@ -72,7 +78,11 @@ def standings_of(account: Account, known: StoredSubscription) -> Standings | Non
         engine = JoinEngine(index, settings.joins.for_core(), settings.limits.cost_limit)
         reception, window = Reception(settings.joins, is_replay=True), timedelta(microseconds=outline.window_us)
         saved_at = max(known.changed_at, resumed_at(account, name) or known.changed_at)
-        deadline, size, is_partial = time.thread_time() + limits.backtest_seconds, 0, False
+        period = min(window, now - saved_at)
+        is_partial = _outlasts_retention(account, outline.streams[0], period)
+        refused = untimely_documents(account, stored_id, owner, now - period)
+        deadline, size = time.thread_time() + limits.backtest_seconds, 0
+        newest = datetime.min.replace(tzinfo=UTC)
         for count, row in enumerate(history.newest_published(account.store, outline.streams[0], account.scope)):
             if row.received_at < saved_at or now - row.received_at > window:
                 break
@@ -83,17 +93,29 @@ def standings_of(account: Account, known: StoredSubscription) -> Standings | Non
             ):
                 is_partial = True
                 break
-            if now - (row.timestamp or row.received_at) <= window:
-                with holding(row.size):
-                    payload = row.payload or history.payload_of(account.store, row.number) or b""
-                    arrived = reception.receive([Document(str(row.number), payload, row.stream or None, now)], now)
-                    is_partial |= bool(engine.join(arrived).objects(arrived).dead_letters)
+            if row.number in refused:
+                continue
+            newest = max(newest, timestamp := row.timestamp or row.received_at)
+            if now - timestamp > window:
+                is_partial |= newest - timestamp <= window  # the join's clock may be as far behind as its documents
+                continue
+            with holding(row.size):
+                payload = row.payload or history.payload_of(account.store, row.number) or b""
+                arrived = reception.receive([Document(str(row.number), payload, row.stream or None, now)], now)
+                is_partial |= bool(engine.join(arrived).objects(arrived).dead_letters)
         now_us = to_microseconds(now)
         fired = engine.advance(now_us + 1, now_us, limit=_KEYS).objects(now_us)
         found = [standing for standing in map(_standing, fired.notifications) if standing is not None]
     found.sort(key=lambda standing: (standing.total if "<" in operator else -standing.total, standing.key))
     is_partial |= len(fired) >= _KEYS or len(found) < len(fired)
     return Standings(found[:_SHOWN], len(found), Decimal(threshold), is_partial)
+
+
+def _outlasts_retention(account: Account, stream: str | None, period: timedelta) -> bool:
+    """Whether retention may have deleted documents of the last `period`, in one stream or else in any."""
+    keep_days = account.stages.publishing.population.keep_days
+    limits = (keep_days.get(name) for name in (account.streams if stream is None else [stream]))
+    return any(days is not None and days < period / timedelta(days=1) for days in limits)
 
 
 def _standing(notification: Notification) -> Standing | None:

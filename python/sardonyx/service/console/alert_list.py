@@ -20,12 +20,12 @@ from sardonyx.service.accounts.sources import may_add
 from sardonyx.service.console.charts import SMALL_CHART_ROWS, RangeName, TimeAxis, axis_of
 from sardonyx.service.console.faults import RECENT, faults_of
 from sardonyx.service.console.rendering import Pages, route_class
-from sardonyx.service.console.states import State, alert_state, endpoints_named
+from sardonyx.service.console.states import State, alert_state, delivery_state, endpoints_named
 from sardonyx.service.console.summary import streams
 from sardonyx.service.service import Service
 from sardonyx.store.records import EndpointState, StoredSubscription
 from sardonyx.store.scope import NOTICES
-from sardonyx.store.service.activity import last_failures
+from sardonyx.store.service.activity import Failures, last_failures
 from sardonyx.store.service.delivery import readers
 from sardonyx.store.service.histograms import Histogram, of_matches
 from sardonyx.store.service.matches import Matches, matches_of
@@ -52,12 +52,22 @@ def rows_of(account: Account, found: list[StoredSubscription], axis: TimeAxis, l
     names = [known.subscription.subscription_id for known in found]
     histories = of_matches(account, axis.starts, names, limit)
     stops = readers.stopped(account.store, [account.scope.stored(name) for name in names])
-    failures, rows = last_failures(account, account.clock.now() - RECENT), []
+    failures, since, rows = last_failures(account, names), account.clock.now() - RECENT, []
+    has_outage = any(known.subscription.language == "xscl" for known in found) and bool(account.deadlines().held)
     for known in found:
         name, endpoint = known.subscription.subscription_id, endpoints.get(known.endpoint or "")
         matches = counts.get(known.number, Matches(known.match_count, known.last_matched_at))
+        delivery = None if endpoint is None else delivery_state(account, endpoint)
+        deadlines = account.pending(name, 0) if has_outage else None
+        is_stopped, is_held = account.scope.stored(name) in stops, deadlines is not None and bool(deadlines.held)
         state = alert_state(
-            known, matches, endpoint, failures.get(name), is_stopped=account.scope.stored(name) in stops
+            known,
+            matches,
+            delivery,
+            failures.get(name, Failures()),
+            since=since,
+            is_stopped=is_stopped,
+            is_held=is_held,
         )
         rows.append(Row(known, state, matches, histories[name], endpoint))
     return rows
@@ -107,8 +117,10 @@ def router(service: Service, pages: Pages) -> APIRouter:
         found, is_last = next(parts)
         following = found[:_ROWS][-1].number if len(found) > _ROWS or not is_last else None
         is_search = bool(q or stream or suspended)
-        # The page Health manages the subscription to notices.
-        shown = [known for known in found[:_ROWS] if is_search or not notices.is_for_address(known)]
+        # The page Health manages the subscription to notices, but cannot resume it.
+        shown = [
+            known for known in found[:_ROWS] if is_search or not (known.is_active and notices.is_for_address(known))
+        ]
         faults = [] if is_search or after else faults_of(account)[0]
         if not (shown or is_search or after or following):
             return pages(request, "first-steps.html", faults=faults, **first_steps(account, request))

@@ -12,10 +12,13 @@ from datetime import datetime, timedelta
 from sardonyx.service.accounts import notices, sources
 from sardonyx.service.accounts.account import Account
 from sardonyx.service.console.rendering import counted, place
-from sardonyx.service.console.states import address_of, delivery_state
+from sardonyx.service.console.states import NO_CHANNEL, address_of, can_use_channel, delivery_state
 from sardonyx.service.notices.condition_texts import readable_sizes
 from sardonyx.service.notices.conditions import KINDS
 from sardonyx.service.notices.remedies import CONDITION_REMEDIES, letter_kind
+from sardonyx.store.reading.queries import MANY
+from sardonyx.store.records import Cause
+from sardonyx.store.service.activity import channels_in_use
 
 __all__ = ["RECENT", "Entry", "faults_of"]
 
@@ -25,6 +28,7 @@ _LISTED = 10
 """Recipients, alerts or outages that are listed one by one."""
 _ERRORS = ("source-failing", "source-stuck", "endpoint-loss", "disk-full", "delivery-held", "store-rewound")
 _REMEDIES = CONDITION_REMEDIES | {
+    "dead-letters": "Review the dead letters.",
     "stream-warning": "Look at the stream's latest documents, and tell their sender if they are wrong.",
     "source-warning": "Check what the source delivers, and its settings.",
 }
@@ -49,18 +53,20 @@ class Entry:
 
 def faults_of(account: Account) -> tuple[list[Entry], list[Entry]]:
     """The faults that need attention, errors first, and the earlier faults of the last week. It blocks."""
-    current = {
-        key: entry for find in (_recipients, _alerts, _sources, _streams, _letters) for key, entry in find(account)
-    }
-    earlier, now, conditions = [], account.clock.now(), notices.faults(account, with_new=True)
-    for condition in conditions:
-        key = (condition.kind, condition.subject, condition.stream)
-        if condition.kind == "dead-letters":
+    causes, now = account.causes(), account.clock.now()
+    current = {key: entry for find in (_recipients, _alerts, _sources, _streams) for key, entry in find(account)}
+    current.update(_letters(causes, now))
+    has_all_letters, earlier = sum(cause.count for cause in causes) < MANY, []
+    for condition in notices.faults(account, with_new=True):
+        is_letters = condition.kind == "dead-letters"
+        key: _Key = (
+            (condition.kind, condition.title) if is_letters else (condition.kind, condition.subject, condition.stream)
+        )
+        if is_letters and key in current:
             # Only the advice about a stream's clock has a stream. Newer dead letters must not displace that advice.
-            late = current.get(("dead-letters", "late_document"))
-            if condition.stream and late is not None and late.details[0][:200] not in condition.text:
-                late.details.append(condition.text)
-        elif not condition.is_recent(now):
+            if condition.stream and current[key].details[0][:200] not in condition.text:
+                current[key].details.append(condition.text)
+        elif not condition.is_recent(now) or (is_letters and has_all_letters):  # or they were retried or deleted
             earlier.append(_entry(condition, is_over=True))
         elif key in current:
             entry = current[key]
@@ -72,11 +78,22 @@ def faults_of(account: Account) -> tuple[list[Entry], list[Entry]]:
     return sorted(current.values(), key=lambda entry: entry.tone != "bad"), earlier
 
 
+def _is_lost(account: Account, channel: str) -> bool:
+    if account.tenant_id is None:  # the operator also sees channels that only tenants may use
+        return account.stages.channels.get(channel) is None
+    return not can_use_channel(account, channel, account.tenant_id)
+
+
 def _recipients(account: Account) -> Iterator[tuple[_Key, Entry]]:
+    lost = [name for name in channels_in_use(account) if _is_lost(account, name)]
+    for channel in lost:
+        title, action = f"The channel {channel} cannot be used", ("List its recipients", place("endpoints", q=channel))
+        problem = None if account.tenant_id else account.stages.channels.problems.get(channel)
+        yield ("channel", channel), Entry("bad", title, [problem] if problem else [], NO_CHANNEL.remedy, action)
     found = account.endpoints(only_unhealthy=True, limit=_LISTED + 1)
     for endpoint in found[:_LISTED]:
-        name, state = endpoint.endpoint_id, delivery_state(endpoint)
-        if state.tone == "quiet":
+        name, state = endpoint.endpoint_id, delivery_state(account, endpoint)
+        if endpoint.channel in lost:
             continue
         reason = endpoint.paused_reason or next(
             (last.answer or f"it answered {last.status}" for last in account.attempts(name, 1)), None
@@ -136,15 +153,15 @@ def _streams(account: Account) -> Iterator[tuple[_Key, Entry]]:
         yield ("stream-warning", stream, stream), Entry("warn", title, [found.last.warning or ""], remedy, action)
 
 
-def _letters(account: Account) -> Iterator[tuple[_Key, Entry]]:
-    for cause in account.causes():
-        if account.clock.now() - (last := cause.newest).refused_at < RECENT:
+def _letters(causes: list[Cause], now: datetime) -> Iterator[tuple[_Key, Entry]]:
+    for cause in causes:
+        if now - (last := cause.newest).refused_at < RECENT:
             title, remedy = letter_kind(cause.kind)
             action = "Review them", place("dead-letters", kind=cause.kind)
             entry = Entry(
                 "bad", title, [readable_sizes(last.message)], remedy, action, until=last.refused_at, events=cause.count
             )
-            yield ("dead-letters", cause.kind), entry
+            yield ("dead-letters", title), entry
 
 
 def _entry(condition: notices.Fault, *, is_over: bool) -> Entry:
@@ -152,6 +169,8 @@ def _entry(condition: notices.Fault, *, is_over: bool) -> Entry:
     entry = Entry(
         "quiet", condition.title, [condition.text], "", None, condition.since, condition.until, condition.events
     )
+    if condition.stream and kind.noun != "stream" and condition.kind != "dead-letters":
+        entry.details.append(f"Stream: {condition.stream}")
     if not is_over:
         actions = {
             "source": ("Open the source", place("sources", q=subject)),

@@ -165,7 +165,7 @@ class Pages:
             undefined=StrictUndefined,
         )
         self._templates.filters.update(ago=ago, counted=counted, found=found, host=host_of, marked=marked, size=size)
-        self._templates.filters.update(address=address_of, delivery_state=delivery_state, letter_kind=letter_kind)
+        self._templates.filters.update(address=address_of, letter_kind=letter_kind)
         root = service.settings.root_path
         self._templates.globals.update(
             place=lambda *parts, **query: root + place(*parts, **query),
@@ -193,6 +193,7 @@ class Pages:
             can=lambda scope: key is not None and key.allows(scope),
             may_have_sources=account is not None and (account.quotas is None or account.quotas.feeds > 0),
             has_tenants=key is not None and key.tenant is None and len(self._tenants) > 0,
+            delivery_state=lambda endpoint: delivery_state(request.state.account, endpoint),
             is_only_here=is_only_here(request),
             here=request.scope["path"][1:].partition("/")[0],
             **values,

@@ -9,10 +9,21 @@ from typing import Literal, NamedTuple
 from sardonyx.service.accounts.account import Account
 from sardonyx.store.reading.queries import as_endpoint
 from sardonyx.store.records import EndpointState, StoredSubscription
+from sardonyx.store.scope import tenant_of
+from sardonyx.store.service.activity import Failures
 from sardonyx.store.service.delivery import endpoints
 from sardonyx.store.service.matches import Matches
 
-__all__ = ["State", "address_of", "addresses", "alert_state", "delivery_state", "endpoints_named"]
+__all__ = [
+    "NO_CHANNEL",
+    "State",
+    "address_of",
+    "addresses",
+    "alert_state",
+    "can_use_channel",
+    "delivery_state",
+    "endpoints_named",
+]
 
 _ADDRESS_CHARACTERS = 80
 
@@ -23,6 +34,11 @@ class State(NamedTuple):
     tone: Literal["good", "wait", "quiet", "warn", "bad"]
     text: str
     remedy: str = ""
+
+
+NO_CHANNEL = State(
+    "bad", "no channel", "The channel is missing or no longer allowed. Choose another, or have the operator restore it."
+)
 
 
 def address_of(endpoint: EndpointState) -> str:
@@ -50,10 +66,19 @@ def addresses(account: Account) -> dict[str, str] | None:
     return {name: f"{label} ({name})" if every.count(label) > 1 else label for name, label in labels.items()}
 
 
-def delivery_state(endpoint: EndpointState) -> State:
+def can_use_channel(account: Account, name: str, tenant: str | None) -> bool:
+    """Whether a channel exists, and a tenant or else the operator may send with it."""
+    channel = account.stages.channels.get(name)
+    return channel is not None and channel.allows(tenant)
+
+
+def delivery_state(account: Account, endpoint: EndpointState) -> State:
     """Whether messages reach an endpoint."""
     if endpoint.confirmation == "unsubscribed":
-        return State("quiet", "unsubscribed", "The recipient has unsubscribed. A new confirmation restarts delivery.")
+        return State("warn", "unsubscribed", "The recipient has unsubscribed. A new confirmation restarts delivery.")
+    tenant = tenant_of(account.scope.stored(endpoint.endpoint_id))
+    if endpoint.channel is not None and not can_use_channel(account, endpoint.channel, tenant):
+        return NO_CHANNEL
     if endpoint.paused_at and endpoint.paused_reason == endpoints.PAUSED_BY_USER:
         return State("warn", "delivery paused", "Matches wait until you resume delivery.")
     if endpoint.paused_at:
@@ -66,27 +91,40 @@ def delivery_state(endpoint: EndpointState) -> State:
         )
     if endpoint.attempts:
         return State("bad", "delivery failing", "Check the address, and that its server runs. Sardonyx keeps trying.")
+    conditions = account.stages.publishing.conditions.of("", "").items()
+    if any(key.kind == "delivery-held" and condition.until is None for key, condition in conditions):
+        return State("bad", "delivery held", "An open database transaction delays messages. The operator can end it.")
     return State("good", "healthy")
 
 
 def alert_state(
     known: StoredSubscription,
     matches: Matches,
-    endpoint: EndpointState | None,
-    failed_at: datetime | None,
+    delivery: State | None,
+    failures: Failures,
     *,
+    since: datetime,
     is_stopped: bool,
+    is_held: bool,
 ) -> State:
-    """The first obstacle between a document and the alert's reader. `failed_at` is its last recent dead letter."""
+    """The first obstacle between a document and the alert's reader.
+
+    `delivery` is the state of its endpoint. Dead letters after `since` are recent.
+    `is_held` says whether its deadlines wait for a source.
+    """
     if not known.is_active:
         return State("quiet", "paused") if known.paused else State("bad", "suspended")
     if is_stopped:
         return State("warn", "stopped by its reader", "Only the reader can undo that. You can choose another address.")
-    if known.endpoint is not None and endpoint is None:
+    if known.endpoint is not None and delivery is None:
         return State("bad", "no recipient", "Its recipient does not exist. Change the alert to choose another.")
-    if endpoint is not None and (delivery := delivery_state(endpoint)).tone != "good":
+    if delivery is not None and delivery.tone != "good":
         return delivery._replace(remedy="")  # the page shows the remedy with the recipient
-    if failed_at is not None and failed_at >= known.changed_at.replace(microsecond=0):
+    if failures.refused_at and matches.last_at and failures.refused_at >= matches.last_at.replace(microsecond=0):
+        return State("bad", "message refused", "Its dead letter has the reason. Remove the cause, and then discard it.")
+    if is_held:
+        return State("warn", "waiting for a source")
+    if failures.last_at and failures.last_at >= max(since, known.changed_at.replace(microsecond=0)):
         return State("warn", "recent errors", "Some documents were not checked or delivered. Health has the reasons.")
     told = known.silence_told_at
     if told is not None and max(matches.last_at or told, known.last_suppressed_at or told) <= told:

@@ -1,10 +1,10 @@
-"""Counts of recent documents, notifications and deliveries."""
+"""Queries for the console's pages of alerts and recipients."""
 
 from __future__ import annotations
 
 from collections.abc import Sequence
-from dataclasses import dataclass
-from datetime import UTC, datetime, timedelta
+from datetime import datetime, timedelta
+from typing import NamedTuple
 
 import sqlalchemy as sa
 
@@ -12,63 +12,7 @@ from sardonyx.store import tables
 from sardonyx.store.reading.queries import MANY, Queries
 from sardonyx.store.records import Attempt
 
-_BARS = 48
-_SHORTEST = timedelta(minutes=8)
 _document, _notification, _letter = tables.document.c, tables.notification.c, tables.dead_letter.c
-
-
-@dataclass(frozen=True, slots=True)
-class Activity:
-    """What happened in the last time."""
-
-    since: datetime
-    """When the time begins."""
-    documents: int
-    """Documents that came; counted up to 10,000."""
-    notifications: int
-    """Notifications that were made; counted up to 10,000."""
-    dead_letters: int
-    """Dead letters; counted up to 10,000."""
-    bars: tuple[tuple[datetime, int, int], ...]
-    """The documents in equal parts of the time: when each part begins, how many came, and how many matched."""
-
-
-def activity(queries: Queries, now: datetime | None = None, span: timedelta = timedelta(days=1)) -> Activity:
-    """What happened in a time up to now.
-
-    The bars begin with the first document, if it came in that time, and cover the last 10,000 documents at most.
-    """
-    now = now or datetime.now(UTC)
-    since = now - span
-    scope = queries.scope
-    is_own = scope.owns(_notification.subscription_id)
-    has_matched = sa.exists().where(
-        _notification.document == _document.number, scope.owns_row(_notification.subscription_id)
-    )
-    newest = scope.newest_documents(sa.select(_document.received_at, has_matched), None, MANY)
-    with queries.store.reading() as connection:
-        rows = [(moment, bool(matched)) for moment, matched in connection.execute(newest)]
-        told = _recent(connection, _notification.notified_at, is_own, since)
-        refused = _recent(connection, _letter.refused_at, scope.owns(_letter.subscription_id), since)
-    recent = [(moment, matched) for moment, matched in rows if moment > since]
-    # A new service has no long past, and what is not counted is not shown.
-    is_part = len(recent) == MANY or (len(rows) == len(recent) and recent)
-    start = min(recent[-1][0], now - _SHORTEST) if is_part else since
-    width = max((now - start) / _BARS, timedelta(seconds=1))
-    bars = [[0, 0] for _ in range(_BARS)]
-    for moment, matched in recent:
-        bar = bars[min(int((moment - start) / width), _BARS - 1)]
-        bar[0] += 1
-        bar[1] += matched
-    shown = tuple((start + width * number, came, matched) for number, (came, matched) in enumerate(bars))
-    return Activity(start, len(recent), told, refused, shown)
-
-
-def _recent(
-    connection: sa.Connection, moment: sa.Column[datetime], is_own: sa.ColumnElement[bool], since: datetime
-) -> int:
-    newest = sa.select(moment).where(is_own).order_by(moment.table.c.number.desc()).limit(MANY).subquery()
-    return connection.execute(sa.select(sa.func.count()).where(newest.c[0] > since)).scalar_one()
 
 
 def batch_sizes(queries: Queries, attempts: Sequence[Attempt]) -> list[int]:
@@ -83,13 +27,41 @@ def batch_sizes(queries: Queries, attempts: Sequence[Attempt]) -> list[int]:
         return [connection.execute(count).scalar_one() for count in counts]
 
 
-def last_failures(queries: Queries, since: datetime) -> dict[str, datetime]:
-    """By subscription, the time of its last dead letter after `since`, among the newest 10,000 dead letters."""
-    letters = sa.select(_letter.subscription_id, _letter.refused_at).where(queries.scope.owns(_letter.subscription_id))
-    name, moment = letters.order_by(_letter.number.desc()).limit(MANY).subquery().c
-    query = sa.select(name, sa.func.max(moment)).where(name.is_not(None), moment > since).group_by(name)
+class Failures(NamedTuple):
+    """The times of a subscription's last dead letter, and of the last message that its endpoint has refused."""
+
+    last_at: datetime | None = None
+    refused_at: datetime | None = None
+
+
+def last_failures(queries: Queries, subscription_ids: Sequence[str]) -> dict[str, Failures]:
+    """The failures of some subscriptions, among the newest 10,000 dead letters."""
+    letters = sa.select(_letter.subscription_id, _letter.refused_at, _letter.kind)
+    letters = letters.where(queries.scope.owns(_letter.subscription_id)).order_by(_letter.number.desc())
+    name, moment, kind = letters.limit(MANY).subquery().c
+    query = sa.select(name, sa.func.max(moment), sa.func.max(moment).filter(kind == "refused_by_endpoint"))
+    query = query.where(name.in_([queries.scope.stored(shown) for shown in subscription_ids])).group_by(name)
     with queries.store.reading() as connection:
-        return {queries.scope.shown(stored_id): last for stored_id, last in connection.execute(query)}
+        return {queries.scope.shown(stored_id): Failures(*times) for stored_id, *times in connection.execute(query)}
+
+
+def untimely_documents(queries: Queries, stored_id: str, owner: str, since: datetime) -> set[int]:
+    """The numbers of up to 10,000 documents that a join has refused for their timestamps. `owner` is its prefix."""
+    query = sa.select(_letter.document).where(
+        _letter.kind.in_(("late_document", "future_timestamp")),
+        _letter.refused_at >= since - timedelta(seconds=1),  # SQLite stores whole seconds
+        sa.func.coalesce(_letter.subscription_id, "").in_((stored_id, owner)),
+    )
+    with queries.store.reading() as connection:
+        return set(connection.scalars(query.order_by(_letter.refused_at.desc()).limit(MANY)))
+
+
+def channels_in_use(queries: Queries) -> list[str]:
+    """The names of the channels of the visible endpoints, in order."""
+    endpoint = tables.endpoint.c
+    query = sa.select(endpoint.channel).where(endpoint.channel.is_not(None), queries.scope.owns(endpoint.endpoint_id))
+    with queries.store.reading() as connection:
+        return sorted(connection.scalars(query.distinct()))
 
 
 def unique_numbers(queries: Queries, streams: Sequence[str], document_ids: Sequence[str]) -> list[int]:
