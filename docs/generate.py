@@ -405,6 +405,8 @@ def members(module: ModuleType) -> Iterator[str]:
             target = getattr(function, "__func__", getattr(function, "fget", function))
             if not inspect.isfunction(target) or (member.startswith("_") and member != "__call__"):
                 continue
+            if target.__module__.startswith("pydantic."):  # a hook that it adds to models with private attributes
+                continue
             called = "" if isinstance(function, property) else signature(f"{name}.{member}", target)
             yield f"#### {name}.{member}\n\n{called}{docstring(target)}\n"
 

@@ -57,7 +57,8 @@ def check_subscriptions(path: str) -> None:
 
 def check_sink(path: str, is_new: bool) -> None:
     """Raise `SettingsError` if a folder for results cannot be made or written to, or `is_new` and holds something."""
-    from sardonyx.spark.pipeline.run_files import STAGING  # needs the extra `spark`
+    from sardonyx.spark.pipeline.results import INCOMPLETE, incomplete_message  # needs the extra `spark`
+    from sardonyx.spark.pipeline.run_files import STAGING
 
     local = _local(path)
     if local is None:
@@ -65,9 +66,10 @@ def check_sink(path: str, is_new: bool) -> None:
     place = os.path.abspath(local)
     while not os.path.lexists(place):
         place = os.path.dirname(place)
-    is_used = is_new and os.path.isdir(local) and bool(set(os.listdir(local)) - {STAGING})
+    entries = set(os.listdir(local)) - {STAGING} if is_new and os.path.isdir(local) else set()
+    _need(INCOMPLETE not in entries, incomplete_message(path))
     remedy = "replace them with --overwrite (sink.overwrite), or use another folder, or a stream with --checkpoint"
-    _need(not is_used, f"the sink {path} holds results already; {remedy}")
+    _need(not entries, f"the sink {path} holds results already; {remedy}")
     _need(os.path.isdir(place), f"the sink {path} cannot be a folder: {place} is not a folder")
     _need(_allows(place, os.W_OK | os.X_OK), f"the sink {path} cannot be written: permission denied for {place}")
 

@@ -202,7 +202,7 @@ def run(
                 context.exit(spark_pipeline.run_command(merged, as_json))
             settings: PipelineSettings = spark.PipelineSettings(**merged)
             if config_file is not None:
-                settings._files |= fingerprint(config_file)
+                settings._files.update(fingerprint(config_file))
             _check(settings)
             start, resumes = partial(spark.run_pipeline, settings), settings.checkpoint is not None
         totals: dict[str, int] = {}

@@ -15,18 +15,23 @@ import pytest
 
 pytest.importorskip("pyspark")
 from click.testing import CliRunner
+from pyspark.errors import AnalysisException
 
 from sardonyx import Fields, _core
 from sardonyx.cli import codes, main
+from sardonyx.cli.places import check_sink
 from sardonyx.errors import SettingsError
 from sardonyx.inputs.documents import FileReader
 from sardonyx.spark import PipelineSettings, read_results, run_pipeline
 from sardonyx.spark.hadoop import HadoopPath
-from sardonyx.spark.pipeline import parquet
+from sardonyx.spark.pipeline import parquet, tables
+from sardonyx.spark.pipeline.reading import source_rows
 from sardonyx.spark.pipeline.run_files import RunFiles
 from sardonyx.spark.pipeline.tasks import TableTask, runs_of
 from sardonyx.spark.pipeline.writing import open_sink
+from sardonyx.spark.reading.splits import Split
 from sardonyx.spark.reading.storage import LocalStorage
+from sardonyx.spark.schemas import field_types
 from sardonyx.spark.streams.checkpoint import Checkpoint
 from sardonyx.tables.converter import Converter
 from sardonyx.tables.layouts import LinkedTables
@@ -49,6 +54,20 @@ def test_a_task_parses_once_for_all_tables_and_bounds_its_files(tmp_path, monkey
     assert counts == {"documents": 203, "rows": 201 + 401 + 802, "dead_letters": 2, "field_errors": 1}
     assert sum(pq.read_metadata(tmp_path / file).num_rows for file in files) == counts["rows"] + 3
     assert len(files) > len(converter.schemas)
+
+
+def test_rows_wait_for_sparks_writer_in_bounded_messages(monkeypatch):
+    rows = pa.table({"lines": [[{"text": f"{number:100}"}] for number in range(1000)]})
+    monkeypatch.setattr(tables, "_MESSAGE_BYTES", 10_000)
+    *packed, _ = tables._pack(lambda *_: [("documents", rows)], {"documents": rows.schema}, iter(()))
+    assert max(batch.nbytes for batch in packed) < 11_000
+    assert pa.Table.from_batches(tables._unpack(rows.schema, packed)) == rows
+
+
+def test_a_dump_whose_subfolder_has_vanished_is_a_dead_letter(spark, tmp_path):
+    _, files = source_rows(spark, PipelineSettings(source=str(tmp_path), record="invoice", fields=FIELDS), None)
+    (letter,) = files.reader.runs([Split(f"file:{tmp_path}/gone/a.xml", "gone/a.xml")])
+    assert letter.kind == "source"
 
 
 def test_the_command_cuts_a_dump_and_replaces_its_own_tables(spark, tmp_path, monkeypatch):
@@ -129,6 +148,33 @@ def test_only_the_named_files_of_the_latest_run_become_visible(spark, tmp_path):
     assert {path.name for path in tmp_path.glob("[!.]*")} == {"part-won", "_SARDONYX_FILES", "_SUCCESS"}
 
 
+def test_an_interrupted_commit_is_reported_until_a_rerun_replaces_it(spark, tmp_path, monkeypatch):
+    sink, schema = HadoopPath(spark, str(tmp_path)), field_types(pa.schema({"document_id": pa.string()})).json()
+
+    def commit(table):
+        files = RunFiles(sink, overwrite=True)
+        drop(tmp_path / files.stage().removeprefix("file:") / table, "part-0.json", "{}")
+        files.commit([f"{table}/part-0.json"], lambda: sink.write(f"{table}/_sardonyx-schema/fields.json", schema))
+        files.discard()
+
+    commit("notes")
+    drop(tmp_path / "notes", "_theirs", "")
+    with monkeypatch.context() as patched:
+        patched.setattr(HadoopPath, "replace", lambda *_: 1 / 0)
+        with pytest.raises(ZeroDivisionError):
+            commit("lines")
+    for path in (tmp_path, tmp_path / "lines"):
+        with pytest.raises(SettingsError, match="are incomplete"):
+            read_results(spark, path)
+    with pytest.raises(SettingsError, match="are incomplete"):
+        check_sink(str(tmp_path), is_new=True)
+    with pytest.raises(AnalysisException, match="are incomplete"):
+        RunFiles(sink, overwrite=False)
+    commit("documents")
+    assert {path.name for path in tmp_path.glob("[!.]*")} == {"documents", "notes", "_SARDONYX_FILES", "_SUCCESS"}
+    assert [path.name for path in tmp_path.glob("notes/*")] == ["_theirs"]
+
+
 def test_a_stream_repeats_a_batch_in_place_and_its_lines_gain_a_member(spark, tmp_path, caplog):
     def run(members, **more):
         drop(tmp_path, "f.yaml", json.dumps({"fields": {"line": {"each": "//line", "fields": members}}}))
@@ -149,18 +195,22 @@ def test_a_stream_repeats_a_batch_in_place_and_its_lines_gain_a_member(spark, tm
 
 
 @pytest.mark.parametrize("is_released", [False, True])
-def test_a_changed_path_needs_confirming_unless_a_release_began_the_sink(spark, tmp_path, caplog, is_released):
+@pytest.mark.parametrize("is_kafka", [False, True])
+def test_a_changed_path_needs_confirming_unless_a_release_began_the_sink(
+    spark, tmp_path, caplog, is_released, is_kafka
+):
+    sink = {"format": "kafka"} if is_kafka else str(tmp_path / "out")
     checkpoint = Checkpoint(tmp_path / "state", joins=False, allow_state_loss=False)
 
     def start(path, **more):
-        given = {"subscriptions": "s", "fields": {"n": path}, "sink": str(tmp_path / "out"), "checkpoint": "state"}
+        given = {"subscriptions": "s", "fields": {"n": path}, "sink": sink, "checkpoint": "state"}
         open_sink(spark, PipelineSettings(source="in", **given, **more), checkpoint).claim()
 
     start("/a")
     for folder in ("state/offsets", "state/commits", "out/batch_id=0"):
         drop(tmp_path / folder, "0", "")
     if is_released:
-        (tmp_path / "out/_sardonyx-schema/definition.json").unlink()
+        (tmp_path / ("state/sardonyx-fields.json" if is_kafka else "out/_sardonyx-schema/definition.json")).unlink()
         start("/a")
     else:
         with pytest.raises(SettingsError, match=r"the path was '/a', and is now '/b'.*--allow-field-changes"):

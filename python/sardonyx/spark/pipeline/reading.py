@@ -40,7 +40,7 @@ from sardonyx.spark.pipeline.tuning import private_session, tuning
 from sardonyx.spark.portability import try_timestamp
 from sardonyx.spark.reading.access import direct_storage
 from sardonyx.spark.reading.documents import SplitReader
-from sardonyx.spark.reading.storage import Storage
+from sardonyx.spark.reading.storage import LocalStorage, Storage
 from sardonyx.spark.streams.backlog import PARTITION_COLUMNS
 from sardonyx.spark.streams.skipped import OpenedFiles
 
@@ -81,6 +81,8 @@ def source_rows(
     if files.root is not None and (storage := _storage_for_workers(spark, settings, files)) is not None:
         reader = file_reader(settings, spark)
         if source.format == "binaryFile":
+            if files.is_local and source.record is not None:  # a dump whose subfolder has vanished is a dead letter
+                storage = LocalStorage((without_authority(files.root),))
             on_open = None if opened is None else partial(note_opened, opened.accumulator)
             splits = ListedFileReader(storage, reader, source.stream, None, _waits(settings), on_open)
             unpack = partial(_listed_documents, settings, reader, files.is_local, opened)

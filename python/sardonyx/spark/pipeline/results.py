@@ -48,7 +48,17 @@ from sardonyx.spark.schemas import JOINED, REASON
 from sardonyx.system.storage.remote import child
 from sardonyx.tables.layouts import DOCUMENTS
 
-__all__ = ["FIELDS_FILE", "SCHEMA_FOLDER", "Owner", "outcome_rows", "read_results", "store_fields", "stored_fields"]
+__all__ = [
+    "FIELDS_FILE",
+    "INCOMPLETE",
+    "SCHEMA_FOLDER",
+    "Owner",
+    "incomplete_message",
+    "outcome_rows",
+    "read_results",
+    "store_fields",
+    "stored_fields",
+]
 
 _BATCH_ID, _GENERATION, _OFFSET = (StructField(name, LongType()) for name in ("batch_id", "generation", "offset"))
 BY_OUTCOME = StructType([*JOINED.fields[:-1], _GENERATION, *REASON.fields, _OFFSET])
@@ -56,6 +66,8 @@ _RESULTS = StructType([*JOINED.fields, _BATCH_ID, _GENERATION, _OFFSET])
 _MARKERS = {False: "_SARDONYX", True: "_sardonyx.json"}
 SCHEMA_FOLDER = "_sardonyx-schema"
 FIELDS_FILE, _OLD_FIELDS = f"{SCHEMA_FOLDER}/fields.json", "_SARDONYX_FIELDS"
+INCOMPLETE = "_SARDONYX_INCOMPLETE"
+"""Marks a sink and its tables while a single run deletes earlier files and moves its own files into place."""
 _OUTCOMES = ("outcome=notification", "outcome=dead_letter")
 _NOTIFICATION_KINDS = ("match", "absence", "total")
 
@@ -84,6 +96,14 @@ class Owner:
         """Write the directory's marker."""
         kind = "jsonl" if self.format == "json" else self.format
         directory.write(_MARKERS[self.by_outcome], json.dumps({"format": kind, "run": self.run}))
+
+
+def incomplete_message(sink: str) -> str:
+    """The error message for a sink that has the marker `INCOMPLETE`."""
+    return (
+        f"the results in {sink} are incomplete, because a run has not finished moving its files there: unless that "
+        "run is still active, repeat it with sink.overwrite (--overwrite)"
+    )
 
 
 def stored_fields(directory: HadoopPath) -> StructType:
@@ -131,8 +151,8 @@ def read_results(spark: SparkSession, path: str | os.PathLike[str], file_format:
     notifications), then `batch_id`, `generation` and the `offset` of an error, each null where it was not stored:
     only the layout of release 3cc8c1a has the last two. `kind` and `due` follow if subscriptions have had deadlines,
     and then `uncertainty` and the `fields`, if the pipeline has had these. `file_format` is the sink's; by default it
-    is detected. Thread-safe. Raises `SettingsError` if the directory holds no results, and on Spark Connect for
-    the typed columns of release 0.3.0, with the remedy.
+    is detected. Thread-safe. Raises `SettingsError` if the directory holds no results or those of an interrupted
+    commit, and on Spark Connect for the typed columns of release 0.3.0, with the remedy.
 
     For a pipeline without subscriptions, give the folder of one table, such as `tables/lines`. The result has the
     columns that any batch of that table has had, each with its widest type.
@@ -141,6 +161,8 @@ def read_results(spark: SparkSession, path: str | os.PathLike[str], file_format:
     """
     directory = _Directory(spark, os.fspath(path))
     fields, in_batches = directory.fields(), directory.files("batch_id=*")
+    if not in_batches and directory.has(INCOMPLETE):
+        raise SettingsError(incomplete_message(directory.path))
     if not (fields.names or in_batches) and directory.has(f"{DOCUMENTS}/{FIELDS_FILE}"):
         raise SettingsError(f"{directory.path} holds several tables; give the folder of one, such as {DOCUMENTS}")
     by_outcome = [file for file in in_batches if _folder_name(file).startswith("outcome=")]

@@ -2,7 +2,8 @@
 
 Writers put them below `_sardonyx-staging/RUN`, which readers skip. The driver then moves only the files that it is
 given, so the files of failed and speculative attempts stay hidden. `_SARDONYX_FILES` lists the files before they are
-moved, so that a rerun can replace them even after a crash, and deletes no others. `_SUCCESS` is written last.
+moved, so that a rerun can replace them even after a crash, and deletes no others. While the files are moved,
+`_SARDONYX_INCOMPLETE` takes the place of `_SUCCESS`.
 """
 
 from __future__ import annotations
@@ -17,7 +18,7 @@ from pyspark.errors import AnalysisException
 
 from sardonyx.errors import SettingsError
 from sardonyx.spark.hadoop import HadoopPath
-from sardonyx.spark.pipeline.results import SCHEMA_FOLDER
+from sardonyx.spark.pipeline.results import INCOMPLETE, SCHEMA_FOLDER, incomplete_message
 
 __all__ = ["STAGING", "RunFiles", "exists_error", "refuse_foreign"]
 
@@ -39,6 +40,8 @@ def refuse_foreign(directory: HadoopPath, names: Iterable[str]) -> None:
 
 def exists_error(directory: HadoopPath) -> AnalysisException:
     """Spark's own error for this case advises a mode, which is no setting of a pipeline."""
+    if directory.exists(INCOMPLETE):
+        return AnalysisException(f"[PATH_ALREADY_EXISTS] {incomplete_message(str(directory))}")
     return AnalysisException(
         f"[PATH_ALREADY_EXISTS] the sink {directory} already exists: set sink.overwrite (--overwrite) to replace the "
         "results of an earlier run, or use another sink"
@@ -62,7 +65,7 @@ class RunFiles:
             return []
         if not self._overwrite:
             raise exists_error(directory)
-        recorded = set((directory.read(_LIST) or b"").decode(errors="replace").splitlines())
+        recorded = self._recorded()
         for table in _tables(recorded).intersection(names):
             names.remove(table)
             names += [f"{table}/{name}" for name in directory.names(table)]
@@ -85,7 +88,7 @@ class RunFiles:
     def commit(self, names: Sequence[str], store_schemas: Callable[[], None]) -> None:
         """Put some staged files in the place of the earlier files. Raises the constructor's errors, and `OSError`.
 
-        `store_schemas` is called before the files are moved, and must create the folders of the tables.
+        `store_schemas` is called before the files are moved.
         """
         directory = self._directory
         if not directory.exists(self._claim):
@@ -93,14 +96,22 @@ class RunFiles:
         if missing := next((name for name in names if not directory.exists(f"{self._staging}/{name}")), None):
             raise OSError(f"the driver cannot find a task's file {missing}: all hosts must share the sink {directory}")
         earlier = self._earlier_files()
+        dropped_tables = _tables(self._recorded()).intersection(directory.names()) - _tables(names)
         self._record([*earlier, *names])
-        for name in (_SUCCESS, *earlier):
+        directory.delete(_SUCCESS)
+        markers = [posixpath.join(folder, INCOMPLETE) for folder in ("", *dropped_tables, *_tables(names))]
+        for marker in markers:
+            directory.touch(marker)
+        for name in earlier:
             directory.delete(name)
-        for table in _tables(earlier) - _tables(names):
-            directory.delete(table if directory.names(table) == [SCHEMA_FOLDER] else f"{table}/{SCHEMA_FOLDER}")
+        for table in dropped_tables:
+            is_own = set(directory.names(table)) <= {SCHEMA_FOLDER, INCOMPLETE}
+            directory.delete(table if is_own else f"{table}/{SCHEMA_FOLDER}")
         store_schemas()
         for name in names:
             directory.replace(f"{self._staging}/{name}", name)
+        for marker in reversed(markers):
+            directory.delete(marker)
         directory.touch(_SUCCESS)
 
     def adopt(self) -> None:
@@ -113,6 +124,9 @@ class RunFiles:
             self._directory.delete(STAGING if self._directory.exists(self._claim) else self._staging)
         except OSError as error:  # a cancelled attempt may still be writing
             _LOG.warning("unfinished files stay hidden in the sink until the next run: %s", error)
+
+    def _recorded(self) -> set[str]:
+        return set((self._directory.read(_LIST) or b"").decode(errors="replace").splitlines())
 
     def _record(self, names: Iterable[str]) -> None:
         self._directory.write(_LIST, "".join(f"{name}\n" for name in names))

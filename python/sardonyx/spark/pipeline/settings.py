@@ -402,7 +402,7 @@ class PipelineSettings(Settings, frozen=True):
             file = local_path(path, "fields")
             files, given = fingerprint(file), _with_fields_file(given, file)
         settings = validate(_with_record_of_draft(given))
-        settings._files |= files
+        settings._files.update(files)
         return settings
 
     @field_validator("fields", mode="before")

@@ -28,6 +28,7 @@ from sardonyx.spark.pipeline.run_files import RunFiles
 from sardonyx.spark.pipeline.settings import FILE_FORMATS, PipelineSettings
 from sardonyx.spark.pipeline.tasks import TABLE_COUNTS, TableTask, runs_of
 from sardonyx.spark.pipeline.writing import TABLE_ENTRY, Sink, check_not_source, open_table, writer_options
+from sardonyx.spark.portability import SPARK
 from sardonyx.spark.reading.frames import map_in_workers
 from sardonyx.spark.schemas import arrow_type, field_types
 from sardonyx.spark.streams.checkpoint import Checkpoint
@@ -37,6 +38,8 @@ __all__ = ["TableLoader"]
 
 _PACKED = StructType().add("name", "string").add("content", "binary")
 """Rows of a table as a message of Arrow. The last row of a task has no name, and holds its counts and tables."""
+_MESSAGE_BYTES = 4 * 1024 * 1024 if SPARK >= (4, 0) else 128 * 1024
+"""Spark 3.5 collects hundreds of messages in one batch for a worker, whatever their size."""
 _LOG = logging.getLogger("sardonyx")
 
 
@@ -165,7 +168,8 @@ def _pack(task: RowTask, schemas: Mapping[str, pa.Schema], documents: Iterator[R
     tables, schema = set(), pa.schema(arrow_type(_PACKED))
     for name, rows in task(documents, counts):
         tables.add(name)
-        for batch in rows.cast(schemas[name]).to_batches():
+        message_rows = max(len(rows) * _MESSAGE_BYTES // max(rows.nbytes, 1), 1)
+        for batch in rows.cast(schemas[name]).to_batches(message_rows):
             yield pa.record_batch([[name], [batch.serialize().to_pybytes()]], schema=schema)
     yield pa.record_batch([[None], [json.dumps([sorted(tables), counts]).encode()]], schema=schema)
 

@@ -33,6 +33,7 @@ _BATCH = re.compile(r"batch_id=(\d+)")
 TABLE_ENTRY = re.compile(r"part-.*|[^._].*=.*|_delta_log|_spark_metadata")
 """Entries that show that a directory is a table already."""
 _DEFINITION = f"{SCHEMA_FOLDER}/definition.json"
+_CHECKPOINT_DEFINITION = "sardonyx-fields.json"
 _SHOWN_CHANGES = 3
 _PARQUET_OPTIONS = {
     "parquet.page.size.row.check.min": "1",
@@ -76,15 +77,15 @@ def open_table(
             return _BatchDirectories(settings, checkpoint, directory, fields, definition)
         elif checkpoint is None:
             return RunDirectory(sink, directory, fields)
-    if checkpoint is None:
-        return Sink(sink, None)
-    if checkpoint.last_batch < 0 and sink.format not in ("console", "noop"):
+    if checkpoint is None or sink.format in ("console", "noop"):
+        return Sink(sink, checkpoint)
+    if checkpoint.last_batch < 0:
         has_rows = None  # a writer may not be allowed to read a sink such as Kafka
         if directory is not None:
             has_rows = any(map(TABLE_ENTRY.fullmatch, directory.names())) if table is None else table.has_rows()
         _check_new_stream(settings, checkpoint, has_rows)
     if table is None or directory is None:
-        return Sink(sink, checkpoint)
+        return _ConnectorStream(settings, checkpoint, definition)
     table.check_version(checkpoint, settings.allow_state_loss)
     if table.exists():
         definition = _continued(settings, directory, definition, table.column_names)
@@ -105,10 +106,16 @@ def _continued(
                 "meanings", directory, lost[0],
             )  # fmt: skip
         return replace(new, is_enforced=not earlier)
-    stored = Definition.from_json(content, f"{directory}/{_DEFINITION}")
+    return _confirmed(
+        settings, f"the sink {directory}", Definition.from_json(content, f"{directory}/{_DEFINITION}"), new
+    )
+
+
+def _confirmed(settings: PipelineSettings, sink: str, stored: Definition, new: Definition) -> Definition:
+    """Both definitions together; raises `SettingsError` for a change of meaning that is not confirmed."""
     if changes := list(stored.changes(new)):
         more = f"; and {len(changes) - _SHOWN_CHANGES:,} more changes" if len(changes) > _SHOWN_CHANGES else ""
-        found = f"the rows in the sink {directory} have another meaning: {'; '.join(changes[:_SHOWN_CHANGES])}{more}"
+        found = f"the rows in {sink} have another meaning: {'; '.join(changes[:_SHOWN_CHANGES])}{more}"
         if stored.is_enforced and not settings.allow_field_changes:
             raise SettingsError(
                 f"{found}. Give a changed field a new name, use a new sink and checkpoint, or set allow_field_changes "
@@ -214,6 +221,27 @@ class Sink:
 
     def close(self) -> None:
         """Delete the temporary files of a single run, also after a failure."""
+
+
+class _ConnectorStream(Sink):
+    """A stream into a sink such as Kafka or JDBC, which has no place for the definition, so the checkpoint keeps it."""
+
+    def __init__(self, settings: PipelineSettings, checkpoint: Checkpoint, definition: Definition) -> None:
+        super().__init__(settings.sink, checkpoint)
+        self._folder, self._definition, self._claimed = checkpoint.folder, definition, False
+        if checkpoint.last_batch < 0:
+            return
+        if (content := self._folder.read(_CHECKPOINT_DEFINITION)) is None:
+            self._definition = replace(definition, is_enforced=False)
+        else:
+            stored = Definition.from_json(content, f"{self._folder}/{_CHECKPOINT_DEFINITION}")
+            self._definition = _confirmed(settings, f"the {settings.sink.format} sink", stored, definition)
+
+    def claim(self) -> None:
+        """Store the definition on the first call."""
+        if self._definition.columns and not self._claimed:
+            self._folder.write(_CHECKPOINT_DEFINITION, self._definition.to_json().encode())
+            self._claimed = True
 
 
 class _DeltaStream(Sink):
