@@ -98,11 +98,11 @@ def _dump(spark: SparkSession, folder: Path, scale: int) -> Iterator[Figure]:
 
 def _parquet_table(spark: SparkSession, folder: Path, scale: int) -> Iterator[Figure]:
     path, sink = _saved(folder, pa.array(make_invoices(count := 20_000 * scale, 10))), folder / "ours"
-    source = {"format": "parquet", "path": path, "columns": "document_id string, payload string"}
+    source = {"format": "parquet", "path": path}
     settings: dict[str, Any] = {"source": source, "fields": _LINE_FIELDS, "explode": "line", "sink": str(sink)}
 
     def theirs() -> None:
-        documents = spark.read.schema(source["columns"]).parquet(path)
+        documents = spark.read.schema("document_id string, payload string").parquet(path)
         invoices = documents.select(sf.from_xml("payload", _LINE_SCHEMA).alias("x")).select("x.*")
         _lines(invoices).write.parquet(str(folder / "theirs"), mode="overwrite")
 

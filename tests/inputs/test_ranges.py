@@ -15,7 +15,7 @@ import pytest
 from sardonyx import Limits
 from sardonyx.inputs.documents import FileReader
 from sardonyx.inputs.entities import Entities
-from sardonyx.inputs.items import each_document, each_item
+from sardonyx.inputs.items import each_item
 from sardonyx.inputs.ranges import DumpFile, plan_ranges, scanning
 from sardonyx.inputs.ranges.cuts import KNOWN_NAMES
 from sardonyx.inputs.trimmed import untrimmed
@@ -176,8 +176,8 @@ def test_a_dump_of_many_blocks():
     plan.check()
     assert (plan.rounds, plan.warnings) == ([2], [])
     local = io.BufferedReader(io.BytesIO(dump))
-    runs = (run for part in plan.ranges for run in part.document_runs(local, "d", READER, print, "s"))
-    assert list(each_document(runs)) == list(READER.documents(dump, "d", "s"))
+    runs = (run for part in plan.ranges for run in part.runs(local, "d", READER, print))
+    assert described(runs) == described(READER.runs(dump, "d"))
 
 
 def test_one_task_reads_the_rest_after_an_unclosed_record():

@@ -91,7 +91,7 @@ def beside_parents(table: pa.Table, parents: pa.Array, values: pa.Array) -> Iter
     rows = table.slice(first, parents[-1].as_py() + 1 - first)
     most_copies = pc.max(pc.value_counts(parents).field("counts")).as_py()
     if len(parents) == 1 or rows.nbytes * most_copies <= _PART_BYTES:
-        yield rows.take(pc.subtract(parents, first)), values
+        yield rows.take(pc.subtract(parents, parents[0])), values
         return
     half = len(parents) // 2
     yield from beside_parents(table, parents[:half], values[:half])

@@ -14,7 +14,7 @@ from typing import IO, Any, NamedTuple
 
 import pyarrow as pa
 
-from sardonyx.errors import MissingPayloadError
+from sardonyx.errors import EncodingError, MissingPayloadError
 from sardonyx.inputs.documents import FileReader
 from sardonyx.inputs.items import each_document
 from sardonyx.model import DeadLetter, Document, parse_time
@@ -133,7 +133,7 @@ def read_runs(
     try:
         if is_parquet(name):
             for batch in _gathered(_parquet(name, file, columns, part)):
-                yield Rows(name, stream, first, batch)
+                yield from _checked(Rows(name, stream, first, batch))
                 first += len(batch)
         else:
             for number, row in _json_lines(name, file):
@@ -148,6 +148,31 @@ def read_runs(
 def is_parquet(name: str) -> bool:
     """Whether a file is taken for Parquet, by its name."""
     return name.lower().endswith(".parquet")
+
+
+def _checked(rows: Rows) -> Iterator[Rows | DeadLetter]:
+    """The rows, with a dead letter in place of each row whose text is not UTF-8, which Spark's writer allows."""
+    start, count = 0, len(rows.columns)
+    suspects = [name for name in rows.columns.schema.names if not _is_valid(rows.columns[name])]
+    for row in range(count) if suspects else ():
+        if invalid := [name for name in suspects if not _is_valid(rows.columns[name].slice(row, 1))]:
+            if start < row:
+                yield rows.slice(start, row - start)
+            has_id = "document_id" in rows.columns.schema.names and "document_id" not in invalid
+            given = rows.columns["document_id"][row].as_py() if has_id else None
+            name = f"{rows.name}:{rows.first + row}" if given is None else str(given)
+            yield DeadLetter.of(EncodingError(f"the string in column {invalid[0]} is not UTF-8", document_id=name))
+            start = row + 1
+    if start < count:
+        yield rows.slice(start, count - start)
+
+
+def _is_valid(column: pa.Array) -> bool:
+    try:
+        column.validate(full=True)
+    except pa.ArrowInvalid:
+        return False
+    return True
 
 
 def _renamed(row: Any, columns: DocumentColumns) -> Any:
@@ -221,7 +246,6 @@ def _parquet(
         for number in range(file.num_row_groups) if part is None else part.groups:
             count = _rows_at_once(file.metadata.row_group(number))
             for batch in file.iter_batches(count, [number], list(names.values()), use_threads=False):
-                batch.validate(full=True)  # writers such as Spark do not check that strings are UTF-8
                 is_renamed = columns != DEFAULT_COLUMNS
                 yield _in_microseconds(
                     batch.select([*names.values()]).rename_columns(list(names)) if is_renamed else batch

@@ -8,7 +8,7 @@ pytest.importorskip("pyspark")
 from sardonyx.errors import SettingsError
 from sardonyx.spark import read
 from tests.spark.reading.orders import FIELDS, SUBSCRIPTIONS, counted, expected, write_dump, write_inbox
-from tests.spark.spark_support import configured
+from tests.spark.spark_support import configured, wait_until
 from tests.support.storage import mount
 
 
@@ -43,3 +43,18 @@ def test_a_stream_continues_from_its_checkpoint(spark, tmp_path):
         writer = rows.writeStream.foreachBatch(lambda batch, _: found.extend(batch.collect()))
         writer.trigger(availableNow=True).start(checkpointLocation=str(tmp_path / "state")).awaitTermination()
         assert counted(found) == expected(inbox)
+
+
+def test_a_running_stream_names_the_files_that_spark_skips(spark, tmp_path, monkeypatch, caplog):
+    monkeypatch.setattr("sardonyx.spark.streams.skipped.CHECK_INTERVAL_S", 0.1)
+    monkeypatch.setattr("sardonyx.spark.streams.skipped._PAUSE_FACTOR", 0)
+    (inbox := tmp_path / "in").mkdir()
+    (inbox / "_early.xml").write_text("<order/>")
+    writer = read(inbox, FIELDS, streaming=True, spark=spark).writeStream.trigger(processingTime="1 hour")
+    query = writer.start(format="noop", checkpointLocation=str(tmp_path / "state"))
+    try:
+        (inbox / "_late.xml").write_text("<order/>")
+        wait_until(lambda: "_late.xml" in caplog.text, 120, "the warning")
+    finally:
+        query.stop()
+    assert caplog.text.count("_early.xml") == 1

@@ -15,7 +15,7 @@ import pytest
 from pyarrow import fs
 
 pytest.importorskip("pyspark")
-from sardonyx import Fields, Limits, Subscription
+from sardonyx import Fields, Limits, Subscription, read_tables
 from sardonyx.errors import SettingsError
 from sardonyx.inputs.documents import FileReader
 from sardonyx.inputs.rows import DocumentColumns
@@ -150,6 +150,38 @@ def test_named_columns_streams_and_failing_subscriptions(tmp_path):
     assert (rows["failing"]["document_id"], rows["failing"]["notification_id"]) == ("1", None)
     assert rows["failing"]["error"]
     assert rows[None]["error"]["message"] == "there is no column 'key', only xml"
+
+
+def test_a_string_that_is_not_utf8_costs_only_its_row(tmp_path):
+    ids, payloads = [b"d%d" % number for number in range(300)], [b"<order n='1'/>"] * 300
+    payloads[100] = ids[200] = b"<\xff/>"
+    columns = [pa.array(values).view(pa.string()) for values in (ids, payloads)]
+    pq.write_table(pa.table(columns, ["document_id", "payload"]), path := tmp_path / "a.parquet")
+    rows = rows_of(task := read_task(), planned(task, path))
+    errors = {row["document_id"]: row["error"]["kind"] for row in rows if row["error"]}
+    assert (len(rows), errors) == (300, {"d100": "encoding", f"{path}:201": "encoding"})
+    assert counted(rows) == expected(path)
+
+
+@pytest.mark.filterwarnings("ignore::UserWarning")
+@pytest.mark.parametrize(
+    ("record", "outside", "errors"),
+    [("/all/*", "", 1), ("/all/* with ancestors", "", 0), ("/all/* with ancestors", "<![CDATA[lost]]>", 1)],
+)
+def test_rescued_values_do_not_depend_on_the_cuts(tmp_path, record, outside, errors):
+    orders = "".join(f"<order n='{number}'><p:note>&shop;{number}</p:note></order>" for number in range(300))
+    (path := tmp_path / "a.xml").write_text(
+        f"<!DOCTYPE all [<!ENTITY shop 'S'>]><all xmlns:p='u' day='1'>{orders}{outside}{orders}</all>"
+    )
+    fields = Fields({"number": ("//order/@n", "int"), "rest": {"type": "rescued"}})
+    source = SplitReader(LOCAL, FileReader(record, by_offset=True, needs_records=True, needs_all_values=True))
+    task = ReadTask(source, MatchTask(LocalIndex.of(Limits()), fields=fields), FlatRows(fields, None, False, "error"))
+    rows = rows_of(task, tasks := planned(task, path, 1000))
+    tables = read_tables(path, fields, record=record)
+    assert (len(tasks), len(tables["dead_letters"])) == (6, errors)
+    assert "S299" in str(rows[599]["rest"])
+    assert counted(rows[:600]) == counted(tables["documents"].to_pylist())
+    assert [row["error"]["message"] for row in rows[600:]] == tables["dead_letters"]["message"].to_pylist()
 
 
 def test_a_row_group_of_large_payloads_is_read_in_small_batches(tmp_path):

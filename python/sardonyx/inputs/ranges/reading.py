@@ -15,7 +15,7 @@ import pyarrow.compute as pc
 from sardonyx.errors import DocumentError
 from sardonyx.inputs.documents import FileReader
 from sardonyx.inputs.files import Warn
-from sardonyx.inputs.items import Dump, Item, Records, numbers
+from sardonyx.inputs.items import Item, Records, numbers
 from sardonyx.inputs.ranges.cuts import (
     BlockFile,
     Cut,
@@ -27,7 +27,6 @@ from sardonyx.inputs.ranges.cuts import (
     marker,
     resumed_splitter,
 )
-from sardonyx.model import DeadLetter, Document
 
 __all__ = ["ByteRange"]
 
@@ -78,13 +77,6 @@ class ByteRange:
                     yield run
             elif (earlier := max(next_record - run.first, 0)) < len(run.payloads):
                 yield run.slice(earlier, len(run.payloads))
-
-    def document_runs(
-        self, file: IO[bytes], name: str, reader: FileReader, warn: Warn, stream: str | None = None
-    ) -> Iterator[Document | DeadLetter | Dump]:
-        """This range's part of `FileReader.document_runs`. Raises `OSError` as `runs` does."""
-        for run in self.runs(file, name, reader, warn):
-            yield run.document(name, stream) if isinstance(run, Item) else Dump(name, stream, run)
 
     def _batches(self, file: IO[bytes], reader: FileReader, run_bytes: int) -> Iterator[pa.RecordBatch]:
         """The batches of a resumed splitter, with the numbers and offsets that the records have in the whole file.

@@ -14,7 +14,7 @@ from collections import deque
 from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING
-from weakref import WeakSet, finalize
+from weakref import WeakKeyDictionary, finalize
 
 from pyspark.sql import SparkSession
 
@@ -41,6 +41,8 @@ _RETIRED: deque[FileBroadcast] = deque()
 """Oldest first. Finalizers only append: they may interrupt a call to the JVM, and so must not make one."""
 _SERVED: dict[str, TemporaryPath] = {}
 """By name, the files that the driver serves to new executors. A cluster refuses a second path for one name."""
+_SENT: WeakKeyDictionary[SparkSession, set[str]] = WeakKeyDictionary()
+"""The names of the files that each session has. Spark would read and compare a file that is added again."""
 _LOCK = threading.Lock()
 _LOG = logging.getLogger("sardonyx")
 
@@ -62,7 +64,6 @@ class ShippedIndex:
         except OSError:
             shutil.copyfile(generation.path, self._file)
         self._reference = IndexReference.of(limits, name, generation.content_hash)
-        self._sessions: WeakSet[SparkSession] = WeakSet()
         self._broadcast: FileBroadcast | None = None
 
     def reference(self, spark: SparkSession | None = None) -> IndexReference:
@@ -72,10 +73,10 @@ class ShippedIndex:
         with _LOCK:
             if self._transient and is_classic and (broadcast := self._broadcast_in(session.sparkContext)):
                 return replace(self._reference, broadcast=broadcast)
-            if session not in self._sessions:
-                file = _SERVED.setdefault(self._reference.file, self._file) if is_classic else self._file
-                add_file(session, str(file))
-                self._sessions.add(session)
+            name, sent = self._reference.file, _SENT.setdefault(session, set())
+            if name not in sent:
+                add_file(session, str(_SERVED.setdefault(name, self._file) if is_classic else self._file))
+                sent.add(name)
         return self._reference
 
     def _broadcast_in(self, context: SparkContext) -> FileBroadcast | None:

@@ -84,7 +84,8 @@ def read(
     **Streams.** With `streaming`, the result is a stream of the new files in one folder or pattern, which continues
     from its query's checkpoint. `options` are those of Spark's file sources, such as `maxFilesPerTrigger`. For streams,
     such options and Hadoop, Spark lists the files. Then no file is cut, and Spark skips empty files and names that
-    start with `_`. Except on Spark Connect, this call logs the skipped files that exist already.
+    start with `_`. Except on Spark Connect, a warning names them, also while a stream runs. A stream reads each name
+    once, and does not notice that a file changes later.
 
     Raises `FileNotFoundError` if a path names nothing, what `prepare` raises, and `SettingsError` for a wrong argument
     or a Delta table. For tables with a transaction log, use `field_reader` or `matcher`. Thread-safe.

@@ -17,7 +17,7 @@ from sardonyx.inputs import rows
 from sardonyx.inputs.documents import FileReader
 from sardonyx.inputs.file_batches import Batch, batches
 from sardonyx.inputs.files import Run
-from sardonyx.inputs.items import Dump, Item
+from sardonyx.inputs.items import Dump, Item, Records
 from sardonyx.inputs.ranges import ByteRange
 from sardonyx.inputs.small_files import SmallFiles
 from sardonyx.model import DeadLetter
@@ -79,14 +79,9 @@ class SplitReader:
     def file_runs(self, split: Split, file: IO[bytes]) -> Iterator[Run]:
         """The documents of a split whose file is open. For a whole file, it need not be seekable."""
         if isinstance(split.part, ByteRange):
-            yield from split.part.document_runs(file, split.name, self.reader, _LOG.warning, self.stream)
+            yield from self._named(split.name, split.part.runs(file, split.name, self.reader, _LOG.warning, _RUN_BYTES))
         elif self.columns is None or not self.is_table(split):
-            for run in self.reader.runs(file, split.name, run_bytes=_RUN_BYTES):
-                yield (
-                    run.document(split.name, self.stream)
-                    if isinstance(run, Item)
-                    else Dump(split.name, self.stream, run)
-                )
+            yield from self._named(split.name, self.reader.runs(file, split.name, run_bytes=_RUN_BYTES))
         elif file.seekable() or not rows.is_parquet(split.name):
             yield from rows.read_runs(split.name, self.stream, file, self.columns, split.part)
         else:
@@ -97,6 +92,10 @@ class SplitReader:
     def unreadable(self, split: Split, reason: str) -> Run:
         """The dead letter of a file that cannot be opened."""
         return DeadLetter.of(MissingPayloadError(reason, document_id=split.name))
+
+    def _named(self, name: str, runs: Iterable[Item | Records]) -> Iterator[Run]:
+        for run in runs:
+            yield run.document(name, self.stream) if isinstance(run, Item) else Dump(name, self.stream, run)
 
     def _wait(self, path: str) -> None:
         with suppress(OSError):  # opening the file reports it

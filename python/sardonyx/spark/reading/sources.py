@@ -26,6 +26,7 @@ from sardonyx.spark.reading.splits import Split
 from sardonyx.spark.reading.storage import ArrowStorage, LocalStorage, Storage
 from sardonyx.spark.reading.table_logs import refuse_tables, table_folder
 from sardonyx.spark.reading.task import ReadTask
+from sardonyx.spark.reading.watching import watch_skipped_files
 from sardonyx.spark.streams.own_readers import skipped_files
 from sardonyx.system.locations import is_remote, redacted, uri_scheme
 
@@ -89,7 +90,9 @@ class FileSource:
             if _is_missing_path(error):
                 raise FileNotFoundError(str(error).partition("\n")[0]) from None
             raise
-        if self._has_jvm:
+        if self._has_jvm and self._streaming:
+            watch_skipped_files(files)
+        elif self._has_jvm:
             skipped_files(files)
         return listed_rows(files, ListedTask(task, locations, transport), self._options)
 
