@@ -527,8 +527,11 @@ stop = Table(
     Column("subscription", BigInteger, primary_key=True, autoincrement=False),
     Column("subscription_id", Text, nullable=False),
     Column("stopped_at", MOMENT, nullable=False),
+    Column("removed_after", BigInteger),
 )
-"""The subscriptions that a reader has stopped; see `store.service.delivery.readers`."""
+"""The subscriptions that a reader has stopped; see `store.service.delivery.readers`.
+
+`removed_after` is the number of the log's last notification at the time when the service removed the subscription."""
 
 stop_secret = Table("sardonyx_stop_secret", metadata, Column("secret", Text, primary_key=True))
 """One row: the key that signs stop links, which outlive endpoints."""

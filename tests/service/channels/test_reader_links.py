@@ -1,5 +1,6 @@
 """The reader of a mail opens its match, and stops its alert, without an API key."""
 
+import asyncio
 import re
 from datetime import timedelta
 
@@ -7,6 +8,8 @@ import pytest
 
 from sardonyx.profiles import Profile
 from sardonyx.service import ServiceSettings
+from sardonyx.service.access import responses
+from sardonyx.service.console import digests
 from sardonyx.service.operations.backup import restore
 from sardonyx.store.service.maintenance.backup import copy_store
 from tests.service.channels.alerts import until
@@ -82,6 +85,7 @@ def test_a_link_opens_one_match_until_it_expires(desk):
     page = desk.reader.get(first)
     assert re.search("item: fox A ?price: <b>secret", text_of(page))
     assert not re.search("fox B|<b>secret", page.text)
+    assert (page.headers["referrer-policy"], page.headers["cache-control"]) == ("same-origin", "no-store")
     download = desk.reader.get(f"{first}?download=true")
     assert (download.text, download.headers["content-type"]) == (payload("A"), "application/octet-stream")
     desk.clock.move(timedelta(days=29))
@@ -130,6 +134,7 @@ def test_only_new_alerts_of_the_console_have_links_by_default(desk):
     assert not desk.endpoint("bo", recipient="bo@example.org", reader_links=None)["reader_links"]
     desk.subscribe("orders", endpoint="bo")
     assert desk.save_alert(words="new", address="bo@example.org") == 303
+    assert "Links in messages lead to http://127.0.0.1:" in desk.owner.get("/alerts/new")
     (old,), (new,) = desk.mails("old"), desk.mails("new")
     assert matches(old) + stops(old) == []
     assert "fox new" in desk.reader.read(matches(new)[0])
@@ -183,6 +188,54 @@ def test_a_stop_follows_the_alert_and_the_address_but_not_the_id(desk):
     desk.owner.ok("DELETE", "/v1/subscriptions/orders")
     desk.subscribe("orders", endpoint="second")
     assert (desk.reader.post(stop).status_code, len(desk.mails("E")), desk.faults()) == (404, 1, [])
+
+
+@on_both
+@pytest.mark.parametrize("delay_seconds", [None, 3600])
+def test_waiting_matches_stay_stopped_when_the_id_is_reused(desk, delay_seconds):
+    desk.reader.post(*stops(*desk.mails("A")))
+    desk.owner.ok("POST", "/v1/endpoints/ana/pause")
+    desk.subscribe("orders", delay_seconds=delay_seconds)
+    desk.publish("B")
+    desk.owner.ok("DELETE", "/v1/subscriptions/orders")
+    desk.subscribe("orders")
+    desk.publish("C")
+    desk.clock.move(timedelta(hours=2))
+    desk.site.client.portal.call(desk.site.service.match_waiting)
+    if delay_seconds:
+        desk.faults()
+    desk.owner.ok("POST", "/v1/endpoints/ana/resume", {})
+    assert ([mail["Subject"] for mail in desk.mails()], len(desk.owner.told("orders"))) == (["orders: C"], 3)
+
+
+def test_a_link_does_not_open_another_match_with_its_number(desk):
+    (link,) = matches(*desk.mails("A"))
+    desk.mails("B")
+    for change in ("DELETE FROM document WHERE document_id = 'A'", "UPDATE notification SET number = 1"):
+        with desk.site.service.store.writing() as connection:
+            connection.exec_driver_sql(change)
+        assert ("match-1-" in link, desk.reader.get(link).status_code) == (True, 404)
+
+
+def test_an_unread_download_gives_way_and_its_token_is_not_logged(desk, monkeypatch, caplog):
+    monkeypatch.setattr(digests, "_BUFFER_BYTES", 1)
+    monkeypatch.setattr(responses, "_STALLED_SECONDS", 0.05)
+    desk.start()
+    desk.owner.publish("shop", "A", large := payload("x" * 100_000))
+    (link,), has_begun = matches(*desk.mails()), []
+
+    async def never_read(message):
+        has_begun.append(message["status"])
+        await asyncio.Event().wait()
+
+    scope = {"type": "http", "method": "GET", "path": link, "query_string": b"download=true", "headers": []}
+    unread = desk.site.client.portal.start_task_soon(desk.site.client.app, scope, None, never_read)
+    try:
+        until(lambda: has_begun)
+        assert desk.reader.get(f"{link}?download=true").text == large
+        assert "'/digest/TOKEN' is ended" in caplog.text
+    finally:
+        unread.cancel()
 
 
 def test_a_digest_leaves_out_the_waiting_and_later_matches_of_a_stopped_alert(desk):
@@ -246,3 +299,10 @@ def test_one_of_several_readers_cannot_stop_an_alert_for_all(desk):
     for mail in desk.mails("A"):
         assert stops(mail) == []
         assert "Stop" not in desk.reader.read(*matches(mail))
+
+
+def test_the_reader_of_a_topic_cannot_stop_an_alert_for_all(desk, listener):
+    desk.start(url=f"ntfy://{listener.host}/{{recipient}}?mode=private")
+    desk.endpoint("ana", recipient="team")
+    desk.mails("A")
+    assert "Stop" not in desk.reader.read(re.search(r"/digest/match-[\w-]+", listener.taken[0]["message"])[0])

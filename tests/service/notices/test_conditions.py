@@ -231,6 +231,7 @@ def test_each_new_kind_of_dead_letter_is_told_to_its_owner(rig):
     rig.publish(order("x"), order("y"), Document("cut", "<secret", "private"))
     (own,) = rig.notices_after(minutes=1)
     assert (own.get("title"), "2 times" in own.text) == ("An alert failed on some documents", True)
+    assert own.get("cause") == "dynamic_error"
     rig.become(None)
     rig.seen = 0
     (own,) = rig.notices_after(minutes=1)

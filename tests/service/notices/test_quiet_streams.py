@@ -1,5 +1,6 @@
 """The operator is told when a stream stops, but not of weekends, holidays or the service's own downtime."""
 
+import json
 from datetime import UTC, datetime, timedelta
 from zoneinfo import ZoneInfo
 
@@ -8,6 +9,7 @@ import pytest
 from sardonyx import Document, Subscription
 from sardonyx.service.notices import quiet_streams
 from sardonyx.service.notices.quiet_streams import Gap, History
+from sardonyx.store.service import stream_gaps
 from tests.service.deadlines.conftest import on_both
 
 HOUR, ZONE = timedelta(hours=1), ZoneInfo("Pacific/Auckland")
@@ -81,6 +83,19 @@ def test_the_operator_is_told_once_and_downtime_does_not_count(rig, monkeypatch)
     rig.restart()
     assert days(2, "depot") == []
     assert days(1, "shop") == ["The stream shop gets documents again"]
+
+
+@on_both
+def test_streams_beyond_the_limit_are_reported_and_displace_no_watched_stream(rig, monkeypatch):
+    monkeypatch.setattr(quiet_streams, "_MAX_STREAMS", 2)
+    rig.start()
+    for streams, notices in (("ab", []), ("axyz", ["streams-unwatched"])):
+        rig.publish(*(Document(streams, "<a/>", stream) for stream in streams))
+        rig.clock.move(HOUR)
+        rig.run(rig.service.watch())
+        assert rig.wait(minutes=2) == notices
+    histories = stream_gaps.load(rig.service.store)
+    assert {stream: json.loads(text)["arrivals"] for stream, text in histories.items()} == {"a": 2, "b": 1}
 
 
 def test_a_subscription_is_not_told_of_silence_by_default(rig):

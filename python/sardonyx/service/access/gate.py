@@ -106,7 +106,8 @@ class Gate:
     def _is_in_the_way(self, state: Mapping[str, Any]) -> bool:
         """Whether other requests of the same account wait for a turn that this one has, or for its buffer."""
         account = state.get("account", self._service)
-        return account.buffer.is_contended or ("turn" in state and account.throttle.waiting_requests > 0)
+        buffer = state.get("buffer") or account.buffer
+        return buffer.is_contended or ("turn" in state and account.throttle.waiting_requests > 0)
 
     def _refusal(self, scope: Scope, headers: dict[str, str], problem: Problem) -> Response:
         is_page = problem.status_code == 401 or not scope["path"].startswith("/v1/")

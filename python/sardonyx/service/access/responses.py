@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import AsyncGenerator, Callable, Iterable, Iterator, Mapping
+import re
+from collections.abc import AsyncGenerator, Awaitable, Callable, Iterable, Iterator, Mapping
 from contextlib import aclosing
 from typing import TypeVar
 
@@ -13,12 +14,14 @@ from pydantic import BaseModel
 from starlette.concurrency import iterate_in_threadpool
 from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
+from sardonyx.service.tenants.buffers import FREE_BYTES, Buffer
 from sardonyx.store.sizes import PART_BYTES
 
-__all__ = ["Part", "Sender", "Streamed", "chunks", "json_list", "respond"]
+__all__ = ["Bounded", "Part", "Sender", "Streamed", "chunks", "json_list", "respond"]
 
 _CHUNK_BYTES = 64 * 1024
 _STALLED_SECONDS = 20.0
+_LINK_TOKEN = re.compile(r"(/(?:confirm|digest|unsubscribe)/)[^/]+\Z")
 _Row = TypeVar("_Row")
 _log = logging.getLogger("sardonyx")
 
@@ -56,7 +59,8 @@ class Sender:
         except TimeoutError:
             if not self._deadline.expired():
                 raise
-            _log.warning("%r is ended, since its client does not read it and other requests wait", scope["path"])
+            path = _LINK_TOKEN.sub(r"\1TOKEN", scope["path"])
+            _log.warning("%r is ended, since its client does not read it and other requests wait", path)
 
     async def _in_chunks(self, message: Message) -> None:
         body = message.get("body", b"")
@@ -78,6 +82,29 @@ class Sender:
             self._timer = asyncio.get_running_loop().call_later(_STALLED_SECONDS / 20, self._look)
         elif not self._deadline.expired():
             self._deadline.reschedule(0)
+
+
+class Bounded(Response):
+    """A response whose body takes room in a buffer until it is sent. It holds no body while it waits for room."""
+
+    def __init__(self, render: Callable[[], Awaitable[Response]], buffer: Buffer) -> None:
+        """`render` makes the actual response, and is called again after a wait."""
+        super().__init__()
+        self._render, self._buffer = render, buffer
+
+    async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
+        """Send it."""
+        scope["state"]["buffer"] = self._buffer  # the gate ends a stalled response if others wait for this buffer
+        response: Response | None
+        response = await self._render()
+        if size := max(len(response.body) - FREE_BYTES, 0):
+            if self._buffer.used and not self._buffer.has_room(size):
+                response = None
+            await self._buffer.take(size)
+        try:
+            await (response or await self._render())(scope, receive, send)
+        finally:
+            self._buffer.give_back(size)
 
 
 class Streamed(StreamingResponse):

@@ -199,7 +199,7 @@ def _endpoint_for(
         if chosen.channel is None:
             raise InvalidFieldError(
                 f"the webhook {chosen.endpoint_id!r} has one schedule for all its subscriptions; set the time of day "
-                "and the quiet hours on its page under Endpoints"
+                "and the quiet hours on its page under Recipients"
             )
         channel, recipient = chosen.channel, chosen.recipient
     if channel is None:

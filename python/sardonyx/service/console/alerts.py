@@ -291,6 +291,7 @@ class Form:
             choices=CHOICES,
             loss=loss,
             channels=self._channels(),
+            local_url=None if account.settings.public_url else account.stages.channels.base_url,
             endpoints=endpoints,
             has_articles=has_articles and (rule is None or rule.is_about_articles),
             zones=(account.settings.time_zone, time_zones()),

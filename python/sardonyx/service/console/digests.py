@@ -11,6 +11,7 @@ from fastapi import APIRouter, Query
 from fastapi.responses import Response
 
 from sardonyx._core import is_json
+from sardonyx.service.access.responses import Bounded
 from sardonyx.service.connectors.apprise.items import item_of, outside_link, with_reader_links
 from sardonyx.service.connectors.apprise.messages import TEXT_CHARACTERS, Item
 from sardonyx.service.console.rendering import HEADERS, Pages
@@ -19,6 +20,7 @@ from sardonyx.service.delivery.digests import Rest, read
 from sardonyx.service.delivery.reader_links import MATCH_PREFIX, VALIDITY, LinkSigner, open_match
 from sardonyx.service.delivery.text import cut, excerpt, one_line, plain, readable, readable_json
 from sardonyx.service.service import Service
+from sardonyx.service.tenants.buffers import Buffer
 from sardonyx.store.records import StoredNotification
 from sardonyx.store.scope import tenant_of
 from sardonyx.store.service.delivery import endpoints
@@ -34,21 +36,24 @@ _LISTED_BYTES = 2**20
 """The values of a larger document are only in its download."""
 _VALUE_CHARACTERS = 2000
 """A longer value, such as an embedded PDF file, is cut."""
-_CONCURRENT_READS = 2
+_CONCURRENT_READS, _BUFFER_BYTES = 2, 32 * 2**20
 """These requests have no account whose quotas would limit them."""
 
 
 def router(service: Service, pages: Pages) -> APIRouter:
     """The route of recipients."""
     routes = APIRouter(include_in_schema=False)
-    reading = asyncio.Semaphore(_CONCURRENT_READS)
+    buffer = Buffer(_BUFFER_BYTES, _CONCURRENT_READS)
 
     @routes.get("/digest/{token}")
     async def look(token: str, after: Annotated[int, Query(ge=0, lt=2**63)] = 0, download: bool = False) -> Response:
-        async with reading:
-            if token.startswith(MATCH_PREFIX):
-                return await asyncio.to_thread(_one_match, service, pages, token, download)
-            return await asyncio.to_thread(_rest_of_digest, service, pages, token, after)
+        async def render() -> Response:
+            async with buffer.reading:
+                if token.startswith(MATCH_PREFIX):
+                    return await asyncio.to_thread(_one_match, service, pages, token, download)
+                return await asyncio.to_thread(_rest_of_digest, service, pages, token, after)
+
+        return Bounded(render, buffer)
 
     return routes
 

@@ -199,7 +199,7 @@ class ReaderLinks:
     match: str
     """Shows what the subscription delivers for this notification."""
     stop: str
-    """Stops the subscription for this reader. Empty if the endpoint has no recipient of its own."""
+    """Stops the subscription for this reader. Empty unless the endpoint's recipient is a mail address."""
 
 
 @dataclass(slots=True)

@@ -7,6 +7,7 @@ from collections.abc import Sequence
 
 from sardonyx.service.clock import Clock
 from sardonyx.service.delivery.dispatcher import Dispatcher
+from sardonyx.service.notices.condition_texts import ALERT_GONE
 from sardonyx.service.notices.conditions import Conditions
 from sardonyx.store import Store
 from sardonyx.store.service.delivery import readers
@@ -58,9 +59,11 @@ class Stops:
             for subscription_id, stop in stops.items():
                 text = f"{stop.recipient} has stopped it with the link in a message"
                 self._conditions.about(subscription_id).begin(_KIND, text, since=stop.stopped_at)
-            for key in self._conditions.all():
-                if key.kind == _KIND and key.subject not in stops:
-                    self._conditions.about(key.subject).end(_KIND)
+            ended = {key.subject for key in self._conditions.all() if key.kind == _KIND} - stops.keys()
+            registered = await asyncio.to_thread(readers.display_names, self._store, ended) if ended else {}
+            for subscription_id in ended:
+                remark = "" if subscription_id in registered else ALERT_GONE
+                self._conditions.about(subscription_id).end(_KIND, remark=remark)
 
 
 def _withhold(store: Store, endpoint_ids: Sequence[str]) -> None:

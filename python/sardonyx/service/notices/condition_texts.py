@@ -16,6 +16,7 @@ from sardonyx.store.service.conditions import Condition, Key
 from sardonyx.store.service.delivery import endpoints, readers
 
 __all__ = [
+    "ALERT_GONE",
     "ENDPOINT_GONE",
     "SOURCE_GONE",
     "STREAM_GONE",
@@ -38,10 +39,9 @@ _BYTES = re.compile(r"(?<![\w.,])([0-9][0-9,]{4,20}) bytes\b")
 _BINARY_UNITS = (("GiB", 2**30), ("MiB", 2**20), ("KiB", 2**10))
 _DECIMAL_UNITS = (("GB", 10**9), ("MB", 10**6), ("kB", 10**3))
 _ADVICE = {
-    (
-        "endpoint-unreachable",
-        "endpoint-failing",
-    ): "Its notifications wait, and are tried again. Check the address and its server",
+    ("endpoint-unreachable", "endpoint-failing"): (
+        "Its notifications wait, and are tried again. Check the address and its server"
+    ),
     ("endpoint-unreachable", "endpoint-paused"): (
         "Its notifications wait until you resume it in the console, or correct the address in the alert"
     ),
@@ -52,10 +52,12 @@ _ADVICE = {
     ),
 }
 """By kind and cause, the advice that applies only while a condition lasts."""
+ALERT_GONE = "The alert has since been removed"
 ENDPOINT_GONE = "No subscription is delivered there any more, as when an alert has got another address"
 SOURCE_GONE = "The source is now paused or removed"
 STREAM_GONE = "The stream is watched again when it gets documents regularly"
 _ENDED_BY = {
+    ALERT_GONE: "{} is removed",
     STREAM_GONE: "{} is no longer watched",
     ENDPOINT_GONE: "{} is removed",
     SOURCE_GONE: "{} is paused or removed",
@@ -107,10 +109,12 @@ def heading(key: Key, labels: Mapping[Key, str], *, ended: Condition | None = No
 
 
 def readable_sizes(text: str) -> str:
-    """A text whose large numbers of bytes are rounded to a larger unit.
+    """A text whose large numbers of bytes are rounded to a larger unit, unless different sizes would look equal.
 
     >>> readable_sizes("67,108,864 bytes, 2500000 bytes, 20,000 bytes and 512 bytes")
     '64 MiB, 2.5 MB, 20 kB and 512 bytes'
+    >>> readable_sizes("1,000,020 bytes exceed 1,000,000 bytes")
+    '1,000,020 bytes exceed 1,000,000 bytes'
     """
 
     def rounded(found: re.Match[str]) -> str:
@@ -118,7 +122,8 @@ def readable_sizes(text: str) -> str:
         units = _BINARY_UNITS if size % 1024 == 0 and size % 1000 else _DECIMAL_UNITS
         return next((f"{round(size / factor, 1):,g} {unit}" for unit, factor in units if size >= factor), found[0])
 
-    return _BYTES.sub(rounded, text)
+    sizes = {found[1].replace(",", ""): rounded(found) for found in _BYTES.finditer(text)}
+    return _BYTES.sub(rounded, text) if len(set(sizes.values())) == len(sizes) else text
 
 
 def text_with_advice(key: Key, condition: Condition) -> str:

@@ -61,6 +61,7 @@ KINDS: Mapping[str, Kind] = {
     "source-repeat": Kind("source", "{} may have repeated documents", "{} has had no further repeats"),
     "stream-warning": Kind("stream", "{} has a warning", "{} no longer has a warning", _WEEK),
     "stream-quiet": Kind("stream", "{} has stopped", "{} gets documents again"),
+    "streams-unwatched": Kind("", "Some streams could stop unnoticed", "All streams are watched again"),
     "subscription-stopped": Kind("subscription", "{} was stopped by its reader", "{} is no longer stopped"),
     "subscription-repeat": Kind("subscription", "{} cannot recognise repeats", "{} recognises repeats again", _WEEK),
     "subscription-warning": Kind("subscription", "{} has a warning", "{} no longer has a warning", _WEEK),

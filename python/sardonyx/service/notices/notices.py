@@ -106,6 +106,7 @@ class Notices:
         labels = await asyncio.to_thread(subject_labels, self._store, due.conditions)
         about = {"kind": f"{due.kind}-ended" if due.is_end else due.kind, "title": title_of(due, labels)}
         about |= {noun: name_of(key)} if noun else {}
+        about |= {"cause": key.cause} if due.kind == "dead-letters" else {}
         identity = "\n".join(f"{key} {condition.since.isoformat()}" for key, condition in due.conditions.items())
         name = CONDITION_ID + notification_id(owner.scope.stored(about["kind"]), identity)
         await self._publish_once(owner, about, first.since, text_of(due, labels), [], timestamp, name)

@@ -144,18 +144,28 @@ class QuietStreams:
 
     def _update(self, now: datetime, watched: Gap) -> dict[str, History]:
         saved = stream_gaps.load(self._store)
-        newest = stream_gaps.newest_documents(self._store, _MAX_STREAMS)
+        newest = stream_gaps.newest_documents(self._store, _MAX_STREAMS + 1)
         histories = {stream: _JSON.validate_json(text) for stream, text in saved.items()}
         for stream, history in list(histories.items()):
             history.update(newest.get(stream, 0), now, watched, self._zone)
-            # Beyond the limit, a stream that was not looked at would seem quiet.
-            if history.is_retired or (len(newest) == _MAX_STREAMS and stream not in newest):
+            if history.is_retired:
                 del histories[stream]
         for stream in sorted(newest.keys() - saved.keys())[: _MAX_STREAMS - len(histories)]:
             histories[stream] = History(newest[stream], now, now, now)
         if (texts := {stream: _JSON.dump_json(history).decode() for stream, history in histories.items()}) != saved:
             stream_gaps.save(self._store, texts)
+        self._report_unwatched(newest.keys() - saved.keys() - histories.keys())
         return histories
+
+    def _report_unwatched(self, streams: set[str]) -> None:
+        if streams:
+            text = (
+                f"Only {_MAX_STREAMS:,} streams are watched for unusual gaps, and {min(streams)} is one of the others. "
+                "Let important alerts say when nothing has matched"
+            )
+            self._conditions.about().begin("streams-unwatched", text)
+        else:
+            self._conditions.about().end("streams-unwatched")
 
     def _report(self, histories: dict[str, History], *, may_begin: bool) -> None:
         lasting = [key for key, condition in self._conditions.all().items() if condition.until is None]

@@ -16,7 +16,10 @@ _PREVIOUS_STREAM = _LAST_STREAM.where(_document.stream < sa.bindparam("name"))
 
 
 def newest_documents(store: Store, limit: int) -> dict[str, int]:
-    """By stream, the number of its newest document, with one index look-up each. Streams of notices are left out."""
+    """By stream, the number of its newest document, with one index look-up each. Streams of notices are left out.
+
+    The result has up to `limit` streams, and in addition all streams with a saved history.
+    """
     found: dict[str, int] = {}
     with store.reading() as connection:
         row = connection.execute(_LAST_STREAM).first()
@@ -24,6 +27,11 @@ def newest_documents(store: Store, limit: int) -> dict[str, int]:
             if row.stream != prefix_in(row.stream) + NOTICES:
                 found[row.stream] = row.number
             row = connection.execute(_PREVIOUS_STREAM, {"name": row.stream}).first()
+        if len(found) == limit:
+            watched = tables.stream_gaps.c.stream
+            newest = _LAST_STREAM.with_only_columns(_document.number).where(_document.stream == watched)
+            rows = connection.execute(sa.select(watched, newest.scalar_subquery()))
+            found |= {stream: number for stream, number in rows if number is not None}
     return found
 
 

@@ -25,6 +25,7 @@ def upgrade() -> None:
         sa.Column("subscription", sa.BigInteger, autoincrement=False),
         sa.Column("subscription_id", sa.Text, nullable=False),
         sa.Column("stopped_at", sa.DateTime(timezone=True), nullable=False),
+        sa.Column("removed_after", sa.BigInteger),
         sa.PrimaryKeyConstraint("reader", "subscription", name="sardonyx_stop_pkey"),
     )
     secret = op.create_table(

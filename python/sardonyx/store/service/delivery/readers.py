@@ -18,8 +18,9 @@ from sardonyx.store.contents import select_among
 _subscription, _endpoint, _notification = tables.subscription.c, tables.endpoint.c, tables.notification.c
 _stop, _linked = tables.stop.c, tables.linked_subscription.c
 
+_IS_MAIL = _endpoint.recipient.like("_%@%")
 READER = sa.case(
-    (_endpoint.recipient.like("_%@%"), sa.func.lower(_endpoint.recipient)),
+    (_IS_MAIL, sa.func.lower(_endpoint.recipient)),
     else_=_endpoint.channel + " " + _endpoint.recipient,
 )
 """An endpoint's reader: a mail address in any case and on any channel, or else a channel with its recipient."""
@@ -29,8 +30,14 @@ _IS_OWN_STOP = (_stop.subscription == _subscription.number) & (_stop.reader == R
 _STOPS = sa.select(
     _subscription.subscription_id, _endpoint.endpoint_id, _endpoint.recipient, _stop.stopped_at
 ).select_from(_DELIVERED.join(tables.stop, _IS_OWN_STOP))
-_IS_ID_REUSED = sa.exists().where(
-    _subscription.subscription_id == _stop.subscription_id, _subscription.number != _stop.subscription
+_IS_ID_REUSED = (
+    sa.exists()
+    .where(_subscription.subscription_id == _stop.subscription_id, _subscription.number != _stop.subscription)
+    .correlate(tables.stop)
+)
+_IS_STOPPED_MATCH = sa.and_(
+    _notification.subscription_id == _stop.subscription_id,
+    ~_IS_ID_REUSED | (_notification.number <= _stop.removed_after),
 )
 
 
@@ -94,12 +101,12 @@ def notification_key(store: Store, number: int) -> Any | None:
 
 
 def readership(store: Store, number: int) -> Readership | None:
-    """The subscription of a number; None unless it is delivered to a recipient."""
+    """The subscription of a number; None unless it is delivered to a mail address. A chat has several readers."""
     columns = (*_subscription["number", "subscription_id", "display_name"], *_endpoint["endpoint_id", "recipient"])
     asked = sa.select(*columns, READER, _stop.stopped_at).select_from(_DELIVERED.outerjoin(tables.stop, _IS_OWN_STOP))
     with store.reading() as connection:
-        row = connection.execute(asked.where(_subscription.number == number, _endpoint.recipient.is_not(None))).first()
-    return None if row is None else Readership(*row)
+        row = connection.execute(asked.where(_subscription.number == number, _IS_MAIL)).first()
+    return None if row is None else Readership._make(row)
 
 
 def stopped(store: Store, subscription_ids: Iterable[str] | None = None) -> dict[str, Stop]:
@@ -143,12 +150,11 @@ def withhold(store: Store, endpoint_id: str, after: int | None = None, up_to: in
         if row is None:
             return False
         reader, cursor = row
-        names = sa.select(_stop.subscription_id).where(_stop.reader == reader, ~_IS_ID_REUSED)
         is_stopped = sa.and_(
             _notification.endpoint == endpoint_id,
             _notification.number > (cursor if after is None else after),
             _notification.number <= up_to,
-            _notification.subscription_id.in_(names),
+            sa.exists().where(_stop.reader == reader, _IS_STOPPED_MATCH).correlate(tables.notification),
         )
         if not connection.scalar(sa.select(sa.exists().where(is_stopped))):
             return False
@@ -162,11 +168,26 @@ def endpoints_to_withhold_from(store: Store) -> list[str]:
     waits = sa.exists().where(
         _notification.endpoint == _endpoint.endpoint_id,
         _notification.number > _endpoint.cursor,
-        _notification.subscription_id == _stop.subscription_id,
+        _IS_STOPPED_MATCH,
     )
-    asked = sa.select(_endpoint.endpoint_id).join(tables.stop, _stop.reader == READER).where(waits, ~_IS_ID_REUSED)
+    asked = sa.select(_endpoint.endpoint_id).join(tables.stop, _stop.reader == READER).where(waits)
     with store.reading() as connection:
         return list(connection.scalars(asked.distinct()))
+
+
+def note_removal(store: Store, subscription_id: str) -> None:
+    """Keep the waiting matches of a removed subscription stopped, even if a new subscription takes its id."""
+    is_own = sa.and_(_stop.subscription_id == subscription_id, _stop.removed_after.is_(None), ~_IS_ID_REUSED)
+    with store.reading() as connection:
+        if not (addresses := connection.scalars(sa.select(_stop.reader).where(is_own)).all()):
+            return
+    endpoint_ids = sa.select(_endpoint.endpoint_id).where(READER.in_(addresses))
+    end = sa.select(sa.func.coalesce(sa.func.max(_notification.number), 0)).scalar_subquery()
+    with store.writing() as connection:
+        for table in (tables.former_subscription, tables.held_notification):  # delayed matches have no number yet
+            is_stopped = (table.c.subscription_id == subscription_id) & table.c.endpoint.in_(endpoint_ids)
+            connection.execute(sa.update(table).where(is_stopped).values(endpoint=None))
+        connection.execute(sa.update(tables.stop).where(is_own).values(removed_after=end))
 
 
 def forget_removed(store: Store) -> None:
