@@ -3,9 +3,13 @@
 from __future__ import annotations
 
 import re
+from collections.abc import Sequence
 from contextlib import suppress
 from datetime import date
 
+import pyarrow as pa
+
+from sardonyx.errors import DocumentError, EvaluationError
 from sardonyx.profiles.display import places_of
 from sardonyx.profiles.profile import Profile, read_time
 
@@ -32,18 +36,33 @@ class KeyReader:
     def __init__(self, profile: Profile) -> None:
         self._profile, self._index = profile, profile._reader(("id", "time"), 1).index
 
-    def read(self, payload: bytes) -> tuple[str | None, date | None]:
-        """Both values, also from an envelope with one document. Raises `DocumentError`."""
-        nodes = self._index.first_nodes(payload)
-        if not nodes and len(contents := self._profile.unwrap(payload)) == 1:
-            nodes = self._index.first_nodes(contents[0])
-        number = day = None
-        for name, _, value in nodes:
-            if name.startswith("id"):
-                number = value.strip() or number
-            elif day is None:
-                day = day_of(value.strip())
-        return number, day
+    def read(self, payloads: Sequence[bytes]) -> list[tuple[str | None, int | None]]:
+        """The number of each document and the ordinal of its date, also from an envelope with one document.
+
+        A document that cannot be read has neither.
+        """
+        found = self._read(payloads)
+        for position in [position for position, values in enumerate(found) if values == (None, None)]:
+            with suppress(DocumentError, EvaluationError):
+                if len(contents := self._profile.unwrap(payloads[position])) == 1:
+                    (found[position],) = self._read(contents)
+        return found
+
+    def _read(self, payloads: Sequence[bytes]) -> list[tuple[str | None, int | None]]:
+        count = len(payloads)
+        numbers: list[str | None] = [None] * count
+        days: list[int | None] = [None] * count
+        columns = self._index.first_nodes_batch(pa.array(payloads, pa.large_binary()), [None] * count)
+        for name, _, column in reversed(columns):
+            if name.startswith("id") and None in numbers:
+                pairs = zip(numbers, column.to_pylist(), strict=True)
+                numbers = [later or (text and text.strip()) or None for later, text in pairs]
+        for name, _, column in columns:
+            if name.startswith("time") and None in days:
+                texts = column.to_pylist()
+                ordinals = {text: day.toordinal() for text in set(texts) if text and (day := day_of(text.strip()))}
+                days = [earlier or ordinals.get(text) for text, earlier in zip(texts, days, strict=True)]
+        return list(zip(numbers, days, strict=True))
 
 
 class ValueReader:

@@ -2,6 +2,7 @@
 
 import asyncio
 from datetime import UTC, datetime, timedelta
+from functools import partial
 from itertools import count
 from types import SimpleNamespace
 
@@ -9,8 +10,10 @@ import pytest
 import sqlalchemy as sa
 
 from sardonyx import _core
+from sardonyx.errors import CostLimitError
 from sardonyx.service.console.listing import export, routes, search
 from sardonyx.service.intake import indexing
+from sardonyx.settings import Limits
 from sardonyx.store import tables
 from sardonyx.store.service import document_index
 from tests.service.clock import SimulatedClock
@@ -68,6 +71,8 @@ def test_a_search_that_stops_early_says_so_and_can_go_on(site, monkeypatch):
     user.publish_many("bills", {f"d{n}": invoice(f"R-{n}") for n in range(8)})
     assert "The search is not finished" in (text := said(user, "q=R-0"))
     assert "No " not in text
+    assert "still being indexed" in text
+    assert user.ask("GET", "/documents.csv?dates=stated&until=2020-01-01").status_code == 409
     assert names(user, "q=R-0") == ["R-0"]
     assert "not indexed yet" in said(user, "q=R-7")
     assert [user.ask("GET", f"/documents.csv?q={text}").status_code for text in ("", "R-7")] == [422, 409]
@@ -117,6 +122,53 @@ def test_a_document_that_commits_late_is_indexed(site):
     assert (site.service.stages.document_index.last_number(), names(user, "q=r1")) == (2, ["R-1"])
 
 
+@pytest.mark.parametrize("site", ["postgresql"], indirect=True)
+def test_an_open_transaction_does_not_stop_the_indexing_of_a_backlog(site, monkeypatch):
+    monkeypatch.setattr(document_index, "_BATCH_BYTES", 1)
+    user = site.start()
+    user.publish_many("old", {f"d{n}": invoice(f"R-{n}") for n in range(3)})
+    assert site.service.stages.document_index.extend()
+    with site.service.store.engine.begin() as slow:
+        insert(slow, "slow", invoice("R-3").encode())
+        upload(user, invoice("S-1"), stream="old")
+        user.publish("old", "fast", invoice("R-4"))
+        for _ in range(2):
+            index(site)
+            assert site.service.stages.document_index.last_number() == 3
+    index(site)
+    assert (site.service.stages.document_index.last_number(), names(user, "q=r3")) == (6, ["R-3"])
+
+
+def test_a_large_backlog_is_indexed_only_for_somebody_who_opens_the_page(site, monkeypatch):
+    monkeypatch.setattr(indexing, "_UNWANTED_BACKLOG", 2)
+    user = site.start()
+
+    def indexed_after(ids):
+        user.publish_many("shop", dict.fromkeys(ids, "<a/>"))
+        site.client.portal.call(site.service._maintenance.index_documents)
+        return site.service.stages.document_index.last_number()
+
+    assert (indexed_after("ab"), indexed_after("cde")) == (2, 2)
+    user.get("/documents")
+    assert indexed_after("f") == 6
+
+
+def test_a_document_that_exceeds_the_budget_of_its_profile_stops_nothing(site, tmp_path, monkeypatch):
+    (tmp_path / "profile.yaml").write_text("{title: T, about: A, document: {id: '//n[count(../n[. = 1]) != .]'}}")
+    user = site.start(streams={"old": {"profile": str(tmp_path)}})
+    costly = b"<a>%b</a>" % (20_000 * b"<n>20000</n>")
+    with monkeypatch.context() as patch:  # profiles keep their readers, so no other profile may get this limit
+        patch.setattr("sardonyx.profiles.profile.Limits", partial(Limits, cost_limit=10_000))
+        assert site.service.stages.document_index.keys_of("old", costly) == (None, None)
+        with pytest.raises(CostLimitError):
+            site.service.profile("old").facts(costly)
+    with site.service.store.writing() as connection:
+        insert(connection, "costly", costly)
+        insert(connection, "plain", b"<a><n>R-1</n></a>")
+    index(site)
+    assert (names(user), names(user, "q=r1"), len(exported(user))) == (["plain", "costly"], ["plain"], 2)
+
+
 def test_indexing_yields_to_a_burst_and_catches_up_afterwards(site, monkeypatch):
     site.start().publish_many("shop", {f"d{n}": "<a/>" for n in range(105)})
     pauses = []
@@ -128,7 +180,7 @@ def test_indexing_yields_to_a_burst_and_catches_up_afterwards(site, monkeypatch)
     monkeypatch.setattr(indexing, "time", SimpleNamespace(monotonic=count().__next__))
     monkeypatch.setattr(indexing, "asyncio", SimpleNamespace(to_thread=asyncio.to_thread, sleep=sleep))
     site.client.portal.call(site.service._maintenance.index_documents)
-    assert (pauses, site.service.stages.document_index.last_number()) == (5 * [19] + 2 * [1], 105)
+    assert (pauses, site.service.stages.document_index.last_number()) == (5 * [19] + [1], 105)
 
 
 def test_a_database_in_latin_1_finds_any_number(site, server):

@@ -6,19 +6,20 @@ import asyncio
 import re
 import threading
 import time
+from collections.abc import Mapping
 
-from sardonyx.errors import DocumentError
 from sardonyx.profiles import Profile
 from sardonyx.profiles.listing import KeyReader
 from sardonyx.publishing.identity import fingerprint
 from sardonyx.publishing.subscriptions import LiveSubscriptions
 from sardonyx.store.reading.history import last_document
-from sardonyx.store.service.document_index import IndexWriter, indexed_up_to
+from sardonyx.store.service.document_index import IndexWriter, Keys, indexed_up_to
 
 __all__ = ["DocumentIndex", "search_key"]
 
 _KEY_BYTES = 100
 _PUNCTUATION = re.compile(r"[\W_]+")
+_ASCII_PUNCTUATION = bytes(code for code in range(128) if not chr(code).isalnum())
 _MARKS = {
     b"urn:oasis:names:specification:ubl:": "ubl",
     b"urn:un:unece:uncefact:": "ubl",
@@ -35,14 +36,18 @@ _BUSY_DOCUMENTS, _BUSY_SECONDS = 100, 10
 _BUSY_PAUSE = 19
 """A busy service pauses so many times as long as a batch took, which leaves 95 % of the time to publishing."""
 _LONGEST_PAUSE_SECONDS = 30.0
+_UNWANTED_BACKLOG = 100_000
+"""With more waiting documents, indexing stops until the index is wanted."""
 
 
 def search_key(number: str) -> bytes:
     """A document's number without case, spaces and punctuation.
 
-    >>> search_key("R-17"), search_key("r 17")
-    (b'r17', b'r17')
+    >>> search_key("R-17"), search_key("r_17"), search_key("«R 17»")
+    (b'r17', b'r17', b'r17')
     """
+    if number.isascii():
+        return number.encode().translate(None, _ASCII_PUNCTUATION).lower()[-_KEY_BYTES:]
     return _PUNCTUATION.sub("", number).casefold().encode()[-_KEY_BYTES:]
 
 
@@ -58,41 +63,51 @@ class DocumentIndex:
             if (profile := population.profile(stream)) is not None
         ]
         self._profiles = fingerprint(ascii(places))
-        self._writer, self._writing = IndexWriter(self._store, self._profiles, self.keys_of), threading.Lock()
+        self._writer, self._writing = IndexWriter(self._store, self._profiles, self._read_keys), threading.Lock()
+        self.is_wanted = False
+        """Whether anybody has opened the page Documents since the service started."""
 
     def last_number(self) -> int:
         """The number up to which all documents are indexed."""
         return indexed_up_to(self._store, self._profiles)
 
-    def keys_of(self, stream: str, payload: bytes) -> tuple[bytes | None, int | None]:
+    def keys_of(self, stream: str, payload: bytes) -> Keys:
         """The search key of the number that a document states, and the ordinal of its date."""
-        if (own := self._profile_of(stream)) is not None and any(keys := self._read(own, payload)):
-            return keys
-        start = payload[:_MARKED_BYTES].replace(b"\0", b"")  # the marks are then also found in UTF-16
-        if start.find(b"xmlns") >= 0 or start.find(b"<rss") >= 0:
-            for mark, name in _MARKS.items():
-                if mark in start and any(keys := self._read(Profile.load(name), payload)):
-                    return keys
-        return None, None
+        return self._read_keys(stream, {0: payload}).get(0, (None, None))
 
-    def _read(self, profile: Profile, payload: bytes) -> tuple[bytes | None, int | None]:
+    def _read_keys(self, stream: str, payloads: Mapping[int, bytes]) -> dict[int, Keys]:
+        own = self._profile_of(stream)
+        found = {} if own is None else self._read(own, payloads)
+        # Without NUL, the marks are also found in UTF-16.
+        starts = {number: payload[:_MARKED_BYTES] for number, payload in payloads.items() if number not in found}
+        all_starts = b"".join(starts.values()).replace(b"\0", b"")
+        for mark, name in _MARKS.items():
+            if len(found) < len(payloads) and mark in all_starts:
+                marked = (number for number in starts.keys() - found if mark in starts[number].replace(b"\0", b""))
+                found |= self._read(Profile.load(name), {number: payloads[number] for number in marked})
+        return found
+
+    def _read(self, profile: Profile, payloads: Mapping[int, bytes]) -> dict[int, Keys]:
         if (reader := self._readers.get(profile.folder)) is None:
             reader = self._readers[profile.folder] = KeyReader(profile)
-        try:
-            number, day = reader.read(payload)
-        except DocumentError:
-            return None, None
-        return search_key(number or "") or None, day.toordinal() if day else None
+        return {
+            number: (key, day)
+            for number, (text, day) in zip(payloads, reader.read(list(payloads.values())), strict=True)
+            if (key := search_key(text or "") or None) or day
+        }
 
     def extend(self) -> bool:
         """Index a batch of documents. Returns whether more may be waiting."""
         with self._writing:
             return self._writer.extend()
 
+    def _backlog(self) -> int:
+        return last_document(self._store) - self.last_number()
+
     async def catch_up(self) -> None:
-        """Index all waiting documents, with pauses that let publishing go first."""
+        """Index the waiting documents, with pauses for publishing. A large backlog waits until it `is_wanted`."""
         newest, busy_until = 0, 0.0
-        while True:
+        while self.is_wanted or await asyncio.to_thread(self._backlog) <= _UNWANTED_BACKLOG:
             started = time.monotonic()
             if not await asyncio.to_thread(self.extend):
                 return

@@ -30,6 +30,7 @@ __all__ = [
     "create",
     "enable_wal",
     "execute",
+    "fetch_binary",
     "lock",
     "private_connection",
 ]
@@ -173,6 +174,16 @@ def execute(connection: sa.Connection, statement: str, *parameters: object) -> A
         return driver.execute(statement, parameters) if parameters else driver.execute(statement)
     except connection.dialect.loaded_dbapi.Error as error:
         raise _translated(connection, driver, statement, error) from error
+
+
+def fetch_binary(connection: sa.Connection, query: str, *parameters: object) -> Sequence[Any]:
+    """As `execute`, but returns the rows. PostgreSQL sends payloads as they are, and not in hexadecimal."""
+    driver: Any = connection.connection.dbapi_connection
+    options = {"binary": True} if connection.dialect.name == "postgresql" else {}
+    try:
+        return list(driver.execute(query, parameters, **options).fetchall())
+    except connection.dialect.loaded_dbapi.Error as error:
+        raise _translated(connection, driver, query, error) from error
 
 
 @contextmanager

@@ -6,24 +6,58 @@ have stored, and no publish transaction waits for it. Days are ordinals, as in `
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections import defaultdict
+from collections.abc import Callable, Mapping, Sequence
 from typing import Any
 
 import sqlalchemy as sa
-from sqlalchemy.dialects import postgresql, sqlite
 
 from sardonyx.store import Store, tables
 from sardonyx.store.db import engines
 from sardonyx.store.horizon import Horizon
+from sardonyx.store.reading.history import last_document
 
-__all__ = ["IndexWriter", "ReadKeys", "indexed_up_to"]
+__all__ = ["IndexWriter", "Keys", "ReadKeys", "indexed_up_to"]
 
-ReadKeys = Callable[[str, bytes], tuple[bytes | None, int | None]]
-"""Given a stream and a payload, returns the document's search key and the day that it states."""
+Keys = tuple[bytes | None, int | None]
+"""A document's search key, and the day that it states."""
+ReadKeys = Callable[[str, Mapping[int, bytes]], Mapping[int, Keys]]
+"""Given a stream and payloads by number, returns the keys of the documents that have any."""
+_Spans = dict[tuple[bool, int], tuple[int, int]]
+"""The first and the last number, by whether a day is stated and by the day."""
 
 _BATCH_ROWS, _BATCH_BYTES = 1000, 8 * 2**20
-_document, _key, _day, _indexed = tables.document.c, tables.document_key.c, tables.document_day.c, tables.indexed.c
-_INSERT = "INSERT INTO sardonyx_document_key (document, search_key, day) "
+_document = tables.document.c
+
+# Making these statements for each batch would cost more than running them.
+_CURSOR = sa.select(tables.indexed.c.last_document).filter_by(profiles=sa.bindparam("profiles"))
+_waiting = (
+    sa.select(_document.number, _document.received_at, sa.func.length(_document.payload).label("size"))
+    .where(_document.number > sa.bindparam("after"), _document.number <= sa.bindparam("up_to"))
+    .order_by(_document.number)
+    .limit(sa.bindparam("rows", type_=sa.Integer))
+    .subquery()
+    .c
+)
+_ARRIVALS = sa.select(
+    _waiting.received_at,
+    sa.func.min(_waiting.number).label("first"),
+    sa.func.max(_waiting.number).label("last"),
+    sa.func.count().label("documents"),
+    sa.func.sum(_waiting.size).label("size"),
+).group_by(_waiting.received_at)
+"""The next documents, with one row for all documents that arrived together."""
+_PAYLOADS = {
+    # SQLite keeps a payload as text if a program inserts it so.
+    "sqlite": "SELECT number, stream, CAST(payload AS BLOB) FROM document WHERE number > ? AND number <= ?",
+    "postgresql": "SELECT number, stream, payload FROM document WHERE number > %s AND number <= %s",
+}
+_KEY_COLUMNS = "sardonyx_document_key (document, search_key, day)"
+_HEX = r"\x"
+_EXTEND_SPANS = """
+INSERT INTO sardonyx_document_day (is_stated, day, first_document, last_document) VALUES {}
+ON CONFLICT (is_stated, day) DO UPDATE SET last_document = excluded.last_document
+"""
 
 
 class _QuietHorizon(Horizon):
@@ -34,7 +68,7 @@ class _QuietHorizon(Horizon):
 def indexed_up_to(store: Store, profiles: str) -> int:
     """The number up to which all documents are in the index. It is 0 if other `profiles` have read them."""
     with store.reading() as connection:
-        return int(connection.scalar(sa.select(_indexed.last_document).filter_by(profiles=profiles)) or 0)
+        return int(connection.scalar(_CURSOR, {"profiles": profiles}) or 0)
 
 
 class IndexWriter:
@@ -44,65 +78,91 @@ class IndexWriter:
         """`profiles` is a fingerprint of `read_keys`. When it changes, all documents are indexed again."""
         self._store, self._profiles, self._read_keys = store, profiles, read_keys
         self._horizon: Horizon | None = None
+        self._settled = 0
+        """On PostgreSQL, the number up to which no document can commit any more."""
 
     def extend(self) -> bool:
         """Index the next documents in one transaction. Returns whether more may be waiting."""
+        try:
+            return self._extend()
+        except BaseException:
+            self._horizon, self._settled = None, 0  # after a failover, the server may issue numbers again
+            raise
+
+    def _extend(self) -> bool:
         cursor = indexed_up_to(self._store, self._profiles)
-        rows, has_more = self._next_rows(cursor)
-        if not rows:
+        up_to = self._last_settled(cursor)
+        if up_to <= cursor:
             return False
-        keys, spans = [], dict[tuple[bool, int], list[int]]()
-        for number, stream, received_at, payload in rows:
-            search_key, stated_day = self._read_keys(stream, payload)
-            if search_key or stated_day:
-                keys.append((number, search_key, stated_day))
-            received_day = received_at.toordinal()
-            for day in ((False, received_day), (True, stated_day or received_day)):
-                spans.setdefault(day, [number, number])[1] = number
-        last = rows[-1][0]
+        with self._store.reading() as connection:
+            arrivals = _next_arrivals(connection, cursor, up_to)
+            if not arrivals:
+                self._settled = 0
+                return False
+            last = max(arrival.last for arrival in arrivals)
+            rows = engines.fetch_binary(connection, _PAYLOADS[connection.dialect.name], cursor, last)
+        payloads, keys = defaultdict[str, dict[int, bytes]](dict), dict[int, Keys]()
+        for number, stream, payload in rows:
+            payloads[stream][number] = payload
+        for stream, by_number in payloads.items():
+            keys.update(self._read_keys(stream, by_number))
+        spans = _spans_of(arrivals, keys)
         with self._store.writing() as connection:
             if not cursor:
                 connection.execute(sa.delete(tables.document_day))
-            connection.execute(sa.delete(tables.document_key).where(_key.document.between(cursor + 1, last)))
-            if keys:
-                _insert_keys(connection, keys)
-            _extend_spans(connection, spans)
-            connection.execute(sa.delete(tables.indexed))
-            connection.execute(sa.insert(tables.indexed), {"profiles": self._profiles, "last_document": last})
-        return has_more
+                connection.execute(sa.delete(tables.indexed))
+                connection.execute(sa.insert(tables.indexed), {"profiles": self._profiles, "last_document": 0})
+            _replace_keys(connection, cursor, last, keys)
+            values = ", ".join(str((*day, *span)) for day, span in spans.items())
+            engines.execute(connection, _EXTEND_SPANS.format(values))
+            engines.execute(connection, f"UPDATE sardonyx_indexed SET last_document = {last}")
+        return last < up_to
 
-    def _next_rows(self, cursor: int) -> tuple[Sequence[Any], bool]:
-        sizes = sa.select(_document.number, sa.func.length(_document.payload)).where(_document.number > cursor)
-        if self._store.engine.dialect.name == "postgresql":  # where documents can commit out of order
+    def _last_settled(self, cursor: int) -> int:
+        """A number up to which the documents can be read without skipping one that commits later."""
+        if self._store.engine.dialect.name == "sqlite":
+            return last_document(self._store)
+        # While other processes write without a pause, each new horizon has to wait for their transactions.
+        if cursor >= self._settled:
             if self._horizon is None or not self._horizon.is_waiting:
                 self._horizon = _QuietHorizon(self._store.namespace, cursor, "document")
             with engines.autocommit(self._store.engine) as execute:
-                sizes = sizes.where(_document.number <= self._horizon.advance(execute))
-        with self._store.reading() as connection:
-            last, total = cursor, 0
-            for number, size in connection.execute(sizes.order_by(_document.number).limit(_BATCH_ROWS)).all():
-                if total < _BATCH_BYTES:
-                    last, total = number, total + size
-            if last == cursor:
-                return (), False
-            # SQLite keeps a payload as text if a program inserts it so.
-            columns = (*_document["number", "stream", "received_at"], sa.cast(_document.payload, sa.LargeBinary))
-            query = sa.select(*columns).where(_document.number.between(cursor + 1, last)).order_by(_document.number)
-            rows = connection.execute(query).all()
-        return rows, len(rows) == _BATCH_ROWS or total >= _BATCH_BYTES
+                self._settled = self._horizon.advance(execute)
+        return self._settled
 
 
-def _insert_keys(connection: sa.Connection, keys: list[tuple[int, bytes | None, int | None]]) -> None:
+def _next_arrivals(connection: sa.Connection, after: int, up_to: int) -> Sequence[Any]:
+    """Rows of `_ARRIVALS` for as many documents as fit into a batch, but at least for one."""
+    limit = _BATCH_ROWS
+    while True:
+        arrivals = connection.execute(_ARRIVALS, {"after": after, "up_to": up_to, "rows": limit}).all()
+        size = sum(arrival.size for arrival in arrivals)
+        if size <= _BATCH_BYTES or limit == 1:
+            return arrivals
+        limit = max(1, min(limit // 2, sum(arrival.documents for arrival in arrivals) * _BATCH_BYTES // size))
+
+
+def _spans_of(arrivals: Sequence[Any], keys: Mapping[int, Keys]) -> _Spans:
+    """The ranges of numbers that contain all documents of each day. They may contain other documents too."""
+    numbers = defaultdict[tuple[bool, int], list[int]](list)
+    for number, (_, stated_day) in keys.items():
+        if stated_day:
+            numbers[True, stated_day].append(number)
+    has_undated = sum(map(len, numbers.values())) < sum(arrival.documents for arrival in arrivals)
+    for received_at, first, last, *_ in arrivals:
+        for is_stated in {False, has_undated}:
+            numbers[is_stated, received_at.toordinal()] += (first, last)
+    return {day: (min(of_day), max(of_day)) for day, of_day in numbers.items()}
+
+
+def _replace_keys(connection: sa.Connection, after: int, last: int, keys: Mapping[int, Keys]) -> None:
+    engines.execute(connection, f"DELETE FROM sardonyx_document_key WHERE document > {after} AND document <= {last}")
+    if not keys:
+        return
     if connection.dialect.name == "sqlite":
-        connection.exec_driver_sql(f"{_INSERT} VALUES (?, ?, ?)", keys)
+        # `executemany` would wait for the GIL after each row, while it holds the database's write lock.
+        insert = f"INSERT INTO {_KEY_COLUMNS} VALUES {', '.join(len(keys) * ['(?, ?, ?)'])}"
+        engines.execute(connection, insert, *[value for number, pair in keys.items() for value in (number, *pair)])
     else:
-        arrays = map(list, zip(*keys, strict=True))
-        engines.execute(connection, f"{_INSERT} SELECT * FROM unnest(%s::bigint[], %s::bytea[], %s::int[])", *arrays)
-
-
-def _extend_spans(connection: sa.Connection, spans: dict[tuple[bool, int], list[int]]) -> None:
-    insert = (sqlite if connection.dialect.name == "sqlite" else postgresql).insert(tables.document_day)
-    upsert = insert.on_conflict_do_update(
-        index_elements=["is_stated", "day"], set_={"last_document": insert.excluded.last_document}
-    )
-    connection.execute(upsert, [dict(zip(_day.keys(), (*day, *span), strict=True)) for day, span in spans.items()])
+        lines = [f"{number},{_HEX + key.hex() if key else ''},{day or ''}\n" for number, (key, day) in keys.items()]
+        engines.copy_csv(connection, _KEY_COLUMNS, memoryview("".join(lines).encode()))

@@ -13,7 +13,7 @@ from functools import cache, partial
 from itertools import islice
 from tempfile import SpooledTemporaryFile
 
-from sardonyx.errors import DocumentError
+from sardonyx.errors import DocumentError, EvaluationError
 from sardonyx.inputs.parsed import parsed
 from sardonyx.profiles import Profile
 from sardonyx.profiles.listing import ValueReader, day_of
@@ -72,6 +72,8 @@ def _rows(account: Account, filters: Filters) -> Iterator[tuple[Row, dict[str, s
         if len(part) < _AT_A_TIME:
             break
     if search.stopped_at is not None:
+        if search.awaits_index:
+            raise Problem(409, "busy", "too many documents are not indexed yet; retry later")
         raise _too_large()
 
 
@@ -93,7 +95,7 @@ def _reader(folder: str) -> ValueReader:
 def _with_cells(account: Account, candidate: Candidate, payload: bytes) -> tuple[Row, dict[str, str]]:
     row, cells = row_of(account, candidate, payload := parsed(payload)), {}
     if row.profile is not None:
-        with suppress(DocumentError):
+        with suppress(DocumentError, EvaluationError):
             values = _reader(row.profile.folder).read(payload)
             for column in row.profile.display:
                 value, unit = values.get(column.label, ("", ""))

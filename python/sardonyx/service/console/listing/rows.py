@@ -7,7 +7,7 @@ from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
 
-from sardonyx.errors import DocumentError
+from sardonyx.errors import DocumentError, EvaluationError
 from sardonyx.inputs.parsed import parsed
 from sardonyx.profiles import Facts, Profile
 from sardonyx.profiles.display import DisplayField
@@ -50,7 +50,7 @@ class Row:
 def row_of(account: Account, candidate: Candidate, payload: bytes) -> Row:
     """A document's row. A document without a known format is called by its id."""
     stream = account.scope.shown(candidate.stream)
-    with suppress(DocumentError):
+    with suppress(DocumentError, EvaluationError):
         if candidate.stream == prefix_in(candidate.stream) + NOTICES:
             title = notice_title(payload) or candidate.document_id
             return Row(candidate, stream, title, title)
@@ -80,7 +80,7 @@ def add_outcomes(account: Account, rows: Sequence[Row], *, are_matches: bool, su
     if not rows:
         return
     numbers = [row.candidate.number for row in rows if row.candidate.number]
-    documents = account.documents(numbers=numbers, limit=len(numbers), with_samples=False)
+    documents = account.documents(numbers=numbers, limit=len(numbers))
     counts = {document.number: document.notifications for document in documents}
     matches = {}
     if are_matches:

@@ -50,6 +50,7 @@ class Search:
         self._after, self._before = after, _END if filters.before is None else filters.before
         self._reads = DocumentReads(account.store, account.scope, filters.stream or None)
         self._index = account.stages.document_index
+        self._index.is_wanted = True
         self._indexed_up_to = self._index.last_number() if filters.q or self._days is not None else 0
         self.stopped_at: Candidate | None = None
         """The last candidate that was examined, if the budget has ended before the documents did."""
@@ -65,6 +66,13 @@ class Search:
         self.is_number_unknown = numbered == [] and any(map(str.isdigit, filters.q)) and not self.is_index_behind
         """Whether no stored document of a known format has the number `q`, in the chosen streams."""
         self._words = Words(filters.wanted) if filters.q and not self.is_by_number else None
+
+    @property
+    def awaits_index(self) -> bool:
+        """Whether the search would get further if all documents were indexed."""
+        if self._days is None or self.stopped_at is None or self._filters.lists_matches or self.stopped_at.is_sample:
+            return self.is_index_behind
+        return self.is_index_behind or self.stopped_at.position > self._indexed_up_to
 
     def rows(self, describe: Callable[[Candidate, bytes], _Row]) -> Iterator[_Row]:
         """What `describe` makes of each document that is found, and of its payload."""
