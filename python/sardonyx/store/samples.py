@@ -6,6 +6,7 @@ from the sequence of `document`, so a number identifies a document of either kin
 
 from __future__ import annotations
 
+import json
 from collections.abc import Sequence
 from datetime import datetime
 from typing import Any, NamedTuple
@@ -13,6 +14,7 @@ from typing import Any, NamedTuple
 import sqlalchemy as sa
 from sqlalchemy.dialects import postgresql, sqlite
 
+from sardonyx.errors import InvalidFieldError
 from sardonyx.store import tables
 from sardonyx.store.db.database import Database
 from sardonyx.store.horizon import sequence_sql
@@ -64,10 +66,9 @@ def visible(scope: Scope) -> sa.ColumnElement[bool]:
 def newest(
     scope: Scope, stream: str | None, before: int | None, limit: int, numbers: Sequence[int] | None = None
 ) -> sa.Select[*tuple[Any, ...]]:
-    """A query for the newest visible samples. A sample that was also published is found only by its number."""
-    query = sa.select(*COLUMNS).where(
-        visible(scope), ~_IS_PUBLISHED if numbers is None else _sample.number.in_(numbers)
-    )
+    """A query for the newest visible samples. If the scope sees a published copy, only `numbers` finds a sample."""
+    is_listed = ~_IS_PUBLISHED if scope.streams is None else _sample.stream.not_in(scope.streams) | ~_IS_PUBLISHED
+    query = sa.select(*COLUMNS).where(visible(scope), is_listed if numbers is None else _sample.number.in_(numbers))
     if stream is not None:
         query = query.where(_sample.stream == stream)
     if before is not None:
@@ -84,9 +85,14 @@ def streams(connection: sa.Connection, limit: int) -> list[str]:
 
 
 def add(database: Database, scope: Scope, samples: Sequence[Sample], now: datetime) -> list[tuple[int, bool]]:
-    """Store samples in one transaction. Returns the number of each, and whether the owner had uploaded it before."""
+    """Store samples in one transaction. Returns the number of each, and whether the owner had uploaded it before.
+
+    Raises `InvalidFieldError` if a tenant may no longer publish to their streams.
+    """
     results = []
     with database.writing() as connection:
+        if scope.tenant is not None:
+            _require_publishing(connection, scope.tenant.tenant_id, {sample.stream for sample in samples})
         dialect = sqlite if connection.dialect.name == "sqlite" else postgresql
         insert = dialect.insert(tables.sample).on_conflict_do_nothing().returning(_sample.number)
         for number, sample in zip(_draw_numbers(database, connection, len(samples)), samples, strict=True):
@@ -97,6 +103,13 @@ def add(database: Database, scope: Scope, samples: Sequence[Sample], now: dateti
                 same = {"owner": scope.prefix, "stream": sample.stream, "digest": sample.digest}
                 results.append((connection.execute(sa.select(_sample.number).filter_by(**same)).scalar_one(), True))
     return results
+
+
+def _require_publishing(connection: sa.Connection, tenant_id: str, wanted_streams: set[str]) -> None:
+    """The lock keeps an upload from outlasting its tenant's removal. A later tenant of that name would see it."""
+    query = sa.select(tables.tenant.c.publish_streams).filter_by(tenant_id=tenant_id).with_for_update(read=True)
+    if withdrawn := wanted_streams.difference(json.loads(connection.scalar(query) or "[]")):
+        raise InvalidFieldError(f"you may no longer publish to the stream {min(withdrawn)!r}")
 
 
 def _draw_numbers(database: Database, connection: sa.Connection, count: int) -> Sequence[int]:

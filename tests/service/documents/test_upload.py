@@ -5,11 +5,14 @@ import shutil
 import zipfile
 from datetime import timedelta
 
+import pytest
 from lxml import html
 
+from sardonyx.errors import InvalidFieldError
 from sardonyx.profiles import Profile
 from sardonyx.service import ServiceSettings
 from sardonyx.service.operations.backup import backup, restore
+from sardonyx.store import samples
 from tests.service.clock import SimulatedClock
 from tests.service.documents.conftest import STREAMS, UBL, exported, index, invoice, names, said, upload
 from tests.service.tenants.conftest import User, on_both
@@ -105,8 +108,39 @@ def test_samples_belong_to_whoever_uploaded_them(site):
     for user, fields in ((other, {"document": 1}), (other, {}), (operator, {}), (acme, {"document": 2})):
         user.ok("POST", "/remove-samples", data=fields)
     assert names(operator) == ["A"]
+    scope = site.service.account_of("@acme:").scope
     operator.ok("DELETE", "/v1/tenants/acme")
+    late_upload = [samples.Sample("bills", "digest", "late", None, None, b"<a/>")]
+    with pytest.raises(InvalidFieldError, match="no longer"):
+        samples.add(site.service.store, scope, late_upload, site.service.clock.now())
     assert names(operator) == []
+    supplier = site.tenant("supplier", publish_streams=["bills"])
+    upload(operator, invoice("C"), mode="publish")
+    upload(supplier, invoice("C"))
+    index(site)
+    assert names(supplier) == ["C"], "a document that the tenant cannot read hides no sample"
+
+
+def test_programs_do_not_take_samples_for_published_documents(site):
+    user = site.start()
+    bill = "<bill><id>1</id></bill>"
+    upload(user, bill, f"{bill}<!-- again -->", stream="shop")
+    assert site.service.documents() == user.get("/v1/documents") == []
+    assert user.get("/v1/documents/1/story")["document"]["is_sample"]
+    draft = {"draft": {"query": "shop/bill[id->a] FOLLOWED BY{a = b, 1 d} shop/bill[id->b]", "language": "xscl"}}
+    assert [row["is_sample"] for row in user.ok("POST", "/v1/backtest", draft)["documents"]] == [True]
+    for hour in (10, 11):
+        user.ok("PUT", f"/v1/streams/shop/documents/{hour}?timestamp=2020-01-01T{hour}:00:00Z", bill)
+    assert [row["document_id"] for row in user.ok("POST", "/v1/backtest", draft)["documents"]] == ["11"]
+
+
+def test_a_stream_that_feeds_may_join_gets_the_usual_retention(site):
+    user = site.start()
+    assert "after 30 days" in text_of(upload(user, Profile.load("cap").sample("storm.xml")))
+    assert "without a time limit" in text_of(upload(user, invoice("R-1")))
+    upload(user, "<rss><channel><item><title>News</title></item></channel></rss>", stream="feeds")
+    made = {name: (stream.profile, stream.keep_days) for name, stream in site.service.streams.items()}
+    assert made == {"cap": ("cap", 30), "ubl": ("ubl", None), "feeds": (None, 30)}
 
 
 def test_an_upload_beyond_a_limit_stores_nothing(site):

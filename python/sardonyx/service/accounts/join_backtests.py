@@ -122,8 +122,15 @@ def warnings(queries: Queries, limits: RequestLimits, join: Subscription) -> lis
 
 
 def _newest(queries: Queries, streams: Sequence[str | None], *, with_samples: bool = True) -> Iterator[Any]:
-    """The documents of some streams that joins get, newest first."""
+    """The documents of some streams that joins get, newest first.
+
+    Samples are timed by their upload, which would make dated documents late. So they count only in undated streams.
+    """
     read = [None] if None in streams else set(streams)
+    latest = (
+        row for stream in read for row in islice(history.newest_published(queries.store, stream, queries.scope), 1)
+    )
+    with_samples = with_samples and all(row.timestamp is None for row in latest)
     newest = history.newest_documents if with_samples else history.newest_published
     rows = (newest(queries.store, stream, queries.scope) for stream in read)
     for row in heapq.merge(*rows, key=attrgetter("number"), reverse=True):

@@ -10,6 +10,7 @@ from sardonyx.errors import SettingsError
 from sardonyx.profiles import Profile
 from sardonyx.service.accounts.account import Account
 from sardonyx.service.connectors.feed.preview import Finding
+from sardonyx.service.settings import StreamSettings
 from sardonyx.store import feeds
 from sardonyx.store.documents import is_storable
 from sardonyx.store.reading.queries import Queries
@@ -92,16 +93,20 @@ def stream_of_upload(account: Account, stream: str, profile: Profile | None) -> 
 
 
 def make_streams(account: Account, formats: Mapping[str, Sequence[Profile | None]]) -> None:
-    """Give each new stream the included profile that most of its uploaded documents have, and no retention.
+    """Give each new stream the included profile that most of its uploaded documents have.
 
+    A stream of business documents keeps them. Any other gets the usual retention, since feeds may join it later.
     It blocks. Hold `AddedFeeds.changing`.
     """
     made = []
     for stream, profiles in formats.items():
         ((name, _),) = Counter(profile.name if profile else "" for profile in profiles).most_common(1)
-        if name in Profile.names() and is_new(account, stream):
-            clock = "arrival" if Profile.load(name).time_is_business_date else None
-            made.append(feeds.AddedStream(stream, name, None, clock))
+        if name not in Profile.names() or not is_new(account, stream):
+            continue
+        if Profile.load(name).time_is_business_date:
+            made.append(feeds.AddedStream(stream, name, None, "arrival"))
+        else:
+            made.append(feeds.AddedStream(stream, None if stream == _FEEDS else name, StreamSettings().keep_days))
     if made:
         feeds.add(account.store, [], made)
         account.stages.publishing.population.load_streams()
@@ -125,7 +130,7 @@ def _taken_by(account: Account, stream: str) -> str | None:
 def is_new(account: Account, stream: str) -> bool:
     """Whether a feed would make the stream. One that has documents gets neither a profile nor a retention."""
     is_unknown = account.tenant_id is None and stream not in account.streams
-    return is_unknown and not Queries(account.store).documents(stream=stream, limit=1, with_samples=False)
+    return is_unknown and not Queries(account.store).documents(stream=stream, limit=1)
 
 
 def _kind(profile: str | None) -> str:

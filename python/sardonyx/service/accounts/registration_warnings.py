@@ -33,7 +33,9 @@ def interruption_warnings(known: StoredSubscription, subscription: Subscription,
 def stream_warning(streams: Streams, queries: Queries, stream: str | None, has_area: bool) -> str | None:
     """A warning if a stream looks mistyped."""
     configured = list(streams.known)
-    if not stream or not configured or stream in (*configured, NOTICES) or queries.documents(stream=stream, limit=1):
+    if not stream or not configured or stream in (*configured, NOTICES):
+        return None
+    if queries.documents(stream=stream, limit=1, with_samples=True):
         return None
     meant = get_close_matches(stream.lower(), configured, 1)
     advice = f"did you mean {meant[0]!r}?" if meant else "check its name, unless it is new or a join feeds it"

@@ -191,7 +191,9 @@ def router(service: Service) -> APIRouter:
         """
         return await publish_upload(account, Upload(service, request, _name(stream), None, timestamp, record))
 
-    @routes.get("/documents", response_model=list[DocumentState], responses=documented())
+    @routes.get(
+        "/documents", response_model=list[DocumentState], response_model_exclude_defaults=True, responses=documented()
+    )
     def documents(
         account: Caller,
         stream: str | None = None,
@@ -199,7 +201,7 @@ def router(service: Service) -> APIRouter:
         limit: Annotated[int, Query(ge=1, le=1000)] = 50,
     ) -> Any:
         """The newest documents first."""
-        return account.documents(stream=stream, before=before, limit=limit, with_samples=False)
+        return account.documents(stream=stream, before=before, limit=limit)
 
     @routes.get(
         "/documents/{number}",

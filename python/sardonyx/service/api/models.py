@@ -206,6 +206,7 @@ class DocumentState(Model):
     received_at: datetime = Field(description="When it was received: what `current-dateTime()` is for it.")
     size: Number = Field(description="Bytes.")
     notifications: Number = Field(description="How many subscriptions it matched.")
+    is_sample: bool = Field(default=False, description="Whether it was uploaded as a sample, and not published.")
 
 
 class OutageState(Model):

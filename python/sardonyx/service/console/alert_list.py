@@ -93,7 +93,7 @@ def router(service: Service, pages: Pages) -> APIRouter:
     routes = APIRouter(route_class=route_class(pages), include_in_schema=False)
 
     def first_steps(account: Account, request: Request) -> dict[str, Any]:
-        pages.load_titles(documents := account.documents(limit=5))
+        pages.load_titles(documents := account.documents(limit=5, with_samples=True))
         return {
             "documents": documents,
             "has_sources": bool(account.sources()),
@@ -131,7 +131,7 @@ def router(service: Service, pages: Pages) -> APIRouter:
             rows=rows_of(account, shown, axis, SMALL_CHART_ROWS),
             axis=axis,
             faults=faults,
-            has_documents=bool(account.documents(limit=1)),
+            has_documents=bool(account.documents(limit=1, with_samples=True)),
             total=account.subscription_count() if following or after else None,
             alert_of=partial(alert_of, account),
             sentence_of=partial(_sentence_of, account),

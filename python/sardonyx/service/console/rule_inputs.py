@@ -123,7 +123,9 @@ class RuleFields:
     @classmethod
     def new(cls, account: Account, kind: str, stream: str, document: int | None) -> RuleFields:
         """The fields of a new rule, in the stream of a stored document; by default of the newest one or request."""
-        found = account.documents(stream=stream or None, numbers=None if document is None else [document])
+        found = account.documents(
+            stream=stream or None, numbers=None if document is None else [document], with_samples=True
+        )
         found = [each for each in found if each.stream != NOTICES and not prefix_in(each.stream)]
         first = (likely_request(account, found) if kind == "absence" else None) or next(iter(found), None)
         stream, number = (stream, "") if first is None else (first.stream or "", str(first.number))

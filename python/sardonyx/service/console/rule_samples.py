@@ -138,7 +138,7 @@ class Samples:
         Without either, the newest one with `root`; if none is wanted, preferably one without `other_root`.
         """
         account = self._account
-        newest = account.documents(stream=stream or None, limit=_OFFERED)
+        newest = account.documents(stream=stream or None, limit=_OFFERED, with_samples=True)
         sample = Sample([each for each in newest if stream or each.stream != prefix_in(each.stream) + NOTICES], stream)
         if pasted.strip():
             return self._read(sample, pasted)

@@ -182,7 +182,7 @@ class Trial:
         if self._account.tenant_id is not None and not fields.stream and fields.language != "xscl":
             # A tenant's subscription needs a stream; the blocks of a join name their own.
             fields.stream = self.likely_stream(fields.document) or NOTICES
-        offered = self._account.documents(stream=fields.stream or None, limit=_OFFERED)
+        offered = self._account.documents(stream=fields.stream or None, limit=_OFFERED, with_samples=True)
         self._pages.load_titles(offered)
         if not fields.document and offered:
             fields.document = str(offered[0].number)
@@ -223,7 +223,7 @@ class Trial:
         """The size of the chosen stored document; without a choice, of the largest that may be offered."""
         if fields.document:
             return self._account.document_size(_number(fields.document))
-        offered = self._account.documents(stream=fields.stream or None, limit=_OFFERED)
+        offered = self._account.documents(stream=fields.stream or None, limit=_OFFERED, with_samples=True)
         return max((each.size for each in offered), default=0)
 
     def likely_stream(self, document: str) -> str:

@@ -83,7 +83,7 @@ class Intake(Reader):
 
     def last_number(self) -> int:
         """The number of the newest document, for `Message.since`; 0 if there is none."""
-        newest = Queries(self._store).documents(limit=1, with_samples=False)
+        newest = Queries(self._store).documents(limit=1)
         return newest[0].number if newest else 0
 
     async def publish(

@@ -244,9 +244,12 @@ class Queries:
         limit: int = 50,
         only_matched: bool = False,
         numbers: list[int] | None = None,
-        with_samples: bool = True,
+        with_samples: bool = False,
     ) -> list[StoredDocument]:
-        """The newest documents first; `before` a number for the next page, `after` one for what is new."""
+        """The newest documents first; `before` a number for the next page, `after` one for what is new.
+
+        Uploaded samples are listed only `with_samples`, or if `numbers` names them.
+        """
         conditions = []
         if before is not None:
             conditions.append(_document.number < before)
@@ -260,7 +263,7 @@ class Queries:
         asked = self.scope.newest_documents(sa.select(*self._document_columns()), stream, limit, *conditions)
         with self.store.reading() as connection:
             found = [self.scope.record(_as_document(row)) for row in connection.execute(asked)]
-            if with_samples and not only_matched:
+            if (with_samples or numbers) and not only_matched:
                 uploaded = samples.newest(self.scope, stream, before, limit, numbers)
                 found += map(_as_sample, connection.execute(uploaded.where(_sample.number > (after or 0))))
         return sorted(found, key=lambda document: -document.number)[:limit]

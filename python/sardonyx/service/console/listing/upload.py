@@ -12,7 +12,7 @@ from fastapi import APIRouter, Form, Request, UploadFile
 from fastapi.responses import RedirectResponse, Response
 
 from sardonyx import _core
-from sardonyx.errors import DocumentError, SardonyxError
+from sardonyx.errors import DocumentError, EvaluationError, SardonyxError
 from sardonyx.inputs.encoding import as_bytes
 from sardonyx.model import Document
 from sardonyx.profiles import Profile
@@ -142,7 +142,7 @@ class _Uploading:
 
 
 def _format_of(payload: bytes, custom: Sequence[Profile]) -> Profile | None:
-    with suppress(DocumentError):  # profiles may read with lower limits
+    with suppress(DocumentError, EvaluationError):  # profiles may read with lower limits
         recognising = (profile for profile in custom if profile.facts(payload, brief=True).is_recognised)
         return next(recognising, None) or Profile.of_document(payload)
     return None
@@ -183,7 +183,8 @@ def router(service: Service, pages: Pages) -> APIRouter:
         except (Problem, SardonyxError, BusyError, OSError) as failure:
             problem = problem_of(failure)
             status, error = problem.status_code, problem.detail
-        values = {"report": uploading.report, "error": error, "stream": stream, "mode": mode}
+        keep_days = account.stages.publishing.population.keep_days
+        values = {"report": uploading.report, "error": error, "stream": stream, "mode": mode, "keep_days": keep_days}
         return await asyncio.to_thread(page, account, request, status, **values)
 
     @routes.post("/remove-samples")
