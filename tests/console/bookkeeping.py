@@ -13,7 +13,7 @@ from tests.support.shared_data import DATA, IS_GENERATED
 
 UBL = Profile.load("ubl")
 LARGE, LIMIT = 1000, 5000
-_OTHER_CURRENCY, _NUMBER_TWICE = "Currency is not EUR", "Number of payable invoice is above 1"
+_OTHER_CURRENCY, _NUMBER_TWICE = "total~second-alert", "unpaid~second-alert"
 _UBL_PATHS = (
     "ID",
     "AccountingSupplierParty/Party/PartyLegalEntity/RegistrationName AccountingSupplierParty/Party/PartyName/Name",

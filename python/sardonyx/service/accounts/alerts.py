@@ -34,7 +34,7 @@ from sardonyx.store.scope import prefix_in
 from sardonyx.store.service.delivery import readers
 from sardonyx.store.service.delivery.endpoints import PAUSED_BY_USER
 
-__all__ = ["Alert", "Target", "alert_of", "save"]
+__all__ = ["Alert", "Target", "alert_of", "remove_if_useless", "save"]
 
 _LONGEST_NAME = 60
 _LONGEST_QUERY = 20 * LONGEST_WORDS
@@ -130,7 +130,7 @@ async def save(
         undo.pop_all()
     await asyncio.to_thread(_write, account, set_links)  # an edit does not always call `before_commit`
     if known is not None and known.endpoint not in (None, endpoint):
-        await _remove_if_useless(account, known.endpoint or "")
+        await remove_if_useless(account, known.endpoint or "")
     if state is not None and state.confirmation == "unsent":  # last, because a mail cannot be taken back
         with suppress(TooManyConfirmationsError):  # the alert's page says that the link was not sent
             await endpoints.ask_to_confirm(account, state.endpoint_id)
@@ -142,8 +142,8 @@ def _write(account: Account, change: Callable[[Any], None]) -> None:
         change(connection)
 
 
-async def _remove_if_useless(account: Account, endpoint_id: str) -> None:
-    """A mistyped address would otherwise stay among the failing endpoints, and be tried again."""
+async def remove_if_useless(account: Account, endpoint_id: str) -> None:
+    """Remove a failing address that no alert uses any longer, so that a mistyped address is not tried again."""
     left = await asyncio.to_thread(account.endpoint, endpoint_id)
     if left is None or left.recipient is None or left.waiting or left.confirmation == "unsubscribed":
         return

@@ -1,20 +1,35 @@
-"""The second alert that reports the documents for which a total or a missing payment could raise no alarm."""
+"""The second alert that reports the documents for which a total or a missing payment could raise no alarm.
+
+Its id is the first alert's id with a suffix, and its rule and delivery are derived from the stored first alert. The
+console applies its changes to both alerts. The API and the command line change only the subscription that they name,
+and `mismatch` then describes the difference. The synchronous functions that take an account block.
+"""
 
 from __future__ import annotations
 
+import asyncio
+import re
 from dataclasses import replace
+from datetime import UTC
 from decimal import Decimal
 from typing import NamedTuple
 
 from sardonyx.errors import InvalidFieldError, SardonyxError
-from sardonyx.service.accounts import alerts
+from sardonyx.service.accounts import alerts, editing
 from sardonyx.service.accounts.account import Account
-from sardonyx.service.accounts.rule_queries import MOST_CONDITIONS
+from sardonyx.service.accounts.rule_queries import MOST_CONDITIONS, rule_in, rule_of
 from sardonyx.service.accounts.rules import Condition, Rule
+from sardonyx.service.joins.details.rule_comments import without_comment
+from sardonyx.service.schedules import Schedule
+from sardonyx.store.records import StoredSubscription
+from sardonyx.store.service.delivery import readers
 
-__all__ = ["save_safeguard"]
+__all__ = ["first_of", "follow", "mismatch", "second_of", "with_second"]
 
+_SUFFIX = "~second-alert"
+"""Part of stored ids, so it must not change."""
 _SECONDS = {"min": 60, "h": 3600, "d": 86_400}
+_DEFAULT_NAME = re.compile(r"Left out of the total in \S+|Same .+ twice: check the payments by hand")
 
 
 class _Safeguard(NamedTuple):
@@ -22,19 +37,100 @@ class _Safeguard(NamedTuple):
     rule: Rule
 
 
-async def save_safeguard(account: Account, saved: Rule, target: alerts.Target) -> None:
-    """Save the safeguard of a saved rule, if it has one, as an independent alert for the same recipient.
+def second_of(account: Account, first_id: str) -> StoredSubscription | None:
+    """The second alert of an alert, if it has one."""
+    known = account.subscription(first_id + _SUFFIX)
+    return known if known is not None and _is_second(known) else None
 
-    Calls for one account must take turns. Raises `InvalidFieldError`.
+
+def first_of(account: Account, known: StoredSubscription) -> StoredSubscription | None:
+    """The alert that a second alert follows; None if it is removed, and for any other subscription."""
+    return account.subscription(known.subscription.subscription_id.removesuffix(_SUFFIX)) if _is_second(known) else None
+
+
+def with_second(account: Account, first_id: str) -> list[str]:
+    """The id of an alert, followed by the id of its second alert if it has one."""
+    return [first_id] if second_of(account, first_id) is None else [first_id, first_id + _SUFFIX]
+
+
+def mismatch(account: Account, known: StoredSubscription) -> str | None:
+    """How an active second alert differs from its first alert, with the remedy; otherwise None."""
+    if not (known.is_active and _is_second(known)):
+        return None
+    if (first := first_of(account, known)) is None:
+        return "Its first alert was removed, but this second alert still runs. Remove it unless you need it."
+    if first.paused:
+        return "Its first alert is paused, but this second alert still runs. Pause it too."
+    remedy = "Save the first alert again in the console, or remove this second alert."
+    if (first.endpoint, first.delay) != (known.endpoint, known.delay):
+        return f"Its first alert has another recipient or schedule. {remedy}"
+    owner, first_id = _owned(account, first.subscription.subscription_id)
+    if (rule := rule_of(owner, owner.subscription(first_id) or first)) is None:
+        return "Its first alert has a hand-written query, which this rule cannot follow. Check that it still fits."
+    safeguard, stored = _safeguard_of(owner, rule), (known.subscription.query, known.area)
+    if safeguard is None or (safeguard.rule.query, safeguard.rule.area) != stored:
+        return f"This rule no longer fits its first alert. {remedy}"
+    return None
+
+
+async def follow(account: Account, first_id: str, *, is_wanted: bool | None = None, is_new: bool = False) -> None:
+    """Create, update or remove the second alert of an alert that has just been saved.
+
+    If `is_wanted` is None, only an existing second alert is updated. `is_new` says that the first alert was saved as a
+    new alert. Raises `InvalidFieldError`.
     """
-    safeguard = _repeated_keys(account, saved) if saved.kind == "absence" else _other_currencies(saved)
-    if safeguard is None:
-        return
-    target = replace(target, expect_every_seconds=None)
     try:
-        await alerts.save(account, safeguard.rule, target, display_name=safeguard.name)
+        owner, first_id = await asyncio.to_thread(_owned, account, first_id)
+        await _follow(owner, first_id, is_wanted=is_wanted, is_new=is_new)
     except SardonyxError as error:
         raise InvalidFieldError(f"the second alert ({error}). The first alert is saved.") from error
+
+
+async def _follow(account: Account, first_id: str, *, is_wanted: bool | None, is_new: bool) -> None:
+    second_id, second = first_id + _SUFFIX, await asyncio.to_thread(second_of, account, first_id)
+    if second is None and not is_wanted:
+        return
+    first = await asyncio.to_thread(editing.require, account, first_id)
+    rule = await asyncio.to_thread(rule_of, account, first)
+    safeguard = None if rule is None or is_wanted is False else _safeguard_of(account, rule)
+    if second is not None:
+        # The waiting matches of a removed alert with the same id must not move to the new alert's recipient.
+        is_left_over = is_new and second.number < first.number
+        if is_left_over or is_wanted is False or (rule is not None and safeguard is None):
+            await asyncio.to_thread(account.unregister, second_id)
+            second = None
+        else:  # the recipient changes first, because the new rule may be refused
+            wishes = replace(second.wishes, endpoint=first.endpoint)
+            paused = False if is_new else None
+            await editing.edit(account, second.subscription, wishes, first.delay, may_publish=False, paused=paused)
+            if second.endpoint is not None and second.endpoint != first.endpoint:
+                await alerts.remove_if_useless(account, second.endpoint)
+    if safeguard is None or (second is None and not is_wanted):
+        return
+    _, has_links = await asyncio.to_thread(readers.link_status, account.store, account.scope.stored(first_id))
+    target = alerts.Target(Schedule(UTC), first.endpoint, delay=first.delay, has_reader_links=has_links)
+    name = safeguard.name if second is None or _DEFAULT_NAME.fullmatch(second.shown_name) else None
+    await alerts.save(account, safeguard.rule, target, second_id, replaces=second is not None, display_name=name)
+    if first.paused:
+        await asyncio.to_thread(editing.pause, account, second_id)
+
+
+def _is_second(known: StoredSubscription) -> bool:
+    """A user's own query is no rule of the form, even if its id has the suffix."""
+    name, query = known.subscription.subscription_id, known.subscription.query
+    return name.endswith(_SUFFIX) and (without_comment(query) != query or rule_in(query) is not None)
+
+
+def _owned(account: Account, subscription_id: str) -> tuple[Account, str]:
+    """The owner of a subscription and its id there, since the operator also sees the alerts of tenants."""
+    owner = account.account_of(stored_id := account.scope.stored(subscription_id))
+    return owner, owner.scope.shown(stored_id)
+
+
+def _safeguard_of(account: Account, rule: Rule) -> _Safeguard | None:
+    if rule.kind == "filter":
+        return None
+    return _repeated_keys(account, rule) if rule.kind == "absence" else _other_currencies(rule)
 
 
 def _other_currencies(total: Rule) -> _Safeguard | None:

@@ -16,6 +16,7 @@ from sardonyx.service.accounts import notices
 from sardonyx.service.accounts.account import Account
 from sardonyx.service.accounts.alerts import alert_of
 from sardonyx.service.accounts.rule_queries import rule_of
+from sardonyx.service.accounts.rule_safeguards import mismatch
 from sardonyx.service.accounts.sources import may_add
 from sardonyx.service.console.charts import SMALL_CHART_ROWS, RangeName, TimeAxis, axis_of
 from sardonyx.service.console.faults import RECENT, faults_of
@@ -69,6 +70,8 @@ def rows_of(account: Account, found: list[StoredSubscription], axis: TimeAxis, l
             is_stopped=is_stopped,
             is_held=is_held,
         )
+        if difference := mismatch(account, known):
+            state = State("warn", "differs from its first alert", difference)
         rows.append(Row(known, state, matches, histories[name], endpoint))
     return rows
 

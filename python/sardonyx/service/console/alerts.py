@@ -25,7 +25,7 @@ from sardonyx.service.accounts.backtesting import alone, cautions
 from sardonyx.service.accounts.names import is_named_after, name_of_words
 from sardonyx.service.accounts.plain_words import is_always_true, words_of
 from sardonyx.service.accounts.rule_queries import rule_of
-from sardonyx.service.accounts.rule_safeguards import save_safeguard
+from sardonyx.service.accounts.rule_safeguards import follow, second_of
 from sardonyx.service.accounts.rule_widening import widened
 from sardonyx.service.accounts.rules import Rule
 from sardonyx.service.accounts.searches import Formats, read_words, surprises
@@ -148,8 +148,7 @@ def router(pages: Pages) -> APIRouter:
                     name = await alerts.save(account, alert, target, fields.changes, replaces=True, display_name=shown)
                 else:
                     name = await alerts.save(account, alert, target, fields.name)
-                if isinstance(alert, Rule) and form.wants_safeguard(fields):
-                    await save_safeguard(account, alert, target)
+                await follow(account, name, is_wanted=form.wants_safeguard(fields), is_new=not fields.changes)
         except SardonyxError as error:
             return await asyncio.to_thread(form.page, request, fields, error)
         return RedirectResponse(place("subscriptions", name), 303)
@@ -200,7 +199,7 @@ class Form:
             once="on" if alert.is_once else "",
             name="" if is_named_after(known.shown_name, alert.words) else known.shown_name,
             changes=name,
-            safeguard="on" if widen else "",
+            safeguard="on" if widen or second_of(self._account, name) else "",
             rule=RuleFields.saved(proposed) if isinstance(proposed, Rule) else None,
         )
         endpoint = None if known.endpoint is None else self._account.endpoint(known.endpoint)
@@ -240,9 +239,9 @@ class Form:
             return alert, replace(target, channel=name, recipient=fields.address if takes_recipient else None)
         return alert, replace(target, endpoint=name or None)
 
-    def wants_safeguard(self, fields: Fields) -> bool:
-        """Whether the form has offered a second alert, and the user has accepted it. Call `read` first."""
-        return bool(fields.safeguard) and self._rule_form is not None and self._rule_form.offers_safeguard
+    def wants_safeguard(self, fields: Fields) -> bool | None:
+        """Whether the user has accepted a second alert; None if the form has offered none. Call `read` first."""
+        return bool(fields.safeguard) if self._rule_form is not None and self._rule_form.offers_safeguard else None
 
     def display_name(self, fields: Fields, alert: Alert | Rule) -> str | None:
         """The `display_name` to register a changed alert with. An empty field names the alert after its words."""

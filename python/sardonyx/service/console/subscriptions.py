@@ -17,6 +17,7 @@ from sardonyx.service.accounts.alerts import alert_of
 from sardonyx.service.accounts.backtesting import alone, cautions
 from sardonyx.service.accounts.matches import match_page
 from sardonyx.service.accounts.rule_queries import rule_of
+from sardonyx.service.accounts.rule_safeguards import first_of, second_of, with_second
 from sardonyx.service.accounts.standings import standings_of
 from sardonyx.service.api.keys import make_feed_url
 from sardonyx.service.console import joins
@@ -106,6 +107,8 @@ def router(service: Service, pages: Pages) -> APIRouter:
             known=known,
             alert=alert_of(account, known),
             rule=rule_of(account, known),
+            first_alert=first_of(account, known),
+            second_alert=second_of(account, subscription_id),
             coverage=coverage_of(account, known),
             offer=offer_of(known.subscription, has_matches),
             endpoint=None if known.endpoint is None else account.endpoint(known.endpoint),
@@ -130,19 +133,21 @@ def router(service: Service, pages: Pages) -> APIRouter:
     @routes.post("/subscriptions/{subscription_id:text}")
     def resume(account: Caller, request: Request, subscription_id: str) -> Response:
         _known(account, subscription_id)
-        try:
-            editing.resume(account, subscription_id, may_publish=request.state.key.allows("publish"))
-        except SardonyxError as error:
-            return one(account, request, subscription_id, error=f"Not resumed: {error}")
+        for name in with_second(account, subscription_id):
+            try:
+                editing.resume(account, name, may_publish=request.state.key.allows("publish"))
+            except SardonyxError as error:
+                return one(account, request, name, error=f"Not resumed: {error}")
         return RedirectResponse(place("subscriptions", subscription_id), 303)
 
     @routes.post("/pause-subscription/{subscription_id:text}")
     def pause(account: Caller, request: Request, subscription_id: str) -> Response:
         _known(account, subscription_id)
-        try:
-            editing.pause(account, subscription_id)
-        except SardonyxError as error:
-            return one(account, request, subscription_id, error=f"Not paused: {error}")
+        for name in with_second(account, subscription_id):
+            try:
+                editing.pause(account, name)
+            except SardonyxError as error:
+                return one(account, request, name, error=f"Not paused: {error}")
         return RedirectResponse(place("subscriptions", subscription_id), 303)
 
     @routes.post("/rename-subscription/{subscription_id:text}")
@@ -163,7 +168,8 @@ def router(service: Service, pages: Pages) -> APIRouter:
     @routes.post("/remove-subscription/{subscription_id:text}")
     def remove(account: Caller, subscription_id: str) -> Response:
         try:
-            account.unregister(subscription_id)
+            for name in with_second(account, subscription_id):
+                account.unregister(name)
         except UnknownSubscriptionError as error:
             raise HTTPException(404, str(error)) from None
         return RedirectResponse("/subscriptions", 303)

@@ -35,6 +35,7 @@ from sardonyx.service.access.stored import turn
 from sardonyx.service.accounts.account import Account
 from sardonyx.service.accounts.backtesting import alone, cautions
 from sardonyx.service.accounts.editing import edit
+from sardonyx.service.accounts.rule_safeguards import follow
 from sardonyx.service.console.clauses import essential
 from sardonyx.service.console.conditions import conditions_of, marks, with_condition
 from sardonyx.service.console.drawing import Drawing, drawn
@@ -261,7 +262,8 @@ class Trial:
             checked = await asyncio.to_thread(self._checked, request, fields)
             if isinstance(checked, Response):
                 return checked
-            await edit(self._account, *checked, may_publish=request.state.key.allows("publish"))
+            saved = await edit(self._account, *checked, may_publish=request.state.key.allows("publish"))
+            await follow(self._account, checked[0].subscription_id, is_new=saved.is_new)
         except SardonyxError as error:
             return await asyncio.to_thread(self.page, request, fields, error)
         return RedirectResponse(place("subscriptions", fields.subscription_id.strip()), 303)
