@@ -74,6 +74,18 @@ def test_equivalent_spellings_cost_the_same(count: int) -> None:
             assert one.verified <= most, one.spelling
 
 
+@pytest.mark.parametrize("function", ["sx:contains-words", "sx:search"])
+def test_words_in_a_sequence_of_paths_are_looked_up_as_in_a_union(function):
+    pick = RandomPick(SEED)
+    documents = [spellings.document(pick) for _ in range(DOCUMENTS)]
+    numbers = [(number, number) for number in range(SUBSCRIPTIONS)]
+    union, sequence = (
+        work(f"(/r/i {sign} /r/j)[{function}((t, s), '{{word0}}')]", "xpath3", numbers, documents) for sign in "|,"
+    )
+    assert sequence.answers == union.answers
+    assert 0 < sequence.candidates <= union.candidates + ALLOWANCE
+
+
 @pytest.mark.parametrize(
     "condition",
     [

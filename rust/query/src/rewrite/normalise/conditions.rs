@@ -145,6 +145,14 @@ impl Normaliser<'_> {
                 let arguments = self.members(arguments);
                 self.text_test(id, function, &arguments, wanted)
             }
+            // A text test may have got its hint before its context item was known to be a node, so it is rewritten again.
+            Expr::Hinted(_, test) if wanted => match self.expr(test) {
+                Expr::Apply(function, arguments) => {
+                    let arguments = self.members(arguments);
+                    self.text_test(test, function, &arguments, wanted)
+                }
+                _ => None,
+            },
             // `title/contains(., 'x')` is true for one node only.
             Expr::Each(nodes, test) | Expr::Map(nodes, test) if wanted && self.kind(test) == Type::Boolean => {
                 self.hinted_at(nodes, test, id)
