@@ -83,7 +83,7 @@ _SECTIONS = {
         ),
     ),
     "Run on Spark": (
-        LazyCommand("run", "run:run", "Run subscriptions over documents with Spark."),
+        LazyCommand("run", "run:run", "Match documents, or load them into tables, with Spark."),
         LazyCommand("demo", "demo:demo", "Match a week of orders against 100,000 subscriptions on Spark."),
         LazyCommand("archive", "archive:archive", "Pack Sardonyx and its dependencies for a Spark cluster."),
     ),
