@@ -36,7 +36,7 @@ def apply_clocks(streams: Streams, documents: Sequence[Document]) -> Sequence[Do
 def arrival_setting(streams: Streams, stream: str) -> str:
     """A phrase that tells the operator how to make arrival the clock of a stream."""
     added = None if stream in streams.settings.streams else streams.added.get(stream)
-    # An entry in the settings file replaces all stored settings of the stream.
+    # An entry in the settings file may replace all stored settings of a stream that was made for a feed.
     profile = f"`profile: {added.profile}` and " if added and added.profile else ""
     return f"set {profile}`clock: arrival` under `streams.{stream}` in the service's settings"
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from pathlib import Path
 from typing import Any, Literal, Self
 
@@ -13,6 +13,7 @@ from pydantic import Field, model_validator
 from sardonyx.errors import SettingsError
 from sardonyx.publishing.quotas import Quotas
 from sardonyx.settings import BrokerSettings, Settings
+from sardonyx.store.feeds import AddedStream
 from sardonyx.store.reference_data.settings import LookupSettings
 from sardonyx.store.scope import Tenant
 
@@ -109,6 +110,21 @@ class PublishingSettings(Settings, frozen=True):
     def stream(self, name: str | None) -> StreamRules:
         """The settings of a stream; the default ones for a stream that has none."""
         return self.streams.get(name or "", _DEFAULT_STREAM)
+
+    def with_stored(self, added_streams: Iterable[AddedStream]) -> Self:
+        """These settings, in which a stream keeps its stored profile, retention and clock unless it states others.
+
+        A stored stream without a clock is replaced as a whole, because settings files of earlier releases rely on that.
+        """
+        completed = {}
+        for added in added_streams:
+            if added.clock is None or (stream := self.streams.get(added.stream)) is None:
+                continue
+            unstated = {"profile", "keep_days", "clock"} - stream.model_fields_set
+            if added.stream in (self.broker.joins.timestamps or ()):
+                unstated.discard("clock")
+            completed[added.stream] = stream.model_copy(update={key: getattr(added, key) for key in unstated})
+        return self.model_copy(update={"streams": {**self.streams, **completed}}) if completed else self
 
     def quotas_of(self, tenant: Tenant) -> Quotas:
         """The default quotas with a tenant's own. Raises `SettingsError` for an invalid one."""

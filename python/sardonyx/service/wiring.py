@@ -28,7 +28,7 @@ from sardonyx.service.sources.added import AddedFeeds
 from sardonyx.service.sources.supervisor import Supervisor
 from sardonyx.service.tenants.keys import Keys, read_key_file
 from sardonyx.service.tenants.registry import Tenants
-from sardonyx.store import suspension
+from sardonyx.store import feeds, suspension
 from sardonyx.store.columns import has_notified
 from sardonyx.store.reading import search
 from sardonyx.store.reading.queries import Queries
@@ -48,7 +48,7 @@ class Stages:
 
     def __init__(self, settings: ServiceSettings, clock: Clock, lock: ServiceLock | None) -> None:
         """Open the store, or make it; with its `lock`, claim it before anything is loaded. Raises `SettingsError`."""
-        self.settings, self.clock = settings, clock
+        self.clock = clock
         # Wrong settings, and a file of the user's under the name of the key, are refused before the first write.
         read_key_file(settings.data / "key")
         clusters_of(settings)
@@ -66,6 +66,7 @@ class Stages:
             former=settings.data / STORE_FILE if settings.is_postgresql and has_sources else None,
         )
         self.claim = None if lock is None else Claim(store, settings.data, lock)
+        self.settings = settings = settings.with_stored(feeds.streams(store))
         search.prepare(store)
         open_stored(store, self.channels)
 

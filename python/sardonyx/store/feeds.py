@@ -63,6 +63,7 @@ class AddedStream(NamedTuple):
     profile: str | None = None
     keep_days: float | None = None
     clock: str | None = None
+    """Only a stream with a clock keeps its stored values when the settings file names it."""
 
 
 def listed(database: Database, tenant: str | None = None) -> list[tuple[AddedFeed, SourceState]]:

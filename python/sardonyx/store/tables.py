@@ -652,7 +652,7 @@ stream = Table(
     Column("keep_days", Double),
     Column("clock", Text),
 )
-"""The streams of such feeds. Only one that was made for a feed has settings here, which the settings file outranks."""
+"""The streams of feeds and uploads. Only one that was made for them has settings, which the settings file outranks."""
 
 api_key = Table(
     "api_key",

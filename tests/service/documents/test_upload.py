@@ -12,7 +12,8 @@ from sardonyx.errors import InvalidFieldError
 from sardonyx.profiles import Profile
 from sardonyx.service import ServiceSettings
 from sardonyx.service.operations.backup import backup, restore
-from sardonyx.store import samples
+from sardonyx.store import feeds, samples
+from sardonyx.store.service.maintenance import retention
 from tests.service.clock import SimulatedClock
 from tests.service.documents.conftest import STREAMS, UBL, exported, index, invoice, names, said, upload
 from tests.service.tenants.conftest import User, on_both
@@ -132,6 +133,8 @@ def test_programs_do_not_take_samples_for_published_documents(site):
     for hour in (10, 11):
         user.ok("PUT", f"/v1/streams/shop/documents/{hour}?timestamp=2020-01-01T{hour}:00:00Z", bill)
     assert [row["document_id"] for row in user.ok("POST", "/v1/backtest", draft)["documents"]] == ["11"]
+    user.ok("PUT", "/v1/streams/shop/documents/undated", "<note/>")
+    assert [row["document_id"] for row in user.ok("POST", "/v1/backtest", draft)["documents"]] == ["11"]
 
 
 def test_a_stream_that_feeds_may_join_gets_the_usual_retention(site):
@@ -141,6 +144,32 @@ def test_a_stream_that_feeds_may_join_gets_the_usual_retention(site):
     upload(user, "<rss><channel><item><title>News</title></item></channel></rss>", stream="feeds")
     made = {name: (stream.profile, stream.keep_days) for name, stream in site.service.streams.items()}
     assert made == {"cap": ("cap", 30), "ubl": ("ubl", None), "feeds": (None, 30)}
+
+
+def test_the_settings_file_overrides_only_the_keys_that_it_states(site):
+    user = site.start()
+    for stream in ("named", "shortened", "reset", "timed"):
+        upload(user, invoice("R-1"), stream=stream, mode="publish")
+    upload(user, Profile.load("cap").sample("storm.xml"), "<unknown/>")
+    feeds.add(site.service.store, [], [feeds.AddedStream("released", "ubl", 30), feeds.AddedStream("joined")])
+    streams = {name: {} for name in ("named", "timed", "cap", "uploads", "released", "joined")}
+    streams |= {"shortened": {"keep_days": 30}, "reset": {"profile": None, "clock": "document"}}
+    site.start(streams=streams, broker={"joins": {"timestamps": {"timed": "/*/@at"}}})
+    shared = site.service.settings.publishing.streams
+    assert {name: (stream.profile, stream.keep_days, stream.clock) for name, stream in shared.items()} == {
+        "named": ("ubl", None, "arrival"),
+        "shortened": ("ubl", 30, "arrival"),
+        "reset": (None, None, "document"),
+        "timed": ("ubl", None, "document"),
+        "cap": ("cap", 30, "document"),
+        "uploads": (None, None, "document"),
+        "released": (None, 30, "document"),
+        "joined": (None, 30, "document"),
+    }
+    population = site.service.stages.publishing.population
+    assert (population.profile("named"), population.streams.by_arrival) == (UBL, {"named", "shortened"})
+    retention.delete_old(site.service.store, population.keep_days, site.service.clock.now() + timedelta(days=31), {})
+    assert {document.stream for document in site.service.documents()} == {"named", "reset", "timed"}
 
 
 def test_an_upload_beyond_a_limit_stores_nothing(site):

@@ -60,12 +60,13 @@ def backtest(
     assert outline is not None
     scale = max(1, documents / 1000) if queries.scope.tenant is None else 1
     deadline = time.thread_time() + scale * limits.backtest_seconds
-    rows, size, cut_short = list[Any](), 0, None
-    for row in islice(_newest(queries, outline.streams, with_samples=with_samples), max(documents, 0)):
-        if (size := size + row.size) > scale * limits.backtest_bytes and rows:
-            cut_short = "limits.backtest_bytes"
-            break
-        rows.append(row)
+    most_bytes = scale * limits.backtest_bytes
+    rows, cut_short = _take(_newest(queries, outline.streams, with_samples=with_samples), documents, most_bytes)
+    dated_count = sum(row.timestamp is not None and row.stream not in streams.by_arrival for row in rows)
+    if with_samples and 0 < dated_count < len(rows):
+        # Samples are timed by their upload, which would make the dated documents late.
+        rows.clear()
+        rows, cut_short = _take(_newest(queries, outline.streams, with_samples=False), documents, most_bytes)
     engine = JoinEngine(index, settings.joins.for_core(), settings.limits.cost_limit)
     reception, now = Reception(settings.joins, is_replay=True), datetime.now(UTC)
     tally = _Tally(index.last_block_stream(draft.subscription_id))
@@ -121,16 +122,19 @@ def warnings(queries: Queries, limits: RequestLimits, join: Subscription) -> lis
     return [str(each) for each in blocks.trials if each.tried and not each.matched]
 
 
-def _newest(queries: Queries, streams: Sequence[str | None], *, with_samples: bool = True) -> Iterator[Any]:
-    """The documents of some streams that joins get, newest first.
+def _take(rows: Iterator[Any], count: int, most_bytes: float) -> tuple[list[Any], str | None]:
+    """The first `count` rows, and the name of the limit if their size has cut them short."""
+    taken, size = list[Any](), 0
+    for row in islice(rows, max(count, 0)):
+        if (size := size + row.size) > most_bytes and taken:
+            return taken, "limits.backtest_bytes"
+        taken.append(row)
+    return taken, None
 
-    Samples are timed by their upload, which would make dated documents late. So they count only in undated streams.
-    """
+
+def _newest(queries: Queries, streams: Sequence[str | None], *, with_samples: bool = True) -> Iterator[Any]:
+    """The documents of some streams that joins get, newest first."""
     read = [None] if None in streams else set(streams)
-    latest = (
-        row for stream in read for row in islice(history.newest_published(queries.store, stream, queries.scope), 1)
-    )
-    with_samples = with_samples and all(row.timestamp is None for row in latest)
     newest = history.newest_documents if with_samples else history.newest_published
     rows = (newest(queries.store, stream, queries.scope) for stream in read)
     for row in heapq.merge(*rows, key=attrgetter("number"), reverse=True):
