@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import socket
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack
 
@@ -55,9 +56,11 @@ def service(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Process]:
         sources = [{"feed": running.enter_context(feed_of_alerts(()))}]
         streams = {"alerts": {"profile": "cap", "sources": sources}, "news": {"profile": "rss"}}
         service = running.enter_context(serving(folder, streams=streams))
+        (refusing := running.enter_context(socket.socket())).bind(("127.0.0.1", 0))
+        unreachable = f"http://127.0.0.1:{refusing.getsockname()[1]}"
         put(service, "/v1/channels/mail", {"kind": "mail", "host": "127.0.0.1", "sender_address": "alerts@example.org"})
-        put(service, "/v1/channels/push", {"kind": "push", "server": "http://127.0.0.1:9", "token": "tk_1"})
-        put(service, "/v1/endpoints/press-desk", {"url": "http://127.0.0.1:9/hook"})
+        put(service, "/v1/channels/push", {"kind": "push", "server": unreachable, "token": "tk_1"})
+        put(service, "/v1/endpoints/press-desk", {"url": f"{unreachable}/hook"})
         area = {"type": "Polygon", "coordinates": [[[9, 47.4], [9.4, 47.4], [9.4, 47.7], [9, 47.7], [9, 47.4]]]}
         severe = "//cap:info[cap:severity = 'Severe']"
         put(service, "/v1/subscriptions/lake%20storms", {"query": severe, "stream": "alerts", "area": area})
