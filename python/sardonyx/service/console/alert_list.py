@@ -70,7 +70,7 @@ def rows_of(account: Account, found: list[StoredSubscription], axis: TimeAxis, l
             is_stopped=is_stopped,
             is_held=is_held,
         )
-        if difference := mismatch(account, known):
+        if state.tone != "bad" and (difference := mismatch(account, known)):
             state = State("warn", "differs from its first alert", difference)
         rows.append(Row(known, state, matches, histories[name], endpoint))
     return rows
