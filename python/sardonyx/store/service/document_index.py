@@ -116,7 +116,7 @@ class IndexWriter:
             values = ", ".join(str((*day, *span)) for day, span in spans.items())
             engines.execute(connection, _EXTEND_SPANS.format(values))
             engines.execute(connection, f"UPDATE sardonyx_indexed SET last_document = {last}")
-        return last < up_to
+        return bool(last < up_to)
 
     def _last_settled(self, cursor: int) -> int:
         """A number up to which the documents can be read without skipping one that commits later."""
