@@ -65,15 +65,17 @@ NEW_COLUMNS = {
     "store": 2,
     "subscription": 8,
 }
+NEW_DEFAULTS = {"endpoint": [False]}
+"""The values of the new columns that follow the empty columns: a released endpoint gets no reader links."""
 
 
 @contextmanager
 def upgraded(old: Database, moved: tuple[str, ...] = ()) -> Iterator[None]:
-    """As `unchanged`, except that some tables gain empty columns."""
+    """As `unchanged`, except that some tables gain columns."""
     before: dict[Any, Any] = {key: value for key, value in snapshot(old).items() if not key[2].startswith(moved)}
     for key, (_, rows) in before.items():
         if key[2] in NEW_COLUMNS:
-            before[key] = ANY, [(*row, *NEW_COLUMNS[key[2]] * [None]) for row in rows]
+            before[key] = ANY, [(*row, *NEW_COLUMNS[key[2]] * [None], *NEW_DEFAULTS.get(key[2], [])) for row in rows]
     yield
     assert snapshot(old, before) == before
 
