@@ -69,11 +69,11 @@ def standings_of(account: Account, known: StoredSubscription) -> Standings | Non
         outline = outline_of(alone(account, join).index, name)
         if outline is None or outline.window_us is None or outline.has_constructor:
             return None
-        start, _, having = join.query.rpartition("HAVING")
-        if (len(outline.blocks), len(outline.comparisons), outline.having) != (1, 1, having.strip()):
+        ends_with_having = outline.having and join.query.rstrip().endswith(outline.having)
+        if (len(outline.blocks), len(outline.comparisons)) != (1, 1) or not ends_with_having:
             return None
         _, operator, threshold = outline.comparisons[0]
-        index = alone(account, replace(join, query=f"{start}HAVING {outline.having} or count() > 0")).index
+        index = alone(account, replace(join, query=f"{join.query} or count() > 0")).index
         settings, limits, now = account.owner.budget(), account.settings.limits, account.clock.now()
         engine = JoinEngine(index, settings.joins.for_core(), settings.limits.cost_limit)
         reception, window = Reception(settings.joins, is_replay=True), timedelta(microseconds=outline.window_us)
