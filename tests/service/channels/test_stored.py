@@ -227,7 +227,7 @@ def test_the_settings_file_keeps_its_names(site, mailbox, login, plain, caplog):
     assert "the channel mail of the settings file is used" in caplog.text
     assert "the settings file has a channel" in operator.refused(409, "PUT", MAIL, plain)
     browser = Visitor(site, operator.key)
-    assert "E-Mail, from the settings file · 1 endpoint A channel of this name" in browser.read("/channels")
+    assert "E-Mail, from the settings file · 1 recipient A channel of this name" in browser.read("/channels")
     page = browser.post("/channels/mail", do="test", recipient="bo@example.org")
     assert "The test was sent to bo@example.org" in text_of(page)
     assert (mailbox.logins, "s3cret" in page.text, 'value="save"' in page.text) == ([("file", "s3cret")], False, False)
