@@ -17,7 +17,7 @@ _document, _notification, _letter = tables.document.c, tables.notification.c, ta
 
 @dataclass(frozen=True, slots=True)
 class Activity:
-    """What happened in the last time."""
+    """The counts of recent documents and matches."""
 
     since: datetime
     """When the time begins."""

@@ -116,7 +116,7 @@ class Selection:
 
     @property
     def noun(self) -> str:
-        """What people call one such document."""
+        """The display name of one such document."""
         return self.type or label_of(self.root)
 
     @property
@@ -130,7 +130,7 @@ class Selection:
         return None if self.vocabulary is None else self.vocabulary.fields.get(path)
 
     def label(self, path: str) -> str:
-        """What people call a field."""
+        """The display name of a field."""
         return self.labels.get(path) or label_of(path)
 
     def unit_of(self, path: str) -> str:
@@ -451,7 +451,7 @@ def literal(text: str) -> str:
 
 
 def label_of(path: str) -> str:
-    """What people call a field or a root: its label, or the local name of its last step."""
+    """The display name of a field or a root: its label, or the local name of its last step."""
     if path.startswith(NAMED):
         return path.removeprefix(NAMED)
     return "text" if path == "." else path.rpartition("/")[2].rpartition(":")[2].removeprefix("@")

@@ -317,7 +317,7 @@ class FormUpload(Upload):
         super().__init__(service, request, "", None, None)
         self._files = self._documents = 0
         self.warnings: list[str] = []
-        """What was skipped or repaired."""
+        """The warnings about skipped or repaired input."""
 
     def unpack(self, name: str, body: bytes) -> list[tuple[str, bytes]]:
         """The name and payload of a file, or of each member of an archive. It blocks, and raises `Problem`."""

@@ -106,7 +106,7 @@ class Choice(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class Picker:
-    """What the template `picker.html` shows."""
+    """The data for the template `picker.html`."""
 
     lines: list[Line]
     left_out: int
@@ -146,7 +146,7 @@ def occurrences(text: str, root: str, paths: Iterable[str], prefixes: Prefixes) 
 def selected_nodes(
     queries: dict[str, str], text: str, namespaces: Namespaces | None, language: str = "xpath", node_limit: int = 1000
 ) -> dict[str, tuple[MatchedNode, ...]]:
-    """The nodes that each query selects; what is no query selects nothing."""
+    """The nodes that each query selects; an invalid query selects nothing."""
     # An explicit node limit cuts without a warning. The page itself reports JSON that the service refuses.
     broker = Broker(BrokerSettings.from_environment(node_limit=node_limit, limits={"json_documents": True}))
     broker.register_many((name, query, language, namespaces) for name, query in queries.items())

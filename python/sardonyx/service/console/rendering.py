@@ -84,7 +84,7 @@ def counted(number: int, thing: str = "") -> str:
 
 
 def document_name(document_id: str | None) -> str:
-    """What a page calls a document that has no title. A hash is shortened.
+    """The display name of a document that has no title. A hash is shortened.
 
     >>> document_name("R-17"), document_name(8 * "5a4f")
     ('R-17', 'Document 5a4f5a4f…')

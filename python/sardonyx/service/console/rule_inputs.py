@@ -37,7 +37,7 @@ class Naming:
 
 @dataclass(slots=True)
 class Side:
-    """What somebody chose for the documents of a rule, or for their replies."""
+    """The form's values for the documents of a rule, or for their replies."""
 
     prefix: str
     """Begins the names of its controls."""

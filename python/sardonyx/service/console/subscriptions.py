@@ -1,4 +1,4 @@
-"""The page of one alert, with what it has matched, and its actions."""
+"""The page of one alert, with its matches and its actions."""
 
 from __future__ import annotations
 

@@ -31,7 +31,7 @@ _STOP_TOKEN = re.compile(STOP_PREFIX + r"([0-9]{1,18})-[0-9a-f]{24}")
 
 
 class OpenedMatch(NamedTuple):
-    """What a valid link to a match opens."""
+    """The match that a valid link opens."""
 
     endpoint: Any
     """The row of the endpoint that was sent the link."""

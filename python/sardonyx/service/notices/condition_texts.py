@@ -71,7 +71,7 @@ def name_of(key: Key) -> str:
 
 
 def subject_labels(store: Store, conditions: Mapping[Key, Condition]) -> dict[Key, str]:
-    """What people call the subjects of conditions: a feed's title, an address, or an alert's name. It blocks."""
+    """The names of the subjects of conditions: a feed's title, an address, or an alert's name. It blocks."""
     keys = {noun: [key for key in conditions if KINDS[key.kind].noun == noun] for noun in _LABELLED}
     titles, labels = feeds.titles(store, {key.subject for key in keys["source"]}), {}
     for key in keys["source"]:

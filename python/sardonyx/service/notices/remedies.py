@@ -63,7 +63,7 @@ CONDITION_REMEDIES = {
     "delivery-held": "Commit or end that transaction.",
     "service-interrupted": "If nobody stopped it, look for the cause in the system's log.",
 }
-"""For the kinds whose own texts give no advice."""
+"""The remedies for the kinds of conditions whose messages give no advice."""
 
 
 def letter_kind(kind: str) -> LetterKind:

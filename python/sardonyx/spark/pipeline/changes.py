@@ -34,7 +34,7 @@ _WIDENING_FORMATS = ("json", "orc", "parquet") if SPARK >= (4, 0) else ("json",)
 _MOST_DIGITS = 38
 
 _Properties = dict[str, Any]
-"""What gives a column its meaning. A list holds alternatives, such as date formats, and may grow at its end."""
+"""The properties that define a column. A list holds alternatives, such as date formats, and may grow at its end."""
 
 
 def reads_as(written: DataType, wanted: DataType, file_format: str) -> bool:

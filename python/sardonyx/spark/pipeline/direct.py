@@ -32,7 +32,7 @@ from sardonyx.system.growing import wait_for_writer
 __all__ = ["DirectSource", "ListedFileReader", "ListedFiles", "ParquetFiles", "Work", "note_opened", "plain_parquet"]
 
 Work: TypeAlias = Callable[[Iterator[Run]], Iterator[pa.RecordBatch]]
-"""What a task makes of its documents."""
+"""The function by which a task turns its documents into rows."""
 
 _LISTING_OPTIONS = ("fs.", "pathglobfilter", "recursivefilelookup", "modifiedbefore", "modifiedafter")
 

@@ -57,7 +57,7 @@ class TableLoader:
         direct: DirectSource | None,
         findings: DocumentAdvice,
     ) -> None:
-        """Writes nothing; raises what `open_sink` raises."""
+        """Writes nothing; raises the errors of `open_sink`."""
         fields, sink = settings.typed_fields(), settings.sink
         assert fields is not None
         self._sink, self._direct, self._findings = sink, direct, findings

@@ -41,15 +41,15 @@ class Location:
         return f"{self.name}/{relative}" if needs_slash else self.name + relative
 
     def selects(self, relative: str) -> bool:
-        """Whether a file is among those of the location."""
+        """Whether a file belongs to the location."""
         return not self.pattern or _matches(self.pattern, relative.split("/"))
 
 
 def locate(path: str, absolute: Callable[[str], str], exists: Callable[[str], bool]) -> Location:
     """Divide a path at its first wildcard. An existing name such as `in [2024]` is no pattern.
 
-    >>> locate("in/*/a.xml", "/home/{}".format, lambda path: False)
-    Location(root='/home/in', name='in/', pattern=('*', 'a.xml'))
+    >>> locate("in/*/a.xml", "/data/{}".format, lambda path: False)
+    Location(root='/data/in', name='in/', pattern=('*', 'a.xml'))
     """
     steps = path.split("/")
     for position, step in enumerate(steps):

@@ -23,7 +23,7 @@ RunTasks: TypeAlias = Callable[[Sequence[Callable[[], Any]]], Sequence[Any]]
 """Calls picklable functions, and returns their results in order."""
 
 _LOCAL_OPEN_BYTES, _REMOTE_OPEN_BYTES = 4 * 1024, 256 * 1024
-"""What opening a file costs, as the bytes that take as long."""
+"""The cost of opening a file, as the number of bytes that could be read in that time."""
 _LEAST_TASK_BYTES = 1024 * 1024
 _LEAST_RANGE_BYTES = 32 * 1024 * 1024
 """A smaller dump is read in less time than the job that would verify its cuts."""
@@ -37,7 +37,7 @@ def run_here(functions: Sequence[Callable[[], Any]]) -> list[Any]:
 
 
 class Cluster(NamedTuple):
-    """What the planner needs to know of Spark."""
+    """The Spark settings that the planner needs."""
 
     slots: int
     """How many tasks run at once."""

@@ -38,7 +38,7 @@ def refuse_tables(folders: Iterable[str], exists: Callable[[str], bool]) -> None
 
 
 def committed(storage: Storage, root: str, files: list[Entry]) -> list[Entry]:
-    """The files below `root`, without those that a streaming sink of Spark has not committed.
+    """The files below `root`, except the files that a streaming sink of Spark has not committed.
 
     Raises `SettingsError` for the files of a table with a transaction log, unless `root` names a single file.
     """

@@ -58,7 +58,7 @@ class Item:
     timestamp: datetime | None = None
     """The time that the document states."""
     link_label: str = ""
-    """What a link to this service opens. Other links are labelled with their host."""
+    """The label of a link to this service. Other links are labelled with their host."""
     stop_link: str = ""
     """Where the reader can stop the subscription."""
     replaced_link: str | None = None

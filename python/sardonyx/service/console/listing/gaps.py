@@ -31,14 +31,14 @@ class Trace(NamedTuple):
 
 @dataclass(slots=True)
 class Gaps:
-    """What a search of the stored documents cannot see."""
+    """The reasons why a search of the stored documents may miss a document."""
 
     traces: list[Trace] = field(default_factory=list)
     """Refused and unwanted documents that fit the search."""
     has_refused: bool = False
     """Whether there are refused documents. They may be too many or too damaged to be searched."""
     selective_streams: list[str] = field(default_factory=list)
-    """The streams that store only what some subscription wants."""
+    """The streams that store only the documents that match a subscription."""
     retention: dict[float, list[str]] = field(default_factory=dict)
     """The streams that delete old documents, by the days for which they keep them."""
     beginnings: dict[str, datetime] = field(default_factory=dict)

@@ -92,7 +92,7 @@ def add_outcomes(account: Account, rows: Sequence[Row], *, are_matches: bool, su
 
 
 def columns_of(rows: Sequence[Row]) -> list[DisplayField]:
-    """The fields of the most frequent format among some rows, without those that no row has."""
+    """The fields of the most frequent format among some rows, except the fields that no row has."""
     described = [(row.profile, row.fields) for row in rows if row.profile is not None and row.fields]
     if not described:
         return []

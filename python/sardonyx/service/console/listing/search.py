@@ -75,7 +75,7 @@ class Search:
         return self.is_index_behind or self.stopped_at.position > self._indexed_up_to
 
     def rows(self, describe: Callable[[Candidate, bytes], _Row]) -> Iterator[_Row]:
-        """What `describe` makes of each document that is found, and of its payload."""
+        """The result of `describe` for each found document and its payload."""
         return self._load(self._within_budget(), self._has_wanted_content, describe)
 
     def _load(

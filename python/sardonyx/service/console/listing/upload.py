@@ -43,7 +43,7 @@ class _File(NamedTuple):
 
 @dataclass(slots=True)
 class _Stored:
-    """What an upload has put into one stream."""
+    """The result of an upload for one stream."""
 
     example: int
     new: int = 0

@@ -1,4 +1,4 @@
-"""`Words`: decides whether a document contains what the user has typed."""
+"""`Words`: decides whether a document contains the user's search words."""
 
 from __future__ import annotations
 
