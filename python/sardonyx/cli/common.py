@@ -250,21 +250,13 @@ def counted(number: int, word: str) -> str:
     return f"{number:,} {word}" if number == 1 else f"{number:,} {word}s"
 
 
-class Terminated(KeyboardInterrupt):
-    """The process got SIGTERM inside `interruptible`."""
-
-
-def _raise_terminated(*_: object) -> None:
-    raise Terminated
-
-
 @contextmanager
 def interruptible() -> Iterator[None]:
     """In the block, SIGTERM acts as Ctrl-C does, so that no unfinished file stays."""
     if threading.current_thread() is not threading.main_thread() or signal.getsignal(signal.SIGTERM) != signal.SIG_DFL:
         yield
         return
-    signal.signal(signal.SIGTERM, _raise_terminated)
+    signal.signal(signal.SIGTERM, signal.default_int_handler)
     try:
         yield
     finally:

@@ -3,14 +3,14 @@
 from __future__ import annotations
 
 import math
-from collections.abc import Callable, Iterator, Mapping
-from contextlib import closing, contextmanager, nullcontext
+from collections.abc import Callable, Mapping
+from contextlib import closing
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 import click
 
-from sardonyx.cli import codes, common
+from sardonyx.cli import common
 from sardonyx.errors import SettingsError
 
 if TYPE_CHECKING:
@@ -50,23 +50,12 @@ def run_service(
         on_batch(BatchReport(batch.number, batch.version, batch.counts._asdict(), 0, batch.duration_s, {}), origin)
 
     with (
-        _ending_at_sigterm() if trigger_s is not None else nullcontext(),
         common.interruptible(),
         closing(Driver(settings.store, settings.schema_name, settings.publishing, file)) as driver,
     ):
         executors = SparkExecutors(local_session(given["cores"] or 2).sparkContext)
         connections = given["connections"] or CONNECTIONS
         publish_topics(driver, topics, executors, report, trigger_s=trigger_s, connections=connections)
-
-
-@contextmanager
-def _ending_at_sigterm() -> Iterator[None]:
-    """Exit with 0 as `sardonyx serve` does, since supervisors stop an endless run by SIGTERM."""
-    try:
-        yield
-    except common.Terminated:
-        click.echo("stopped; the next run resumes from here", err=True)
-        raise click.exceptions.Exit(codes.FOUND) from None
 
 
 def topics_of(settings: ServiceSettings, stream: str | None = None) -> list[Topic]:

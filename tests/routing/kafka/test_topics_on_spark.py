@@ -457,10 +457,8 @@ def test_the_command_refuses_before_spark_starts(tmp_path: Path, settings: Any, 
     assert (result.exit_code, said in result.output) == (2, True), result.output
 
 
-@pytest.mark.parametrize(("trigger", "code"), [("1", 0), ("available_now", 130)])
-def test_sigterm_is_the_regular_end_of_an_endless_run(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, trigger: str, code: int
-) -> None:
+@pytest.mark.parametrize("trigger", ["1", "available_now"])
+def test_sigterm_gives_the_released_exit_code(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, trigger: str) -> None:
     monkeypatch.setattr("sardonyx.cli.run_service.topics_of", lambda *_: [])
     monkeypatch.setattr("sardonyx.spark.publishing.driver.Driver", Mock())
     monkeypatch.setattr("sardonyx.spark.local_session", lambda _cores: signal.raise_signal(signal.SIGTERM))
@@ -470,4 +468,4 @@ def test_sigterm_is_the_regular_end_of_an_endless_run(
         result = CliRunner().invoke(main, ["run", "--service", str(file), "--trigger", trigger])
     finally:
         signal.signal(signal.SIGTERM, before)
-    assert (result.exit_code, result.stderr) == (code, "stopped; the next run resumes from here\n")
+    assert (result.exit_code, result.stderr) == (130, "stopped; the next run resumes from here\n")
