@@ -163,10 +163,16 @@ def test_wrong_arguments_are_explained(source, options, error, message):
 
 @pytest.mark.parametrize(
     ("text", "advice"),
-    [("fields:\n\ta: /a", "not tabs"), ("```\nfields:", "Markdown"), ("a: b\nc:\xa0d\ne: f", "ordinary space")],
+    [
+        ("fields:\n\ta: /a", "not tabs"),
+        ("```\nfields:", "Markdown"),
+        ("a: b\nc:\xa0d\ne: f", "ordinary space"),
+        ("record:\xa0a\nfields: b", "ordinary space"),
+        ("fields: K\udcf6ln", "as UTF-8"),
+    ],
 )
 def test_a_pasted_file_of_fields_gets_advice(text, advice):
-    Path("f.yaml").write_text(text, "utf-8")
+    Path("f.yaml").write_text(text, "utf-8", "surrogateescape")
     with pytest.raises(SettingsError, match=advice):
         read_tables(b"<a/>", "f.yaml")
 

@@ -18,6 +18,8 @@ _PASTING = {
     "character '\\t'": "\nIndent with spaces, not tabs",
     "character '`'": "\nRemove the lines with Markdown's ```",
     "expected ':'": "\nPut a colon and an ordinary space after each name",
+    "mapping values are not allowed": "\nCheck the indentation, and that an ordinary space follows each name's colon, "
+    "also in the line above. Put a path in quotes if it has a colon before a space",
 }
 
 
@@ -66,6 +68,8 @@ def _loaded(path: str | os.PathLike[str]) -> object:
 
 def _advice(error: Exception) -> str:
     """The likely remedy for an error of YAML's syntax."""
+    if isinstance(error, yaml.reader.ReaderError):
+        return "\nSave the file as UTF-8, without control characters"
     if not isinstance(error, yaml.parser.ParserError | yaml.scanner.ScannerError):
         return ""
     return next((advice for problem, advice in _PASTING.items() if problem in (error.problem or "")), _QUOTING)
