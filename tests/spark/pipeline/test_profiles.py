@@ -3,12 +3,14 @@
 import gzip
 import json
 
+import pyarrow as pa
 import pytest
 
-from sardonyx import Limits
+from sardonyx import DeadLetter, Document, Limits
+from sardonyx.inputs.items import Dump, Records, each_document
 from sardonyx.profiles import Profile
 from sardonyx.spark import PipelineSettings, read_results, run_pipeline
-from sardonyx.spark.inputs.envelopes import unwrapped
+from sardonyx.spark.inputs.envelopes import unwrapped, unwrapped_runs
 from tests.support.formats import alert, atom, edxl, invoice
 
 PAYLOADS = {"two": edxl(alert("a"), alert("b")), "one": atom(alert("c")), "bare": alert("d"), "cut": edxl()[:-3]}
@@ -36,3 +38,13 @@ def test_compressed_envelopes_in_a_column_are_unwrapped(spark):
     frame = spark.createDataFrame([("two", packed), ("cut", packed[:-9])], "document_id string, payload binary")
     found = dict(unwrapped(frame.coalesce(1), Profile.load("cap"), Limits()).collect())
     assert (list(found), found["cut"]) == (["two#0", "two#1", "cut"], packed[:-9])
+
+
+def test_the_task_that_reads_files_unwraps_as_the_profile_does():
+    profile, payloads = Profile.load("cap"), [payload.encode() for payload in PAYLOADS.values()]
+    letter = DeadLetter(document_id="gone", kind="source", message="no such file")
+    dump = Dump("dump", "s", Records("", 0, pa.array([alert("e").encode()] * 100 + payloads)))
+    files = [Document(name, payload, "s") for name, payload in zip(PAYLOADS, payloads, strict=True)]
+    runs = unwrapped_runs(profile.model_dump(), Limits(), "s", [letter, *files, dump, letter])
+    contents = [content for document in (*files, *dump.documents()) for content in profile._contents(document, None)]
+    assert list(each_document(runs)) == [letter, *contents, letter]

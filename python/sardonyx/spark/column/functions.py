@@ -144,7 +144,7 @@ class Matcher:
         tallies = findings, findings is None and stream is not None
         task = self._task(SparkSession.active(), profile, fields, *tallies, has_arrival_texts=len(times) > 1)
         arguments = (as_column(payload), as_text(document_id), as_text(stream), *times)
-        column: Column = column_function(task)(*arguments)
+        column: Column = column_function(self._logging(task, SparkSession.active()))(*arguments)
         return column
 
     def _task(
@@ -155,10 +155,9 @@ class Matcher:
         findings: Accumulator[Any] | None,
         tallies_streams: bool,
         has_arrival_texts: bool = False,
-    ) -> ColumnTask:
-        """The driver logs the documents that a `profile` does not recognise, unseen streams, and `Findings`."""
+    ) -> MatchTask:
         streams = input_streams(self.generation) if tallies_streams else {}
-        task = MatchTask(
+        return MatchTask(
             self.index.reference(spark),
             ids=self._ids,
             profile=profile,
@@ -168,7 +167,12 @@ class Matcher:
             has_arrival_texts=has_arrival_texts,
             areas=self._population.areas,
         )
-        warns = profile is not None or (findings is None and (fields is not None or task.index.repairs)) or streams
+
+    @staticmethod
+    def _logging(task: MatchTask, spark: SparkSession) -> ColumnTask:
+        """The driver logs the documents that a profile does not recognise, unseen streams, and `Findings`."""
+        has_findings = task.findings is None and (task.fields is not None or task.index.repairs)
+        warns = task.profile is not None or has_findings or task.streams
         return WrappedTask(logging_on_driver(task, spark), task.kind) if warns else task
 
     def register(self, name: str, spark: SparkSession | None = None, *, fields: GivenFields = None) -> None:
@@ -184,7 +188,7 @@ class Matcher:
         """
         session = spark or SparkSession.active()
         task = self._task(session, None, given_fields(fields), findings=None, tallies_streams=True)
-        session.udf.register(name, sql_function(task))
+        session.udf.register(name, sql_function(self._logging(task, session)))
 
 
 def as_column(given: str | Column | None) -> Column:

@@ -12,8 +12,11 @@ from pyspark.sql import DataFrame
 
 from sardonyx.inputs.columns import stretches
 from sardonyx.inputs.envelopes import envelope_rows
+from sardonyx.inputs.file_batches import batches as file_batches
+from sardonyx.inputs.files import Run
 from sardonyx.inputs.items import numbers
 from sardonyx.inputs.repair import Repairer
+from sardonyx.inputs.rows import Rows
 from sardonyx.model import Document
 from sardonyx.profiles import Profile
 from sardonyx.settings import Limits
@@ -23,7 +26,9 @@ from sardonyx.spark.column.findings import Findings
 from sardonyx.spark.interpreters import for_workers
 from sardonyx.spark.task_overhead import reduce_task_overhead
 
-__all__ = ["unwrapped"]
+__all__ = ["unwrapped", "unwrapped_runs"]
+
+_SCOPE = " in a task that unwraps envelopes"
 
 
 def unwrapped(documents: DataFrame, profile: Profile, limits: Limits) -> DataFrame:
@@ -39,6 +44,23 @@ def unwrapped(documents: DataFrame, profile: Profile, limits: Limits) -> DataFra
     return documents.mapInArrow(for_workers(task), documents.schema)
 
 
+def unwrapped_runs(
+    profile_fields: dict[str, Any], limits: Limits, stream: str | None, runs: Iterable[Run]
+) -> Iterator[Run]:
+    """As `unwrapped`, inside the task that reads the files of one `stream`."""
+    profile, repairer = Profile(**profile_fields), Repairer(limits)
+    for batch in file_batches(runs):
+        payloads, unread = batch.for_matching()[0], batch.unread()
+        if isinstance(payloads, list):
+            payloads = pa.array([document.payload for document in payloads], pa.large_binary())
+        columns = pa.record_batch({"document_id": batch.ids(), "payload": payloads})
+        if unread:
+            yield from unread.values()
+            columns = columns.drop_null()
+        yield from (Rows("", stream, 1, part) for part in _unwrap_batch(columns, profile, limits, repairer))
+    Findings(repairer.tally).log(_SCOPE)
+
+
 def _unwrap(
     profile_fields: dict[str, Any], limit_fields: dict[str, Any], batches: Iterable[pa.RecordBatch]
 ) -> Iterator[pa.RecordBatch]:
@@ -46,17 +68,23 @@ def _unwrap(
     profile, limits = Profile(**profile_fields), Limits(**limit_fields)
     repairer = Repairer(limits)
     for batch in batches:
-        start = 0
-        for part, failed in unpacked(batch, limit_fields):
-            given, start = batch.slice(start, part.num_rows), start + part.num_rows
-            payloads = part["payload"].cast(given["payload"].type)
-            if failed:  # they stay packed, so that matching reports them
-                has_failed = pc.is_in(numbers(0, len(given)), pa.array(list(failed), pa.int64()))
-                payloads = pc.if_else(has_failed, given["payload"], payloads)
-            given = _with_columns(given, {"payload": payloads})
-            for rows, is_long in stretches(len(given), envelope_rows(payloads, profile.envelopes)):
-                yield given[rows] if is_long else _contents(given[rows], profile, limits, repairer)
-    Findings(repairer.tally).log(" in a task that unwraps envelopes")
+        yield from _unwrap_batch(batch, profile, limits, repairer)
+    Findings(repairer.tally).log(_SCOPE)
+
+
+def _unwrap_batch(
+    batch: pa.RecordBatch, profile: Profile, limits: Limits, repairer: Repairer
+) -> Iterator[pa.RecordBatch]:
+    start = 0
+    for part, failed in unpacked(batch, limits.model_dump()):
+        given, start = batch.slice(start, part.num_rows), start + part.num_rows
+        payloads = part["payload"].cast(given["payload"].type)
+        if failed:  # they stay packed, so that matching reports them
+            has_failed = pc.is_in(numbers(0, len(given)), pa.array(list(failed), pa.int64()))
+            payloads = pc.if_else(has_failed, given["payload"], payloads)
+        given = _with_columns(given, {"payload": payloads})
+        for rows, is_long in stretches(len(given), envelope_rows(payloads, profile.envelopes)):
+            yield given[rows] if is_long else _contents(given[rows], profile, limits, repairer)
 
 
 def _contents(batch: pa.RecordBatch, profile: Profile, limits: Limits, repairer: Repairer) -> pa.RecordBatch:

@@ -91,13 +91,8 @@ def document_rows(
     options |= {"extract": reader.extract, "trims": reader.trims, "needs_all_values": reader.needs_all_values}
     options |= {"by_offset": reader.by_offset, "needs_records": reader.needs_records}
     task = SplitTask(reader.record, path, reader.limits.model_dump(), reader.entities, chunks is not None, **options)
-    # Spark compares nullability, and the task's columns are all nullable, also those of literals.
-    fields = [StructField(field.name, field.dataType, True, field.metadata) for field in files.schema.fields]
-    fields = [field for field in fields if field.name != task.content]
-    fields += [StructField("record", LongType()), StructField("payload", BinaryType()), StructField("error", REASON)]
-    fields += [] if task.suffix is None else [StructField(task.suffix, StringType())]
     return (files if chunks is None else chunks).mapInArrow(
-        for_workers(logging_on_driver(task, files.sparkSession)), StructType(fields)
+        for_workers(logging_on_driver(task, files.sparkSession)), task.schema(files.schema)
     )
 
 
@@ -128,6 +123,14 @@ class SplitTask:
     needs_records: bool = False
     by_offset: bool = False
 
+    def schema(self, files: StructType) -> StructType:
+        """The type of the rows, given the type of the files' rows."""
+        # Spark compares nullability, and the task's columns are all nullable, also those of literals.
+        fields = [StructField(field.name, field.dataType, True, field.metadata) for field in files.fields]
+        kept = StructType([field for field in fields if field.name != self.content])
+        schema = kept.add("record", LongType()).add("payload", BinaryType()).add("error", REASON)
+        return schema if self.suffix is None else schema.add(self.suffix, StringType())
+
     def __call__(self, batches: Iterable[pa.RecordBatch]) -> Iterator[pa.RecordBatch]:
         """The documents of all files of one task, in order."""
         reduce_task_overhead()
@@ -135,10 +138,15 @@ class SplitTask:
         reader = replace(reader, by_offset=self.by_offset, needs_all_values=self.needs_all_values)
         reader = replace(reader, needs_records=self.needs_records or self.needs_all_values)
         listed = (ListedFile(files, row) for files in batches for row in range(files.num_rows))
+        given = reassembled(batches) if self.is_chunked else listed
+        yield from self.rows((file, self._runs(reader, file)) for file in given)
+
+    def rows(self, contents: Iterable[tuple[ListedFile, Iterable[Item | Records]]]) -> Iterator[pa.RecordBatch]:
+        """The rows for the documents of some files, in batches of bounded size."""
         runs: list[tuple[int, Item | Records]] = []
         files, size = None, 0
-        for file in reassembled(batches) if self.is_chunked else listed:
-            for run in _bounded(self._runs(reader, file)):
+        for file, content in contents:
+            for run in _bounded(content):
                 if runs and (size >= BATCH_BYTES or file.files is not files):
                     yield self._batch(files, runs)
                     runs, size = [], 0

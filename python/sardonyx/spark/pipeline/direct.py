@@ -13,6 +13,7 @@ from typing import Any, TypeAlias
 from urllib.parse import unquote
 
 import pyarrow as pa
+import pyarrow.compute as pc
 from pyspark import Accumulator
 from pyspark.sql import DataFrame
 from pyspark.sql.types import BinaryType, IntegralType, StringType, StructType
@@ -20,7 +21,9 @@ from pyspark.sql.types import BinaryType, IntegralType, StringType, StructType
 from sardonyx.inputs.files import Run
 from sardonyx.inputs.rows import is_parquet
 from sardonyx.inputs.streams import unreadable
+from sardonyx.spark.inputs.chunks import ListedFile
 from sardonyx.spark.inputs.local_files import without_scheme
+from sardonyx.spark.inputs.records import SplitTask
 from sardonyx.spark.pipeline.settings import SourceSettings
 from sardonyx.spark.portability import to_arrow
 from sardonyx.spark.reading.documents import SplitReader
@@ -29,7 +32,16 @@ from sardonyx.spark.reading.splits import Split
 from sardonyx.spark.reading.storage import LocalStorage, Storage
 from sardonyx.system.growing import wait_for_writer
 
-__all__ = ["DirectSource", "ListedFileReader", "ListedFiles", "ParquetFiles", "Work", "note_opened", "plain_parquet"]
+__all__ = [
+    "DirectSource",
+    "ListedFileReader",
+    "ListedFiles",
+    "ParquetFiles",
+    "Work",
+    "cut_dumps",
+    "note_opened",
+    "plain_parquet",
+]
 
 Work: TypeAlias = Callable[[Iterator[Run]], Iterator[pa.RecordBatch]]
 """The function by which a task turns its documents into rows."""
@@ -57,17 +69,17 @@ class ListedFiles:
     reader: SplitReader
     documents: Callable[[DataFrame], DataFrame]
     """Turns a listing into the rows of `source_documents`, which joins need."""
+    unwrap: Callable[[Iterator[Run]], Iterator[Run]] | None = None
+    """Takes documents out of their envelopes."""
 
     def map(self, listing: DataFrame, work: Work, schema: StructType) -> DataFrame:
         """The rows that `work` makes of all documents. To cut dumps, this call runs Spark jobs."""
         files, reader = listing.selectExpr("path", "document_id", "length"), self.reader
+        if self.unwrap is not None:
+            work = partial(_unwrapping, self.unwrap, work)
         if reader.reader.record is None or not reader.reader.by_offset:  # Spark has packed whole files into tasks
             return map_in_workers(files, partial(_read_listed, reader, work), schema)
-        splits = sorted(_splits(to_arrow(files).to_batches()))
-        for split in splits if isinstance(reader.storage, LocalStorage) else ():
-            with suppress(OSError):  # the task reports it
-                wait_for_writer(without_scheme(split.path))
-        return _planned(listing, splits, reader, work, schema)
+        return _planned(listing, _settled_splits(to_arrow(files), reader.storage), reader, work, schema)
 
 
 @dataclass(frozen=True, slots=True)
@@ -85,6 +97,17 @@ class ParquetFiles:
 
 
 DirectSource: TypeAlias = ListedFiles | ParquetFiles
+
+
+def cut_dumps(listing: DataFrame, reader: SplitReader) -> DataFrame:
+    """`document_rows` with `suffix`, in many tasks for each dump. The listing has `path` and `length`.
+
+    This call runs Spark jobs, so the listing must not be a stream.
+    """
+    spark, files = listing.sparkSession, to_arrow(listing)
+    task = SplitTask(reader.reader.record, "path", reader.reader.limits.model_dump(), suffix="suffix")
+    tasks = plan(spark, _settled_splits(files.select(["path", "path", "length"]), reader.storage), reader)
+    return over_splits(spark, tasks, partial(_record_rows, files, reader, task), task.schema(listing.schema))
 
 
 def plain_parquet(table: DataFrame, source: SourceSettings) -> list[str] | None:
@@ -109,6 +132,29 @@ def _whole_file(storage: Storage, path: str, name: str) -> Split:
 def _splits(listing: Iterable[pa.RecordBatch]) -> Iterator[Split]:
     for files in listing:
         yield from map(Split, *(column.to_pylist() for column in files.columns))
+
+
+def _settled_splits(listing: pa.Table, storage: Storage) -> list[Split]:
+    """The files of a listing, once they are no longer written."""
+    splits = sorted(_splits(listing.to_batches()))
+    for split in splits if isinstance(storage, LocalStorage) else ():
+        with suppress(OSError):  # the task reports it
+            wait_for_writer(without_scheme(split.path))
+    return splits
+
+
+def _unwrapping(
+    unwrap: Callable[[Iterator[Run]], Iterator[Run]], work: Work, runs: Iterator[Run]
+) -> Iterator[pa.RecordBatch]:
+    return work(unwrap(runs))
+
+
+def _record_rows(
+    listing: pa.Table, reader: SplitReader, task: SplitTask, splits: list[Split], _now_us: int
+) -> Iterator[pa.RecordBatch]:
+    paths = pa.array([split.path for split in splits], listing["path"].type)
+    (files,) = listing.take(pc.index_in(paths, listing["path"])).combine_chunks().to_batches()
+    return task.rows((ListedFile(files, row), reader.items(split)) for row, split in enumerate(splits))
 
 
 def _planned(rows: DataFrame, splits: list[Split], reader: SplitReader, work: Work, schema: StructType) -> DataFrame:

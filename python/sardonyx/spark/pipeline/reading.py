@@ -20,7 +20,7 @@ from sardonyx.profiles import Profile
 from sardonyx.spark.column.population import local_dtd
 from sardonyx.spark.hadoop import HadoopPath
 from sardonyx.spark.inputs.chunks import chunk_rows
-from sardonyx.spark.inputs.envelopes import unwrapped
+from sardonyx.spark.inputs.envelopes import unwrapped, unwrapped_runs
 from sardonyx.spark.inputs.kafka_frames import STATED, headers_of, known_headers, read_task, transport_time
 from sardonyx.spark.inputs.listing import SourceFiles, without_authority
 from sardonyx.spark.inputs.messages import headers_named
@@ -31,6 +31,7 @@ from sardonyx.spark.pipeline.direct import (
     ListedFileReader,
     ListedFiles,
     ParquetFiles,
+    cut_dumps,
     note_opened,
     plain_parquet,
 )
@@ -78,15 +79,24 @@ def source_rows(
 ) -> tuple[DataFrame, DirectSource | None]:
     """If the workers can read the files themselves, a `DirectSource` after its rows. Otherwise `source_documents`."""
     (found, files), source = _load(spark, settings), settings.source
-    if files.root is not None and (storage := _storage_for_workers(spark, settings, files)) is not None:
+    if (
+        files.root is not None
+        and _is_plain(settings)
+        and (storage := _storage_for_workers(spark, settings, files)) is not None
+    ):
         reader = file_reader(settings, spark)
         if source.format == "binaryFile":
-            if files.is_local and source.record is not None:  # a dump whose subfolder has vanished is a dead letter
-                storage = LocalStorage((without_authority(files.root),))
             on_open = None if opened is None else partial(note_opened, opened.accumulator)
             splits = ListedFileReader(storage, reader, source.stream, None, _waits(settings), on_open)
-            unpack = partial(_listed_documents, settings, reader, files.is_local, opened)
-            return in_session(spark, _listing(found, settings, files.root)), ListedFiles(splits, unpack)
+            profile, unwrap = _profile_with_envelopes(settings), None
+            if profile is not None:
+                unwrap = partial(unwrapped_runs, profile.model_dump(), settings.limits, source.stream)
+
+            def unpack(listing: DataFrame) -> DataFrame:
+                documents = _listed_documents(settings, reader, files, opened, listing)
+                return documents if profile is None else unwrapped(documents, profile, settings.limits)
+
+            return in_session(spark, _listing(found, settings, files.root)), ListedFiles(splits, unpack, unwrap)
         if (uris := plain_parquet(found, source)) is not None:
             root, columns = f"{without_authority(files.root)}/", DocumentColumns(source.payload, source.document_id)
             names = {uri: uri.partition(root)[2] or posixpath.basename(uri) for uri in uris}
@@ -94,16 +104,28 @@ def source_rows(
     return in_session(spark, _documents(found, settings, files, opened)), None
 
 
-def _storage_for_workers(spark: SparkSession, settings: PipelineSettings, files: SourceFiles) -> Storage | None:
-    """None if the documents need SQL expressions or a step of their own, or if only Hadoop can open them."""
+def _is_plain(settings: PipelineSettings) -> bool:
+    """Whether the documents need neither SQL expressions nor a step of their own."""
     source = settings.source
     if source.format == "binaryFile":
         has_defaults = source.is_of_transport("document_id") and source.is_of_transport("timestamp")
-        is_plain = has_defaults and source.payload == "content" and source.stream_column is None
-    else:
-        is_plain = source.format == "parquet" and settings.subscriptions is None and settings.checkpoint is None
-    if not is_plain or settings.prefilter or (source.profile is not None and Profile.load(source.profile).envelopes):
+        return has_defaults and source.payload == "content" and source.stream_column is None and not settings.prefilter
+    is_loaded_once = settings.subscriptions is None and settings.checkpoint is None
+    return source.format == "parquet" and is_loaded_once and _profile_with_envelopes(settings) is None
+
+
+def _profile_with_envelopes(settings: PipelineSettings) -> Profile | None:
+    profile = None if settings.source.profile is None else Profile.load(settings.source.profile)
+    return profile if profile is not None and profile.envelopes else None
+
+
+def _storage_for_workers(spark: SparkSession, settings: PipelineSettings, files: SourceFiles) -> Storage | None:
+    """None if only Hadoop can open the files."""
+    source = settings.source
+    if files.root is None:
         return None
+    if files.is_local and source.record is not None:  # a dump whose subfolder has vanished is a dead letter
+        return LocalStorage((without_authority(files.root),))
     ignores_errors = files.option("ignoreCorruptFiles") or str(spark.conf.get("spark.sql.files.ignoreCorruptFiles"))
     if ignores_errors.lower() == "true" and not files.is_local:  # only the JVM's readers obey it
         return None
@@ -120,9 +142,9 @@ def _listing(found: DataFrame, settings: PipelineSettings, root: str) -> DataFra
 
 
 def _listed_documents(
-    settings: PipelineSettings, reader: FileReader, is_local: bool, opened: OpenedFiles | None, listing: DataFrame
+    settings: PipelineSettings, reader: FileReader, files: SourceFiles, opened: OpenedFiles | None, listing: DataFrame
 ) -> DataFrame:
-    found = _unpacked(listing, settings, reader, is_local, opened)
+    found = _unpacked(listing, settings, reader, files, opened)
     return found.selectExpr("concat(document_id, suffix) AS document_id", "payload", "stream", "`timestamp`", "error")
 
 
@@ -143,7 +165,7 @@ def _documents(
     found: DataFrame, settings: PipelineSettings, files: SourceFiles, opened: OpenedFiles | None
 ) -> DataFrame:
     source, streaming = settings.source, settings.checkpoint is not None
-    spark, root, is_local = found.sparkSession, files.root, files.is_local
+    spark, root = found.sparkSession, files.root
     is_files = source.format == "binaryFile"
     for name in ("payload", "document_id"):
         column = getattr(source, name)
@@ -169,15 +191,14 @@ def _documents(
         found, columns = _with_headers(found, columns, settings, is_binary)
     has_paths = is_files or (source.extract is None and {"path", "modificationTime"} <= set(found.columns))
     if source.record is not None and has_paths:
-        found = _unpacked(
-            found.select("path", "modificationTime"), settings, file_reader(settings, spark), is_local, opened
-        )
+        listing = found.select("path", "modificationTime", *["length"] * _cuts_dumps(settings))
+        found = _unpacked(listing, settings, file_reader(settings, spark), files, opened)
         columns["document_id"] = sf.concat(columns["document_id"], "suffix")
         documents = _select(found, **columns | {"payload": sf.col("payload"), "error": sf.col("error")})
     elif is_files and source.is_read_by_tasks:
         about = {name: column for name, column in columns.items() if name != "payload"}
         listing = _select(found, **about, path=sf.col("path"))
-        documents = _listed_documents(settings, file_reader(settings, spark), is_local, opened, listing)
+        documents = _listed_documents(settings, file_reader(settings, spark), files, opened, listing)
     else:
         documents = _select(found, **columns)
         if is_split:
@@ -234,13 +255,22 @@ def _waits(settings: PipelineSettings) -> bool:
     return settings.checkpoint is not None or settings.source.record is not None
 
 
+def _cuts_dumps(settings: PipelineSettings) -> bool:
+    """Whether dumps are cut although their records enter the JVM. A stream's plan has no place to verify cuts."""
+    source = settings.source
+    has_offsets = source.record is not None and source.record_ids == "offset"
+    return source.format == "binaryFile" and has_offsets and settings.checkpoint is None
+
+
 def _unpacked(
-    files: DataFrame, settings: PipelineSettings, reader: FileReader, is_local: bool, opened: OpenedFiles | None
+    listing: DataFrame, settings: PipelineSettings, reader: FileReader, files: SourceFiles, opened: OpenedFiles | None
 ) -> DataFrame:
     """A row for each file, member or record. Files are streamed, so their size does not matter."""
-    chunks = None if is_local else chunk_rows(files, "path", settings.source.options)
+    if _cuts_dumps(settings) and (storage := _storage_for_workers(listing.sparkSession, settings, files)):
+        return cut_dumps(listing, SplitReader(storage, reader, columns=None))
+    chunks = None if files.is_local else chunk_rows(listing, "path", settings.source.options)
     accumulator = None if opened is None else opened.accumulator
-    return document_rows(files, reader, chunks=chunks, suffix="suffix", waits=_waits(settings), opened=accumulator)
+    return document_rows(listing, reader, chunks=chunks, suffix="suffix", waits=_waits(settings), opened=accumulator)
 
 
 def check_payload(messages: DataFrame) -> None:

@@ -10,7 +10,7 @@ import tempfile
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import suppress
 from dataclasses import dataclass
-from typing import IO
+from typing import IO, TypeVar
 
 from sardonyx.errors import MissingPayloadError
 from sardonyx.inputs import rows
@@ -20,6 +20,7 @@ from sardonyx.inputs.files import Run
 from sardonyx.inputs.items import Dump, Item, Records
 from sardonyx.inputs.ranges import ByteRange
 from sardonyx.inputs.small_files import SmallFiles
+from sardonyx.inputs.streams import unreadable
 from sardonyx.model import DeadLetter
 from sardonyx.spark.inputs.local_files import settled_times, without_scheme
 from sardonyx.spark.reading.splits import Split
@@ -29,6 +30,7 @@ __all__ = ["SplitReader"]
 
 _SMALL_FILE_BYTES = 256 * 1024
 _RUN_BYTES = 4 * 1024 * 1024
+_T = TypeVar("_T")
 _LOG = logging.getLogger("sardonyx")
 
 
@@ -71,17 +73,15 @@ class SplitReader:
             may_be_small = are_plain and split.size <= _SMALL_FILE_BYTES and not (split.error or self.is_table(split))
             if not (may_be_small and small_files.add(split.name, without_scheme(split.path))):
                 yield from small_files.take()
-                yield from self._split_runs(split)
+                yield from self._read(split, self.file_runs, self.unreadable)
             elif small_files.is_full:
                 yield from small_files.take()
         yield from small_files.take()
 
     def file_runs(self, split: Split, file: IO[bytes]) -> Iterator[Run]:
         """The documents of a split whose file is open. For a whole file, it need not be seekable."""
-        if isinstance(split.part, ByteRange):
-            yield from self._named(split.name, split.part.runs(file, split.name, self.reader, _LOG.warning, _RUN_BYTES))
-        elif self.columns is None or not self.is_table(split):
-            yield from self._named(split.name, self.reader.runs(file, split.name, run_bytes=_RUN_BYTES))
+        if isinstance(split.part, ByteRange) or self.columns is None or not self.is_table(split):
+            yield from self._named(split.name, self._file_items(split, file))
         elif file.seekable() or not rows.is_parquet(split.name):
             yield from rows.read_runs(split.name, self.stream, file, self.columns, split.part)
         else:
@@ -89,9 +89,18 @@ class SplitReader:
                 shutil.copyfileobj(file, copy)
                 yield from rows.read_runs(split.name, self.stream, copy, self.columns)
 
+    def items(self, split: Split) -> Iterator[Item | Records]:
+        """The documents of a split that is no table, with their numbers and offsets instead of ids."""
+        return self._read(split, self._file_items, lambda _, reason: self.reader.failure(unreadable(reason)))
+
     def unreadable(self, split: Split, reason: str) -> Run:
         """The dead letter of a file that cannot be opened."""
         return DeadLetter.of(MissingPayloadError(reason, document_id=split.name))
+
+    def _file_items(self, split: Split, file: IO[bytes]) -> Iterator[Item | Records]:
+        if isinstance(split.part, ByteRange):
+            return split.part.runs(file, split.name, self.reader, _LOG.warning, _RUN_BYTES)
+        return self.reader.runs(file, split.name, run_bytes=_RUN_BYTES)
 
     def _named(self, name: str, runs: Iterable[Item | Records]) -> Iterator[Run]:
         for run in runs:
@@ -103,9 +112,11 @@ class SplitReader:
             if self.on_open is not None:
                 self.on_open(path, times)
 
-    def _split_runs(self, split: Split) -> Iterator[Run]:
+    def _read(
+        self, split: Split, read: Callable[[Split, IO[bytes]], Iterator[_T]], failure: Callable[[Split, str], _T]
+    ) -> Iterator[_T]:
         if split.error is not None:
-            yield self.unreadable(split, split.error)
+            yield failure(split, split.error)
             return
         try:
             file = self.storage.open(split.path)
@@ -113,12 +124,12 @@ class SplitReader:
             if not self.storage.is_about_file(error, split.path):
                 error.add_note(f"every executor must be able to open {split.path}")
                 raise
-            yield self.unreadable(split, str(error))
+            yield failure(split, str(error))
             return
         with file:
             version = split.version or self._version_to_keep(split, file)
             self._check(split, version)
-            yield from self.file_runs(split, file)
+            yield from read(split, file)
             self._check(split, version)
 
     def _version_to_keep(self, split: Split, file: IO[bytes]) -> Version | None:
