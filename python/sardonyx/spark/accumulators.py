@@ -21,7 +21,7 @@ from sardonyx.spark.portability import is_connect
 if TYPE_CHECKING:
     from pyspark import SparkContext
 
-__all__ = ["collector", "logging_on_driver", "relaying", "warnings_of"]
+__all__ = ["collector", "logging_on_driver", "relaying", "task_log", "warnings_of"]
 
 TASK_WARNINGS = 20
 """How many warnings of one task the driver repeats; the others are counted."""
@@ -104,12 +104,19 @@ def _relayed(function: ArrowFunction, warnings: Accumulator[Any], scope: str, ba
 @contextmanager
 def relaying(warnings: Accumulator[Any], scope: str) -> Iterator[None]:
     """In a task: send the warnings of the block to the driver, which logs each once for a `scope`."""
+    with task_log() as log:
+        yield
+    warnings.add([(scope, log.topics.get(message, message), message) for message in log.messages])
+
+
+@contextmanager
+def task_log() -> Iterator[_TaskLog]:
+    """In a task: collect the warnings of the block. Afterwards, `messages` has at most `TASK_WARNINGS` of them."""
     log = _TaskLog()
     _LOG.addHandler(log)
     try:
-        yield
+        yield log
     finally:
         _LOG.removeHandler(log)
     if log.omitted:
         log.messages[-1] += f" (and {log.omitted:,} more warnings of the same task)"
-    warnings.add([(scope, log.topics.get(message, message), message) for message in log.messages])

@@ -144,6 +144,29 @@ for path in ("missing", f"{lake}/missing"):
         read(path, FIELDS, options=options)
 """
 
+SKIPPED = """
+import logging.handlers, os, pathlib, queue
+from sardonyx.spark import local_session, read
+from sardonyx.spark.streams import skipped
+
+skipped.CHECK_INTERVAL_S, skipped._PAUSE_FACTOR = 1, 0
+logging.getLogger("sardonyx").addHandler(logging.handlers.QueueHandler(log := queue.Queue()))
+(inbox := pathlib.Path("in [1]")).mkdir()
+for name in ("a.xml", "_b.xml"):
+    (inbox / name).write_text("<a>1</a>stray<a>2</a>")
+    os.utime(inbox / name, (1, 1))
+spark = local_session()
+rows = read(inbox, {"a": "/a"}, record="a", streaming=True)
+assert "_b.xml" in log.get_nowait().message
+assert "cannot see its checkpoint" in log.get_nowait().message
+query = rows.writeStream.trigger(processingTime="1 second").start(format="memory", queryName="followed")
+query.processAllAvailable()
+assert spark.sql("SELECT error.kind FROM followed WHERE a IS NULL").collect() == [("warning",)]
+(inbox / "a.xml").write_text("<a>3</a>")
+assert "a.xml' in the source: they changed" in log.get(timeout=200).message
+query.stop()
+"""
+
 TABLES = """
 from pyspark import pipelines
 from pyspark.sql import SparkSession
@@ -239,8 +262,9 @@ def test_what_connect_cannot_do_is_a_settings_error(tmp_path, server, client):
 
 @pytest.mark.spark
 @pytest.mark.soak
-def test_files_are_read_on_connect(tmp_path, server, repository):
-    done = python(tmp_path, client_variables("pyspark-client") | {"SPARK_REMOTE": server}, "-c", READ, repository)
+@pytest.mark.parametrize("program", [READ, SKIPPED], ids=["rows", "skipped"])
+def test_files_are_read_on_connect(tmp_path, server, repository, program):
+    done = python(tmp_path, client_variables("pyspark-client") | {"SPARK_REMOTE": server}, "-c", program, repository)
     assert done.returncode == 0, done.stderr[-3000:]
 
 

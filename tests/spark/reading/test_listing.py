@@ -11,8 +11,10 @@ from pyarrow import fs
 pytest.importorskip("pyspark")
 from sardonyx.errors import SettingsError
 from sardonyx.spark.reading.access import s3_arguments
-from sardonyx.spark.reading.listing import find_splits
+from sardonyx.spark.reading.connect import StorageCheck, report_skipped_files
+from sardonyx.spark.reading.listing import find_splits, located
 from sardonyx.spark.reading.storage import ArrowStorage, LocalStorage
+from sardonyx.spark.streams.skipped import _REASONS
 
 
 @pytest.fixture(params=["", "store://"])
@@ -85,3 +87,27 @@ def test_s3_is_opened_directly_only_with_settings_that_pyarrow_has():
     others = ("proxy.host", "encryption.algorithm", "aws.credentials.provider", "bucket.lake.assumed.role.arn")
     for settings in ({}, keys, given | {"secret.key": ""}, *(given | {name: "x"} for name in others)):
         assert s3_arguments(settings, "lake") is None
+
+
+@pytest.mark.parametrize("storage", [LocalStorage(), ArrowStorage(fs.LocalFileSystem())])
+@pytest.mark.parametrize(("pattern", "options"), [("**/*.xml", {}), ("", {"pathGlobFilter": "*.{xml,gz}"})])
+def test_skipped_files_are_named_without_a_jvm(tmp_path, monkeypatch, storage, pattern, options):
+    def found():
+        reasons = {text: reason for reason, text in _REASONS.items()}
+        return {os.path.relpath(path): reasons[text] for path, text in checker.check().items()}
+
+    monkeypatch.chdir(tmp_path)
+    create("a.xml", "a.txt", "_b.xml", "_b.txt", "_SUCCESS", "_old/c.xml", "_day=1/d.xml", text="<a/>")
+    create("deep/empty.xml")
+    for file in tmp_path.rglob("*"):
+        os.utime(file, (1, 1))
+    checker = StorageCheck(object(), storage, [located(storage, f"{tmp_path}/{pattern}")], options)
+    hidden = {"_b.xml": "hidden", "_old": "hidden"}
+    assert found() == hidden | {"deep/empty.xml": "empty"}
+    create("a.xml", "a.txt", "new.xml", "deep/empty.xml", text="<b/>")
+    assert found() == hidden | {"a.xml": "rewritten", "deep/empty.xml": "rewritten"}
+
+
+def test_a_session_that_cannot_list_a_storage_says_so(caplog):
+    report_skipped_files(object(), None, ["hdfs://lake/in"], {}, streaming=False)
+    assert "in hdfs://lake/in, this session needs the argument filesystem" in caplog.text

@@ -2,13 +2,16 @@
 
 from __future__ import annotations
 
+import os
+import time
+
 import pytest
 
 pytest.importorskip("pyspark")
 from sardonyx.errors import SettingsError
 from sardonyx.spark import read
 from tests.spark.reading.orders import FIELDS, SUBSCRIPTIONS, counted, expected, write_dump, write_inbox
-from tests.spark.spark_support import configured, wait_until
+from tests.spark.spark_support import configured, drop, wait_until
 from tests.support.storage import mount
 
 
@@ -35,14 +38,18 @@ def test_storage_that_only_hadoop_knows(spark, tmp_path):
         read(uri, FIELDS, options=options)
 
 
-def test_a_stream_continues_from_its_checkpoint(spark, tmp_path):
-    inbox, found = write_inbox(tmp_path / "in [1] %41", 3), []
+def test_a_stream_continues_from_its_checkpoint_and_names_changed_files(spark, tmp_path, caplog):
+    inbox, found, state = write_inbox(tmp_path / "in [1] %41", 3), [], f"{tmp_path}/state %41"
     for name in ("first.xml", "at 10:30.xml"):
         (inbox / name).write_text("<order n='1'/>")
         rows = read(inbox, FIELDS, streaming=True)
         writer = rows.writeStream.foreachBatch(lambda batch, _: found.extend(batch.collect()))
-        writer.trigger(availableNow=True).start(checkpointLocation=str(tmp_path / "state")).awaitTermination()
+        writer.trigger(availableNow=True).start(checkpointLocation=state).awaitTermination()
         assert counted(found) == expected(inbox)
+    assert "skips" not in caplog.text
+    drop(inbox, "first.xml", "<order n='2'/>")
+    writer.start(checkpointLocation=state).awaitTermination()
+    assert f"Spark skips '{inbox}/first.xml' in the source: they changed" in caplog.text
 
 
 def test_a_running_stream_names_the_files_that_spark_skips(spark, tmp_path, monkeypatch, caplog):
@@ -58,3 +65,33 @@ def test_a_running_stream_names_the_files_that_spark_skips(spark, tmp_path, monk
     finally:
         query.stop()
     assert caplog.text.count("_early.xml") == 1
+
+
+@pytest.mark.soak
+def test_each_source_of_each_query_names_its_own_changed_files(spark, tmp_path, monkeypatch, caplog):
+    monkeypatch.setattr("sardonyx.spark.streams.skipped.CHECK_INTERVAL_S", 0.5)
+    monkeypatch.setattr("sardonyx.spark.streams.skipped._PAUSE_FACTOR", 0)
+    (lake, options), slow = mount(tmp_path), tmp_path / "a" / "slow.xml"
+    files = [tmp_path / name for name in ("a/unselected.txt", "a/1.xml", "b/2.xml")]
+    for file in (*files, slow):
+        drop(file.parent, file.name, "<order/>")
+        os.utime(file, (time.time() - 60,) * 2)
+
+    def write(batch, _):
+        slow.write_text("<order n='1'/>")  # after Spark's listing, but before a task reads the file
+        batch.collect()
+
+    local = read(f"{tmp_path}/a/**/*.xml", FIELDS, streaming=True)
+    remote = read(f"{lake}/b", FIELDS, streaming=True, options=options)
+    writers = [local.union(local).union(remote).writeStream.foreachBatch(write), remote.writeStream.format("noop")]
+    queries = [writer.trigger(processingTime="1 hour").start() for writer in writers]
+    try:
+        wait_until(lambda: all(query.lastProgress for query in queries), 200, "the first batches")
+        for file in files:
+            file.write_text("<order n='2'/>")
+        wait_until(lambda: caplog.text.count("they changed") >= 3, 120, "the warnings")
+    finally:
+        for query in queries:
+            query.stop()
+    assert [caplog.text.count(file.name) for file in (*files, slow)] == [0, 1, 2, 0]
+    assert "cannot check" not in caplog.text

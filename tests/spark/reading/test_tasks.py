@@ -102,6 +102,14 @@ def test_records_that_pass_through_the_jvm_have_the_same_offsets():
     assert rows["suffix"].to_pylist() == ["@3", "@7", ""]
 
 
+def test_warnings_are_rows_for_spark_connect(tmp_path):
+    (tmp_path / "a.xml").write_text("<order n='1'/>stray<order n='2'/>")
+    task = replace(read_task(fields={"n": "/order/@n"}, record="order"), warns_in_rows=True)
+    *rows, warning = rows_of(task, planned(task, tmp_path))
+    assert ([row["n"] for row in rows], warning["error"]["kind"]) == (["1", "2"], "warning")
+    assert "a.xml', what is not XML between the records is skipped" in warning["error"]["message"]
+
+
 def test_small_files_fill_all_slots_evenly():
     splits = [Split(f"/{number}", str(number), 6000) for number in range(20_000)]
     tasks = plan_tasks(splits, read_task().source, Cluster(4, 40_000_000), print)

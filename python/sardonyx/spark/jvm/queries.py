@@ -3,20 +3,32 @@
 from __future__ import annotations
 
 import importlib
-from typing import Any
+from collections.abc import Callable
+from typing import Any, ClassVar, NamedTuple
 
 from pyspark.sql import SparkSession
 from pyspark.sql.streaming.query import StreamingQuery
 
-from sardonyx.spark.jvm.access import items, java_class, private
+from sardonyx.spark.jvm.access import compiled, items, java_class, private
 from sardonyx.spark.jvm.kafka_source import KafkaSource
 from sardonyx.spark.jvm.plans import FileReading, options_of, readings_in
+from sardonyx.spark.jvm.sessions import start_callback_server
 from sardonyx.spark.jvm.sources import LimitedSource
 from sardonyx.spark.portability import Py4JError
 
-__all__ = ["Execution", "import_state_protocol", "runs_until_stopped"]
+__all__ = ["Execution", "FileStream", "import_state_protocol", "listen_to_queries", "runs_until_stopped"]
 
 _ADMISSION_CONTROL = "org.apache.spark.sql.connector.read.streaming.SupportsAdmissionControl"
+
+
+class FileStream(NamedTuple):
+    """A source of files, and its place in the query's checkpoint."""
+
+    reading: FileReading
+    position: int
+    """Its index among the offsets of a batch."""
+    name: str
+    """The name of its folder in `sources/`."""
 
 
 class Execution:
@@ -102,6 +114,18 @@ class Execution:
         return readings_in(self._java.analyzedPlan(), only_streams=True)
 
     @private("inspecting the sources of a streaming query")
+    def file_streams(self) -> list[FileStream]:
+        """Its streams of files. A source that occurs twice in the plan has two offsets, but one folder."""
+        streams, distinct = list[FileStream](), list[Any]()
+        leaves = (leaf for leaf in items(self._java.analyzedPlan().collectLeaves()) if leaf.isStreaming())
+        for position, leaf in enumerate(leaves):
+            if not any(map(leaf.equals, distinct)):
+                name = str(len(distinct))
+                streams += [FileStream(reading, position, name) for reading in readings_in(leaf, only_streams=True)]
+                distinct.append(leaf)
+        return streams
+
+    @private("inspecting the sources of a streaming query")
     def limited_sources(self, spark: SparkSession) -> list[LimitedSource]:
         """During a batch: the sources that limit their batches."""
         found, can_limit = [], java_class(spark, "java.lang.Class").forName(_ADMISSION_CONTROL)
@@ -119,6 +143,25 @@ class Execution:
             for index, source in enumerate(items(self._java.sources().distinct()))
             if source.getClass().getSimpleName() == "KafkaMicroBatchStream"
         }
+
+
+class _EventTarget:
+    def __init__(self, **handlers: Callable[[str], None]) -> None:
+        self._handlers = handlers
+
+    def accept(self, event: str, identifier: str) -> None:
+        self._handlers[event](identifier)
+
+    class Java:
+        implements: ClassVar = ["java.util.function.BiConsumer"]
+
+
+@private("following the session's streaming queries")
+def listen_to_queries(spark: SparkSession, on_start: Callable[[str], None], on_end: Callable[[str], None]) -> None:
+    """`on_start` gets the id of each query before its first batch, and `on_end` the id of its run after its end."""
+    start_callback_server(spark.sparkContext)
+    listener = compiled(spark.sparkContext, "QueryEvents").calling(_EventTarget(started=on_start, ended=on_end))
+    spark._jsparkSession.streams().addListener(listener)
 
 
 def import_state_protocol() -> None:

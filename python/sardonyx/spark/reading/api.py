@@ -23,6 +23,7 @@ from sardonyx.spark.column.population import given_limits, local_dtd, prepare
 from sardonyx.spark.column.shipping import ShippedIndex
 from sardonyx.spark.column.streams import input_streams
 from sardonyx.spark.column.task import MatchTask
+from sardonyx.spark.portability import is_connect
 from sardonyx.spark.reading.documents import SplitReader
 from sardonyx.spark.reading.rows import FlatRows
 from sardonyx.spark.reading.sources import FileSource
@@ -71,7 +72,9 @@ def read(
     member of an archive, then `@` and the byte offset of a record.
 
     **Errors.** Each error of a file, document, subscription or value is an extra row without fields. Its `error_column`
-    has `kind`, `message`, `line`, `column`, `field` and `value`, and is null in all other rows.
+    has `kind`, `message`, `line`, `column`, `field` and `value`, and is null in all other rows. Warnings, such as that
+    of a skipped member of an archive, go to the logger `sardonyx`. On Spark Connect, the warnings of tasks are such
+    rows instead, with the kind `warning` and no `document_id`.
 
     **Tasks.** This call lists the files, and divides them by the cores and `spark.sql.files.maxPartitionBytes`. It
     cuts large Parquet files and uncompressed dumps, and runs a job that verifies the cuts of dumps. If a file changes
@@ -84,8 +87,9 @@ def read(
     **Streams.** With `streaming`, the result is a stream of the new files in one folder or pattern, which continues
     from its query's checkpoint. `options` are those of Spark's file sources, such as `maxFilesPerTrigger`. For streams,
     such options and Hadoop, Spark lists the files. Then no file is cut, and Spark skips empty files and names that
-    start with `_`. Except on Spark Connect, a warning names them, also while a stream runs. A stream reads each name
-    once, and does not notice that a file changes later.
+    start with `_`. A stream reads each name once, so it also skips later changes. A warning names all these files.
+    For that, a stream adds a listener to the session, and folders `sardonyx-source-*` to its checkpoint. On Spark
+    Connect, URIs need a `filesystem` for these warnings, and changes are noticed only while the client runs.
 
     Raises `FileNotFoundError` if a path names nothing, what `prepare` raises, and `SettingsError` for a wrong argument
     or a Delta table. For tables with a transaction log, use `field_reader` or `matcher`. Thread-safe.
@@ -122,4 +126,4 @@ def read(
             warnings.warn(warning, stacklevel=2)
         index = ShippedIndex(population.generation, limits).reference(spark)
         match = replace(match, index=index, streams=input_streams(population.generation), areas=population.areas)
-    return source.rows(ReadTask(documents, match, layout))
+    return source.rows(ReadTask(documents, match, layout, warns_in_rows=is_connect(spark)))

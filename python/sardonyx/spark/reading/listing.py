@@ -14,7 +14,7 @@ from sardonyx.spark.reading.storage import Entry, LocalStorage, Storage
 from sardonyx.spark.reading.table_logs import committed
 from sardonyx.system.locations import local_path
 
-__all__ = ["absolute_path", "find_splits", "located"]
+__all__ = ["absolute_path", "find_splits", "leading_matches", "located"]
 
 _BOOKKEEPING = re.compile(
     r"_(?<![^/]_)(?:SUCCESS|temporary|(?:spark_|common_)?metadata|(?:started|committed)_\w+)(?:/|$)"
@@ -48,7 +48,7 @@ def find_splits(storage: Storage, paths: Iterable[str | Location], warn: Warn) -
     splits: dict[str, Split] = {}
     for location in locations:
         start, selects_all = len(location.root.rstrip("/")) + 1, "**" not in location.pattern
-        for path, size, _is_folder, error in committed(storage, location.root, _entries(storage, location, warn)):
+        for path, size, _, error, _ in committed(storage, location.root, _entries(storage, location, warn)):
             relative = path[start:]
             if not _BOOKKEEPING.search(relative) and (selects_all or error or location.selects(relative)):
                 folder, _, file = path.rpartition("/")
@@ -57,11 +57,17 @@ def find_splits(storage: Storage, paths: Iterable[str | Location], warn: Warn) -
     return list(splits.values())
 
 
-def _entries(storage: Storage, location: Location, warn: Warn) -> list[Entry]:
-    """The files that the leading steps of a location select."""
+def leading_matches(storage: Storage, location: Location) -> list[Entry]:
+    """The files and folders that match the leading steps of a location. Raises `OSError`."""
     matches = [] if (root := storage.entry(location.root)) is None else [root]
     for step in location.leading_steps:
         matches = [child for parent in matches for child in _matching_children(storage, parent, step)]
+    return matches
+
+
+def _entries(storage: Storage, location: Location, warn: Warn) -> list[Entry]:
+    """The files that the leading steps of a location select."""
+    matches = leading_matches(storage, location)
     files = [file for match in matches for file in (storage.below(match.path, warn) if match.is_folder else [match])]
     selected = (file.error or location.selects(file.path[len(location.root) :].lstrip("/")) for file in files)
     if not matches or ("**" in location.pattern and not any(selected)):

@@ -9,7 +9,9 @@ from dataclasses import dataclass
 from fnmatch import fnmatchcase
 from functools import lru_cache
 
-__all__ = ["Location", "locate", "step_matches"]
+from sardonyx.spark.inputs.listing import without_authority
+
+__all__ = ["Location", "locate", "name_matches", "step_matches"]
 
 _WILDCARD = re.compile(r"[*?\[{]")
 _ALTERNATIVES = re.compile(r"\{([^{}]*)\}")
@@ -44,6 +46,10 @@ class Location:
         """Whether a file belongs to the location."""
         return not self.pattern or _matches(self.pattern, relative.split("/"))
 
+    def selects_path(self, path: str) -> bool:
+        """The same for a `Listed.path` that the `leading_steps` have selected."""
+        return "**" not in self.pattern or self.selects(path.removeprefix(without_authority(self.root)).lstrip("/"))
+
 
 def locate(path: str, absolute: Callable[[str], str], exists: Callable[[str], bool]) -> Location:
     """Divide a path at its first wildcard. An existing name such as `in [2024]` is no pattern.
@@ -62,7 +68,12 @@ def locate(path: str, absolute: Callable[[str], str], exists: Callable[[str], bo
 def step_matches(step: str, name: str) -> bool:
     """Whether a name fits a step with `*`, `?`, `[a-z]` or `{a,b}`. No wildcard matches a leading dot."""
     is_visible = not name.startswith(".") or step.startswith(".")
-    return is_visible and any(fnmatchcase(name, choice) for choice in _choices(step))
+    return is_visible and name_matches(step, name)
+
+
+def name_matches(step: str, name: str) -> bool:
+    """As `step_matches`, but wildcards also match a leading dot, as in Hadoop."""
+    return any(fnmatchcase(name, choice) for choice in _choices(step))
 
 
 def _trimmed(path: str) -> str:

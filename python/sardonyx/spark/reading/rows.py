@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 
 import pyarrow as pa
 
 from sardonyx.errors import SettingsError
 from sardonyx.fields import Fields
 from sardonyx.fields.exploding import Explosion, beside_parents
+from sardonyx.inputs.file_batches import escaped
 from sardonyx.spark.schemas import REASON, arrow_type, field_types
 from sardonyx.spark.worker import as_type, structs
 
@@ -51,6 +52,11 @@ class FlatRows:
         for member in ("undecided", "field_errors") if self._field_names else ("undecided",):
             for parents, reasons in _with_elements(pa.table([ids], ["document_id"]), matches.field(member)):
                 yield self._error_rows(parents.column(0).combine_chunks(), reasons)
+
+    def warning_rows(self, messages: Sequence[str]) -> pa.RecordBatch:
+        """For each message, a row without a document, with an error of the kind `warning`."""
+        errors = pa.array([{"kind": "warning", "message": escaped(message)} for message in messages], _ERROR)
+        return self._error_rows(pa.nulls(len(messages), pa.string()), errors)
 
     def _results(self, ids: pa.Array, matches: pa.StructArray) -> Iterator[pa.Table]:
         values = matches.field("fields").flatten() if self._field_names else []

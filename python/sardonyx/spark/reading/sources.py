@@ -18,6 +18,7 @@ from sardonyx.spark.hadoop import HadoopPath, escaped
 from sardonyx.spark.jvm.hadoop import default_file_system
 from sardonyx.spark.portability import Py4JError, is_connect
 from sardonyx.spark.reading.access import direct_storage
+from sardonyx.spark.reading.connect import report_skipped_files
 from sardonyx.spark.reading.frames import over_splits, plan, run_lookups
 from sardonyx.spark.reading.listing import find_splits, located
 from sardonyx.spark.reading.locations import Location, locate
@@ -90,9 +91,11 @@ class FileSource:
             if _is_missing_path(error):
                 raise FileNotFoundError(str(error).partition("\n")[0]) from None
             raise
-        if self._has_jvm and self._streaming:
-            watch_skipped_files(files)
-        elif self._has_jvm:
+        if not self._has_jvm:
+            report_skipped_files(self._spark, self._storage, locations, self._options, streaming=self._streaming)
+        elif self._streaming:
+            task = replace(task, source=replace(task.source, on_open=watch_skipped_files(files, locations[0])))
+        else:
             skipped_files(files)
         return listed_rows(files, ListedTask(task, locations, transport), self._options)
 

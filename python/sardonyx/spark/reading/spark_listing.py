@@ -83,6 +83,8 @@ class ListedTask:
         else:
             for file in reassembled(given):
                 if (split := names.split(file.files["path"][file.row].as_py())) and file.content is not None:
+                    if source.on_open is not None:
+                        source.on_open(split.path, None)
                     yield from source.file_runs(split, file.content)
                 elif split:
                     yield from source.runs([split._replace(error=file.error)])

@@ -32,6 +32,7 @@ class Entry(NamedTuple):
     is_folder: bool = False
     error: str | None = None
     """Why it cannot be read, as for a broken link or a device."""
+    modified_ns: int = 0
 
 
 @dataclass(frozen=True, slots=True)
@@ -80,7 +81,7 @@ def _local_entry(path: str) -> Entry:
     except OSError as error:
         return Entry(path, error=str(error))
     if stat.S_ISREG(status.st_mode):
-        return Entry(path, status.st_size)
+        return Entry(path, status.st_size, False, None, status.st_mtime_ns)
     is_folder = stat.S_ISDIR(status.st_mode)
     return Entry(path, 0, is_folder, None if is_folder else "it is neither a file nor a folder")
 
@@ -144,7 +145,7 @@ Storage: TypeAlias = LocalStorage | ArrowStorage
 
 
 def _remote_entry(path: str, info: fs.FileInfo) -> Entry:
-    return Entry(path, info.size or 0, info.type == fs.FileType.Directory)
+    return Entry(path, info.size or 0, info.type == fs.FileType.Directory, None, info.mtime_ns or 0)
 
 
 def _inner_path(path: str) -> str:

@@ -8,6 +8,7 @@ from dataclasses import dataclass
 import pyarrow as pa
 
 from sardonyx.inputs.file_batches import Batch
+from sardonyx.spark.accumulators import task_log
 from sardonyx.spark.column.task import MatchTask
 from sardonyx.spark.reading.documents import SplitReader
 from sardonyx.spark.reading.matching import matched
@@ -25,6 +26,8 @@ class ReadTask:
     source: SplitReader
     match: MatchTask
     layout: FlatRows
+    warns_in_rows: bool = False
+    """Whether the task's warnings become rows, which are all that reaches a client of Spark Connect."""
 
     def __call__(self, splits: Iterable[Split], now_us: int) -> Iterator[pa.RecordBatch]:
         """The rows of some splits. `now_us` is the value of `current-dateTime()`."""
@@ -32,5 +35,14 @@ class ReadTask:
 
     def rows(self, batches: Iterable[Batch], now_us: int) -> Iterator[pa.RecordBatch]:
         """The rows of documents that have been read."""
+        if not self.warns_in_rows:
+            yield from self._rows(batches, now_us)
+            return
+        with task_log() as log:
+            yield from self._rows(batches, now_us)
+        if log.messages:
+            yield self.layout.warning_rows(log.messages)
+
+    def _rows(self, batches: Iterable[Batch], now_us: int) -> Iterator[pa.RecordBatch]:
         for documents in matched(self.match, bounded_batches(batches, self.match.fields), now_us, self.source.reader):
             yield from self.layout(documents)

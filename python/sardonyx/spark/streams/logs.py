@@ -37,6 +37,10 @@ class SparkLogs:
 
     folder: Folder
     """The query's `checkpointLocation`."""
+    source_position: int = 0
+    """For `file_offset`: the index of a source of files in `source_ends`."""
+    source_name: str = "0"
+    """For `files`: the folder of that source in `sources/`."""
 
     def query_id(self) -> str | None:
         """The id that the query keeps across restarts; `None` before its first start."""
@@ -68,18 +72,15 @@ class SparkLogs:
         return [ends[place] for place in sorted(ends)]
 
     def file_offset(self, batch_id: int | None = None) -> int:
-        """The last `LoggedFile.offset` of a batch, by default the last committed one; -1 if there is none.
-
-        The query's first source must be files.
-        """
+        """The last `LoggedFile.offset` of a batch, by default the last committed one; -1 if there is none."""
         batch_id = self.last_committed() if batch_id is None else batch_id
-        ends = self.source_ends(batch_id) if batch_id >= 0 else []
+        ends = self.source_ends(batch_id)[self.source_position :] if batch_id >= 0 else []
         end = json.loads(ends[0]) if ends and ends[0] is not None else -1
         return int(end.get("logOffset", -1) if isinstance(end, dict) else end)
 
     def files(self) -> Iterator[LoggedFile]:
-        """Every file that such a query has ever taken, one at a time: the log grows for as long as the query lives."""
-        log = self.folder / "sources" / "0"
+        """Every file that the source has ever taken, one at a time: the log grows for as long as the query lives."""
+        log = self.folder / "sources" / self.source_name
         names = sorted((int(found[1]), found[0]) for found in map(_FILE_LOG.fullmatch, log.plain_names()) if found)
         # A compacted entry repeats all earlier ones.
         first = max((number for number, name in names if name.endswith(".compact")), default=0)

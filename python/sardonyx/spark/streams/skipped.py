@@ -9,7 +9,10 @@ import re
 import time
 from collections import defaultdict, deque
 from collections.abc import Callable, Iterator
+from functools import cached_property
+from typing import Any, NamedTuple
 
+from pyspark import Accumulator
 from pyspark.errors import PySparkException
 from pyspark.sql import SparkSession
 
@@ -19,10 +22,11 @@ from sardonyx.spark.inputs.listing import ANY_FILE_AGE, FILE_SOURCES, Listed, So
 from sardonyx.spark.jvm.files import duration_ms, glob_filter
 from sardonyx.spark.portability import Py4JError
 from sardonyx.spark.streams.checkpoint import Checkpoint
+from sardonyx.spark.streams.logs import SparkLogs
 from sardonyx.spark.streams.ticks import unshared
 from sardonyx.system.storage import Folder
 
-__all__ = ["OpenedFiles", "SkippedFiles"]
+__all__ = ["OpenedFiles", "SkippedFiles", "SourceState"]
 
 CHECK_INTERVAL_S = 10.0
 """The least time between two checks of a running stream."""
@@ -58,6 +62,7 @@ _REASONS = {
     "changed": "they changed after the stream had taken them, and it reads each name once; give them new names",
     "replaced": "they kept their modification time, but were replaced or given new attributes after the stream had "
     "taken them, and it reads each name once; give new content a new name",
+    "rewritten": "they changed while the stream ran; unless it had yet to read them, give them new names",
     "gone": "they were deleted or empty when their batch ran",
 }
 _FOUND_ONCE = ("gone", "replaced")
@@ -65,13 +70,28 @@ _FOUND_ONCE = ("gone", "replaced")
 _LOG = logging.getLogger("sardonyx")
 
 
+class SourceState(NamedTuple):
+    """The members of a `Checkpoint` that the checks of one source need."""
+
+    folder: Folder
+    logs: SparkLogs
+
+
 class OpenedFiles:
     """The files that the tasks of a stream have opened."""
 
     def __init__(self, spark: SparkSession) -> None:
         self._reported: deque[tuple[str, _Opened]] = deque()
-        self.accumulator = collector(spark.sparkContext, self._reported)
+        self._spark = spark
+
+    @cached_property
+    def accumulator(self) -> Accumulator[Any]:
         """For `SplitTask.opened`."""
+        return collector(self._spark.sparkContext, self._reported)
+
+    def add(self, path: str, times: _Opened) -> None:
+        """Note a report that has reached the driver in another way. Thread-safe."""
+        self._reported.append((path, times))
 
     def take(self) -> dict[str, _Opened]:
         """The paths since the last call, each with its times then."""
@@ -131,14 +151,18 @@ class SkippedFiles:
         spark: SparkSession,
         source_format: str,
         files: SourceFiles,
-        checkpoint: Checkpoint | None = None,
+        checkpoint: Checkpoint | SourceState | None = None,
         opened: OpenedFiles | None = None,
         *,
         reports_empty: bool = True,
+        selects: Callable[[str], bool] = lambda _: True,
     ) -> None:
-        """Create it before the stream of `checkpoint` starts. It does nothing for sources other than files."""
+        """Create it before the stream of `checkpoint` starts. It does nothing for sources other than files.
+
+        `selects` is false for the paths that the reader leaves out on purpose.
+        """
         self._spark, self._checkpoint, self._opened = spark, checkpoint, opened
-        self._files = files
+        self._files, self._selects = files, selects
         self._path = (files.path or files.option("path")) if source_format.lower() in FILE_SOURCES else None
         self._reports_empty = reports_empty and source_format.lower() == "binaryfile"
         self._checked_offset = -1 if checkpoint is None or self._path is None else checkpoint.logs.file_offset()
@@ -195,7 +219,17 @@ class SkippedFiles:
         if self._checkpoint is not None and not entries and not self._has_looked and is_glob(path):
             _LOG.warning("the source %s is a glob pattern that matches no file yet", without_authority(path))
         self._has_looked = True
-        is_wanted, misplaced, files = self._name_filter(), self._placement(entries), {}
+        unlisted, files = self._classify(entries)
+        yield from unlisted
+        if self._checkpoint is not None:
+            present, is_wanted = {entry.path for entry in entries}, self._name_filter()
+            for reason, file in self._skipped_by_stream(self._checkpoint, path, offset, files, present):
+                if self._selects(file.path) and (reason != "old" or is_wanted(posixpath.basename(file.path))):
+                    yield reason, file
+
+    def _classify(self, entries: list[Listed]) -> tuple[list[tuple[str, Listed]], dict[str, Listed]]:
+        """The wanted entries that Spark does not read, with the reasons, and by path the files that it can read."""
+        is_wanted, misplaced, unlisted, files = self._name_filter(), self._placement(entries), [], {}
         for entry in entries:
             name = posixpath.basename(entry.path)
             if entry.kind == "file":
@@ -204,12 +238,11 @@ class SkippedFiles:
                 reason = None if _BOOKKEEPING.fullmatch(name) else entry.kind.removesuffix("_folder")
             if reason is None and entry.kind == "file":
                 files[entry.path] = entry
-            elif reason is not None and (entry.kind == "hidden_folder" or is_wanted(name.removesuffix("._COPYING_"))):
-                yield reason, entry
-        if self._checkpoint is not None:
-            present = {entry.path for entry in entries}
-            found = self._skipped_by_stream(self._checkpoint, path, offset, files, present)
-            yield from (each for each in found if each[0] != "old" or is_wanted(posixpath.basename(each[1].path)))
+            elif reason is not None:
+                final = entry.path.removesuffix("._COPYING_")
+                if entry.kind == "hidden_folder" or (is_wanted(posixpath.basename(final)) and self._selects(final)):
+                    unlisted.append((reason, entry))
+        return unlisted, files
 
     def _name_filter(self) -> Callable[[str], bool]:
         """Whether a name passes the option `pathGlobFilter`, by which the user leaves files out on purpose."""
@@ -232,7 +265,7 @@ class SkippedFiles:
         return lambda file: "nested" if file.depth else None
 
     def _skipped_by_stream(
-        self, checkpoint: Checkpoint, path: str, offset: int, files: dict[str, Listed], present: set[str]
+        self, checkpoint: Checkpoint | SourceState, path: str, offset: int, files: dict[str, Listed], present: set[str]
     ) -> Iterator[tuple[str, Listed]]:
         """Compare the files that Spark can read, which this consumes, with Spark's log of the files that it took."""
         if self._opened is not None:
