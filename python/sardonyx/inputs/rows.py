@@ -10,6 +10,7 @@ import os
 import zlib
 from collections.abc import Iterable, Iterator
 from contextlib import nullcontext
+from itertools import chain
 from typing import IO, Any, NamedTuple
 
 import pyarrow as pa
@@ -218,9 +219,26 @@ def _json_lines(name: str, given: IO[bytes] | None) -> Iterator[tuple[int, Any]]
         open(name, "rb") if given is None else nullcontext(given) as raw,
         gzip.open(raw) if name.lower().endswith(".gz") else nullcontext(raw) as file,
     ):
-        for number, line in enumerate(file, 1):
+        for number, line in enumerate(_utf8_lines(iter(file)), 1):
             if line.strip():
                 yield number, _json(line)
+
+
+def _utf8_lines(lines: Iterator[bytes]) -> Iterator[bytes]:
+    """The lines of a file, recoded if it has the mark of UTF-16, which Windows PowerShell writes by default."""
+    first = next(lines, b"")
+    if not first.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)) or first.startswith(codecs.BOM_UTF32_LE):
+        yield from chain([first], lines)
+        return
+    pending = bytearray()
+    # Invalid bytes become escapes that JSON refuses, so they cost only their line.
+    for text in codecs.iterdecode(chain([first], lines), "utf-16", "backslashreplace"):
+        *ends, rest = text.encode().split(b"\n")
+        for end in ends:
+            yield bytes(pending + end)
+            pending.clear()
+        pending += rest
+    yield bytes(pending)
 
 
 def _json(line: bytes) -> Any:

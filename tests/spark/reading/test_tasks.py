@@ -102,6 +102,14 @@ def test_records_that_pass_through_the_jvm_have_the_same_offsets():
     assert rows["suffix"].to_pylist() == ["@3", "@7", ""]
 
 
+@pytest.mark.parametrize("codec", ["utf-8", "utf-16-le", "utf-16-be"])
+def test_json_lines_with_a_byte_order_mark(tmp_path, codec):
+    line = '{"payload": "<a>上</a>"}\r\n'  # in UTF-16, this letter has the byte of a line feed
+    (path := tmp_path / "a.jsonl").write_bytes(f"\ufeff{line}\n{line}".encode(codec) + b"{")
+    rows = rows_of(task := read_task(fields={"a": "/a"}), planned(task, path))
+    assert {row["document_id"][-1]: row["a"] for row in rows} == {"1": "上", "3": "上", "4": None}
+
+
 def test_warnings_are_rows_for_spark_connect(tmp_path):
     (tmp_path / "a.xml").write_text("<order n='1'/>stray<order n='2'/>")
     task = replace(read_task(fields={"n": "/order/@n"}, record="order"), warns_in_rows=True)
