@@ -116,6 +116,14 @@ def add(database: Database, feeds: Sequence[AddedFeed], new_streams: Sequence[Ad
                 sources.copy_items(connection, (twin, feed.stream), feed.key)
 
 
+def keep_without_limit(database: Database, stream: str) -> None:
+    """Store a stream that has no retention, so that naming it in the settings file does not give it the default."""
+    with_clock = sa.update(tables.stream).values(clock=sa.func.coalesce(tables.stream.c.clock, "document"))
+    with database.writing() as connection:
+        if not connection.execute(with_clock.filter_by(stream=stream)).rowcount:
+            connection.execute(sa.insert(tables.stream).values(stream=stream, clock="document"))
+
+
 def change(database: Database, old: AddedFeed, new: AddedFeed, now: datetime) -> None:
     """Replace a feed that is not being polled. If its key changes, the old key is that of a removed feed."""
     with database.writing() as connection:

@@ -172,6 +172,18 @@ def test_the_settings_file_overrides_only_the_keys_that_it_states(site):
     assert {document.stream for document in site.service.documents()} == {"named", "reset", "timed"}
 
 
+def test_documents_that_an_upload_promised_to_keep_outlast_the_settings_file(site):
+    user = site.start()
+    user.publish("older", "first", "<trip/>")
+    feeds.add(site.service.store, [], [feeds.AddedStream("joined")])
+    uploaders = {"trips": user, "older": user, "joined": user}
+    uploaders["shared"] = site.tenant("acme", ["shared"], publish_streams=["shared"])
+    for stream, uploader in uploaders.items():
+        assert "without a time limit" in text_of(upload(uploader, "<trip id='2'/>", stream=stream, mode="publish"))
+    site.start(streams={stream: {} for stream in uploaders})
+    assert site.service.stages.publishing.population.keep_days == dict.fromkeys(uploaders)
+
+
 def test_an_upload_beyond_a_limit_stores_nothing(site):
     user = site.start(limits={"request_documents": 3}, broker={"limits": {"document_bytes": 20_000}})
     large = f"<a>{' ' * 12_000}</a>"

@@ -95,25 +95,24 @@ def stream_of_upload(account: Account, stream: str, profile: Profile | None) -> 
 def make_streams(account: Account, formats: Mapping[str, Sequence[Profile | None]]) -> None:
     """Give each new stream the included profile that most of its uploaded documents have.
 
-    A stream of business documents keeps them, as does the stream for unknown formats. A stream with another profile
-    gets the usual retention, since feeds may join it later.
-    It blocks. Hold `AddedFeeds.changing`.
+    A stream that feeds may join later gets the usual retention. Any other stream without a retention keeps its
+    documents, also once the settings file names it. It blocks. Hold `AddedFeeds.changing`.
     """
-    made = []
+    made, population = [], account.stages.publishing.population
     for stream, profiles in formats.items():
         ((name, _),) = Counter(profile.name if profile else "" for profile in profiles).most_common(1)
-        if (name not in Profile.names() and stream != _UPLOADS) or not is_new(account, stream):
-            continue
-        if name not in Profile.names():
-            made.append(feeds.AddedStream(stream, None, None, "document"))
-        elif Profile.load(name).time_is_business_date:
+        profile = Profile.load(name) if name in Profile.names() else None
+        if (profile is None and stream != _FEEDS) or not is_new(account, stream):
+            if stream not in population.keep_days:
+                feeds.keep_without_limit(account.store, stream)
+        elif profile is not None and profile.time_is_business_date:
             made.append(feeds.AddedStream(stream, name, None, "arrival"))
         else:
             profile_name = None if stream == _FEEDS else name
             made.append(feeds.AddedStream(stream, profile_name, StreamSettings().keep_days, "document"))
     if made:
         feeds.add(account.store, [], made)
-        account.stages.publishing.population.load_streams()
+    population.load_streams()
 
 
 def _default_stream(account: Account, wanted: str | None) -> str:
