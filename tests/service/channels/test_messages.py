@@ -97,3 +97,18 @@ def test_a_digest_shortens_the_instructions_of_its_alerts_last():
     items = [Item(name, f"{'Long. ' * 99}\nRun {name}.", essential=frozenset({f"Run {name}."})) for name in "AB"]
     (_, body, _), count = compose(items, Layout(600, 50, is_plain=True))
     assert (count, body.count("…\nRun ")) == (2, 2)
+
+
+@pytest.mark.parametrize(("alerts", "kept"), [(1, 1), (3, 3), (100, 5)])
+def test_a_shortened_mail_keeps_its_stop_links(alerts, kept):
+    layout = Layout(500, 100, is_plain=True, has_html=True)
+    for words in range(0, 120, 3):
+        items = [
+            Item(
+                "Storm", words * "wind ", "https://s.org/match", f"a{number}", stop_link=f"https://s.org/stop/{number}"
+            )
+            for number in range(alerts)
+        ]
+        message, _ = compose(items, layout)
+        assert (layout.fits(*message), message.body.count("/stop/"), "/match" in message.body) == (True, kept, True)
+        assert ("(shortened)" in message.body) == (kept < alerts or message.body.count("wind") < words)

@@ -250,7 +250,24 @@ class _Draft:
         text = excerpt(plain(item.text), TEXT_CHARACTERS, item.essential)
         note = _SHORTENED if _is_cut(item, TEXT_CHARACTERS) else ""
         fields, names = item.field_lines("\n"), _source(subscription_ids)
-        for source, links in ((names, self._alert_links(items) + self._stop_links(items)), (names, []), ("", [])):
+        least = "" if title else cut(heading, _LEAST_TITLE_CHARACTERS)
+        link = item.link if self.fits(message(least, item.link, _SHORTENED)) else ""
+        all_stops = self._stop_links(items)
+
+        def has_room(count: int) -> bool:
+            """Stop links after the first may take half of the message."""
+            lines = "\n".join(all_stops[:count])
+            is_modest = count == 1 or len(lines.encode()) <= self._layout.size // 2
+            return is_modest and self.fits(message(least, link, lines, _SHORTENED))
+
+        stops = all_stops[: _most(0, len(all_stops), has_room)]
+        for source, links in (
+            (names, self._alert_links(items) + all_stops),
+            (names, all_stops),
+            ("", all_stops),
+            ("", stops),
+        ):
+            note = _SHORTENED if len(links) < len(all_stops) else note
             end = _join("\n", source, *links)
             if self.fits(whole := message(heading, fields, _matched(item.passage), text, item.link, end, note)):
                 if not self._layout.has_html:
@@ -258,15 +275,14 @@ class _Draft:
                 block = replace(item, title=whole_heading, text=text), source
                 both = whole._replace(html=self._page("", [block], "", note, links))
                 return both if self.fits(both) else whole
-        # By importance: the start of the title, the link, the rest of the title, essential lines, text, fields.
-        least = "" if title else cut(heading, _LEAST_TITLE_CHARACTERS)
-        link = item.link if self.fits(message(least, item.link, _SHORTENED)) else ""
-        heading = shortened(heading, lambda start: self.fits(message(start, link, _SHORTENED)))
+        # By importance: the title's start, the link, stop links, the rest of the title, essential lines, text, fields.
+        end = _join("\n\n", link, "\n".join(stops), _SHORTENED)
+        heading = shortened(heading, lambda start: self.fits(message(start, end)))
         if not (title or heading):
             return whole
         text = excerpt(_join("\n\n", _matched(item.passage), text, fields), self._layout.size, item.essential)
-        text = shortened(text, lambda start: self.fits(message(heading, start, link, _SHORTENED)), item.essential)
-        return message(heading, text, link, _SHORTENED)
+        text = shortened(text, lambda start: self.fits(message(heading, start, end)), item.essential)
+        return message(heading, text, end)
 
     def _title(self, text: str, suffix: str = "") -> str:
         room = min(self._layout.title_size, self._layout.size // 2) - len(suffix)
