@@ -18,6 +18,7 @@ from sardonyx.service.notices.conditions import KINDS
 from sardonyx.service.notices.remedies import CONDITION_REMEDIES, letter_kind
 from sardonyx.store.reading.queries import MANY
 from sardonyx.store.records import Cause
+from sardonyx.store.scope import tenant_of
 from sardonyx.store.service.activity import channels_in_use
 
 __all__ = ["RECENT", "Entry", "faults_of"]
@@ -54,7 +55,9 @@ class Entry:
 def faults_of(account: Account) -> tuple[list[Entry], list[Entry]]:
     """The faults that need attention, errors first, and the earlier faults of the last week. It blocks."""
     causes, now = account.causes(), account.clock.now()
-    current = {key: entry for find in (_recipients, _alerts, _sources, _streams) for key, entry in find(account)}
+    current = {
+        key: entry for find in (_channels, _recipients, _alerts, _sources, _streams) for key, entry in find(account)
+    }
     current.update(_letters(causes, now))
     has_all_letters, earlier = sum(cause.count for cause in causes) < MANY, []
     for condition in notices.faults(account, with_new=True):
@@ -78,22 +81,25 @@ def faults_of(account: Account) -> tuple[list[Entry], list[Entry]]:
     return sorted(current.values(), key=lambda entry: entry.tone != "bad"), earlier
 
 
-def _is_lost(account: Account, channel: str) -> bool:
-    if account.tenant_id is None:  # the operator also sees channels that only tenants may use
-        return account.stages.channels.get(channel) is None
-    return not can_use_channel(account, channel, account.tenant_id)
+def _channels(account: Account) -> Iterator[tuple[_Key, Entry]]:
+    excluded: dict[str, list[str]] = {}
+    for channel, prefix in channels_in_use(account):
+        if not can_use_channel(account, channel, tenant := tenant_of(prefix)):
+            excluded.setdefault(channel, []).append(tenant or "the operator")
+    for channel, owners in excluded.items():
+        title, action = f"The channel {channel} cannot be used", ("List its recipients", place("endpoints", q=channel))
+        problem = None if account.tenant_id else account.stages.channels.problems.get(channel)
+        if account.tenant_id is None and account.stages.channels.get(channel) is not None:
+            others = f" and {counted(len(owners) - _LISTED, 'other tenant')}" if owners[_LISTED:] else ""
+            title += f" by {', '.join(owners[:_LISTED])}{others}"
+        yield ("channel", channel), Entry("bad", title, [problem] if problem else [], NO_CHANNEL.remedy, action)
 
 
 def _recipients(account: Account) -> Iterator[tuple[_Key, Entry]]:
-    lost = [name for name in channels_in_use(account) if _is_lost(account, name)]
-    for channel in lost:
-        title, action = f"The channel {channel} cannot be used", ("List its recipients", place("endpoints", q=channel))
-        problem = None if account.tenant_id else account.stages.channels.problems.get(channel)
-        yield ("channel", channel), Entry("bad", title, [problem] if problem else [], NO_CHANNEL.remedy, action)
     found = account.endpoints(only_unhealthy=True, limit=_LISTED + 1)
     for endpoint in found[:_LISTED]:
         name, state = endpoint.endpoint_id, delivery_state(account, endpoint)
-        if endpoint.channel in lost:
+        if state is NO_CHANNEL:
             continue
         reason = endpoint.paused_reason or next(
             (last.answer or f"it answered {last.status}" for last in account.attempts(name, 1)), None

@@ -9,6 +9,7 @@ from typing import NamedTuple
 import sqlalchemy as sa
 
 from sardonyx.store import tables
+from sardonyx.store.prefixes import has_prefix, prefix_of
 from sardonyx.store.reading.queries import MANY, Queries
 from sardonyx.store.records import Attempt
 
@@ -56,12 +57,15 @@ def untimely_documents(queries: Queries, stored_id: str, owner: str, since: date
         return set(connection.scalars(query.order_by(_letter.refused_at.desc()).limit(MANY)))
 
 
-def channels_in_use(queries: Queries) -> list[str]:
-    """The names of the channels of the visible endpoints, in order."""
+def channels_in_use(queries: Queries) -> list[tuple[str, str]]:
+    """The channel of each visible endpoint with the prefix of the endpoint's tenant, in order and without repeats."""
     endpoint = tables.endpoint.c
-    query = sa.select(endpoint.channel).where(endpoint.channel.is_not(None), queries.scope.owns(endpoint.endpoint_id))
+    prefix = sa.case((has_prefix(endpoint.endpoint_id), prefix_of(endpoint.endpoint_id)), else_="")
+    query = sa.select(endpoint.channel, prefix).where(
+        endpoint.channel.is_not(None), queries.scope.owns(endpoint.endpoint_id)
+    )
     with queries.store.reading() as connection:
-        return sorted(connection.scalars(query.distinct()))
+        return sorted((row[0], row[1]) for row in connection.execute(query.distinct()))
 
 
 def unique_numbers(queries: Queries, streams: Sequence[str], document_ids: Sequence[str]) -> list[int]:
