@@ -2,10 +2,12 @@
 
 import pytest
 
+from sardonyx.service.accounts import notices
 from tests.console.bookkeeping import invoice, payment
 from tests.console.forms import Form
 from tests.service.added_feeds.conftest import site, until
 from tests.service.channels.conftest import mailbox
+from tests.service.conftest import stop_jobs
 
 __all__ = ["mailbox", "site"]
 
@@ -14,7 +16,8 @@ WARNING = "differs from its first alert"
 
 
 @pytest.fixture
-def user(site, mailbox):
+def user(site, mailbox, monkeypatch):
+    stop_jobs(monkeypatch, "watching rules")
     operator = site.start(channels={"mail": {"url": mailbox.url()}})
     operator.publish("in", "sample", invoice("ubl", "1", "A", "5"))
     return operator
@@ -76,7 +79,7 @@ def test_it_follows_a_pause_and_the_checkbox(site, user):
 
 def test_changes_through_the_api_are_shown_on_the_second_alert(user):
     add_total(user)
-    assert "does not follow changes through the API" in user.get(SECOND)
+    assert "through the API or the command line follow" in user.get(SECOND)
     in_dollars = Form(user, "/alerts/new?alert=a").send(currency="USD").query
     for method, path, body, warning in (
         ("PATCH", "", {"query": in_dollars}, "no longer fits"),
@@ -92,6 +95,31 @@ def test_changes_through_the_api_are_shown_on_the_second_alert(user):
     add_total(user, address="eva@example.org")
     assert user.site.service.subscription("a~second-alert").number != left_over.number
     assert WARNING not in user.get("/subscriptions")
+
+
+def test_it_catches_up_with_the_api_or_the_owner_is_told(site, user):
+    def faults_after(method, path, body=None):
+        tenant.ok(method, path, body)
+        for _ in range(2):
+            site.client.portal.call(site.service._rule_watch.run)
+        return [fault.text[:30] for fault in notices.faults(site.service.account("acme"), with_new=True)]
+
+    tenant = site.tenant("acme", ["in"])
+    add_total(tenant)
+    in_dollars = Form(tenant, "/alerts/new?alert=a").send(currency="USD").query
+    assert faults_after("POST", f"/v1{FIRST}/pause") == []
+    assert all(listed(tenant, "paused").values())
+    assert faults_after("PATCH", f"/v1{FIRST}", {"query": in_dollars, "endpoint": None, "paused": False}) == []
+    second = tenant.get(f"/v1{SECOND}")
+    assert (second["display_name"], second["endpoint"], second["paused"]) == (
+        "Left out of the total in USD",
+        None,
+        False,
+    )
+    by_hand = {"query": in_dollars.replace("9000", "8000")}
+    assert faults_after("PATCH", f"/v1{FIRST}", by_hand) == ["Its first alert has a hand-wri"]
+    assert faults_after("DELETE", f"/v1{FIRST}") == ["Its first alert was removed, b"]
+    assert faults_after("DELETE", f"/v1{SECOND}") == []
 
 
 def test_another_subscription_with_that_id_is_left_alone(user):

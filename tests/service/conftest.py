@@ -45,9 +45,9 @@ def stop_jobs(monkeypatch: pytest.MonkeyPatch, *names: str) -> None:
 def _notices_on_request(monkeypatch: pytest.MonkeyPatch) -> None:
     """Notices about conditions are documents, so they come only when a test calls `Service.report_conditions`.
 
-    Documents are indexed on request too, since that would add to the parses and statements that tests count.
+    Indexing and the watch on rules wait for a request too, since they add parses and statements that tests count.
     """
-    stop_jobs(monkeypatch, "reporting conditions", "indexing documents")
+    stop_jobs(monkeypatch, "reporting conditions", "indexing documents", "watching rules")
 
 
 @pytest.fixture

@@ -64,7 +64,7 @@ class Maintenance:
 
     async def run(
         self, started_at: datetime, keep_claim: Callable[[], Awaitable[None]],
-        retry_confirmations: Callable[[], Awaitable[None]],
+        retry_confirmations: Callable[[], Awaitable[None]], watch_rules: Callable[[], Awaitable[None]],
     ) -> None:  # fmt: skip
         """Repeat each job at its interval, until this is cancelled."""
         self._started_at = started_at
@@ -83,6 +83,7 @@ class Maintenance:
             every(1, "firing deadlines", self.fire_deadlines, longest_pause=5),
             every(1, "checking the lock", keep_claim),
             every(15, "retrying confirmation requests", retry_confirmations),
+            every(15, "watching rules", watch_rules),
             every(_INDEX_SECONDS, "indexing documents", self.index_documents),
             every(60, "counting matches", self.watch),
             every(1, "retention", self.make_room),

@@ -14,6 +14,7 @@ from sardonyx.errors import SettingsError
 from sardonyx.model import Document
 from sardonyx.service.accounts import consent, notices
 from sardonyx.service.accounts.account import Account
+from sardonyx.service.accounts.rule_watch import RuleWatch
 from sardonyx.service.clock import Clock
 from sardonyx.service.connectors.apprise.stored import open_stored
 from sardonyx.service.intake.upgrade import adopt_stored
@@ -59,7 +60,7 @@ class Service(Account, OldService):
         self.log, self.delivery, self.metrics = stages.log, stages.delivery, stages.metrics
         self.stood_down = asyncio.Event()
         """Set when delivery stops because another process has taken over."""
-        self._maintenance = Maintenance(stages)
+        self._maintenance, self._rule_watch = Maintenance(stages), RuleWatch(self)
         self._tasks: list[asyncio.Task[None]] = []
         try:
             notices.check_settings(self)
@@ -117,7 +118,9 @@ class Service(Account, OldService):
         await notices.follow_settings(self)
         assert stages.claim is not None
         stages.claim.yield_while(self.log.stalls.reason)
-        maintaining = self._maintenance.run(stages.clock.now(), self.keep_claim, partial(consent.retry, stages))
+        maintaining = self._maintenance.run(
+            stages.clock.now(), self.keep_claim, partial(consent.retry, stages), self._rule_watch.run
+        )
         self._tasks = [asyncio.create_task(work) for work in (self.log.run(), maintaining)]
 
     async def close(self) -> None:

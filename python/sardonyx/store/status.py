@@ -1,4 +1,4 @@
-"""The status of a subscription: its display name, and whether it is paused. Replacing the subscription keeps both.
+"""The status of a subscription: its display name, its pause and its reader links. Replacing it keeps all three.
 
 A pause is a suspension with the reason `PAUSED`, so whatever follows the store honours it, also in an earlier release.
 """
@@ -6,7 +6,7 @@ A pause is a suspension with the reason `PAUSED`, so whatever follows the store 
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
 from functools import partial
@@ -19,7 +19,7 @@ from sardonyx.errors import InvalidFieldError, SardonyxError
 from sardonyx.store import tables
 from sardonyx.store.db.database import Database
 
-__all__ = ["IS_PAUSED", "IS_SUSPENDED", "PAUSED", "STATUS", "Status", "invalid_names", "rename", "write"]
+__all__ = ["IS_PAUSED", "IS_SUSPENDED", "PAUSED", "STATUS", "Status", "invalid_names", "rename", "set_links", "write"]
 
 _subscription = tables.subscription.c
 _LONGEST = 200
@@ -31,8 +31,8 @@ PAUSED = "a user paused it"
 IS_PAUSED = _subscription.suspended_at.is_not(None) & (_subscription.suspended_reason == PAUSED)
 IS_SUSPENDED = _subscription.suspended_at.is_not(None) & _subscription.suspended_reason.is_distinct_from(PAUSED)
 """Whether the service has suspended a subscription."""
-STATUS = pa.schema({"display_name": pa.string(), "paused": pa.bool_()})
-"""The columns of an import that a `Status` gives for all rows."""
+STATUS = pa.schema({"display_name": pa.string(), "paused": pa.bool_(), "reader_links": pa.bool_()})
+"""The columns of an import. A `Status` gives the first two for all rows."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -67,6 +67,15 @@ def rename(database: Database, subscription_id: str, display_name: str) -> None:
         connection.execute(renamed.values(display_name=display_name or None))
 
 
+def set_links(connection: sa.Connection, subscription_ids: Sequence[str], *, has_links: bool) -> None:
+    """Turn the reader links of one or more subscriptions on or off."""
+    linked, rows = tables.linked_subscription, [{"name": name} for name in subscription_ids]
+    number = sa.select(_subscription.number).where(_subscription.subscription_id == sa.bindparam("name"))
+    connection.execute(sa.delete(linked).where(linked.c.subscription.in_(number)), rows)
+    if has_links:
+        connection.execute(sa.insert(linked).from_select(["subscription"], number), rows)
+
+
 def write(connection: sa.Connection, table: pa.Table, version: int, now: datetime) -> None:
     """Apply the `STATUS` of rows that this transaction has just registered, as the change `version`."""
     update = sa.update(tables.subscription).where(_subscription.subscription_id == sa.bindparam("name"))
@@ -79,6 +88,9 @@ def write(connection: sa.Connection, table: pa.Table, version: int, now: datetim
         ]
         differs = _subscription.display_name.is_distinct_from(sa.bindparam("shown"))
         connection.execute(update.where(differs).values(display_name=sa.bindparam("shown")), rows)
+    for has_links in (True, False):
+        if changed := ids.filter(pc.equal(table["reader_links"], has_links)).to_pylist():
+            set_links(connection, changed, has_links=has_links)
     if paused := ids.filter(table["paused"]).to_pylist():
         pause = update.where(_subscription.suspended_at.is_(None))
         pause = pause.values(suspended_at=now, suspended_reason=PAUSED)

@@ -38,6 +38,7 @@ from sardonyx.store.reference_data.lookups import Lookups
 from sardonyx.store.refusals import careful_mode
 from sardonyx.store.scope import EVERYTHING, NOTICES, Scope, prefix_in, tenant_of
 from sardonyx.store.status import IS_PAUSED, STATUS, Status
+from sardonyx.store.stopped_matches import removal_statements
 from sardonyx.store.tenants import Holdings
 from sardonyx.subscriptions import tabular
 from sardonyx.subscriptions.cautions import Cautions, caution
@@ -483,6 +484,8 @@ def unregister(database: Database, names: Sequence[str]) -> list[str]:
         connection.execute(sa.insert(gone).from_select(["version", "subscription", "subscription_id"], found))
         removed = sa.select(gone.c.subscription).where(gone.c.version == version)
         keep_delayed(connection, version, known.number.in_(removed))
+        for statement in removal_statements(f"SELECT subscription FROM unregistered WHERE version = {version}"):
+            connection.exec_driver_sql(statement)
         connection.execute(sa.delete(tables.subscription).where(known.number.in_(removed)))
         ids = sa.select(gone.c.subscription_id).where(gone.c.version == version)
         absent = sa.select(incoming.c.subscription_id).where(incoming.c.subscription_id.not_in(ids))

@@ -524,14 +524,14 @@ stop = Table(
     "sardonyx_stop",
     metadata,
     Column("reader", Text, primary_key=True),
-    Column("subscription", BigInteger, primary_key=True, autoincrement=False),
+    Column("subscription", BigInteger, primary_key=True, autoincrement=False, index=True),
     Column("subscription_id", Text, nullable=False),
     Column("stopped_at", MOMENT, nullable=False),
     Column("removed_after", BigInteger),
 )
 """The subscriptions that a reader has stopped; see `store.service.delivery.readers`.
 
-`removed_after` is the number of the log's last notification at the time when the service removed the subscription."""
+`removed_after` is the number of the log's last notification at the time when the subscription was removed."""
 
 stop_secret = Table("sardonyx_stop_secret", metadata, Column("secret", Text, primary_key=True))
 """One row: the key that signs stop links, which outlive endpoints."""
@@ -807,6 +807,11 @@ watch = Table(
 )
 """At most one row: the last dead letter that notices have counted, whether a service has yet to stop in order, and
 a document after which the service has published none."""
+
+rule_check = Table(
+    "sardonyx_rule_check", metadata, Column("last_document", BigInteger, primary_key=True, autoincrement=False)
+)
+"""One row: the last document that the service has checked for the fields that rules read."""
 
 deleted = Table(
     "sardonyx_deleted", metadata, Column("reader", Text, primary_key=True), Column("up_to", BigInteger, nullable=False)

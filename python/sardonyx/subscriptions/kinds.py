@@ -12,7 +12,7 @@ __all__ = ["MAX_COLUMNS", "SERVICE_FIELDS", "SUBSCRIPTIONS", "RowKind"]
 MAX_COLUMNS = 16_384
 SERVICE_FIELDS = (
     *("endpoint", "area", "delay_seconds", "expect_every_seconds", "once_per", "once_per_seconds"),
-    *("display_name", "paused"),
+    *("display_name", "paused", "reader_links"),
 )
 """What only the service acts on. Readers give them as text: null if a row lacks the field, empty for "none"."""
 _SPACING = re.compile(r"[\s_.*:\-\ufeff\u200b]+")

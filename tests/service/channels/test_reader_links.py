@@ -11,6 +11,7 @@ from sardonyx.service import ServiceSettings
 from sardonyx.service.access import responses
 from sardonyx.service.console import digests
 from sardonyx.service.operations.backup import restore
+from sardonyx.store import tables
 from sardonyx.store.service.maintenance.backup import copy_store
 from tests.service.channels.alerts import until
 from tests.service.clock import SimulatedClock
@@ -50,6 +51,15 @@ class Desk:
 
     def subscribe(self, name, query="/order", endpoint="ana", **fields):
         self.owner.subscribe(name, query, endpoint=endpoint, stream="shop", **fields)
+
+    def remove(self, name, way):
+        if way == "api":
+            self.owner.ok("DELETE", f"/v1/subscriptions/{name}")
+        elif way == "store":  # as the command line does
+            self.site.service.store.unregister(name)
+        else:
+            with self.site.service.store.writing() as connection:
+                connection.execute(tables.subscription.delete().filter_by(subscription_id=name))
 
     def publish(self, *names):
         self.site.operator.publish_many("shop", {name: payload(name) for name in names})
@@ -191,13 +201,15 @@ def test_a_stop_follows_the_alert_and_the_address_but_not_the_id(desk):
 
 
 @on_both
+@pytest.mark.combinations_in_soak
 @pytest.mark.parametrize("delay_seconds", [None, 3600])
-def test_waiting_matches_stay_stopped_when_the_id_is_reused(desk, delay_seconds):
+@pytest.mark.parametrize("way", ["api", "store", "sql"])
+def test_waiting_matches_stay_stopped_when_the_id_is_reused(desk, way, delay_seconds):
     desk.reader.post(*stops(*desk.mails("A")))
     desk.owner.ok("POST", "/v1/endpoints/ana/pause")
     desk.subscribe("orders", delay_seconds=delay_seconds)
     desk.publish("B")
-    desk.owner.ok("DELETE", "/v1/subscriptions/orders")
+    desk.remove("orders", way)
     desk.subscribe("orders")
     desk.publish("C")
     desk.clock.move(timedelta(hours=2))
@@ -206,6 +218,30 @@ def test_waiting_matches_stay_stopped_when_the_id_is_reused(desk, delay_seconds)
         desk.faults()
     desk.owner.ok("POST", "/v1/endpoints/ana/resume", {})
     assert ([mail["Subject"] for mail in desk.mails()], len(desk.owner.told("orders"))) == (["orders: C"], 3)
+
+
+def test_a_removed_namesake_does_not_inherit_a_stop(desk):
+    desk.reader.post(*stops(*desk.mails("A")))
+    desk.owner.ok("POST", "/v1/endpoints/ana/pause")
+    desk.remove("orders", "sql")
+    desk.subscribe("orders")
+    desk.publish("B")
+    desk.remove("orders", "store")
+    desk.faults()
+    desk.owner.ok("POST", "/v1/endpoints/ana/resume", {})
+    assert [mail["Subject"] for mail in desk.mails()] == ["orders: B"]
+
+
+@on_both
+def test_exports_keep_the_links_of_endpoints_and_alerts(desk):
+    desk.save_alert(address="bo@example.org")
+    exports = {kind: desk.site.client.get(f"/v1/{kind}.jsonl").text for kind in ("endpoints", "subscriptions")}
+    desk.endpoint("ana", reader_links=False)
+    desk.remove("fox", "api")
+    for kind, lines in exports.items():
+        report = desk.site.client.post(f"/v1/{kind}", content=lines, headers={"content-type": "application/x-ndjson"})
+        assert (lines.count('"reader_links":true'), report.json()["refused"]) == (1, [])
+    assert [len(stops(mail)) for mail in desk.mails("A")] == [1, 1]
 
 
 def test_a_link_does_not_open_another_match_with_its_number(desk):

@@ -15,7 +15,7 @@ from sardonyx.service.console.listing import export, routes, search
 from sardonyx.service.intake import indexing
 from sardonyx.settings import Limits
 from sardonyx.store import tables
-from sardonyx.store.service import document_index
+from sardonyx.store.service import following
 from tests.service.clock import SimulatedClock
 from tests.service.documents.conftest import STREAMS, UBL, exported, index, invoice, names, pages, said, upload
 from tests.service.tenants.conftest import on_both
@@ -124,7 +124,7 @@ def test_a_document_that_commits_late_is_indexed(site):
 
 @pytest.mark.parametrize("site", ["postgresql"], indirect=True)
 def test_an_open_transaction_does_not_stop_the_indexing_of_a_backlog(site, monkeypatch):
-    monkeypatch.setattr(document_index, "_BATCH_BYTES", 1)
+    monkeypatch.setattr(following, "_BATCH_BYTES", 1)
     user = site.start()
     user.publish_many("old", {f"d{n}": invoice(f"R-{n}") for n in range(3)})
     assert site.service.stages.document_index.extend()
@@ -176,7 +176,7 @@ def test_indexing_yields_to_a_burst_and_catches_up_afterwards(site, monkeypatch)
     async def sleep(seconds):
         pauses.append(seconds)
 
-    monkeypatch.setattr(document_index, "_BATCH_ROWS", 15)
+    monkeypatch.setattr(following, "_BATCH_ROWS", 15)
     monkeypatch.setattr(indexing, "time", SimpleNamespace(monotonic=count().__next__))
     monkeypatch.setattr(indexing, "asyncio", SimpleNamespace(to_thread=asyncio.to_thread, sleep=sleep))
     site.client.portal.call(site.service._maintenance.index_documents)

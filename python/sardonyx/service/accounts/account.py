@@ -64,7 +64,6 @@ from sardonyx.store.reading.queries import Queries
 from sardonyx.store.records import Backtest, Published, Registered, SourceState
 from sardonyx.store.reference_data.admission import NO_AREA
 from sardonyx.store.scope import NOTICES
-from sardonyx.store.service.delivery import readers
 from sardonyx.store.service.keys import Key
 from sardonyx.store.service.maintenance import retention
 from sardonyx.store.status import Status, rename
@@ -431,7 +430,6 @@ class Account(Queries):
         self.stages.keys.forget(name)
         self.stages.tenants.strikes.forgive(name)
         self._publishing.refresh()
-        readers.note_removal(self.store, name)
         self._publishing.population.update_database()
 
     def explain(

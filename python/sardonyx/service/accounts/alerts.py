@@ -31,8 +31,8 @@ from sardonyx.store import Delivery
 from sardonyx.store.once import DEFAULT_SECONDS
 from sardonyx.store.records import EndpointState, StoredSubscription
 from sardonyx.store.scope import prefix_in
-from sardonyx.store.service.delivery import readers
 from sardonyx.store.service.delivery.endpoints import PAUSED_BY_USER
+from sardonyx.store.status import set_links
 
 __all__ = ["Alert", "Target", "alert_of", "remove_if_useless", "save"]
 
@@ -113,9 +113,7 @@ async def save(
     if not replaces:
         name = await asyncio.to_thread(_name_for, account, alert, wishes, target.delay, name)
     status = {"display_name": display_name, "paused": None if replaces else False}
-    set_links = partial(
-        readers.set_links, subscription_id=account.scope.stored(name), has_links=target.has_reader_links
-    )
+    write_links = partial(set_links, subscription_ids=[account.scope.stored(name)], has_links=target.has_reader_links)
     async with AsyncExitStack() as undo:
         state = None
         if endpoint is not None and settings is not None:
@@ -126,9 +124,9 @@ async def save(
             else:
                 undo.push_async_callback(endpoints.put, account, endpoint, **_settings_of(former), ask=False)
         subscription = alert.subscription(account, name)
-        await editing.edit(account, subscription, wishes, target.delay, before_commit=set_links, **status)
+        await editing.edit(account, subscription, wishes, target.delay, before_commit=write_links, **status)
         undo.pop_all()
-    await asyncio.to_thread(_write, account, set_links)  # an edit does not always call `before_commit`
+    await asyncio.to_thread(_write, account, write_links)  # an edit does not always call `before_commit`
     if known is not None and known.endpoint not in (None, endpoint):
         await remove_if_useless(account, known.endpoint or "")
     if state is not None and state.confirmation == "unsent":  # last, because a mail cannot be taken back

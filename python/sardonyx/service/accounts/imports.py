@@ -83,10 +83,10 @@ def _parsed(name: str, cell: str) -> str | float | None:
     """The value of a cell as a PUT would store it; raises `ValueError`."""
     if name == "display_name":
         return cell.strip()
-    if name == "paused":
-        if (paused := _FLAGS.get(cell.strip().lower())) is None:
-            raise ValueError(f"paused is {cell[:60]!r}; it must be true or false")
-        return paused
+    if name in ("paused", "reader_links"):
+        if (flag := _FLAGS.get(cell.strip().lower())) is None:
+            raise ValueError(f"{name} is {cell[:60]!r}; it must be true or false")
+        return flag
     if name in ("endpoint", "once_per") or not cell.strip():
         return cell.strip() or None
     try:

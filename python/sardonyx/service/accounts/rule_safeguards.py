@@ -2,7 +2,7 @@
 
 Its id is the first alert's id with a suffix, and its rule and delivery are derived from the stored first alert. The
 console applies its changes to both alerts. The API and the command line change only the subscription that they name,
-and `mismatch` then describes the difference. The synchronous functions that take an account block.
+and a background job then calls `catch_up`. The synchronous functions that take an account block.
 """
 
 from __future__ import annotations
@@ -22,11 +22,12 @@ from sardonyx.service.accounts.rules import Condition, Rule
 from sardonyx.service.joins.details.rule_comments import without_comment
 from sardonyx.service.schedules import Schedule
 from sardonyx.store.records import StoredSubscription
+from sardonyx.store.service.activity import resumed_at
 from sardonyx.store.service.delivery import readers
 
-__all__ = ["first_of", "follow", "mismatch", "second_of", "with_second"]
+__all__ = ["SUFFIX", "catch_up", "first_of", "follow", "mismatch", "second_of", "with_second"]
 
-_SUFFIX = "~second-alert"
+SUFFIX = "~second-alert"
 """Part of stored ids, so it must not change."""
 _SECONDS = {"min": 60, "h": 3600, "d": 86_400}
 _DEFAULT_NAME = re.compile(r"Left out of the total in \S+|Same .+ twice: check the payments by hand")
@@ -39,18 +40,18 @@ class _Safeguard(NamedTuple):
 
 def second_of(account: Account, first_id: str) -> StoredSubscription | None:
     """The second alert of an alert, if it has one."""
-    known = account.subscription(first_id + _SUFFIX)
+    known = account.subscription(first_id + SUFFIX)
     return known if known is not None and _is_second(known) else None
 
 
 def first_of(account: Account, known: StoredSubscription) -> StoredSubscription | None:
     """The alert that a second alert follows; None if it is removed, and for any other subscription."""
-    return account.subscription(known.subscription.subscription_id.removesuffix(_SUFFIX)) if _is_second(known) else None
+    return account.subscription(known.subscription.subscription_id.removesuffix(SUFFIX)) if _is_second(known) else None
 
 
 def with_second(account: Account, first_id: str) -> list[str]:
     """The id of an alert, followed by the id of its second alert if it has one."""
-    return [first_id] if second_of(account, first_id) is None else [first_id, first_id + _SUFFIX]
+    return [first_id] if second_of(account, first_id) is None else [first_id, first_id + SUFFIX]
 
 
 def mismatch(account: Account, known: StoredSubscription) -> str | None:
@@ -86,8 +87,30 @@ async def follow(account: Account, first_id: str, *, is_wanted: bool | None = No
         raise InvalidFieldError(f"the second alert ({error}). The first alert is saved.") from error
 
 
+async def catch_up(account: Account, second_id: str) -> None:
+    """Apply an edit, a pause or a resumption of a first alert to its second alert. Raises `SardonyxError`.
+
+    A second alert does not follow a later subscription that has only taken the id of its first alert.
+    """
+    owner, second_id = await asyncio.to_thread(_owned, account, second_id)
+    second = await asyncio.to_thread(owner.subscription, second_id)
+    first = None if second is None else await asyncio.to_thread(first_of, owner, second)
+    if second is None or first is None or first.number > second.number:
+        return
+    first_id = first.subscription.subscription_id
+    if second.paused_at is not None and not first.paused:
+        resumed = await asyncio.to_thread(resumed_at, owner, first_id)
+        if resumed is not None and resumed >= second.paused_at:
+            await asyncio.to_thread(editing.resume, owner, second_id, may_publish=False)
+            second = await asyncio.to_thread(editing.require, owner, second_id)
+    if await asyncio.to_thread(mismatch, owner, second):
+        await _follow(owner, first_id, is_wanted=None, is_new=False)
+        if first.paused and await asyncio.to_thread(second_of, owner, first_id):
+            await asyncio.to_thread(editing.pause, owner, second_id)
+
+
 async def _follow(account: Account, first_id: str, *, is_wanted: bool | None, is_new: bool) -> None:
-    second_id, second = first_id + _SUFFIX, await asyncio.to_thread(second_of, account, first_id)
+    second_id, second = first_id + SUFFIX, await asyncio.to_thread(second_of, account, first_id)
     if second is None and not is_wanted:
         return
     first = await asyncio.to_thread(editing.require, account, first_id)
@@ -118,7 +141,7 @@ async def _follow(account: Account, first_id: str, *, is_wanted: bool | None, is
 def _is_second(known: StoredSubscription) -> bool:
     """A user's own query is no rule of the form, even if its id has the suffix."""
     name, query = known.subscription.subscription_id, known.subscription.query
-    return name.endswith(_SUFFIX) and (without_comment(query) != query or rule_in(query) is not None)
+    return name.endswith(SUFFIX) and (without_comment(query) != query or rule_in(query) is not None)
 
 
 def _owned(account: Account, subscription_id: str) -> tuple[Account, str]:

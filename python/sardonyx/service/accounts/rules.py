@@ -293,9 +293,9 @@ class Rule:
         used = self.restricted_amounts(selection)
         return list(dict.fromkeys(f"{named.unit} = {literal(selection.currency)}" for named in used))
 
-    def number_of(self, named: NamedField) -> str:
-        """The XPath that reads a named field as a number."""
-        return _as_number(self.notation, named.nodes)
+    def number_of(self, named: NamedField | None) -> str:
+        """The XPath 3.1 that reads a named field as a number, or without a field the context node."""
+        return _as_number(self.notation, "." if named is None else named.nodes)
 
     def _expression(self) -> str:
         own, window = self.documents, f"{self.window} {self.unit}"

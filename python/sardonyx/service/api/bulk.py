@@ -29,6 +29,7 @@ from sardonyx.service.problems import Problem, documented
 from sardonyx.service.settings import RequestLimits
 from sardonyx.store import Delivery
 from sardonyx.store.records import StoredSubscription
+from sardonyx.store.service.delivery import readers
 from sardonyx.subscriptions.columnar import read_arrow_stream
 from sardonyx.subscriptions.kinds import SERVICE_FIELDS
 from sardonyx.subscriptions.options import TOO_LARGE, FileLimits, Limit, ReadOptions
@@ -135,9 +136,10 @@ def router() -> APIRouter:
     ) -> Any:
         """Export subscriptions as JSON lines, the oldest first; `POST /v1/subscriptions` imports them again.
 
+        An alert with links for its reader has the field `reader_links`, which only an import and the console can set.
         It is not a snapshot: a concurrent change may or may not be included.
         """
-        return _lines(b"".join(map(_line, part)) for part, _ in account.subscription_parts(stream=stream, limit=None))
+        return _lines(_exported(account, part) for part, _ in account.subscription_parts(stream=stream, limit=None))
 
     @routes.post(
         "/endpoints",
@@ -242,8 +244,14 @@ def _shown(warnings: tuple[str, ...]) -> tuple[str, ...]:
     return (*warnings[: _SHOWN - 11], f"{len(warnings) - _SHOWN + 1:,} more warnings", *warnings[-10:])
 
 
-def _line(stored: StoredSubscription) -> bytes:
+def _exported(account: Account, part: list[StoredSubscription]) -> bytes:
+    linked = readers.with_links(account.store, (stored.number for stored in part if stored.endpoint is not None))
+    return b"".join(_line(stored, has_links=stored.number in linked) for stored in part)
+
+
+def _line(stored: StoredSubscription, *, has_links: bool) -> bytes:
     row = {name: getattr(stored.subscription, name) for name in FIELDS}
-    row |= {name: getattr(stored, name) for name in SERVICE_FIELDS}
+    row |= {name: getattr(stored, name) for name in SERVICE_FIELDS if name != "reader_links"}
+    row |= {"reader_links": True} if has_links else {}
     row["area"] = stored.area and json.loads(stored.area)
     return json.dumps(row, ensure_ascii=False, separators=(",", ":")).encode(errors="backslashreplace") + b"\n"

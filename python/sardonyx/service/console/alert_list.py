@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import shlex
+from datetime import datetime
 from functools import partial
 from typing import Annotated, Any, NamedTuple
 from urllib.parse import quote
@@ -72,8 +73,15 @@ def rows_of(account: Account, found: list[StoredSubscription], axis: TimeAxis, l
         )
         if state.tone != "bad" and (difference := mismatch(account, known)):
             state = State("warn", "differs from its first alert", difference)
+        elif state.tone == "good" and _has_skipped(account, name, max(since, known.changed_at)):
+            state = State("warn", "documents left out", "It could not read some documents. Health names them.")
         rows.append(Row(known, state, matches, histories[name], endpoint))
     return rows
+
+
+def _has_skipped(account: Account, name: str, since: datetime) -> bool:
+    conditions = account.stages.publishing.conditions.of(account.scope.stored(name), "").items()
+    return any(key.kind == "subscription-incomplete" and last.until and last.until > since for key, last in conditions)
 
 
 def _sentence_of(account: Account, known: StoredSubscription) -> str | None:

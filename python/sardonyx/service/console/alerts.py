@@ -24,6 +24,7 @@ from sardonyx.service.accounts.alerts import Alert, Target, alert_of
 from sardonyx.service.accounts.backtesting import alone, cautions
 from sardonyx.service.accounts.names import is_named_after, name_of_words
 from sardonyx.service.accounts.plain_words import is_always_true, words_of
+from sardonyx.service.accounts.rule_coverage import Gap, gaps_of
 from sardonyx.service.accounts.rule_queries import rule_of
 from sardonyx.service.accounts.rule_safeguards import follow, second_of
 from sardonyx.service.accounts.rule_widening import widened
@@ -33,7 +34,6 @@ from sardonyx.service.console.hints import ignored_area, remarks, why_none
 from sardonyx.service.console.joins import loss_by
 from sardonyx.service.console.previews import Preview, previews
 from sardonyx.service.console.rendering import Pages, place, route_class
-from sardonyx.service.console.rule_coverage import Gap, gaps_of
 from sardonyx.service.console.rule_form import CHOICES, IncompleteError, RuleForm
 from sardonyx.service.console.rule_inputs import KINDS, RuleFields
 from sardonyx.service.console.summary import streams

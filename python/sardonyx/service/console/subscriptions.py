@@ -16,6 +16,7 @@ from sardonyx.service.accounts.account import Account
 from sardonyx.service.accounts.alerts import alert_of
 from sardonyx.service.accounts.backtesting import alone, cautions
 from sardonyx.service.accounts.matches import match_page
+from sardonyx.service.accounts.rule_coverage import coverage_of
 from sardonyx.service.accounts.rule_queries import rule_of
 from sardonyx.service.accounts.rule_safeguards import first_of, second_of, with_second
 from sardonyx.service.accounts.standings import standings_of
@@ -26,7 +27,6 @@ from sardonyx.service.console.charts import RangeName, axis_of
 from sardonyx.service.console.drawing import drawn
 from sardonyx.service.console.hints import ignored_area, offer_of, why_none
 from sardonyx.service.console.rendering import Pages, place, route_class
-from sardonyx.service.console.rule_coverage import coverage_of
 from sardonyx.service.joins.details.describer import duration
 from sardonyx.service.notices.notices import TIE, has_tie
 from sardonyx.service.service import Service

@@ -63,6 +63,11 @@ KINDS: Mapping[str, Kind] = {
     "stream-quiet": Kind("stream", "{} has stopped", "{} gets documents again"),
     "streams-unwatched": Kind("", "Some streams could stop unnoticed", "All streams are watched again"),
     "subscription-stopped": Kind("subscription", "{} was stopped by its reader", "{} is no longer stopped"),
+    "subscription-incomplete": Kind(
+        "subscription", "{} cannot read some documents", "{} has left out no more documents"
+    ),
+    "subscription-outdated": Kind("subscription", "{} differs from its first alert", "{} fits its first alert again"),
+    "rules-unchecked": Kind("", "Rules could leave out documents unnoticed", "All rules are checked again"),
     "subscription-repeat": Kind("subscription", "{} cannot recognise repeats", "{} recognises repeats again", _WEEK),
     "subscription-warning": Kind("subscription", "{} has a warning", "{} no longer has a warning", _WEEK),
     "endpoint-unreachable": Kind("endpoint", "{} gets no notifications", "{} no longer fails"),

@@ -11,7 +11,7 @@ from xml.sax.saxutils import escape, quoteattr
 
 from sardonyx.joins.output import DATE_AS_NUMBER, HOT_KEY, UNCERTAIN_RESULT, UNREADABLE_VALUE, JoinWarning
 from sardonyx.model import Document, notification_id
-from sardonyx.publishing.conditions import CONDITION_ID
+from sardonyx.publishing.conditions import CONDITION_ID, READER_NOTICE_ID
 from sardonyx.publishing.intake.reader import REPAIRED
 from sardonyx.publishing.subscriptions import LiveSubscriptions
 from sardonyx.service.clock import Clock
@@ -141,6 +141,16 @@ class Notices:
         await self._publish_once(
             owner, {"kind": "subscription-silent", "subscription": name}, since, text, [silence.subscription_id]
         )
+
+    async def about_skipped(
+        self, subscription_id: str, since: datetime, lines: Sequence[str], timestamp: datetime | None
+    ) -> None:
+        """Notify a rule, and no other subscription, of the documents that it cannot read."""
+        owner = self._tenants.owner_of(subscription_id)
+        about = {"kind": "subscription-skipped", "subscription": owner.scope.shown(subscription_id)}
+        text = "\n".join(["This alert may have missed something.", *lines, "Please check these documents by hand."])
+        name = READER_NOTICE_ID + notification_id(subscription_id, f"{since.isoformat()} {text}")
+        await self._publish_once(owner, about, since, text, [subscription_id], timestamp, name)
 
     async def about_join(self, warning: JoinWarning, timestamp: datetime | None) -> None:
         """Report a warning about a join to its owner. The notice is not delivered as a notification of that join."""

@@ -55,6 +55,8 @@ CONDITION_REMEDIES = {
     "source-stuck": "Check its server. If the source stays stuck, restart the service.",
     "source-loss": "Look for missing documents, and ask the sender to publish them again.",
     "source-repeat": "Readers may have got a match twice. Nothing needs to be repaired.",
+    "subscription-incomplete": "Check the documents by hand. For an optional field, add the condition “has a value”.",
+    "rules-unchecked": "Open the pages of important rules, which show the recent documents that they have left out.",
     "subscription-repeat": "Change the key by which the alert recognises repeats.",
     "subscription-warning": "Try the alert on this document, and change the alert if its answer is wrong.",
     "endpoint-repeat": "If this happens often, check why the receiver responds slowly.",

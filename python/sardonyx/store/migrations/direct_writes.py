@@ -5,7 +5,12 @@ for itself: they raise the store's version, stamp the rows with it, and fill `un
 Before that they write the queued notifications, which belong to the endpoints that subscriptions had until now.
 """
 
+from collections.abc import Callable
+from functools import partial
+
 from alembic import op
+
+from sardonyx.store.stopped_matches import removal_statements
 
 _FIELDS = ("subscription_id", "query", "language", "namespaces", "ignore_namespaces", "stream", "notify_empty")
 _WATCHED = (*_FIELDS, "number", "delay_seconds", "endpoint", "area", "expect_every_seconds")
@@ -19,10 +24,11 @@ _WRITE_BATCHES = """
     FROM {} ORDER BY b.number, named.key;"""
 
 
-def create_triggers(options: tuple[str, ...] = ()) -> None:
+def create_triggers(options: tuple[str, ...] = (), *, has_stops: bool = False) -> None:
     """`options` are the columns that `subscription` and `former_subscription` have got since the revision 0010."""
     statements = _sqlite if op.get_bind().dialect.name == "sqlite" else _postgresql
-    for statement in statements((*_WATCHED, *options), ", ".join((*_KEPT, *options))):
+    retired = partial(_retired, ", ".join((*_KEPT, *options)), has_stops=has_stops)
+    for statement in statements((*_WATCHED, *options), retired):
         op.execute(statement)
 
 
@@ -41,16 +47,19 @@ def _row(name: str, columns: tuple[str, ...]) -> str:
     return f"({', '.join(f'{name}.{each}' for each in columns)})"
 
 
-def _retired(kept: str, rows: str, is_removed: str = "true") -> str:
+def _retired(kept: str, rows: str, is_removed: str = "true", *, has_stops: bool) -> str:
     """The statements for rows of `subscription` that are about to be replaced or removed."""
+    for_stops = removal_statements(f"SELECT number FROM {rows} AS s WHERE {is_removed}") if has_stops else []
     return f"""
         INSERT INTO former_subscription ({kept}, until_version) SELECT {kept}, {_VERSION} FROM {rows} AS s
         WHERE delay_seconds IS NOT NULL AND suspended_at IS NULL AND is_isolated IS NULL;
         INSERT INTO unregistered (version, subscription, subscription_id)
-        SELECT {_VERSION}, number, subscription_id FROM {rows} AS s WHERE {is_removed};"""
+        SELECT {_VERSION}, number, subscription_id FROM {rows} AS s WHERE {is_removed};""" + "".join(
+        f"\n{statement};" for statement in for_stops
+    )
 
 
-def _sqlite(watched: tuple[str, ...], kept: str) -> list[str]:
+def _sqlite(watched: tuple[str, ...], retired: Callable[..., str]) -> list[str]:
     """SQLite has only row triggers, and they cannot see temporary tables, so registration sets `is_registering`."""
     is_direct = "(SELECT is_registering FROM store) IS NULL"
     old = "(SELECT * FROM subscription WHERE number = OLD.number)"
@@ -64,7 +73,7 @@ def _sqlite(watched: tuple[str, ...], kept: str) -> list[str]:
     return [
         f"""CREATE TRIGGER sardonyx_subscription_replacing BEFORE INSERT ON subscription
         WHEN {is_direct} AND EXISTS (SELECT 1 FROM subscription WHERE {is_namesake}) BEGIN
-            {_RAISE_VERSION} {flush} {_retired(kept, f"(SELECT * FROM subscription WHERE {is_namesake})")}
+            {_RAISE_VERSION} {flush} {retired(f"(SELECT * FROM subscription WHERE {is_namesake})")}
             UPDATE subscription SET version = {_VERSION} WHERE {is_namesake};
         END""",
         f"""CREATE TRIGGER sardonyx_subscription_inserted AFTER INSERT ON subscription WHEN {is_direct} BEGIN
@@ -73,7 +82,7 @@ def _sqlite(watched: tuple[str, ...], kept: str) -> list[str]:
         END""",
         f"""CREATE TRIGGER sardonyx_subscription_updating BEFORE UPDATE OF {", ".join(watched)} ON subscription
         WHEN {is_direct} AND {differs} BEGIN
-            {_RAISE_VERSION} {flush} {_retired(kept, old, is_renamed)}
+            {_RAISE_VERSION} {flush} {retired(old, is_renamed)}
         END""",
         f"""CREATE TRIGGER sardonyx_subscription_updated AFTER UPDATE OF {", ".join(watched)} ON subscription
         WHEN {is_direct} AND {differs} BEGIN
@@ -82,12 +91,12 @@ def _sqlite(watched: tuple[str, ...], kept: str) -> list[str]:
             WHERE number = NEW.number;
         END""",
         f"""CREATE TRIGGER sardonyx_subscription_deleting BEFORE DELETE ON subscription WHEN {is_direct} BEGIN
-            {_RAISE_VERSION} {flush} {_retired(kept, old)}
+            {_RAISE_VERSION} {flush} {retired(old)}
         END""",
     ]
 
 
-def _postgresql(watched: tuple[str, ...], kept: str) -> list[str]:
+def _postgresql(watched: tuple[str, ...], retired: Callable[..., str]) -> list[str]:
     """Registration is told by its temporary table, which earlier releases have too."""
     is_direct = "pg_catalog.to_regclass('pg_temp.sardonyx_incoming') IS NULL"
     events = f"INSERT OR DELETE OR UPDATE OF {', '.join(watched)}"
@@ -109,13 +118,13 @@ def _postgresql(watched: tuple[str, ...], kept: str) -> list[str]:
                     WITH b AS (DELETE FROM notification_batch WHERE number = head RETURNING *)
                     {_WRITE_BATCHES.format(f"b, {names}")}
                 END LOOP;
-                IF TG_OP = 'TRUNCATE' THEN {_retired(kept, "subscription")}
+                IF TG_OP = 'TRUNCATE' THEN {retired("subscription")}
                 END IF;
                 RETURN NULL;
             END IF;
             IF TG_OP = 'UPDATE' AND {_row("OLD", watched)} IS NOT DISTINCT FROM {_row("NEW", watched)} THEN
                 RETURN NEW;
-            ELSIF TG_OP <> 'INSERT' THEN {_retired(kept, "(SELECT OLD.*)", is_renamed)}
+            ELSIF TG_OP <> 'INSERT' THEN {retired("(SELECT OLD.*)", is_renamed)}
             END IF;
             IF TG_OP = 'DELETE' THEN
                 RETURN OLD;

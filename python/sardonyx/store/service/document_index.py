@@ -14,8 +14,7 @@ import sqlalchemy as sa
 
 from sardonyx.store import Store, tables
 from sardonyx.store.db import engines
-from sardonyx.store.horizon import Horizon
-from sardonyx.store.reading.history import last_document
+from sardonyx.store.service.following import DocumentFollower
 
 __all__ = ["IndexWriter", "Keys", "ReadKeys", "indexed_up_to"]
 
@@ -26,27 +25,7 @@ ReadKeys = Callable[[str, Mapping[int, bytes]], Mapping[int, Keys]]
 _Spans = dict[tuple[bool, int], tuple[int, int]]
 """The first and the last number, by whether a day is stated and by the day."""
 
-_BATCH_ROWS, _BATCH_BYTES = 1000, 8 * 2**20
-_document = tables.document.c
-
-# Making these statements for each batch would cost more than running them.
 _CURSOR = sa.select(tables.indexed.c.last_document).filter_by(profiles=sa.bindparam("profiles"))
-_waiting = (
-    sa.select(_document.number, _document.received_at, sa.func.length(_document.payload).label("size"))
-    .where(_document.number > sa.bindparam("after"), _document.number <= sa.bindparam("up_to"))
-    .order_by(_document.number)
-    .limit(sa.bindparam("rows", type_=sa.Integer))
-    .subquery()
-    .c
-)
-_ARRIVALS = sa.select(
-    _waiting.received_at,
-    sa.func.min(_waiting.number).label("first"),
-    sa.func.max(_waiting.number).label("last"),
-    sa.func.count().label("documents"),
-    sa.func.sum(_waiting.size).label("size"),
-).group_by(_waiting.received_at)
-"""The next documents, with one row for all documents that arrived together."""
 _PAYLOADS = {
     # SQLite keeps a payload as text if a program inserts it so.
     "sqlite": "SELECT number, stream, CAST(payload AS BLOB) FROM document WHERE number > ? AND number <= ?",
@@ -58,11 +37,6 @@ _EXTEND_SPANS = """
 INSERT INTO sardonyx_document_day (is_stated, day, first_document, last_document) VALUES {}
 ON CONFLICT (is_stated, day) DO UPDATE SET last_document = excluded.last_document
 """
-
-
-class _QuietHorizon(Horizon):
-    def warn(self) -> None:
-        """An open transaction holds back only the index, and searches read past the index's end."""
 
 
 def indexed_up_to(store: Store, profiles: str) -> int:
@@ -77,29 +51,22 @@ class IndexWriter:
     def __init__(self, store: Store, profiles: str, read_keys: ReadKeys) -> None:
         """`profiles` is a fingerprint of `read_keys`. When it changes, all documents are indexed again."""
         self._store, self._profiles, self._read_keys = store, profiles, read_keys
-        self._horizon: Horizon | None = None
-        self._settled = 0
-        """On PostgreSQL, the number up to which no document can commit any more."""
+        self._follower = DocumentFollower(store)
 
     def extend(self) -> bool:
         """Index the next documents in one transaction. Returns whether more may be waiting."""
         try:
             return self._extend()
         except BaseException:
-            self._horizon, self._settled = None, 0  # after a failover, the server may issue numbers again
+            self._follower = DocumentFollower(self._store)
             raise
 
     def _extend(self) -> bool:
         cursor = indexed_up_to(self._store, self._profiles)
-        up_to = self._last_settled(cursor)
-        if up_to <= cursor:
+        if not (arrivals := self._follower.next_arrivals(cursor)):
             return False
+        last = max(arrival.last for arrival in arrivals)
         with self._store.reading() as connection:
-            arrivals = _next_arrivals(connection, cursor, up_to)
-            if not arrivals:
-                self._settled = 0
-                return False
-            last = max(arrival.last for arrival in arrivals)
             rows = engines.fetch_binary(connection, _PAYLOADS[connection.dialect.name], cursor, last)
         payloads, keys = defaultdict[str, dict[int, bytes]](dict), dict[int, Keys]()
         for number, stream, payload in rows:
@@ -116,30 +83,7 @@ class IndexWriter:
             values = ", ".join(str((*day, *span)) for day, span in spans.items())
             engines.execute(connection, _EXTEND_SPANS.format(values))
             engines.execute(connection, f"UPDATE sardonyx_indexed SET last_document = {last}")
-        return bool(last < up_to)
-
-    def _last_settled(self, cursor: int) -> int:
-        """A number up to which the documents can be read without skipping one that commits later."""
-        if self._store.engine.dialect.name == "sqlite":
-            return last_document(self._store)
-        # While other processes write without a pause, each new horizon has to wait for their transactions.
-        if cursor >= self._settled:
-            if self._horizon is None or not self._horizon.is_waiting:
-                self._horizon = _QuietHorizon(self._store.namespace, cursor, "document")
-            with engines.autocommit(self._store.engine) as execute:
-                self._settled = self._horizon.advance(execute)
-        return self._settled
-
-
-def _next_arrivals(connection: sa.Connection, after: int, up_to: int) -> Sequence[Any]:
-    """Rows of `_ARRIVALS` for as many documents as fit into a batch, but at least for one."""
-    limit = _BATCH_ROWS
-    while True:
-        arrivals = connection.execute(_ARRIVALS, {"after": after, "up_to": up_to, "rows": limit}).all()
-        size = sum(arrival.size for arrival in arrivals)
-        if size <= _BATCH_BYTES or limit == 1:
-            return arrivals
-        limit = max(1, min(limit // 2, sum(arrival.documents for arrival in arrivals) * _BATCH_BYTES // size))
+        return self._follower.has_more(last)
 
 
 def _spans_of(arrivals: Sequence[Any], keys: Mapping[int, Keys]) -> _Spans:

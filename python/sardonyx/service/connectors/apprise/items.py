@@ -23,6 +23,10 @@ __all__ = ["item_of", "outside_link", "with_reader_links"]
 
 _HASH = re.compile(r"\A[0-9a-f]{32}\Z|[#~][0-9a-f]{16,32}\Z")
 """What the service makes of a document's content, if it has no id of its own or that id is taken."""
+_READER_TITLES = {
+    "subscription-silent": "Nothing has matched “{}”",
+    "subscription-skipped": "“{}” cannot read some documents",
+}
 _IDENTIFIER = re.compile(r"^(?:id|identifier|key|number): (.{1,60})$", re.IGNORECASE | re.MULTILINE)
 
 
@@ -95,9 +99,9 @@ def _notice(context: TransportContext, tenant: str | None, document_id: str, pay
     if title := notice.get("title"):  # the console lists the kinds with a title
         text, link = text.removeprefix(f"{title}.\n"), f"{context.base_url}/notices"
         return Item(f"Sardonyx: {title}", text, link, document_id=document_id, link_label="Open the console")
-    if kind == "subscription-silent" and (name := notice.get("subscription")):
+    if kind in _READER_TITLES and (name := notice.get("subscription")):
         name = context.name_of(tenant, name) or name
-        return Item(f"Sardonyx: Nothing has matched “{name}”", text, "", name, document_id)
+        return Item(f"Sardonyx: {_READER_TITLES[kind].format(name)}", text, "", name, document_id)
     return Item(f"Sardonyx: {kind.replace('-', ' ')}", text, document_id=document_id)
 
 

@@ -26,18 +26,17 @@ READER = sa.case(
 """An endpoint's reader: a mail address in any case and on any channel, or else a channel with its recipient."""
 
 _DELIVERED = tables.subscription.join(tables.endpoint, _endpoint.endpoint_id == _subscription.endpoint)
-_IS_OWN_STOP = (_stop.subscription == _subscription.number) & (_stop.reader == READER)
+_IS_OF_SUBSCRIPTION = sa.and_(
+    _stop.subscription == _subscription.number, _stop.subscription_id == _subscription.subscription_id
+)
+_IS_OWN_STOP = _IS_OF_SUBSCRIPTION & (_stop.reader == READER)
 _STOPS = sa.select(
     _subscription.subscription_id, _endpoint.endpoint_id, _endpoint.recipient, _stop.stopped_at
 ).select_from(_DELIVERED.join(tables.stop, _IS_OWN_STOP))
-_IS_ID_REUSED = (
-    sa.exists()
-    .where(_subscription.subscription_id == _stop.subscription_id, _subscription.number != _stop.subscription)
-    .correlate(tables.stop)
-)
+_IS_REGISTERED = sa.exists().where(_IS_OF_SUBSCRIPTION).correlate(tables.stop)
 _IS_STOPPED_MATCH = sa.and_(
     _notification.subscription_id == _stop.subscription_id,
-    ~_IS_ID_REUSED | (_notification.number <= _stop.removed_after),
+    _IS_REGISTERED | (_notification.number <= _stop.removed_after),
 )
 
 
@@ -62,12 +61,11 @@ class Readership(NamedTuple):
     stopped_at: datetime | None
 
 
-def set_links(connection: sa.Connection, subscription_id: str, *, has_links: bool) -> None:
-    """Turn the reader links of one subscription on or off."""
-    number = sa.select(_subscription.number).filter_by(subscription_id=subscription_id)
-    connection.execute(sa.delete(tables.linked_subscription).where(_linked.subscription.in_(number)))
-    if has_links:
-        connection.execute(sa.insert(tables.linked_subscription).from_select(["subscription"], number))
+def with_links(store: Store, numbers: Iterable[int]) -> set[int]:
+    """The numbers, among the given numbers, of the subscriptions that have reader links of their own."""
+    asked = sa.select(_linked.subscription).where(_linked.subscription.in_(sa.bindparam("keys", expanding=True)))
+    with store.reading() as connection:
+        return {row[0] for row in select_among(connection, asked, set(numbers))}
 
 
 def link_status(store: Store, subscription_id: str) -> tuple[int | None, bool]:
@@ -175,27 +173,13 @@ def endpoints_to_withhold_from(store: Store) -> list[str]:
         return list(connection.scalars(asked.distinct()))
 
 
-def note_removal(store: Store, subscription_id: str) -> None:
-    """Keep the waiting matches of a removed subscription stopped, even if a new subscription takes its id."""
-    is_own = sa.and_(_stop.subscription_id == subscription_id, _stop.removed_after.is_(None), ~_IS_ID_REUSED)
-    with store.reading() as connection:
-        if not (addresses := connection.scalars(sa.select(_stop.reader).where(is_own)).all()):
-            return
-    endpoint_ids = sa.select(_endpoint.endpoint_id).where(READER.in_(addresses))
-    end = sa.select(sa.func.coalesce(sa.func.max(_notification.number), 0)).scalar_subquery()
-    with store.writing() as connection:
-        for table in (tables.former_subscription, tables.held_notification):  # delayed matches have no number yet
-            is_stopped = (table.c.subscription_id == subscription_id) & table.c.endpoint.in_(endpoint_ids)
-            connection.execute(sa.update(table).where(is_stopped).values(endpoint=None))
-        connection.execute(sa.update(tables.stop).where(is_own).values(removed_after=end))
-
-
 def forget_removed(store: Store) -> None:
     """Delete the rows of removed subscriptions, once none of their notifications can still be delivered."""
-    logs = (tables.notification, tables.held_notification, tables.former_subscription)
-    has_matches = sa.or_(*(sa.exists().where(table.c.subscription_id == _stop.subscription_id) for table in logs))
-    for table, is_unused in ((tables.linked_subscription, sa.true()), (tables.stop, _IS_ID_REUSED | ~has_matches)):
-        is_obsolete = sa.and_(~sa.exists().where(_subscription.number == table.c.subscription), is_unused)
+    has_matches = sa.exists().where(_IS_STOPPED_MATCH, _notification.endpoint.is_not(None)).correlate(tables.stop)
+    for table, is_obsolete in (
+        (tables.linked_subscription, ~sa.exists().where(_subscription.number == _linked.subscription)),
+        (tables.stop, ~_IS_REGISTERED & ~has_matches),
+    ):
         with store.reading() as connection:
             if connection.execute(sa.select(table).where(is_obsolete).limit(1)).first() is None:
                 continue

@@ -1,0 +1,85 @@
+"""`DocumentFollower`: reads the stored documents in the order of their numbers, for a background job with a cursor."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Any
+
+import sqlalchemy as sa
+
+from sardonyx.store import Store, tables
+from sardonyx.store.db import engines
+from sardonyx.store.horizon import Horizon
+from sardonyx.store.reading.history import last_document
+
+__all__ = ["DocumentFollower"]
+
+_BATCH_ROWS, _BATCH_BYTES = 1000, 8 * 2**20
+_document = tables.document.c
+_waiting = (
+    sa.select(_document.number, _document.received_at, sa.func.length(_document.payload).label("size"))
+    .where(_document.number > sa.bindparam("after"), _document.number <= sa.bindparam("up_to"))
+    .order_by(_document.number)
+    .limit(sa.bindparam("rows", type_=sa.Integer))
+    .subquery()
+    .c
+)
+_ARRIVALS = sa.select(
+    _waiting.received_at,
+    sa.func.min(_waiting.number).label("first"),
+    sa.func.max(_waiting.number).label("last"),
+    sa.func.count().label("documents"),
+    sa.func.sum(_waiting.size).label("size"),
+).group_by(_waiting.received_at)
+"""The next documents, with one row for all documents that arrived together."""
+
+
+class _QuietHorizon(Horizon):
+    def warn(self) -> None:
+        """An open transaction only delays the job, and delivery warns of it if it matters."""
+
+
+class DocumentFollower:
+    """For one thread at a time. Make a new one after an error, since after a failover numbers may be issued again."""
+
+    def __init__(self, store: Store) -> None:
+        self._store = store
+        self._horizon: Horizon | None = None
+        self._settled = 0
+        """The number up to which no document can commit any more."""
+
+    def next_arrivals(self, cursor: int) -> Sequence[Any]:
+        """The next batch after a number, as rows of `received_at`, `first`, `last`, `documents` and `size`."""
+        self._settle(cursor)
+        if self._settled <= cursor:
+            return []
+        with self._store.reading() as connection:
+            arrivals = _next_arrivals(connection, cursor, self._settled)
+        if not arrivals:
+            self._settled = 0
+        return arrivals
+
+    def has_more(self, cursor: int) -> bool:
+        """Whether `next_arrivals` has seen documents after a number."""
+        return cursor < self._settled
+
+    def _settle(self, cursor: int) -> None:
+        if self._store.engine.dialect.name == "sqlite":
+            self._settled = last_document(self._store)
+        # While other processes write without a pause, each new horizon has to wait for their transactions.
+        elif cursor >= self._settled:
+            if self._horizon is None or not self._horizon.is_waiting:
+                self._horizon = _QuietHorizon(self._store.namespace, cursor, "document")
+            with engines.autocommit(self._store.engine) as execute:
+                self._settled = self._horizon.advance(execute)
+
+
+def _next_arrivals(connection: sa.Connection, after: int, up_to: int) -> Sequence[Any]:
+    """Rows of `_ARRIVALS` for as many documents as fit into a batch, but at least for one."""
+    limit = _BATCH_ROWS
+    while True:
+        arrivals = connection.execute(_ARRIVALS, {"after": after, "up_to": up_to, "rows": limit}).all()
+        size = sum(arrival.size for arrival in arrivals)
+        if size <= _BATCH_BYTES or limit == 1:
+            return arrivals
+        limit = max(1, min(limit // 2, sum(arrival.documents for arrival in arrivals) * _BATCH_BYTES // size))
