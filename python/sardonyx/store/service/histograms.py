@@ -23,6 +23,8 @@ _STREAM = sa.func.coalesce(_document.stream, "")
 _IS_NO_NOTICE = (_STREAM != NOTICES) & _STREAM.not_like(TENANT_NOTICES)
 _EARLIER = -1
 """The bucket of the rows before the first start."""
+_STATES = 3
+_IGNORED, _PLAIN, _MARKED = range(_STATES)
 
 
 class Histogram(NamedTuple):
@@ -75,22 +77,38 @@ def _rows(
     is_counted: sa.ColumnElement[bool],
     is_marked: sa.ColumnElement[bool],
 ) -> sa.Select[*tuple[Any, ...]]:
+    """One integer for each row, which is cheaper to group than three columns: its bucket and its state."""
+    state = sa.case((~is_counted, _constant(_IGNORED)), (is_marked, _constant(_MARKED)), else_=_constant(_PLAIN))
+    return sa.select((_bucket(moment, starts, _EARLIER, len(starts) - 1) * _constant(_STATES) + state).label("code"))
+
+
+def _constant(number: int) -> sa.ColumnElement[int]:
+    return sa.literal_column(str(number), sa.Integer)
+
+
+def _bucket(
+    moment: sa.ColumnElement[datetime], starts: Sequence[datetime], first: int, last: int
+) -> sa.ColumnElement[int]:
+    """A binary search among the buckets from `first` to `last`."""
+    if first == last:
+        return _constant(first)
+    middle = (first + last + 1) // 2
     # SQLite compares text, in which a whole second is less than the same moment with a fraction.
-    ends = [(moment <= start - timedelta(microseconds=1), bucket) for bucket, start in enumerate(starts, _EARLIER)]
-    bucket = sa.case(*ends, else_=len(starts) - 1)
-    return sa.select(bucket.label("bucket"), is_counted.label("is_counted"), is_marked.label("is_marked"))
+    is_before = moment <= starts[middle] - timedelta(microseconds=1)
+    return sa.case((is_before, _bucket(moment, starts, first, middle - 1)), else_=_bucket(moment, starts, middle, last))
 
 
 def _grouped(rows: sa.Select[*tuple[Any, ...]]) -> sa.Select[*tuple[Any, ...]]:
-    columns = rows.subquery().c
-    return sa.select(*columns, sa.func.count()).group_by(*columns)
+    code = rows.subquery().c.code
+    return sa.select(code, sa.func.count()).group_by(code)
 
 
 def _histogram(groups: Sequence[Any], size: int, limit: int) -> Histogram:
     counts, marked = [0] * size, [0] * size
-    for bucket, is_counted, is_marked, count in groups:
-        if bucket != _EARLIER and is_counted:
+    for code, count in groups:
+        bucket, state = divmod(code, _STATES)
+        if bucket != _EARLIER and state != _IGNORED:
             counts[bucket] += count
-            marked[bucket] += count if is_marked else 0
-    is_cut = sum(count for *_, count in groups) > limit
-    return Histogram(counts, marked, min(bucket for bucket, *_ in groups) + 1 if is_cut else 0)
+            marked[bucket] += count if state == _MARKED else 0
+    is_cut = sum(count for _, count in groups) > limit
+    return Histogram(counts, marked, min(code for code, _ in groups) // _STATES + 1 if is_cut else 0)
