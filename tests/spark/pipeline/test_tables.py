@@ -194,6 +194,15 @@ def test_a_stream_repeats_a_batch_in_place_and_its_lines_gain_a_member(spark, tm
         run({"price": LINE["price"]}, subscriptions=str(tmp_path / "s.txt"))
 
 
+def test_a_stream_writes_each_table_before_its_parent(spark, tmp_path, monkeypatch):
+    order = []
+    monkeypatch.setattr(tables.TableLoader, "_append", lambda _self, _batch_id, name, _rows: order.append(name))
+    drop(tmp_path / "source", "a", invoice(1))
+    places = {name: str(tmp_path / name) for name in ("source", "sink", "checkpoint")}
+    run_pipeline(PipelineSettings(fields=FIELDS, linked=True, **places), spark=spark)
+    assert order == ["dead_letters", "tag", "line", "documents"]
+
+
 @pytest.mark.parametrize("is_released", [False, True])
 @pytest.mark.parametrize("is_kafka", [False, True])
 def test_a_changed_path_needs_confirming_unless_a_release_began_the_sink(

@@ -123,7 +123,8 @@ class TableLoader:
                 tables, task_counts = json.loads(row.content)
                 filled.update(tables)
                 counts.update(task_counts)
-            for name, columns in self._types.items():
+            # Children are stored before their parents, so that a crash leaves no invoice without its lines or errors.
+            for name, columns in self._types.items() if self._directory is None else reversed(self._types.items()):
                 # The first batch of a run creates the tables, and only that batch can replace an earlier attempt.
                 if name in filled or not self._has_written:
                     messages = packed.where(sf.col("name") == name)
