@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import dataclasses
 import json
+import re
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager, suppress
 from functools import partial
@@ -24,6 +25,11 @@ from sardonyx.system.locations import is_remote, local_path
 
 if TYPE_CHECKING:
     from sardonyx.spark import BatchReport, PipelineSettings
+
+_SPARK_DETAILS = re.compile(r"\n(?:\nJVM stacktrace|=== Streaming Query ===|Driver stacktrace:)")
+_PYTHON_FRAMES = re.compile(r"Traceback \(most recent call last\):\n(?: .*\n)+")
+_JAVA_FRAME = re.compile(r"\n\t+(?:at |\.\.\. ).*")
+_SQL_STATES = re.compile(r"(?: SQLSTATE: \w{5})+$")
 
 
 def load_spark() -> Any:
@@ -59,7 +65,13 @@ def spark_failures() -> Iterator[None]:
         # What Spark has no error of its own for comes with the call that failed, and then the reason.
         reason = getattr(error, "java_exception", None)
         text = str(error if reason is None else reason.getMessage())
-        raise click.ClickException(text.partition("\n\nJVM stacktrace")[0].strip()) from error
+        raise click.ClickException(_cause(text)) from error
+
+
+def _cause(message: str) -> str:
+    """Spark's message without query plan and stack frames. Of nested Python errors, only the innermost is kept."""
+    innermost = _PYTHON_FRAMES.split(_SPARK_DETAILS.split(message)[0])[-1]
+    return _SQL_STATES.sub("", _JAVA_FRAME.sub("", innermost)).strip()
 
 
 def _options(whose: str) -> Callable[[Callable[..., Any]], Callable[..., Any]]:
