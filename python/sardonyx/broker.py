@@ -421,7 +421,7 @@ class Broker(OldBroker):
         `read_documents` has yielded among the documents. `streams` has the stream of each document, if the documents do
         not name it themselves. `arrival` is their `Document.arrival`, if they have none: one for all or one for each;
         by default the clock is read once. Each document gets `cost_limit` and `output_bytes` divided by `shares`.
-        `fields` is a `Fields`, or its mapping: these typed columns are read in the same parse, into the report's
+        `fields` is a `Fields`, its mapping or its file: typed columns that the same parse reads into the report's
         `fields`. Raises `SettingsError` for a wrong field, and warns of a field that is in none of the documents.
 
         >>> broker = Broker()

@@ -379,7 +379,15 @@ def test_a_wrong_field_is_named_at_once(given: Any, reason: str) -> None:
         Broker().match_batch([], fields={"fine": "/a", "total": given})
 
 
-@pytest.mark.parametrize("fields", [{"": "/a"}, {1: "/a"}, {"a": "/a", "A": "/b"}, ["/a"], "/a"])
+def test_a_string_names_a_file_of_fields(tmp_path) -> None:
+    path = tmp_path / "fields.yaml"
+    with pytest.raises(SettingsError, match=r"fields\.yaml cannot be read"):
+        Broker().match_batch(["<a>1</a>"], fields=str(path))
+    path.write_text("fields: {a: /a}")
+    assert Broker().match_batch(["<a>1</a>"], fields=str(path)).fields.to_pylist() == [{"a": "1"}]
+
+
+@pytest.mark.parametrize("fields", [{"": "/a"}, {1: "/a"}, {"a": "/a", "A": "/b"}, ["/a"]])
 def test_wrong_names(fields: Any) -> None:
     with pytest.raises(SettingsError, match=r"^field"):
         Broker().match_batch([], fields=fields)

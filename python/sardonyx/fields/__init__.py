@@ -145,7 +145,7 @@ class Fields:
         return f"Fields({self._arguments[0]!r})"
 
 
-GivenFields: TypeAlias = Fields | Mapping[str, FieldSpec] | None
+GivenFields: TypeAlias = Fields | Mapping[str, FieldSpec] | str | os.PathLike[str] | None
 """What a parameter `fields` takes."""
 
 
@@ -153,4 +153,6 @@ def given_fields(fields: GivenFields) -> Fields | None:
     """The fields of a parameter, or None if there are none; raises `SettingsError`."""
     if fields is None or isinstance(fields, Fields):
         return fields
+    if isinstance(fields, str | os.PathLike):
+        return Fields.read(os.path.expanduser(fields))
     return None if isinstance(fields, Mapping) and not fields else Fields(fields)

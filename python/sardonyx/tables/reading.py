@@ -64,7 +64,7 @@ def read_tables(
     >>> tables["item"].to_pydict()
     {'document_id': ['-', '-'], 'item_index': [0, 1], 'item': ['Pen', 'Ink']}
     """
-    typed = Fields.read(os.path.expanduser(fields)) if isinstance(fields, str | os.PathLike) else given_fields(fields)
+    typed = given_fields(fields)
     schemas = path_list(xsd or ())
     if typed is not None and schemas:
         raise SettingsError("a schema is for drafting the fields; give either xsd or fields")

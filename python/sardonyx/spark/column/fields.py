@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import re
 from collections.abc import Callable, Mapping
 from typing import Any
@@ -10,7 +11,7 @@ from weakref import WeakKeyDictionary
 from pyspark.sql import Column, SparkSession
 
 from sardonyx.errors import SettingsError
-from sardonyx.fields import Fields, FieldSpec
+from sardonyx.fields import Fields, FieldSpec, given_fields
 from sardonyx.fields.declarations import each_field
 from sardonyx.settings import Limits
 from sardonyx.spark.accumulators import logging_on_driver
@@ -26,12 +27,14 @@ _LITERAL = re.compile(r"""'[^']*'|"[^"]*\"""")
 _CLOCK = re.compile(r"(current-(?:dateTime|date|time))\s*[(#]")
 
 
-def field_reader(fields: Fields | Mapping[str, FieldSpec], *, limits: Limits | None = None) -> FieldReader:
+def field_reader(
+    fields: Fields | Mapping[str, FieldSpec] | str | os.PathLike[str], *, limits: Limits | None = None
+) -> FieldReader:
     """Prepare a function that reads typed fields from documents, without subscriptions.
 
-    `fields` is a `sardonyx.Fields`, or its mapping, and `limits` is that of `BrokerSettings`. Unlike the column of a
-    `matcher`, the function is deterministic, so filters on other columns reach the scan. Raises `SettingsError` for a
-    wrong field, and for a field that reads the current time.
+    `fields` is a `sardonyx.Fields`, its mapping or its local YAML file, and `limits` is that of `BrokerSettings`.
+    Unlike the column of a `matcher`, the function is deterministic, so filters on other columns reach the scan. Raises
+    `SettingsError` for a wrong field, and for a field that reads the current time.
 
     Unless you cache the column, Spark parses a document twice if you filter or join by one of its members, use `inline`
     rather than `inline_outer`, or call the function both inside and beside `inline_outer`.
@@ -39,7 +42,9 @@ def field_reader(fields: Fields | Mapping[str, FieldSpec], *, limits: Limits | N
         read_order = field_reader({"total": ("/order/total", "decimal(12,2)")})
         df.select("day", read_order("payload").alias("order")).select("day", "order.fields.*", "order.error")
     """
-    return FieldReader(fields if isinstance(fields, Fields) else Fields(fields), given_limits(limits))
+    if (typed := given_fields(fields)) is None:
+        raise SettingsError(f"fields is {fields!r}; it must map at least one name to a path, or to (path, type)")
+    return FieldReader(typed, given_limits(limits))
 
 
 class FieldReader:

@@ -112,9 +112,9 @@ class Matcher:
         and where it is null, that is Spark's `current_timestamp()`, which stays the same when Spark retries a task or
         replays a micro-batch. Needs an active Spark session, which ships the index to the executors.
 
-        `fields` is a `sardonyx.Fields`, or its mapping. These typed values are read in the same parse, into the members
-        `fields` and `field_errors`; a wrong field raises `SettingsError`, and the logger `sardonyx` names a field that
-        is in no document of a task. For fields without subscriptions, use `field_reader`.
+        `fields` is a `sardonyx.Fields`, its mapping or its local YAML file. These typed values are read in the same
+        parse, into the members `fields` and `field_errors`; a wrong field raises `SettingsError`, and the logger
+        `sardonyx` names a field that is in no document of a task. Without subscriptions, use `field_reader`.
 
         The column is non-deterministic, so Spark evaluates it once for each action, even if you filter by it. Create it
         in an earlier `select`: used twice in one `select`, it matches twice, and Spark refuses it inside an aggregate.

@@ -95,7 +95,7 @@ def read(
     or a Delta table. For tables with a transaction log, use `field_reader` or `matcher`. Thread-safe.
     """
     paths = path_list(path)
-    typed = Fields.read(os.path.expanduser(fields)) if isinstance(fields, str | os.PathLike) else given_fields(fields)
+    typed = given_fields(fields)
     if typed is None and subscriptions is None:
         raise SettingsError("give fields, subscriptions or both; `sardonyx fields` drafts the fields from a sample")
     if isinstance(subscriptions, Matcher):
