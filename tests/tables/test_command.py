@@ -5,6 +5,8 @@ import json
 import os
 from pathlib import Path
 
+import pyarrow as pa
+import pyarrow.parquet as pq
 import pytest
 from click.testing import CliRunner
 
@@ -26,6 +28,14 @@ def run(line, **options):
 
 def contents(folder):
     return {path.name: path.read_bytes() for path in Path(folder).iterdir()}
+
+
+def test_nulls_do_not_give_distinct_values_a_dictionary(tmp_path):
+    rows, path = pa.table({"distinct": [*range(50), *[None] * 50], "repeated": [1, None] * 50}), tmp_path / "a.parquet"
+    with writing.table_files({"a": path}, {"a": rows.schema}, print) as write:
+        write([("a", rows)])
+    group = pq.read_metadata(path).row_group(0)
+    assert [group.column(number).has_dictionary_page for number in (0, 1)] == [False, True]
 
 
 def test_a_saved_draft_serves_convert_and_match():

@@ -92,7 +92,7 @@ def _repeating(name: str, values: pa.Array) -> Iterator[str]:
     elif pa.types.is_struct(values.type):
         for member, own in zip(values.type, values.flatten(), strict=True):
             yield from _repeating(f"{name}.{member.name}", own)
-    elif pc.count_distinct(values).as_py() <= 0.9 * len(values):
+    elif pc.count_distinct(values).as_py() <= 0.9 * (len(values) - values.null_count):
         yield name
 
 
