@@ -62,7 +62,7 @@ class HadoopPath:
 
     def touch(self, name: str) -> None:
         """Create an empty file, and the directories above it."""
-        self._files.create(child(self._uri, name), b"")
+        self._files.touch(child(self._uri, name))
 
     def delete(self, name: str) -> None:
         """Delete a file or subdirectory, if it exists."""

@@ -39,10 +39,11 @@ def default_file_system(spark: Any, options: Mapping[str, str]) -> str:
 @private(_PURPOSE)
 def given_settings(spark: Any, options: Mapping[str, str], prefix: str) -> dict[str, str]:
     """The settings of `configuration` that are not Hadoop's defaults and have a prefix, without that prefix."""
-    settings = configuration(spark, options)
+    given = configuration(spark, options).getPropsWithPrefix(prefix)
+    if given.isEmpty():  # parsing the defaults costs nearly as much as a small job
+        return {}
     defaults = java_class(spark, "org.apache.hadoop.conf.Configuration")(False)
     defaults.addResource("core-default.xml")
-    given = settings.getPropsWithPrefix(prefix)
     given.entrySet().removeAll(defaults.getPropsWithPrefix(prefix).entrySet())
     return dict(given)
 
@@ -95,6 +96,17 @@ class HadoopFileSystem(FileSystem):
             else:
                 with closing(self._class("java.io.FileInputStream")(str(content))) as source:
                     self._copy(source, target)
+
+    def touch(self, uri: str) -> None:
+        """Create an empty file, and its parents."""
+        if not uri.startswith("file:"):
+            self.create(uri, b"")
+            return
+        # Without its native library, Hadoop starts two processes of `chmod` for each local file.
+        with self._errors(uri):
+            path = self.path(uri)
+            self.java.mkdirs(path.getParent())
+            self._class("java.io.FileOutputStream")(path.toUri().getPath()).close()
 
     def delete(self, uri: str, *, recursive: bool = False) -> None:
         with self._errors(uri):
