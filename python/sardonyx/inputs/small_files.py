@@ -37,10 +37,11 @@ class SmallFiles:
     def _buffer(self) -> memoryview:
         return memoryview(pa.allocate_buffer(_RUN_BYTES + self._most_bytes)).cast("B")
 
-    def add(self, name: str, path: str | None = None) -> bool:
+    def add(self, name: str, path: str | None = None, listed_bytes: int = 0) -> bool:
         """Read a regular file. False if it needs the general reader: it is large, packed, empty or unreadable.
 
-        `name` is the id of the document, and by default also the path.
+        `name` is the id of the document, and by default also the path. `listed_bytes` is the size in a listing,
+        which saves a system call if the file still has it.
         """
         start = self._ends[-1]
         room = self._buffer[start : start + self._most_bytes]
@@ -48,7 +49,8 @@ class SmallFiles:
             descriptor = os.open(path or name, os.O_RDONLY)
             try:
                 size = os.readv(descriptor, [room])
-                if not size or os.read(descriptor, 1):
+                is_complete = size == listed_bytes < self._most_bytes or not os.read(descriptor, 1)
+                if not (size and is_complete):
                     return False
             finally:
                 os.close(descriptor)

@@ -8,6 +8,7 @@ import time
 import pytest
 
 pytest.importorskip("pyspark")
+from sardonyx import Fields
 from sardonyx.errors import SettingsError
 from sardonyx.spark import read
 from tests.spark.reading.orders import FIELDS, SUBSCRIPTIONS, counted, expected, write_dump, write_inbox
@@ -25,6 +26,15 @@ def test_a_relative_path_with_a_dump_in_several_tasks(spark, tmp_path, monkeypat
     assert counted(rows.collect()) == expected("*.xml", **arguments)
     (tmp_path / "empty").mkdir()
     assert read("empty", FIELDS).collect() == []
+
+
+@pytest.mark.parametrize("options", [None, {"pathGlobFilter": "*.xml"}])
+def test_the_current_time_is_that_of_the_call(spark, tmp_path, options):
+    (tmp_path / "a.xml").write_text("<a/>")
+    before = time.time_ns() // 10**6
+    rows = read(tmp_path, Fields({"now": ("current-dateTime()", "timestamp")}, language="xpath3"), options=options)
+    after = time.time_ns() // 10**6
+    assert before <= rows.selectExpr("unix_millis(now)").collect()[0][0] <= after
 
 
 def test_storage_that_only_hadoop_knows(spark, tmp_path):

@@ -126,6 +126,14 @@ def test_small_files_fill_all_slots_evenly():
     assert plan_tasks([], read_task().source, Cluster(4, 1000), print) == []
 
 
+@pytest.mark.parametrize("listed_bytes", [0, 4, 100, 256 * 1024])
+@pytest.mark.parametrize("size", [100, 256 * 1024 + 1])
+def test_a_small_file_is_read_whole_whatever_size_was_listed(tmp_path, listed_bytes, size):
+    (path := tmp_path / "a.xml").write_bytes(payload := b"<a/>".rjust(size))
+    (document,) = read_task().source.runs([Split(str(path), "a.xml", listed_bytes)])
+    assert document.payload == payload
+
+
 def test_a_vanished_file_is_a_row_but_a_missing_mount_fails_the_task(tmp_path):
     (folder := tmp_path / "mount" / "day").mkdir(parents=True)
     (folder / "a.xml").write_text("<order/>")

@@ -13,7 +13,7 @@ from sardonyx.spark.column.compressed import unpacked
 from sardonyx.spark.task_overhead import reusing_batch_memory
 from sardonyx.spark.worker import OUTPUT_BYTES, IndexReference
 
-__all__ = ["answers", "with_errors"]
+__all__ = ["FIRST_DOCUMENTS", "answers", "with_errors"]
 
 FIRST_DOCUMENTS = 16
 """Documents of a task's first call of the core; what they gave says how many the next call may be about."""
@@ -34,6 +34,7 @@ def answers(
     index: IndexReference,
     ask: Ask,
     wanted_bytes: int = OUTPUT_BYTES,
+    first_documents: int = FIRST_DOCUMENTS,
 ) -> Iterator[tuple[pa.RecordBatch, ...]]:
     """Each portion of a task's documents, in order, followed by its `Tables`.
 
@@ -44,7 +45,7 @@ def answers(
     The core answers for a whole portion before it returns, so the next one has as many documents as gave about
     `wanted_bytes` before. It at most doubles: a few documents without results do not admit many with large ones.
     """
-    asked = FIRST_DOCUMENTS
+    asked = first_documents
     for arrays in _received(columns):
         batch = pa.RecordBatch.from_arrays(list(arrays), names=list(names))
         if (kind := batch.column("payload").type) not in (pa.binary(), pa.large_binary(), *_TEXT):

@@ -22,7 +22,7 @@ from sardonyx.joins.undated import are_undated
 from sardonyx.notification_ids import NotificationIds
 from sardonyx.settings import Limits
 from sardonyx.spark.column import nested
-from sardonyx.spark.column.answers import Tables, answers, with_errors
+from sardonyx.spark.column.answers import FIRST_DOCUMENTS, Tables, answers, with_errors
 from sardonyx.spark.column.findings import Findings
 from sardonyx.spark.column.large_rows import warn_of_large_rows
 from sardonyx.spark.schemas import MATCHES, WITNESSES, arrow_type, matches_type, read_type
@@ -88,6 +88,8 @@ class MatchTask:
     has_arrival_texts: bool = False
     """Whether a fifth column has the text of each arrival that Spark could not read."""
     areas: SubscriptionAreas | None = None
+    first_documents: int = FIRST_DOCUMENTS
+    """The most documents in the first call of the core, before the size of their results is known."""
 
     @property
     def kind(self) -> StructType:
@@ -135,7 +137,7 @@ class MatchTask:
             given = ((*_arguments(arrays[:-1], now_us), arrays[-1]) for arrays in columns)
         else:
             given = (_arguments(arrays, now_us) for arrays in columns)
-        portions, first_id = answers(given, names, self.index, ask, self.output_bytes), None
+        portions, first_id = answers(given, names, self.index, ask, self.output_bytes, self.first_documents), None
         for part, matches, errors, *of_fields in portions:
             first_id = first_id or part.column("document_id")[:1].cast(pa.large_binary())[0].as_py()
             added, start = nested.field_members(part.num_rows, errors, *of_fields) if of_fields else (), 0

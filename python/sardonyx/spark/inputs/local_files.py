@@ -13,7 +13,9 @@ __all__ = ["is_about_file", "settled_times", "without_scheme"]
 
 def without_scheme(path: str) -> str:
     """A path or a `file:` URI of Spark, which is not percent-encoded, as a path. Raises `ValueError` for other URIs."""
-    if path.startswith(("/", "file:/")) and not path.startswith("file://"):  # parsing costs as much as reading
+    if path[:1] == "/":
+        return path
+    if path.startswith("file:/") and not path.startswith("file://"):  # parsing costs as much as reading
         return path.removeprefix("file:")
     parts = urlsplit(path)
     if parts.scheme not in ("", "file") or (parts.scheme and parts.netloc):

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import sys
 import warnings
 from collections.abc import Iterable, Mapping
 from dataclasses import replace
@@ -79,6 +80,7 @@ def read(
     **Tasks.** This call lists the files, and divides them by the cores and `spark.sql.files.maxPartitionBytes`. It
     cuts large Parquet files and uncompressed dumps, and runs a job that verifies the cuts of dumps. If a file changes
     after it was cut, the query fails. Each action on the DataFrame reads the files again, with all fields.
+    `current-dateTime()` is the time of this call in all actions, and in a stream the time of the micro-batch.
 
     **Storage.** The workers open local and mounted files, `s3a://` if the session has static keys and an endpoint or
     region, and any `filesystem` of PyArrow that you give. Other URIs are read through Hadoop, which is slower. On
@@ -120,7 +122,9 @@ def read(
     documents = SplitReader(LocalStorage(), reader, stream, DocumentColumns(payload, document_id))
 
     match = MatchTask(IndexReference.of(limits), ids=NotificationIds(notification_ids), fields=typed)
-    if subscriptions is not None:
+    if subscriptions is None:  # the task bounds its batches for fields, as `sardonyx convert` does
+        match = replace(match, first_documents=sys.maxsize)
+    else:
         population = prepare(subscriptions, limits=limits, spark=spark)
         for warning in () if population is subscriptions else population.problems(with_joins=True):
             warnings.warn(warning, stacklevel=2)

@@ -71,7 +71,7 @@ class SplitReader:
             if self.waits and is_local:
                 self._wait(without_scheme(split.path))
             may_be_small = are_plain and split.size <= _SMALL_FILE_BYTES and not (split.error or self.is_table(split))
-            if not (may_be_small and small_files.add(split.name, without_scheme(split.path))):
+            if not (may_be_small and small_files.add(split.name, without_scheme(split.path), split.size)):
                 yield from small_files.take()
                 yield from self._read(split, self.file_runs, self.unreadable)
             elif small_files.is_full:

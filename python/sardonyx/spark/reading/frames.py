@@ -5,6 +5,7 @@ from __future__ import annotations
 import logging
 import pickle
 import re
+import time
 import zlib
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from functools import partial
@@ -23,10 +24,7 @@ from sardonyx.spark.reading.planning import Cluster, plan_tasks, run_here
 from sardonyx.spark.reading.splits import Split
 from sardonyx.spark.task_overhead import reduce_task_overhead, reusing_batch_memory
 
-__all__ = ["NOW", "map_in_workers", "over_splits", "plan", "run_lookups"]
-
-NOW = "unix_micros(current_timestamp()) AS now_us"
-"""Unlike a worker's clock, this stays the same when Spark retries a task or replays a micro-batch."""
+__all__ = ["map_in_workers", "over_splits", "plan", "run_lookups"]
 
 Work: TypeAlias = Callable[[list[Split], int], Iterator[pa.RecordBatch]]
 
@@ -44,13 +42,11 @@ def plan(spark: SparkSession, splits: Sequence[Split], reader: SplitReader) -> l
 
 
 def over_splits(spark: SparkSession, tasks: Sequence[Sequence[Split]], work: Work, schema: StructType) -> DataFrame:
-    """A DataFrame with a partition for each task. `work` gets its splits, and the query's time in microseconds."""
+    """A DataFrame with a partition for each task. `work` gets its splits, and this call's time in microseconds."""
     # Every worker gets the whole plan, which may have a million files, and unpacks only the splits of its task.
     packed = [_packed(list(zip(*splits, strict=True))) for splits in tasks]
-    # Spark would compile new code for each query that has the time as a number.
-    now = "string(unix_micros(current_timestamp())) AS now_us"
-    numbers = spark.range(0, len(tasks), 1, max(len(tasks), 1)).selectExpr("id", now)
-    return map_in_workers(numbers, partial(_work_on, packed, work), schema)
+    numbers = spark.range(0, len(tasks), 1, max(len(tasks), 1))
+    return map_in_workers(numbers, partial(_work_on, packed, work, time.time_ns() // 1000), schema)
 
 
 def map_in_workers(frame: DataFrame, function: ArrowFunction, schema: StructType) -> DataFrame:
@@ -98,15 +94,21 @@ def _in_task(function: ArrowFunction, batches: Iterable[pa.RecordBatch]) -> Iter
         yield from function(batches)
 
 
-def _work_on(packed: Sequence[bytes], work: Work, batches: Iterable[pa.RecordBatch]) -> Iterator[pa.RecordBatch]:
-    for task in (row for batch in batches for row in batch.to_pylist()):
-        columns = _unpacked(packed[task["id"]])
-        yield from work(list(map(Split._make, zip(*columns, strict=True))), int(task["now_us"]))
+def _numbers(batches: Iterable[pa.RecordBatch]) -> Iterator[int]:
+    return (number for batch in batches for number in batch["id"].to_pylist())
+
+
+def _work_on(
+    packed: Sequence[bytes], work: Work, now_us: int, batches: Iterable[pa.RecordBatch]
+) -> Iterator[pa.RecordBatch]:
+    for number in _numbers(batches):
+        columns = _unpacked(packed[number])
+        yield from work(list(map(Split, *columns)), now_us)
 
 
 def _call(functions: Sequence[bytes], batches: Iterable[pa.RecordBatch]) -> Iterator[pa.RecordBatch]:
     """A row for each function: its result, or the mistake of the user's that it has found."""
-    for number in (number for batch in batches for number in batch["id"].to_pylist()):
+    for number in _numbers(batches):
         outcome: tuple[Any, Exception | None]
         try:
             outcome = _unpacked(functions[number])(), None

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import io
 import posixpath
+import time
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from itertools import chain
@@ -17,7 +18,7 @@ from sardonyx.inputs.files import Run
 from sardonyx.spark.hadoop import escaped
 from sardonyx.spark.inputs.chunks import chunk_rows, reassembled
 from sardonyx.spark.inputs.listing import ANY_FILE_AGE, WITHOUT_CHECKSUMS, without_authority
-from sardonyx.spark.reading.frames import NOW, map_in_workers
+from sardonyx.spark.reading.frames import map_in_workers
 from sardonyx.spark.reading.locations import Location
 from sardonyx.spark.reading.splits import Split
 from sardonyx.spark.reading.task import ReadTask
@@ -50,7 +51,9 @@ def listed_files(
 
 def listed_rows(files: DataFrame, task: ListedTask, options: Mapping[str, str]) -> DataFrame:
     """The rows of `read` for `listed_files`."""
-    files = files.selectExpr("path", NOW, *["content"] * (task.transport == "content"))
+    # Unlike a worker's clock, these times stay the same when Spark retries a task or replays a micro-batch.
+    now_us = "unix_micros(current_timestamp())" if files.isStreaming else time.time_ns() // 1000
+    files = files.selectExpr("path", f"{now_us} AS now_us", *["content"] * (task.transport == "content"))
     given = chunk_rows(files, "path", options) if task.transport == "chunks" else files
     return map_in_workers(given, task, task.read.layout.schema)
 
