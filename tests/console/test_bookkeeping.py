@@ -134,8 +134,9 @@ def test_a_bookkeeper_works_in_the_browser(browser, mailbox, tmp_path, monkeypat
         operator.fill(dates="Issued")
         for name, day in (("since", "2026-05-01"), ("until", "2026-05-31")):  # the keys depend on the locale
             browser.driver.execute_script("arguments[0].value = arguments[1]", browser.find(f"#{name}"), day)
-        browser.find("#search").click()
-        rows = csv.DictReader(io.StringIO(fetched(browser, browser.find("#export[href*=since]").get_attribute("href"))))
+        target = "return `${arguments[0].formAction}?${new URLSearchParams(new FormData(arguments[0].form))}`"
+        url = browser.driver.execute_script(target, browser.find("#export"))
+        rows = csv.DictReader(io.StringIO(fetched(browser, url)))
         exported = [(row["Invoice"] or row["Credit note"], Decimal(row["Amount"]), row["Amount unit"]) for row in rows]
         in_may = [document for document in books.invoices if document.month == "202605"]
         assert sorted(exported) == sorted((document.number, document.amount, document.currency) for document in in_may)

@@ -25,7 +25,7 @@ def test_alerts_of_a_feed_are_in_the_browser_after_one_command(
 
         # What is severe? The document is at hand: click the word in it.
         browser.driver.find_element(By.PARTIAL_LINK_TEXT, "Severe thunderstorms").click()
-        browser.wait_for("Matched by no subscription")
+        browser.wait_for("Matched by no alert")
         browser.driver.find_element(By.LINK_TEXT, "Try a query on it").click()
         browser.find("button[title=\"Add cap:severity = 'Severe'\"]").click()
         browser.wait_for("This document matches")

@@ -268,6 +268,17 @@ def test_a_clicked_value_gets_a_name_in_sentences_and_summaries(site):
     assert found["summary"] == "Sum of <b>Distance :) for Pilot D8 is 1,300.5 within 1 day (more than 1,000)"
 
 
+def test_a_rule_is_not_saved_without_the_value_that_was_clicked(site):
+    user = site.start()
+    user.publish("trips", "sample", TRACK.format("D7", "12.5"))
+    form = Form(user, "/alerts/new?kind=filter")
+    form.send(**click(form.page, "D7")).send(do="save")
+    assert "first press “Use this field” or “Cancel”" in form.text("*[@role = 'alert']")
+    assert user.get("/v1/subscriptions") == []
+    form.send(use="yes", picked_name="Driver").save()
+    assert "whose Driver is D7" in form.text("main")
+
+
 def test_try_binds_the_prefixes_of_a_clicked_value(site):
     user = site.start()
     for pasted, values in ((TRACK.format("D7", "12.5"), ("D7", "12.5")), (invoice("ubl", "R-1", "A", "5"), ("R-1",))):

@@ -78,6 +78,7 @@ def test_a_filter_means_what_was_picked(site):  # noqa: F811
     ):
         assert form.send(*rows).page.xpath("//ol[@class = 'matches']/li/a/text()") == expected, form.text()
         assert f"{len(expected)} of the last 2 documents" in form.text()
+    assert "10.000 is read as 10. If you mean 10000," in form.send((price, "above", "10.000")).text()
     assert "1,000 is read as 1000. If you mean 1, type 1." in form.send((price, "above", "1,000")).text()
     for rows, message in (
         ([(price, "above", "12 EUR")], "“12 EUR” is no number"),

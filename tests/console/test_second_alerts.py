@@ -56,7 +56,8 @@ def test_it_follows_the_window_the_schedule_and_the_page_try(user):
     form.save(key="$Number", reply_key="$Payment reference", name="a", address="ana@example.org")
     user.ok("POST", "/rename-subscription/a~second-alert", data={"name": "Twice"})
     change(user, window="7", earlier="3", when="daily")
-    assert "within 10 days" in user.get(SECOND)
+    assert "More than one payable invoice has the same Number within 10 days" in (page := user.get(SECOND))
+    assert "a third copy within that time is not reported" in page
     assert user.get(f"/v1{SECOND}")["display_name"] == "Twice"
     (trial,) = Form(user, "/try?subscription=a").page.xpath("//form[.//*[@name = 'query']]")
     user.ok("POST", "/try", data=dict(trial.form_values()) | {"endpoint": "", "do": "save"})

@@ -9,7 +9,7 @@ import sqlalchemy as sa
 from lxml import html
 
 from sardonyx.service.accounts import standings
-from sardonyx.service.console import alert_list, faults
+from sardonyx.service.console import alert_list, consent, digests, faults
 from sardonyx.store import tables
 from sardonyx.store.service import histograms
 from tests.service.channels.alerts import until
@@ -30,6 +30,28 @@ def texts(user, path, xpath):
 def change(site, table, where, **values):
     with site.service.store.writing() as connection:
         connection.execute(sa.update(table).filter_by(**where).values(values))
+
+
+def test_the_links_of_a_mail_say_that_the_database_is_away(site, monkeypatch):
+    def fail(*_):
+        raise sa.exc.TimeoutError
+
+    user = site.start()
+    monkeypatch.setattr(consent, "alert_to_stop", fail)
+    monkeypatch.setattr(digests, "open_match", fail)
+    for method, path in (("GET", "/digest/match-1"), ("GET", "/unsubscribe/alert-1"), ("POST", "/unsubscribe/alert-1")):
+        response = user.ask(method, path)
+        assert response.status_code == 503
+        assert "cannot use its database" in html.fromstring(response.text).xpath("string(//main)")
+
+
+def test_a_running_join_shows_only_its_own_counts(site):
+    user = site.start()
+    query = "/order[@id->a] NOT FOLLOWED BY{a = b, 1 d} /shipment[@id->b]"
+    user.publish("shop", "earlier", "<order id='1'/>")
+    user.subscribe("late", query, language="xscl")
+    user.publish("shop", "later", "<order id='2'/>")
+    assert texts(user, "/subscriptions/late", "//*[@id = 'pending' or @class = 'past']") == ["1 open deadline"]
 
 
 def test_the_state_of_an_alert_includes_delivery(site):

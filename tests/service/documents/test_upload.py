@@ -61,7 +61,27 @@ def test_an_upload_leads_from_an_empty_service_to_an_alert(site):
     user.publish("ubl", "own-id", invoice("R-1"))
     index(site)
     assert [row["Outcome"] for row in exported(user, "stream=ubl")] == ["matched", "matched"]
-    assert "another document" in text_of(upload(user, invoice("R-2", amount="1"), mode="publish"))
+
+
+def test_a_corrected_invoice_is_kept_beside_the_first_version(site):
+    user = site.start()
+    user.subscribe("all", "/*")
+    first, second, third = (invoice("R-1", amount=amount) for amount in "123")
+    for files, new in (((first, second, second), "2 documents"), ((second, third, first), "1 document")):
+        text = text_of(upload(user, *files, mode="publish"))
+        assert f"Published {new}" in text
+        assert "1 file had the number of an earlier document" in text
+        assert "both count in alerts. file-1.xml" in text
+    assert [row["Amount"] for row in exported(user)] == ["3", "2", "1"]
+    assert (len(user.told("all")), user.get("/v1/dead-letters")) == (3, [])
+
+
+def test_samples_cause_no_hint_about_namespaces(site):
+    user = site.start()
+    upload(user, "<order/>")
+    user.publish("uploads", "other", "<other/>")
+    user.subscribe("orders", "/order")
+    assert "namespaces were ignored" not in user.get("/subscriptions/orders")
 
 
 @on_both

@@ -62,7 +62,7 @@ def test_repeats_are_suppressed_counted_and_explained(site):
     assert explained(3) == (True, "the document has no key, and so is never suppressed")
     assert explained(Document("new", keyed("y"))) == (False, explained(7)[1])
     assert explained(Document("new", keyed("new")))[0]
-    assert "Suppressed as a repeat for 3 subscriptions" in user.get("/documents/2")
+    assert "Suppressed as a repeat for 3 alerts" in user.get("/documents/2")
     assert "its notification is suppressed" in user.get("/try?document=2&subscription=filter")
     assert "<dt>Repeats suppressed</dt><dd>3, the last" in user.get("/subscriptions/filter")
 

@@ -6,6 +6,7 @@ from collections.abc import Collection, Iterable, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from functools import partial
+from typing import NamedTuple
 
 from sardonyx.errors import DocumentError
 from sardonyx.inputs.encoding import as_bytes
@@ -24,14 +25,30 @@ from sardonyx.publishing.references import UNSTORED, References
 from sardonyx.store.documents import LONGEST_NAME
 from sardonyx.store.lookup import Found
 
-__all__ = ["new_documents", "not_published_whole"]
+__all__ = ["Identified", "new_documents", "not_published_whole", "with_final_ids"]
 
 _SUFFIX_BYTES = 17
 """`#` and a fingerprint."""
 
 
+class Identified(NamedTuple):
+    """A document with its final id. A duplicate has the id of its original."""
+
+    document: Document
+    is_new: bool
+    is_revision: bool
+    """Whether its id got a hash, because an earlier document has that id."""
+
+
 def new_documents(brought: Sequence[tuple[Document, int]], policy: Policy, references: References) -> list[Document]:
-    """The documents that the store lacks, with their final ids. Each comes with its `Message.since`.
+    """The documents that the store lacks, with their final ids. Each comes with its `Message.since`."""
+    return [document for document, is_new, _ in with_final_ids(brought, policy, references) if is_new]
+
+
+def with_final_ids(
+    brought: Sequence[tuple[Document, int]], policy: Policy, references: References
+) -> Iterator[Identified]:
+    """All documents in their order, including duplicates. The arguments are those of `new_documents`.
 
     If the store has other content under an id, the id gets a hash of the content: publishers use ids again, and an
     alert that was corrected must not be lost.
@@ -51,11 +68,13 @@ def new_documents(brought: Sequence[tuple[Document, int]], policy: Policy, refer
             number, stored = taken.get(candidate, (None, None))
             holder = found.get((stream, candidate), stored)
             if holder is None:
-                found[stream, candidate] = _with_final_id(document, candidate)
                 break
             if policy.has_final_ids or (has_content_of(holder, document) and (number is None or number > since)):
                 break
-    return list(found.values())
+        final = _with_final_id(document, candidate)
+        if holder is None:
+            found[stream, candidate] = final
+        yield Identified(final, is_new=holder is None, is_revision=candidate != name)
 
 
 def _known(references: References, stream: str | None, ids: Collection[str]) -> dict[str, Found]:

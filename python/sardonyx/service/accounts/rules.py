@@ -220,6 +220,8 @@ class Rule:
             link = f"{word} {self.replies.label(self.replies.key)} is its {own.label(own.key)}"
             within += f" or up to {self._duration(self.earlier)} before" if self.earlier else ""
             return f"Every {own} that, {within}, gets no {self.replies} {link}"
+        if self._finds_repeats:
+            return f"More than one {own} has the same {own.label(own.key)} {within}"
         what = AGGREGATES[self.aggregate] + ("" if self.aggregate == "count" else f" of {own.label(self.summand)}")
         group = f" for one {own.label(own.key)}" if own.key else ""
         return f"{_capitalised(what)}{group} {self._limit} {within}, counting every {own}"
@@ -246,6 +248,10 @@ class Rule:
             found.append(f"Any such {reply} answers every {own.noun} with that {key}; no amount or sender is compared.")
         elif own.named(own.key):
             found.append(f"Each spelling of {own.label(own.key)} has its own total.")
+        if self._finds_repeats:
+            found.append(f"Each {own.label(own.key)} is reported once; a third copy within that time is not reported.")
+        elif self.kind == "total" and self.has_names:
+            found.append("A total is reported when it crosses the limit, and not again while it stays beyond it.")
         return list(dict.fromkeys(filter(None, found)))
 
     @property
@@ -324,6 +330,11 @@ class Rule:
         # Lists, as the store returns them.
         namespaces = {prefix: uri if isinstance(uri, str) else list(uri) for prefix, uri in (bound | used).items()}
         return account.complete(Subscription(name, self.query, self.language, namespaces or None, self.stream))
+
+    @property
+    def _finds_repeats(self) -> bool:
+        test = (self.kind, self.aggregate, self.comparison, self.threshold)
+        return bool(self.documents.key) and test == ("total", "count", "above", "1")
 
     @property
     def _limit(self) -> str:

@@ -12,7 +12,7 @@ from fastapi import APIRouter
 from fastapi.responses import Response
 
 from sardonyx.service.accounts import consent
-from sardonyx.service.console.rendering import Pages
+from sardonyx.service.console.rendering import Pages, route_class
 from sardonyx.service.delivery.reader_links import STOP_PREFIX, alert_to_stop
 from sardonyx.service.service import Service
 from sardonyx.store.scope import prefix_in, tenant_of
@@ -22,7 +22,7 @@ __all__ = ["router"]
 
 def router(service: Service, pages: Pages) -> APIRouter:
     """The routes of recipients."""
-    routes = APIRouter(include_in_schema=False)
+    routes = APIRouter(route_class=route_class(pages, is_public=True), include_in_schema=False)
 
     def page(step: str, endpoint: Any | None) -> Response:
         recipient, tenant = (None, None) if endpoint is None else (endpoint.recipient, tenant_of(endpoint.endpoint_id))

@@ -14,13 +14,15 @@ from sardonyx._core import is_json
 from sardonyx.service.access.responses import Bounded
 from sardonyx.service.connectors.apprise.items import item_of, outside_link, with_reader_links
 from sardonyx.service.connectors.apprise.messages import TEXT_CHARACTERS, Item
-from sardonyx.service.console.rendering import HEADERS, Pages
+from sardonyx.service.console.rendering import HEADERS, Pages, route_class
 from sardonyx.service.console.source_text import as_text, attachment
 from sardonyx.service.delivery.digests import Rest, read
 from sardonyx.service.delivery.reader_links import MATCH_PREFIX, VALIDITY, LinkSigner, open_match
 from sardonyx.service.delivery.text import cut, excerpt, one_line, plain, readable, readable_json
+from sardonyx.service.problems import problem_of
 from sardonyx.service.service import Service
 from sardonyx.service.tenants.buffers import Buffer
+from sardonyx.store.db.failures import DATABASE_ERRORS
 from sardonyx.store.records import StoredNotification
 from sardonyx.store.scope import tenant_of
 from sardonyx.store.service.delivery import endpoints
@@ -42,16 +44,19 @@ _CONCURRENT_READS, _BUFFER_BYTES = 2, 32 * 2**20
 
 def router(service: Service, pages: Pages) -> APIRouter:
     """The route of recipients."""
-    routes = APIRouter(include_in_schema=False)
+    routes = APIRouter(route_class=route_class(pages, is_public=True), include_in_schema=False)
     buffer = Buffer(_BUFFER_BYTES, _CONCURRENT_READS)
 
     @routes.get("/digest/{token}")
     async def look(token: str, after: Annotated[int, Query(ge=0, lt=2**63)] = 0, download: bool = False) -> Response:
         async def render() -> Response:
             async with buffer.reading:
-                if token.startswith(MATCH_PREFIX):
-                    return await asyncio.to_thread(_one_match, service, pages, token, download)
-                return await asyncio.to_thread(_rest_of_digest, service, pages, token, after)
+                try:
+                    if token.startswith(MATCH_PREFIX):
+                        return await asyncio.to_thread(_one_match, service, pages, token, download)
+                    return await asyncio.to_thread(_rest_of_digest, service, pages, token, after)
+                except DATABASE_ERRORS as error:  # this runs after the route has returned
+                    return pages.public_problem(problem_of(error))
 
         return Bounded(render, buffer)
 

@@ -19,6 +19,7 @@ from sardonyx.service.console.drawing import drawn
 from sardonyx.service.console.reading import Reading, reading_of
 from sardonyx.service.console.rendering import HEADERS, Pages, place, route_class
 from sardonyx.service.console.source_text import as_text, attachment, lines
+from sardonyx.service.console.states import addresses
 from sardonyx.service.console.summary import facts_of, profile_of
 from sardonyx.service.delivery import timed
 from sardonyx.service.service import Service
@@ -63,6 +64,7 @@ def router(service: Service, pages: Pages) -> APIRouter:
             facts=facts,
             reading=reading,
             names=account.display_names([each.subscription_id for each in story.notifications]),
+            addresses=addresses(account) or {},
             warning=warning,
             referenced=referenced,
             area=area,

@@ -73,10 +73,12 @@ def search_instead(draft: Subscription) -> str | None:
     return f"({paths})[sx:search(*, '{words}')]" if len(entries) > 1 else f"{paths}[sx:search(*, '{words}')]"
 
 
-def why_none(account: Account, draft: Subscription, area: str | None, backtest: Backtest) -> str | None:
+def why_none(
+    account: Account, draft: Subscription, area: str | None, backtest: Backtest, *, with_samples: bool = True
+) -> str | None:
     """What may be wrong with a draft that matches no stored document, or none that names a place in its area.
 
-    None if nothing seems wrong, or no document is stored.
+    None if nothing seems wrong, or no document is stored. `with_samples` must be as it was for the backtest.
     """
     if backtest.tried == backtest.undecided or draft.language == "xscl":
         return None
@@ -88,8 +90,8 @@ def why_none(account: Account, draft: Subscription, area: str | None, backtest: 
     if elsewhere is not None or backtest.matched:
         return elsewhere
     if not draft.ignore_namespaces:
-        others = account.backtest(replace(draft, ignore_namespaces=True), payloads=False).matched
-        if others:
+        lenient = replace(draft, ignore_namespaces=True)
+        if others := account.backtest(lenient, payloads=False, with_samples=with_samples).matched:
             return f"{counted(others, 'document')} would match if namespaces were ignored. Is a prefix missing?"
     if backtest.unreadable or words_of(draft):
         return None  # the page names the values, or offers a search

@@ -33,7 +33,7 @@ from sardonyx.service.notices.remedies import letter_kind
 from sardonyx.service.problems import Problem, problem_of
 from sardonyx.service.service import Service
 from sardonyx.service.tenants.throttle import ThrottledError
-from sardonyx.store.db.failures import VALUE_ERRORS
+from sardonyx.store.db.failures import DATABASE_ERRORS, VALUE_ERRORS
 from sardonyx.store.reading.queries import MANY
 from sardonyx.store.records import StoredDocument
 
@@ -46,6 +46,10 @@ HEADERS = {
     "Referrer-Policy": "same-origin",
 }
 _PAGE_HEADERS = {**HEADERS, "Cache-Control": "no-store"}
+_STORE_AWAY = (
+    "Sardonyx cannot use its database at the moment. Alerts wait until the database is back. "
+    "Try again in a few minutes, and tell the person who runs the service if this lasts."
+)
 _ROOM = 160
 """Characters of a query in a list."""
 _STATIC = Path(__file__).parent / "static"
@@ -207,13 +211,23 @@ class Pages:
     def problem(self, request: Request, problem: Problem) -> HTMLResponse:
         """The page of a refused request. It reads nothing from the store."""
         status = problem.status_code
-        response = self(request, "problem.html", status=status, code=status, reason=problem.detail)
+        response = self(request, "problem.html", status=status, code=status, reason=_reason(problem))
         response.headers.update({**(problem.headers or {}), "HX-Reselect": ".problem"})
+        return response
+
+    def public_problem(self, problem: Problem) -> HTMLResponse:
+        """As `problem`, for the reader of a mail, who cannot open the console."""
+        response = self.public("reader-problem.html", status=problem.status_code, reason=_reason(problem))
+        response.headers.update(problem.headers or {})
         return response
 
     def load_titles(self, documents: Iterable[StoredDocument]) -> None:
         """Read the titles of documents that a page is about to show."""
         self.titles.load(documents)
+
+
+def _reason(problem: Problem) -> str:
+    return _STORE_AWAY if problem.kind == "store_away" else problem.detail
 
 
 def is_only_here(request: Request) -> bool:
@@ -257,8 +271,8 @@ def static_files() -> APIRouter:
     return routes
 
 
-def route_class(pages: Pages) -> type[APIRoute]:
-    """Routes whose refusals are pages for people, and not JSON."""
+def route_class(pages: Pages, *, is_public: bool = False) -> type[APIRoute]:
+    """Routes whose refusals are pages for people, and not JSON. Public routes need no key."""
 
     class Route(APIRoute):
         def get_route_handler(self) -> Callable[[Request], Coroutine[Any, Any, Response]]:
@@ -275,9 +289,9 @@ def route_class(pages: Pages) -> type[APIRoute]:
                     problem = problem_of(error)
                 except SardonyxError as error:
                     problem = Problem(422, error.kind, str(error))
-                except VALUE_ERRORS as error:
+                except (*DATABASE_ERRORS, *VALUE_ERRORS) as error:
                     problem = problem_of(error)
-                return pages.problem(request, problem)
+                return pages.public_problem(problem) if is_public else pages.problem(request, problem)
 
             return answer
 

@@ -137,6 +137,8 @@ class RuleForm:
 
     def _take_click(self, side: Side, sample: Sample) -> None:
         """Propose a name and a use for the value that was clicked."""
+        if (waiting := side.unconfirmed) is not None:
+            self.namings[side.prefix] = replace(waiting, label=_label(side, waiting.path))
         offered = sample.occurrences(self._prefixes) if side.clicked and sample.text else ()
         if (clicked := next((found for found in offered if str(found.start) == side.clicked), None)) is None:
             return
@@ -262,6 +264,9 @@ class RuleForm:
             raise InvalidFieldError(sample.error)
         if not side.root and side.type == ONE_SYNTAX:
             raise IncompleteError(f"choose or paste a {'reply' if side.prefix else 'document'} to see its fields")
+        if side.unconfirmed is not None:
+            label = _label(side, side.unconfirmed.path)
+            raise IncompleteError(f"you have clicked {label}; first press “Use this field” or “Cancel”")
         if len(side.rows) > MOST_CONDITIONS:
             raise InvalidFieldError(f"a rule has at most {MOST_CONDITIONS} conditions")
         conditions = tuple(self._condition(side, row) for row in side.rows)

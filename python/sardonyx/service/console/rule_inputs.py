@@ -59,6 +59,8 @@ class Side:
     """The offset of the value that has just been clicked."""
     named: Naming | None = None
     """The value that has just been named."""
+    unconfirmed: Naming | None = None
+    """The clicked value that was neither used nor cancelled when the user pressed the button that saves."""
 
     @classmethod
     def of(cls, given: ImmutableMultiDict[str, Any], prefix: str) -> Side:
@@ -78,6 +80,7 @@ class Side:
             labels={path: label for path, label in pairs if label and PATH.fullmatch(path)},
             clicked=text("pick") or text("pick_menu") if prefix + "pick" in given else "",
             named=naming if prefix + "use" in given else None,
+            unconfirmed=naming if naming.path and given.get("do") == "save" else None,
         )  # fmt: skip
 
     @classmethod

@@ -39,8 +39,10 @@ def read_number(typed: str, what: str) -> tuple[str, str | None]:
     if not readings:
         given = f"“{typed[:_DIGITS]}” is no number" if typed else "type a number"
         raise InvalidFieldError(f"{what}: {given}; write it like 1000 or 12.50, without a unit")
-    other = None if len(readings) == 1 else readings[1].rstrip("0").rstrip(".") if "," in text else readings[1]
-    return readings[0], other and f"{typed} is read as {readings[0]}. If you mean {other}, type {other}."
+    if len(readings) == 1:
+        return readings[0], None
+    chosen, other = (reading.rstrip("0").rstrip(".") if "." in reading else reading for reading in readings[:2])
+    return chosen, f"{typed} is read as {chosen}. If you mean {other}, type {other}."
 
 
 def _plain(text: str, notation: str) -> str:

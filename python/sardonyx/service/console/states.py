@@ -89,6 +89,9 @@ def delivery_state(account: Account, endpoint: EndpointState) -> State:
         return State(
             "wait", "awaiting confirmation", "The recipient was sent a link. Messages wait until it is confirmed."
         )
+    if endpoint.attempts and endpoint.channel is not None:
+        remedy = f"The server of the channel “{endpoint.channel}” is down, or does not accept the message."
+        return State("bad", "delivery failing", f"{remedy} Sardonyx keeps trying.")
     if endpoint.attempts:
         return State("bad", "delivery failing", "Check the address, and that its server runs. Sardonyx keeps trying.")
     conditions = account.stages.publishing.conditions.of("", "").items()

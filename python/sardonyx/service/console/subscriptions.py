@@ -52,7 +52,7 @@ def _backtest(account: Account, known: StoredSubscription) -> tuple[Backtest | N
         return None, None
     try:
         backtest = account.backtest(known.subscription, area=known.area, payloads=False, with_samples=False)
-        return backtest, why_none(account, known.subscription, known.area, backtest)
+        return backtest, why_none(account, known.subscription, known.area, backtest, with_samples=False)
     except ThrottledError as error:
         return None, f"No backtest: {error}"
 

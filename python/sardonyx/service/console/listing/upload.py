@@ -17,6 +17,8 @@ from sardonyx.inputs.encoding import as_bytes
 from sardonyx.model import Document
 from sardonyx.profiles import Profile
 from sardonyx.publishing.identity import causal_order, content_id, has_stated_id, shortened
+from sardonyx.publishing.intake.deduplication import with_final_ids
+from sardonyx.publishing.intake.policy import FILES
 from sardonyx.service.access.rules import Caller
 from sardonyx.service.accounts.account import Account
 from sardonyx.service.accounts.placement import make_streams, open_streams, stream_of_upload
@@ -56,6 +58,8 @@ class _Report:
     streams: dict[str, _Stored] = field(default_factory=dict)
     refused: list[tuple[str, str]] = field(default_factory=list)
     """The name of each file that was not stored, and why."""
+    revised: list[tuple[str, int]] = field(default_factory=list)
+    """The file name and the number of each document that was stored beside an earlier version."""
     warnings: list[str] = field(default_factory=list)
 
     def count(self, stream: str, number: int, *, is_known: bool, has_matched: bool = False) -> None:
@@ -84,7 +88,7 @@ class _Uploading:
                 try:
                     _core.Document.parse(payload, limits)
                 except DocumentError as error:
-                    self.report.refused.append((name, str(error)))
+                    self.report.refused.append((name, f"it cannot be read as XML ({error})"))
                     continue
                 profile = _format_of(payload, custom)
                 if (kind := profile.name if profile else None) not in streams:
@@ -132,13 +136,27 @@ class _Uploading:
 
     async def publish(self, named: Sequence[tuple[str, Document]]) -> None:
         ordered = [named[position] for position in causal_order([document for _, document in named])]
-        results = await self._account.publish_many([document for _, document in ordered])
-        for (name, _), result in zip(ordered, results, strict=True):
+        revisions = await asyncio.to_thread(self._revisions, [document for _, document in ordered])
+        documents = [revisions.get(position, document) for position, (_, document) in enumerate(ordered)]
+        results = await self._account.publish_many(documents)
+        for position, ((name, _), result) in enumerate(zip(ordered, results, strict=True)):
             if result.refused is not None:
                 self.report.refused.append((name, result.refused.message))
             else:
                 stream, number, has_matched = result.stream or "", result.number or 0, bool(result.subscriptions)
                 self.report.count(stream, number, is_known=result.is_duplicate, has_matched=has_matched)
+                if position in revisions and not result.is_duplicate:
+                    self.report.revised.append((name, number))
+
+    def _revisions(self, documents: Sequence[Document]) -> dict[int, Document]:
+        """By position, each document whose stated id is taken, with the longer id that a folder source would give it.
+
+        Unlike a program, a person cannot send a corrected invoice again under another id.
+        """
+        stating = {position: (document, 0) for position, document in enumerate(documents) if has_stated_id(document)}
+        with self._account.metered():
+            identified = zip(stating, with_final_ids([*stating.values()], FILES, self._account.references), strict=True)
+            return {position: final.document for position, final in identified if final.is_revision}
 
 
 def _format_of(payload: bytes, custom: Sequence[Profile]) -> Profile | None:

@@ -100,6 +100,6 @@ document.getElementById("files")?.addEventListener("change", ({ target }) => {
   const headerBytes = 300;
   const bytes = [...target.files].reduce((sum, file) => sum + file.size + headerBytes, headerBytes);
   const isTooMuch = bytes > Number(target.dataset.limit) || target.files.length > 1000;
-  target.setCustomValidity(isTooMuch ? "That is more than one upload takes. Choose fewer or smaller files." : "");
+  target.setCustomValidity(isTooMuch ? "That is more than one upload takes. Choose fewer files, or put them into a zip archive." : "");
   target.reportValidity();
 });
