@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 import yaml
 
-from sardonyx import Broker, Document
+from sardonyx import Broker, BrokerSettings, Document, JoinSettings
 from tests.service.process import serving
 from tests.support import manual
 from tests.support.drivers.curl_examples import follow
@@ -50,3 +50,16 @@ def test_the_pipeline_with_fields_is_valid(tmp_path, monkeypatch) -> None:
         "lines",
         "rescued",
     ]
+
+
+def test_resent_orders_cause_no_further_alarms() -> None:
+    section = manual.read("guides/spark-joins.md", "Report missing replies from Kafka")
+    (subscription,) = yaml.safe_load(manual.code(section, "yaml")[0])
+    joins = JoinSettings(timestamps={"orders": "/*/@at", "confirmations": "/*/@at"}, lateness="5 min")
+    broker = Broker(BrokerSettings(joins=joins))
+    broker.register(subscription["id"], subscription["query"], language=subscription["language"])
+    orders = [(f'<order id="{number}" at="2026-05-04T09:00:00Z"/>', "orders") for number in (1, 2)]
+    records = [*orders, ('<confirmation order="1" at="2026-05-04T09:01:00Z"/>', "confirmations"), *orders]
+    report = broker.publish_many(Document(str(offset), *record) for offset, record in enumerate(records))
+    (alarm,) = [*report, *broker.advance(datetime(2026, 5, 5))]
+    assert 'id="2"' in alarm.result

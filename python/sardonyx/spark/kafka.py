@@ -7,11 +7,15 @@ import pickle
 import tempfile
 import uuid
 from collections.abc import Iterable, Mapping
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from pyspark.sql import DataFrame
 
+from sardonyx.errors import SettingsError
 from sardonyx.system.storage import Location, open_folder
+
+if TYPE_CHECKING:
+    from sardonyx.kafka.clients import Producer
 
 __all__ = ["KafkaWriter", "checkpoint_id"]
 
@@ -23,6 +27,8 @@ class KafkaWriter:
     the checkpoint. So a batch that Spark replays is recognised, also days later (`offsets.retention.minutes`). Readers
     need `isolation.level=read_committed`. A batch is first computed into a temporary file on the driver; sending it
     must take less than `transaction.timeout.ms` (30 s unless set). Not thread-safe. Needs the extra `kafka`.
+
+    A stream may have one writer for each topic. Call the writers one after another, each once for a batch.
 
         writer = KafkaWriter("state", "alerts", {"bootstrap.servers": "localhost:9092"})
         writer.write(rows, batch_id)   # columns key and value, as for Spark's sink
@@ -39,49 +45,82 @@ class KafkaWriter:
         self._topic = topic
         self._settings = {"allow.auto.create.topics": True, **settings}
         self._name = f"sardonyx-{checkpoint_id(open_folder(checkpoint, 'the checkpoint of KafkaWriter'))}"
+        self._last_sent: tuple[int, int] | None = None
+        """The id of the last batch that this writer has sent, and the sum of the hashes of its keys."""
         self._group_settings = dict(settings)
         self._group: clients.Consumer | None = clients.consumer(settings, self._name)
         # What a former process left open is undone.
-        self._producer: clients.Producer | None = clients.producer(self._settings, self._name)
+        clients.producer(self._settings, self._name)
 
     def __getstate__(self) -> dict[str, Any]:
         """Spark Connect sends the function of `foreachBatch` to its server, where the first `write` connects anew."""
-        return vars(self) | {"_group": None, "_producer": None}
+        return vars(self) | {"_group": None, "_last_sent": None}
 
     def write(self, rows: DataFrame, batch_id: int) -> None:
         """Write rows with the columns `key` and `value`, unless this batch is in Kafka already.
 
+        If Kafka is down when the call begins, it waits and logs warnings.
         Raises `confluent_kafka.KafkaException`; then nothing of the batch is visible, and it can be written again.
+        Raises `SettingsError` if this writer has just written the same batch with other keys.
         Logs a warning when it skips a batch: that is right after a crash, but not if Spark has lost its checkpoint.
         """
         from sardonyx.kafka import clients
-        from sardonyx.kafka.clients import committed
 
-        if self._producer is None:
-            self._producer = clients.producer(self._settings, self._name)
-        if self._group is None:
-            self._group = clients.consumer(self._group_settings, self._name)
-        written = committed(self._group, self._topic, [0])[0].offset
+        # A producer serves one batch. An older producer may have been fenced by the writer of another topic, and after
+        # a broker's restart it can hang for good: https://github.com/confluentinc/librdkafka/issues/5511
+        producer = clients.producer(self._settings, self._name)
+        written = self._next_batch_id()
         if written > batch_id:
+            self._check_replay(rows, batch_id)
             clients.LOG.warning(
-                "%s: batch %s is skipped, because this checkpoint has written up to batch %s. If the stream has "
-                "started over, give it a new checkpoint folder", self._topic, batch_id, written - 1,
+                "%s: batch %s is skipped, because this checkpoint has written up to batch %s. That is expected once "
+                "after a crash. If the stream has started over, give it a new checkpoint folder. If it writes to this "
+                "topic twice in a batch, use two topics", self._topic, batch_id, written - 1,
             )  # fmt: skip
             return
         with tempfile.TemporaryFile() as spool:
-            count = 0
+            count = key_hashes = 0
             for row in rows.select("key", "value").toLocalIterator(prefetchPartitions=True):
                 pickle.dump(tuple(row), spool)
                 count += 1
+                key_hashes += hash(repr(row[0]))
             spool.seek(0)
-            self._send((pickle.load(spool) for _ in range(count)), batch_id)  # noqa: S301  written just above
+            self._send(producer, (pickle.load(spool) for _ in range(count)), batch_id)  # noqa: S301  written above
+        self._last_sent = batch_id, key_hashes
 
-    def _send(self, rows: Iterable[tuple[Any, Any]], batch_id: int) -> None:
+    def _next_batch_id(self) -> int:
+        """The id after that of the last batch in the topic; negative if there is none."""
+        from sardonyx.kafka import clients
+        from sardonyx.kafka.clients import KafkaError, KafkaException
+
+        if self._group is None:
+            self._group = clients.consumer(self._group_settings, self._name)
+        try:
+            return clients.committed(self._group, self._topic, [0])[0].offset
+        except KafkaException as failure:
+            error = failure.args[0]
+            text = (
+                f"{error.str()}. KafkaWriter cannot find out which batches the topic {self._topic} has. Nothing is "
+                "lost: when Kafka is accessible, start the stream again with the same checkpoint"
+            )
+            explained = KafkaError(error.code(), text, fatal=error.fatal(), retriable=error.retriable())
+            raise KafkaException(explained) from failure
+
+    def _check_replay(self, rows: DataFrame, batch_id: int) -> None:
+        """Refuse to skip new rows. Only keys are compared, because a replay's values may have the current time."""
+        if self._last_sent is None or self._last_sent[0] != batch_id:
+            return
+        key_hashes = sum(hash(repr(row[0])) for row in rows.select("key").toLocalIterator())
+        if key_hashes not in (0, self._last_sent[1]):
+            raise SettingsError(
+                f"KafkaWriter has already written batch {batch_id} to {self._topic} with other keys, so these rows "
+                "would be lost. Write to a topic once in each batch, and give write and write_joined separate topics"
+            )
+
+    def _send(self, producer: Producer, rows: Iterable[tuple[Any, Any]], batch_id: int) -> None:
         from sardonyx.kafka import clients
         from sardonyx.kafka.clients import KafkaError, KafkaException, TopicPartition
 
-        producer, self._producer = self._producer, None  # it may be unusable after a failure
-        assert producer is not None
         assert self._group is not None
         try:
             with clients.transaction(producer):
@@ -94,10 +133,9 @@ class KafkaWriter:
                 raise
             text = (
                 f"{error.str()}. Either sending batch {batch_id} took longer than transaction.timeout.ms, which the "
-                "settings of KafkaWriter can raise, or another writer uses the same checkpoint"
+                "settings of KafkaWriter can raise, or another writer uses the same checkpoint at the same time"
             )
             raise KafkaException(KafkaError(error.code(), text, fatal=error.fatal())) from failure
-        self._producer = producer
 
 
 def checkpoint_id(checkpoint: Location) -> str:

@@ -101,6 +101,8 @@ def match_each_batch(
     has dropped the columns `topic` and `partition`, they wait for the whole backlog. With `maxFilesPerTrigger`, they
     wait for all files of a listing.
 
+    The result is an `EachBatch`. Its method `attach(documents)` returns a `DataStreamWriter` with this function and
+    `checkpoint`, so you need only choose a trigger and call `start`.
     Deadlines fire without documents only in a stream that was started with `EachBatch.attach` from its first batch on.
     `write` and `write_joined` are called for such a batch only if it has joined rows. `with_kind` says whether joined
     rows have the columns `kind` and `due`; by default they do if a subscription had deadlines in the first batch.
