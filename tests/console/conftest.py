@@ -11,6 +11,13 @@ import pytest
 from PIL import Image
 
 from tests.console.browser import Browser, running
+from tests.service.conftest import stop_jobs
+
+
+@pytest.fixture(autouse=True)
+def _rules_are_watched_on_request(monkeypatch: pytest.MonkeyPatch) -> None:
+    """By real time, the job would add notices and change second alerts at any step of a test."""
+    stop_jobs(monkeypatch, "watching rules")
 
 
 @pytest.fixture(scope="package")

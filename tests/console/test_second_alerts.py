@@ -7,7 +7,6 @@ from tests.console.bookkeeping import invoice, payment
 from tests.console.forms import Form
 from tests.service.added_feeds.conftest import site, until
 from tests.service.channels.conftest import mailbox
-from tests.service.conftest import stop_jobs
 
 __all__ = ["mailbox", "site"]
 
@@ -16,8 +15,7 @@ WARNING = "differs from its first alert"
 
 
 @pytest.fixture
-def user(site, mailbox, monkeypatch):
-    stop_jobs(monkeypatch, "watching rules")
+def user(site, mailbox):
     operator = site.start(channels={"mail": {"url": mailbox.url()}})
     operator.publish("in", "sample", invoice("ubl", "1", "A", "5"))
     return operator

@@ -6,7 +6,7 @@ import pytest
 
 from sardonyx.service.accounts import notices, rule_watch
 from sardonyx.service.accounts.rules import Condition, Rule, Selection
-from tests.console.bookkeeping import UBL, invoice, payment
+from tests.console.bookkeeping import UBL, Books, invoice, payment
 from tests.console.forms import Form
 from tests.service.channels.alerts import until
 from tests.service.channels.conftest import mailbox
@@ -68,13 +68,15 @@ def test_each_kind_of_rule_reports_only_the_documents_that_could_have_counted(si
     user = site.start(channels={"mail": {"url": mailbox.url()}})
     user.publish("in", "sample", invoice("ubl", "1", "A", "5"))
     user.publish("bank", "sample", payment("sample", "1"))
-    Form(user, "/alerts/new?kind=total&stream=in").send(summand="$Amount", key="$Supplier", threshold="9000").save(
+    Form(user, "/alerts/new?kind=total&stream=in").send(summand="$Amount", key="$Supplier", threshold="900000000").save(
         name="total", address="ana@example.org"
     )
     form = Form(user, "/alerts/new?kind=absence&stream=in").send(reply_stream="bank")
     form.save(key="$Number", reply_key="$Payment reference", name="unpaid", to="")
     optional = ("$Due", "before", "2020-01-01"), ("$Due", "present", "")
     Form(user, "/alerts/new?kind=filter&stream=in").save(*optional, name="optional", to="")
+    user.publish_many("in", {document.name: document.payload.decode() for document in Books().invoices})
+    assert watch(site) == {}
     user.ok("PUT", "/v1/endpoints/bo", {"channel": "mail", "recipient": "bo@example.org"})
     released = "/ubl:Invoice/cac:LegalMonetaryTotal/cbc:PayableAmount[. > 1000]"
     user.subscribe("released", released, namespaces=UBL.namespaces, endpoint="bo")
