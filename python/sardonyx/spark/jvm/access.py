@@ -58,7 +58,13 @@ def java_class(spark: SparkSession, name: str) -> Any:
 
 def compiler_of(context: Any, name: str) -> Any:
     """Spark's Janino in the JVM of a `SparkContext`, after it has compiled the file `NAME.java` of this package."""
-    compiler = context._jvm.org.codehaus.janino.SimpleCompiler()
+    return _compiler(context._jvm, name)
+
+
+@cache
+def _compiler(jvm: Any, name: str) -> Any:
+    # Py4J caches methods by the name of their class, so a later context in this JVM must get the same class.
+    compiler = jvm.org.codehaus.janino.SimpleCompiler()
     compiler.cook((resources.files(__package__) / f"{name}.java").read_text(encoding="utf-8"))
     return compiler
 

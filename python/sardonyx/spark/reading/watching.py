@@ -45,13 +45,13 @@ def watch_skipped_files(files: DataFrame, location: Location) -> Callable[[str, 
 
     Returns the `SplitReader.on_open` for the stream's tasks, or None, with a warning, if this Spark hides its queries.
     """
-    spark = files.sparkSession
+    spark, on_open = files.sparkSession, None
     with _warning_on_failure(), _LOCK:
         (reading,) = file_readings(files)
         if spark not in _WATCHERS:
             _WATCHERS[spark] = _Watcher(spark)
-        return _WATCHERS[spark].add(reading, location)
-    return None
+        on_open = _WATCHERS[spark].add(reading, location)
+    return on_open  # noqa: RET504  None after a failure
 
 
 @dataclass(slots=True)
@@ -86,12 +86,18 @@ class _Run:
                     checker.check_if_due()
 
     def finish(self) -> None:
+        """Make the last check. A slow check of an endless query delays neither other listeners nor Python's exit."""
         self.ended.set()
-        with self.lock, _warning_on_failure():
+        if not self.lock.acquire(timeout=-1 if self.is_available_now else skipped.CHECK_INTERVAL_S):
+            return
+        try:
             checkers, self.checkers = self.checkers, []
-            if checkers and self.logs.query_id() == self.query_id:  # a temporary checkpoint is deleted at the end
-                for checker in checkers:
-                    checker.check(only_if_quick=not self.is_available_now)
+            with _warning_on_failure():
+                if checkers and self.logs.query_id() == self.query_id:  # a temporary checkpoint is deleted at the end
+                    for checker in checkers:
+                        checker.check(only_if_quick=not self.is_available_now)
+        finally:
+            self.lock.release()
 
 
 class _Watcher:
@@ -120,6 +126,10 @@ class _Watcher:
                         opened.add(path, times)
 
     def _start(self, query_id: str) -> None:
+        # The event of an earlier run's end may be late, and this run needs what that run's last check stores.
+        for run_id, earlier in list(self._runs.items()):
+            if earlier.query_id == query_id:
+                self._end(run_id)
         with _warning_on_failure():
             execution = Execution.with_id(self._spark, query_id)
             if not (
@@ -150,7 +160,8 @@ class _Watcher:
 
     def _end_all(self) -> None:
         for run_id in list(self._runs):
-            self._end(run_id)
+            if not is_stopped(self._spark.sparkContext):  # another context may have continued from the checkpoint
+                self._end(run_id)
 
 
 @contextmanager
@@ -158,7 +169,7 @@ def _warning_on_failure() -> Iterator[None]:
     try:
         yield
     except (Py4JError, PySparkException, SettingsError, OSError, KeyError, ValueError) as error:
-        _LOG.warning("cannot check which files the stream skips: %s", str(error).partition("\n")[0])
+        _LOG.warning("cannot check which files the stream skips: %s", " ".join(str(error).splitlines()[:2]))
 
 
 def _note_opened(opened: Accumulator[Any], source_number: int, path: str, times: tuple[int, int] | None) -> None:
