@@ -103,7 +103,7 @@ class FieldTally:
 
     def warnings(self, *, is_complete: bool = False) -> list[str]:
         """Names each unseen or misread field, once. Unless the input `is_complete`, a few documents may lack some."""
-        return [*self._missing(is_complete), *self._misreadings()]
+        return [*self.missing(is_complete=is_complete), *self._misreadings()]
 
     def _misreadings(self) -> Iterator[str]:
         new = [key.split(":", 1) for key in sorted(self._misread - self._reported)]
@@ -114,7 +114,8 @@ class FieldTally:
                 fields = f"field{'s' * (len(names) > 1)} {', '.join(names[:_NAMED_FIELDS])}{more}"
                 yield f"{fields}: {reason}. A field {{type: rescued}} would keep such values"
 
-    def _missing(self, is_complete: bool) -> list[str]:
+    def missing(self, *, is_complete: bool = False) -> list[str]:
+        """The `warnings` about unseen fields, which later calls do not repeat."""
         least = 1 if is_complete or not self._has_values else _TELLING_DOCUMENTS
         if self._documents < least:
             return []

@@ -118,6 +118,13 @@ def test_warnings_are_rows_for_spark_connect(tmp_path):
     assert "a.xml', what is not XML between the records is skipped" in warning["error"]["message"]
 
 
+def test_null_fields_and_rescued_values_add_no_rows_for_spark_connect(tmp_path, caplog):
+    (tmp_path / "a.xml").write_text("<order n='1'/>")
+    task = replace(read_task(fields={"note": "/order/note", "rest": {"type": "rescued"}}), warns_in_rows=True)
+    assert [row["error"] for row in rows_of(task, planned(task, tmp_path))] == [None]
+    assert len(caplog.messages) == 2
+
+
 def test_small_files_fill_all_slots_evenly():
     splits = [Split(f"/{number}", str(number), 6000) for number in range(20_000)]
     tasks = plan_tasks(splits, read_task().source, Cluster(4, 40_000_000), print)

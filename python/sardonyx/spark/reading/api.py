@@ -75,7 +75,7 @@ def read(
     **Errors.** Each error of a file, document, subscription or value is an extra row without fields. Its `error_column`
     has `kind`, `message`, `line`, `column`, `field` and `value`, and is null in all other rows. Warnings, such as that
     of a skipped member of an archive, go to the logger `sardonyx`. On Spark Connect, the warnings of tasks are such
-    rows instead, with the kind `warning` and no `document_id`.
+    rows instead, with the kind `warning` and no `document_id`; null fields and rescued values give no such row.
 
     **Tasks.** This call lists the files, and divides them by the cores and `spark.sql.files.maxPartitionBytes`. It
     cuts large Parquet files and uncompressed dumps, and runs a job that verifies the cuts of dumps. If a file changes

@@ -9,6 +9,7 @@ import pyarrow as pa
 
 from sardonyx.inputs.file_batches import Batch
 from sardonyx.spark.accumulators import task_log
+from sardonyx.spark.column.findings import is_summary
 from sardonyx.spark.column.task import MatchTask
 from sardonyx.spark.reading.documents import SplitReader
 from sardonyx.spark.reading.matching import matched
@@ -39,6 +40,8 @@ class ReadTask:
             yield from self._rows(batches, now_us)
             return
         with task_log() as log:
+            # Otherwise sound documents would add error rows to every task and micro-batch.
+            log.addFilter(lambda record: not is_summary(record))
             yield from self._rows(batches, now_us)
         if log.messages:
             yield self.layout.warning_rows(log.messages)
