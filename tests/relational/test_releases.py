@@ -192,6 +192,7 @@ def test_a_writer_that_may_not_migrate(installed: str) -> None:
             found = [*store.publish([Document(name, "<memo/>")], store.broker()), *match_waiting(store)]
             assert [each.subscription_id for each in found if each.document_id == name] == ["at once", "later"]
             assert has_extras(store.engine) == (name == "after")
+            assert store.unregister(["at once", "later"]) == []
         Store(installed).close()
 
 

@@ -29,7 +29,7 @@ from sardonyx.reports import RegisterReport
 from sardonyx.store import chained_pauses, notifications, status, tables
 from sardonyx.store.changes import ROWS, as_tables
 from sardonyx.store.db import bulk
-from sardonyx.store.db.database import Database, has_former_areas, has_once_per, has_tenants, is_in_force
+from sardonyx.store.db.database import Database, has_former_areas, has_once_per, has_stops, has_tenants, is_in_force
 from sardonyx.store.documents import LONGEST_NAME, is_storable
 from sardonyx.store.orphans import Orphans
 from sardonyx.store.prefixes import prefix_of
@@ -484,8 +484,9 @@ def unregister(database: Database, names: Sequence[str]) -> list[str]:
         connection.execute(sa.insert(gone).from_select(["version", "subscription", "subscription_id"], found))
         removed = sa.select(gone.c.subscription).where(gone.c.version == version)
         keep_delayed(connection, version, known.number.in_(removed))
-        for statement in removal_statements(f"SELECT subscription FROM unregistered WHERE version = {version}"):
-            connection.exec_driver_sql(statement)
+        if has_stops(connection):
+            for statement in removal_statements(f"SELECT subscription FROM unregistered WHERE version = {version}"):
+                connection.exec_driver_sql(statement)
         connection.execute(sa.delete(tables.subscription).where(known.number.in_(removed)))
         ids = sa.select(gone.c.subscription_id).where(gone.c.version == version)
         absent = sa.select(incoming.c.subscription_id).where(incoming.c.subscription_id.not_in(ids))

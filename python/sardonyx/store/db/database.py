@@ -228,6 +228,11 @@ def has_once_per(connection: sa.Connection) -> bool:
     return connection.get_execution_options().get("has_tenants") or _has_column(connection, "subscription", "once_per")
 
 
+def has_stops(connection: sa.Connection) -> bool:
+    """Whether the table of readers' stops exists. A store of a release is usable without an upgrade."""
+    return connection.get_execution_options().get("has_tenants") or sa.inspect(connection).has_table(tables.stop.name)
+
+
 def _has_column(connection: sa.Connection, table: str, column: str) -> bool:
     return column in connection.exec_driver_sql(f"SELECT * FROM {table} LIMIT 0").keys()  # noqa: SIM118
 
