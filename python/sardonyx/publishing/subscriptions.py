@@ -65,6 +65,7 @@ class LiveSubscriptions:
             name: Profile.load(it.profile) for name, it in settings.streams.items() if it.profile is not None
         }
         self.streams = Streams.load(settings, self.profile)
+        self.streams_for_feeds: set[str] = set()
         self.keep_days = settings.keep_days
         """The retention of each stream, also of those that were made for feeds. It only grows."""
         self.load_streams()
@@ -72,6 +73,7 @@ class LiveSubscriptions:
     def load_streams(self) -> None:
         """Take note of the streams to which feeds were added. One that the settings lack has its stored ones."""
         streams = self.streams
+        self.streams_for_feeds = feeds.streams_for_feeds(self.store)
         for added in feeds.streams(self.store):
             name, profile, keep_days = added.stream, added.profile, added.keep_days
             if profile is not None and name not in streams.settings.streams:

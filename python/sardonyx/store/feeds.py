@@ -22,10 +22,12 @@ __all__ = [
     "change",
     "count",
     "forget_removed",
+    "keep_without_limit",
     "listed",
     "remove",
     "set_paused",
     "streams",
+    "streams_for_feeds",
     "titles",
 ]
 
@@ -98,6 +100,14 @@ def streams(database: Database) -> list[AddedStream]:
     """The streams to which feeds were added."""
     with database.reading() as connection:
         return [AddedStream(*row) for row in connection.execute(sa.select(tables.stream).order_by("stream"))]
+
+
+def streams_for_feeds(database: Database) -> set[str]:
+    """The names of the stored streams, except for the streams that are stored only to keep uploaded documents."""
+    stream = tables.stream.c
+    is_for_feeds = stream.clock.is_(None) | stream.keep_days.is_not(None) | stream.stream.in_(sa.select(_feed.stream))
+    with database.reading() as connection:
+        return set(connection.scalars(sa.select(stream.stream).where(is_for_feeds)))
 
 
 def add(database: Database, feeds: Sequence[AddedFeed], new_streams: Sequence[AddedStream]) -> None:

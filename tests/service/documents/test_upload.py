@@ -11,6 +11,7 @@ from lxml import html
 from sardonyx.errors import InvalidFieldError
 from sardonyx.profiles import Profile
 from sardonyx.service import ServiceSettings
+from sardonyx.service.delivery.facts import FactsReader
 from sardonyx.service.operations.backup import backup, restore
 from sardonyx.store import feeds, samples
 from sardonyx.store.service.maintenance import retention
@@ -74,6 +75,23 @@ def test_a_corrected_invoice_is_kept_beside_the_first_version(site):
         assert "both count in alerts. file-1.xml" in text
     assert [row["Amount"] for row in exported(user)] == ["3", "2", "1"]
     assert (len(user.told("all")), user.get("/v1/dead-letters")) == (3, [])
+
+
+def test_a_credit_note_is_no_correction_for_a_tenant_that_only_publishes(site):
+    site.start(streams={"in": {"profile": "ubl"}})
+    user = site.tenant("acme", [], publish_streams=["in"])
+    text = text_of(upload(user, invoice("R-1"), invoice("R-1").replace("Invoice", "CreditNote"), mode="publish"))
+    assert ("Published 2 documents" in text, "earlier document" in text) == (True, False)
+
+
+def test_messages_still_recognise_invoices_after_an_upload_to_their_stream(site):
+    user = site.start()
+    user.subscribe("all", "/*")
+    user.publish("older", "first", invoice("R-1"))
+    upload(user, invoice("R-2"), stream="older")
+    stages, (notification,) = site.service.stages, site.service.notifications()
+    reader = FactsReader(site.service.store, stages.tenants, stages.publishing.population)
+    assert "R-1" in reader.facts_of(None, notification).title
 
 
 def test_samples_cause_no_hint_about_namespaces(site):

@@ -112,10 +112,10 @@ class FactsReader:
         """
         if (owner := self._tenants.get(tenant)) is None:
             return None
-        queries, streams = Queries(self._store, scope=owner.scope), self._population.streams
+        queries = Queries(self._store, scope=owner.scope)
         is_shared = owner.scope.tenant is None or notification.stream in owner.scope.tenant.streams
         profile = self._population.profile(notification.stream) if is_shared else None
-        has_feeds = notification.stream in streams.added or any(
+        has_feeds = notification.stream in self._population.streams_for_feeds or any(
             each.connector == "feed" for each in self._tenants.settings.stream(notification.stream).sources
         )
         is_unknown = profile is None and not has_feeds

@@ -19,6 +19,7 @@ from sardonyx.profiles import Profile
 from sardonyx.publishing.identity import causal_order, content_id, has_stated_id, shortened
 from sardonyx.publishing.intake.deduplication import with_final_ids
 from sardonyx.publishing.intake.policy import FILES
+from sardonyx.publishing.references import References
 from sardonyx.service.access.rules import Caller
 from sardonyx.service.accounts.account import Account
 from sardonyx.service.accounts.placement import make_streams, open_streams, stream_of_upload
@@ -30,6 +31,7 @@ from sardonyx.service.problems import Problem, problem_of
 from sardonyx.service.service import Service
 from sardonyx.store import samples
 from sardonyx.store.charsets import charset_of
+from sardonyx.store.lookup import Lookup
 
 __all__ = ["router"]
 
@@ -154,8 +156,10 @@ class _Uploading:
         Unlike a program, a person cannot send a corrected invoice again under another id.
         """
         stating = {position: (document, 0) for position, document in enumerate(documents) if has_stated_id(document)}
+        # `Account.references` lacks the profile of a stream that a tenant may publish to but not read.
+        references = References(self._account.stages.publishing.population.streams, Lookup(self._account.store))
         with self._account.metered():
-            identified = zip(stating, with_final_ids([*stating.values()], FILES, self._account.references), strict=True)
+            identified = zip(stating, with_final_ids([*stating.values()], FILES, references), strict=True)
             return {position: final.document for position, final in identified if final.is_revision}
 
 
