@@ -1,11 +1,14 @@
 """The reader and the owner of a rule are told of the documents that it cannot read."""
 
 from datetime import timedelta
+from unittest.mock import Mock
 
 import pytest
 
 from sardonyx.service.accounts import notices, rule_watch
 from sardonyx.service.accounts.rules import Condition, Rule, Selection
+from sardonyx.store import tables, withholding
+from sardonyx.store.service import rule_checks
 from tests.console.bookkeeping import UBL, Books, invoice, payment
 from tests.console.forms import Form
 from tests.service.channels.alerts import until
@@ -121,3 +124,49 @@ def test_a_tenant_hears_only_of_its_streams_and_the_operator_of_the_limits(site,
     user.subscribe("other", rule.query, language=rule.language, stream="trips")
     assert watch(site, "acme") == {"far": expected}
     assert "Only the oldest" in watch(site)[None]
+
+
+FAR = Rule("filter", Selection("trip", conditions=(Condition("km", "above", "5"),), labels={"km": "Distance"}))
+
+
+def test_a_reader_gets_three_notices_a_day_and_none_for_a_backlog(site, mailbox):
+    clock, channels = SimulatedClock(), {"mail": {"url": mailbox.url()}}
+    clock.move(timedelta(hours=25 - clock.now().hour))
+    user = site.start(clock, channels=channels)
+    user.ok("PUT", "/v1/endpoints/bo", {"channel": "mail", "recipient": "bo@example.org"})
+    user.subscribe("far", FAR.query, language=FAR.language, endpoint="bo")
+    user.publish("trips", "backlog", "<trip/>")
+    with site.service.store.writing() as connection:
+        withholding.write(connection, {1: ("folder", "trips")})
+    assert watch(site) == {}
+    for number, expected in enumerate((1, 2, 3, 3, 4)):
+        clock.move(timedelta(days=number // 4))
+        user.publish("trips", f"t{number}", "<trip/>")
+        assert f"“t{number}”" in watch(site)["far"]
+        assert len(user.told("far")) == expected
+        until(lambda: not site.service.endpoint("bo").waiting)
+    assert ["no further message" in mail.text for mail in mailbox.mails] == [False, False, True, False]
+
+
+@on_both
+def test_beyond_the_limit_all_subscriptions_are_read_only_when_a_place_is_free(site, monkeypatch):
+    monkeypatch.setattr(rule_watch, "_MOST_RULES", 1)
+    monkeypatch.setattr(rule_checks, "candidates", read := Mock(wraps=rule_checks.candidates))
+    user = site.start()
+    for name in "abc":
+        user.subscribe(name, FAR.query, language=FAR.language)
+    watch(site)
+    user.subscribe("plain", "/trip")
+    watch(site)
+    assert [call.args[1] for call in read.call_args_list].count(0) == 1
+    site.service.store.unregister(["a", "b"])
+    user.publish("trips", "empty", "<trip/>")
+    assert list(watch(site)) == ["c"]
+
+
+def test_a_failed_check_is_reported(site):
+    site.start().subscribe("far", FAR.query, language=FAR.language)
+    with site.service.store.writing() as connection:
+        row = {"document_id": "cut", "stream": "trips", "payload": b"<trip>"}
+        connection.execute(tables.document.insert().values(row))
+    assert "The check of “cut” has failed" in watch(site)[None]

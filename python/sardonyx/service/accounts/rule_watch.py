@@ -8,6 +8,7 @@ from collections import defaultdict
 from contextlib import suppress
 from dataclasses import replace
 from datetime import datetime, timedelta
+from functools import partial
 from typing import NamedTuple
 
 from sardonyx.broker import Broker
@@ -68,7 +69,9 @@ class RuleWatch:
         self._broker = Broker(operator.settings.broker)
         self._checks: dict[str, _Check] = {}
         self._rules: set[Candidate] = set()
-        self._version, self._is_full = 0, False
+        self._numbers: set[int] = set()
+        """The numbers of the rules, and of the first candidate beyond the limit."""
+        self._version = 0
 
     async def run(self) -> None:
         """Apply the changes of subscriptions, and check the new documents."""
@@ -87,12 +90,9 @@ class RuleWatch:
     async def _refresh(self) -> None:
         if (version := await asyncio.to_thread(lambda: self._store.version)) == self._version:
             return
-        since, known = 0 if self._is_full else self._version, [rule.number for rule in self._rules]
-        found = await asyncio.to_thread(
-            rule_checks.candidates, self._store, since, known, rule_safeguards.SUFFIX, _MOST_RULES + 1
-        )
-        rules, self._is_full = set(found[:_MOST_RULES]), len(found) > _MOST_RULES
-        self._report_limit("rules", _TOO_MANY if self._is_full else None, timedelta())
+        found = await asyncio.to_thread(self._candidates)
+        rules = set(found[:_MOST_RULES])
+        self._report_limit("rules", _TOO_MANY if len(found) > _MOST_RULES else None, timedelta())
         if outdated := [name for name, check in self._checks.items() if check.rule not in rules]:
             await asyncio.to_thread(self._broker.unregister, outdated)
             self._checks = {name: check for name, check in self._checks.items() if check.rule in rules}
@@ -108,7 +108,14 @@ class RuleWatch:
         for key in self._publishing.conditions.all():
             if key.kind == "subscription-outdated" and key.subject not in names:
                 self._publishing.conditions.about(key.subject).end(key.kind, remark=ALERT_GONE)
-        self._rules, self._version = rules, version
+        self._rules, self._numbers, self._version = rules, {rule.number for rule in found}, version
+
+    def _candidates(self) -> list[Candidate]:
+        """All subscriptions are read again only if a rule beyond the limit may have moved up."""
+        read = partial(rule_checks.candidates, self._store, suffix=rule_safeguards.SUFFIX, limit=_MOST_RULES + 1)
+        found = read(self._version, self._numbers)
+        has_changed = self._numbers != {rule.number for rule in found}
+        return read(0, ()) if has_changed and len(self._numbers) > _MOST_RULES else found
 
     async def _align(self, second: Candidate) -> None:
         """A second alert that was changed after its first alert stays as it is."""
@@ -159,7 +166,11 @@ class RuleWatch:
             after, cursor = cursor, min(end, max(arrival.last for arrival in arrivals))
             for row in rule_checks.documents_between(self._store, after, cursor, streams):
                 document = Document(row.document_id, row.payload, row.stream or None)
-                for name in self._broker.match_batch([document], threads=1).ids()[0]:
+                report = self._broker.match_batch([document], threads=1)
+                for error in report.errors.slice(0, 1).to_pylist():
+                    text = f"The check of “{row.document_id[:200]}” has failed: {error['message']}"
+                    self._publishing.conditions.about().event("rules-unchecked", text, cause="error")
+                for name in report.ids()[0]:
                     check = self._checks[name]
                     visible = self._operator.stages.tenants.owner_of(check.rule.subscription_id).scope.streams
                     if row.received_at >= check.since and (visible is None or row.stream in visible):
@@ -177,7 +188,7 @@ class RuleWatch:
         reporter.event("subscription-incomplete", " ".join(lines[:3]), count=len(skipped), logs=False)
         if rule.is_from_console and await asyncio.to_thread(self._has_reader, rule):
             lines += [f"It has left out {len(skipped) - _LISTED:,} more."] if len(skipped) > _LISTED else []
-            await self._publishing.report_to_reader(rule.subscription_id, listed[0].received_at, lines)
+            await self._publishing.report_to_reader(rule.subscription_id, rule.version, listed[0].received_at, lines)
 
     def _has_reader(self, rule: Candidate) -> bool:
         """Whether a rule is delivered to a person. A program would take the notice for a match."""

@@ -189,9 +189,10 @@ class Publishing:
         """Publish the notices that are due for `conditions`, even while the disk is nearly full."""
         await self.notices.report_conditions(self._notice_timestamp)
 
-    async def report_to_reader(self, subscription_id: str, since: datetime, lines: Sequence[str]) -> None:
+    async def report_to_reader(self, subscription_id: str, version: int, since: datetime, lines: Sequence[str]) -> None:
         """See `Notices.about_skipped`."""
-        await self.notices.about_skipped(subscription_id, since, lines, await asyncio.to_thread(self._notice_timestamp))
+        timestamp = await asyncio.to_thread(self._notice_timestamp)
+        await self.notices.about_skipped(subscription_id, version, since, lines, timestamp)
 
     def _notice_timestamp(self) -> datetime | None:
         """A timestamp that moves the watermark of no join of all streams; None if there is no such join."""

@@ -45,6 +45,11 @@ TIE = (
     "FOLLOWED BY admits an equal timestamp with a window such as 0 s TO 1 h."
 )
 
+_SKIPPED_PER_DAY = 3
+_LAST_SKIPPED = (
+    "You get no further message about unreadable documents today. The alert's owner can find them in the console."
+)
+
 _STREAM_TOPICS = ("area", "bypassed", "references", "results", "skipped", "unrecognised", "unwrapped", "whole")
 """The topics of `Streams.warn` that have no dead letter, and concern no single subscription."""
 
@@ -143,14 +148,20 @@ class Notices:
         )
 
     async def about_skipped(
-        self, subscription_id: str, since: datetime, lines: Sequence[str], timestamp: datetime | None
+        self, subscription_id: str, version: int, since: datetime, lines: Sequence[str], timestamp: datetime | None
     ) -> None:
-        """Notify a rule, and no other subscription, of the documents that it cannot read."""
+        """Notify a rule, and no other subscription, of the documents that it cannot read.
+
+        A rule gets only a few such notices on one UTC day, and the last says so. Their ids keep count across restarts.
+        """
         owner = self._tenants.owner_of(subscription_id)
         about = {"kind": "subscription-skipped", "subscription": owner.scope.shown(subscription_id)}
         text = "\n".join(["This alert may have missed something.", *lines, "Please check these documents by hand."])
-        name = READER_NOTICE_ID + notification_id(subscription_id, f"{since.isoformat()} {text}")
-        await self._publish_once(owner, about, since, text, [subscription_id], timestamp, name)
+        for count in range(1, _SKIPPED_PER_DAY + 1):
+            name = READER_NOTICE_ID + notification_id(subscription_id, f"{version} {self._clock.now().date()} {count}")
+            text += f"\n{_LAST_SKIPPED}" if count == _SKIPPED_PER_DAY else ""
+            if await self._publish_once(owner, about, since, text, [subscription_id], timestamp, name):
+                return
 
     async def about_join(self, warning: JoinWarning, timestamp: datetime | None) -> None:
         """Report a warning about a join to its owner. The notice is not delivered as a notification of that join."""
@@ -221,19 +232,21 @@ class Notices:
     async def _publish_once(
         self, owner: Owner, about: dict[str, str], since: datetime, text: str, subscription_ids: Sequence[str],
         timestamp: datetime | None = None, name: str | None = None,
-    ) -> None:  # fmt: skip
+    ) -> bool:  # fmt: skip
         """Publish a notice with the id `name`, unless it exists. The default id derives from `about` and `since`.
 
-        `subscription_ids` get the notice regardless of their queries.
+        `subscription_ids` get the notice regardless of their queries. Returns whether the notice is new.
         """
         attributes = {**about, "since": since.isoformat()}
         given = " ".join(f"{name}={quoteattr(_printable(value))}" for name, value in attributes.items())
         lines = "\n".join(map(_printable, readable_sizes(text).split("\n")))
         payload = f"<notice {given}>{escape(lines)}</notice>".encode("utf-8", "replace")
         name = name or _document_id(owner.scope, about, since)
-        if await asyncio.to_thread(Queries(self._store, scope=owner.scope).document_number, NOTICES, name) is None:
-            notice = Document(name, payload, owner.scope.stored_stream(NOTICES), timestamp)
-            await self._publish([notice], {name: subscription_ids})
+        if await asyncio.to_thread(Queries(self._store, scope=owner.scope).document_number, NOTICES, name) is not None:
+            return False
+        notice = Document(name, payload, owner.scope.stored_stream(NOTICES), timestamp)
+        await self._publish([notice], {name: subscription_ids})
+        return True
 
 
 def has_tie(queries: Queries, known: StoredSubscription) -> bool:

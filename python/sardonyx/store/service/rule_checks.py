@@ -36,7 +36,7 @@ class Candidate(NamedTuple):
 def candidates(store: Store, since: int, known: Collection[int], suffix: str, limit: int) -> list[Candidate]:
     """The oldest candidates among the subscriptions with `known` numbers, and those changed after a version.
 
-    `suffix` ends the ids of second alerts.
+    The console's rules come before the subscriptions that only resemble rules. `suffix` ends the ids of second alerts.
     """
     first, own_id = tables.subscription.alias().c, _subscription.subscription_id
     first_id, is_second = sa.func.substr(own_id, 1, sa.func.length(own_id) - len(suffix)), own_id.endswith(suffix)
@@ -44,12 +44,11 @@ def candidates(store: Store, since: int, known: Collection[int], suffix: str, li
     query = sa.select(
         *_subscription["number", "subscription_id", "version"], _IS_FROM_CONSOLE, first_version.scalar_subquery()
     )
-    # `+ 0` keeps the database from reading the whole table in the order of its key.
-    query = query.where(_MAY_BE_RULE | is_second).order_by(_subscription.number + 0).limit(limit)
+    query = query.where(_MAY_BE_RULE | is_second).order_by(sa.desc(_IS_FROM_CONSOLE), _subscription.number).limit(limit)
     with store.reading() as connection:
         parts = (_subscription.number.in_(known), _subscription.version > since)
         rows = {row.number: row for part in parts for row in connection.execute(query.where(part))}
-    return [Candidate._make(rows[number]) for number in sorted(rows)[:limit]]
+    return sorted(map(Candidate._make, rows.values()), key=lambda rule: (not rule.is_from_console, rule.number))[:limit]
 
 
 def checked_up_to(store: Store) -> int:
@@ -65,11 +64,15 @@ def set_checked(store: Store, number: int) -> None:
 
 
 def documents_between(store: Store, after: int, last: int, streams: Collection[str | None]) -> Sequence[Any]:
-    """The rows of a range of documents in some streams, in order. The stream None stands for all streams."""
+    """The rows of a range of documents in some streams, in order. The stream None stands for all streams.
+
+    A source's backlog that was stored without notifying is left out.
+    """
     query = sa.select(
         *_document["number", "document_id", "stream", "received_at"],
         sa.cast(_document.payload, sa.LargeBinary).label("payload"),
     )
     query = query.where(_document.number > after, _document.number <= last).order_by(_document.number)
+    query = query.where(~sa.exists().where(tables.withheld.c.document == _document.number))
     with store.reading() as connection:
         return connection.execute(query if None in streams else query.where(_document.stream.in_(streams))).all()
