@@ -22,6 +22,8 @@ VALUES: dict[str, Callable[[int], object]] = {
     "months": lambda n: f"P{n}M",
     "text": lambda n: ("open", "held", "sent")[n % 3],
     "code": lambda n: f"Item-{n * 7919 % 1000}",
+    "scattered": lambda n: n * 7919 % 1009,
+    "serial": lambda n: f"urn:example:shop:orders:2026:{n:06}",
 }
 NEVER = {
     "number": "new < old - # or not(new <= old + 9#000)",
@@ -33,6 +35,8 @@ NEVER = {
     "months": "xs:yearMonthDuration(old) - xs:yearMonthDuration(new) > xs:yearMonthDuration('P#M')",
     "text": "lower-case(old) = 'lost#' or new = 'void#' and contains(old, 'e#')",
     "code": "lower-case(old) = lower-case(new) or string-length(new) > string-length(old) + 2# or old = 'Item-#x'",
+    "scattered": "abs(new - old) < 0.0#",
+    "serial": "new lt old or compare(upper-case(old), upper-case(new)) >= #",
 }
 """For each type, a condition that no earlier and later value satisfy. `#` stands for a subscriber's own constant."""
 WINDOWS = ("1 h", "0 s TO 1 h", "40 s TO 1 h")
@@ -145,6 +149,41 @@ def test_suppressed_pairs_are_skipped_with_several_keys_and_calculations(rule: s
     assert_flat("text", rule)
 
 
+@pytest.mark.parametrize(
+    ("kind", "band"),
+    [
+        ("scattered", "new > old - 0.# and new < old + 0.#"),
+        ("scattered", "new - old = 0.# or new = 'void'"),
+        ("code", "abs(number(substring(new, 6)) - number(substring(old, 6))) < 0.#"),
+    ],
+)
+def test_a_narrow_band_is_searched_in_the_order_of_values(kind: str, band: str) -> None:
+    assert_flat(kind, *(join("JOIN", band.replace("#", width), "1 h") for width in "15"))
+
+
+@pytest.mark.parametrize(
+    ("kind", "first", "rest"),
+    [
+        ("code", "FOLLOWED BY", "FOLLOWED BY{a = c WHERE v = 'void', 1 h}"),
+        ("code", "FOLLOWED BY", "FOLLOWED BY{a = c WHERE v = old, 1 h}"),
+        ("code", "FOLLOWED BY", "JOIN{b = c WHERE lower-case(v) = lower-case(new), 1 h}"),
+        ("number", "JOIN", "FOLLOWED BY{a = c WHERE 2 * v < old + new, 1 h}"),
+        ("number", "PRECEDED BY", "PRECEDED BY{a = c WHERE v > new + 5, 1 h}"),
+        ("number", "JOIN", "FOLLOWED BY{a = c, 30 min TO 1 h}"),
+        ("number", "FOLLOWED BY", "FOLLOWED BY{a = c, 0.5 s}"),
+        ("scattered", "FOLLOWED BY", "FOLLOWED BY{a = c WHERE abs(v - old) < 0.1, 1 h}"),
+        ("number", "FOLLOWED BY", "FOLLOWED BY{a = d, 1 h} /r[@k->d] FOLLOWED BY{a = c WHERE v < old, 1 h}"),
+    ],
+)
+def test_a_last_step_that_rejects_its_documents_needs_no_pairs(kind: str, first: str, rest: str) -> None:
+    broker = broker_with(f"{join(first, '', '1 h')} {rest} /l[@k->c][@v->v]")
+    work(broker, kind, 0, 100)
+    units = broker.stats()["join_state_units"]
+    early, late = work(broker, kind, 100, 300), work(broker, kind, 300, 900)
+    assert late < 1.5 * early
+    assert broker.stats()["join_state_units"] <= units + 2 * 800
+
+
 @pytest.mark.parametrize("seed", [28, 58, 70, 78, 79])
 def test_generated_joins_are_flat_on_a_busy_key(seed: int) -> None:
     assert_flat_on_busy_key(compose("xscl", seed))
@@ -174,14 +213,13 @@ def test_suppressed_pairs_are_skipped_after_next() -> None:
 @pytest.mark.parametrize(
     "rule",
     [
-        join("FOLLOWED BY", "abs(number(substring(new, 6)) - number(substring(old, 6))) < 0.01", "1 h"),
         join("NOT FOLLOWED BY", "ends-with(new, old)", "1 h"),
         join("NOT PRECEDED BY", "ends-with(new, old)", "1 h"),
         join("JOIN", "contains(new, old) or new > old + 5", "1 h"),
         join("FOLLOWED BY", "", "270 s") + " QUIET{old, 1 h}",
         join("FOLLOWED BY", "", "270 s") + " NOT FOLLOWED BY{a = c, 1 h} /end[@k->c]",
         join("FOLLOWED BY", "", "270 s") + " NEXT{a = c, 1 h} /end[@k->c]",
-        join("FOLLOWED BY", "", "270 s") + " FOLLOWED BY{a = c WHERE v = 'void', 1 h} /l[@k->c][@v->v]",
+        join("FOLLOWED BY", "", "270 s") + " FOLLOWED BY{old = c, 1 h} /end[@k->c]",
     ],
 )
 def test_only_the_join_that_is_slow_on_a_busy_key_is_warned_of(rule: str, caplog: pytest.LogCaptureFixture) -> None:

@@ -12,7 +12,14 @@ from sardonyx import Document, JoinSettings, Subscription
 from tests.property.profiles import SEED, rounds
 from tests.support.drivers import join_runs
 from tests.support.drivers.join_buckets import Cluster, Oracle
-from tests.support.generators.busy_chains import SECOND_US, chain, chain_with_changing_keys, message
+from tests.support.generators.busy_chains import (
+    SECOND_US,
+    chain,
+    chain_with_changing_keys,
+    message,
+    message_with_outliers,
+    selective_chain,
+)
 
 CHAIN = "S/t[k->a] FOLLOWED BY{a = b, 1 h} S/t[k->b] FOLLOWED BY{a = c, 1 h} S/z[k->c]"
 PUBLISHER = "T/draft PUBLISH S"
@@ -54,9 +61,12 @@ def queries_of(random, chain=chain):
     return sorted({each.replace("#", str(n)) for each in templates for n in random.sample(range(7), 2)})
 
 
-@pytest.mark.parametrize("chain", [chain, chain_with_changing_keys])
+@pytest.mark.parametrize(
+    ("chain", "message"),
+    [(chain, message), (chain_with_changing_keys, message), (selective_chain, message_with_outliers)],
+)
 @rounds(12, 400, few=12)
-def test_random_streams(tmp_path, count, chain):
+def test_random_streams(tmp_path, count, chain, message):
     met = Counter()
     for seed in range(SEED, SEED + count):
         random = Random(seed)
@@ -98,6 +108,13 @@ def test_a_busy_key_stores_documents_and_not_pairs(tmp_path, text):
     for start in range(0, 1000, 200):
         assert both.publish(readings(range(start, start + 200))) == 0
     assert 1000 <= both.stored < 1100
+
+
+def test_a_last_step_that_is_rejected_forms_no_pairs(tmp_path):
+    cluster = Cluster(tmp_path, JoinSettings(state_bytes=1_000_000), 3)
+    cluster.change([Subscription("chain", CHAIN.replace("a = c,", "a = c WHERE a != c,"), "xscl")])
+    for start in range(0, 300, 100):
+        assert not cluster.publish(readings([start], "z") + readings(range(start, start + 100)))
 
 
 def test_a_table_with_a_busy_key_fits_in_a_small_state(tmp_path):

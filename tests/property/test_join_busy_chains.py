@@ -9,9 +9,10 @@ from random import Random
 import pytest
 
 from sardonyx import Broker, BrokerSettings, Document, JoinSettings, Limits
+from tests.joins.readings import at, broker_with, reading
 from tests.property.profiles import SEED, rounds
 from tests.support.drivers import join_runs
-from tests.support.generators.busy_chains import SECOND_US, chain, message
+from tests.support.generators.busy_chains import SECOND_US, chain, message, message_with_outliers, selective_chain
 from tests.support.generators.joins import Action, Scenario
 from tests.support.oracles.join_queries import Subscription
 from tests.support.oracles.join_reader import read
@@ -28,7 +29,7 @@ def with_other_constants(random, template):
     return re.sub(r"(\d+) s}", lambda window: f"{random.randint(1, int(window[1]))} s}}", text)
 
 
-def scenario(seed, variants=0):
+def scenario(seed, variants=0, chain=chain, message=message):
     random = Random(seed)
     templates = [chain(random) for _ in range(random.choice((1, 1, 2)))]
     texts = sorted({each.replace("#", str(n)) for each in templates for n in random.sample(range(7), 2)})
@@ -44,12 +45,15 @@ def scenario(seed, variants=0):
     return Scenario(seed, lateness * SECOND_US, seed % 2 == 0, actions)
 
 
-@rounds(8, 300, few=4)
+@rounds(8, 300, few=8)
 @pytest.mark.parametrize("variants", [0, 6], ids=["separate", "step groups"])
-def test_agrees_with_definition(tmp_path, count, variants):
+@pytest.mark.parametrize(
+    "generators", [(chain, message), (selective_chain, message_with_outliers)], ids=["rare end", "selective end"]
+)
+def test_agrees_with_definition(tmp_path, count, variants, generators):
     notified = 0
     for seed in range(SEED, SEED + count):
-        made = scenario(seed, variants)
+        made = scenario(seed, variants, *generators)
         told = join_runs.expected(made, most=10**6)
         play = partial(join_runs.played, restart=tmp_path / "state" if seed % 3 == 0 else None, restarts=3)
         assert join_runs.fault(made, told, play) is None, (seed, [action.text for action in made.actions])
@@ -90,6 +94,19 @@ def test_the_last_step_gets_every_pair_once_and_the_state_shrinks():
     assert [broker.stats()[f"join_state_{name}"] for name in ("units", "deferred")] == [1, 0]
 
 
+@pytest.mark.parametrize("arrival", [150, 299], ids=["last step is early", "in order"])
+def test_a_last_step_forms_only_the_pairs_of_the_documents_that_it_selects(arrival):
+    broker = broker_with(
+        "/r[@host->a] FOLLOWED BY{a = b, 1 h} /r[@host->b][@v->x] FOLLOWED BY{a = c WHERE x = y, 1 h} /z[k->c][v->y]",
+        lateness=300,
+    )
+    documents = [reading(n, f"part {n}") for n in range(299)]
+    documents.insert(arrival, Document("z", "<z><k>A</k><v>part 200</v></z>", timestamp=at(300)))
+    found = Counter(result.documents for result in broker.publish_many(documents))
+    assert found == Counter((f"A{n}", "A200", "z") for n in range(200))
+    assert broker.stats()["join_state_units"] < 600
+
+
 def test_short_first_steps_are_not_compared_with_all_that_a_long_last_step_keeps():
     broker = Broker()
     broker.register("chain", CHAIN.replace("b, 1 h", "b, 10 s"), language="xscl")
@@ -111,7 +128,7 @@ def test_a_result_continues_the_pairs_of_its_own_document():
 def test_each_deferred_document_has_its_own_budget():
     """The pairs cost more than one document may, and the last step passes none of them."""
     broker = Broker(BrokerSettings(limits=Limits(cost_limit=1_000_000)))
-    broker.register("chain", CHAIN.replace("a = c,", "a = c WHERE a != c,"), language="xscl")
+    broker.register("chain", CHAIN.replace("a = c,", "a = c AND lower-case(a) = c,"), language="xscl")
     broker.publish_many(readings(range(200)))
     report = broker.publish_many(readings([200], "z"))
     assert (report.notifications, report.dead_letters) == ((), ())
@@ -162,7 +179,7 @@ def test_deferring_costs_no_document_its_room():
 def test_the_pairs_of_an_early_step_may_use_the_budgets_of_later_documents():
     broker = Broker(BrokerSettings(limits=Limits(cost_limit=1_000_000)))
     steps = "/a[k->a] FOLLOWED BY{a = b, 1 h} /b[k->b] FOLLOWED BY{a = c, 1 h} /c[k->c]"
-    broker.register("chain", steps + " FOLLOWED BY{a = d WHERE a != d, 1 h} /z[k->d]", language="xscl")
+    broker.register("chain", steps + " FOLLOWED BY{a = d AND lower-case(a) = d, 1 h} /z[k->d]", language="xscl")
     broker.publish_many([*readings(range(100), "a"), *readings([100], "b"), *readings(range(101, 201), "c")])
     assert not broker.publish_many(readings([201], "z")).dead_letters
     assert broker.stats()["join_state_units"] > 100 * 100

@@ -3,6 +3,8 @@
 from collections import Counter
 from random import Random
 
+import pytest
+
 from sardonyx import Document
 from tests.joins.readings import at, broker_with
 from tests.property.profiles import SEED, rounds
@@ -19,20 +21,32 @@ RELATIONS = (
     (TEXTS, ("P = Q", "P != Q", "P eq Q", "P = '1#'", "Q = '1#'", "P != '#'", "P = ('#', '2#')", "contains(P, '#')")),
     (("xs:date(concat('2026-01-', $))",), ("P = Q", "Q > P + xs:dayTimeDuration('%#D')", "P = xs:date('2026-01-1#')")),
 )
+BANDS = (
+    (
+        NUMBERS[:1] * 6 + NUMBERS,
+        ("abs(P - Q) < #", "(Q > P - # and Q < P + #)", "abs(P div Q - 1) < 0.0#", "P - Q = #"),
+    ),
+)
+LONG_TEXT = f"concat('{'é' * 63}-', $)"
+TEXT_ORDERS = (
+    ((*TEXTS, LONG_TEXT), ("P lt Q", "Q le P", "P > (Q, ())", "P ge Q", "compare(P, Q) = 1", "compare(Q, P) < 1")),
+)
 OPERATORS = ("FOLLOWED BY", "NOT FOLLOWED BY", "NOT FOLLOWED BY", "NOT PRECEDED BY", "NEXT")
 LEFTS_OF_COPY, COPIES, RIGHTS = 13, 6, 50
 
 
-def relation(random):
-    terms, relations = random.choice(RELATIONS)
+def relation(random, kinds):
+    terms, relations = random.choice(kinds)
     term = random.choice(terms)
     text = random.choice(relations).replace("P", term.replace("$", "$p")).replace("%", "P")
     return random.choice(("{}", "{}", "{}", "not({})")).format(text.replace("Q", term.replace("$", "$q")))
 
 
-def queries(random):
+def queries(random, kinds):
     for operator in random.sample(OPERATORS, 3):
-        condition = random.choice((" and ", " or ")).join(relation(random) for _ in range(random.choice((1, 1, 2))))
+        condition = random.choice((" and ", " or ")).join(
+            relation(random, kinds) for _ in range(random.choice((1, 1, 2)))
+        )
         where = random.choice(("", *[f" WHERE {condition}"] * 5))
         lower = random.choice(("", "", "# s TO ", "-# s TO ")) * ("FOLLOWED" in operator)
         block, window = random.choice(("", "", "[@n > #]", "[@n = #]")), random.choice(("1 h", "#0 s"))
@@ -42,10 +56,10 @@ def queries(random):
             yield "".join(str(random.randint(1, 9)) if letter == "#" else letter for letter in template)
 
 
-def events(random, lateness):
+def events(random, lateness, spreads):
     """The side, the number within that side, the second, the threshold's measure and the content of each document."""
     sides = random.sample("lr", k=LEFTS_OF_COPY * COPIES + RIGHTS, counts=(LEFTS_OF_COPY * COPIES, RIGHTS))
-    faults, spread = random.choice((0, 0.04)), random.choice((2, 30))
+    faults, spread = random.choice((0, 0.04)), random.choice(spreads)
     for position, side in enumerate(sides):
         values = [random.randrange(spread) + position // 6 for _ in range(1 + (random.random() < faults))]
         values = [random.choice(("", "X", "12.0")) if random.random() < faults else value for value in values]
@@ -66,12 +80,17 @@ def outcome(texts, stream, lateness, copies):
 
 
 @rounds(5, 400)
-def test_an_index_rules_out_no_partner(count):
+@pytest.mark.parametrize(
+    ("kinds", "spreads"),
+    [(RELATIONS, (2, 30)), (BANDS, (200, 900)), (TEXT_ORDERS, (2, 30))],
+    ids=["any", "bands", "texts"],
+)
+def test_an_index_rules_out_no_partner(count, kinds, spreads):
     results = 0
     for seed in range(SEED, SEED + count):
         random = Random(seed)
-        texts, lateness = list(queries(random)), random.choice((0, 3, 40))
-        stream = list(events(random, lateness))
+        texts, lateness = list(queries(random, kinds)), random.choice((0, 3, 40))
+        stream = list(events(random, lateness, spreads))
         hot, cold = (outcome(texts, stream, lateness, copies) for copies in (1, COPIES))
         differences = [(texts[int(row[0][1:])], row, hot[row], cold[row]) for row in (hot - cold) + (cold - hot)]
         assert not differences, (seed, differences[:3])

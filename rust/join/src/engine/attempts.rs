@@ -13,7 +13,7 @@ use super::outcome::{DerivedDocument, Outcome, Refusal, Warning};
 use super::publish::OutputOptions;
 use super::render::{ResultRenderer, internal_document_limits};
 use crate::extract::witnesses::{PublishedDocument, Witnesses, extract_derived};
-use crate::ids::{TupleId, ValueId};
+use crate::ids::TupleId;
 use crate::operators::absences::late_documents::LateUse;
 use crate::operators::pairs::JoinOutput;
 use crate::operators::partial_match::PartialMatch;
@@ -193,7 +193,7 @@ fn run_attempts(
             quiet_results: Vec::new(),
             logged_results: Vec::new(),
             may_defer,
-            unpaired: Vec::new(),
+            unpaired: BTreeSet::new(),
         };
         let is_joined = action(&mut attempt);
         while let Some(next) = attempt.derived.pop_front() {
@@ -206,7 +206,7 @@ fn run_attempts(
         let Attempt { mut outcome, rows, quiet_results, logged_results, unpaired, .. } = attempt;
         engine.state.add_work(budget.cost.spent());
         if !unpaired.is_empty() {
-            let serials = engine.state.deferred_with(population, unpaired);
+            let serials = engine.state.with_earlier_steps(population, unpaired.into_iter().collect());
             engine.state.undo(savepoint);
             return Err(serials);
         }
@@ -274,8 +274,8 @@ pub(super) struct Attempt<'h> {
     pub(super) quiet_results: Vec<NewQuietResult>,
     pub(super) logged_results: Vec<LoggedResult>,
     may_defer: bool,
-    /// The values of the deferred tuples whose pairs the documents need. If there are any, the attempt is undone.
-    unpaired: Vec<ValueId>,
+    /// The serials of the deferred tuples whose pairs the documents need. If there are any, the attempt is undone.
+    unpaired: BTreeSet<u64>,
 }
 
 impl Attempt<'_> {
@@ -357,8 +357,8 @@ impl Attempt<'_> {
                                 ),
                         )
                     }
-                    Err(NotJoined::Unpaired(values)) => {
-                        self.unpaired.extend(values);
+                    Err(NotJoined::Unpaired(serials)) => {
+                        self.unpaired.extend(serials);
                         return false;
                     }
                     Err(NotJoined::Full(full)) => {

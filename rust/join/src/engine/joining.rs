@@ -5,7 +5,7 @@
 //! possible partners of a tuple are first fetched from the segments.
 
 use super::Engine;
-use crate::ids::{TupleId, ValueId};
+use crate::ids::TupleId;
 use crate::operators::pairs::{BLOCK_COST, JoinOutput, JoinRun, TUPLE_COST};
 use crate::operators::partial_match::PartialMatch;
 use crate::operators::totals::rows::DocumentRows;
@@ -26,8 +26,8 @@ const CREATION_COST: u64 = 10;
 #[derive(Debug)]
 pub(super) enum NotJoined {
     Full(StateFull),
-    /// The document may continue the pairs of the deferred tuples with these values, which must be formed first.
-    Unpaired(Vec<ValueId>),
+    /// The document may continue the pairs of the deferred tuples with these serials, which must be formed first.
+    Unpaired(Vec<u64>),
 }
 
 impl Engine {
@@ -127,10 +127,10 @@ impl Engine {
 
     /// In a streaming bucket, loads the tuples that the choice depends on. The choice is repeated if that finds tuples
     /// of a later step.
-    fn choose_deferred_in_stream(&mut self, run: &mut JoinRun<'_>, may_defer: bool) -> Result<Vec<ValueId>, StateFull> {
+    fn choose_deferred_in_stream(&mut self, run: &mut JoinRun<'_>, may_defer: bool) -> Result<Vec<u64>, StateFull> {
         let population = run.population;
         for tuple in &run.waiting {
-            if continues_chain(population, tuple).is_some() {
+            if continues_chain(population, tuple) {
                 self.fetch(population, tuple, FetchKind::Deferred)?;
             }
             if may_defer
@@ -139,7 +139,13 @@ impl Engine {
                 self.fetch(population, tuple, FetchKind::Partners)?;
             }
         }
-        let continued = self.pair_operator().choose_deferred(run, may_defer);
+        let mut continued = self.pair_operator().choose_deferred(run, may_defer);
+        if !continued.is_empty()
+            && self.state.deferred.lacks_partners()
+            && self.fetch_partners_of_deferred(population).is_ok()
+        {
+            continued = self.pair_operator().choose_deferred(run, may_defer);
+        }
         let before = self.state.tuples.count();
         // A tuple that is paired at once needs no room for its continuations.
         let mut deferred = run.waiting.iter().filter(|tuple| run.defers(tuple));
@@ -151,16 +157,36 @@ impl Engine {
         Ok(self.pair_operator().choose_deferred(run, has_room))
     }
 
-    /// Loads the deferred tuples of earlier steps, starting from those with `values`. Where the key changes along a
+    /// Loads all tuples that the pairs of the deferred tuples would contain, so that last steps can be tested against
+    /// them. Stops when the state is half full.
+    fn fetch_partners_of_deferred(&mut self, population: &Population) -> Result<(), StateFull> {
+        while !self.is_half_full()
+            && let Some(serial) = self.state.deferred.unstored.as_mut().and_then(|pairs| pairs.without_partners.pop())
+        {
+            let Some(tuple) = self.state.deferred.get(serial).map(|id| self.state.tuples[id].clone()) else { continue };
+            let mut fetched = self.fetch(population, &tuple, FetchKind::Partners);
+            if continues_chain(population, &tuple) {
+                fetched = fetched.and_then(|()| self.fetch(population, &tuple, FetchKind::Deferred));
+            }
+            if fetched.is_err() {
+                self.state.deferred.unstored.iter_mut().for_each(|pairs| pairs.without_partners.push(serial));
+                return fetched;
+            }
+        }
+        Ok(())
+    }
+
+    /// Loads the deferred tuples of earlier steps, starting from the `needed` serials. Where the key changes along a
     /// chain, the document's own key has not found them.
-    fn fetch_earlier_steps(&mut self, population: &Population, values: &[ValueId]) -> Result<(), StateFull> {
+    fn fetch_earlier_steps(&mut self, population: &Population, needed: &[u64]) -> Result<(), StateFull> {
         let mut seen = BTreeSet::new();
-        while !values.is_empty() {
-            let (serials, before) = (self.state.deferred_with(population, values.to_vec()), self.state.deferred.len());
+        while !needed.is_empty() {
+            let (serials, before) =
+                (self.state.with_earlier_steps(population, needed.to_vec()), self.state.deferred.len());
             for id in
                 serials.difference(&seen).filter_map(|serial| self.state.deferred.get(*serial)).collect::<Vec<_>>()
             {
-                if continues_chain(population, &self.state.tuples[id]).is_some() {
+                if continues_chain(population, &self.state.tuples[id]) {
                     self.fetch(population, &self.state.tuples[id].clone(), FetchKind::Deferred)?;
                 }
             }

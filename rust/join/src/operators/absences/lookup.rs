@@ -187,6 +187,7 @@ impl AbsenceOperator<'_> {
                 Some((open, group)) => (Some(&*open), group),
                 None => (None, &mut index),
             };
+            reply.begin_index();
             let (mut from, mut moved) = (0, Vec::new());
             while let Some(found) = searched.next_match(self.state, from, |node| test(self, open, node)) {
                 moved.extend(self.visit_hot_watch(population, queries, searched, found, right));

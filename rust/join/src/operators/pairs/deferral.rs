@@ -7,8 +7,10 @@
 use super::decisions::{NO_EDGES, PairScope};
 use super::hot_search::source_of;
 use super::{JoinOutput, JoinRun, PairOperator, RESULT_COST};
+use crate::collections::persistent::Durations;
 use crate::ids::{TupleId, ValueId};
-use crate::plan::budget::{Budget, BudgetLimits, Payer};
+use crate::plan::budget::{Budget, BudgetLimits, Payer, ResourceBudget};
+use crate::plan::pairs::chains::Continuations;
 use crate::plan::parts::{OperandId, SourceId};
 use crate::plan::population::Population;
 use crate::state::State;
@@ -20,12 +22,15 @@ use crate::state::tuples::values::Posting;
 use foldhash::fast::FixedState;
 use hashbrown::HashMap;
 use smallvec::SmallVec;
+use std::collections::BTreeSet;
 
 const MIN_PAIRS_TO_DEFER: usize = 8;
 /// The limit on counting pairs for one document, in budget units.
 const SAMPLE_COST_LIMIT: u64 = 4_000_000;
 /// If checking a document would read more postings than this, its remaining tuples are not deferred.
 const MAX_POSTINGS: usize = 4_000_000;
+/// Nor are they deferred if they need more tests against the stored tuples of last steps.
+const MAX_SEMI_JOINS: usize = 100_000;
 
 impl State {
     /// Returns the postings of a value, or none if the statistics of a hot key summarise them.
@@ -46,20 +51,52 @@ impl State {
         groups.chain(postings.iter().map(|posting| (posting.operand, self.heads[posting.tuple as usize].time)))
     }
 
-    /// Whether a stored tuple may be the next step for a pair of a new tuple, through one of its values.
-    fn may_be_continued(&self, population: &Population, tuple: &Tuple, value: ValueId) -> bool {
-        self.operands_with(value).any(|(operand, time)| {
-            let look_back =
-                population.parts().operands.get(operand).and_then(|operand| operand.continuations.look_backs.longest());
-            look_back.is_some_and(|look_back| time >= tuple.time.saturating_sub(look_back))
-        })
+    /// Finds the stored tuples with a value that are recent enough to be the next step for a pair of a new tuple.
+    /// Returns the operands of the last steps that semi-joins may still rule out, or `None` if there is another step.
+    fn stored_last_steps(&self, population: &Population, tuple: &Tuple, value: ValueId) -> Option<BTreeSet<OperandId>> {
+        let mut found = BTreeSet::new();
+        for (id, time) in self.operands_with(value) {
+            let Some(operand) = population.parts().operands.get(id) else { continue };
+            let is_recent = |look_backs: &Durations| {
+                look_backs.longest().is_some_and(|look_back| time >= tuple.time.saturating_sub(look_back))
+            };
+            if is_recent(&operand.continuations.middle_look_backs) {
+                return None;
+            }
+            if is_recent(&operand.continuations.last_look_backs) {
+                self.hot_keys.get(&value)?;
+                found.insert(id);
+            }
+        }
+        Some(found)
     }
 }
 
 impl PairOperator<'_> {
-    /// Sets `run.deferred` to the sources whose new tuples are deferred. Returns the values of the earlier deferred
+    /// Sets `run.deferred` to the sources whose new tuples are deferred. Returns the serials of the earlier deferred
     /// tuples that must be paired before this document can be joined.
-    pub(crate) fn choose_deferred(&mut self, run: &mut JoinRun<'_>, may_defer: bool) -> Vec<ValueId> {
+    pub(crate) fn choose_deferred(&mut self, run: &mut JoinRun<'_>, may_defer: bool) -> Vec<u64> {
+        let (population, mut budget) = (run.population, self.semi_join_budget(run));
+        self.choose_deferred_sources(run, may_defer, &mut budget);
+        let (mut serials, mut values, has_deferred) = (Vec::new(), BTreeSet::new(), !self.state.deferred.is_empty());
+        for tuple in run.waiting.iter().filter(|_| has_deferred) {
+            match self.needed_by_last_step(population, tuple, &mut budget) {
+                Some(needed) => serials.extend(needed),
+                None => {
+                    values.extend(self.state.deferred.continued_by(population, tuple, Continuations::has_last_steps))
+                }
+            }
+            if !run.defers(tuple) {
+                values.extend(self.state.deferred.continued_by(population, tuple, Continuations::has_middle_steps));
+            }
+        }
+        self.state.add_work(budget.spent());
+        serials.extend(values.into_iter().flat_map(|value| self.state.deferred.with_value(value)));
+        serials
+    }
+
+    /// `budget` is for semi-joins.
+    fn choose_deferred_sources(&mut self, run: &mut JoinRun<'_>, may_defer: bool, budget: &mut ResourceBudget) {
         let population = run.population;
         let can_defer = |source| {
             may_defer && population.parts().sources.get(source).is_some_and(|source| source.chain_uses.may_defer())
@@ -67,28 +104,41 @@ impl PairOperator<'_> {
         let (mut to_defer, mut refused) = (SmallVec::<[SourceId; 2]>::new(), SmallVec::<[SourceId; 2]>::new());
         let (mut samples, mut postings) = (None, 0);
         // The tuples of a document have one timestamp, so a long list is read once for all of them.
-        let mut by_value = HashMap::<ValueId, bool, FixedState>::default();
+        let mut by_value = HashMap::<ValueId, _, FixedState>::default();
+        let mut last_steps = Vec::new();
         for tuple in run.waiting.iter().filter(|tuple| can_defer(tuple.source)) {
             let may_be_continued = compared_values(population, tuple).any(|value| {
                 let length = self.state.uncounted_postings(value).len();
                 let mut read = || {
                     postings += length;
-                    postings > MAX_POSTINGS || self.state.may_be_continued(population, tuple, value)
+                    (postings <= MAX_POSTINGS).then(|| self.state.stored_last_steps(population, tuple, value))?
                 };
-                if length < HOT_KEY_POSTINGS { read() } else { *by_value.entry(value).or_insert_with(read) }
+                let found =
+                    if length < HOT_KEY_POSTINGS { read() } else { by_value.entry(value).or_insert_with(read).clone() };
+                let Some(operands) = found.filter(|_| last_steps.len() < MAX_SEMI_JOINS) else { return true };
+                last_steps.extend(operands.into_iter().map(|operand| (tuple, (value, operand))));
+                false
             });
-            let mut continued = self.state.deferred.continued_by(population, tuple).peekable();
-            let continues = continued.peek().is_some();
-            if postings > MAX_POSTINGS || continued.any(|(_, is_end)| is_end) || may_be_continued {
+            if postings > MAX_POSTINGS || may_be_continued {
                 refused.push(tuple.source);
                 continue;
             }
-            drop(continued);
+            let continues =
+                self.state.deferred.continued_by(population, tuple, Continuations::has_middle_steps).next().is_some();
             if continues
                 || (self.is_busy(population, tuple, &mut postings)
                     && self.has_many_pairs(population, tuple, &mut samples))
             {
                 to_defer.push(tuple.source);
+            }
+        }
+        to_defer.sort_unstable();
+        to_defer.dedup();
+        for (tuple, key) in last_steps {
+            if let Ok(position) = to_defer.binary_search(&tuple.source)
+                && self.may_meet_last_step(population, tuple, key, budget)
+            {
+                to_defer.remove(position);
             }
         }
         if let Some(partition) = self.state.partition.as_ref().filter(|_| !to_defer.is_empty()) {
@@ -100,12 +150,8 @@ impl PairOperator<'_> {
             self.pay_for_decisions(run, &Payer::for_source(population, source));
             refused.sort_unstable();
             to_defer.retain(|source| refused.binary_search(source).is_err());
-            to_defer.sort_unstable();
-            to_defer.dedup();
             run.deferred = to_defer;
         }
-        let joined = run.waiting.iter().filter(|tuple| !self.state.deferred.is_empty() && !run.defers(tuple));
-        joined.flat_map(|tuple| self.state.deferred.continued_by(population, tuple)).map(|(value, _)| value).collect()
     }
 
     /// Estimates whether a tuple has many pairs. A sample with n pairs vouches for the next n such tuples of its

@@ -78,6 +78,7 @@ impl PairOperator<'_> {
             cursor.unsaturated = Some(Box::new((decision, of_source.cloned().collect())));
         }
         let mut index = self.state.take_index(population, key, IndexPurpose::Pairs, |_, _| true);
+        search.new_tuple.begin_index();
         let (mut found, rest) = index.last_matches(self.state, cursor.end, cursor.round_size, |node| {
             let other = node.summary;
             // Partners with the tuple's own timestamp are visited, for the warning about ties.

@@ -16,6 +16,7 @@ mod grouped_matches;
 mod hot_search;
 mod posting_lists;
 mod saturation;
+mod semi_joins;
 mod ties;
 mod twins;
 

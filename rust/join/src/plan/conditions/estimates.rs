@@ -5,7 +5,7 @@
 use super::Form;
 use super::expression::Expression;
 use super::intervals::Interval;
-use super::projections::{Fingerprint, Projection, ProjectionSummary};
+use super::projections::{Fingerprint, Projection, ProjectionSummary, Usage};
 use super::pruning::InputSummaries;
 use super::typed_comparisons::{ConstantType, MILLION};
 use crate::plan::patterns::thresholds::{number_of_rank, rank_of_number};
@@ -58,6 +58,7 @@ pub(super) fn estimated_operands(expression: &Expression, id: ExprId) -> SmallVe
         {
             query.list(list).collect()
         }
+        Expr::Apply(Function::Compare, list) if query.list(list).count() == 2 => query.list(list).collect(),
         Expr::Apply(Min | Max, list) => match query.list(list).next().map(|argument| query.expr(argument)) {
             Some(Expr::Sequence(items)) => query.list(items).collect(),
             _ => SmallVec::new(),
@@ -128,7 +129,8 @@ impl<'e, 's> IntervalEvaluator<'e, 's> {
 
     /// Returns false only if an operand of an equality has no item with a fingerprint in the range.
     fn may_contain(&self, id: ExprId, range: RangeInclusive<Fingerprint>) -> bool {
-        let projected = self.inputs.projected.zip(self.projection(id).filter(|projection| projection.is_equated));
+        let projected =
+            self.inputs.projected.zip(self.projection(id).filter(|projection| projection.usage == Usage::Equated));
         projected.is_none_or(|(values, projection)| values.may_contain(projection, range))
     }
 
@@ -146,7 +148,18 @@ impl<'e, 's> IntervalEvaluator<'e, 's> {
         a.may_compare(op, b) && (op != CompareOp::Equal || (may_contain(left, b) && may_contain(right, a)))
     }
 
-    /// Like [`Self::may_be`], or `None` unless the subexpression compares known texts by `=` or `!=`.
+    /// Encloses the results of `compare` for the items of two operands, or returns `None` unless they are known texts.
+    fn text_order(&self, left: ExprId, right: ExprId) -> Option<Interval> {
+        let texts = |side: ExprId| {
+            self.projection(side).filter(|projection| projection.usage == Usage::OrderedAsText)?;
+            self.projected(side).filter(|summary| summary.has_only(&[AtomicType::String, AtomicType::Untyped]))
+        };
+        let (a, b) = (texts(left)?, texts(right)?);
+        let has_nan = a.may_fail || b.may_fail || a.is_irregular || b.is_irregular;
+        Some(Interval { has_nan, ..a.texts.zip(b.texts).map_or(Interval::EMPTY, |(a, b)| a.compare(&b)) })
+    }
+
+    /// Like [`Self::may_be`], or `None` unless the subexpression compares known texts.
     fn texts_may_be(&self, id: ExprId, truth: bool) -> Option<bool> {
         let query = self.form.expression.query();
         let (Expr::Compare(op, left, right) | Expr::General(op, left, right) | Expr::Value(op, left, right)) =
@@ -160,7 +173,14 @@ impl<'e, 's> IntervalEvaluator<'e, 's> {
                 indexed.map(|(_, hashes)| ProjectionSummary::of_hashes(*hashes)).or_else(|| self.projected(side));
             summary.filter(|summary| summary.has_only(&[AtomicType::String, AtomicType::Untyped]))
         };
-        matches!(op, CompareOp::Equal | CompareOp::NotEqual).then_some(())?;
+        if !matches!(op, CompareOp::Equal | CompareOp::NotEqual) {
+            // XPath 1.0 orders only numbers.
+            let order = self.text_order(left, right).filter(|_| !matches!(query.expr(id), Expr::Compare(..)))?;
+            return Some(
+                (order.has_nan && (self.inputs.admits_unknown || !truth))
+                    || order.may_compare(if truth { op } else { opposite(op) }, Interval::of(0.0)),
+            );
+        }
         let (a, b) = (texts(left)?, texts(right)?);
         let is_irregular = a.is_irregular || b.is_irregular;
         let may_fail = a.may_fail || b.may_fail || (is_irregular && matches!(query.expr(id), Expr::Value(..)));
@@ -237,6 +257,10 @@ impl<'e, 's> IntervalEvaluator<'e, 's> {
             }
             Expr::Apply(Function::Min | Function::Max, _) => {
                 self.one_of(&estimated_operands(expression, id), Some(Double))?
+            }
+            Expr::Apply(Function::Compare, _) => {
+                let [left, right] = estimated_operands(expression, id)[..] else { return None };
+                (Double, self.text_order(left, right)?)
             }
             Expr::Apply(function, list) if query.list(list).count() == 1 => {
                 let argument = |kind| self.typed_as(query.list(list).next()?, kind);

@@ -20,6 +20,7 @@ mod pruning;
 mod result_cache;
 mod term_table;
 mod terms;
+mod text_ranges;
 mod typed_comparisons;
 
 pub(crate) use expression::{Conversion, ExpectedTexts, Expression, InputSpec};

@@ -9,9 +9,10 @@ use super::comparisons::hash_of;
 use super::estimates::estimated_operands;
 use super::intervals::{Interval, bit};
 use super::pruning::{EVALUATION_COST_LIMIT, InputSummaries, MAX_LISTED_VALUES};
+use super::text_ranges::TextRange;
 use crate::plan::patterns::thresholds::rank_of_number;
 use crate::plan::patterns::verbatim::verbatim_texts;
-use sardonyx_query::ir::cells::{CompareOp, Expr, ExprId, Function};
+use sardonyx_query::ir::cells::{CompareOp, Expr, ExprId, Function, Type};
 use sardonyx_query::library::{Atomic, AtomicType, Item, cast};
 use smallvec::SmallVec;
 use std::ops::RangeInclusive;
@@ -24,6 +25,16 @@ const MAX_ITEMS: usize = 16;
 pub(crate) type Fingerprint = i128;
 pub(crate) type Fingerprints = SmallVec<[Fingerprint; 2]>;
 
+/// How a condition uses the items of a projection, which decides what is kept of them.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Usage {
+    /// An operand of `=` or `!=`, which needs fingerprints.
+    Equated,
+    /// An operand of a comparison that may order texts, which needs their range.
+    OrderedAsText,
+    Other,
+}
+
 #[derive(Debug)]
 pub(crate) struct Projection {
     /// Unique in this process.
@@ -31,9 +42,8 @@ pub(crate) struct Projection {
     pub(super) root: ExprId,
     /// `None` if the projection reads no input.
     pub(crate) is_left: Option<bool>,
-    inputs: Vec<usize>,
-    /// Whether it is an operand of `=` or `!=`. Only then are its fingerprints kept.
-    pub(super) is_equated: bool,
+    pub(crate) inputs: Vec<usize>,
+    pub(super) usage: Usage,
 }
 
 /// The results of projections for the two sets of tuples that are being tested.
@@ -46,7 +56,7 @@ pub(crate) trait ProjectedValues {
 }
 
 /// Describes the items that a projection gives for a set of tuples.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct ProjectionSummary {
     /// A bit for each type. `Double` stands for all numbers but `xs:float`.
     types: u32,
@@ -54,6 +64,7 @@ pub(crate) struct ProjectionSummary {
     interval: Interval,
     /// The smallest and the largest hash of a text.
     pub(super) hashes: (Fingerprint, Fingerprint),
+    pub(super) texts: Option<TextRange>,
     pub(super) may_fail: bool,
     /// Whether a tuple has no item or several.
     pub(super) is_irregular: bool,
@@ -64,24 +75,37 @@ impl ProjectionSummary {
         types: 0,
         interval: Interval::EMPTY,
         hashes: (Fingerprint::MAX, Fingerprint::MIN),
+        texts: None,
         may_fail: false,
         is_irregular: false,
     };
-    pub(crate) const UNKNOWN: ProjectionSummary = ProjectionSummary { types: u32::MAX, ..Self::EMPTY };
+    pub(crate) const UNKNOWN: ProjectionSummary = {
+        let mut summary = Self::EMPTY;
+        summary.types = u32::MAX;
+        summary
+    };
 
     /// Describes texts of which only the range of hashes is known.
     pub(super) fn of_hashes(hashes: (Fingerprint, Fingerprint)) -> ProjectionSummary {
         ProjectionSummary { types: bit(AtomicType::String), hashes, ..Self::EMPTY }
     }
 
-    pub(crate) fn union(self, other: ProjectionSummary) -> ProjectionSummary {
+    pub(crate) fn union(self, other: &ProjectionSummary) -> ProjectionSummary {
         ProjectionSummary {
             types: self.types | other.types,
             interval: self.interval.union(other.interval),
             hashes: (self.hashes.0.min(other.hashes.0), self.hashes.1.max(other.hashes.1)),
+            texts: match (self.texts, &other.texts) {
+                (Some(a), Some(b)) => Some(a.union(b)),
+                (a, b) => a.or_else(|| b.clone()),
+            },
             may_fail: self.may_fail || other.may_fail,
             is_irregular: self.is_irregular || other.is_irregular,
         }
+    }
+
+    pub(crate) fn text_bytes(&self) -> usize {
+        self.texts.as_ref().map_or(0, TextRange::memory_bytes)
     }
 
     pub(super) fn has_only(&self, types: &[AtomicType]) -> bool {
@@ -121,9 +145,12 @@ impl Projection {
             }
             _ => {
                 let Atomic::String(text) = cast(value, AtomicType::String).ok()? else { return None };
-                if self.is_equated && matches!(value, Atomic::String(_) | Atomic::Untyped(_)) {
+                let is_text = matches!(value, Atomic::String(_) | Atomic::Untyped(_));
+                if is_text && self.usage == Usage::Equated {
                     summary.hashes = [hash_of(text.as_str()); 2].into();
                     fingerprints.push(summary.hashes.0);
+                } else if is_text && self.usage == Usage::OrderedAsText {
+                    summary.texts = Some(TextRange::of(text.as_str()));
                 }
                 Interval::of_text(text.as_str())
             }
@@ -131,7 +158,7 @@ impl Projection {
         if summary.ordered_type().is_some() && summary.interval.types != summary.types {
             return None;
         }
-        if self.is_equated && summary.interval.has_numbers() {
+        if self.usage == Usage::Equated && summary.interval.has_numbers() {
             let ends = [summary.interval.min, summary.interval.max];
             fingerprints.extend(ends.map(|end| rank_of_number(end).into()));
         }
@@ -149,7 +176,7 @@ impl Projection {
         let mut summarise = |items: &[Item<'_>], may_fail| {
             let start = ProjectionSummary { may_fail, is_irregular: items.len() != 1, ..ProjectionSummary::EMPTY };
             let mut items = (items.len() <= MAX_ITEMS).then(|| items.iter())?;
-            items.try_fold(start, |all, item| Some(all.union(self.summarise_item(item, fingerprints)?)))
+            items.try_fold(start, |all, item| Some(all.union(&self.summarise_item(item, fingerprints)?)))
         };
         let query = form.expression.query();
         if let (Expr::StringConstant(_), [input]) = (query.expr(self.root), &self.inputs[..]) {
@@ -181,7 +208,7 @@ impl Projection {
         let summary = (0..choices)
             .filter_map(|choice| inputs.choose(&self.inputs, choice))
             .try_fold(ProjectionSummary::EMPTY, |all, values| {
-                Some(all.union(self.summarise(form, &values, &mut remaining, &mut fingerprints)?))
+                Some(all.union(&self.summarise(form, &values, &mut remaining, &mut fingerprints)?))
             });
         inputs.cost += EVALUATION_COST_LIMIT - remaining;
         (summary.unwrap_or(ProjectionSummary::UNKNOWN), fingerprints)
@@ -193,30 +220,49 @@ impl Form {
     pub(super) fn projections(&self) -> &[Projection] {
         self.projections.get_or_init(|| {
             let mut found = Vec::new();
-            self.find_projections(self.expression.query().root, false, &mut found);
+            self.find_projections(self.expression.query().root, Usage::Other, &mut found);
             found.into()
         })
     }
 
-    fn find_projections(&self, root: ExprId, is_equated: bool, found: &mut Vec<Projection>) {
+    fn find_projections(&self, root: ExprId, usage: Usage, found: &mut Vec<Projection>) {
         static NEXT_ID: AtomicU64 = AtomicU64::new(0);
         let query = self.expression.query();
         if self.reads_both_sides(root) || self.reads_indexed_constant(root) {
-            let is_equality = matches!(
-                query.expr(root),
-                Expr::Compare(op, ..) | Expr::General(op, ..) | Expr::Value(op, ..)
-                    if matches!(op, CompareOp::Equal | CompareOp::NotEqual)
-            );
             let operands = estimated_operands(&self.expression, root);
-            return operands.into_iter().for_each(|operand| self.find_projections(operand, is_equality, found));
+            let usage = match query.expr(root) {
+                Expr::Compare(op, ..) | Expr::General(op, ..) | Expr::Value(op, ..)
+                    if matches!(op, CompareOp::Equal | CompareOp::NotEqual) =>
+                {
+                    Usage::Equated
+                }
+                Expr::General(..) | Expr::Value(..) | Expr::Apply(Function::Compare, _)
+                    if operands.iter().all(|operand| self.may_be_text(*operand)) =>
+                {
+                    Usage::OrderedAsText
+                }
+                _ => Usage::Other,
+            };
+            return operands.into_iter().for_each(|operand| self.find_projections(operand, usage, found));
         }
         let uncast = if let Expr::Cast(_, _, operand) = query.expr(root) { operand } else { root };
         let is_plain = query.cells[uncast as usize].slot().is_some() || matches!(query.expr(uncast), Expr::Variable(_));
-        if is_equated || !is_plain {
+        if usage != Usage::Other || !is_plain {
             let inputs = self.expression.inputs_below(root);
             let is_left = inputs.first().map(|input| self.inputs[*input].is_left);
-            found.push(Projection { id: NEXT_ID.fetch_add(1, Relaxed), root, is_left, inputs, is_equated });
+            found.push(Projection { id: NEXT_ID.fetch_add(1, Relaxed), root, is_left, inputs, usage });
         }
+    }
+
+    /// Whether a subexpression is a projection that may give texts.
+    fn may_be_text(&self, root: ExprId) -> bool {
+        let query = self.expression.query();
+        let has_text_type = match query.expr(root) {
+            Expr::Cast(to, ..) => matches!(to, AtomicType::String | AtomicType::Untyped),
+            Expr::Literal(..) | Expr::Calculate(..) | Expr::Minus(_) => false,
+            _ => !matches!(query.facts(root).kind(), Type::Number | Type::Boolean),
+        };
+        has_text_type && !self.reads_both_sides(root) && !self.reads_indexed_constant(root)
     }
 
     fn reads_both_sides(&self, root: ExprId) -> bool {

@@ -5,9 +5,10 @@
 //! if its functions combine both sides.
 
 use super::estimates::IntervalEvaluator;
-use super::intervals::Interval;
+use super::intervals::{Interval, bit};
 use super::{Conjunct, Coordinates, Form, ProjectedValues, reach};
 use crate::ids::ValueId;
+use sardonyx_query::library::AtomicType;
 use smallvec::{SmallVec, smallvec};
 
 pub(super) const MAX_LISTED_VALUES: usize = 8;
@@ -25,6 +26,13 @@ pub(crate) struct ValueSummary {
 impl ValueSummary {
     pub(crate) fn of(id: ValueId, value: &str, is_typed: bool) -> ValueSummary {
         ValueSummary { interval: Interval::of_verbatim(value, is_typed), listed: smallvec![id] }
+    }
+
+    pub(crate) fn unknown() -> ValueSummary {
+        ValueSummary {
+            interval: Interval { types: bit(AtomicType::Untyped), ..Interval::ANY },
+            listed: SmallVec::new(),
+        }
     }
 
     pub(crate) fn add(&mut self, other: &ValueSummary) {
@@ -88,6 +96,24 @@ impl Form {
                         .is_some_and(|values| self.conjunct_may_be(truth, &conjunct, &values, bounds, inputs))
                 })
         })
+    }
+
+    /// The number of *axes*, by which tuples can be sorted: the projections, followed by the inputs.
+    pub(crate) fn axis_count(&self) -> usize {
+        self.projections().len() + self.inputs.len()
+    }
+
+    /// Returns the smallest and the largest value on an axis, or `None` unless it has ordered values of one side.
+    pub(crate) fn axis_range(&self, inputs: &InputSummaries<'_>, is_left: bool, axis: usize) -> Option<(f64, f64)> {
+        let values = if let Some(projection) = self.projections().get(axis) {
+            let summary =
+                inputs.projected.filter(|_| projection.is_left == Some(is_left))?.summary(self, projection)?;
+            summary.read_as(summary.ordered_type().unwrap_or(AtomicType::Double))?
+        } else {
+            let input = axis - self.projections().len();
+            (self.inputs.get(input)?.is_left == is_left).then(|| inputs.summaries[input].interval)?
+        };
+        values.has_numbers().then_some((values.min, values.max))
     }
 
     fn conjunct_may_be(

@@ -5,7 +5,9 @@
 
 use super::key_index::{FAN_OUT, IndexNode};
 use super::summaries::TupleSummary;
-use crate::plan::conditions::{Fingerprint, Fingerprints, Projection, ProjectionSummary};
+use super::value_trees::ValueTree;
+use crate::plan::conditions::{Fingerprint, Fingerprints, ProjectionSummary};
+use crate::plan::pairs::last_steps::CopiedInputs;
 use foldhash::fast::FixedState;
 use hashbrown::HashMap;
 use std::collections::BTreeSet;
@@ -17,6 +19,11 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 const MAX_SKIPS: usize = 16;
 const COLUMN_BYTES: usize = 1024;
 const FINGERPRINT_BYTES: usize = 64;
+
+/// The id of a projection and, if it is meant for partial matches, the operands that their inputs are copied from.
+pub(super) type ColumnKey = (u64, Option<CopiedInputs>);
+/// By the address of a form, and whether the stored tuples are on its right.
+type ValueTrees = HashMap<(usize, bool), ValueTree, FixedState>;
 
 #[derive(Debug, Default)]
 struct Column {
@@ -35,23 +42,30 @@ impl Column {
         for level in 0.. {
             self.levels.resize_with(self.levels.len().max(level + 1), Vec::new);
             let nodes = &mut self.levels[level];
-            nodes.resize(nodes.len().max(position + 1), summary);
+            nodes.resize(nodes.len().max(position + 1), ProjectionSummary::EMPTY);
             nodes[position] = summary;
             if nodes.len() == 1 {
                 return;
             }
             position /= FAN_OUT;
             let siblings = nodes[position * FAN_OUT..].iter().take(FAN_OUT);
-            summary = siblings.copied().fold(ProjectionSummary::EMPTY, ProjectionSummary::union);
+            summary = siblings.fold(ProjectionSummary::EMPTY, ProjectionSummary::union);
         }
     }
 }
 
 /// A share of a counter of bytes, which is returned on drop.
 #[derive(Debug, Default)]
-struct CountedBytes {
+pub(super) struct CountedBytes {
     bytes: usize,
     total: Option<Arc<AtomicUsize>>,
+}
+
+impl CountedBytes {
+    pub(super) fn add(&mut self, bytes: usize, total: &Arc<AtomicUsize>) {
+        self.bytes += bytes;
+        self.total.get_or_insert_with(|| total.clone()).fetch_add(bytes, Relaxed);
+    }
 }
 
 impl Drop for CountedBytes {
@@ -62,17 +76,24 @@ impl Drop for CountedBytes {
 
 #[derive(Debug, Default)]
 struct ColumnTable {
-    by_projection: HashMap<u64, Column, FixedState>,
+    by_projection: HashMap<ColumnKey, Column, FixedState>,
     counted: CountedBytes,
 }
 
-/// The columns of one index. Only one thread uses them, but it does so through shared references.
+/// The columns and value trees of one index. Only one thread uses them, but it does so through shared references.
 #[derive(Debug, Default)]
-pub(super) struct Columns(Mutex<ColumnTable>);
+pub(super) struct Columns {
+    table: Mutex<ColumnTable>,
+    value_trees: Mutex<ValueTrees>,
+}
 
 impl Columns {
     fn table(&self) -> MutexGuard<'_, ColumnTable> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.table.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(super) fn value_trees(&self) -> MutexGuard<'_, ValueTrees> {
+        self.value_trees.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     pub(super) fn is_empty(&self) -> bool {
@@ -91,29 +112,29 @@ impl IndexNode<'_> {
     /// column lacks. The size of the column is added to `total_bytes` for as long as the column exists.
     pub(super) fn projected(
         &self,
-        projection: &Projection,
+        key: &ColumnKey,
         total_bytes: &Arc<AtomicUsize>,
         mut evaluate: impl FnMut(&TupleSummary) -> Option<(ProjectionSummary, Fingerprints)>,
     ) -> Option<ProjectionSummary> {
         let ColumnTable { by_projection, counted } = &mut *self.columns.table();
-        for position in by_projection.get(&projection.id).map_or(0, Column::len)..self.positions().end {
+        for position in by_projection.get(key).map_or(0, Column::len)..self.positions().end {
             let (summary, fingerprints) = evaluate(&self.leaves[position])?;
             let bytes = 2 * size_of::<ProjectionSummary>()
+                + summary.text_bytes()
                 + FINGERPRINT_BYTES * fingerprints.len()
                 + if position == 0 { COLUMN_BYTES } else { 0 };
-            counted.bytes += bytes;
-            counted.total.get_or_insert_with(|| total_bytes.clone()).fetch_add(bytes, Relaxed);
-            let column = by_projection.entry(projection.id).or_default();
+            counted.add(bytes, total_bytes);
+            let column = by_projection.entry(key.clone()).or_default();
             column.set(position, summary);
             column.fingerprints.extend(fingerprints.into_iter().map(|fingerprint| (fingerprint, position)));
         }
-        by_projection.get(&projection.id)?.levels.get(self.level)?.get(self.position).copied()
+        by_projection.get(key)?.levels.get(self.level)?.get(self.position).cloned()
     }
 
     /// Returns false only if the column has no fingerprint in `range` for the node's tuples.
-    pub(super) fn may_contain(&self, projection: &Projection, range: RangeInclusive<Fingerprint>) -> bool {
+    pub(super) fn may_contain(&self, key: &ColumnKey, range: RangeInclusive<Fingerprint>) -> bool {
         let (mut table, positions) = (self.columns.table(), self.positions());
-        let Some(Column { fingerprints, .. }) = table.by_projection.get_mut(&projection.id) else { return true };
+        let Some(Column { fingerprints, .. }) = table.by_projection.get_mut(key) else { return true };
         let mut from = (*range.start(), positions.start);
         for _ in 0..MAX_SKIPS {
             let next = fingerprints.range(from..).next().filter(|(fingerprint, _)| range.contains(fingerprint));

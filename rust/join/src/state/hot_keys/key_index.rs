@@ -32,6 +32,16 @@ pub(crate) struct IndexNode<'i> {
 }
 
 impl IndexNode<'_> {
+    /// The node of the tuple at any position of the same index.
+    pub(super) fn leaf(&self, position: usize) -> Self {
+        IndexNode { summary: &self.leaves[position], level: 0, position, ..*self }
+    }
+
+    /// Widens the node's positions to the whole index, but keeps its summary.
+    pub(super) fn with_all_positions(&self) -> Self {
+        IndexNode { level: self.leaves.len().ilog(FAN_OUT) as usize + 1, position: 0, ..*self }
+    }
+
     /// The positions of the node's tuples.
     pub(super) fn positions(&self) -> Range<usize> {
         let width = FAN_OUT.pow(self.level as u32);
@@ -87,6 +97,10 @@ impl KeyIndex {
         Some(IndexNode { summary, leaves: &self.levels[0], columns: &self.columns, level, position })
     }
 
+    pub(crate) fn root(&self) -> Option<IndexNode<'_>> {
+        self.node(self.levels.len() - 1, 0)
+    }
+
     pub(crate) fn idle_visits(&mut self, position: usize) -> &mut u32 {
         &mut self.levels[0][position].idle_visits
     }
@@ -114,7 +128,7 @@ impl KeyIndex {
     /// Drops the empty groups, and rebuilds the groups that have lost most of their tuples.
     pub(crate) fn compact_groups(&mut self) {
         self.groups.retain_mut(|(_, group)| {
-            let count = group.node(group.levels.len() - 1, 0).map_or(0, |root| root.summary.count as usize);
+            let count = group.root().map_or(0, |root| root.summary.count as usize);
             if 2 * count < group.tuples.len() {
                 let mut former = std::mem::replace(group, KeyIndex::new(self.operand, self.purpose, self.version));
                 let leaves = former.tuples.into_iter().zip(former.levels.swap_remove(0));

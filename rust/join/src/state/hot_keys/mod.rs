@@ -3,7 +3,10 @@
 
 mod columns;
 pub(crate) mod key_index;
+pub(crate) mod origin_views;
 pub(crate) mod slow_searches;
 pub(crate) mod statistics;
 pub(crate) mod summaries;
 pub(crate) mod summary_pairs;
+mod value_scans;
+mod value_trees;

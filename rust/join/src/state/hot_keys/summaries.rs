@@ -21,11 +21,11 @@ pub(crate) struct TupleSummary {
     pub(crate) min_since: u64,
     pub(crate) max_version: u64,
     /// The largest measure of each threshold, sorted by operand.
-    measures: SmallVec<[(OperandId, i64); 1]>,
+    pub(super) measures: SmallVec<[(OperandId, i64); 1]>,
     /// The first and last timestamp at which a tuple of the other side can matter to these tuples.
     pub(crate) relevant_times: (i64, i64),
     /// The verbatim values, which conditions may read, sorted by operand.
-    values: SmallVec<[(OperandId, ValueSummary); 1]>,
+    pub(super) values: SmallVec<[(OperandId, ValueSummary); 1]>,
     /// Whether a tuple has more than [`MAX_CELLS`] values, and so may satisfy any condition.
     pub(super) has_unsummarised: bool,
     /// For watches of `NEXT` in a group: up to this timestamp, a right tuple may replace a partner.
@@ -51,7 +51,7 @@ impl TupleSummary {
         }
     }
 
-    fn add_values(&mut self, operand: OperandId, values: &ValueSummary) {
+    pub(super) fn add_values(&mut self, operand: OperandId, values: &ValueSummary) {
         match self.values.binary_search_by_key(&operand, |(stored, _)| *stored) {
             Ok(at) => self.values[at].1.add(values),
             Err(at) => self.values.insert(at, (operand, values.clone())),
@@ -116,7 +116,7 @@ impl TupleSummary {
 }
 
 impl State {
-    pub(super) fn summary(&self, population: &Population, tuple: &Tuple) -> TupleSummary {
+    pub(crate) fn summary(&self, population: &Population, tuple: &Tuple) -> TupleSummary {
         let mut summary = TupleSummary {
             earliest: tuple.time,
             latest: tuple.time,

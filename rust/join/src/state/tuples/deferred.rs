@@ -2,7 +2,7 @@
 //!
 //! Consider `A FOLLOWED BY B FOLLOWED BY C`. On a busy key, there are far more pairs of `A` and `B` than tuples, and
 //! often no `C` arrives. So a new tuple is *deferred*: the state keeps it, and the earlier tuples that share a value
-//! with it, instead of their pairs. When a `C` with one of its values arrives, `engine/catch_up.rs` pairs the deferred
+//! with it, instead of their pairs. When a `C` that may continue a pair arrives, `engine/catch_up.rs` pairs the deferred
 //! tuple with the tuples that arrived before it. Each pair is still formed only once, by the later of its two tuples.
 //!
 //! A streaming bucket stores no pairs of deferred tuples, and forms them again in each batch that needs them. It does
@@ -10,6 +10,7 @@
 
 use super::tuple::{Tuple, TupleCell};
 use crate::ids::{TupleId, ValueId};
+use crate::plan::pairs::chains::Continuations;
 use crate::plan::parts::Reading;
 use crate::plan::population::Population;
 use crate::state::State;
@@ -58,6 +59,8 @@ pub(crate) struct UnstoredPairs {
     formed: Vec<RangeInclusive<u64>>,
     /// The tuples whose pairs have exceeded a limit for the current document, each with its expiry.
     incomplete: Vec<(TupleId, i64)>,
+    /// The serials of the deferred tuples of earlier batches whose partners may not be loaded.
+    pub(crate) without_partners: Vec<u64>,
 }
 
 impl UnstoredPairs {
@@ -87,12 +90,16 @@ impl DeferredTuples {
     /// Whether catching up on `tuple` is responsible for its pair with `kept`. `tuple` is deferred, or is a partial
     /// match of a deferred tuple.
     pub(crate) fn forms_pair(&self, tuple: &Tuple, kept: &Tuple) -> bool {
+        // A loaded tuple that was never deferred has already met all partial matches, on its arrival or on theirs.
+        self.pairing_order(kept).map_or(tuple.roots.len() == 1, |serial| serial <= tuple.serial)
+    }
+
+    /// A deferred tuple forms its pairs with the tuples that precede it in this order. A tuple that a bucket has
+    /// loaded, and that was never deferred, precedes all others.
+    pub(crate) fn pairing_order(&self, tuple: &Tuple) -> Option<u64> {
         match &self.unstored {
-            // A loaded tuple that was never deferred has already met all partial matches, on its arrival or on theirs.
-            Some(unstored) if kept.serial < FIRST_NEW_SERIAL && !unstored.was_deferred(kept.serial) => {
-                tuple.roots.len() == 1
-            }
-            _ => kept.serial <= tuple.serial,
+            Some(unstored) if tuple.serial < FIRST_NEW_SERIAL && !unstored.was_deferred(tuple.serial) => None,
+            _ => Some(tuple.serial),
         }
     }
 
@@ -107,6 +114,20 @@ impl DeferredTuples {
 
     pub(crate) fn contains(&self, serial: u64) -> bool {
         self.tuples.contains_key(&serial)
+    }
+
+    pub(crate) fn has_value(&self, value: ValueId) -> bool {
+        self.by_value.contains_key(&value)
+    }
+
+    /// The serials of the deferred tuples that have a value.
+    pub(crate) fn with_value(&self, value: ValueId) -> impl Iterator<Item = u64> {
+        self.by_value.get(&value).into_iter().flat_map(|holders| holders.serials.iter().copied())
+    }
+
+    /// Whether a streaming bucket may not have loaded all partners of the deferred tuples.
+    pub(crate) fn lacks_partners(&self) -> bool {
+        self.unstored.as_ref().is_some_and(|unstored| !unstored.without_partners.is_empty())
     }
 
     pub(crate) fn memory_bytes(&self) -> usize {
@@ -178,15 +199,22 @@ impl DeferredTuples {
         self.tuples.get(&serial)?.0
     }
 
-    /// Returns the values through which `tuple` may continue the pairs of deferred tuples, each with whether that ends
-    /// a chain.
+    /// Returns the values through which `tuple` may continue the pairs of deferred tuples, in the steps that
+    /// `has_steps` asks for.
     ///
     /// A streaming bucket has loaded only the deferred tuples of some keys, and cannot follow values from step to step.
     /// There, all values of the tuple count, including the key by which it is paired.
-    pub(crate) fn continued_by(&self, population: &Population, tuple: &Tuple) -> impl Iterator<Item = (ValueId, bool)> {
-        let for_all = self.unstored.as_ref().and_then(|_| continues_chain(population, tuple));
-        let cells = tuple.cells.iter().filter(|cell| self.by_value.contains_key(&cell.value));
-        cells.filter_map(move |cell| Some((cell.value, for_all.or_else(|| cell_continues_chain(population, cell))?)))
+    pub(crate) fn continued_by(
+        &self,
+        population: &Population,
+        tuple: &Tuple,
+        has_steps: fn(&Continuations) -> bool,
+    ) -> impl Iterator<Item = ValueId> {
+        let continues = move |cell| continuations_of(population, cell).is_some_and(has_steps);
+        let counts_all = self.unstored.is_some() && tuple.cells.iter().any(continues);
+        let cells =
+            tuple.cells.iter().filter(move |cell| self.has_value(cell.value) && (counts_all || continues(cell)));
+        cells.map(|cell| cell.value)
     }
 
     /// If `tuple` is deferred or is a possible partner of a deferred tuple, returns the watermark at which to check it
@@ -206,16 +234,14 @@ impl DeferredTuples {
     }
 }
 
-/// Returns `None` unless a later step of a chain compares this cell with partial matches. `Some(true)` means that such
-/// a step ends its chain.
-fn cell_continues_chain(population: &Population, cell: &TupleCell) -> Option<bool> {
-    let continuations = &population.parts().operands.get(cell.operand)?.continuations;
-    (!continuations.look_backs.is_empty()).then_some(continuations.final_steps > 0)
+fn continuations_of<'p>(population: &'p Population, cell: &TupleCell) -> Option<&'p Continuations> {
+    population.parts().operands.get(cell.operand).map(|operand| &operand.continuations)
 }
 
-/// Combines [`cell_continues_chain`] over all cells of a tuple.
-pub(crate) fn continues_chain(population: &Population, tuple: &Tuple) -> Option<bool> {
-    tuple.cells.iter().filter_map(|cell| cell_continues_chain(population, cell)).max()
+/// Whether a later step of a chain compares a value of this tuple with partial matches.
+pub(crate) fn continues_chain(population: &Population, tuple: &Tuple) -> bool {
+    let mut continuations = tuple.cells.iter().filter_map(|cell| continuations_of(population, cell));
+    continuations.any(|steps| steps.has_middle_steps() || steps.has_last_steps())
 }
 
 /// The values of a tuple that equalities compare, at its own step or at a later one.
@@ -249,26 +275,20 @@ impl State {
         }
     }
 
-    /// Returns the serials of the deferred tuples that have any of `values` and, transitively, of those in earlier
+    /// Extends the serials of deferred tuples by their siblings and, transitively, by the deferred tuples in earlier
     /// steps of their chains.
-    pub(crate) fn deferred_with(&self, population: &Population, mut values: Vec<ValueId>) -> BTreeSet<u64> {
+    pub(crate) fn with_earlier_steps(&self, population: &Population, mut open: Vec<u64>) -> BTreeSet<u64> {
         let (mut seen, mut serials) = (HashSet::<ValueId, FixedState>::default(), BTreeSet::new());
-        while let Some(value) = values.pop() {
-            for serial in self
-                .deferred
-                .by_value
-                .get(&value)
-                .filter(|_| seen.insert(value))
-                .into_iter()
-                .flat_map(|holders| &holders.serials)
-            {
-                if serials.contains(serial) {
-                    continue;
-                }
-                for id in self.deferred_siblings(*serial) {
-                    serials.insert(self.tuples[id].serial);
-                    values.extend(self.deferred.continued_by(population, &self.tuples[id]).map(|(value, _)| value));
-                }
+        while let Some(serial) = open.pop() {
+            if serials.contains(&serial) {
+                continue;
+            }
+            for id in self.deferred_siblings(serial) {
+                serials.insert(self.tuples[id].serial);
+                let values = self.deferred.continued_by(population, &self.tuples[id], Continuations::has_middle_steps);
+                open.extend(
+                    values.filter(|value| seen.insert(*value)).flat_map(|value| self.deferred.with_value(value)),
+                );
             }
         }
         serials
