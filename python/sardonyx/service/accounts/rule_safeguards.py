@@ -105,7 +105,7 @@ async def catch_up(account: Account, second_id: str) -> None:
             second = await asyncio.to_thread(editing.require, owner, second_id)
     if await asyncio.to_thread(mismatch, owner, second):
         await _follow(owner, first_id, is_wanted=None, is_new=False)
-        if first.paused and await asyncio.to_thread(second_of, owner, first_id):
+        if first.paused and await asyncio.to_thread(second_of, owner, first_id) is not None:
             await asyncio.to_thread(editing.pause, owner, second_id)
 
 
