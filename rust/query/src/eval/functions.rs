@@ -232,8 +232,7 @@ impl<'d> Evaluation<'_, 'd> {
             Function::Words => self.converted(text::words, &text),
             Function::Translate => {
                 let (from, to) = (self.text(arguments, 1, context)?, self.text(arguments, 2, context)?);
-                // Each character is looked up.
-                self.charge((text.len() + from.len()) as u64)?;
+                self.charge(text::translation_cost(&text, &from, &to))?;
                 Ok(text::translate(&text, &from, &to).into())
             }
             Function::Replace => {

@@ -54,7 +54,7 @@ impl<'d> Evaluation<'_, 'd> {
     pub(super) fn computed_sequence(&mut self, expr: ExprId, context: Context) -> Outcome<Items<'d>> {
         self.charge(1)?;
         let optional = |value: Option<Atomic<'d>>| value.map_or_else(Sequence::new, single);
-        let value = match self.query.expr(expr) {
+        let value = match self.query.inlined_expr(expr) {
             Expr::Literal(kind, slot) => literal(kind, self.constant(slot)).map(single),
             Expr::Sequence(members) => {
                 let mut all = Items::Own(Sequence::new());

@@ -24,7 +24,7 @@ impl<'d> Evaluation<'_, 'd> {
     fn fresh_boolean(&mut self, expr: ExprId, context: Context) -> Outcome<bool> {
         self.charge(1)?;
         let facts = self.query.facts(expr);
-        match self.query.expr(expr) {
+        match self.query.inlined_expr(expr) {
             Expr::Or(a, b) => self.either(a, b, true, context),
             Expr::And(a, b) => self.either(a, b, false, context),
             equality @ (Expr::Compare(CompareOp::Equal, a, b) | Expr::General(CompareOp::Equal, a, b))
@@ -103,7 +103,7 @@ impl<'d> Evaluation<'_, 'd> {
 
     fn fresh_number(&mut self, expr: ExprId, context: Context) -> Outcome<f64> {
         self.charge(1)?;
-        match (self.query.expr(expr), self.type_of(expr)) {
+        match (self.query.inlined_expr(expr), self.type_of(expr)) {
             (Expr::NumberConstant(slot), _) => Ok(match self.constant(slot) {
                 ConstantRef::Number(value) => value,
                 ConstantRef::String(text) => to_number(text),
@@ -147,7 +147,7 @@ impl<'d> Evaluation<'_, 'd> {
 
     pub(super) fn fresh_string(&mut self, expr: ExprId, context: Context) -> Outcome<Text<'d>> {
         self.charge(1)?;
-        match (self.query.expr(expr), self.type_of(expr)) {
+        match (self.query.inlined_expr(expr), self.type_of(expr)) {
             (Expr::StringConstant(slot), _) => Ok(match self.constant(slot) {
                 ConstantRef::String(text) => Text::Borrowed(text),
                 ConstantRef::Number(value) => xpath1_number::to_string(value).into(),
@@ -181,7 +181,7 @@ impl<'d> Evaluation<'_, 'd> {
         let operand = |run: &mut Self, operand| {
             run.nodes_or(operand, context, "XPTY0004", "union, intersect and except work on nodes of the document")
         };
-        Ok(Nodes::Own(match self.query.expr(expr) {
+        Ok(Nodes::Own(match self.query.inlined_expr(expr) {
             Expr::Path(start, first) => return self.path(start, first, context, usize::MAX),
             Expr::Filter(primary, predicates) if self.type_of(primary) == Type::NodeSet => {
                 let filtered = match self.nesting > 0 && self.is_large() {

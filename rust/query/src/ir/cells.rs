@@ -466,6 +466,12 @@ impl<'a> Query<'a> {
     /// If the cell is not an expression (a damaged index).
     #[inline]
     pub fn expr(&self, id: ExprId) -> Expr {
+        self.inlined_expr(id)
+    }
+
+    /// [`Self::expr`] for the evaluator's main dispatches, where the compiler merges this `match` with the caller's.
+    #[inline(always)]
+    pub(crate) fn inlined_expr(&self, id: ExprId) -> Expr {
         let cell = &self.cells[id as usize];
         match cell.tag {
             TAG_OR => Expr::Or(cell.x, cell.y),

@@ -79,11 +79,8 @@ pub fn translate(text: &str, from: &str, to: &str) -> String {
     const KEPT: u32 = u32::MAX;
     /// In the table: the character is removed.
     const REMOVED: u32 = u32::MAX - 1;
-    if from.len() <= to.len() && from.is_ascii() && to.is_ascii() {
-        let mut table: [u8; 256] = std::array::from_fn(|byte| byte as u8);
-        // Backwards, since the first of repeated characters counts.
-        from.bytes().zip(to.bytes()).rev().for_each(|(from, to)| table[usize::from(from)] = to);
-        return String::from_utf8(text.bytes().map(|byte| table[usize::from(byte)]).collect()).unwrap_or_default();
+    if replaces_bytes(from, to) {
+        return translate_bytes(text, from, to);
     }
     let mut ascii = [KEPT; 128];
     let mut others: HashMap<char, u32, FixedState> = HashMap::default();
@@ -106,6 +103,42 @@ pub fn translate(text: &str, from: &str, to: &str) -> String {
         }
     }
     translated
+}
+
+/// The cost units of [`translate`]. Replacing bytes costs as much as building any other text.
+pub(crate) fn translation_cost(text: &str, from: &str, to: &str) -> u64 {
+    (1 + from.len() + text.len() / if replaces_bytes(from, to) { 2 } else { 1 }) as u64
+}
+
+fn replaces_bytes(from: &str, to: &str) -> bool {
+    from.is_ascii() && to.as_bytes().get(..from.len()).is_some_and(<[u8]>::is_ascii)
+}
+
+/// Replaces ASCII characters, and skips each group of eight bytes that has no byte in the range of the changed ones.
+fn translate_bytes(text: &str, from: &str, to: &str) -> String {
+    let mut table: [u8; 256] = std::array::from_fn(|byte| byte as u8);
+    let (mut least, mut greatest) = (0x7F, 0);
+    // Backwards, since the first of repeated characters counts.
+    for (from, to) in from.bytes().zip(to.bytes()).rev() {
+        table[usize::from(from)] = to;
+        if from != to {
+            (least, greatest) = (least.min(from), greatest.max(from));
+        }
+    }
+    let [low_bits, from_least, above_greatest] =
+        [0x7F, 0x80 - least, 0x7F - greatest].map(|byte| u64::from_ne_bytes([byte; 8]));
+    let replace = |bytes: &mut [u8]| bytes.iter_mut().for_each(|byte| *byte = table[usize::from(*byte)]);
+    let mut bytes = text.as_bytes().to_vec();
+    let (groups, rest) = bytes.as_chunks_mut::<8>();
+    for group in groups {
+        // Each sum sets the high bit of the bytes that reach its bound, and never carries into the next byte.
+        let word = u64::from_ne_bytes(*group) & low_bits;
+        if (word + from_least) & !(word + above_greatest) & !low_bits != 0 {
+            replace(group);
+        }
+    }
+    replace(rest);
+    simdutf8::basic::from_utf8(&bytes).expect("only ASCII characters were replaced").to_owned()
 }
 
 /// How many bytes at the front are ASCII.

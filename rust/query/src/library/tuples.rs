@@ -2,13 +2,14 @@
 
 use super::{Atomic, Meter, Outcome, compare};
 use hashbrown::HashTable;
+use smallvec::SmallVec;
 use std::cmp::Ordering;
 
 /// A tuple with the keys by which it is sorted or grouped.
 #[derive(Clone, Debug)]
 pub struct KeyedTuple<'a, T> {
     /// `None` stands for the empty sequence.
-    pub keys: Vec<Option<Atomic<'a>>>,
+    pub keys: SmallVec<[Option<Atomic<'a>>; 1]>,
     /// The variables of the tuple, or a reference to them.
     pub payload: T,
 }

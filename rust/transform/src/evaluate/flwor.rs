@@ -174,10 +174,9 @@ impl<'a> Interpreter<'_, 'a> {
 
     /// Tests the conditions on an item. A false condition takes precedence over the dynamic errors of the others.
     fn satisfies_all(&mut self, conditions: &[ExprId], item: &Item<'a>) -> Outcome<bool> {
-        let focus = Focus { item: item.clone(), position: 1, size: 1 };
         let mut verdict = Ok(true);
         for condition in conditions {
-            match self.truth(*condition, &focus) {
+            match self.truth(*condition, &Focus { item: item.clone(), position: 1, size: 1 }) {
                 Ok(true) => {}
                 decided @ (Ok(false) | Err(Failure::CostLimit)) => return decided,
                 failed => verdict = verdict.and(failed),

@@ -108,8 +108,7 @@ impl<'a> Call<'a, '_, '_> {
 
     pub(super) fn translate(&mut self) -> Outcome<String> {
         let (text, from, to) = (self.text(0)?, self.needed_text(1)?, self.needed_text(2)?);
-        // Each character is looked up.
-        self.meter().charge(1 + (text.len() + from.len()) as u64)?;
+        self.meter().charge(text::translation_cost(&text, &from, &to))?;
         Ok(text::translate(&text, &from, &to))
     }
 

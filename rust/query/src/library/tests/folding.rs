@@ -55,3 +55,13 @@ fn kernels_follow_their_definitions() {
         assert_eq!(translate(&text, &from, &to), text.chars().filter_map(map).collect::<String>());
     }
 }
+
+#[test]
+fn every_ascii_character_is_translated_at_every_offset() {
+    for letter in '\0'..='\x7F' {
+        for offset in 0..20 {
+            let text = format!("{}{letter}é€", "m".repeat(offset));
+            assert_eq!(translate(&text, &format!("{letter}m{letter}"), "#m?é"), text.replace(letter, "#"));
+        }
+    }
+}

@@ -116,8 +116,12 @@ impl Rewriter<'_> {
             && (!sorts || keys.iter().all(|key| self.is_comparable(key)));
         self.outline_misses_errors |= omits_call;
         let check = if have_one_type || omits_call {
-            let singles = keys.iter().map(|key| call(Function::ZeroOrOne, [self.copy(key)])).collect();
-            self.nest_copy(&tuples.loops, Expr::Sequence(singles))
+            let mut singles = Vec::new();
+            for key in keys {
+                let is_single = self.type_of(key).count <= Count::Optional;
+                singles.push(if is_single { self.copy(key) } else { call(Function::ZeroOrOne, [self.copy(key)]) });
+            }
+            self.nest_copy(&tuples.loops, if singles.len() == 1 { singles.remove(0) } else { Expr::Sequence(singles) })
         } else {
             let directions = sorts.then(|| string(&"a".repeat(keys.len())));
             Expr::Call(
