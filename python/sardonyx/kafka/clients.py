@@ -583,8 +583,37 @@ def transaction(writer: Producer) -> Iterator[None]:
 
 
 def commit_with(writer: Producer, reader: Consumer, places: list[TopicPartition]) -> None:
-    """Commit how far the group of a consumer is, together with the transaction that a producer writes."""
-    insist(lambda: writer.send_offsets_to_transaction(places, reader.consumer_group_metadata(), WAIT_S))
+    """Commit how far the group of a consumer is, together with the transaction that a producer writes.
+
+    Raises `KafkaException`. After a timeout the producer is unusable; a new producer with the same transactional id
+    aborts the transaction.
+    """
+    insist(lambda: _send_offsets(writer, places, reader.consumer_group_metadata()))
+
+
+def _send_offsets(writer: Producer, places: list[TopicPartition], group_metadata: Any) -> None:
+    """Call `send_offsets_to_transaction` on a thread, and abandon the thread if the call ignores its timeout.
+
+    The call can hang after the group's coordinator was down (https://github.com/confluentinc/librdkafka/issues/5511
+    and 5456). `metadata.recovery.strategy=none` is no remedy: it does not help if one of several brokers fails, and the
+    producer would never return to `bootstrap.servers`.
+    """
+    errors: list[Exception] = []
+
+    def call() -> None:
+        try:
+            writer.send_offsets_to_transaction(places, group_metadata, WAIT_S)
+        except Exception as error:  # noqa: BLE001  the caller gets it
+            errors.append(error)
+
+    thread = threading.Thread(target=call, name="sardonyx-offsets", daemon=True)
+    thread.start()
+    thread.join(WAIT_S + SOON_S)  # librdkafka's own timeout comes first, if it works
+    if thread.is_alive():
+        text = f"the producer did not reach the group's coordinator in {WAIT_S:.0f} seconds, so nothing was committed"
+        raise KafkaException(KafkaError(KafkaError._TIMED_OUT, text))
+    if errors:
+        raise errors.pop()
 
 
 def send(writer: Producer, topic: str, value: bytes | None, key: bytes | str | None, **more: Any) -> None:

@@ -139,6 +139,13 @@ def running(folder: Path) -> Iterator[str]:
 @contextlib.contextmanager
 def running_far(folder: Path) -> Iterator[tuple[str, Line]]:
     """The same, with a second way to it that a test can cut."""
+    with running_node(folder) as (server, line):
+        yield f"127.0.0.1:{server.port}", line
+
+
+@contextlib.contextmanager
+def running_node(folder: Path) -> Iterator[tuple[Node, Line]]:
+    """Like `running_far`, but gives the broker, which a test may restart."""
     ports = {name: free_port() for name in ("port", "controller", "far", "line", "users")}
     properties = folder / "kafka.properties"
     accounts = " ".join(f'user_{name}="s3cret"' for name in ACCOUNTS)
@@ -150,7 +157,7 @@ def running_far(folder: Path) -> Iterator[tuple[str, Line]]:
     server.start()
     try:
         server.wait()
-        yield f"127.0.0.1:{ports['port']}", Line(ports["line"], ports["far"])
+        yield server, Line(ports["line"], ports["far"])
     finally:
         server.kill()
 
