@@ -7,7 +7,7 @@ from itertools import product
 import pyarrow as pa
 import pytest
 
-from sardonyx import Broker
+from sardonyx import Broker, BrokerSettings, Document, JoinSettings
 from tests.joins.readings import at, broker_with
 from tests.support.drivers.composed import assert_flat_on_busy_key
 from tests.support.generators.composed import compose
@@ -159,6 +159,18 @@ def test_suppressed_pairs_are_skipped_with_several_keys_and_calculations(rule: s
 )
 def test_a_narrow_band_is_searched_in_the_order_of_values(kind: str, band: str) -> None:
     assert_flat(kind, *(join("JOIN", band.replace("#", width), "1 h") for width in "15"))
+
+
+def test_a_narrow_band_leaves_room_in_the_cache_for_other_joins() -> None:
+    broker = Broker(BrokerSettings(joins=JoinSettings(state_bytes=3_000_000)))
+    band = "/t[@k->a][@v->old] FOLLOWED BY{a = b WHERE abs(new - old) < 0.1, 1 h} /t[@k->b][@v->new]"
+    broker.register("band", band, language="xscl")
+    broker.register("texts", join("FOLLOWED BY", "lower-case(old) = lower-case(new)", "1 h"), language="xscl")
+    broker.publish_many(
+        Document(f"t{n}", f"<t k='B' v='{VALUES['scattered'](n)}'/>", timestamp=at(n - 500)) for n in range(500)
+    )
+    early, late = work(broker, "code", 0, 200), work(broker, "code", 200, 500)
+    assert late < 1.5 * early
 
 
 @pytest.mark.parametrize(

@@ -185,6 +185,16 @@ def test_the_pairs_of_an_early_step_may_use_the_budgets_of_later_documents():
     assert broker.stats()["join_state_units"] > 100 * 100
 
 
+def test_a_short_chain_that_needs_shared_pairs_leaves_a_longer_chain_its_budgets():
+    broker = Broker(BrokerSettings(limits=Limits(cost_limit=1_000_000)))
+    steps = "/a[k->a] FOLLOWED BY{a = b, 1 h} /b[k->b] FOLLOWED BY{a = c, 1 h}"
+    broker.register("long", steps + " /c[k->c] FOLLOWED BY{a = d, 1 h} /z[k->d]", language="xscl")
+    broker.register("short", steps + " /y[k->c]", language="xscl")
+    broker.publish_many([*readings(range(100), "a"), *readings([100], "b"), *readings(range(101, 301), "c")])
+    report = broker.publish_many(readings([301], "y"))
+    assert (len(report.notifications), report.dead_letters) == (100, ())
+
+
 def test_results_that_continue_many_keys_are_made_twice_at_most():
     broker, keys = Broker(), range(50)
     broker.register("copy", "S/batch/i PUBLISH D", language="xscl")

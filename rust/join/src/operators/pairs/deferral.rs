@@ -51,6 +51,12 @@ impl State {
         groups.chain(postings.iter().map(|posting| (posting.operand, self.heads[posting.tuple as usize].time)))
     }
 
+    /// Whether a stored tuple has a value as its key in a step that continues a chain without ending it.
+    pub(super) fn has_stored_middle_step(&self, population: &Population, value: ValueId) -> bool {
+        let mut operands = self.operands_with(value).filter_map(|(id, _)| population.parts().operands.get(id));
+        operands.any(|operand| operand.continuations.has_middle_steps())
+    }
+
     /// Finds the stored tuples with a value that are recent enough to be the next step for a pair of a new tuple.
     /// Returns the operands of the last steps that semi-joins may still rule out, or `None` if there is another step.
     fn stored_last_steps(&self, population: &Population, tuple: &Tuple, value: ValueId) -> Option<BTreeSet<OperandId>> {

@@ -209,7 +209,7 @@ impl PairOperator<'_> {
         tuple: &Tuple,
         budget: &mut ResourceBudget,
     ) -> Option<Vec<u64>> {
-        let (mut last, mut found) = (None, Vec::new());
+        let (mut last, mut matches, mut needed) = (None, 0, Vec::new());
         for cell in &tuple.cells {
             let operand = population.parts().operands.get(cell.operand);
             if operand.is_some_and(|operand| operand.continuations.has_last_steps())
@@ -217,16 +217,22 @@ impl PairOperator<'_> {
             {
                 self.test_last_steps(population, (cell.value, cell.operand), budget, |joins| {
                     let last = last.get_or_insert_with(|| NewTuple::new(population, joins.state, tuple, false));
-                    found.extend(joins.contributors(last)?);
+                    let found = joins.contributors(last)?;
+                    matches += found.len();
+                    let serials = found.into_iter().map(|id| joins.state.tuples[id].serial);
+                    needed.extend(serials.filter(|serial| joins.state.deferred.contains(*serial)));
                     Some(())
                 })?;
+                // A longer chain may continue the same pairs. Its deferred tuples must then contribute their budgets.
+                if !needed.is_empty() && self.state.has_stored_middle_step(population, cell.value) {
+                    return None;
+                }
             }
         }
         if let Some(last) = last {
-            self.state.slow_searches.check_tests(population, last, found.len());
+            self.state.slow_searches.check_tests(population, last, matches);
         }
-        let serials = found.into_iter().map(|id| self.state.tuples[id].serial);
-        Some(serials.filter(|serial| self.state.deferred.contains(*serial)).collect())
+        Some(needed)
     }
 
     /// Whether a stored tuple that has a value under an operand may be the last step for a pair of a new tuple.

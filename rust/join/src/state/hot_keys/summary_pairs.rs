@@ -22,8 +22,10 @@ use std::sync::atomic::Ordering::Relaxed;
 
 /// One search spends at most `cost_limit` divided by this on columns. Later searches continue them.
 const COLUMN_COST_DIVISOR: u64 = 32;
-/// All columns together take at most `state_bytes` divided by this.
+/// All columns and value trees together take at most `state_bytes` divided by this.
 const COLUMN_MEMORY_DIVISOR: usize = 8;
+/// Value trees stop growing earlier, so that they leave room for the much smaller columns of other joins.
+pub(super) const TREE_MEMORY_DIVISOR: usize = 2 * COLUMN_MEMORY_DIVISOR;
 /// The cost of storing the result of a projection, in addition to evaluating it.
 const PROJECTION_COST: u64 = 10;
 /// The budget units for telling the queries of a form apart at one node: a base, and a share of each pair's cost.
@@ -199,10 +201,10 @@ impl SummaryPair<'_> {
         (may_hold(&mut inputs), inputs.cost + self.new.column_cost.get() - column_cost)
     }
 
-    pub(super) fn may_extend_columns(&self) -> bool {
+    pub(super) fn may_extend_cache(&self, memory_divisor: usize) -> bool {
         let State { settings, column_bytes, .. } = self.state;
         self.new.column_cost.get() <= settings.cost_limit / COLUMN_COST_DIVISOR
-            && column_bytes.load(Relaxed) <= settings.state_bytes / COLUMN_MEMORY_DIVISOR
+            && column_bytes.load(Relaxed) <= settings.state_bytes / memory_divisor
     }
 
     fn reads_stored(&self, projection: &Projection) -> bool {
@@ -221,7 +223,7 @@ impl SummaryPair<'_> {
         projection: &Projection,
         tuple: &TupleSummary,
     ) -> Option<(ProjectionSummary, Fingerprints)> {
-        self.may_extend_columns().then_some(())?;
+        self.may_extend_cache(COLUMN_MEMORY_DIVISOR).then_some(())?;
         if tuple.has_unsummarised {
             return Some((ProjectionSummary::UNKNOWN, Fingerprints::new()));
         }

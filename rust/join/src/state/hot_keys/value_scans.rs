@@ -5,7 +5,7 @@
 //! tuples that may pass, and the search skips every node without such a position.
 
 use super::key_index::{FAN_OUT, IndexNode};
-use super::summary_pairs::SummaryPair;
+use super::summary_pairs::{SummaryPair, TREE_MEMORY_DIVISOR};
 use super::value_trees::{BRANCH_BYTES, Subtree, ValueTree};
 use crate::plan::conditions::{Coordinates, Form, TermTable};
 use crate::plan::patterns::thresholds::rank_of_number;
@@ -96,7 +96,7 @@ impl SummaryPair<'_> {
             let leaf = self.stored.leaf(position);
             if leaf.summary.count > 0 {
                 let range = self.at(leaf, |pairs| pairs.axis_range(form, tree.axis));
-                self.may_extend_columns().then_some(())?;
+                self.may_extend_cache(TREE_MEMORY_DIVISOR).then_some(())?;
                 tree.insert(leaf.leaves, range.map_or(i64::MAX, |(min, _)| rank_of_number(min)), position);
                 tree.counted.add(BRANCH_BYTES, &self.state.column_bytes);
                 self.new.column_cost.set(self.new.column_cost.get() + INSERTION_COST);

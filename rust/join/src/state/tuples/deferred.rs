@@ -272,6 +272,8 @@ impl State {
         let incomplete = self.deferred.unstored.as_mut().map(|unstored| std::mem::take(&mut unstored.incomplete));
         for (id, until) in incomplete.into_iter().flatten() {
             self.deferred.insert(population, &self.tuples[id], Some(id), until, self.last_serial);
+            // The limit may have kept its partners from being loaded.
+            self.deferred.unstored.iter_mut().for_each(|pairs| pairs.without_partners.push(self.tuples[id].serial));
         }
     }
 
