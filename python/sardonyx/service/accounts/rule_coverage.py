@@ -36,7 +36,7 @@ class _Value(NamedTuple):
 
 @dataclass(slots=True)
 class Coverage:
-    """What the page of a saved rule says about the documents that do not count."""
+    """The caveats and the left-out documents that the page of a saved rule shows."""
 
     caveats: list[str]
     gaps: list[Gap] = field(default_factory=list)

@@ -58,7 +58,7 @@ _Found = dict[Candidate, dict[int, _Skipped]]
 
 
 class RuleWatch:
-    """Follows the stored documents with a cursor, so it also sees what Spark publishes. For the event loop.
+    """Checks all stored documents with a cursor, including the documents from Spark. Use it on the event loop.
 
     The cursor moves after the notices are stored, so a crash can repeat a notice but not lose it.
     """

@@ -40,5 +40,5 @@ class Findings:
 
 
 def is_summary(record: logging.LogRecord) -> bool:
-    """Whether a warning only sums up what the rows show: null fields or rescued values."""
+    """Whether a warning only counts null fields or rescued values, which are visible in the rows."""
     return hasattr(record, "sardonyx_is_summary")

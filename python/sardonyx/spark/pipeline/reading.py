@@ -105,7 +105,7 @@ def source_rows(
 
 
 def _is_plain(settings: PipelineSettings) -> bool:
-    """Whether the documents need neither SQL expressions nor a step of their own."""
+    """Whether the documents need neither SQL expressions nor a separate Spark step before matching."""
     source = settings.source
     if source.format == "binaryFile":
         has_defaults = source.is_of_transport("document_id") and source.is_of_transport("timestamp")

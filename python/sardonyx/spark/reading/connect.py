@@ -38,7 +38,7 @@ def report_skipped_files(
     *,
     streaming: bool,
 ) -> None:
-    """Log the skipped files now, and for a stream also while the session has a query. Logs what it cannot check."""
+    """Log the skipped files now, and for a stream also while a query runs. Warns if a check is impossible."""
     if storage is None:
         _LOG.warning(
             "Spark skips empty files%s and names that start with '_' or '.'. To name such files in %s, this session "

@@ -126,7 +126,7 @@ class _Watcher:
                         opened.add(path, times)
 
     def _start(self, query_id: str) -> None:
-        # The event of an earlier run's end may be late, and this run needs what that run's last check stores.
+        # The event of an earlier run's end may be late, and this run needs the state from that run's last check.
         for run_id, earlier in list(self._runs.items()):
             if earlier.query_id == query_id:
                 self._end(run_id)

@@ -34,7 +34,7 @@ class Candidate(NamedTuple):
 
 
 def candidates(store: Store, since: int, known: Collection[int], suffix: str, limit: int) -> list[Candidate]:
-    """The oldest candidates among the subscriptions with `known` numbers, and those changed after a version.
+    """The oldest candidates among the subscriptions that have `known` numbers or changed after a version.
 
     The console's rules come before the subscriptions that only resemble rules. `suffix` ends the ids of second alerts.
     """

@@ -33,7 +33,7 @@ notification = Table(
     Index(None, "subscription_id", "number"),
     sqlite_autoincrement=True,
 )
-"""The log of notifications; whoever delivers them keeps the last `number` that was delivered.
+"""The log of notifications; each consumer keeps the last `number` that it has delivered.
 
 `document` is null where a join made the document, which is not stored, and where a join found the document
 of its last block in an earlier call of `Store.publish`. `notification_id` is null where it

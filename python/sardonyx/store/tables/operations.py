@@ -47,7 +47,7 @@ tenant = Table(
     Column("quotas", Text, nullable=False),
     Column("changed_at", MOMENT, nullable=False, server_default=NOW),
 )
-"""The tenants of the service. The streams are JSON lists; `quotas` is a JSON object of those that are not the default.
+"""The tenants of the service. The streams are JSON lists; `quotas` is a JSON object of the overridden quotas.
 
 The ids of a tenant's subscriptions, endpoints and own streams are stored with the prefix `@TENANT:`.
 """
@@ -80,7 +80,7 @@ condition = Table(
     Column("state", Text, nullable=False),
     Column("has_returned", Boolean, nullable=False),
 )
-"""What is or was lately wrong, and what notices have said of that; see `store.service.conditions`."""
+"""The current and recent faults, and the state of their notices; see `store.service.conditions`."""
 
 watch = Table(
     "sardonyx_watch",

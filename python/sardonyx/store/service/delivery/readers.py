@@ -62,7 +62,7 @@ class Readership(NamedTuple):
 
 
 def with_links(store: Store, numbers: Iterable[int]) -> set[int]:
-    """The numbers, among the given numbers, of the subscriptions that have reader links of their own."""
+    """Select the subscriptions that have reader links regardless of their endpoint's setting."""
     asked = sa.select(_linked.subscription).where(_linked.subscription.in_(sa.bindparam("keys", expanding=True)))
     with store.reading() as connection:
         return {row[0] for row in select_among(connection, asked, set(numbers))}
