@@ -88,7 +88,7 @@ channel = Table(
     *(Column(name, Text, nullable=False) for name in ("fields", "secret")),
     Column("changed_at", MOMENT, nullable=False),
 )
-"""Channels beside those of the settings. `fields` is a JSON object; `secret` is the plain password, token or URL."""
+"""Channels added in the console. `fields` is a JSON object; `secret` is the plain password, token or URL."""
 
 confirmation = Table(
     "sardonyx_confirmation",

@@ -39,7 +39,7 @@ document_alias = Table(
     Column("alias", Text, primary_key=True),
     Index(None, "alias", "document"),
 )
-"""Hashes of the sender and id that an alert states and, after a `>`, of those that it refers to.
+"""Hashes of the sender and id that an alert states and, after a `>`, of the alerts that it refers to.
 The alias of the id that the alert is stored under may be empty."""
 
 document_key = Table(

@@ -49,7 +49,7 @@ source_item = Table(
     Column("item", EXACT_TEXT, primary_key=True),
     Column("mark", EXACT_TEXT, nullable=False),
 )
-"""The entries and files of sources that are published; what is no longer in its source stays for a week.
+"""The published entries and files of sources. A row stays for a week after its entry has left the source.
 
 `item` is the hash of an entry or the name of a file, `mark` tells one content of it from another.
 """

@@ -114,7 +114,7 @@ fn replaces_bytes(from: &str, to: &str) -> bool {
     from.is_ascii() && to.as_bytes().get(..from.len()).is_some_and(<[u8]>::is_ascii)
 }
 
-/// Replaces ASCII characters, and skips each group of eight bytes that has no byte in the range of the changed ones.
+/// Replaces ASCII characters, and skips each group of eight bytes that has no byte in the range to be replaced.
 fn translate_bytes(text: &str, from: &str, to: &str) -> String {
     let mut table: [u8; 256] = std::array::from_fn(|byte| byte as u8);
     let (mut least, mut greatest) = (0x7F, 0);

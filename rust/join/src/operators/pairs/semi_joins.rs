@@ -5,7 +5,7 @@
 //! ranges of its values. They run for a new `C`, and for the stored `C`s when an `A` or `B` is about to be deferred. So no
 //! stored `C` ever has a result with a pair that has not been formed.
 //!
-//! The tests have a budget of their own. If it runs out, or the key is not hot, the pairs are formed.
+//! The tests have a separate budget. If it runs out, or the key is not hot, the pairs are formed.
 
 use super::decisions::{Decision, NO_EDGES, PairScope};
 use super::{JoinRun, PairOperator};
@@ -30,7 +30,7 @@ const STEP_COST: u64 = 40;
 const NODE_COST: u64 = 4;
 /// An operand with more unrelated last steps is not tested, since each of its tuples would visit them all.
 const MAX_LAST_STEPS: usize = 256;
-/// A tuple is not deferred if so many stored tuples of a last step pass its own semi-join.
+/// A tuple is not deferred if so many stored tuples of a last step pass the semi-join with that tuple.
 const MAX_CONTINUATIONS: usize = 32;
 
 /// The semi-joins of one last step on one hot key.

@@ -25,7 +25,7 @@ const MAX_ITEMS: usize = 16;
 pub(crate) type Fingerprint = i128;
 pub(crate) type Fingerprints = SmallVec<[Fingerprint; 2]>;
 
-/// How a condition uses the items of a projection, which decides what is kept of them.
+/// How a condition uses the items of a projection, which decides how the items are summarised.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Usage {
     /// An operand of `=` or `!=`, which needs fingerprints.
