@@ -11,6 +11,7 @@ PARTS = {
     "core": ["", "tests/relational/joins/"],
     "properties": ["tests/property/"],
     "joins": ["tests/property/test_join"],
+    "join-buckets": ["tests/property/test_join_bucket"],
     "sql": ["tests/relational/"],
     "spark": ["tests/spark/", "tests/releases/test_page_commands.py::test_command_on_spark"],
     "spark-kills": ["tests/spark/streams/test_exactly_once.py"],
