@@ -20,6 +20,7 @@ jobs:
           - core
           - properties
           - joins
+          - join-buckets
           - sql
           - spark
           - spark-kills
