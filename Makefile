@@ -226,7 +226,8 @@ costs: ## record the costs that the last run of each tier has measured; they dec
 	$(BIN)/python -m tests.tiers.costs
 
 # tests/tiers/soak.py says which tests each of these parts has.
-SOAK_MARKED := $(addprefix soak-,core properties joins join-buckets sql spark spark-kills spark-lost-stage spark-3.5 spark-4.0 spark-newest wheel \
+SOAK_MARKED := $(addprefix soak-,core properties joins join-buckets join-busy-keys sql \
+	spark spark-kills spark-lost-stage spark-3.5 spark-4.0 spark-newest wheel \
 	service service-kills service-memory brokers broker-kills routing sites sites-spark sites-releases prefilter \
 	growing growing-kills simulation simulation-service simulation-driver simulation-executors simulation-prefilter \
 	simulation-grown simulation-site simulation-kafka simulation-matching-jobs simulation-publishing-jobs)

@@ -21,6 +21,7 @@ jobs:
           - properties
           - joins
           - join-buckets
+          - join-busy-keys
           - sql
           - spark
           - spark-kills

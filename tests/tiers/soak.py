@@ -12,6 +12,7 @@ PARTS = {
     "properties": ["tests/property/"],
     "joins": ["tests/property/test_join"],
     "join-buckets": ["tests/property/test_join_bucket"],
+    "join-busy-keys": ["tests/property/test_join_busy_chains.py", "tests/property/test_join_hot_keys.py"],
     "sql": ["tests/relational/"],
     "spark": ["tests/spark/", "tests/releases/test_page_commands.py::test_command_on_spark"],
     "spark-kills": ["tests/spark/streams/test_exactly_once.py"],
