@@ -15,7 +15,7 @@ from typing import Any
 
 import pyarrow as pa
 
-from benchmarks.measure import peak_bytes
+from benchmarks.measure import on_one_core, peak_bytes
 
 __all__ = ["Local", "Process", "interleaved_us", "require_same_answers", "sardonyx", "started"]
 
@@ -108,7 +108,8 @@ def interleaved_us(contenders: Mapping[str, Local | Process], rounds: int) -> di
     """Microseconds per document in each contender's best round. They alternate, so that load affects all alike."""
     passes = {name: math.ceil(_ROUND_SECONDS / each.cpu_seconds(1)) for name, each in contenders.items()}
     best = dict.fromkeys(contenders, math.inf)
-    for _ in range(rounds):
-        for name, each in contenders.items():
-            best[name] = min(best[name], each.cpu_seconds(passes[name]) * 1e6 / passes[name] / len(each.answers))
+    for number in range(rounds):
+        with on_one_core(number):
+            for name, each in contenders.items():
+                best[name] = min(best[name], each.cpu_seconds(passes[name]) * 1e6 / passes[name] / len(each.answers))
     return best

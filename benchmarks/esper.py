@@ -15,7 +15,7 @@ from random import Random
 
 from tests.support.oracles.esper import Esper, Statement
 
-from benchmarks.measure import Figure, median_ratio
+from benchmarks.measure import Figure, median_ratio, on_one_core
 from benchmarks.operators import OPERATORS, TYPES, Operator, Passes, broker_of
 
 __all__ = ["beside_esper", "run"]
@@ -42,7 +42,11 @@ def beside_esper(esper: Esper, operator: Operator, customers: int, rounds: int) 
     if not rounds:
         return
     esper.warm_up()
-    ours, theirs = zip(*((passes.run()[1], esper.cpu_seconds(1)) for _ in range(rounds)), strict=True)
+    ours, theirs = [], []
+    for number in range(rounds):
+        with on_one_core(number):
+            ours.append(passes.run()[1])
+            theirs.append(esper.cpu_seconds(1))
     title, details = f"{operator.name}, {customers:,} subscriptions", {"documents": len(events), "answers": len(rows)}
     for who, seconds, start in (("Sardonyx", ours, registering), ("Esper", theirs, deploying)):
         each = statistics.median(seconds) / len(events) * 1e6

@@ -8,8 +8,8 @@ import platform
 import statistics
 import sys
 import time
-from collections.abc import Callable, Sequence
-from contextlib import suppress
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import contextmanager, suppress
 from dataclasses import asdict, dataclass, field
 from pathlib import Path
 from typing import Any
@@ -20,6 +20,7 @@ __all__ = [
     "machine",
     "median_ms",
     "median_ratio",
+    "on_one_core",
     "peak_bytes",
     "process_tree",
     "resident_bytes",
@@ -104,6 +105,29 @@ def process_tree(root: int) -> list[int]:
                 with suppress(OSError):  # the thread has ended
                     pids += map(int, (thread / "children").read_text(encoding="ascii").split())
     return pids
+
+
+@contextmanager
+def on_one_core(round_number: int) -> Iterator[None]:
+    """Run this process and its descendants on the same core during the block. Successive rounds use the cores in turn.
+
+    One core of a virtual machine can be twice as slow as another for many seconds. On an idle machine each process
+    stays on its core, so a ratio between processes would otherwise compare the cores.
+    """
+    cores = sorted(os.sched_getaffinity(0))
+    try:
+        _set_affinity([cores[round_number % len(cores)]])
+        yield
+    finally:
+        _set_affinity(cores)
+
+
+def _set_affinity(cores: Sequence[int]) -> None:
+    for pid in process_tree(os.getpid()):
+        with suppress(FileNotFoundError):  # the process has ended
+            for thread in Path(f"/proc/{pid}/task").iterdir():
+                with suppress(ProcessLookupError):  # the thread has ended
+                    os.sched_setaffinity(int(thread.name), cores)
 
 
 def spark_peaks(title: str, driver: int) -> list[Figure]:
