@@ -121,7 +121,14 @@ class _Network:
         with closing(clients.reader({"bootstrap.servers": self.sites.servers}, group)) as reader:
             place = clients.TopicPartition(topic, 0)
             end = reader.get_watermark_offsets(place, 30)[1] - (".link." in topic)
-            until(lambda: reader.committed([place], 30)[0].offset >= end, f"all documents of {topic}")
+
+            def is_committed() -> bool:
+                if self.worker.poll() is not None:
+                    log = (self.sites.folder / "errors").read_text(encoding="utf-8", errors="replace")
+                    raise RuntimeError(f"the worker has ended with the code {self.worker.returncode}: {log[-2000:]}")
+                return reader.committed([place], 30)[0].offset >= end
+
+            until(is_committed, f"all documents of {topic}")
 
 
 def _overhead(sites: Sites) -> Iterator[Figure]:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import json
+import os
 import sys
 from importlib import import_module
 from pathlib import Path
@@ -13,7 +14,7 @@ import pyarrow as pa
 import pytest
 from benchmarks import contenders, corpora, endpoints, events, joins, mixed, relational_plans, transformations
 from benchmarks.__main__ import BENCHMARKS
-from benchmarks.measure import Figure, median_ms, write
+from benchmarks.measure import Figure, median_ms, on_one_core, write
 from benchmarks.peers.lxml_loop import LxmlLoop
 from benchmarks.peers.sql_plans import MODELLED, PLANS
 from benchmarks.population import bare_parse_ms, time_population
@@ -186,3 +187,12 @@ def test_the_mixed_filters_have_every_shape_and_few_constants_of_the_documents()
     mixed.require_naive_answers(made, documents, answers)
     with pytest.raises(AssertionError, match="the naive matcher disagrees"):
         mixed.require_naive_answers(made, documents, [found[1:] for found in answers])
+
+
+def test_contenders_share_one_core_in_each_round_and_get_all_back():
+    cores = os.sched_getaffinity(0)
+    with contenders.started(sys.executable, "-uc", "import os, sys; print(os.getpid()); sys.stdin.read()") as child:
+        for number, core in enumerate(sorted(cores) * 2):
+            with on_one_core(number):
+                assert os.sched_getaffinity(0) == os.sched_getaffinity(child.answers) == {core}
+        assert os.sched_getaffinity(0) == os.sched_getaffinity(child.answers) == cores
