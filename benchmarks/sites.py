@@ -123,12 +123,15 @@ class _Network:
             end = reader.get_watermark_offsets(place, 30)[1] - (".link." in topic)
 
             def is_committed() -> bool:
-                if self.worker.poll() is not None:
-                    log = (self.sites.folder / "errors").read_text(encoding="utf-8", errors="replace")
-                    raise RuntimeError(f"the worker has ended with the code {self.worker.returncode}: {log[-2000:]}")
+                assert self.worker.poll() is None, f"the worker has ended with the code {self.worker.returncode}"
                 return reader.committed([place], 30)[0].offset >= end
 
-            until(is_committed, f"all documents of {topic}")
+            try:
+                until(is_committed, f"all documents of {topic}")
+            except AssertionError as error:
+                log = (self.sites.folder / "errors").read_text(encoding="utf-8", errors="replace")
+                print(log, file=sys.stderr)  # the folder is deleted when the benchmark ends
+                raise RuntimeError(f"{error}; the log of the sites is on standard error") from error
 
 
 def _overhead(sites: Sites) -> Iterator[Figure]:
