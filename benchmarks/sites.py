@@ -129,9 +129,8 @@ class _Network:
             try:
                 until(is_committed, f"all documents of {topic}")
             except AssertionError as error:
-                log = (self.sites.folder / "errors").read_text(encoding="utf-8", errors="replace")
-                print(log, file=sys.stderr)  # the folder is deleted when the benchmark ends
-                raise RuntimeError(f"{error}; the log of the sites is on standard error") from error
+                print(self.sites.errors(), file=sys.stderr)  # the folder is deleted when the benchmark ends
+                raise RuntimeError(f"{error}; the end of the sites' log is on standard error") from error
 
 
 def _overhead(sites: Sites) -> Iterator[Figure]:
