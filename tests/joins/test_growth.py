@@ -272,6 +272,34 @@ def test_a_suppressed_result_costs_the_same_for_any_number_of_subscribers(rule: 
     assert costs(rule, "number", 200) == costs(rule, "number", 2)
 
 
+@pytest.mark.parametrize("operator", OPERATORS)
+@pytest.mark.parametrize(
+    ("left", "where", "window"),
+    [
+        ("/l[@v > -#]", "", "2 s"),
+        ("/l", "new > old - 99#", "2 s"),
+        ("/l", "new > old - 99# or new = 'w#'", "2 s"),
+        ("/l[@k != 'k#']", "xs:decimal(new) != -#", "2.# s"),
+    ],
+)
+def test_suppressed_results_are_found_and_stored_once_for_all_constants(
+    operator: str, left: str, where: str, window: str
+) -> None:
+    if operator.startswith("NOT"):
+        where, window = f"not({where or 'true()'})", "2 s"
+    rule = join(operator, where, window).replace("/l", left) + QUIET
+    (few, small), (many, large) = costs(rule, "number", 40), costs(rule, "number", 400)
+    assert many < 2 * few and large < 1.2 * small
+
+
+@pytest.mark.parametrize("having", ["sum(v) > 0.#", "avg(v) > 0.# or min(v) < -#"])
+def test_totals_with_any_constants_share_their_quiet_periods(having: str) -> None:
+    rule = f"/l[@k->a][@v->v] GROUP{{a, 1 s}} HAVING {having}{QUIET}"
+    broker = broker_with(*(rule.replace("#", str(n + 1)) for n in range(200)))
+    work(broker, "number", 0, 20)
+    assert broker.stats()["join_state_quiet_periods"] == 1
+
+
 @pytest.mark.parametrize("having", ["count() < 1", "avg(v) > 99#", "count() < 99#", "max(v) < -# or sum(v) > 9999#"])
 def test_totals_with_windows_of_their_own_share_a_series(having: str) -> None:
     rule = f"/l[@k->a][@v->v] GROUP{{a, 5.# s}} HAVING {having}"

@@ -37,12 +37,13 @@ LINEAR = [
     ("xscl", "/o[k != 'k{n}'][k->a] JOIN{{a = b WHERE a mod 1{n} = 1, 1 h}} /ship[k->b]"),
     ("xscl", "/o[k != 'k{n}'][k->a] JOIN{{a = b, 1 h}} /ship[s = 's{n}'][k->b]"),
     ("xscl", "/o[k != 'k{n}'][k->a] JOIN{{a = b, 1 h}} /ship[s = 's{n}'][t != 1][k->b]"),
-    ("xscl", "/o[k->a] JOIN{{a = b, 1{n} s}} /ship[k->b] QUIET{{a, 1 h}}"),
+    ("xscl", "/o[k->a] NOT FOLLOWED BY{{a = b, 1{n} s}} /ship[k->b] QUIET{{a, 1 h}}"),
     ("xscl", "/o[t > 0.{n}]//l[s->a]" + PARTNER),
     ("xscl", "//l[concat(s, 'w{n}') = @c][s->a]" + PARTNER),
     ("xscl", "//l[concat(., 'w{n}') = @c][s->a]" + PARTNER),
 ]
 SHARED_JOINS = [
+    "/o[k->a] JOIN{{a = b, 1{n} s}} /ship[k->b] QUIET{{a, 1 h}}",
     "/o[k->c] JOIN{{c = a, 1{n} s}} /p[k->a]" + PARTNER,
     "/o[k != 'k{n}'][k->a] JOIN{{a = b, 1 h}} /ship[s != 's{n}'][k->b]",
     "/o[k = 'k{n}'][k->a] JOIN{{a = b WHERE a mod 7 = 1, 1 h}} /ship[s != 'z'][k->b]",
@@ -109,10 +110,17 @@ def test_what_stays_linear_is_reported_once(language: str, form: str) -> None:
 @pytest.mark.parametrize("operator", ["FOLLOWED BY", "NOT FOLLOWED BY", "NOT PRECEDED BY"])
 @pytest.mark.parametrize(
     ("condition", "where", "is_reported"),
-    [("t > 0.{n}", "", True), ("t", "WHERE b > a - 0.{n}", True), ("k = 'k{n}'", "", False), ("t", "", False)],
+    [
+        ("t", "WHERE not(contains(b, 'k{n}'))", True),
+        ("t > 0.{n}", "", False),
+        ("t", "WHERE b > a - 0.{n}", False),
+        ("k = 'k{n}'", "", False),
+        ("t", "", False),
+    ],
 )
 def test_quiet_is_named_if_each_join_finds_its_own_suppressed_results(operator, condition, where, is_reported):
     form = f"/o[{condition}][k->a] {operator}" + "{{a = b " + where + ", 1 h}} /ship[k->b] QUIET{{a, 1{n} s}}"
     report = Broker().register_many(rows(form, "xscl"))
     assert not report.refused
-    assert ["period of QUIET" in warning for warning in report.warnings] == [True] * is_reported
+    assert bool(report.warnings) == is_reported
+    assert sum("period of QUIET" in warning for warning in report.warnings) == is_reported

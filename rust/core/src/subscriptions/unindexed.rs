@@ -98,9 +98,9 @@ fn warning_of_conditions(count: &str) -> String {
 
 fn warning_of_quiet(count: &str) -> String {
     format!(
-        "{count} queries have this form, and differ in more than the period of QUIET: their results are found one by one, \
-         even those that QUIET suppresses. Use fewer different thresholds and windows, or add an indexed condition in \
-         which the queries differ, such as = (docs/internals/joins.md)"
+        "{count} queries have this form, and cannot share a period of QUIET: their results are found one by one, even \
+         those that QUIET suppresses. Use fewer different windows in an absence, and fewer different lists and arguments \
+         of functions in WHERE (docs/internals/joins.md)"
     )
 }
 

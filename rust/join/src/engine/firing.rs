@@ -250,6 +250,15 @@ impl Engine {
                     let Some(absence) = ReportedAbsence::new(result, key) else { continue };
                     match &mut self.state.partition {
                         Some(partition) => partition.store_absence(population, &absence, result),
+                        None if result.for_group.is_some() => {
+                            for query in self.notified_queries(population, result) {
+                                self.absences.reported.insert(
+                                    population,
+                                    &self.state,
+                                    ReportedAbsence { query, ..absence.clone() },
+                                );
+                            }
+                        }
                         None => self.absences.reported.insert(population, &self.state, absence),
                     }
                 }

@@ -53,7 +53,7 @@ impl Engine {
 
     #[inline]
     fn pair_operator(&mut self) -> PairOperator<'_> {
-        self.pairs.operator(&mut self.state, &self.quiet.log)
+        self.pairs.operator(&mut self.state, &self.quiet)
     }
 
     #[inline]

@@ -4,14 +4,24 @@
 use super::Engine;
 use super::attempts::Attempt;
 use super::notify::{NOTIFICATION_BYTES, NOTIFICATION_COST};
+use crate::collections::point_sets::PointSet;
+use crate::operators::quiet::GroupResult;
 use crate::operators::quiet::burst::{Burst, NewQuietResult, RELEASED};
 use crate::operators::quiet::timeline::{HeldResult, TimelineEntry};
 use crate::plan::budget::Payer;
+use crate::plan::parts::QueryId;
 use crate::plan::population::Population;
-use crate::plan::quiet::groups::{QuietGroup, QuietGroupId};
+use crate::plan::query::SubscriptionId;
+use crate::plan::quiet::classes::QuietId;
+use crate::plan::quiet::groups::QuietGroup;
+use crate::plan::quiet::members::Audience;
+use crate::plan::quiet::merging::{QueryMembers, merge_audiences};
 use crate::state::results::notification::Notification;
 use crate::state::results::query_result::{QueryResult, write_id_suffix};
+use foldhash::fast::FixedState;
+use hashbrown::HashMap;
 use sardonyx_index::bytes::Reader;
+use smallvec::SmallVec;
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -19,9 +29,60 @@ use std::sync::Arc;
 /// The costs of logging a result, and of computing the id that decides a tie for one subscription.
 const ENTRY_COST: u64 = 30;
 const TIE_COST: u64 = 20;
+/// The cost of merging the result of one query with those of its group.
+const MERGE_COST: u64 = 10;
 
-/// The keys and times of the held results of one document or timer, by quiet group.
-type HeldKeys = BTreeMap<QuietGroupId, BTreeSet<(Arc<str>, i64)>>;
+/// Equal results of queries in one quiet group.
+struct EqualResults<'r> {
+    group: QuietId,
+    first: &'r QueryResult,
+    queries: SmallVec<[QueryMembers<'r>; 1]>,
+}
+
+/// Collects the results of single queries, by quiet group and content.
+#[derive(Default)]
+struct ResultMerger<'r> {
+    merged: Vec<EqualResults<'r>>,
+    /// The positions in `merged`, by group and [`QueryResult::content_hash`].
+    positions: HashMap<(QuietId, u64), usize, FixedState>,
+    last_position: usize,
+}
+
+impl<'r> ResultMerger<'r> {
+    fn add(&mut self, group: QuietId, result: &'r QueryResult, members: QueryMembers<'r>) {
+        let fits = |position: usize| {
+            self.merged.get(position).is_some_and(|known| known.group == group && known.first.has_same_content(result))
+        };
+        if !fits(self.last_position) {
+            let position = self.positions.entry((group, result.content_hash())).or_insert(usize::MAX);
+            if !fits(*position) {
+                *position = self.merged.len();
+                self.merged.push(EqualResults { group, first: result, queries: SmallVec::new() });
+            }
+            self.last_position = *position;
+        }
+        self.merged[self.last_position].queries.push(members);
+    }
+}
+
+/// The progress of logging the results of one document or timer.
+#[derive(Default)]
+struct Logging {
+    /// The results that must be handled for each subscription.
+    individual: Vec<QueryResult>,
+    /// The members that have got such a result, by its id suffix. The audiences of one result may overlap.
+    served: BTreeMap<Box<[u8]>, BTreeSet<SubscriptionId>>,
+    /// The keys and times of the held results, by quiet group.
+    held: BTreeMap<QuietId, BTreeSet<(Arc<str>, i64)>>,
+    /// The numbers of queued entries, by quiet group and key.
+    queued: HashMap<(QuietId, Arc<str>), usize, FixedState>,
+}
+
+fn id_suffix_of(result: &QueryResult) -> Box<[u8]> {
+    let mut suffix = Vec::new();
+    write_id_suffix(result, |bytes| suffix.extend_from_slice(bytes));
+    suffix.into()
+}
 
 impl Attempt<'_> {
     /// Queues the results of quiet groups for the log. Returns the results that must be handled for each subscription.
@@ -31,87 +92,116 @@ impl Attempt<'_> {
         if !population.has_deadlines() || results.iter().all(|result| keys_of(result).is_none()) {
             return results;
         }
-        let (mut individual, mut holding, mut expanded) = (Vec::new(), HeldKeys::new(), BTreeSet::new());
-        let mut separate_members = BTreeMap::new();
+        let (mut logging, mut merger, mut separate) = (Logging::default(), ResultMerger::default(), BTreeMap::new());
         for result in results.iter() {
-            let query = &population.queries()[result.query];
-            if result.for_group.is_none() && query.key.is_matched_by_group(population.parts()) {
-                // The query has been matched separately for the groups that the budget excludes.
-                let is_separate = |number: &_| {
-                    let group = population.subscriptions()[*number].quiet_group;
-                    group.is_some_and(|id| self.budget.is_excluded(&Payer::QuietGroup(id)))
-                };
-                let members = separate_members.entry(result.query).or_insert_with(|| {
-                    let members: BTreeSet<_> = query.subscriptions.iter().copied().filter(is_separate).collect();
-                    members.into_iter().collect::<Arc<[_]>>()
-                });
-                individual.push(QueryResult { only_for: Some(members.clone()), ..result.clone() });
-                continue;
-            }
-            let is_shared = result.for_group.is_some()
-                || (result.only_for.is_none() && self.engine.state.streaming_partition().is_none());
-            let Some(keys) = keys_of(result).filter(|_| is_shared && !self.budget.cost.is_exhausted()) else {
-                individual.push(result.clone());
+            let (query, state) = (&population.queries()[result.query], &self.engine.state);
+            // Such a query has results of its own only for the groups that the budget excludes.
+            let is_matched_by_group = query.key.is_matched_by_group(population.parts());
+            let is_shared = is_matched_by_group || (result.only_for.is_none() && state.streaming_partition().is_none());
+            let Some(keys) = keys_of(result).filter(|_| is_shared) else {
+                logging.individual.push(result.clone());
                 continue;
             };
-            let (ids, measures) = match result.for_group.as_deref() {
-                Some((id, measures)) => (std::slice::from_ref(id), Some(measures)),
-                None => (population.quiet_groups.of_query(result.query), None),
-            };
-            let (values, mut by_query) =
-                (Arc::<str>::from(result.quiet_values(keys)), BTreeMap::<_, BTreeSet<_>>::new());
-            if self.engine.state.partition.as_ref().is_some_and(|bucket| !bucket.owns_quiet_key(result.query, &values))
+            if state
+                .partition
+                .as_ref()
+                .is_some_and(|bucket| !bucket.owns_quiet_key(result.query, &result.quiet_values(keys)))
             {
                 continue;
             }
-            for (id, group) in ids.iter().filter_map(|id| Some((*id, population.quiet_groups.get(*id)?))) {
-                let Some(point) = group.result_point(population, result.since..=result.version, measures) else {
-                    continue;
-                };
-                if self.log_result((id, group), &values, result, &point, &mut holding) {
-                    continue;
-                }
-                group.tree(population).search(&point, &[], |member, _| {
-                    // Two roots of a document can give the same outputs.
-                    if self.budget.cost.charge(self.payer(member), ENTRY_COST)
-                        && (measures.is_none() || expanded.insert((member, &result.nodes)))
-                    {
-                        by_query.entry(population.subscriptions()[member].last_step()).or_default().insert(member);
-                    }
-                    i64::MAX
-                });
+            if let Some((id, audience)) = result.for_group.as_deref() {
+                self.log_or_expand(*id, result, audience, &mut logging);
+                continue;
             }
-            individual.extend(by_query.into_iter().map(|(query, members)| QueryResult {
-                query,
-                only_for: Some(members.into_iter().collect()),
-                for_group: None,
-                ..result.clone()
-            }));
+            let mut has_excluded_group = false;
+            for id in population.quiet_groups.of_query(result.query) {
+                if self.budget.is_excluded(&Payer::QuietGroup(id)) {
+                    has_excluded_group = true;
+                } else if !is_matched_by_group && self.budget.cost.charge(Payer::QuietGroup(id), MERGE_COST) {
+                    merger.add(id, result, QueryMembers::new(population, query, result.since..=result.version));
+                }
+            }
+            if has_excluded_group {
+                let members =
+                    separate.entry(result.query).or_insert_with(|| self.members_of_excluded_groups(result.query));
+                logging.individual.push(QueryResult { only_for: Some(members.clone()), ..result.clone() });
+            }
+            if self.budget.cost.is_exhausted() {
+                return Cow::default();
+            }
         }
-        individual.into()
+        for EqualResults { group: id, first, mut queries } in merger.merged {
+            let Some(group) = population.quiet_groups.get(id) else { continue };
+            for audience in merge_audiences(group.tree(population), &mut queries) {
+                self.log_or_expand(id, first, &audience, &mut logging);
+            }
+        }
+        logging.individual.into()
+    }
+
+    /// Returns the sorted subscriptions of a query whose quiet groups the budget excludes.
+    fn members_of_excluded_groups(&self, query: QueryId) -> Arc<[SubscriptionId]> {
+        let is_excluded = |number: &SubscriptionId| {
+            let group = self.population.subscriptions()[*number].quiet_group;
+            group.is_some_and(|id| self.budget.is_excluded(&Payer::QuietGroup(id)))
+        };
+        self.population.queries()[query].subscriptions.iter().copied().filter(is_excluded).collect()
+    }
+
+    /// Logs a result for its audience or, if that is not possible, makes a result for each query in the audience.
+    fn log_or_expand(&mut self, id: QuietId, result: &QueryResult, audience: &Audience, logging: &mut Logging) {
+        let population = self.population;
+        let Some(group) = population.quiet_groups.get(id) else { return };
+        if self.budget.cost.is_exhausted() || self.log_result((id, group), result, audience, logging) {
+            return;
+        }
+        let (served, mut by_query) =
+            (logging.served.entry(id_suffix_of(result)).or_default(), BTreeMap::<_, BTreeSet<_>>::new());
+        audience.members(group.tree(population), &mut 0).for_each(|member| {
+            if !self.budget.is_excluded(&Payer::Subscription(member))
+                && self.budget.cost.charge(self.payer(member), ENTRY_COST)
+                && served.insert(member)
+            {
+                by_query.entry(population.subscriptions()[member].last_step()).or_default().insert(member);
+            }
+        });
+        logging.individual.extend(by_query.into_iter().map(|(query, members)| QueryResult {
+            query,
+            since: 0,
+            version: audience.last_version.cast_unsigned(),
+            only_for: Some(members.into_iter().collect()),
+            for_group: None,
+            ..result.clone()
+        }));
     }
 
     /// Queues a result for the timeline of its group and key. Returns false if the members must handle it one by one: in a
-    /// streaming bucket, if the budget excludes the group or a member, or if the constructor fails.
+    /// streaming bucket, if the budget excludes the group, if bursts are cheaper, or if the constructor fails.
     fn log_result(
         &mut self,
-        (id, group): (QuietGroupId, &QuietGroup),
-        values: &Arc<str>,
+        (id, group): (QuietId, &QuietGroup),
         result: &QueryResult,
-        point: &[i64],
-        holding: &mut HeldKeys,
+        audience: &Audience,
+        logging: &mut Logging,
     ) -> bool {
         let (population, payer, time) = (self.population, Payer::QuietGroup(id), result.time());
-        let is_undecided = |member| self.budget.is_excluded(&Payer::Subscription(member));
-        if self.engine.state.streaming_partition().is_some()
-            || self.budget.is_excluded(&payer)
-            || (self.budget.has_exclusions() && group.members().any(is_undecided))
-        {
+        if self.engine.state.streaming_partition().is_some() || self.budget.is_excluded(&payer) {
             return false;
         }
-        let (notified, mut cost) = self.engine.quiet.log.count_notified(population, (id, group), values, (time, point));
+        let keys = population.queries()[result.query].key.quiet.as_deref().unwrap_or_default();
+        let values = Arc::<str>::from(result.quiet_values(keys));
+        let for_group = GroupResult { group: id, members: group.tree(population), values: &values, time, audience };
+        if audience.points != PointSet::constant(true) {
+            let queued = logging.queued.entry((id, values.clone())).or_default();
+            if self.engine.quiet.prefers_bursts(for_group, *queued) {
+                return false;
+            }
+            *queued += 1;
+        }
+        let mut cost = 0;
+        let notified = self.engine.quiet.notified(for_group, &mut cost).count() as u64;
         if notified > 0 {
-            let keys = holding.entry(id).or_default();
+            let keys = logging.held.entry(id).or_default();
             if !keys.insert((values.clone(), time)) {
                 cost += NOTIFICATION_COST + TIE_COST * notified;
             } else if keys.len() > 1 {
@@ -134,23 +224,38 @@ impl Attempt<'_> {
             }
         }
         if notified > 0 {
-            let mut id_suffix = Vec::new();
-            write_id_suffix(result, |bytes| id_suffix.extend_from_slice(bytes));
             held = vec![HeldResult {
                 notification: Notification::of(population, member, result, [0; 16], xml),
-                id_suffix: id_suffix.into(),
+                id_suffix: id_suffix_of(result),
             }];
         }
         self.logged_results.push((
             id,
-            values.clone(),
-            TimelineEntry { time, point: point.into(), is_released: false, held },
+            values,
+            TimelineEntry { time, audience: audience.clone(), is_released: false, held },
         ));
         true
     }
 }
 
 impl Engine {
+    /// Returns the queries of those members of a result's audience for which the log does not suppress it.
+    pub(super) fn notified_queries(&self, population: &Population, result: &QueryResult) -> BTreeSet<QueryId> {
+        let mut queries = BTreeSet::new();
+        if let Some((id, audience)) = result.for_group.as_deref()
+            && let Some(group) = population.quiet_groups.get(*id)
+        {
+            let values =
+                &result.quiet_values(population.queries()[result.query].key.quiet.as_deref().unwrap_or_default());
+            let result =
+                GroupResult { group: *id, members: group.tree(population), values, time: result.time(), audience };
+            self.quiet
+                .notified(result, &mut 0)
+                .for_each(|member| _ = queries.insert(population.subscriptions()[member].last_step()));
+        }
+        queries
+    }
+
     /// Adds the result of a successful attempt to its quiet period.
     pub(super) fn add_quiet_result(&mut self, population: &Population, (result, documents): NewQuietResult) {
         self.quiet.sync_with(population, &mut self.state.timers);

@@ -9,7 +9,7 @@ use super::conditions::{Condition, FormId};
 use super::parts::{EdgeId, PatternNodeId, QueryId, SourceId, SourceKind};
 use super::population::Population;
 use super::query::SubscriptionId;
-use super::quiet::groups::QuietGroupId;
+use super::quiet::classes::QuietId;
 use super::totals::groupings::Groupings;
 use foldhash::fast::FixedState;
 use hashbrown::HashMap;
@@ -33,8 +33,8 @@ pub(crate) enum Payer {
     Totals(QueryId),
     Query(QueryId),
     Subscription(SubscriptionId),
-    /// The work that the members of a quiet group share. Excluding it excludes no member: each then pays for itself.
-    QuietGroup(QuietGroupId),
+    /// The work that the members of a quiet group or class share. Excluding it excludes no member: each then pays for itself.
+    QuietGroup(QuietId),
 }
 
 impl Payer {
@@ -258,8 +258,8 @@ pub(crate) struct Budget {
     attempt: u32,
     /// The value of `remaining_cost` before the first attempt.
     full_cost: u64,
-    /// The quiet groups whose members pay for themselves in all further attempts.
-    dissolved: Vec<QuietGroupId>,
+    /// The quiet groups and classes whose members pay for themselves in all further attempts.
+    dissolved: Vec<QuietId>,
     /// The pattern nodes that extraction could not afford. They are excluded from every attempt.
     unsearched: Vec<PatternNodeId>,
     excluded: HashMap<Payer, ExceededLimit, FixedState>,
@@ -344,7 +344,7 @@ impl Budget {
 
     /// Starts again with the whole budget, so that no subscription is undecided because sharing was tried first. The
     /// second call dissolves all quiet groups, and so is the last.
-    fn dissolve(&mut self, population: &Population, groups: Vec<QuietGroupId>) {
+    fn dissolve(&mut self, population: &Population, groups: Vec<QuietId>) {
         let dissolved = if self.dissolved.is_empty() { groups } else { population.quiet_groups.ids().collect() };
         let (full_cost, unsearched) = (self.full_cost, std::mem::take(&mut self.unsearched));
         *self = Budget { dissolved, unsearched, ..Budget::new(population, self.limits, Vec::new()) };
@@ -360,6 +360,7 @@ impl Budget {
         self.excluded = unsearched.chain(dissolved).chain(payers).collect();
         exclude_dependent_queries(population, &mut self.excluded);
         exclude_dependent_subscriptions(population, &mut self.excluded);
+        exclude_shared_quiet_work(population, &mut self.excluded);
         let query = |payer: &Payer| if let Payer::Query(id) = payer { Some(*id) } else { None };
         self.excluded_queries = self.excluded.keys().filter_map(query).collect();
         self.excluded_queries.sort_unstable();
@@ -399,6 +400,20 @@ impl Budget {
         undecided.sort_unstable_by(|(a, _), (b, _)| a.cmp(b));
         undecided
     }
+}
+
+/// Excludes the quiet groups that have an excluded member, and the classes that have an excluded group.
+fn exclude_shared_quiet_work(population: &Population, excluded: &mut HashMap<Payer, ExceededLimit, FixedState>) {
+    let shared = excluded.iter().filter_map(|(payer, excess)| {
+        let id = match payer {
+            Payer::Subscription(number) => population.subscriptions()[*number].quiet_group?,
+            Payer::QuietGroup(id) => *id,
+            _ => return None,
+        };
+        Some([id, population.quiet_groups.get(id)?.class()].map(|id| (Payer::QuietGroup(id), *excess)))
+    });
+    let shared: Vec<_> = shared.flatten().collect();
+    excluded.extend(shared);
 }
 
 fn exclude_dependent_queries(population: &Population, excluded: &mut HashMap<Payer, ExceededLimit, FixedState>) {

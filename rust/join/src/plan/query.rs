@@ -6,6 +6,7 @@ use super::conditions::{Condition, FormId};
 use super::pairs::step_groups::{GroupedStep, StepNumber};
 use super::parts::{EdgeId, OperandId, Parts, PatternNodeId, Reading, SourceId};
 use super::patterns::bounds::{Bound, Dimension};
+use super::quiet::classes::QuietPlace;
 use super::streams::stream_sets::StreamSetId;
 use super::totals::having::Having;
 use crate::collections::persistent::IdList;
@@ -187,6 +188,7 @@ pub struct Query {
     pub right: QuerySide,
     /// The family of the condition or, if it has none, its form.
     pub(crate) form: Option<FormId>,
+    pub(super) quiet_place: Option<Arc<QuietPlace>>,
     /// Whether different pairs of tuples can have the same outputs, so that results must be deduplicated.
     pub(crate) may_repeat: bool,
     pub(crate) outputs_only_roots: bool,

@@ -1,6 +1,6 @@
 //! A join subscription before and after it is compiled.
 
-use super::quiet::groups::QuietGroupId;
+use super::quiet::classes::QuietId;
 use super::tables::TablePlace;
 use crate::collections::persistent::IdList;
 use sardonyx_query::syntax::xpath::error::XPathError;
@@ -79,7 +79,7 @@ pub struct Subscription {
     pub(crate) total: Option<TotalNames>,
     /// In microseconds, if the last step has quiet keys. `i64::MAX` means for ever.
     pub(crate) quiet_period: i64,
-    pub(crate) quiet_group: Option<QuietGroupId>,
+    pub(crate) quiet_group: Option<QuietId>,
     /// The stream on which its results are published.
     pub publish: Option<Arc<str>>,
     /// The population version in which the subscription was registered.

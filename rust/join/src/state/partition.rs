@@ -13,6 +13,8 @@ use super::{State, StateFull};
 use crate::ids::{TupleId, ValueId};
 use crate::plan::parts::{EdgeId, QueryId, SourceId};
 use crate::plan::population::Population;
+use crate::plan::query::QueryKey;
+use crate::plan::quiet::classes::QuietClass;
 use crate::plan::streams::stream_sets::StreamSetId;
 use crate::plan::subscription::Subscription;
 
@@ -37,6 +39,13 @@ impl State {
     /// The partition, if this state belongs to a bucket of a stream.
     pub(crate) fn streaming_partition(&self) -> Option<&dyn Partition> {
         self.partition.as_deref().filter(|partition| !partition.is_table())
+    }
+
+    /// Whether operators find the results of a quiet class by group. `query` is any of its queries. With several
+    /// equalities, a bucket may have a different partition key for each query.
+    pub(crate) fn shares_quiet_class(&self, class: &QuietClass, query: &QueryKey) -> bool {
+        class.is_worth_sharing()
+            && self.partition.as_ref().is_none_or(|bucket| bucket.is_table() && query.edges.len() == 1)
     }
 }
 

@@ -43,7 +43,7 @@ pub(super) struct RowMatch<'c> {
     pub(super) satisfied: Option<Region<'c>>,
     /// Each point reaches the queries whose left block the same document matches with this key. For those, the row is
     /// no partner.
-    twins: Vec<Point>,
+    pub(super) twins: Vec<Point>,
     /// Whether this is a *near miss*, which came at most `grace` too early or has an `error`. It settles no query, but
     /// makes an absence uncertain.
     pub(super) is_near_miss: bool,
@@ -53,6 +53,12 @@ pub(super) struct RowMatch<'c> {
 }
 
 impl RowMatch<'_> {
+    /// Whether `WHERE` has raised an error for this row. In a family, only the terms evaluated so far count.
+    pub(super) fn has_raised_error(&self) -> bool {
+        let terms = self.satisfied.as_ref().and_then(|region| region.terms.as_ref());
+        self.error.is_some() && terms.is_none_or(|(test, _)| test.has_error())
+    }
+
     /// A match makes others of the same or a lower rank redundant: a partner (2) outranks an error (1), which outranks
     /// a tie (0).
     pub(super) fn rank(&self) -> u8 {
@@ -68,9 +74,9 @@ pub(super) struct Case<'c> {
     pub(super) matches: &'c [RowMatch<'c>],
     is_next: bool,
     /// Reaches the queries whose left block the row satisfies.
-    left_point: Point,
+    pub(super) left_point: Point,
     /// Set if the left tuple is a partial match of a step group.
-    steps: Option<StoredSteps<'c>>,
+    pub(super) steps: Option<StoredSteps<'c>>,
     pub(super) allowance: &'c mut Allowance,
 }
 

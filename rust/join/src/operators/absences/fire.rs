@@ -11,6 +11,8 @@ use super::AbsenceOperator;
 use super::arrival::shapes_of;
 use super::belated::value_hash;
 use super::cases::{Case, RowMatch};
+use super::quiet_classes::{ClassAxes, DueAudience};
+use super::rows::TupleRow;
 use super::watches::{Partner, Watch, WatchId};
 use crate::ids::{TupleId, ValueId};
 use crate::operators::partial_match::{MatchKey, PartialMatch};
@@ -19,6 +21,8 @@ use crate::plan::absences::shapes::{Awaited, Shape, ShapeMember};
 use crate::plan::budget::ExceededLimit;
 use crate::plan::population::Population;
 use crate::plan::query::{Query, QueryKey};
+use crate::plan::quiet::classes::QuietId;
+use crate::plan::quiet::members::Audience;
 use crate::plan::streams::flows::streams_of;
 use crate::state::results::failure::{Failure, FailureReason};
 use crate::state::results::query_result::{OutputNodes, QueryResult, Uncertainty};
@@ -42,8 +46,9 @@ pub(super) struct DueResult {
     /// The right tuple of a pair.
     pub(super) right: Option<TupleId>,
     pub(super) nodes: OutputNodes,
-    /// The earliest version of the subscriptions to which the result applies.
+    /// The earliest and the newest version of the subscriptions to which the result applies.
     since: u64,
+    newest: u64,
     /// The values that the edges of an absence compare.
     pub(super) key: SmallVec<[ValueId; 2]>,
     /// Whether a reply came just before the request, or another document ties with the partner of `NEXT`.
@@ -56,6 +61,23 @@ pub(super) struct DueResult {
     has_doubt: bool,
 }
 
+/// Leaves one result for each subscription. A newer subscription sees fewer documents, so it gets all results of an older
+/// one with the same query, but may lack a reason to distrust them.
+fn merge_versions(results: &mut Vec<DueResult>) {
+    let is_same = |a: &DueResult, b: &DueResult| (a.member, a.right, &a.nodes) == (b.member, b.right, &b.nodes);
+    results.sort_unstable();
+    results.dedup_by(|next, kept| is_same(next, kept) && (next.since == kept.since || kept.member.is_intermediate));
+    results.dedup_by(|next, kept| {
+        let has_other_reasons = (next.is_tied, &next.unknown) != (kept.is_tied, &kept.unknown);
+        if is_same(next, kept) && has_other_reasons {
+            kept.newest = next.since - 1;
+        }
+        is_same(next, kept) && !has_other_reasons
+    });
+    // The record of reported results expects the newer versions first.
+    results.chunk_by_mut(is_same).for_each(<[_]>::reverse);
+}
+
 /// The id of a document, and the error that has kept it from being a partner.
 type UnknownPartner = (Arc<str>, Arc<str>);
 
@@ -65,6 +87,8 @@ type VersionedMembers = SmallVec<[(ShapeMember, u64); 4]>;
 #[derive(Debug, Default)]
 pub(super) struct WatchVerdict {
     pub(super) results: Vec<DueResult>,
+    /// The results for audiences in quiet groups. The member of each stands for its group.
+    shared: Vec<(DueResult, Arc<(QuietId, Audience)>)>,
     /// The undecided members, each with its version and the limit that is to blame.
     undecided: BTreeMap<(ShapeMember, u64), ExceededLimit>,
     /// The shortest window that stays open.
@@ -95,7 +119,7 @@ impl AbsenceOperator<'_> {
                 return TimerOutput::default();
             }
         }
-        let WatchVerdict { results, undecided, next_window: shortest } =
+        let WatchVerdict { results, shared, undecided, next_window: shortest } =
             self.evaluate_watch(population, shapes_of(population, source, awaited), watch, due, elapsed);
         let last = self.state.tuples[left].roots.last().map(|root| self.state.documents[root.document].id.clone());
         let mut fired = TimerOutput { document_id: last, ..TimerOutput::default() };
@@ -103,9 +127,10 @@ impl AbsenceOperator<'_> {
         self.report_unknown_partners(population, left, &results, &mut fired);
         let is_dated = start > time && self.waiting.pauses.has_only_dated(&self.state.watermarks, stream_set);
         let reported_due = if is_dated { time.saturating_add(elapsed) } else { due };
-        results
-            .into_iter()
-            .for_each(|due_result| self.report(population, left, awaited, reported_due, due_result, &mut fired));
+        let shared = shared.into_iter().map(|(due_result, for_group)| (due_result, Some(for_group)));
+        for result in results.into_iter().map(|due_result| (due_result, None)).chain(shared) {
+            self.report(population, left, awaited, reported_due, result, &mut fired);
+        }
         if awaited.is_next {
             let mut partners: SmallVec<[Partner; 4]> = SmallVec::from_slice(&self.watches.by_id[id].partners);
             partners.iter_mut().for_each(|partner| partner.is_waiting &= self.state.tuples[partner.tuple].time > due);
@@ -135,6 +160,11 @@ impl AbsenceOperator<'_> {
         self.visit_cases(shapes, watch.awaited.is_next, (left, waited), &watch.partners, |case| {
             let mut members = VersionedMembers::new();
             if !watch.awaited.is_next {
+                if self.add_shared_results(population, case, watch, None, elapsed, &mut verdict)? {
+                    return elapsed
+                        .checked_add(1)
+                        .map_or(Some(()), |from| case.lower_to_shortest_open(from, &mut verdict.next_window));
+                }
                 let shortest = &mut verdict.next_window;
                 case.visit_open(
                     elapsed,
@@ -176,7 +206,9 @@ impl AbsenceOperator<'_> {
             for row_match in
                 case.matches.iter().filter(|row_match| row_match.gap == elapsed && row_match.satisfied.is_some())
             {
-                if watch.partners[row_match.partner].is_waiting {
+                if watch.partners[row_match.partner].is_waiting
+                    && !self.add_shared_results(population, case, watch, Some(row_match), elapsed, &mut verdict)?
+                {
                     members.clear();
                     case.visit_open(
                         0,
@@ -201,8 +233,8 @@ impl AbsenceOperator<'_> {
             }
             Some(())
         });
-        verdict.results.sort_unstable();
-        verdict.results.dedup_by(|a, b| (a.member, a.right, &a.nodes) == (b.member, b.right, &b.nodes));
+        verdict.shared.sort_by(|(a, _), (b, _)| (&a.key, a.is_tied).cmp(&(&b.key, b.is_tied)));
+        merge_versions(&mut verdict.results);
         verdict
     }
 
@@ -234,14 +266,7 @@ impl AbsenceOperator<'_> {
         };
         case.allowance.charge(RESULT_COST * members.len() as u64)?;
         let right = row_match.map(|row_match| watch.partners[row_match.partner].tuple);
-        let nodes = population.queries()[first.query].key.outputs.iter().map(|output| {
-            let (layout, tuple, row) = match right.zip(row_match.and_then(|row_match| row_match.row)) {
-                Some((right, row)) if !output.is_left => (&case.shape.right, right, row),
-                _ => (&case.shape.left, watch.left, row),
-            };
-            self.state.tuples[tuple].bindings[layout.binding_position(row, output.pattern_node)].node
-        });
-        let nodes: OutputNodes = nodes.collect();
+        let nodes = self.output_nodes(&population.queries()[first.query].key, case, watch, row, row_match);
         let key = if right.is_none() { case.shape.left.key(row) } else { &[] };
         let (key, certain) = (SmallVec::from_slice(key), self.certain_members(case, watch, row_match, elapsed)?);
         let (mut unknown_partners, time) =
@@ -265,6 +290,7 @@ impl AbsenceOperator<'_> {
                 right,
                 nodes: nodes.clone(),
                 since,
+                newest: u64::MAX,
                 key: key.clone(),
                 is_tied,
                 has_late_rival,
@@ -273,6 +299,117 @@ impl AbsenceOperator<'_> {
             }
         }));
         Some(())
+    }
+
+    /// Like [`Self::add_results`], for all open members of a quiet class at once. Returns false, and adds nothing, if the
+    /// members must be listed: because each may get a failure or uncertainty of its own, or reports a silence.
+    fn add_shared_results(
+        &self,
+        population: &Population,
+        case: &mut Case<'_>,
+        watch: &Watch,
+        row_match: Option<&RowMatch<'_>>,
+        elapsed: i64,
+        verdict: &mut WatchVerdict,
+    ) -> Option<bool> {
+        let Some(row) = case.row.filter(|_| case.shape.members.root().count() > 1) else { return Some(false) };
+        let member = case.shape.members.any_item();
+        let (query, left) = (&population.queries()[member.query], &self.state.tuples[watch.left]);
+        let Some(class) = query.quiet_class().map(|id| population.quiet_groups.class(id)) else { return Some(false) };
+        let (right, key) =
+            (row_match.map(|row_match| watch.partners[row_match.partner].tuple), case.shape.left.key(row));
+        if !self.state.shares_quiet_class(class, &query.key)
+            || query.key.reports_silences()
+            || self.may_lack_partner(population, case, watch, &query.key, (key, right))
+        {
+            return Some(false);
+        }
+        if let Some(bucket) = &self.state.partition
+            && !bucket.decides((member.query, false), Some(key), &self.state.values, watch.due)
+        {
+            return Some(true);
+        }
+        let audiences = ClassAxes::new(population, class, case.shape).due_audiences(
+            case,
+            (elapsed, row_match.and_then(|row_match| row_match.satisfied.as_ref())),
+            left.since..=left.version,
+            |candidate| self.is_rival(watch, row_match, candidate),
+        )?;
+        let mut groups = audiences.iter().filter_map(|due| population.quiet_groups.get(due.group));
+        let may_fail_twice = query.may_repeat && groups.any(|group| group.may_fail(self.state.settings.results));
+        if may_fail_twice || case.matches.iter().any(RowMatch::has_raised_error) {
+            return Some(false);
+        }
+        case.allowance.charge(RESULT_COST * audiences.len() as u64)?;
+        let nodes = self.output_nodes(&query.key, case, watch, row, row_match);
+        verdict.shared.extend(audiences.into_iter().map(|DueAudience { group, query, audience, is_tied }| {
+            let due_result = DueResult {
+                member: ShapeMember { query, is_intermediate: false },
+                right,
+                nodes: nodes.clone(),
+                since: 0,
+                newest: u64::MAX,
+                key: if right.is_none() { key.into() } else { SmallVec::new() },
+                is_tied,
+                has_late_rival: false,
+                unknown: None,
+                has_doubt: false,
+            };
+            (due_result, Arc::new((group, audience)))
+        }));
+        Some(true)
+    }
+
+    /// Returns false only if no lost, late or unreadable document affects a query in the shape of `query`.
+    fn may_lack_partner(
+        &self,
+        population: &Population,
+        case: &Case<'_>,
+        watch: &Watch,
+        query: &QueryKey,
+        (key, right): (&[ValueId], Option<TupleId>),
+    ) -> bool {
+        if self.state.possible_losses.is_empty() {
+            return false;
+        }
+        let times = self.state.tuples[watch.left].time.saturating_add(case.shape.min_gap().min(1))..=watch.due;
+        let finds_doubts = |id| population.parts().pattern_nodes[id].has_doubt_filter;
+        let may_lack_reply = || {
+            self.possible_loss_of(population, case, watch, None, watch.due).is_some()
+                || (case.shape.right.measure_count() > 0 && case.shape.right.pattern_nodes().any(finds_doubts))
+                || self.state.has_doubt(population, case.shape, query, key, times.clone())
+        };
+        population.run_operands(watch.awaited.source).is_some()
+            || self.has_late_partner(population, case, query, &times)
+            || (right.is_none() && may_lack_reply())
+    }
+
+    fn output_nodes(
+        &self,
+        query: &QueryKey,
+        case: &Case<'_>,
+        watch: &Watch,
+        row: &TupleRow,
+        row_match: Option<&RowMatch<'_>>,
+    ) -> OutputNodes {
+        let right = row_match.map(|row_match| watch.partners[row_match.partner].tuple);
+        let nodes = query.outputs.iter().map(|output| {
+            let (layout, tuple, row) = match right.zip(row_match.and_then(|row_match| row_match.row)) {
+                Some((right, row)) if !output.is_left => (&case.shape.right, right, row),
+                _ => (&case.shape.left, watch.left, row),
+            };
+            self.state.tuples[tuple].bindings[layout.binding_position(row, output.pattern_node)].node
+        });
+        nodes.collect()
+    }
+
+    /// Whether `candidate` ties with the partner of `NEXT` or, without such a `row_match`, nearly answers an absence.
+    fn is_rival(&self, watch: &Watch, row_match: Option<&RowMatch<'_>>, candidate: &RowMatch<'_>) -> bool {
+        let tuple = |candidate: &RowMatch<'_>| &self.state.tuples[watch.partners[candidate.partner].tuple];
+        match row_match {
+            Some(row_match) => candidate.gap == row_match.gap && !tuple(candidate).shares_document(tuple(row_match)),
+            None => candidate.is_near_miss,
+        }
     }
 
     /// For each member whose window is `elapsed`, finds the first possible reply for which `WHERE` raised an error.
@@ -306,7 +443,9 @@ impl AbsenceOperator<'_> {
             let Some((partner, error)) = &due_result.unknown else { continue };
             for number in &population.queries()[due_result.member.query].subscriptions {
                 let subscription = &population.subscriptions()[*number];
-                if (left.since.max(due_result.since)..=left.version).contains(&subscription.since) {
+                if (left.since.max(due_result.since)..=left.version.min(due_result.newest))
+                    .contains(&subscription.since)
+                {
                     errors.insert((&subscription.id, partner, error));
                 }
             }
@@ -345,11 +484,7 @@ impl AbsenceOperator<'_> {
         row_match: Option<&RowMatch<'_>>,
         elapsed: i64,
     ) -> Option<Option<VersionedMembers>> {
-        let tuple = |candidate: &RowMatch<'_>| &self.state.tuples[watch.partners[candidate.partner].tuple];
-        let is_rival = |candidate: &RowMatch<'_>| match row_match {
-            Some(row_match) => candidate.gap == row_match.gap && !tuple(candidate).shares_document(tuple(row_match)),
-            None => candidate.is_near_miss,
-        };
+        let is_rival = |candidate: &RowMatch<'_>| self.is_rival(watch, row_match, candidate);
         if !case.matches.iter().any(is_rival) {
             return Some(None);
         }
@@ -412,21 +547,25 @@ impl AbsenceOperator<'_> {
         left: TupleId,
         awaited: Awaited,
         due: i64,
-        due_result: DueResult,
+        (due_result, for_group): (DueResult, Option<Arc<(QuietId, Audience)>>),
         fired: &mut TimerOutput,
     ) {
-        let DueResult { member, right, nodes, since, key, is_tied, has_late_rival, unknown, has_doubt } = due_result;
+        let DueResult { member, right, nodes, since, mut newest, key, is_tied, has_late_rival, unknown, has_doubt } =
+            due_result;
         let since = since.max(self.state.tuples[left].since);
         let query = &population.queries()[member.query];
         let sides = [Some(&self.state.tuples[left]), right.map(|right| &self.state.tuples[right])];
-        let mut newest = u64::MAX;
-        if query.may_repeat {
+        if newest < since {
+            return;
+        }
+        // A timeline notifies only one of several equal results.
+        if query.may_repeat && for_group.is_none() {
             let documents = sides.iter().flatten().flat_map(|tuple| &tuple.roots).map(|root| root.document).collect();
             let reported = self.watches.reported.entry((member, documents, nodes.clone())).or_insert(u64::MAX);
             if *reported <= since {
                 return;
             }
-            newest = std::mem::replace(reported, since) - 1;
+            newest = newest.min(std::mem::replace(reported, since) - 1);
         }
         match (query.partial_match_source, sides) {
             (Some(source), [Some(left), Some(right)]) if member.is_intermediate => {
@@ -468,7 +607,7 @@ impl AbsenceOperator<'_> {
                         .or((has_doubt || unknown.is_some()).then_some(Uncertainty::UnreadableValue))
                         .or(is_tied.then_some(Uncertainty::Tie)),
                 );
-                fired.results.push(QueryResult { version, since, due, key: texts, uncertainty, ..found });
+                fired.results.push(QueryResult { version, since, due, key: texts, uncertainty, for_group, ..found });
             }
         }
     }

@@ -17,6 +17,7 @@ mod lookup;
 mod open_queries;
 mod packed;
 mod pending;
+mod quiet_classes;
 mod regions;
 mod rows;
 pub(crate) mod saved;

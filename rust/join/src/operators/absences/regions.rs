@@ -2,6 +2,7 @@
 
 use super::rows::Allowance;
 use crate::collections::kd_tree::Corners;
+use crate::collections::point_sets::PointSet;
 use crate::plan::absences::member_tree::Point;
 use crate::plan::conditions::{Form, PairTest, VariantEvaluator};
 use std::rc::Rc;
@@ -33,6 +34,12 @@ impl Region<'_> {
         let Some((test, admits_unknown)) = &self.terms else { return Some(true) };
         allowance.charge(1)?;
         test.decide(corners, *admits_unknown, &mut evaluator(test, allowance))
+    }
+
+    /// See [`PairTest::satisfied`].
+    pub(super) fn satisfied_terms(&self, corners: Corners<'_>, allowance: &mut Allowance) -> PointSet {
+        let Some((test, _)) = &self.terms else { return PointSet::constant(true) };
+        test.satisfied(corners, &mut evaluator(test, allowance))
     }
 
     /// Returns the first error among the terms of the query at a point.

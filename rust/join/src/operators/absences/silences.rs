@@ -171,7 +171,12 @@ impl SilenceBatch {
                 }
             }
             for ((fired, position), numbers) in witnesses.into_iter().zip(chosen) {
-                self.fired[fired].results[position].only_for = Some(numbers.into());
+                let result = &mut self.fired[fired].results[position];
+                let versions = query.subscriptions.iter().map(|number| population.subscriptions()[*number].since);
+                // A result for all its subscriptions can share their quiet periods.
+                if numbers.len() < versions.filter(|since| (result.since..=result.version).contains(since)).count() {
+                    result.only_for = Some(numbers.into());
+                }
             }
         }
         self.fired

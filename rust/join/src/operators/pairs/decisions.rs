@@ -13,12 +13,14 @@ use crate::plan::parts::{EdgeId, QueryId, SourceId};
 use crate::plan::patterns::bounds::{Bound, BoundIndex};
 use crate::plan::population::Population;
 use crate::plan::query::{Query, QueryKey, STRICTLY_LATER};
+use crate::plan::quiet::classes::QuietId;
 use crate::plan::registration::change_log::{LogPosition, QueryChange};
 use crate::state::hot_keys::summary_pairs::SummaryPair;
 use crate::state::tuples::classes::{ClassId, Classes, EdgeSetId, REGULAR_BIT};
 use foldhash::fast::FixedState;
 use hashbrown::HashMap;
 use smallvec::SmallVec;
+use std::collections::BTreeMap;
 use std::num::NonZeroU8;
 use std::sync::Arc;
 
@@ -77,11 +79,12 @@ pub(crate) struct Decision {
     pub(super) bounded: [BoundIndex<CandidateQuery>; 2],
     /// The queries with a `WHERE`, divided in the same way.
     pub(super) conditioned: [ConditionIndex; 2],
+    /// The queries with `QUIET`, as a decision for each quiet class. Those have no further classes, and are not empty.
+    pub(super) quiet: Vec<(QuietId, Decision)>,
     pub(super) max_since: u64,
     /// If set, each query has exactly one result for any pair in its window, and no chain or stream needs that result.
     /// Results can then be counted without being built.
     pub(super) is_countable: bool,
-    pub(super) has_quiet: bool,
     pub(super) count: usize,
     /// A step of each kind. Candidates of one kind that need no proof make the same partial match of a pair.
     step_kinds: Vec<QueryKey>,
@@ -99,6 +102,21 @@ fn longest_first(candidate: &CandidateQuery) -> (std::cmp::Reverse<i64>, QueryId
 impl Decision {
     /// `slots` lists the pattern nodes that bind several nodes in the left and the right tuple.
     fn new(population: &Population, queries: &[QueryId], slots: [&[u32]; 2]) -> Decision {
+        let (mut by_class, mut others) = (BTreeMap::<_, Vec<_>>::new(), Vec::new());
+        for id in queries.iter().copied() {
+            match population.queries()[id].quiet_class() {
+                Some(class) => by_class.entry(class).or_default().push(id),
+                None => others.push(id),
+            }
+        }
+        let mut decision = Decision { count: queries.len(), ..Decision::flat(population, &others, slots) };
+        decision.quiet.extend(by_class.iter().map(|(class, ids)| (*class, Decision::flat(population, ids, slots))));
+        decision.is_countable &= !decision.has_quiet();
+        decision
+    }
+
+    /// Like [`Self::new`], without setting quiet classes apart.
+    fn flat(population: &Population, queries: &[QueryId], slots: [&[u32]; 2]) -> Decision {
         let mut decision =
             Decision { is_countable: true, log_position: population.log_position(), ..Decision::default() };
         let (mut bounded, mut conditioned) = ([Vec::new(), Vec::new()], [Vec::new(), Vec::new()]);
@@ -135,8 +153,7 @@ impl Decision {
         self.is_countable &=
             query.key.min_gap == STRICTLY_LATER && query.key.condition.is_none() && query.key.bounds.is_empty();
         self.is_countable &= !(population.publishes() && publishes());
-        self.has_quiet |= query.key.quiet.is_some();
-        self.is_countable &= !self.has_quiet;
+        self.is_countable &= query.key.quiet.is_none();
         (self.max_since, self.count) = (self.max_since.max(query.since), self.count + 1);
         CandidateQuery {
             window: query.key.max_distance(),
@@ -162,6 +179,17 @@ impl Decision {
     }
 
     fn insert(&mut self, population: &Population, id: QueryId, slots: [&[u32]; 2]) {
+        let Some(class) = population.queries()[id].quiet_class() else {
+            return self.insert_flat(population, id, slots);
+        };
+        (self.count, self.is_countable) = (self.count + 1, false);
+        match self.quiet.iter_mut().find(|(known, _)| *known == class) {
+            Some((_, of_class)) => of_class.insert_flat(population, id, slots),
+            None => self.quiet.push((class, Decision::flat(population, &[id], slots))),
+        }
+    }
+
+    fn insert_flat(&mut self, population: &Population, id: QueryId, slots: [&[u32]; 2]) {
         let (candidate, key) = (self.new_candidate(population, id, slots), &population.queries()[id].key);
         let looks_back = key.look_back().is_some();
         let position =
@@ -177,13 +205,16 @@ impl Decision {
         }
     }
 
-    /// Removes a query, if present, by the key that it had at the time of the change.
-    fn remove(&mut self, changed: &QueryChange) {
+    /// Removes a query by the key that it had at the time of the change, and returns whether it was present.
+    fn remove(&mut self, changed: &QueryChange) -> bool {
         let (QueryChange { query, key, .. }, looks_back) = (changed, changed.key.look_back().is_some());
         let position = |list: &[CandidateQuery]| {
             list.binary_search_by_key(&(std::cmp::Reverse(key.max_distance()), *query), longest_first).ok()
         };
-        let was_there = if key.condition.is_some() {
+        let was_there = if key.quiet.is_some() && self.quiet.iter_mut().any(|(_, of_class)| of_class.remove(changed)) {
+            self.quiet.retain(|(_, of_class)| of_class.count > 0);
+            true
+        } else if key.condition.is_some() {
             self.conditioned[usize::from(looks_back)].remove(changed)
         } else if pair_bounds(key).next().is_some() {
             let is_target = |candidate: &CandidateQuery| candidate.query == *query;
@@ -194,6 +225,7 @@ impl Decision {
             position(&self.forward).map(|at| self.forward.remove(at)).is_some()
         };
         self.count -= usize::from(was_there);
+        was_there
     }
 
     /// Applies the change log: removes every changed query, and inserts those that still exist. Returns the number of
@@ -230,6 +262,7 @@ impl Decision {
         (self.forward.len() + self.two_way.len()) * size_of::<CandidateQuery>()
             + size_of_val(&self.step_kinds[..])
             + indexes
+            + self.quiet.iter().map(|(_, of_class)| of_class.memory_bytes()).sum::<usize>()
             + 160
     }
 
@@ -244,10 +277,24 @@ impl Decision {
         plain.or_else(|| self.conditioned.iter().find_map(ConditionIndex::any_query))
     }
 
+    /// Any query outside [`Self::quiet`].
+    pub(super) fn any_query(&self) -> Option<QueryId> {
+        self.likely_query().or_else(|| Some(self.bounded.iter().find_map(BoundIndex::any_item)?.query))
+    }
+
+    pub(super) fn has_quiet(&self) -> bool {
+        !self.quiet.is_empty()
+    }
+
     pub(super) fn longest_window(&self) -> i64 {
         let plain = self.forward.first().into_iter().chain(self.two_way.first()).map(|candidate| candidate.window);
         let indexed = self.bounded.iter().map(|index| index.max_window);
-        plain.chain(indexed).chain(self.conditioned.iter().map(ConditionIndex::longest_window)).fold(0, i64::max)
+        let quiet = self.quiet.iter().map(|(_, of_class)| of_class.longest_window());
+        plain
+            .chain(indexed)
+            .chain(quiet)
+            .chain(self.conditioned.iter().map(ConditionIndex::longest_window))
+            .fold(0, i64::max)
     }
 
     #[inline]
@@ -262,6 +309,17 @@ impl Decision {
 
     /// Returns false only if no pair from the two summaries satisfies a query, or would do so but for equal timestamps.
     pub(super) fn may_hold(
+        &self,
+        population: &Population,
+        pairs: SummaryPair<'_>,
+        budget: &mut ResourceBudget,
+    ) -> bool {
+        self.may_hold_flat(population, pairs, budget)
+            || self.quiet.iter().any(|(_, of_class)| of_class.may_hold_flat(population, pairs, budget))
+    }
+
+    /// Like [`Self::may_hold`], without the queries in [`Self::quiet`].
+    pub(super) fn may_hold_flat(
         &self,
         population: &Population,
         pairs: SummaryPair<'_>,

@@ -174,7 +174,7 @@ impl PairOperator<'_> {
         self.pair_for_chains(&mut sample, tuple);
         let pairs = sample.output.count;
         // A list that is too long for the budget is not walked at all, so a large count is assumed.
-        let pairs = if budget.cost.is_short() { pairs.max(SAMPLE_COST_LIMIT / RESULT_COST / 4) } else { pairs };
+        let pairs = if sample.budget.cost.is_short() { pairs.max(SAMPLE_COST_LIMIT / RESULT_COST / 4) } else { pairs };
         if pairs >= MIN_PAIRS_TO_DEFER as u64 {
             self.credits.insert(tuple.source, pairs);
         }

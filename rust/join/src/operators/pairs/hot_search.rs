@@ -1,7 +1,7 @@
 //! Searches the indexes of hot keys (`state/hot_keys/key_index.rs`) for the partners of a new tuple.
 //!
-//! If a query has `QUIET`, the partners come in growing rounds, newest first. The queries that earlier rounds have
-//! saturated (`saturation.rs`) are left out of the test, so the search ends as soon as no other query needs it.
+//! If a query has `QUIET`, the partners come in growing rounds, newest first. The subscriptions that earlier rounds
+//! have saturated (`saturation.rs`) are left out of the test, so the search ends as soon as no other needs it.
 
 use super::decisions::Decision;
 use super::saturation::SaturatedKeys;
@@ -41,7 +41,7 @@ impl IndexCursor {
         edges: EdgeSetId,
         decision: Arc<Decision>,
     ) -> IndexCursor {
-        let round_size = if decision.has_quiet { 1 } else { usize::MAX };
+        let round_size = if decision.has_quiet() { 1 } else { usize::MAX };
         IndexCursor { key, payer, end: usize::MAX, edges, decision, unsaturated: None, round_size }
     }
 }
@@ -91,10 +91,16 @@ impl PairOperator<'_> {
                 _ => &cursor.decision,
             };
             let (pairs, budget) = (search.new_tuple.with(self.state, node), &mut run.budget.cost);
-            budget.charge(cursor.payer.clone(), 1) && decision.may_hold(population, pairs, budget)
+            budget.charge(cursor.payer.clone(), 1)
+                && (decision.may_hold_flat(population, pairs, budget)
+                    || decision.quiet.iter().any(|(class, of_class)| {
+                        let is_covered = other.latest < tuple.time
+                            && run.saturation.covers_class(population, *class, (tuple, other), pairs, budget);
+                        !is_covered && of_class.may_hold_flat(population, pairs, budget)
+                    }))
         });
         self.state.return_index(key.0, index);
-        if !cursor.decision.has_quiet {
+        if !cursor.decision.has_quiet() {
             found.reverse();
         }
         let round_size = cursor.round_size.saturating_mul(4);

@@ -15,22 +15,24 @@ mod deferral;
 mod grouped_matches;
 mod hot_search;
 mod posting_lists;
+mod quiet_classes;
 mod saturation;
 mod semi_joins;
 mod ties;
 mod twins;
 
+use crate::collections::point_sets::PointSet;
 use crate::ids::TupleId;
 use crate::operators::partial_match::{MatchKey, PartialMatch};
 use crate::operators::proof::{Proof, ProofChecks, ProofGoal};
-use crate::operators::quiet::log::QuietLog;
-use crate::plan::absences::member_tree::VERSION_AXIS;
+use crate::operators::quiet::QuietPeriods;
 use crate::plan::budget::{Budget, Payer};
 use crate::plan::parts::{EdgeId, QueryId, Source, SourceId};
 use crate::plan::patterns::bounds::{BoundIndex, Measures};
 use crate::plan::population::Population;
 use crate::plan::query::{Query, STRICTLY_LATER};
-use crate::plan::quiet::groups::QuietGroupId;
+use crate::plan::quiet::classes::{QuietId, axes};
+use crate::plan::quiet::members::Audience;
 use crate::state::State;
 use crate::state::hot_keys::slow_searches::{SLOW_PAIRS, SlowCause};
 use crate::state::results::query_result::{OutputNodes, QueryResult};
@@ -43,6 +45,7 @@ use grouped_matches::{GroupedMatches, STEP_COST, needs_deduplication};
 use hashbrown::HashMap;
 use hashbrown::hash_map::Entry;
 use posting_lists::ListPlan;
+use quiet_classes::ClassPair;
 use saturation::Saturation;
 use smallvec::SmallVec;
 use std::borrow::Cow;
@@ -67,7 +70,7 @@ const MAX_KEPT_TUPLES: usize = 64;
 /// Borrows the [`PairState`] and the shared state for one call.
 pub(crate) struct PairOperator<'s> {
     state: &'s mut State,
-    quiet: &'s QuietLog,
+    quiet: &'s QuietPeriods,
     decisions: &'s mut DecisionCache,
     search_stamp: &'s mut u32,
     credits: &'s mut HashMap<SourceId, u64, FixedState>,
@@ -86,7 +89,7 @@ impl PairState {
     }
 
     #[inline]
-    pub(crate) fn operator<'s>(&'s mut self, state: &'s mut State, quiet: &'s QuietLog) -> PairOperator<'s> {
+    pub(crate) fn operator<'s>(&'s mut self, state: &'s mut State, quiet: &'s QuietPeriods) -> PairOperator<'s> {
         PairOperator {
             state,
             quiet,
@@ -115,12 +118,12 @@ pub(crate) struct JoinRun<'p> {
     pub(crate) is_rebuilding: bool,
     /// Whether pairs are only counted, to see if deferring pays off.
     is_sample: bool,
-    saturation: Saturation,
+    saturation: Saturation<'p>,
     grouped: GroupedMatches<'p>,
     /// For each source, the queries of one block that the budget has not excluded.
     single_block_queries: HashMap<SourceId, Arc<[QueryId]>, FixedState>,
     /// For each excluded quiet group with thresholds, the queries of its members that the budget has not excluded.
-    member_queries: HashMap<QuietGroupId, BoundIndex<QueryId>, FixedState>,
+    member_queries: HashMap<QuietId, BoundIndex<QueryId>, FixedState>,
     /// The results so far of the queries that may repeat results, each with whether subscriptions have got it.
     emitted: HashMap<(QueryId, DocumentIds, OutputNodes), bool, FixedState>,
 }
@@ -249,7 +252,7 @@ impl PairOperator<'_> {
         readers.find(&measures, 0, &mut ids);
         for (id, group) in ids.into_iter().filter_map(|id| Some((id, population.quiet_groups.get(id)?))) {
             let (members, payer) = (group.tree(population), Payer::QuietGroup(id));
-            if members.corners().0[VERSION_AXIS].cast_unsigned() > tuple.version
+            if members.corners().0[axes::VERSION].cast_unsigned() > tuple.version
                 || self.state.is_late_for(tuple, group.stream_set)
             {
                 continue;
@@ -266,11 +269,18 @@ impl PairOperator<'_> {
                 queries.find(&measures, 0, separate);
                 continue;
             }
+            let dimensions = population.quiet_groups.class(group.class()).dimensions.iter();
+            let limits: SmallVec<[i64; 4]> = dimensions.filter_map(|dimension| measures.get(*dimension)).collect();
+            let Some(audience) =
+                Audience::new(members, tuple.since..=tuple.version, &PointSet::below(axes::FIRST_BOUND, &limits))
+            else {
+                continue;
+            };
+            let for_group = Arc::new((id, audience));
             let step = population.subscriptions()[members.any_item()].last_step();
             let (query, sides, budget) = (&population.queries()[step], [None, Some(tuple)], &mut run.budget.cost);
             let goal = ProofGoal { query, outputs: &query.key.outputs, checks: ProofChecks::Equalities };
             let choices = Proof::solve(goal, population.parts(), values, None, tuple, budget, payer.clone());
-            let for_group = Arc::new((id, measures.clone()));
             for nodes in
                 choices.into_iter().flatten().take_while(|_| budget.charge(payer.clone(), RESULT_COST + BLOCK_COST))
             {
@@ -317,8 +327,11 @@ impl PairOperator<'_> {
             self.state.slow_searches.check_tests(run.population, search.new_tuple, match_count(run) - earlier_matches);
         }
         if self.state.counters.pairs - first_pair >= SLOW_PAIRS as u64 {
-            let queries = run.output.results[first_result..].iter().map(|result| result.query);
-            let quiet = queries.filter(|id| run.population.queries()[*id].key.quiet.is_some()).map(SlowCause::Quiet);
+            let results = run.output.results[first_result..].iter();
+            let quiet = results.filter_map(|result| match result.for_group.as_deref() {
+                Some((group, _)) => Some(SlowCause::QuietGroup(*group)),
+                None => run.population.queries()[result.query].quiet_class().map(|_| SlowCause::Quiet(result.query)),
+            });
             let chains = run.waiting.range(first_waiting..).map(|partial_match| SlowCause::Chain(partial_match.source));
             let groups =
                 run.grouped.matches[first_grouped..].iter().map(|grouped| SlowCause::Chain(grouped.key.source));
@@ -357,29 +370,53 @@ impl PairOperator<'_> {
             {
                 self.probe_tied_pair(run.population, decision, tuple, other, is_left);
             }
-            if decision.has_bounds() {
-                self.bounded_pairs(run, decision, tuple, other, is_left);
+            self.check_decision(run, decision, tuple, other, is_left);
+            for (class, of_class) in &decision.quiet {
+                if tuple.time == head.time {
+                    self.probe_tied_pair(run.population, of_class, tuple, other, is_left);
+                }
+                let Some(query) = of_class.any_query().map(|id| &run.population.queries()[id]) else { continue };
+                let (class, partner) = (run.population.quiet_groups.class(*class), &self.state.tuples[other]);
+                if !self.pair_for_class(run, ClassPair { class, query, tuple, partner, is_left }) {
+                    self.check_decision(run, of_class, tuple, other, is_left);
+                }
             }
-            if decision.has_conditions() {
-                self.conditioned_pairs(run, decision, tuple, other, is_left);
-            }
-            let (forward, two_way) = decision.counts_within(gap_between(tuple.time, is_left, head.time));
-            if forward + two_way == 0 {
-                continue;
-            }
-            let version = head.version.min(tuple.version);
-            if run.output.counts_only
-                && decision.is_countable
-                && decision.max_since <= version
-                && self.state.late_documents.is_empty()
-            {
-                run.output.pairs += 1;
-                run.output.count += (forward + two_way) as u64;
-                continue;
-            }
-            let candidates = decision.forward[..forward].iter().chain(&decision.two_way[..two_way]);
-            self.check_candidates(run, candidates.copied(), version, tuple, other, is_left);
         }
+    }
+
+    /// Checks the queries of a decision one by one, except those of its quiet classes.
+    #[inline(always)] // runs for every pair
+    fn check_decision(
+        &mut self,
+        run: &mut JoinRun<'_>,
+        decision: &Decision,
+        tuple: &Tuple,
+        other: TupleId,
+        is_left: bool,
+    ) {
+        let head = self.state.heads[other as usize];
+        if decision.has_bounds() {
+            self.bounded_pairs(run, decision, tuple, other, is_left);
+        }
+        if decision.has_conditions() {
+            self.conditioned_pairs(run, decision, tuple, other, is_left);
+        }
+        let (forward, two_way) = decision.counts_within(gap_between(tuple.time, is_left, head.time));
+        if forward + two_way == 0 {
+            return;
+        }
+        let version = head.version.min(tuple.version);
+        if run.output.counts_only
+            && decision.is_countable
+            && decision.max_since <= version
+            && self.state.late_documents.is_empty()
+        {
+            run.output.pairs += 1;
+            run.output.count += (forward + two_way) as u64;
+            return;
+        }
+        let candidates = decision.forward[..forward].iter().chain(&decision.two_way[..two_way]);
+        self.check_candidates(run, candidates.copied(), version, tuple, other, is_left);
     }
 
     /// Checks the queries of a decision that have thresholds or a lower bound.

@@ -193,7 +193,7 @@ impl PairOperator<'_> {
                 [hot_key.earliest, hot_key.latest].map(|time| time.saturating_sub(tuple.time).saturating_abs());
             is_selective |= decision.has_conditions()
                 || decision.has_bounds()
-                || decision.has_quiet
+                || decision.has_quiet()
                 // Only later tuples can be partners, and most of the list is earlier.
                 || (is_left && decision.two_way.is_empty() && distances[1] < distances[0] / 2)
                 || distances[0].max(distances[1]) / 2 > decision.longest_window();

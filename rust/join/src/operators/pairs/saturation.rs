@@ -3,15 +3,23 @@
 //! All pairs of a new tuple with earlier partners have the tuple's time. If one of them is suppressed for all
 //! subscriptions, its query is *saturated* for that quiet key: further pairs would notify nobody, and would record the
 //! same time again. In a streaming bucket, neither that pair nor its suppressor may be withdrawn later (`buckets/quiet.rs`).
+//!
+//! Where a quiet class is evaluated as a whole, each suppressed result saturates its audience instead.
 
+use super::quiet_classes::passing_blocks;
 use super::{JoinRun, PairOperator};
 use crate::ids::ValueId;
-use crate::plan::budget::Payer;
+use crate::operators::quiet::GroupResult;
+use crate::plan::budget::{Payer, ResourceBudget};
 use crate::plan::parts::{OperandId, QueryId, Reading};
 use crate::plan::population::Population;
 use crate::plan::query::{QueryKey, QuietOperand};
+use crate::plan::quiet::classes::{QuietClass, QuietId, axes};
+use crate::plan::quiet::members::{Audience, MemberSubset};
+use crate::plan::quiet::merging::{QueryMembers, enclosing_audience};
 use crate::state::hot_keys::summaries::TupleSummary;
-use crate::state::results::query_result::QueryResult;
+use crate::state::hot_keys::summary_pairs::SummaryPair;
+use crate::state::results::query_result::{OutputNodes, QueryResult};
 use crate::state::tuples::tuple::Tuple;
 use foldhash::fast::FixedState;
 use hashbrown::HashMap;
@@ -29,27 +37,82 @@ fn includes(outer: Versions, inner: Versions) -> bool {
     outer.0 <= inner.0 && inner.1 <= outer.1
 }
 
-/// The quiet keys for which a query is saturated.
-#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct SaturatedKeys {
-    /// The parts of the key that differ between the pairs: whether the partner has the value, and its operand.
-    varying: SmallVec<[(bool, OperandId); 2]>,
-    /// The values of these parts, each with the versions for which further pairs are redundant.
-    versions: SmallVec<[(KeyValues, Versions); 1]>,
+/// The parts of a quiet key that differ between the pairs of a new tuple: whether the partner has the value, and its operand.
+type VaryingParts = SmallVec<[(bool, OperandId); 2]>;
+
+/// The quiet key of a result, as far as it differs between the pairs of a new tuple.
+pub(super) struct PairKey {
+    varying: VaryingParts,
+    values: KeyValues,
 }
 
-impl SaturatedKeys {
-    /// Whether all combinations of values are saturated. `of_partner` gives no values if they are unknown.
-    fn cover(&self, tuple: &Tuple, (since, version): Versions, of_partner: impl Fn(OperandId) -> KeyValues) -> bool {
+impl PairKey {
+    /// Returns `None` for a later partner, whose result has a time of its own.
+    pub(super) fn of(
+        population: &Population,
+        query: &QueryKey,
+        [tuple, partner]: [&Tuple; 2],
+        is_left: bool,
+        nodes: &OutputNodes,
+    ) -> Option<PairKey> {
+        let keys = query.quiet.as_deref().filter(|_| partner.time <= tuple.time)?;
+        let (mut varying, mut values) = (VaryingParts::new(), KeyValues::new());
+        for key in keys.iter().filter(|key| !is_determined(population, query, key, tuple, is_left)) {
+            let is_of_partner = query.outputs[key.position].is_left != is_left;
+            let owner = if is_of_partner { partner } else { tuple };
+            varying.push((is_of_partner, key.operand));
+            values.push(owner.value_at(key.operand, nodes[key.position])?);
+        }
+        Some(PairKey { varying, values })
+    }
+}
+
+/// A record for each of a few quiet keys.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct ByQuietKey<T> {
+    varying: VaryingParts,
+    records: Vec<(KeyValues, T)>,
+}
+
+impl<T> ByQuietKey<T> {
+    fn new(key: &PairKey) -> ByQuietKey<T> {
+        ByQuietKey { varying: key.varying.clone(), records: Vec::new() }
+    }
+
+    /// Returns `None` if the key is new, and there are [`MAX_KEYS`] already.
+    fn get_or_insert(&mut self, key: &PairKey, record: T) -> Option<&mut T> {
+        let position = self.records.iter().position(|(values, _)| *values == key.values).unwrap_or(self.records.len());
+        if position == self.records.len() && position < MAX_KEYS {
+            self.records.push((key.values.clone(), record));
+        }
+        self.records.get_mut(position).map(|(_, record)| record)
+    }
+
+    /// Whether each combination of values has a record that passes `test`. `of_partner` gives no values if they are unknown.
+    fn all_pass(
+        &self,
+        tuple: &Tuple,
+        of_partner: impl Fn(OperandId) -> KeyValues,
+        mut test: impl FnMut(&T) -> bool,
+    ) -> bool {
         let choices = |&(is_of_partner, operand): &(bool, OperandId)| {
             if is_of_partner { of_partner(operand) } else { distinct_values(tuple, operand) }
         };
         let choices: SmallVec<[KeyValues; 2]> = self.varying.iter().map(choices).collect();
+        let mut possible =
+            self.records.iter().filter(|(key, _)| key.iter().zip(&choices).all(|(value, all)| all.contains(value)));
+        possible.clone().count() == choices.iter().map(KeyValues::len).fold(1, usize::saturating_mul).max(1)
+            && possible.all(|(_, record)| test(record))
+    }
+}
+
+/// The quiet keys for which a query is saturated, each with the versions for which further pairs are redundant.
+pub(super) type SaturatedKeys = ByQuietKey<Versions>;
+
+impl SaturatedKeys {
+    fn cover(&self, tuple: &Tuple, (since, version): Versions, of_partner: impl Fn(OperandId) -> KeyValues) -> bool {
         let of_pairs = (since.max(tuple.since), version.min(tuple.version));
-        let covered = self.versions.iter().filter(|(key, saturated)| {
-            includes(*saturated, of_pairs) && key.iter().zip(&choices).all(|(value, all)| all.contains(value))
-        });
-        covered.count() == choices.iter().map(KeyValues::len).fold(1, usize::saturating_mul).max(1)
+        self.all_pass(tuple, of_partner, |saturated| includes(*saturated, of_pairs))
     }
 
     /// Whether all pairs with these earlier partners are redundant.
@@ -70,14 +133,54 @@ fn distinct_values(tuple: &Tuple, operand: OperandId) -> KeyValues {
 }
 
 /// The saturated queries of one search for partners.
-#[derive(Debug, Default)]
-pub(super) struct Saturation {
+#[derive(Default)]
+pub(super) struct Saturation<'p> {
+    /// For each quiet class, any of its queries and the members that are *not* saturated.
+    classes: HashMap<QuietId, (QueryId, ByQuietKey<MemberSubset<'p>>), FixedState>,
     pub(super) queries: HashMap<QueryId, SaturatedKeys, FixedState>,
     /// The versions of the last pair that has been checked, for each query and key.
     checked: HashMap<(QueryId, KeyValues), Versions, FixedState>,
 }
 
-impl Saturation {
+impl<'p> Saturation<'p> {
+    /// Returns `None` if no member of the class is saturated for the key.
+    pub(super) fn unsaturated(&self, class: QuietId, key: &PairKey) -> Option<&MemberSubset<'p>> {
+        let (_, by_key) = self.classes.get(&class)?;
+        by_key.records.iter().find(|(values, _)| *values == key.values).map(|(_, members)| members)
+    }
+
+    /// Whether the `pairs` of a new tuple with some earlier partners can satisfy only saturated members of a class.
+    pub(super) fn covers_class(
+        &self,
+        population: &Population,
+        id: QuietId,
+        (tuple, partners): (&Tuple, &TupleSummary),
+        pairs: SummaryPair<'_>,
+        budget: &mut ResourceBudget,
+    ) -> bool {
+        let Some((query, by_key)) = self.classes.get(&id) else { return false };
+        let (class, condition) = (population.quiet_groups.class(id), &population.queries()[*query].key.condition);
+        let side = |is_left| if is_left { pairs.left } else { pairs.right };
+        let measures: SmallVec<[i64; 4]> =
+            class.dimensions.iter().map(|dimension| side(dimension.is_left).max_measure(dimension.operand)).collect();
+        let versions = partners.min_since.max(tuple.since)..=partners.max_version.min(tuple.version);
+        let passing = passing_blocks(pairs.left.gaps_to(pairs.right), &versions, &measures);
+        let (axis, mut steps, mut cost) = (class.first_condition_axis(), 0, 0);
+        let is_out_of_reach = |members: &MemberSubset<'_>| {
+            !members.any(|(min, max)| {
+                steps += 1;
+                passing.decide((min, max)) != Some(false)
+                    && condition.as_ref().is_none_or(|condition| {
+                        let corners = (&min[axis..], &max[axis..]);
+                        pairs.may_satisfy_box((&condition.form, class.terms.as_ref()), corners, false, &mut cost)
+                    })
+            })
+        };
+        let is_covered = by_key.all_pass(tuple, |operand| partners.listed_values(operand).into(), is_out_of_reach);
+        budget.spend(Payer::QuietGroup(id), steps + cost);
+        is_covered
+    }
+
     /// Whether the pair of a new tuple and a stored partner would change nothing.
     #[inline]
     pub(super) fn covers(&self, query: QueryId, tuple: &Tuple, partner: &Tuple) -> bool {
@@ -113,10 +216,9 @@ impl PairOperator<'_> {
         is_left: bool,
     ) {
         let (population, query) = (run.population, &run.population.queries()[result.query].key);
-        let Some(keys) = query.quiet.as_deref() else { return };
         let mut documents = partner.roots.iter().map(|root| &self.state.documents[root.document]);
         if result.time() != tuple.time
-            || run.saturation.queries.get(&result.query).is_some_and(|known| known.versions.len() == MAX_KEYS)
+            || run.saturation.queries.get(&result.query).is_some_and(|known| known.records.len() == MAX_KEYS)
             || self
                 .state
                 .streaming_partition()
@@ -124,45 +226,68 @@ impl PairOperator<'_> {
         {
             return;
         }
-        let (mut varying, mut values) = (SmallVec::new(), KeyValues::new());
-        for key in keys.iter().filter(|key| !is_determined(population, query, key, tuple, is_left)) {
-            let is_of_partner = query.outputs[key.position].is_left != is_left;
-            let owner = if is_of_partner { partner } else { tuple };
-            let Some(value) = owner.value_at(key.operand, result.nodes[key.position]) else { return };
-            varying.push((is_of_partner, key.operand));
-            values.push(value);
-        }
-        let (checked, versions) = ((result.query, values.clone()), (result.since, result.version));
+        let Some(key) = PairKey::of(population, query, [tuple, partner], is_left, &result.nodes) else { return };
+        let (checked, versions) = ((result.query, key.values.clone()), (result.since, result.version));
         if run.saturation.checked.get(&checked).is_some_and(|known| includes(*known, versions)) {
             return;
         }
         run.saturation.checked.insert(checked, versions);
-        if self.is_suppressed(run, result, &result.quiet_values(keys)) {
-            let saturated = run.saturation.queries.entry(result.query).or_default();
-            saturated.varying = varying;
-            saturated.versions.retain(|(known, _)| *known != values);
-            saturated.versions.push((values, versions));
+        let members =
+            [QueryMembers::new(population, &population.queries()[result.query], result.since..=result.version)];
+        let is_suppressed = population.quiet_groups.of_query(result.query).all(|id| {
+            let audience =
+                population.quiet_groups.get(id).and_then(|group| enclosing_audience(group.tree(population), &members));
+            audience.is_none_or(|audience| self.is_suppressed(run, result, id, &audience))
+        });
+        if is_suppressed {
+            let by_key = run.saturation.queries.entry(result.query).or_insert_with(|| ByQuietKey::new(&key));
+            by_key.get_or_insert(&key, versions).into_iter().for_each(|saturated| *saturated = versions);
         }
     }
 
-    /// Whether a result with the verbatim quiet key `values` can give neither a notification nor a dead letter.
-    fn is_suppressed(&self, run: &mut JoinRun<'_>, result: &QueryResult, values: &str) -> bool {
-        let (population, time) = (run.population, result.time());
-        population.quiet_groups.of_query(result.query).iter().all(|id| {
-            let Some(group) = population.quiet_groups.get(*id) else { return true };
-            let Some(point) = group.result_point(population, result.since..=result.version, None) else { return true };
-            if group.may_fail(self.state.settings.results) {
-                return false;
-            }
-            if let Some(bucket) = self.state.streaming_partition() {
-                let members = group.members().map(|number| &population.subscriptions()[number]);
-                return members
-                    .filter(|member| (result.since..=result.version).contains(&member.since))
-                    .all(|member| bucket.is_suppressed(member, values, time));
-            }
-            let (notified, cost) = self.quiet.count_notified(population, (*id, group), values, (time, &point));
-            run.budget.cost.charge(Payer::QuietGroup(*id), cost);
-            notified == 0
-        })
+    /// Saturates the audience of a new result for its quiet key, if the result is suppressed.
+    pub(super) fn saturate_audience<'p>(
+        &self,
+        run: &mut JoinRun<'p>,
+        class: &'p QuietClass,
+        key: &PairKey,
+        result: &QueryResult,
+    ) {
+        let Some((group, audience)) = result.for_group.as_deref() else { return };
+        if !self.is_suppressed(run, result, *group, audience) {
+            return;
+        }
+        let (_, by_key) =
+            run.saturation.classes.entry(class.id).or_insert_with(|| (result.query, ByQuietKey::new(key)));
+        let Some(members) = by_key.get_or_insert(key, class.all_members(run.population)) else { return };
+        let (coordinate, mut cost) = (i64::from(*group), 0);
+        members.remove(&mut |corners| {
+            cost += 1;
+            audience.decide_within(axes::GROUP, coordinate..=coordinate, corners)
+        });
+        run.budget.cost.spend(Payer::QuietGroup(class.id), cost);
+    }
+
+    /// Whether a result can give its audience in a group neither a notification nor a dead letter.
+    fn is_suppressed(&self, run: &mut JoinRun<'_>, result: &QueryResult, id: QuietId, audience: &Audience) -> bool {
+        let (population, time, mut cost) = (run.population, result.time(), 0);
+        let Some(group) = population.quiet_groups.get(id) else { return true };
+        if group.may_fail(self.state.settings.results) {
+            return false;
+        }
+        let query = &population.queries()[result.query];
+        let values = &result.quiet_values(query.key.quiet.as_deref().unwrap_or_default());
+        if let Some(bucket) = self.state.streaming_partition() {
+            let members = query.subscriptions.iter().map(|number| &population.subscriptions()[*number]);
+            return members
+                .filter(|member| {
+                    member.quiet_group == Some(id) && (result.since..=result.version).contains(&member.since)
+                })
+                .all(|member| bucket.is_suppressed(member, values, time));
+        }
+        let result = GroupResult { group: id, members: group.tree(population), values, time, audience };
+        let is_suppressed = self.quiet.is_suppressed(population, result, &mut cost);
+        run.budget.cost.charge(Payer::QuietGroup(id), cost);
+        is_suppressed
     }
 }

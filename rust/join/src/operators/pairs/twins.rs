@@ -9,13 +9,35 @@ use crate::operators::proof::{Proof, ProofChecks, ProofGoal};
 use crate::plan::budget::Payer;
 use crate::plan::parts::{OperandId, QueryId};
 use crate::plan::patterns::bounds::Measures;
-use crate::plan::query::QueryOutput;
+use crate::plan::population::Population;
+use crate::plan::query::{Query, QueryOutput};
 use crate::state::results::query_result::OutputNodes;
 use crate::state::tuples::tuple::Tuple;
 use crate::state::tuples::twins::is_twin;
 use std::collections::BTreeSet;
 
 impl PairOperator<'_> {
+    /// Returns the possible twins of the right tuple of a pair, among the stored tuples and the tuples of the current run.
+    pub(super) fn twins_of<'t>(
+        &'t self,
+        population: &Population,
+        of_run: impl Iterator<Item = &'t Tuple>,
+        query: &Query,
+        left: &Tuple,
+        right: &'t Tuple,
+    ) -> Vec<&'t Tuple> {
+        let operand = population.parts().edges[query.key.edges[0]].right;
+        let stored = self
+            .state
+            .posted_twins(population, left.source, right, &[operand])
+            .into_iter()
+            .map(|id| &self.state.tuples[id]);
+        // The run begins with the witnesses of the new document, so a stored partner has no twin in it.
+        let is_sibling = |tuple: &&Tuple| is_twin(tuple, tuple.source, right);
+        let new = of_run.take_while(is_sibling).chain([right]);
+        stored.chain(new.filter(|tuple| is_twin(tuple, left.source, right))).collect()
+    }
+
     /// Returns the results of a pair without the keys that have twins, or `None` if the pair needs no special
     /// treatment.
     ///
@@ -32,15 +54,7 @@ impl PairOperator<'_> {
         }
         let (parts, query) = (run.population.parts(), &run.population.queries()[id]);
         let operands: Vec<OperandId> = query.key.edges.iter().map(|edge| parts.edges[*edge].right).collect();
-        let stored = self
-            .state
-            .posted_twins(run.population, left.source, right, &operands[..1])
-            .into_iter()
-            .map(|id| &self.state.tuples[id]);
-        // The run begins with the witnesses of the new document, so a stored partner has no twin in it.
-        let is_sibling = |tuple: &&Tuple| is_twin(tuple, tuple.source, right);
-        let new = run.done.iter().chain(&run.waiting).take_while(is_sibling).chain([right]);
-        let twins: Vec<&Tuple> = stored.chain(new.filter(|tuple| is_twin(tuple, left.source, right))).collect();
+        let twins = self.twins_of(run.population, run.done.iter().chain(&run.waiting), query, left, right);
         let partition = self.state.partition.as_ref().and_then(|shard| Some((shard, shard.partition_edges(id)?)));
         if twins.is_empty() && partition.is_none() {
             return None;

@@ -5,10 +5,10 @@
 
 use super::burst::Burst;
 use super::timeline::{HeldResult, Timeline, TimelineEntry};
-use crate::plan::absences::member_tree::{VERSION_AXIS, reaches};
 use crate::plan::population::Population;
 use crate::plan::query::SubscriptionId;
-use crate::plan::quiet::groups::{QuietGroup, QuietGroupId};
+use crate::plan::quiet::classes::{QuietId, axes};
+use crate::plan::quiet::groups::QuietGroup;
 use crate::plan::streams::stream_sets::StreamSetId;
 use crate::plan::subscription::Subscription;
 use crate::state::results::notification::Notification;
@@ -20,23 +20,23 @@ use std::sync::Arc;
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
 /// A group, a hash of the digests of a key, and a hash of its values. A burst knows only the digests.
-pub(super) type TimelineKey = (QuietGroupId, u64, u64);
+pub(super) type TimelineKey = (QuietId, u64, u64);
 
 fn hash_of(digests: impl Iterator<Item = u64>) -> u64 {
     digests.fold(0, |hash, digest| xxh3_64_with_seed(&digest.to_le_bytes(), hash))
 }
 
 /// `values` has the keys of the quiet period, as one verbatim value.
-fn timeline_key(group: QuietGroupId, values: &str) -> TimelineKey {
+fn timeline_key(group: QuietId, values: &str) -> TimelineKey {
     (group, hash_of(key_digests(values).into_iter()), xxh3_64(values.as_bytes()))
 }
 
-pub(super) fn keys_of(group: QuietGroupId) -> RangeInclusive<TimelineKey> {
+pub(super) fn keys_of(group: QuietId) -> RangeInclusive<TimelineKey> {
     (group, 0, 0)..=(group, u64::MAX, u64::MAX)
 }
 
 /// A result of a successful attempt, with its group and its verbatim key.
-pub(crate) type LoggedResult = (QuietGroupId, Arc<str>, TimelineEntry);
+pub(crate) type LoggedResult = (QuietId, Arc<str>, TimelineEntry);
 
 /// The properties of a quiet group that decide how long its timelines are needed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -50,7 +50,7 @@ pub(super) struct GroupLimits {
 impl GroupLimits {
     fn of(population: &Population, group: &QuietGroup) -> GroupLimits {
         let (shortest_period, longest_period) = group.periods(population);
-        let first_version = group.tree(population).corners().0[VERSION_AXIS];
+        let first_version = group.tree(population).corners().0[axes::VERSION];
         GroupLimits { set: group.stream_set, first_version, shortest_period, longest_period }
     }
 
@@ -64,7 +64,7 @@ impl GroupLimits {
 pub(crate) struct QuietLog {
     pub(super) timelines: BTreeMap<TimelineKey, Timeline>,
     /// The groups that have timelines.
-    pub(super) groups: BTreeMap<QuietGroupId, GroupLimits>,
+    pub(super) groups: BTreeMap<QuietId, GroupLimits>,
     /// The time and the timeline of all held results.
     held: StreamSetQueues<(i64, TimelineKey)>,
     /// Each timeline, under the time at which to check whether its last period has ended.
@@ -75,18 +75,8 @@ pub(crate) struct QuietLog {
 }
 
 impl QuietLog {
-    /// Returns how many members a result would notify if no earlier result came, and the cost of the search.
-    pub(crate) fn count_notified(
-        &self,
-        population: &Population,
-        (id, group): (QuietGroupId, &QuietGroup),
-        values: &str,
-        result: (i64, &[i64]),
-    ) -> (u64, u64) {
-        let (empty, mut count) = (Timeline::default(), 0);
-        let timeline = self.timelines.get(&timeline_key(id, values)).unwrap_or(&empty);
-        let cost = timeline.visit_notified(group.tree(population), result, |_| count += 1);
-        (count, cost)
+    pub(super) fn timeline(&self, group: QuietId, values: &str) -> Option<&Timeline> {
+        self.timelines.get(&timeline_key(group, values))
     }
 
     /// Adds a result. Returns the time of the later results that need no longer be held, if it suppresses any.
@@ -101,6 +91,7 @@ impl QuietLog {
             timeline.drop_losing_ties(population, group, time);
         }
         let unheld = timeline.drop_overtaken(group.tree(population), time, limits.shortest_period);
+        timeline.prune(group.tree(population), self.floors.get(&limits.set).copied().unwrap_or(i64::MIN));
         self.bytes += timeline.memory_bytes();
         unheld.filter(|time| self.held.remove(limits.set, (*time, key)))
     }
@@ -118,7 +109,6 @@ impl QuietLog {
             timeline
         });
         self.bytes -= timeline.memory_bytes();
-        timeline.prune(self.floors.get(&limits.set).copied().unwrap_or(i64::MIN), limits.longest_period);
         timeline.insert(entry, limits.shortest_period);
         self.bytes += timeline.memory_bytes();
     }
@@ -151,7 +141,7 @@ impl QuietLog {
             let (Some(group), timeline) = (population.quiet_groups.get(key.0), &self.timelines[&key]) else { continue };
             let mut winners: BTreeMap<SubscriptionId, ([u8; 16], &HeldResult)> = BTreeMap::new();
             for entry in timeline.entries[timeline.positions_at(time)].iter().filter(|entry| !entry.held.is_empty()) {
-                timeline.visit_notified(group.tree(population), (time, &entry.point), |member| {
+                timeline.notified(group.tree(population), (time, &entry.audience), &mut 0).for_each(|member| {
                     let candidates = entry.with_ids(&population.subscriptions()[member]);
                     let first = winners.remove(&member).into_iter().chain(candidates).min_by_key(|(id, _)| *id);
                     winners.extend(first.map(|first| (member, first)));
@@ -183,7 +173,7 @@ impl QuietLog {
             let subscription = population.find(&burst.owner.id)?;
             let (id, hash) = (subscription.quiet_group?, hash_of(burst.digests.iter().copied()));
             let (_, timeline) = self.timelines.range((id, hash, 0)..=(id, hash, u64::MAX)).next()?;
-            Some(timeline.suppresses(burst.start, &population.quiet_groups.get(id)?.point_of(population, subscription)))
+            Some(timeline.suppresses(burst.start, &QuietGroup::point_of(population, subscription)))
         };
         !self.timelines.is_empty() && suppresses() == Some(true)
     }
@@ -192,12 +182,12 @@ impl QuietLog {
     pub(super) fn pending(&self, population: &Population, member: &Subscription) -> Vec<(&Notification, &str)> {
         let Some(group) = member.quiet_group.and_then(|id| population.quiet_groups.get(id)) else { return Vec::new() };
         let (point, held) =
-            (group.point_of(population, member), self.held.queue(group.stream_set).into_iter().flatten());
+            (QuietGroup::point_of(population, member), self.held.queue(group.stream_set).into_iter().flatten());
         let winners = held.filter(|(_, key)| Some(key.0) == member.quiet_group).filter_map(|(time, key)| {
             let timeline = Some(&self.timelines[key]).filter(|timeline| !timeline.suppresses(*time, &point))?;
             let entries = timeline.entries[timeline.positions_at(*time)].iter();
             let results =
-                entries.filter(|entry| reaches(&entry.point, &point)).flat_map(|entry| entry.with_ids(member));
+                entries.filter(|entry| entry.audience.contains(&point)).flat_map(|entry| entry.with_ids(member));
             Some((&results.min_by_key(|(id, _)| *id)?.1.notification, &*timeline.values))
         });
         winners.collect()

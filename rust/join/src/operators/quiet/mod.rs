@@ -6,8 +6,8 @@
 //! arrival choose the result.
 //!
 //! Results are normally recorded once for a whole quiet group (`log.rs`). A subscription has separate bursts
-//! (`burst.rs`) in a streaming bucket, from a state that release 0.4.0 has saved, and for a result that only some members
-//! of its group get. A notification is released only if neither kind of record suppresses it.
+//! (`burst.rs`) in a streaming bucket, from a state that release 0.4.0 has saved, if its group exceeds a budget, and where
+//! a long timeline would cost more. A notification is released only if neither kind of record suppresses it.
 //!
 //! # Why a suppressed result restarts the period
 //!
@@ -22,6 +22,8 @@ mod saved;
 pub(crate) mod timeline;
 
 use crate::plan::population::Population;
+use crate::plan::quiet::classes::QuietId;
+use crate::plan::quiet::members::{Audience, MemberSubset, QuietTree};
 use crate::plan::streams::stream_sets::{StreamSetId, update_count};
 use crate::plan::subscription::Subscription;
 use crate::state::results::notification::Notification;
@@ -34,6 +36,22 @@ use log::{LoggedResult, QuietLog};
 use sardonyx_index::bytes::{Read, Reader, Writer};
 use std::collections::BTreeMap;
 use std::sync::Arc;
+
+/// A result for one subscription's burst takes about as long as scanning this many entries of a timeline.
+const ENTRIES_PER_BURST: usize = 256;
+/// An audience is narrow if it has less than this fraction of its group, as a divisor.
+const NARROW_SHARE: usize = 64;
+
+/// A result for an audience in a quiet group.
+#[derive(Clone, Copy)]
+pub(crate) struct GroupResult<'r> {
+    pub(crate) group: QuietId,
+    pub(crate) members: &'r QuietTree,
+    /// The keys of the quiet period, as one verbatim value.
+    pub(crate) values: &'r str,
+    pub(crate) time: i64,
+    pub(crate) audience: &'r Audience,
+}
 
 /// The log and all bursts. The bursts of one key are always more than a period apart. The engine merges
 /// results in after each successful attempt, and releases them when their timer fires.
@@ -98,6 +116,40 @@ impl QuietPeriods {
         if let Some(unheld) = self.log.add(population, group, result) {
             self.update_timer(group.stream_set, unheld, timers);
         }
+    }
+
+    /// Returns the members for which the log does not suppress a result, and adds the work to `cost`.
+    pub(crate) fn notified<'r>(&self, result: GroupResult<'r>, cost: &mut u64) -> MemberSubset<'r> {
+        match self.log.timeline(result.group, result.values) {
+            Some(timeline) => timeline.notified(result.members, (result.time, result.audience), cost),
+            None => result.audience.members(result.members, cost),
+        }
+    }
+
+    /// Whether a result has so few members, and its timeline so many entries, that bursts are cheaper. This happens if
+    /// the audiences seldom overlap. `queued` further entries are about to be added.
+    pub(crate) fn prefers_bursts(&self, result: GroupResult<'_>, queued: usize) -> bool {
+        let narrow_count = result.members.root().count() / NARROW_SHARE;
+        if narrow_count == 0 {
+            return false;
+        }
+        let length = self.log.timeline(result.group, result.values).map_or(0, |timeline| timeline.entries.len());
+        let mut room = narrow_count.min((length + queued) / ENTRIES_PER_BURST);
+        room > 0
+            && !MemberSubset::all(result.members)
+                .search(&mut |corners| result.audience.decide(corners) != Some(false), &mut |_, _| {
+                    room.checked_sub(1).map(|rest| room = rest).is_none()
+                })
+    }
+
+    /// Whether the log and the bursts together suppress a result for its whole audience. Adds the work to `cost`.
+    pub(crate) fn is_suppressed(&self, population: &Population, result: GroupResult<'_>, cost: &mut u64) -> bool {
+        let mut lacks_burst = |member, _: &[i64]| {
+            let key = quiet_key(&population.subscriptions()[member], result.values);
+            self.latest(key, result.time.saturating_sub(1)).is_none_or(|burst| burst.until() < result.time)
+        };
+        let unlogged = self.notified(result, cost);
+        unlogged.is_empty() || (!self.bursts.is_empty() && !unlogged.search(&mut |_| true, &mut lacks_burst))
     }
 
     /// Whether a burst of the subscription extends to a result with this key and time.

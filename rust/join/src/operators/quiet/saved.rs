@@ -6,7 +6,9 @@ use super::QuietPeriods;
 use super::burst::{read_notification, write_notification};
 use super::log::{GroupLimits, keys_of};
 use super::timeline::{HeldResult, TimelineEntry};
+use crate::collections::point_sets::PointSet;
 use crate::plan::population::Population;
+use crate::plan::quiet::members::Audience;
 use crate::time::timers::Timers;
 use sardonyx_index::bytes::{Malformed, Read, Reader, Writer};
 use std::collections::{BTreeMap, BTreeSet};
@@ -15,8 +17,8 @@ use std::sync::Arc;
 fn write_entry(writer: &mut Writer, entry: &TimelineEntry) {
     writer.write_i64(entry.time);
     writer.bytes.push(entry.is_released.into());
-    writer.length(entry.point.len());
-    entry.point.iter().for_each(|coordinate| writer.write_i64(*coordinate));
+    writer.write_i64(entry.audience.last_version);
+    entry.audience.points.write(writer);
     writer.length(entry.held.len());
     for held in &entry.held {
         write_notification(writer, &held.notification);
@@ -25,12 +27,13 @@ fn write_entry(writer: &mut Writer, entry: &TimelineEntry) {
 }
 
 fn read_entry(reader: &mut Reader<'_>) -> Read<TimelineEntry> {
-    let (time, is_released, point) = (reader.read_i64()?, reader.take(1)?[0] != 0, reader.list(Reader::read_i64)?);
+    let (time, is_released) = (reader.read_i64()?, reader.take(1)?[0] != 0);
+    let audience = Audience { last_version: reader.read_i64()?, points: PointSet::read(reader)? };
     let held = reader.list(|reader| {
         let notification = read_notification(reader, Arc::default(), [0; 16], time)?;
         Ok(HeldResult { notification, id_suffix: reader.block()?.into() })
     })?;
-    Ok(TimelineEntry { time, point: point[..].into(), is_released, held })
+    Ok(TimelineEntry { time, audience, is_released, held })
 }
 
 impl QuietPeriods {
@@ -70,7 +73,7 @@ impl QuietPeriods {
             for (id, group) in ids.into_iter().filter_map(|id| Some((id, population.quiet_groups.get(id)?))) {
                 for (values, entries) in &timelines {
                     for entry in entries {
-                        if entry.point.len() != group.width() {
+                        if entry.audience.points.width() > group.tree(population).corners().0.len() {
                             return Err(Malformed("a quiet period has other thresholds than its subscription"));
                         }
                         self.log.insert(GroupLimits::unknown(group.stream_set), (id, values.clone(), entry.clone()));

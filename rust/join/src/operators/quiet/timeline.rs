@@ -1,17 +1,16 @@
-//! A *timeline*: the times of the results of one quiet group and key, each with the members that it reaches.
+//! A *timeline*: the times of the results of one quiet group and key, each with its audience.
 //!
-//! A result *dominates* another if it reaches all members of the other. Only the results that can still decide a
+//! A result *dominates* another if its audience includes that of the other. Only the results that can still decide a
 //! suppression are kept, which is about two for a steady burst.
 
 use super::burst::notification_bytes;
-use crate::plan::absences::member_tree::{MemberTree, Point, WINDOW_AXIS, reaches};
 use crate::plan::population::Population;
-use crate::plan::query::SubscriptionId;
+use crate::plan::quiet::classes::axes;
 use crate::plan::quiet::groups::QuietGroup;
+use crate::plan::quiet::members::{Audience, MemberSubset, QuietTree};
 use crate::plan::subscription::Subscription;
 use crate::state::results::notification::Notification;
 use crate::state::results::query_result::notification_id_of;
-use smallvec::SmallVec;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::sync::Arc;
@@ -20,8 +19,8 @@ use std::sync::Arc;
 const MIN_PRUNED_LENGTH: usize = 8;
 /// A new result is merged with an equal entry among this many of its timestamp.
 const MERGED_ENTRIES: usize = 8;
-/// Pruning compares an entry with this many newer entries, and so stays linear.
-const COMPARED_ENTRIES: usize = 64;
+/// An audience is compared with this many others at once. Further audiences are subtracted one after another.
+const COMPARED_ENTRIES: usize = 16;
 
 /// A result that waits until time has passed it.
 #[derive(Clone, Debug)]
@@ -38,11 +37,11 @@ impl HeldResult {
     }
 }
 
-/// Results with the same time and point.
+/// Results with the same time and audience.
 #[derive(Clone, Debug)]
 pub(crate) struct TimelineEntry {
     pub(crate) time: i64,
-    pub(crate) point: Point,
+    pub(crate) audience: Audience,
     /// Whether results of this entry have been notified, so that it also suppresses results with the same timestamp.
     pub(crate) is_released: bool,
     pub(crate) held: Vec<HeldResult>,
@@ -59,11 +58,16 @@ impl TimelineEntry {
         self.held.is_empty()
             && before.time < self.time
             && after.time.saturating_sub(before.time) <= shortest_period
-            && [before, after].iter().all(|neighbour| reaches(&neighbour.point, &self.point))
+            && [before, after].iter().all(|neighbour| neighbour.audience.includes(&self.audience))
     }
 
-    fn held_bytes(&self) -> usize {
-        self.held.iter().map(HeldResult::memory_bytes).sum()
+    fn heap_bytes(&self) -> usize {
+        self.audience.points.heap_bytes() + self.held.iter().map(HeldResult::memory_bytes).sum::<usize>()
+    }
+
+    /// Drops the held results, and returns their size.
+    fn drop_held(&mut self) -> usize {
+        std::mem::take(&mut self.held).iter().map(HeldResult::memory_bytes).sum()
     }
 }
 
@@ -73,7 +77,7 @@ pub(super) struct Timeline {
     pub(super) values: Arc<str>,
     /// Sorted by time.
     pub(super) entries: Vec<TimelineEntry>,
-    held_bytes: usize,
+    heap_bytes: usize,
     pruned_length: usize,
     /// The time under which the log has queued the timeline for expiry.
     pub(super) expiry: i64,
@@ -88,7 +92,7 @@ impl Timeline {
     pub(super) fn memory_bytes(&self) -> usize {
         2 * (size_of::<Timeline>() + 56)
             + self.entries.capacity() * size_of::<TimelineEntry>()
-            + self.held_bytes
+            + self.heap_bytes
             + self.values.len()
     }
 
@@ -97,61 +101,88 @@ impl Timeline {
             ..self.entries.partition_point(|entry| entry.time <= time)
     }
 
-    /// Returns a point for each entry that can suppress a result at `time`, newest first. It reaches the silenced members.
-    fn suppressors(&self, time: i64, longest_period: i64) -> impl Iterator<Item = Point> {
+    /// Returns the age and the audience of each entry that can suppress a result at `time`, newest first.
+    fn suppressors(&self, time: i64, longest_period: i64) -> impl Iterator<Item = (i64, &Audience)> {
         let tied = self.positions_at(time);
         // Releasing marks all entries of a timestamp, and later entries are inserted after them.
         let end = tied.start + self.entries[tied].partition_point(|entry| entry.is_released);
-        self.entries[..end].iter().rev().map_while(move |entry| {
-            let (mut point, gap) = (Point::from_slice(&entry.point), time.saturating_sub(entry.time));
-            point[WINDOW_AXIS] = !gap;
-            (gap <= longest_period).then_some(point)
-        })
+        let earlier =
+            self.entries[..end].iter().rev().map(move |entry| (time.saturating_sub(entry.time), &entry.audience));
+        earlier.take_while(move |(age, _)| *age <= longest_period)
     }
 
     /// Whether a result at `time` is suppressed for the member at this point.
     pub(super) fn suppresses(&self, time: i64, member: &[i64]) -> bool {
-        self.suppressors(time, !member[WINDOW_AXIS]).any(|point| reaches(&point, member))
+        self.suppressors(time, member[axes::PERIOD]).any(|(_, audience)| audience.contains(member))
     }
 
-    /// Visits the members that a result reaches and no earlier result silences. Returns the cost.
-    pub(super) fn visit_notified(
+    /// Returns the members of a result's audience that no earlier result silences, and adds the work to `cost`.
+    pub(super) fn notified<'t>(
         &self,
-        members: &MemberTree<SubscriptionId>,
-        (time, result): (i64, &[i64]),
-        mut visit: impl FnMut(SubscriptionId),
-    ) -> u64 {
-        let (mut earlier, mut cost) = (SmallVec::<[Point; 2]>::new(), 0);
-        for point in self.suppressors(time, !members.corners().0[WINDOW_AXIS]) {
-            let dominates = reaches(&point[WINDOW_AXIS + 1..], &result[WINDOW_AXIS + 1..]);
-            cost += 1;
-            if earlier.last().is_none_or(|newer| !reaches(newer, &point)) {
-                earlier.push(point);
-            }
-            if dominates {
-                break;
-            }
+        members: &'t QuietTree,
+        (time, audience): (i64, &Audience),
+        cost: &mut u64,
+    ) -> MemberSubset<'t> {
+        let (min, max) = members.corners();
+        let suppressors = || self.suppressors(time, max[axes::PERIOD]);
+        // No older entry silences a member that the newest dominating entry does not.
+        let dominating = suppressors().inspect(|_| *cost += 1).find(|(_, earlier)| earlier.includes(audience));
+        let longest_period = dominating.map_or(i64::MAX, |(age, _)| age - 1);
+        if longest_period < min[axes::PERIOD] {
+            return MemberSubset::Empty;
         }
-        // The oldest point usually silences all members at once.
-        let earlier: SmallVec<[&[i64]; 2]> = earlier.iter().rev().map(|point| &point[..]).collect();
-        cost + members.search(result, &earlier, |member, _| {
-            visit(member);
-            i64::MAX
-        })
+        let mut newer = suppressors().take_while(|(age, _)| *age <= longest_period);
+        let newest: Vec<_> = newer.by_ref().take(COMPARED_ENTRIES).collect();
+        let (mut notified, mut low, mut high) = (MemberSubset::all(members), min.to_vec(), max.to_vec());
+        notified.remove(&mut |corners| {
+            *cost += 1;
+            let is_inside = audience.decide_within(axes::PERIOD, 0..=longest_period, corners);
+            if is_inside == Some(false) {
+                return Some(true);
+            }
+            // Only the part of a box inside the audience matters, or every node on its border would be opened.
+            low.copy_from_slice(corners.0);
+            high.copy_from_slice(corners.1);
+            audience.points.clip(&mut low, &mut high);
+            if low.iter().zip(&high).any(|(low, high)| high < low) {
+                return Some(true);
+            }
+            let mut removes_all = is_inside.map(|_| false);
+            for (age, earlier) in &newest {
+                *cost += 1;
+                match earlier.decide_within(axes::PERIOD, *age..=i64::MAX, (&low, &high)) {
+                    Some(true) => return Some(true),
+                    Some(false) => {}
+                    None => removes_all = None,
+                }
+            }
+            removes_all
+        });
+        while let Some((age, earlier)) = newer.next().filter(|_| !notified.is_empty()) {
+            notified.remove(&mut |corners| {
+                *cost += 1;
+                earlier.decide_within(axes::PERIOD, age..=i64::MAX, corners)
+            });
+        }
+        notified
     }
 
     /// Adds an entry. The entry before it goes if that becomes redundant.
     pub(super) fn insert(&mut self, mut entry: TimelineEntry, shortest_period: i64) {
-        self.held_bytes += entry.held_bytes();
+        self.heap_bytes += entry.heap_bytes();
         let tied = self.positions_at(entry.time);
-        let is_equal = |other: &&mut TimelineEntry| other.point == entry.point;
-        if let Some(equal) = self.entries[tied.clone()].iter_mut().rev().take(MERGED_ENTRIES).find(is_equal) {
-            return equal.held.append(&mut entry.held);
+        let absorbs = |other: &&mut TimelineEntry| {
+            other.audience == entry.audience || (entry.held.is_empty() && other.audience.includes(&entry.audience))
+        };
+        if let Some(other) = self.entries[tied.clone()].iter_mut().rev().take(MERGED_ENTRIES).find(absorbs) {
+            other.held.append(&mut entry.held);
+            self.heap_bytes -= entry.heap_bytes();
+            return;
         }
         if let [.., first, middle] = &mut self.entries[..tied.end]
             && middle.is_redundant_between(first, &entry, shortest_period)
         {
-            *middle = entry;
+            self.heap_bytes -= std::mem::replace(middle, entry).heap_bytes();
             return;
         }
         self.entries.reserve_exact(usize::from(self.entries.len() < 2));
@@ -160,29 +191,20 @@ impl Timeline {
 
     /// After a result has come out of order, drops the held results of the next timestamp if they now notify nobody, and
     /// returns that timestamp.
-    pub(super) fn drop_overtaken(
-        &mut self,
-        members: &MemberTree<SubscriptionId>,
-        time: i64,
-        shortest_period: i64,
-    ) -> Option<i64> {
+    pub(super) fn drop_overtaken(&mut self, members: &QuietTree, time: i64, shortest_period: i64) -> Option<i64> {
         let next = self.entries.get(self.positions_at(time).end)?.time;
         let tied = Some(self.positions_at(next)).filter(|tied| tied.len() <= MERGED_ENTRIES)?;
-        let mut notifies = false;
-        for entry in self.entries[tied.clone()].iter().filter(|entry| !entry.held.is_empty()) {
-            self.visit_notified(members, (next, &entry.point), |_| notifies = true);
-        }
-        if notifies {
+        let mut waiting = self.entries[tied.clone()].iter().filter(|entry| !entry.held.is_empty());
+        if waiting.any(|entry| !self.notified(members, (next, &entry.audience), &mut 0).is_empty()) {
             return None;
         }
         for entry in &mut self.entries[tied.clone()] {
-            self.held_bytes -= entry.held_bytes();
-            entry.held = Vec::new();
+            self.heap_bytes -= entry.drop_held();
         }
         if let ([.., before], [middle, after, ..]) = self.entries.split_at(tied.start)
             && middle.is_redundant_between(before, after, shortest_period)
         {
-            self.entries.remove(tied.start);
+            self.heap_bytes -= self.entries.remove(tied.start).heap_bytes();
         }
         Some(next)
     }
@@ -197,11 +219,10 @@ impl Timeline {
         // The results are numbered consecutively across the entries.
         let (mut winners, mut first) = (BTreeMap::new(), 0);
         for entry in self.entries[tied.clone()].iter().filter(|entry| !entry.held.is_empty()) {
-            group.tree(population).search(&entry.point, &[], |member, _| {
+            entry.audience.members(group.tree(population), &mut 0).for_each(|member| {
                 let ids = entry.with_ids(&population.subscriptions()[member]).map(|(id, _)| id);
                 let winner = ids.zip(first..).chain(winners.remove(&member)).min();
                 winners.extend(winner.map(|winner| (member, winner)));
-                i64::MAX
             });
             first += entry.held.len();
         }
@@ -209,10 +230,11 @@ impl Timeline {
         let mut numbers = 0..first;
         let loses_all = |entry: &mut TimelineEntry| {
             let was_waiting = !entry.held.is_empty() && !entry.is_released;
-            self.held_bytes -= entry.held_bytes();
+            self.heap_bytes -= entry.heap_bytes();
             entry.held.retain(|_| numbers.next().is_some_and(|number| kept.contains(&number)));
-            self.held_bytes += entry.held_bytes();
-            was_waiting && entry.held.is_empty()
+            let is_dropped = was_waiting && entry.held.is_empty();
+            self.heap_bytes += if is_dropped { 0 } else { entry.heap_bytes() };
+            is_dropped
         };
         self.entries.extract_if(tied, loses_all).for_each(drop);
     }
@@ -224,7 +246,7 @@ impl Timeline {
             if end >= Some(entry.time.saturating_add(longest)) {
                 break;
             }
-            let period = group.longest_period_for(population, &entry.point);
+            let period = group.longest_period_for(population, &entry.audience);
             end = end.max(period.map(|period| entry.time.saturating_add(period)));
         }
         end
@@ -234,29 +256,48 @@ impl Timeline {
     pub(super) fn release(&mut self, time: i64) {
         for position in self.positions_at(time) {
             let entry = &mut self.entries[position];
-            self.held_bytes -= entry.held_bytes();
-            (entry.is_released, entry.held) = (true, Vec::new());
+            self.heap_bytes -= entry.drop_held();
+            entry.is_released = true;
         }
     }
 
     /// Once the timeline has doubled, drops the entries that matter to no result from `floor` on.
-    pub(super) fn prune(&mut self, floor: i64, longest_period: i64) {
+    ///
+    /// Before `floor`, a member needs only its last result. After it, a member needs its first and its last result in any
+    /// span of one period, since these two suppress all that the results between them do.
+    pub(super) fn prune(&mut self, members: &QuietTree, floor: i64) {
         if self.entries.len() < MIN_PRUNED_LENGTH.max(2 * self.pruned_length) {
             return;
         }
-        let mut newer: Vec<Point> = Vec::new();
-        self.entries.reverse();
-        self.entries.retain(|entry| {
-            if entry.time >= floor || !entry.held.is_empty() {
-                return true;
-            }
-            let is_needed = entry.time.saturating_add(longest_period) >= floor
-                && !newer.iter().rev().take(COMPARED_ENTRIES).any(|point| reaches(point, &entry.point));
-            newer.extend(is_needed.then(|| entry.point.clone()));
-            is_needed
-        });
-        self.entries.reverse();
+        let (min, max) = members.corners();
+        let mut is_needed: Vec<bool> = self.entries.iter().map(|entry| !entry.held.is_empty()).collect();
+        let first = self.entries.partition_point(|entry| entry.time.saturating_add(max[axes::PERIOD]) < floor);
+        let mut start = self.entries.partition_point(|entry| entry.time < floor);
+        self.mark_first_results(members, (first..start).rev(), &mut is_needed);
+        while let Some(entry) = self.entries.get(start) {
+            let end = self.positions_at(entry.time.saturating_add(min[axes::PERIOD])).end;
+            self.mark_first_results(members, start..end, &mut is_needed);
+            self.mark_first_results(members, (start..end).rev(), &mut is_needed);
+            start = end;
+        }
+        let mut is_needed = is_needed.into_iter();
+        self.entries.retain(|_| is_needed.next() == Some(true));
+        self.heap_bytes = self.entries.iter().map(TimelineEntry::heap_bytes).sum();
         self.pruned_length = self.entries.len();
         self.entries.shrink_to(2 * self.pruned_length);
+    }
+
+    /// Marks each entry that is the first for some member, in the order of `positions`.
+    fn mark_first_results(&self, members: &QuietTree, positions: impl Iterator<Item = usize>, marks: &mut [bool]) {
+        let (mut unseen, mut marked) = (MemberSubset::all(members), Vec::<&Audience>::new());
+        for position in positions {
+            let audience = &self.entries[position].audience;
+            if !marked.iter().rev().take(COMPARED_ENTRIES).any(|other| other.includes(audience))
+                && unseen.remove(&mut |corners| audience.decide(corners))
+            {
+                marks[position] = true;
+                marked.push(audience);
+            }
+        }
     }
 }

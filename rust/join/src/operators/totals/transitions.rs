@@ -107,14 +107,19 @@ pub(super) struct SatisfiedConditions {
 impl SatisfiedConditions {
     pub(super) fn results(&self, key: &str, time: i64) -> impl Iterator<Item = QueryResult> {
         let key = Arc::<str>::from(key);
+        let mut last: Option<(&HavingForm, Arc<Crossing>)> = None;
         self.entries.chunk_by(|a, b| a.query == b.query).map(move |run| {
-            let totals = self.summary.totals(&run[0].having.form);
-            let crossing = Arc::new(Crossing { key: key.clone(), totals, documents: self.documents.clone() });
+            let form = &run[0].having.form;
+            let known = last.take().filter(|(former, _)| former.aggregates == form.aggregates);
+            let (_, crossing) = last.insert(known.unwrap_or_else(|| {
+                let totals = self.summary.totals(form);
+                (form, Arc::new(Crossing { key: key.clone(), totals, documents: self.documents.clone() }))
+            }));
             QueryResult::of_total(
                 run[0].query,
                 run[0].condition.since..=run[run.len() - 1].condition.since,
                 time,
-                crossing,
+                crossing.clone(),
             )
         })
     }

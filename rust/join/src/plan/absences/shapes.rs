@@ -34,8 +34,8 @@ pub(crate) struct ShapeMember {
     pub(crate) is_intermediate: bool,
 }
 
-/// Queries with the same sources, operator, edges, outputs, and form or family. A shape is never empty. Registration
-/// updates a copy.
+/// Queries with the same sources, operator, edges, outputs, quiet class, and form or family. A shape is never empty.
+/// Registration updates a copy.
 #[derive(Clone, Debug)]
 pub(crate) struct Shape {
     pub(crate) left: RowLayout,
@@ -147,10 +147,19 @@ fn point_of(population: &Population, member: ShapeMember, since: u64) -> Point {
 }
 
 /// What the queries of a shape have in common, besides their left source.
-fn shape_key(Query { key, form, .. }: &Query) -> impl Eq + Hash + use<'_> {
+fn shape_key(query @ Query { key, form, .. }: &Query) -> impl Eq + Hash + use<'_> {
     let dimensions: SmallVec<[Dimension; 4]> = key.bounds.iter().map(|bound| bound.dimension).collect();
 
-    (Awaited::by(key), &key.edges, &key.outputs, dimensions, form, key.is_reflexive, key.is_look_back())
+    (
+        Awaited::by(key),
+        &key.edges,
+        &key.outputs,
+        dimensions,
+        form,
+        key.is_reflexive,
+        key.is_look_back(),
+        query.quiet_class(),
+    )
 }
 
 /// What a watch waits for: the tuples of a right source, as partners of `NEXT` or as replies to an absence.

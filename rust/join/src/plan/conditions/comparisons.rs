@@ -119,6 +119,10 @@ impl IndexedComparison {
         })
     }
 
+    pub(super) fn is_equality(&self) -> bool {
+        self.op == CompareOp::Equal
+    }
+
     pub(super) fn is_number(&self) -> bool {
         !matches!(self.comparand, Comparand::String)
     }

@@ -301,6 +301,20 @@ impl Condition {
         self.split.as_ref().map_or_else(|| self.bounds(), |split| split.coordinates())
     }
 
+    /// The bounds of the indexed equalities without which the condition cannot hold.
+    pub(super) fn required_equalities(&self) -> Coordinates {
+        if let Some(split) = &self.split {
+            return split.required_equalities(&split.family.formula);
+        }
+        let typed = self.form.expression.typed_comparisons.iter().map(|comparison| comparison.probes.len() == 2);
+        let are_equalities = self.form.comparisons.iter().map(IndexedComparison::is_equality).chain(typed);
+        let mut bounds = Coordinates::new();
+        for (constant, _) in self.constants.iter().zip(are_equalities).filter(|(_, is_equality)| *is_equality) {
+            constant.add_bounds(&mut bounds);
+        }
+        bounds
+    }
+
     fn bounds(&self) -> Coordinates {
         let mut bounds = Coordinates::new();
         self.constants.iter().for_each(|constant| constant.add_bounds(&mut bounds));

@@ -6,10 +6,11 @@
 
 use super::pair_filters::{PairFilters, Selection};
 use super::pruning::InputSummaries;
-use super::terms::Family;
+use super::terms::{Family, Formula};
 use super::{Condition, Coordinates, Form, FormId, FormResult, ResultCache, reach};
 use crate::collections::kd_tree::Corners;
 use crate::collections::persistent::SharedMap;
+use crate::collections::point_sets::PointSet;
 use foldhash::fast::FixedState;
 use hashbrown::HashMap;
 use std::cell::RefCell;
@@ -135,6 +136,42 @@ impl PairTest<'_> {
         }
         let mut decide = |position| self.decide_term(position, corners, evaluate, |_| admits_unknown);
         self.table.family.formula.evaluate(&mut decide)
+    }
+
+    /// Returns the conditions that hold, among those in a box that have one variant of each term.
+    pub(crate) fn satisfied(&self, corners: Corners<'_>, evaluate: &mut impl VariantEvaluator) -> PointSet {
+        self.satisfied_part(&self.table.family.formula, corners, evaluate)
+    }
+
+    fn satisfied_part(
+        &self,
+        formula: &Formula,
+        corners: Corners<'_>,
+        evaluate: &mut impl VariantEvaluator,
+    ) -> PointSet {
+        if let Some(truth) = formula.evaluate(&mut |position| self.decide_term(position, corners, evaluate, |_| false))
+        {
+            return PointSet::constant(truth);
+        }
+        let layout = match formula {
+            Formula::Term(position) => &self.table.family.layouts[*position],
+            Formula::Junction(is_or, operands) => {
+                return PointSet::combine(
+                    *is_or,
+                    operands.iter().map(|part| self.satisfied_part(part, corners, evaluate)),
+                );
+            }
+        };
+        // An undecided term has been evaluated, and has measures.
+        let (axis, outcomes) = (corners.0.len() - self.table.width() + layout.axes.start, self.outcomes.borrow());
+        let measures = outcomes[&(corners.0[axis] as FormId)].measures.as_deref();
+        let reached = PointSet::below(axis + 1, measures.unwrap_or_default());
+        if layout.is_complement { !reached } else { reached }
+    }
+
+    /// Whether any variant that has been evaluated so far has raised an error.
+    pub(crate) fn has_error(&self) -> bool {
+        self.outcomes.borrow().values().any(|outcome| outcome.error.is_some())
     }
 
     /// Returns the first error of the condition at a point.

@@ -109,6 +109,19 @@ impl SplitCondition {
         self.terms.iter().flat_map(|term| [term.variant.into()].into_iter().chain(term.condition.bounds())).collect()
     }
 
+    /// [`Condition::required_equalities`] for a part of the formula. An `or` counts if each operand requires an equality.
+    pub(super) fn required_equalities(&self, formula: &Formula) -> Coordinates {
+        match formula {
+            Formula::Term(position) if self.family.layouts[*position].is_complement => Coordinates::new(),
+            Formula::Term(position) => self.terms[*position].condition.required_equalities(),
+            Formula::Junction(is_or, operands) => {
+                let parts: Vec<_> = operands.iter().map(|operand| self.required_equalities(operand)).collect();
+                let is_optional = *is_or && parts.iter().any(Coordinates::is_empty);
+                parts.into_iter().flatten().filter(|_| !is_optional).collect()
+            }
+        }
+    }
+
     pub(super) fn has_variants(&self) -> bool {
         self.family.formula.has_variants(&self.family.layouts)
     }

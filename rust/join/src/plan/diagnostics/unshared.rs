@@ -62,18 +62,25 @@ impl Population {
         for (_, variant) in &mut found {
             *variant = hash_of((*variant, hash_of(&subscription.query) % weight));
         }
-        found
-            .extend(self.unselective_quiet_group(subscription).map(|group| (group, hash_of(subscription.last_step()))));
+        found.extend(self.unselective_quiet_group(subscription).map(|group| (group, self.quiet_variant(subscription))));
         found.sort_unstable();
         found.dedup_by_key(|(group, _)| *group);
         found
     }
 
-    /// Returns the unselective group of a pair or absence with `QUIET`, whose suppressed results are found for each query.
+    /// Returns the unselective group of a pair or absence with `QUIET`, whose suppressed results are found for each variant.
     pub fn unselective_quiet_group(&self, subscription: &Subscription) -> Option<u64> {
         let last = &self.queries()[subscription.last_step()].key;
         (last.quiet.is_some() && last.left.is_some())
             .then(|| hash_of((self.hash_blocks(&subscription.steps).finish(), "quiet")))
+    }
+
+    /// Hashes the constants in which the members of a quiet group cannot differ, except for the selective equalities.
+    fn quiet_variant(&self, subscription: &Subscription) -> u64 {
+        let last = &self.queries()[subscription.last_step()];
+        let variants: Vec<_> = last.key.condition.iter().flat_map(Condition::variants).collect();
+        let window = (last.key.kind == OperatorKind::Absence).then_some(last.key.window);
+        hash_of((last.quiet_class(), variants, window, last.key.reports_silences().then(|| subscription.last_step())))
     }
 
     /// The variants of a pattern table are its expected runs or, if each entry causes separate work, its entries.

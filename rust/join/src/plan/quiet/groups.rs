@@ -1,31 +1,27 @@
-//! A *quiet group*: subscriptions with `QUIET` that build the same notification from a result, apart from its id.
+//! A *quiet group*: members of a quiet class that build the same notification from a result, apart from its id.
 //!
-//! Its members differ in their periods and versions and, if they have one block, in the thresholds on its root. Each
-//! is a point in a `MemberTree`. A result is a point too, which reaches the members that get it. So a result notifies
-//! the members that it reaches and that no earlier result reaches, as for the replies to an absence.
+//! They differ in their periods, versions and constants. A result notifies those members of its audience that are in the
+//! audience of no earlier result within their period.
 
+use super::classes::{ClassKey, QuietClass, QuietId, axes, member_point};
 use super::constructors::cannot_fail;
-use crate::collections::kd_tree::Corners;
+use super::members::{Audience, MemberSubset, Members, QuietTree};
 use crate::collections::persistent::{IdList, SharedMap, add_sorted, remove_sorted};
-use crate::plan::absences::member_tree::{MemberTree, Point, VERSION_AXIS, WINDOW_AXIS, reaches};
-use crate::plan::parts::{Parts, QueryId, Reading, SourceId};
-use crate::plan::patterns::bounds::{Bound, BoundIndex, Dimension, Measures};
+use crate::plan::absences::member_tree::Point;
+use crate::plan::conditions::Coordinates;
+use crate::plan::parts::{Parts, QueryId, SourceId};
+use crate::plan::patterns::bounds::{Bound, BoundIndex};
 use crate::plan::population::Population;
 use crate::plan::query::{QueryKey, SubscriptionId};
-use crate::plan::streams::stream_sets::StreamSetId;
+use crate::plan::streams::stream_sets::{StreamSetId, update_count};
 use crate::plan::subscription::{ResultTemplate, Subscription};
 use sardonyx_query::syntax::xquery::ast::Expr;
-use std::ops::RangeInclusive;
+use sardonyx_query::syntax::xscl::ast::OperatorKind;
+use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
 
-/// An id is not reused, so the state needs no other name for a group.
-pub(crate) type QuietGroupId = u32;
-
-/// The axes before this are the complement of the period, the version, and the complement of the version.
-const FIRST_THRESHOLD_AXIS: usize = 3;
-
 impl QueryKey {
-    /// Whether the query is matched through its quiet groups, together with queries that have other thresholds.
+    /// Whether this is a single block that is found through [`Population::quiet_readers`], and not as a query.
     pub(crate) fn is_matched_by_group(&self, parts: &Parts) -> bool {
         let is_on_root = |bound: &Bound| {
             parts.pattern_nodes[parts.operands[bound.dimension.operand].pattern_node].key.parent.is_none()
@@ -33,14 +29,26 @@ impl QueryKey {
         let is_single_block = self.left.is_none() && self.total.is_none();
         self.quiet.is_some() && is_single_block && !self.bounds.is_empty() && self.bounds.iter().all(is_on_root)
     }
+
+    /// The constants that all members of a group have in common. Each window of an absence has its own due times.
+    fn constants_of_group(&self) -> Coordinates {
+        let is_absence = self.left.is_some() && self.kind == OperatorKind::Absence;
+        let mut constants: Coordinates = is_absence.then_some(self.window).into_iter().collect();
+        if let Some(condition) = &self.condition {
+            constants.extend(condition.variants().map(i64::from));
+            // The results for different values of an equality never suppress each other, and would lengthen one timeline.
+            if !is_absence {
+                constants.extend(condition.required_equalities());
+            }
+        }
+        constants
+    }
 }
 
 #[derive(Debug, PartialEq, Eq, Hash)]
 struct GroupKey {
-    /// The bounds of `dimensions` are zero.
-    query: QueryKey,
-    /// The thresholds in which members differ, in the order of the text.
-    dimensions: Vec<Dimension>,
+    class: QuietId,
+    constants: Coordinates,
     constructor: Option<(Expr, Box<[u16]>)>,
     /// The `Debug` output of the labels of a total.
     total: String,
@@ -54,22 +62,20 @@ pub(crate) struct QuietGroup {
     key: Arc<GroupKey>,
     pub(crate) stream_set: StreamSetId,
     has_fallible_constructor: bool,
-    members: SharedMap<SubscriptionId, ()>,
-    /// Built for the first result, and then updated like the indexes of a source.
-    tree: OnceLock<Arc<MemberTree<SubscriptionId>>>,
+    members: Members,
 }
 
 impl QuietGroup {
     pub(crate) fn members(&self) -> impl Iterator<Item = SubscriptionId> {
-        self.members.keys().copied()
+        self.members.ids.keys().copied()
     }
 
     pub(crate) fn member_count(&self) -> usize {
-        self.members.size()
+        self.members.ids.size()
     }
 
-    pub(crate) fn width(&self) -> usize {
-        FIRST_THRESHOLD_AXIS + self.key.dimensions.len()
+    pub(crate) fn class(&self) -> QuietId {
+        self.key.class
     }
 
     /// Whether even a suppressed result must be built, because its error would be a dead letter.
@@ -77,131 +83,121 @@ impl QuietGroup {
         self.has_fallible_constructor && (has_results || self.key.publishes)
     }
 
-    pub(crate) fn tree(&self, population: &Population) -> &MemberTree<SubscriptionId> {
-        self.tree.get_or_init(|| {
-            let items: Vec<SubscriptionId> = self.members().collect();
-            let points = items.iter().flat_map(|number| self.point_of(population, &population.subscriptions[*number]));
-            Arc::new(MemberTree::new(&items, &points.collect::<Vec<_>>(), self.width(), None))
-        })
+    pub(crate) fn tree(&self, population: &Population) -> &QuietTree {
+        self.members.tree(population, QuietGroup::point_of)
     }
 
-    pub(crate) fn point_of(&self, population: &Population, member: &Subscription) -> Point {
-        // A bucket gives the version `u64::MAX` to the subscriptions that run elsewhere.
-        let since = i64::try_from(member.since).unwrap_or(i64::MAX);
-        let mut point = Point::from_slice(&[!member.quiet_period, since, !since]);
-        for dimension in &self.key.dimensions {
-            let mut bounds = population.queries[member.last_step()].key.bounds.iter();
-            point.extend(bounds.find(|bound| bound.dimension == *dimension).map(|bound| bound.min));
-        }
-        point
+    pub(crate) fn point_of(population: &Population, member: &Subscription) -> Point {
+        member_point(population, member, member.quiet_period)
     }
 
-    /// Returns the point of a result for these versions, or `None` if it is known to reach no member. Its coordinates
-    /// are rounded down to coordinates of members, so that results for the same members tend to have the same point.
-    pub(crate) fn result_point(
-        &self,
-        population: &Population,
-        versions: RangeInclusive<u64>,
-        measures: Option<&Measures>,
-    ) -> Option<Point> {
-        let (tree, [first, last]) = (self.tree(population), [*versions.start(), *versions.end()]);
-        let version = tree.floor(VERSION_AXIS, i64::try_from(last).unwrap_or(i64::MAX))?;
-        let mut point = Point::from_slice(&[i64::MAX, version, !first.cast_signed()]);
-        for dimension in &self.key.dimensions {
-            point.push(tree.floor(point.len(), measures?.get(*dimension)?)?);
-        }
-        Some(point)
-    }
-
-    /// The longest period among the members that a result reaches, or `None` if it reaches no member.
-    pub(crate) fn longest_period_for(&self, population: &Population, result: &[i64]) -> Option<i64> {
+    /// The longest period in an audience, or `None` if it has no member.
+    pub(crate) fn longest_period_for(&self, population: &Population, audience: &Audience) -> Option<i64> {
         let mut longest = None;
-        let may_be_longer = |(min, max): Corners<'_>| {
-            let period = Some(!min[WINDOW_AXIS]);
-            if reaches(result, max) {
+        MemberSubset::all(self.tree(population)).any(|corners| {
+            let (period, has_all) = (Some(corners.1[axes::PERIOD]), audience.decide(corners));
+            if has_all == Some(true) {
                 longest = longest.max(period);
             }
-            longest < period
-        };
-        self.tree(population).search_where(result, &[], may_be_longer, |_, _| i64::MAX);
+            has_all.is_none() && longest < period
+        });
         longest
     }
 
     /// The shortest and the longest period.
     pub(crate) fn periods(&self, population: &Population) -> (i64, i64) {
         let (min, max) = self.tree(population).corners();
-        (!max[WINDOW_AXIS], !min[WINDOW_AXIS])
+        (min[axes::PERIOD], max[axes::PERIOD])
     }
 }
 
-/// The groups with thresholds that read one source.
+/// The groups of single blocks with thresholds that read one source.
 #[derive(Clone, Debug, Default)]
 struct SourceGroups {
     ids: IdList,
-    by_loosest_bounds: OnceLock<BoundIndex<QuietGroupId>>,
+    by_loosest_bounds: OnceLock<BoundIndex<QuietId>>,
 }
 
 #[derive(Clone, Debug, Default)]
 pub(crate) struct QuietGroups {
-    ids: SharedMap<Arc<GroupKey>, QuietGroupId>,
-    groups: SharedMap<QuietGroupId, QuietGroup>,
-    /// The groups whose members have one query.
-    by_query: SharedMap<QueryId, IdList>,
+    ids: SharedMap<Arc<GroupKey>, QuietId>,
+    groups: SharedMap<QuietId, QuietGroup>,
+    pub(super) class_ids: SharedMap<Arc<ClassKey>, QuietId>,
+    pub(super) classes: SharedMap<QuietId, QuietClass>,
+    /// The groups of each query's subscriptions, with the numbers of those subscriptions.
+    by_query: SharedMap<QueryId, BTreeMap<QuietId, u32>>,
     by_source: SharedMap<SourceId, SourceGroups>,
-    last_id: QuietGroupId,
+    last_id: QuietId,
 }
 
 impl QuietGroups {
-    pub(crate) fn get(&self, id: QuietGroupId) -> Option<&QuietGroup> {
+    pub(crate) fn get(&self, id: QuietId) -> Option<&QuietGroup> {
         self.groups.get(&id)
     }
 
-    pub(crate) fn ids(&self) -> impl Iterator<Item = QuietGroupId> {
+    /// Panics unless a query of the population has this class.
+    pub(crate) fn class(&self, id: QuietId) -> &QuietClass {
+        &self.classes[&id]
+    }
+
+    /// The ids of all groups.
+    pub(crate) fn ids(&self) -> impl Iterator<Item = QuietId> {
         self.groups.keys().copied()
     }
 
-    /// The groups that get the results of a query, unless it [is matched by group](QueryKey::is_matched_by_group).
-    pub(crate) fn of_query(&self, query: QueryId) -> &[QuietGroupId] {
-        self.by_query.get(&query).map_or(&[], |ids| ids)
+    pub(super) fn new_id(&mut self) -> QuietId {
+        self.last_id = self.last_id.wrapping_add(1);
+        self.last_id
+    }
+
+    pub(crate) fn of_query(&self, query: QueryId) -> impl Iterator<Item = QuietId> {
+        self.by_query.get(&query).into_iter().flat_map(|counts| counts.keys().copied())
     }
 
     /// Discards the trees, after the versions of subscriptions have changed.
     pub(crate) fn forget_versions(&mut self) {
         for id in self.ids.values() {
-            self.groups.get_mut(id).into_iter().for_each(|group| _ = group.tree.take());
+            self.groups.get_mut(id).into_iter().for_each(|group| group.members.discard_tree());
+        }
+        for id in self.class_ids.values() {
+            self.classes.get_mut(id).into_iter().for_each(|class| class.members.discard_tree());
         }
     }
 
-    /// Lists a group under its query or source, or removes it there.
-    fn list(&mut self, id: QuietGroupId, key: &GroupKey, query: QueryId, is_listed: bool) {
-        let source = key.query.right;
-        let known = if key.dimensions.is_empty() {
-            self.by_query.get(&query)
-        } else {
-            self.by_source.get(&source).map(|groups| &groups.ids)
+    fn count_for_query(&mut self, id: QuietId, query: QueryId, is_added: bool) {
+        let Some(counts) = self.by_query.get_mut(&query) else {
+            return self.by_query.insert_mut(query, [(id, 1)].into());
         };
-        let mut ids = known.cloned().unwrap_or_default();
+        update_count(counts, &id, is_added);
+        if counts.is_empty() {
+            self.by_query.remove_mut(&query);
+        }
+    }
+
+    /// Lists a group under its source or removes it there, and discards the index of that source.
+    fn list_for_source(&mut self, id: QuietId, source: SourceId, is_listed: bool) {
+        let mut ids = self.by_source.get(&source).map(|groups| groups.ids.clone()).unwrap_or_default();
         if is_listed {
             add_sorted(&mut ids, id)
         } else {
             remove_sorted(&mut ids, id)
         }
-        match (key.dimensions.is_empty(), ids.is_empty()) {
-            (true, true) => _ = self.by_query.remove_mut(&query),
-            (true, false) => self.by_query.insert_mut(query, ids),
-            (false, true) => _ = self.by_source.remove_mut(&source),
-            (false, false) => self.by_source.insert_mut(source, SourceGroups { ids, ..SourceGroups::default() }),
+        if ids.is_empty() {
+            self.by_source.remove_mut(&source);
+        } else {
+            self.by_source.insert_mut(source, SourceGroups { ids, ..SourceGroups::default() });
         }
     }
 }
 
 impl Population {
     /// The index of the quiet groups with thresholds on a source, by their loosest bounds.
-    pub(crate) fn quiet_readers(&self, source: SourceId) -> Option<&BoundIndex<QuietGroupId>> {
+    pub(crate) fn quiet_readers(&self, source: SourceId) -> Option<&BoundIndex<QuietId>> {
         let listed = self.quiet_groups.by_source.get(&source)?;
-        let entry = |id: &QuietGroupId| {
+        let entry = |id: &QuietId| {
             let group = &self.quiet_groups.groups[id];
-            let loosest = group.key.dimensions.iter().zip(&group.tree(self).corners().0[FIRST_THRESHOLD_AXIS..]);
+            let dimensions = self.quiet_groups.class(group.class()).dimensions.iter();
+            let loosest = dimensions.zip(&group.tree(self).corners().0[axes::FIRST_BOUND..]);
             let mut bounds: Vec<Bound> = loosest.map(|(&dimension, &min)| Bound { dimension, min }).collect();
             bounds.sort_unstable();
             (*id, 0, bounds.into_iter())
@@ -209,27 +205,19 @@ impl Population {
         Some(listed.by_loosest_bounds.get_or_init(|| BoundIndex::new(listed.ids.iter().map(entry))))
     }
 
-    /// Finds or creates the group for a new subscription with `QUIET`, whose constructor has this `body`.
-    pub(crate) fn find_quiet_group(&mut self, subscription: &Subscription, body: Option<Expr>) -> QuietGroupId {
+    /// Finds or creates the group for a new subscription, whose constructor has this `body`. Returns `None` without `QUIET`.
+    pub(crate) fn find_quiet_group(&mut self, subscription: &Subscription, body: Option<Expr>) -> Option<QuietId> {
         let step = &self.queries[subscription.last_step()];
-        let (mut query, mut dimensions) = (step.key.clone(), Vec::new());
-        if query.is_matched_by_group(&self.parts) {
-            query.bounds.iter_mut().for_each(|bound| bound.min = 0);
-            dimensions.extend(query.bounds.iter().map(|bound| bound.dimension));
-            dimensions.sort_by_key(|dimension| match self.parts.operands[dimension.operand].reading {
-                Reading::Measure(number) => Some(number),
-                _ => None,
-            });
-        }
+        let (class, constants) = (step.quiet_class()?, step.key.constants_of_group());
         let constructor = match &subscription.template {
             ResultTemplate::Constructed { blocks, .. } => body.map(|body| (body, blocks.clone())),
             ResultTemplate::Roots => None,
         };
         let (total, key_positions) = (format!("{:?}", subscription.total), subscription.key_positions.clone());
         let publishes = subscription.publish.is_some();
-        let key = Arc::new(GroupKey { query, dimensions, constructor, total, key_positions, publishes });
+        let key = Arc::new(GroupKey { class, constants, constructor, total, key_positions, publishes });
         if let Some(id) = self.quiet_groups.ids.get(&key) {
-            return *id;
+            return Some(*id);
         }
         let group = QuietGroup {
             key: key.clone(),
@@ -238,39 +226,33 @@ impl Population {
                 .constructor
                 .as_ref()
                 .is_some_and(|(body, _)| !cannot_fail(self, subscription, body)),
-            members: SharedMap::default(),
-            tree: OnceLock::new(),
+            members: Members::default(),
         };
-        let QuietGroups { ids, groups, last_id, .. } = &mut self.quiet_groups;
-        *last_id = last_id.wrapping_add(1);
-        ids.insert_mut(key, *last_id);
-        groups.insert_mut(*last_id, group);
-        *last_id
+        let id = self.quiet_groups.new_id();
+        self.quiet_groups.ids.insert_mut(key, id);
+        self.quiet_groups.groups.insert_mut(id, group);
+        self.quiet_groups.classes.get_mut(&class)?.group_count += 1;
+        Some(id)
     }
 
     /// Adds a subscription to its quiet group, if it has one, or removes it. The subscription must be in the population.
     pub(crate) fn count_quiet_member(&mut self, number: SubscriptionId, is_added: bool) {
         let subscription = &self.subscriptions[number];
         let Some(id) = subscription.quiet_group else { return };
-        let (point, updates) =
-            (self.quiet_groups.groups[&id].point_of(self, subscription), self.edit_count < self.update_limit());
+        let updates_trees = self.edit_count < self.update_limit();
+        let [in_group, in_class] = [QuietGroup::point_of, QuietClass::point_of]
+            .map(|point_of| updates_trees.then(|| point_of(self, subscription)));
         let Some(group) = self.quiet_groups.groups.get_mut(&id) else { return };
-        if is_added {
-            group.members.insert_mut(number, ())
-        } else {
-            _ = group.members.remove_mut(&number)
+        let Some(class) = self.quiet_groups.classes.get_mut(&group.class()) else { return };
+        group.members.count(number, in_group, is_added);
+        class.members.count(number, in_class, is_added);
+        let (key, is_empty) = (group.key.clone(), group.member_count() == 0);
+        class.group_count -= usize::from(is_empty);
+        self.quiet_groups.count_for_query(id, subscription.last_step(), is_added);
+        let query = &self.queries[subscription.last_step()].key;
+        if query.is_matched_by_group(&self.parts) {
+            self.quiet_groups.list_for_source(id, query.right, !is_empty);
         }
-        if let Some(mut built) = group.tree.take().filter(|_| updates) {
-            let tree = Arc::make_mut(&mut built);
-            if is_added {
-                tree.insert(number, &point)
-            } else {
-                _ = tree.remove(&|other| *other == number, &point)
-            }
-            group.tree = built.into();
-        }
-        let (key, is_empty) = (group.key.clone(), group.members.is_empty());
-        self.quiet_groups.list(id, &key, subscription.last_step(), !is_empty);
         if is_empty {
             self.quiet_groups.ids.remove_mut(&key);
             self.quiet_groups.groups.remove_mut(&id);

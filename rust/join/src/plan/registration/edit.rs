@@ -222,7 +222,7 @@ impl Population {
             reads: reads.into(),
             warning: None,
         };
-        subscription.quiet_group = parsed.quiet.map(|_| self.find_quiet_group(&subscription, body));
+        subscription.quiet_group = self.find_quiet_group(&subscription, body);
         self.count_late_readers(&subscription, true);
         let number = self.subscriptions.insert(subscription);
         add_sorted(&mut self.queries[last].subscriptions, number);
@@ -290,11 +290,12 @@ impl Population {
         self.missing_filters.extend_from_slice(&step.searched_nodes);
         let mut key = step.key;
         let form = key.condition.as_mut().map(|condition| self.forms.acquire(condition));
-        let query = Query {
+        let mut query = Query {
             key: key.clone(),
             left: step.left,
             right: step.right,
             form,
+            quiet_place: None,
             may_repeat: step.may_repeat,
             outputs_only_roots: key
                 .outputs
@@ -310,6 +311,7 @@ impl Population {
             searched_nodes: step.searched_nodes,
             ref_count: 1,
         };
+        query.quiet_place = self.enter_quiet_class(&query);
         let outdated = [self.parts.loosen(&query), self.request_doubt_filters(&query)].concat();
         self.replace_filters(&outdated);
         let id = self.queries.insert(query);
@@ -453,6 +455,7 @@ impl Population {
         }
         let Some(query) = self.queries.remove(id) else { return };
         let key = &query.key;
+        self.leave_quiet_class(&query);
         self.count_reader(id, key, false);
         self.count_streams(key, false);
         self.nodes_to_tighten.extend(self.parts.loosened_by(&query));

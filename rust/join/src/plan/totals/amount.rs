@@ -61,6 +61,13 @@ impl Amount {
         Amount { whole, fraction: high % half_scale * half_scale + low % half_scale }
     }
 
+    /// Returns `None` unless the amount is a whole number of millionths that fits.
+    pub(crate) fn millionths(self) -> Option<i64> {
+        const MILLIONTH: u128 = ONE / 1_000_000;
+        let fraction = self.fraction.is_multiple_of(MILLIONTH).then_some((self.fraction / MILLIONTH) as i64)?;
+        i64::try_from(self.whole).ok()?.checked_mul(1_000_000)?.checked_add(fraction)
+    }
+
     pub(crate) fn from_count(count: usize) -> Amount {
         Amount { whole: count as i128, fraction: 0 }
     }

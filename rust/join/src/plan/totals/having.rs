@@ -23,8 +23,16 @@ pub(crate) struct Level {
 impl Level {
     /// The level from which on `>` and `>=` hold, and below which `<` and `<=` do.
     fn of(comparison: &ast::Comparison) -> Level {
-        let is_beyond = comparison.is_strict != comparison.is_below;
-        let least = Amount::least_above(&comparison.threshold, is_beyond);
+        Level::new(&comparison.threshold, comparison.is_strict != comparison.is_below)
+    }
+
+    /// An integer that is unique to the level, and preserves the order. Very large and very precise levels have none.
+    pub(crate) fn rank(self) -> Option<i64> {
+        Some(self.amount.millionths()?.checked_mul(2)? + i64::from(self.is_beyond))
+    }
+
+    pub(crate) fn new(constant: &str, is_beyond: bool) -> Level {
+        let least = Amount::least_above(constant, is_beyond);
         Level { amount: if is_beyond { least - Amount::EPSILON } else { least }, is_beyond }
     }
 }
@@ -44,7 +52,7 @@ impl Columns {
 }
 
 /// A `HAVING` without its constants. The `Debug` output of its fields is hashed into [`Having::digest`].
-#[derive(Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub(crate) struct HavingForm {
     /// Each function with its column, in the order of the result.
     pub(crate) aggregates: Box<[(Aggregate, usize)]>,

@@ -6,6 +6,7 @@
 use super::summary_pairs::NewTuple;
 use crate::plan::parts::{QueryId, SourceId};
 use crate::plan::population::Population;
+use crate::plan::quiet::classes::QuietId;
 use foldhash::fast::FixedState;
 use hashbrown::{HashMap, HashSet};
 use std::sync::Arc;
@@ -23,6 +24,8 @@ pub(crate) enum SlowCause {
     Chain(SourceId),
     /// The results of a query with `QUIET`.
     Quiet(QueryId),
+    /// The results that a quiet group has shared.
+    QuietGroup(QuietId),
     /// The tests for a query, and for the queries that differ from it only in constants.
     Tests(QueryId),
 }
@@ -83,7 +86,10 @@ impl SlowSearches {
                 || queries[*step].key.left.is_some_and(|source| causes.contains(&SlowCause::Chain(source)))
                 || outline(*step).is_some_and(|outline| tested.contains(&outline))
         };
-        let slow = population.subscriptions().iter().filter(|(_, subscription)| subscription.steps.iter().any(is_slow));
+        let slow = population.subscriptions().iter().filter(|(_, subscription)| {
+            subscription.steps.iter().any(is_slow)
+                || subscription.quiet_group.is_some_and(|id| causes.contains(&SlowCause::QuietGroup(id)))
+        });
         let mut ids: Vec<_> = slow.map(|(_, subscription)| subscription.id.clone()).collect();
         ids.sort_unstable();
         ids

@@ -3,17 +3,19 @@
 
 use super::crossing::Crossing;
 use crate::plan::parts::QueryId;
-use crate::plan::patterns::bounds::Measures;
 use crate::plan::patterns::verbatim::{encode_verbatim, verbatim_texts};
 use crate::plan::query::{QueryKey, QuietOperand, SubscriptionId};
-use crate::plan::quiet::groups::QuietGroupId;
+use crate::plan::quiet::classes::QuietId;
+use crate::plan::quiet::members::Audience;
 use crate::plan::scratch::RootText;
 use crate::state::State;
 use crate::state::tuples::tuple::Tuple;
 use blake2::digest::consts::U16;
 use blake2::{Blake2b, Digest};
+use foldhash::fast::FixedState;
 use sardonyx_document::NodeId;
 use smallvec::SmallVec;
+use std::hash::{BuildHasher, Hash, Hasher};
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 
@@ -25,6 +27,12 @@ pub(crate) struct ResultDocument {
     pub(crate) time: i64,
     pub(crate) root: u32,
     pub(crate) text: Option<RootText>,
+}
+
+impl ResultDocument {
+    fn identity(&self) -> (i64, u32, &Arc<str>, Option<&Arc<str>>) {
+        (self.time, self.root, &self.id, self.stream.as_ref())
+    }
 }
 
 /// One pair, absence or total that satisfies a query. It applies to the query's subscriptions that were registered in
@@ -48,9 +56,8 @@ pub(crate) struct QueryResult {
     pub(crate) uncertainty: Option<Uncertainty>,
     /// If several tuples begin the same silence: the sorted subscriptions for which this result reports it.
     pub(crate) only_for: Option<Arc<[SubscriptionId]>>,
-    /// Set if the result is for all queries of a quiet group whose thresholds these measures reach. `query` is any of the
-    /// group's queries.
-    pub(crate) for_group: Option<Arc<(QuietGroupId, Measures)>>,
+    /// Set if the result is for an audience in a quiet group, whatever its queries. `query` is any of the group's queries.
+    pub(crate) for_group: Option<Arc<(QuietId, Audience)>>,
 }
 
 impl QueryResult {
@@ -88,6 +95,27 @@ impl QueryResult {
         self.due.or_else(|| self.documents.iter().map(|document| document.time).max()).unwrap_or_default()
     }
 
+    /// Whether two results of one quiet group give the same notifications, apart from their recipients.
+    pub(crate) fn has_same_content(&self, other: &QueryResult) -> bool {
+        let (ours, theirs) = (self.named_documents(), other.named_documents());
+        self.content() == other.content()
+            && (std::ptr::eq(ours, theirs)
+                || ours.iter().map(ResultDocument::identity).eq(theirs.iter().map(ResultDocument::identity)))
+    }
+
+    /// Equal for results with the same content.
+    pub(crate) fn content_hash(&self) -> u64 {
+        let mut hasher = FixedState::default().build_hasher();
+        self.content().hash(&mut hasher);
+        self.documents.iter().for_each(|document| document.identity().hash(&mut hasher));
+        hasher.finish()
+    }
+
+    fn content(&self) -> impl Eq + Hash {
+        let crossing = self.crossing.as_deref().map(|crossing| (&crossing.totals, &crossing.key));
+        (self.due, &self.nodes, self.uncertainty, crossing, &self.key)
+    }
+
     pub(crate) fn named_documents(&self) -> &[ResultDocument] {
         self.crossing.as_ref().map_or(&self.documents[..], |crossing| &crossing.documents[..])
     }
@@ -97,7 +125,7 @@ impl QueryResult {
 pub type OutputNodes = SmallVec<[NodeId; 2]>;
 
 /// Why a notification may be wrong.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Uncertainty {
     /// An input had not been read up to the due time, or a late or refused document may have changed the answer.
     UnreadInput,

@@ -5,13 +5,18 @@
 
 use super::tuple::{Tuple, TupleCell};
 use super::values::{Values, key_text};
+use crate::ids::ValueId;
 use crate::plan::parts::{Parts, Reading};
 use crate::plan::patterns::bounds::{Dimension, Measures};
 use crate::plan::population::Population;
 
 /// Decodes a measure, which is stored as decimal text. Any other value reaches no bound.
 pub(crate) fn measure_of(cell: &TupleCell, values: &Values) -> i64 {
-    key_text(values.key(cell.value)).and_then(|text| text.parse().ok()).unwrap_or(i64::MIN)
+    measure_of_value(cell.value, values)
+}
+
+pub(crate) fn measure_of_value(value: ValueId, values: &Values) -> i64 {
+    key_text(values.key(value)).and_then(|text| text.parse().ok()).unwrap_or(i64::MIN)
 }
 
 impl Measures {

@@ -5,6 +5,7 @@
 
 use super::tuple::{NOT_POSTED, Tuple, TupleCell};
 use super::values::Values;
+use crate::collections::point_sets::PointSet;
 use crate::plan::pairs::step_groups::StepNumber;
 use crate::plan::parts::{OperandId, Parts, Reading};
 use crate::plan::patterns::bounds::measure_text;
@@ -108,6 +109,11 @@ impl StoredSteps<'_> {
     pub(crate) fn contains(&self, number: StepNumber) -> bool {
         let position = usize::from(number).wrapping_sub(self.first);
         self.bits.get(position / 8).is_some_and(|byte| byte & (1 << (position % 8)) != 0)
+    }
+
+    /// The points whose coordinate on `axis` is one of the steps.
+    pub(crate) fn on_axis(&self, axis: usize) -> PointSet {
+        PointSet::Bitmap { axis: axis as u32, first: self.first as u32, bits: self.bits.into() }
     }
 
     /// The numbers from the first to the last member.
