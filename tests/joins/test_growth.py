@@ -279,7 +279,7 @@ def test_a_suppressed_result_costs_the_same_for_any_number_of_subscribers(rule: 
         ("/l[@v > -#]", "", "2 s"),
         ("/l", "new > old - 99#", "2 s"),
         ("/l", "new > old - 99# or new = 'w#'", "2 s"),
-        ("/l[@k != 'k#']", "xs:decimal(new) != -#", "2.# s"),
+        ("/l[@k != 'k#']", "xs:decimal(new) > -# and new != -#", "2.# s"),
     ],
 )
 def test_suppressed_results_are_found_and_stored_once_for_all_constants(

@@ -16,6 +16,7 @@ from sardonyx.spark.joins.timing import Advance
 from tests.property.profiles import SEED, rounds
 from tests.support.drivers import join_runs
 from tests.support.drivers.join_buckets import Cluster, Oracle
+from tests.support.generators import quiet_joins
 from tests.support.generators.join_rules import scenario_with_rules, without_ties
 from tests.support.generators.joins_over_time import scenario_over_time
 from tests.support.generators.mixed_joins import START
@@ -339,6 +340,71 @@ def test_random_streams_that_restate_few_keys(tmp_path, count, queries):
                 both.advance(at(second + random.randint(0, 6)))
             earlier = batch
         both.advance(at(100))
+
+
+@rounds(10, 600)
+def test_random_streams_whose_quiet_periods_are_shared(tmp_path, count):
+    """With edits, advances, conflicts, and groups that move to the serial bucket."""
+    assert sum(compare_quiet_stream(tmp_path / str(seed), seed) for seed in range(SEED, SEED + count)) > count
+
+
+def compare_quiet_stream(folder, seed):
+    random, active, earlier, total = Random(seed), {}, [], 0
+    rule, periods = quiet_joins.rule(random), random.choices(("0 s", "1 s", "3 s", "8 s", "30 s", "INF"), k=2)
+    both = Both(folder, buckets=1 + seed % 3)
+    for first in range(0, 96, 12):
+        for number in range(random.randrange(3) if first else 16):
+            query = f"{quiet_joins.with_constants(rule, random)} QUIET{{h, {random.choice(periods)}}}"
+            active[name] = Subscription(name := f"s{first}-{number}", query, "xscl", stream="S")
+        del active[random.choice(list(active))]
+        both.change([*active.values(), *[Subscription("p", PUBLISHER, "xscl")] * (random.random() < 0.15)])
+        times = {n: START + timedelta(seconds=n // 2 - random.randint(0, 3)) for n in range(first, first + 12)}
+        batch = [quiet_joins.document(random, number, time) for number, time in times.items()]
+        if " NOT " in rule:  # Spark reports an unreadable reply once in a batch, and a broker once for each request
+            batch = [replace(one, payload=one.payload.replace("n/a", "7")) for one in batch]
+        conflicts = [
+            replace(one, payload=random.choice(batch).payload) for one in earlier[-3:] if random.random() < 0.2
+        ]
+        total, earlier = total + both.publish(batch + conflicts).total(), batch
+        if random.random() < 0.3:
+            total += both.advance(at(first // 2 + 3.5)).total()
+    return total + both.advance(at(10**4)).total()
+
+
+@pytest.mark.parametrize(
+    "rule",
+    [
+        "S/order[n > -#][id->a]",
+        "S/order[id->a][n->p] FOLLOWED BY{a = b WHERE q > p - #, 9 s} S/order[id->b][n->q]",
+        "S/order[n > -#][id->a] NOT FOLLOWED BY{a = b, 1 s} S/ship[id->b]",
+    ],
+)
+def test_a_stream_stores_a_quiet_period_once_for_all_subscribers(tmp_path, rule):
+    sizes = []
+    for count in (2, 100):
+        queries = [rule.replace("#", str(n + 1)) + " QUIET{a, 1 h}" for n in range(count)]
+        both = Both(tmp_path / str(count), *queries, buckets=1)
+        batches = [[documents("order", [0], start + n, "<n>1</n>")[0] for n in range(10)] for start in (0, 10, 20)]
+        assert sum(both.publish(batch).total() for batch in batches) == count
+        sizes.append(both.cluster.counts["join_state_bytes"])
+    assert sizes[1] <= 1.1 * sizes[0]
+
+
+def test_a_join_that_is_reworded_into_another_quiet_group_keeps_its_own_period(tmp_path):
+    def joins(**equalities):
+        rule = "SELECT <r>{$a, $p}</r> FROM S/order[n > #][id->a][n->p]"
+        rule += " NOT FOLLOWED BY{@, 1 s} S/ship[id->b][n->q] QUIET{a, p, 1 h}"
+        return [
+            Subscription(name, rule.replace("#", name[1]).replace("@", text), "xscl")
+            for name, text in equalities.items()
+        ]
+
+    forward, backward = "a = b AND p = q", "p = q AND a = b"
+    (both := Both(tmp_path, buckets=2)).change(joins(s1=forward, s2=forward, s8=backward))
+    found = both.publish(documents("order", [0], 0, "<n>5</n>") + documents("order", [1], 9, "<n>9</n>"))
+    both.change(joins(s1=forward, s2=backward, s8=forward))
+    found += both.publish(documents("order", [0], 20, "<n>5</n>"))
+    assert Counter(row[1] for row in (found + both.advance(at(99))).elements()) == {"s1": 2, "s2": 2, "s8": 1}
 
 
 def test_a_quiet_period_is_spread_if_its_keys_determine_the_bucket(tmp_path):

@@ -21,6 +21,7 @@ use super::partition::{shard_of, take_shard};
 use super::record::{self, NoteKind};
 use super::segment::{Segment, SegmentWriter};
 use super::shard::{DEADLINE_ROLE, Shard, index_key};
+use super::timelines::timeline_key;
 use super::{Map, Set};
 use crate::engine::Engine;
 use crate::engine::outcome::Outcome;
@@ -271,6 +272,9 @@ impl Shard {
         }
         engine.totals.open_keys().for_each(|(time, set, key)| open(Some(total_key(key)), set, time));
         engine.quiet.waiting().for_each(|burst| open(Some(burst.key as u64), burst.owner.set, burst.start));
+        for (set, time, (group, key_hash, _)) in engine.quiet.log.waiting() {
+            open(Some(timeline_key(self.name_of(group), key_hash)), set, time);
+        }
         first.retain(|(key, _), _| self.is_loaded(*key));
         first
     }

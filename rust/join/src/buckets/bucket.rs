@@ -26,6 +26,7 @@ use crate::engine::firing::{FiringScope, TimerRun, fire_timers};
 use crate::engine::outcome::{LateScope, Outcome, Refusal, Warning};
 use crate::engine::publish::OutputOptions;
 use crate::engine::saved::witnesses::decode_witnesses;
+use crate::operators::quiet::UnstoredResults;
 use crate::plan::streams::stream_sets::StreamSetId;
 use crate::state::State;
 use crate::state::admission::{ArrivedDocument, digests_differ};
@@ -112,7 +113,7 @@ impl Bucket {
         engine.state.deferred.unstored = (!is_table).then(UnstoredPairs::default);
         engine.state.watermarks.clamp_to_present(arrival, engine.state.settings.ahead_us);
         engine.state.watermarks.report_progress(progress);
-        engine.quiet.unstored = (!is_table).then(Vec::new);
+        engine.quiet.unstored = (!is_table).then(UnstoredResults::default);
         // An open deadline would have to hold the watermark of the stream sets that get its results, and the buckets
         // cannot agree on that. So such joins need one time for all stream sets.
         let awaits_deadlines = |set: &StreamSetTime| set.upstream.iter().any(|id| plan.deadline_sets.contains(id));
@@ -279,9 +280,13 @@ impl Bucket {
                     self.shard().alarms.tentative = self.summary.fired.as_ref().map(|fired| (fired.mark, serial));
                 }
             }
-            if let Some(results) = self.engine.quiet.unstored.as_mut().filter(|results| !results.is_empty()) {
+            if let Some(results) =
+                self.engine.quiet.unstored.as_mut().filter(|new| !new.bursts.is_empty() || !new.entries.is_empty())
+            {
                 let batch = self.summary.fired.as_ref().map_or(0, |fired| fired.mark);
-                shard_of(&mut self.engine.state.partition).store_results(results.drain(..), batch);
+                let shard = shard_of(&mut self.engine.state.partition);
+                shard.store_results(results.bursts.drain(..), batch);
+                shard.store_entries(results.entries.drain(..), batch);
             }
         }
         self.shard().cached_keys.clear();

@@ -16,6 +16,7 @@ use crate::plan::pairs::set_trie::SetTrie;
 use crate::plan::parts::{EdgeId, OperandId, Parts, QueryId, SourceId};
 use crate::plan::population::Population;
 use crate::plan::query::QueryKey;
+use crate::plan::quiet::classes::QuietId;
 use crate::plan::subscription::Subscription;
 use sardonyx_query::syntax::xscl::ast::OperatorKind;
 use std::sync::Arc;
@@ -59,6 +60,8 @@ pub(super) struct KeyPlan {
     /// Whether a query has the operator `NEXT`, for which several keys can give the same result.
     pub(super) has_next: bool,
     pub(super) has_quiet: bool,
+    /// The distinct partition keys of the queries in each quiet class.
+    pub(super) class_keys: Map<QuietId, Set<Vec<EdgeId>>>,
     /// For pair queries with a quiet period, the positions of the quiet keys that form the partition key.
     pub(super) quiet_positions: Map<QueryId, Vec<usize>>,
     pub(super) sides: Vec<KeySide>,
@@ -116,6 +119,9 @@ impl KeyPlan {
         for (step, edges) in subscription.steps.iter().zip(keys) {
             let query = &population.queries()[*step].key;
             self.has_quiet |= query.quiet.is_some();
+            if let Some(class) = population.queries()[*step].quiet_class() {
+                self.class_keys.entry(class).or_default().insert(edges.clone());
+            }
             // A partner that is not later counts only if its document does not match the left block too.
             let needs_twins = query.kind == OperatorKind::FollowedBy && query.min_gap <= 0;
             for source in query.left.into_iter().chain([query.right]) {

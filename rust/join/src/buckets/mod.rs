@@ -21,12 +21,14 @@ mod marks;
 mod partition;
 mod plan;
 mod quiet;
+mod quiet_names;
 mod record;
 mod reported_absences;
 mod retention;
 mod route;
 mod segment;
 mod shard;
+mod timelines;
 
 pub use alarms::{FiredUntil, FiringProgress};
 pub use batch::{BatchInput, BatchSummary, Chunk, MarkedOutcome};

@@ -11,14 +11,16 @@ use super::alarms::PartitionKey;
 use super::hot_keys::describe_key;
 use super::keys::{FilteredTuple, key_hash, smallest_common, total_key};
 use super::shard::{DEADLINE_ROLE, FEW_CELLS, Shard, index_key, partner_roles};
+use super::timelines::timeline_key;
 use crate::ids::{TupleId, ValueId};
 use crate::operators::quiet::burst::quiet_key;
 use crate::plan::parts::{EdgeId, QueryId, SourceId};
 use crate::plan::patterns::verbatim::verbatim_texts;
 use crate::plan::population::Population;
+use crate::plan::quiet::classes::QuietId;
+use crate::plan::quiet::members::GroupResult;
 use crate::plan::streams::stream_sets::StreamSetId;
-use crate::plan::subscription::Subscription;
-use crate::state::partition::{FetchKind, Partition};
+use crate::state::partition::{FetchKind, Partition, StoredEntry};
 use crate::state::results::query_result::{QueryResult, notification_id};
 use crate::state::results::reported_absence::ReportedAbsence;
 use crate::state::tuples::tuple::Tuple;
@@ -189,11 +191,31 @@ impl Partition for Shard {
             || self.document_marks.may_be_void(document_id)
     }
 
-    fn is_suppressed(&self, subscription: &Subscription, values: &str, time: i64) -> bool {
-        self.has_certain_suppressor(quiet_key(subscription, values), time)
+    fn has_one_key(&self, class: QuietId) -> bool {
+        self.plan.key_plan(self.is_serial()).class_keys.get(&class).is_none_or(|keys| keys.len() == 1)
     }
 
-    fn stored_results(&mut self, key: u64) -> Vec<Vec<u8>> {
+    fn is_suppressed(&self, result: GroupResult<'_>, cost: &mut u64) -> bool {
+        let subscriptions = self.plan.population_of(self.is_serial()).subscriptions();
+        !self.possibly_notified(result, cost).search(&mut |_| true, &mut |member, _| {
+            !self.has_certain_suppressor(quiet_key(&subscriptions[member], result.values), result.time)
+        })
+    }
+
+    fn timeline_keys(&self, group: QuietId, key_hash: u64) -> SmallVec<[u64; 1]> {
+        self.plan
+            .quiet_names
+            .of_group((group, self.is_serial()))
+            .iter()
+            .map(|name| timeline_key(*name, key_hash))
+            .collect()
+    }
+
+    fn has_stored_results(&self, key: u64) -> bool {
+        self.result_notes(key).next().is_some() || self.has_entries(key)
+    }
+
+    fn stored_results(&mut self, key: u64) -> (Vec<Vec<u8>>, Vec<StoredEntry>) {
         self.load_results(key)
     }
 

@@ -7,9 +7,11 @@
 use super::floors::StreamComponents;
 use super::key_plan::KeyPlan;
 use super::quiet::{SettledResults, stays_in_bucket};
+use super::quiet_names::{NamedMember, QuietNames};
 use super::record::{self, PartNames, short_name};
 use super::retention::Retention;
 use super::segment::{Segment, SegmentWriter};
+use super::timelines::SettledEntries;
 use super::{Map, Set};
 use crate::engine::saved::upgrade::Upgrade;
 use crate::plan::identity::meaning::meaning_with;
@@ -26,6 +28,8 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
 use xxhash_rust::xxh3::xxh3_128;
 
+/// For a plan with `QUIET`. It ends with the names of quiet groups, whose notes earlier releases cannot read.
+const MAGIC_WITH_QUIET: &[u8; 8] = b"SDXPLAN3";
 const MAGIC: &[u8; 8] = b"SDXPLAN2";
 /// The same layout, but the stable names of edges include thresholds.
 const MAGIC_AS_WRITTEN: &[u8; 8] = b"SDXPLAN1";
@@ -137,6 +141,8 @@ struct PlanEntry {
     /// A hash of the id and the meaning, which finds the entry after a rewording. Zero in plans of release 0.3.0 and
     /// earlier.
     meaning: u128,
+    /// See [`NamedMember::names`].
+    quiet_names: Vec<u64>,
 }
 
 type PlanEntries = BTreeMap<[u8; 16], PlanEntry>;
@@ -174,6 +180,7 @@ pub struct PartitionPlan {
     pub moved: Vec<Arc<str>>,
     pub(super) version: u64,
     pub(super) names: PartNames,
+    pub(super) quiet_names: QuietNames,
     pub(super) components: StreamComponents,
     /// The stream sets of the queries that have deadlines.
     pub(super) deadline_sets: Set<StreamSetId>,
@@ -211,7 +218,8 @@ impl PartitionPlan {
         let streams = StreamUse::of(&population);
         let by_meaning: Map<u128, &PlanEntry> = former.values().map(|entry| (entry.meaning, entry)).collect();
         let (mut serial, mut moved, mut placed) = (Vec::new(), Vec::new(), Vec::new());
-        for (_, subscription) in population.subscriptions().iter() {
+        let mut quiet_members = Vec::new();
+        for (number, subscription) in population.subscriptions().iter() {
             let identity = identity(subscription);
             let meaning = meaning_with(&mut names, &population, subscription);
             let meaning = xxh3_128(&[&meaning[..], subscription.id.as_bytes()].concat());
@@ -232,6 +240,15 @@ impl PartitionPlan {
                 moved.push(subscription.id.clone());
             }
             let since = before.map(|entry| entry.since);
+            quiet_members.extend(subscription.quiet_group.map(|group| NamedMember {
+                number,
+                identity,
+                since: since.unwrap_or(next_version),
+                group: (group, reason.is_some()),
+                stream_set: population.queries()[subscription.last_step()].stream_set,
+                has_moved: before.is_some() && inherited.is_none(),
+                names: before.map(|entry| entry.quiet_names.clone()).unwrap_or_default(),
+            }));
             placed.push((inherited, last, subscription, identity, meaning, reason.is_some(), chain, since));
         }
         placed.sort_by_key(|(inherited, last, ..)| (inherited.is_none(), last.edges.len()));
@@ -262,7 +279,11 @@ impl PartitionPlan {
             };
             let since = since.unwrap_or(version);
             key_plan.add(&population, subscription, since, &keys);
-            entries.insert(identity, PlanEntry { since, is_serial, key, meaning });
+            entries.insert(identity, PlanEntry { since, is_serial, key, meaning, quiet_names: Vec::new() });
+        }
+        let quiet_names = QuietNames::assign(&mut quiet_members);
+        for member in quiet_members {
+            entries.entry(member.identity).and_modify(|entry| entry.quiet_names = member.names);
         }
         let queries = population.queries().iter().map(|(_, query)| query);
         let timed_sets = queries.filter(|query| query.key.has_timers()).map(|query| query.stream_set).collect();
@@ -272,6 +293,7 @@ impl PartitionPlan {
             moved,
             version,
             names: PartNames::new(population.parts(), &mut names),
+            quiet_names,
             components: StreamComponents::new(&population),
             deadline_sets: timed_sets,
             population: population.clone(),
@@ -324,16 +346,19 @@ impl PartitionPlan {
     /// `void` mark. Returns `None` if nothing is left.
     pub fn merge(&self, is_serial: bool, retention: &Retention, void: &[u64], segments: &[Segment]) -> Option<Vec<u8>> {
         let (mut builder, mut results) = (SegmentWriter::default(), SettledResults::default());
+        let mut entries = SettledEntries::default();
         for segment in segments {
             for (record, keys) in segment.records(void) {
                 if record::is_live(self, is_serial, retention.cutoff(self, record, &keys), record)
                     && !results.take(retention, record)
+                    && !entries.take(self, retention, record)
                 {
                     builder.add(keys, record);
                 }
             }
         }
         results.flush(&mut builder);
+        entries.flush(self, is_serial, retention, &mut builder);
         builder.finish()
     }
 
@@ -358,7 +383,8 @@ fn identity(subscription: &Subscription) -> [u8; 16] {
 }
 
 fn encode(version: u64, entries: &PlanEntries) -> Vec<u8> {
-    let mut writer = Writer { bytes: MAGIC.to_vec() };
+    let has_quiet = entries.values().any(|entry| !entry.quiet_names.is_empty());
+    let mut writer = Writer { bytes: if has_quiet { MAGIC_WITH_QUIET } else { MAGIC }.to_vec() };
     writer.write_u64(version);
     writer.length(entries.len());
     for (identity, entry) in entries {
@@ -369,23 +395,37 @@ fn encode(version: u64, entries: &PlanEntries) -> Vec<u8> {
         entry.key.iter().for_each(|name| writer.write_u64(*name));
     }
     entries.values().for_each(|entry| writer.bytes.extend(entry.meaning.to_le_bytes()));
+    for entry in entries.values().filter(|_| has_quiet) {
+        writer.length(entry.quiet_names.len());
+        entry.quiet_names.iter().for_each(|name| writer.write_u64(*name));
+    }
     writer.bytes
 }
 
 fn decode(bytes: &[u8]) -> Read<(u64, PlanEntries)> {
     const FOREIGN: Malformed = Malformed("the saved join plan is damaged, or from a newer release of Sardonyx");
-    let mut reader =
-        Reader::new(bytes.strip_prefix(MAGIC).or_else(|| bytes.strip_prefix(MAGIC_AS_WRITTEN)).ok_or(FOREIGN)?);
+    let mut reader = Reader::new(
+        [MAGIC_WITH_QUIET, MAGIC, MAGIC_AS_WRITTEN]
+            .iter()
+            .find_map(|magic| bytes.strip_prefix(*magic))
+            .ok_or(FOREIGN)?,
+    );
     let version = reader.read_u64()?;
     let mut entries = reader.list(|reader| {
         let identity: [u8; 16] = reader.take(16)?.try_into().map_err(|_| FOREIGN)?;
         let (since, is_serial) = (reader.read_u64()?, reader.take(1)?[0] != 0);
-        Ok((identity, PlanEntry { since, is_serial, key: reader.list(Reader::read_u64)?, meaning: 0 }))
+        Ok((
+            identity,
+            PlanEntry { since, is_serial, key: reader.list(Reader::read_u64)?, meaning: 0, quiet_names: Vec::new() },
+        ))
     })?;
     if !reader.is_empty() {
         for (_, entry) in &mut entries {
             entry.meaning = u128::from_le_bytes(reader.take(16)?.try_into().map_err(|_| FOREIGN)?);
         }
+    }
+    for (_, entry) in entries.iter_mut().filter(|_| bytes.starts_with(MAGIC_WITH_QUIET)) {
+        entry.quiet_names = reader.list(Reader::read_u64)?;
     }
     Ok((version, entries.into_iter().collect()))
 }

@@ -1,4 +1,4 @@
-//! Stores quiet periods (`operators/quiet/`) in the segments of a bucket.
+//! Stores the bursts of quiet periods (`operators/quiet/`) in the segments of a bucket. `timelines.rs` stores the log.
 //!
 //! All results of one quiet key must meet in one bucket, so the quiet keys must determine the partition key. A segment
 //! has a *note* (a record that is not a tuple) for each result. It carries the marks of the result's documents, because
@@ -21,13 +21,14 @@ use crate::operators::quiet::burst::{Burst, NewQuietResult, QuietKey};
 use crate::plan::parts::{EdgeId, Reading};
 use crate::plan::population::Population;
 use crate::plan::query::QueryKey;
-use crate::state::partition::Partition;
+use crate::state::partition::{Partition, StoredEntry};
 use sardonyx_index::bytes::Reader;
 use sardonyx_query::syntax::xscl::ast::Normal;
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 /// The role under which a segment lists the results of a key.
-const RESULT_ROLE: usize = 5;
+pub(super) const RESULT_ROLE: usize = 5;
 
 /// For each of `edges` that is not constant, returns the position of the quiet key with the same value. Returns `None`
 /// if an edge has no such key.
@@ -134,13 +135,13 @@ impl SettledResults {
 pub(super) struct StoredResults {
     loaded: Set<u64>,
     /// The new notes, each with its key and its marks.
-    new_notes: Vec<(u64, Marks, Vec<u8>)>,
+    pub(super) new_notes: Vec<(u64, Marks, Vec<u8>)>,
     /// The [`Burst::until`] of the certain results of the loaded keys, by key and start.
     certain: BTreeMap<(QuietKey, i64), i64>,
 }
 
 impl Shard {
-    fn result_notes(&self, key: u64) -> impl Iterator<Item = &[u8]> {
+    pub(super) fn result_notes(&self, key: u64) -> impl Iterator<Item = &[u8]> {
         self.notes(NoteKind::QuietResult, index_key(Some(key), RESULT_ROLE))
     }
 
@@ -155,33 +156,38 @@ impl Shard {
     }
 
     /// The results that earlier batches have stored for a key, unless they are loaded.
-    pub(super) fn load_results(&mut self, key: u64) -> Vec<Vec<u8>> {
+    pub(super) fn load_results(&mut self, key: u64) -> (Vec<Vec<u8>>, Vec<StoredEntry>) {
         self.alarms.mark_loaded([Some(key)]);
         if !self.results.loaded.insert(key) {
-            return Vec::new();
+            return Default::default();
         }
         let bursts = self.result_notes(key).map(read_burst);
         let certain: Vec<_> = bursts.map(|burst| ((burst.key, burst.start), burst.until())).collect();
         self.results.certain.extend(certain);
-        self.result_notes(key).map(|note| record::content(note).to_vec()).collect()
+        (self.result_notes(key).map(|note| record::content(note).to_vec()).collect(), self.stored_entries(key))
     }
 
     /// Returns those of `keys` that have stored results.
     pub(super) fn quiet_keys(&self, keys: &[PartitionKey]) -> Vec<u64> {
-        let has_results = |key: &u64| self.result_notes(*key).next().is_some();
         keys.iter()
             .copied()
             .flatten()
-            .filter(|key| self.plan.key_plan(self.is_serial()).has_quiet && has_results(key))
+            .filter(|key| self.plan.key_plan(self.is_serial()).has_quiet && self.has_stored_results(*key))
             .collect()
+    }
+
+    /// Returns the marks of a new result with these documents, and whether it is certain.
+    pub(super) fn marks_of_result(&self, documents: &[Arc<str>]) -> (Marks, bool) {
+        let mut marks = self.document_marks.marks(documents.iter().map(|id| &**id));
+        marks.extend(self.alarms.tentative.map(|(mark, _)| mark));
+        (marks, !documents.is_empty() && !documents.iter().any(|id| self.may_withdraw(id)))
     }
 
     /// Queues the notes of each new result. They end with `batch`, the tentative mark that identifies this batch.
     pub(super) fn store_results(&mut self, results: impl Iterator<Item = NewQuietResult>, batch: u64) {
         for (result, documents) in results {
-            let mut marks = self.document_marks.marks(documents.iter().map(|id| &**id));
-            marks.extend(self.alarms.tentative.map(|(mark, _)| mark));
-            if !documents.is_empty() && !documents.iter().any(|id| self.may_withdraw(id)) {
+            let (marks, is_certain) = self.marks_of_result(&documents);
+            if is_certain {
                 self.results.certain.entry((result.key, result.start)).or_insert(result.until());
             }
             let held = (!self.has_certain_suppressor(result.key, result.start)).then_some((true, result.start));

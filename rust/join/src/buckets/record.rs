@@ -44,9 +44,11 @@ pub(super) enum NoteKind {
     Absence = 6,
     /// A subscription with a quiet period has had a result.
     QuietResult = 7,
+    /// A quiet group has had a result.
+    QuietEntry = 8,
 }
 
-const KINDS: [NoteKind; 8] = [
+const KINDS: [NoteKind; 9] = [
     NoteKind::Seen,
     NoteKind::Alarm,
     NoteKind::Emitted,
@@ -55,6 +57,7 @@ const KINDS: [NoteKind; 8] = [
     NoteKind::Floor,
     NoteKind::Absence,
     NoteKind::QuietResult,
+    NoteKind::QuietEntry,
 ];
 /// A reserved operand name, whose cell holds [`Tuple::since`].
 const SINCE: u64 = 0;

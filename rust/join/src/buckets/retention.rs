@@ -8,6 +8,7 @@ use super::alarms::{FiringProgress, loaded_key, read_alarm};
 use super::plan::PartitionPlan;
 use super::quiet::result_needed_from;
 use super::record::{self, NoteKind};
+use super::timelines::entry_needed_from;
 use crate::plan::streams::flows::last_stream;
 use crate::plan::streams::stream_sets::{StreamSetId, stream_id};
 use crate::time::watermarks::Watermarks;
@@ -113,6 +114,7 @@ impl Retention {
                 set.map_or(self.lowest, |set| self.set_cutoff(set))
             }
             Some(NoteKind::QuietResult) => result_needed_from(plan, self, record),
+            Some(NoteKind::QuietEntry) => entry_needed_from(plan, self, record),
             Some(NoteKind::PossibleLoss) => self.lowest,
         }
     }

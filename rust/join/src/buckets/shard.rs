@@ -17,6 +17,7 @@ use super::record::{self, NoteKind};
 use super::reported_absences::StoredAbsences;
 use super::retention::Retention;
 use super::segment::{Segment, SegmentWriter};
+use super::timelines::{CertainTimelines, copy_entry_to_serial, names_of_moved};
 use super::{Map, Set, bucket_of};
 use crate::engine::saved::upgrade::{TupleMerger, upgrade_tuple};
 use crate::ids::TupleId;
@@ -74,6 +75,7 @@ pub fn copy_to_serial(
     let serial = Shard::new(plan.clone(), &settings, 1, 1, Some(Vec::new()));
     let has_deadlines = plan.key_plan(true).has_quiet
         || sources.iter().any(|source| plan.key_plan(true).deadline_windows.contains_key(source));
+    let quiet_names = names_of_moved(plan, moved);
     let moved: Set<&str> = moved.iter().map(String::as_str).collect();
     let (mut builder, mut state) = (SegmentWriter::default(), State::new(settings));
     for (record, keys) in segment.records(void) {
@@ -81,6 +83,8 @@ pub fn copy_to_serial(
         if let Some(kind) = record::kind(record) {
             if kind == NoteKind::QuietResult && record::expiry(record) >= watermark {
                 copy_result_to_serial(record, &keys, &moved, watermark, &mut builder);
+            } else if kind == NoteKind::QuietEntry && record::expiry(record) >= watermark {
+                copy_entry_to_serial(record, &keys, &quiet_names, watermark, &mut builder);
             } else if has_deadlines
                 && matches!(kind, NoteKind::Emitted | NoteKind::PossibleLoss | NoteKind::Absence)
                 && record::expiry(record) >= watermark
@@ -138,6 +142,7 @@ pub(super) struct Shard {
     pub(super) alarms: Alarms,
     pub(super) floors: Floors,
     pub(super) results: StoredResults,
+    pub(super) certain_timelines: CertainTimelines,
     pub(super) deferred: StoredDeferred,
     pub(super) absences: StoredAbsences,
     /// Index keys whose records are loaded.
@@ -188,6 +193,7 @@ impl Shard {
             alarms: Alarms::default(),
             floors: Floors::default(),
             results: StoredResults::default(),
+            certain_timelines: CertainTimelines::default(),
             fetched,
             loaded,
             loaded_hashes: Map::default(),

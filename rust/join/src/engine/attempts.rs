@@ -18,7 +18,7 @@ use crate::operators::absences::late_documents::LateUse;
 use crate::operators::pairs::JoinOutput;
 use crate::operators::partial_match::PartialMatch;
 use crate::operators::quiet::burst::NewQuietResult;
-use crate::operators::quiet::log::LoggedResult;
+use crate::operators::quiet::log::UnstoredEntry;
 use crate::operators::timer_output::TimerOutput;
 use crate::operators::totals::rows::DocumentRows;
 use crate::plan::budget::{Budget, BudgetLimits};
@@ -243,9 +243,7 @@ fn run_attempts(
             rows.into_iter()
                 .for_each(|rows| outcome.failures.extend(engine.total_operator().add_rows(population, rows, number)));
             quiet_results.into_iter().for_each(|result| engine.add_quiet_result(population, result));
-            for result in logged_results {
-                engine.quiet.add_to_log(population, result, &mut engine.state.timers);
-            }
+            logged_results.into_iter().for_each(|result| engine.add_logged_result(population, result));
             budget.swap_buffers(&mut engine.charge_buffers);
             return Ok(outcome);
         }
@@ -272,7 +270,7 @@ pub(super) struct Attempt<'h> {
     rows: Vec<DocumentRows>,
     /// The results to add to quiet periods on commit.
     pub(super) quiet_results: Vec<NewQuietResult>,
-    pub(super) logged_results: Vec<LoggedResult>,
+    pub(super) logged_results: Vec<UnstoredEntry>,
     may_defer: bool,
     /// The serials of the deferred tuples whose pairs the documents need. If there are any, the attempt is undone.
     unpaired: BTreeSet<u64>,

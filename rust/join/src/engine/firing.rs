@@ -105,6 +105,7 @@ fn release_quiet_results(
     outcome: &mut Outcome,
 ) {
     let is_unread = engine.state.watermarks.is_unread(due.set, due.timer.due);
+    engine.load_before_release(population, due.set, due.timer.due);
     for (mut notification, keys) in engine.quiet.release(population, due.set, due.timer.due, &mut engine.state.timers) {
         if is_unread {
             notification.uncertainty = Some(Uncertainty::UnreadInput);
@@ -248,18 +249,13 @@ impl Engine {
                 let fired = self.absence_operator().fire_watch(population, watch, until.time());
                 for (result, key) in fired.results.iter().zip(&fired.absent_keys) {
                     let Some(absence) = ReportedAbsence::new(result, key) else { continue };
-                    match &mut self.state.partition {
-                        Some(partition) => partition.store_absence(population, &absence, result),
-                        None if result.for_group.is_some() => {
-                            for query in self.notified_queries(population, result) {
-                                self.absences.reported.insert(
-                                    population,
-                                    &self.state,
-                                    ReportedAbsence { query, ..absence.clone() },
-                                );
-                            }
+                    let shared = self.notified_queries(population, result);
+                    for query in shared.into_iter().chain(result.for_group.is_none().then_some(result.query)) {
+                        let absence = ReportedAbsence { query, ..absence.clone() };
+                        match &mut self.state.partition {
+                            Some(partition) => partition.store_absence(population, &absence, result),
+                            None => self.absences.reported.insert(population, &self.state, absence),
                         }
-                        None => self.absences.reported.insert(population, &self.state, absence),
                     }
                 }
                 fired

@@ -17,6 +17,7 @@ mod quiet;
 mod render;
 pub mod saved;
 pub mod session;
+mod stored_quiet;
 
 use crate::extract::witnesses::{Binding, Witness};
 use crate::operators::absences::{AbsenceOperator, AbsenceState};

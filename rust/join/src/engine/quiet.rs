@@ -1,12 +1,9 @@
-//! Hands results to the quiet periods (`operators/quiet/`). In a streaming bucket, the earlier results of the same key
-//! are first loaded from the segments, and the new result is queued for storing.
+//! Turns the results of an attempt into entries for the timelines of their quiet groups (`operators/quiet/`).
 
 use super::Engine;
 use super::attempts::Attempt;
 use super::notify::{NOTIFICATION_BYTES, NOTIFICATION_COST};
 use crate::collections::point_sets::PointSet;
-use crate::operators::quiet::GroupResult;
-use crate::operators::quiet::burst::{Burst, NewQuietResult, RELEASED};
 use crate::operators::quiet::timeline::{HeldResult, TimelineEntry};
 use crate::plan::budget::Payer;
 use crate::plan::parts::QueryId;
@@ -14,13 +11,12 @@ use crate::plan::population::Population;
 use crate::plan::query::SubscriptionId;
 use crate::plan::quiet::classes::QuietId;
 use crate::plan::quiet::groups::QuietGroup;
-use crate::plan::quiet::members::Audience;
+use crate::plan::quiet::members::{Audience, GroupResult};
 use crate::plan::quiet::merging::{QueryMembers, merge_audiences};
 use crate::state::results::notification::Notification;
 use crate::state::results::query_result::{QueryResult, write_id_suffix};
 use foldhash::fast::FixedState;
 use hashbrown::HashMap;
-use sardonyx_index::bytes::Reader;
 use smallvec::SmallVec;
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
@@ -97,8 +93,7 @@ impl Attempt<'_> {
             let (query, state) = (&population.queries()[result.query], &self.engine.state);
             // Such a query has results of its own only for the groups that the budget excludes.
             let is_matched_by_group = query.key.is_matched_by_group(population.parts());
-            let is_shared = is_matched_by_group || (result.only_for.is_none() && state.streaming_partition().is_none());
-            let Some(keys) = keys_of(result).filter(|_| is_shared) else {
+            let Some(keys) = keys_of(result).filter(|_| result.only_for.is_none()) else {
                 logging.individual.push(result.clone());
                 continue;
             };
@@ -175,8 +170,8 @@ impl Attempt<'_> {
         }));
     }
 
-    /// Queues a result for the timeline of its group and key. Returns false if the members must handle it one by one: in a
-    /// streaming bucket, if the budget excludes the group, if bursts are cheaper, or if the constructor fails.
+    /// Queues a result for the timeline of its group and key. Returns false if the members must handle it one by one:
+    /// if the budget excludes the group, if bursts are cheaper, or if the constructor fails.
     fn log_result(
         &mut self,
         (id, group): (QuietId, &QuietGroup),
@@ -185,11 +180,12 @@ impl Attempt<'_> {
         logging: &mut Logging,
     ) -> bool {
         let (population, payer, time) = (self.population, Payer::QuietGroup(id), result.time());
-        if self.engine.state.streaming_partition().is_some() || self.budget.is_excluded(&payer) {
+        if self.budget.is_excluded(&payer) {
             return false;
         }
         let keys = population.queries()[result.query].key.quiet.as_deref().unwrap_or_default();
         let values = Arc::<str>::from(result.quiet_values(keys));
+        self.engine.load_timeline(population, id, &values);
         let for_group = GroupResult { group: id, members: group.tree(population), values: &values, time, audience };
         if audience.points != PointSet::constant(true) {
             let queued = logging.queued.entry((id, values.clone())).or_default();
@@ -210,43 +206,44 @@ impl Attempt<'_> {
                 self.budget.output.charge(payer.clone(), NOTIFICATION_BYTES as u64 * notified);
             }
         }
+        let bucket = self.engine.state.streaming_partition();
+        let may_notify = notified > 0 || bucket.is_some_and(|bucket| !bucket.is_suppressed(for_group, &mut cost));
+        let documents = bucket.iter().flat_map(|_| &result.documents).map(|document| document.id.clone()).collect();
         if !self.budget.cost.charge(payer.clone(), ENTRY_COST + cost) {
             return true;
         }
         let (member, has_results) =
             (&population.subscriptions()[group.tree(population).any_item()], self.engine.state.settings.results);
         let (mut xml, mut held) = (None, Vec::new());
-        if group.may_fail(has_results) || (notified > 0 && (has_results || member.publish.is_some())) {
+        if group.may_fail(has_results) || (may_notify && (has_results || member.publish.is_some())) {
             match self.renderer.render(member, result, self.budget, &payer) {
                 Ok(Some(text)) => xml = Some(text.into()),
                 Ok(None) => return true,
                 Err(_) => return false,
             }
         }
-        if notified > 0 {
+        if may_notify {
             held = vec![HeldResult {
                 notification: Notification::of(population, member, result, [0; 16], xml),
                 id_suffix: id_suffix_of(result),
             }];
         }
-        self.logged_results.push((
-            id,
-            values,
-            TimelineEntry { time, audience: audience.clone(), is_released: false, held },
-        ));
+        let entry = TimelineEntry { time, audience: audience.clone(), is_released: false, held };
+        self.logged_results.push(((id, values, entry), documents));
         true
     }
 }
 
 impl Engine {
     /// Returns the queries of those members of a result's audience for which the log does not suppress it.
-    pub(super) fn notified_queries(&self, population: &Population, result: &QueryResult) -> BTreeSet<QueryId> {
+    pub(super) fn notified_queries(&mut self, population: &Population, result: &QueryResult) -> BTreeSet<QueryId> {
         let mut queries = BTreeSet::new();
         if let Some((id, audience)) = result.for_group.as_deref()
             && let Some(group) = population.quiet_groups.get(*id)
         {
             let values =
                 &result.quiet_values(population.queries()[result.query].key.quiet.as_deref().unwrap_or_default());
+            self.load_timeline(population, *id, values);
             let result =
                 GroupResult { group: *id, members: group.tree(population), values, time: result.time(), audience };
             self.quiet
@@ -254,36 +251,5 @@ impl Engine {
                 .for_each(|member| _ = queries.insert(population.subscriptions()[member].last_step()));
         }
         queries
-    }
-
-    /// Adds the result of a successful attempt to its quiet period.
-    pub(super) fn add_quiet_result(&mut self, population: &Population, (result, documents): NewQuietResult) {
-        self.quiet.sync_with(population, &mut self.state.timers);
-        self.load_quiet_results(population, result.key as u64);
-        // With an endless period, a bucket need not store further results once the first is behind the watermark.
-        let is_needless =
-            result.owner.period == i64::MAX
-                && self.quiet.latest(result.key, result.start).zip(self.state.partition.as_ref()).is_some_and(
-                    |(first, partition)| partition.shortest_open_window(result.owner.set, first.start) > 0,
-                );
-        if let Some(unstored) = self.quiet.unstored.as_mut().filter(|_| !is_needless) {
-            unstored.push((result.clone(), documents));
-        }
-        self.quiet.merge(result, &mut self.state.timers);
-    }
-
-    /// In a bucket, loads the results that earlier batches have stored under `key`, the low 64 bits of a `QuietKey`.
-    /// Results that have fired already only suppress others.
-    pub(crate) fn load_quiet_results(&mut self, population: &Population, key: u64) {
-        let Some(partition) = &mut self.state.partition else { return };
-        for bytes in partition.stored_results(key) {
-            let mut burst = Burst::read(&mut Reader::new(&bytes)).expect("a record of a verified segment");
-            if partition.has_fired(&burst.id, burst.owner.set, burst.start) {
-                (burst.id, burst.held) = (RELEASED, None);
-            }
-            if burst.owner.is_registered_in(population) {
-                self.quiet.merge(burst, &mut self.state.timers);
-            }
-        }
     }
 }

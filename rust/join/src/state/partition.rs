@@ -13,10 +13,12 @@ use super::{State, StateFull};
 use crate::ids::{TupleId, ValueId};
 use crate::plan::parts::{EdgeId, QueryId, SourceId};
 use crate::plan::population::Population;
-use crate::plan::query::QueryKey;
-use crate::plan::quiet::classes::QuietClass;
+use crate::plan::query::SubscriptionId;
+use crate::plan::quiet::classes::{QuietClass, QuietId};
+use crate::plan::quiet::members::GroupResult;
 use crate::plan::streams::stream_sets::StreamSetId;
-use crate::plan::subscription::Subscription;
+use smallvec::SmallVec;
+use std::sync::Arc;
 
 /// In a bucket, new tuples have serials above this, and loaded tuples below it, so [`State::undo`] keeps the loaded
 /// tuples.
@@ -41,11 +43,9 @@ impl State {
         self.partition.as_deref().filter(|partition| !partition.is_table())
     }
 
-    /// Whether operators find the results of a quiet class by group. `query` is any of its queries. With several
-    /// equalities, a bucket may have a different partition key for each query.
-    pub(crate) fn shares_quiet_class(&self, class: &QuietClass, query: &QueryKey) -> bool {
-        class.is_worth_sharing()
-            && self.partition.as_ref().is_none_or(|bucket| bucket.is_table() && query.edges.len() == 1)
+    /// Whether operators find the results of a quiet class by group.
+    pub(crate) fn shares_quiet_class(&self, class: &QuietClass) -> bool {
+        class.is_worth_sharing() && self.partition.as_ref().is_none_or(|bucket| bucket.has_one_key(class.id))
     }
 }
 
@@ -125,15 +125,39 @@ pub(crate) trait Partition: std::any::Any + std::fmt::Debug + Send + Sync {
     /// Whether results with this document may be withdrawn after the batch. The id must be the state's own copy.
     fn may_withdraw(&self, document_id: &str) -> bool;
 
-    /// Whether a result that cannot be withdrawn suppresses all results of a subscription with this quiet key and time.
-    fn is_suppressed(&self, subscription: &Subscription, values: &str, time: i64) -> bool;
+    /// Whether all queries of a quiet class have the same partition key.
+    fn has_one_key(&self, class: QuietId) -> bool;
 
-    /// Returns the encoded results that earlier batches have stored for a quiet key, on the first call for that key.
-    fn stored_results(&mut self, key: u64) -> Vec<Vec<u8>>;
+    /// Whether results that cannot be withdrawn suppress a result for its whole audience. Adds the work to `cost`.
+    fn is_suppressed(&self, result: GroupResult<'_>, cost: &mut u64) -> bool;
+
+    /// The keys under which the members of a group may have stored entries for the quiet key with this hash.
+    fn timeline_keys(&self, group: QuietId, key_hash: u64) -> SmallVec<[u64; 1]>;
+
+    fn has_stored_results(&self, key: u64) -> bool;
+
+    /// Returns the encoded bursts and the entries that earlier batches have stored for a key, on the first call for it.
+    fn stored_results(&mut self, key: u64) -> (Vec<Vec<u8>>, Vec<StoredEntry>);
 
     /// Whether earlier batches have fired everything that is due at `due`, or at least the notification with this id.
     fn has_fired(&self, id: &[u8; 16], set: StreamSetId, due: i64) -> bool;
 
     /// Whether a loaded tuple is known to wait for nothing under any of its keys (`buckets/floors.rs`).
     fn is_below_floors(&self, tuple: &Tuple, values: &Values) -> bool;
+}
+
+/// The subscriptions that a stored timeline is for (`buckets/quiet_names.rs`).
+#[derive(Clone, Debug)]
+pub(crate) enum TimelineReaders {
+    Group(QuietId),
+    FormerMembers(Arc<[SubscriptionId]>),
+}
+
+/// An entry of a quiet group's timeline, from an earlier batch.
+#[derive(Debug)]
+pub(crate) struct StoredEntry {
+    pub(crate) readers: TimelineReaders,
+    /// The keys of the quiet period, as one verbatim value.
+    pub(crate) values: Arc<str>,
+    pub(crate) encoded: Vec<u8>,
 }

@@ -48,6 +48,7 @@ class BatchLog:
         self._settings = dict(settings)
         self._allow_state_loss = allow_state_loss
         self._serial: set[str] = set()
+        self._has_planned = False
 
     def record(
         self, batch_id: int, offsets: bytes | None, generation: Generation, buckets: int, timing: Timing = UNTIMED
@@ -67,6 +68,11 @@ class BatchLog:
             plan, moved = self._next_plan(plan, generation, batch_id)
             if moved:
                 due["moved"] = sorted({*due.get("moved", ()), *moved})
+        elif plan and not self._has_planned:
+            # A plan of release 0.4.0 lacks the names under which buckets store quiet periods.
+            index = _core.Index.load(generation.path, verify=False)
+            plan = self._store(_core.JoinPlan(index, self.plan(plan), may_change=True), plan)
+        self._has_planned = True
         record = {"plan": plan, "buckets": before.get("buckets", buckets), "settings": self._settings, **identity}
         record |= {"arrival_us": time.time_ns() // 1000, "due": due, **timing.logged()}
         self._folder.write_json(f"batch-{batch_id}.json", record)
@@ -100,9 +106,13 @@ class BatchLog:
         if new := [(name, reason) for name, reason in plan.serial if name not in self._serial]:
             _LOG.warning("joins that run in one task: %s; the first, %r, because %s", len(new), *new[0])
         self._serial = {name for name, _ in plan.serial}
+        return self._store(plan, former), plan.moved
+
+    def _store(self, plan: _core.JoinPlan, former: str | None) -> str:
+        """Write a plan unless it equals the former one, and return its name."""
         if (name := _plan_name(plan.saved)) != former:
             self._folder.write(name, plan.saved)
-        return name, plan.moved
+        return name
 
     def _index_of(self, batch_id: int) -> _core.Index | None:
         """The index of an earlier batch; None, with a warning, if that index is lost."""

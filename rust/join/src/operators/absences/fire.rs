@@ -318,7 +318,7 @@ impl AbsenceOperator<'_> {
         let Some(class) = query.quiet_class().map(|id| population.quiet_groups.class(id)) else { return Some(false) };
         let (right, key) =
             (row_match.map(|row_match| watch.partners[row_match.partner].tuple), case.shape.left.key(row));
-        if !self.state.shares_quiet_class(class, &query.key)
+        if !self.state.shares_quiet_class(class)
             || query.key.reports_silences()
             || self.may_lack_partner(population, case, watch, &query.key, (key, right))
         {

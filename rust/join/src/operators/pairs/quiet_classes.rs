@@ -83,7 +83,7 @@ impl PairOperator<'_> {
     pub(super) fn pair_for_class<'p>(&self, run: &mut JoinRun<'p>, pair: ClassPair<'p, '_>) -> bool {
         let (population, ClassPair { class, query, .. }) = (run.population, pair);
         let (left, right, payer) = (pair.side(true), pair.side(false), Payer::QuietGroup(class.id));
-        if !self.state.shares_quiet_class(class, &query.key) || run.budget.is_excluded(&payer) {
+        if !self.state.shares_quiet_class(class) || run.budget.is_excluded(&payer) {
             return false;
         }
         if query.key.min_gap != STRICTLY_LATER {
@@ -156,7 +156,7 @@ impl PairOperator<'_> {
                 for_group: Some(Arc::new(for_group)),
                 ..self.state.query_result(query, sides, nodes.clone())
             };
-            if let Some(quiet_key) = &quiet_key {
+            if let Some(quiet_key) = quiet_key.as_ref().filter(|_| !self.may_withdraw(pair.partner)) {
                 self.saturate_audience(run, pair.class, quiet_key, &result);
             }
             run.output.results.push(result);

@@ -9,13 +9,12 @@
 use super::quiet_classes::passing_blocks;
 use super::{JoinRun, PairOperator};
 use crate::ids::ValueId;
-use crate::operators::quiet::GroupResult;
 use crate::plan::budget::{Payer, ResourceBudget};
 use crate::plan::parts::{OperandId, QueryId, Reading};
 use crate::plan::population::Population;
 use crate::plan::query::{QueryKey, QuietOperand};
 use crate::plan::quiet::classes::{QuietClass, QuietId, axes};
-use crate::plan::quiet::members::{Audience, MemberSubset};
+use crate::plan::quiet::members::{Audience, GroupResult, MemberSubset};
 use crate::plan::quiet::merging::{QueryMembers, enclosing_audience};
 use crate::state::hot_keys::summaries::TupleSummary;
 use crate::state::hot_keys::summary_pairs::SummaryPair;
@@ -207,6 +206,12 @@ fn is_determined(population: &Population, query: &QueryKey, key: &QuietOperand, 
 }
 
 impl PairOperator<'_> {
+    /// Whether a streaming bucket may withdraw the pairs with this partner, which then cannot stand for other pairs.
+    pub(super) fn may_withdraw(&self, partner: &Tuple) -> bool {
+        let mut documents = partner.roots.iter().map(|root| &self.state.documents[root.document]);
+        self.state.streaming_partition().is_some_and(|bucket| documents.any(|entry| bucket.may_withdraw(&entry.id)))
+    }
+
     /// Saturates the query of a new result for its quiet key, if possible.
     pub(super) fn saturate(
         &self,
@@ -216,13 +221,8 @@ impl PairOperator<'_> {
         is_left: bool,
     ) {
         let (population, query) = (run.population, &run.population.queries()[result.query].key);
-        let mut documents = partner.roots.iter().map(|root| &self.state.documents[root.document]);
-        if result.time() != tuple.time
+        if self.may_withdraw(partner)
             || run.saturation.queries.get(&result.query).is_some_and(|known| known.records.len() == MAX_KEYS)
-            || self
-                .state
-                .streaming_partition()
-                .is_some_and(|bucket| documents.any(|entry| bucket.may_withdraw(&entry.id)))
         {
             return;
         }
@@ -277,16 +277,11 @@ impl PairOperator<'_> {
         }
         let query = &population.queries()[result.query];
         let values = &result.quiet_values(query.key.quiet.as_deref().unwrap_or_default());
-        if let Some(bucket) = self.state.streaming_partition() {
-            let members = query.subscriptions.iter().map(|number| &population.subscriptions()[*number]);
-            return members
-                .filter(|member| {
-                    member.quiet_group == Some(id) && (result.since..=result.version).contains(&member.since)
-                })
-                .all(|member| bucket.is_suppressed(member, values, time));
-        }
         let result = GroupResult { group: id, members: group.tree(population), values, time, audience };
-        let is_suppressed = self.quiet.is_suppressed(population, result, &mut cost);
+        let is_suppressed = match self.state.streaming_partition() {
+            Some(bucket) => bucket.is_suppressed(result, &mut cost),
+            None => self.quiet.is_suppressed(population, result, &mut cost),
+        };
         run.budget.cost.charge(Payer::QuietGroup(id), cost);
         is_suppressed
     }

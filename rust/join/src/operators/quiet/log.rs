@@ -3,7 +3,7 @@
 //! A result that is suppressed for all members leaves only its time. Any other is held once for the whole group, and
 //! becomes the notifications of its members when time has passed it.
 
-use super::burst::Burst;
+use super::burst::{Burst, quiet_key};
 use super::timeline::{HeldResult, Timeline, TimelineEntry};
 use crate::plan::population::Population;
 use crate::plan::query::SubscriptionId;
@@ -14,21 +14,27 @@ use crate::plan::subscription::Subscription;
 use crate::state::results::notification::Notification;
 use crate::state::uncertainty::missed::key_digests;
 use crate::time::StreamSetQueues;
+use smallvec::SmallVec;
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
 /// A group, a hash of the digests of a key, and a hash of its values. A burst knows only the digests.
-pub(super) type TimelineKey = (QuietId, u64, u64);
+pub(crate) type TimelineKey = (QuietId, u64, u64);
 
-fn hash_of(digests: impl Iterator<Item = u64>) -> u64 {
-    digests.fold(0, |hash, digest| xxh3_64_with_seed(&digest.to_le_bytes(), hash))
+/// Hashes a verbatim key. The segments of buckets depend on this hash.
+pub(crate) fn key_hash_of(values: &str) -> u64 {
+    hash_of_digests(&key_digests(values))
+}
+
+pub(crate) fn hash_of_digests(digests: &[u64]) -> u64 {
+    digests.iter().fold(0, |hash, digest| xxh3_64_with_seed(&digest.to_le_bytes(), hash))
 }
 
 /// `values` has the keys of the quiet period, as one verbatim value.
 fn timeline_key(group: QuietId, values: &str) -> TimelineKey {
-    (group, hash_of(key_digests(values).into_iter()), xxh3_64(values.as_bytes()))
+    (group, key_hash_of(values), xxh3_64(values.as_bytes()))
 }
 
 pub(super) fn keys_of(group: QuietId) -> RangeInclusive<TimelineKey> {
@@ -37,6 +43,9 @@ pub(super) fn keys_of(group: QuietId) -> RangeInclusive<TimelineKey> {
 
 /// A result of a successful attempt, with its group and its verbatim key.
 pub(crate) type LoggedResult = (QuietId, Arc<str>, TimelineEntry);
+
+/// A new result, with the ids of its documents.
+pub(crate) type UnstoredEntry = (LoggedResult, SmallVec<[Arc<str>; 2]>);
 
 /// The properties of a quiet group that decide how long its timelines are needed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -125,7 +134,42 @@ impl QuietLog {
         }
     }
 
-    pub(super) fn held_at(&self, set: StreamSetId, time: i64) -> impl Iterator<Item = TimelineKey> {
+    /// The stream set, the time and the timeline of all held results.
+    pub(crate) fn waiting(&self) -> impl Iterator<Item = (StreamSetId, i64, TimelineKey)> {
+        self.held.iter().flat_map(|(set, queue)| queue.iter().map(move |(time, key)| (set, *time, *key)))
+    }
+
+    /// The entries that hold results at `time`, each with its group and timeline.
+    fn holding_at(&self, set: StreamSetId, time: i64) -> impl Iterator<Item = (QuietId, &Timeline, &TimelineEntry)> {
+        self.held_at(set, time).flat_map(move |key| {
+            let timeline = &self.timelines[&key];
+            let holding = timeline.entries[timeline.positions_at(time)].iter().filter(|entry| !entry.held.is_empty());
+            holding.map(move |entry| (key.0, timeline, entry))
+        })
+    }
+
+    /// The entries that hold results at `time`, as they will be after their release.
+    pub(super) fn as_released(&self, set: StreamSetId, time: i64) -> impl Iterator<Item = LoggedResult> {
+        self.holding_at(set, time).map(move |(group, timeline, entry)| {
+            let released =
+                TimelineEntry { time, audience: entry.audience.clone(), is_released: true, held: Vec::new() };
+            (group, timeline.values.clone(), released)
+        })
+    }
+
+    /// For each member that a result held at `time` notifies, the low 64 bits of the key that its bursts would have.
+    pub(crate) fn burst_keys_at(&self, population: &Population, set: StreamSetId, time: i64) -> Vec<u64> {
+        let mut keys = Vec::new();
+        for (id, timeline, entry) in self.holding_at(set, time) {
+            let Some(group) = population.quiet_groups.get(id) else { continue };
+            let notified = timeline.notified(group.tree(population), (time, &entry.audience), &mut 0);
+            notified
+                .for_each(|member| keys.push(quiet_key(&population.subscriptions()[member], &timeline.values) as u64));
+        }
+        keys
+    }
+
+    pub(crate) fn held_at(&self, set: StreamSetId, time: i64) -> impl Iterator<Item = TimelineKey> {
         let from = self.held.queue(set).into_iter().flat_map(move |queue| queue.range((time, (0, 0, 0))..));
         from.map_while(move |(due, key)| (*due == time).then_some(*key))
     }
@@ -171,7 +215,7 @@ impl QuietLog {
     pub(super) fn suppresses(&self, population: &Population, burst: &Burst) -> bool {
         let suppresses = || {
             let subscription = population.find(&burst.owner.id)?;
-            let (id, hash) = (subscription.quiet_group?, hash_of(burst.digests.iter().copied()));
+            let (id, hash) = (subscription.quiet_group?, hash_of_digests(&burst.digests));
             let (_, timeline) = self.timelines.range((id, hash, 0)..=(id, hash, u64::MAX)).next()?;
             Some(timeline.suppresses(burst.start, &QuietGroup::point_of(population, subscription)))
         };

@@ -6,8 +6,8 @@
 //! arrival choose the result.
 //!
 //! Results are normally recorded once for a whole quiet group (`log.rs`). A subscription has separate bursts
-//! (`burst.rs`) in a streaming bucket, from a state that release 0.4.0 has saved, if its group exceeds a budget, and where
-//! a long timeline would cost more. A notification is released only if neither kind of record suppresses it.
+//! (`burst.rs`) from a state of release 0.4.0 or of another group, if its group exceeds a budget, and where a long
+//! timeline would cost more. A notification is released only if neither kind of record suppresses it.
 //!
 //! # Why a suppressed result restarts the period
 //!
@@ -22,8 +22,7 @@ mod saved;
 pub(crate) mod timeline;
 
 use crate::plan::population::Population;
-use crate::plan::quiet::classes::QuietId;
-use crate::plan::quiet::members::{Audience, MemberSubset, QuietTree};
+use crate::plan::quiet::members::{GroupResult, MemberSubset};
 use crate::plan::streams::stream_sets::{StreamSetId, update_count};
 use crate::plan::subscription::Subscription;
 use crate::state::results::notification::Notification;
@@ -32,7 +31,7 @@ use crate::state::uncertainty::missed::{KeyDigests, key_digests};
 use crate::time::StreamSetQueues;
 use crate::time::timers::{Timer, TimerTask, Timers};
 use burst::{Burst, NewQuietResult, QuietKey, QuietSubscription, RELEASED, is_registered, quiet_key};
-use log::{LoggedResult, QuietLog};
+use log::{LoggedResult, QuietLog, UnstoredEntry};
 use sardonyx_index::bytes::{Read, Reader, Writer};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -42,15 +41,11 @@ const ENTRIES_PER_BURST: usize = 256;
 /// An audience is narrow if it has less than this fraction of its group, as a divisor.
 const NARROW_SHARE: usize = 64;
 
-/// A result for an audience in a quiet group.
-#[derive(Clone, Copy)]
-pub(crate) struct GroupResult<'r> {
-    pub(crate) group: QuietId,
-    pub(crate) members: &'r QuietTree,
-    /// The keys of the quiet period, as one verbatim value.
-    pub(crate) values: &'r str,
-    pub(crate) time: i64,
-    pub(crate) audience: &'r Audience,
+/// The new results of a streaming bucket that have yet to be written to a segment.
+#[derive(Debug, Default)]
+pub(crate) struct UnstoredResults {
+    pub(crate) bursts: Vec<NewQuietResult>,
+    pub(crate) entries: Vec<UnstoredEntry>,
 }
 
 /// The log and all bursts. The bursts of one key are always more than a period apart. The engine merges
@@ -69,8 +64,8 @@ pub(crate) struct QuietPeriods {
     /// The population version at the last `sync_with`.
     version: u64,
     bytes: usize,
-    /// In a streaming bucket, the new results that have yet to be written to a segment.
-    pub(crate) unstored: Option<Vec<NewQuietResult>>,
+    /// Set in a streaming bucket.
+    pub(crate) unstored: Option<UnstoredResults>,
 }
 
 fn timer(due: i64) -> Timer {
@@ -219,6 +214,9 @@ impl QuietPeriods {
             let held = burst.held.take().filter(|_| !self.log.suppresses(population, &burst));
             released.extend(held.map(|held| (*held, burst.digests.clone())));
             self.insert(Burst { id: RELEASED, ..burst }, timers);
+        }
+        if let Some(unstored) = &mut self.unstored {
+            unstored.entries.extend(self.log.as_released(set, time).map(|entry| (entry, Default::default())));
         }
         self.log.release(set, time);
         self.update_timer(set, time, timers);

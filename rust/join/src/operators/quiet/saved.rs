@@ -1,6 +1,7 @@
 //! Encodes the log of quiet periods as a section of a saved state.
 //!
-//! A group has no stable name. It is saved with the ids of its members, and restored for their current groups.
+//! A group has no stable name. It is saved with the ids of its members, and restored for their current groups. An
+//! audience says nothing about the members of another saved group, so if two groups have become one, each member gets bursts.
 
 use super::QuietPeriods;
 use super::burst::{read_notification, write_notification};
@@ -14,26 +15,29 @@ use sardonyx_index::bytes::{Malformed, Read, Reader, Writer};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-fn write_entry(writer: &mut Writer, entry: &TimelineEntry) {
-    writer.write_i64(entry.time);
-    writer.bytes.push(entry.is_released.into());
-    writer.write_i64(entry.audience.last_version);
-    entry.audience.points.write(writer);
-    writer.length(entry.held.len());
-    for held in &entry.held {
-        write_notification(writer, &held.notification);
-        writer.block(&held.id_suffix);
+impl TimelineEntry {
+    /// Saved states and the segments of buckets share this encoding.
+    pub(crate) fn write(&self, writer: &mut Writer) {
+        writer.write_i64(self.time);
+        writer.bytes.push(self.is_released.into());
+        writer.write_i64(self.audience.last_version);
+        self.audience.points.write(writer);
+        writer.length(self.held.len());
+        for held in &self.held {
+            write_notification(writer, &held.notification);
+            writer.block(&held.id_suffix);
+        }
     }
-}
 
-fn read_entry(reader: &mut Reader<'_>) -> Read<TimelineEntry> {
-    let (time, is_released) = (reader.read_i64()?, reader.take(1)?[0] != 0);
-    let audience = Audience { last_version: reader.read_i64()?, points: PointSet::read(reader)? };
-    let held = reader.list(|reader| {
-        let notification = read_notification(reader, Arc::default(), [0; 16], time)?;
-        Ok(HeldResult { notification, id_suffix: reader.block()?.into() })
-    })?;
-    Ok(TimelineEntry { time, audience, is_released, held })
+    pub(crate) fn read(reader: &mut Reader<'_>) -> Read<TimelineEntry> {
+        let (time, is_released) = (reader.read_i64()?, reader.take(1)?[0] != 0);
+        let audience = Audience { last_version: reader.read_i64()?, points: PointSet::read(reader)? };
+        let held = reader.list(|reader| {
+            let notification = read_notification(reader, Arc::default(), [0; 16], time)?;
+            Ok(HeldResult { notification, id_suffix: reader.block()?.into() })
+        })?;
+        Ok(TimelineEntry { time, audience, is_released, held })
+    }
 }
 
 impl QuietPeriods {
@@ -52,7 +56,7 @@ impl QuietPeriods {
             for (_, timeline) in timelines {
                 writer.block(timeline.values.as_bytes());
                 writer.length(timeline.entries.len());
-                timeline.entries.iter().for_each(|entry| write_entry(&mut writer, entry));
+                timeline.entries.iter().for_each(|entry| entry.write(&mut writer));
             }
         }
         writer
@@ -68,11 +72,26 @@ impl QuietPeriods {
     ) -> Read<()> {
         while !reader.is_empty() {
             let members = reader.list(Reader::text)?.into_iter().filter(|id| continues(id));
-            let ids: BTreeSet<_> = members.filter_map(|id| population.find(id)?.quiet_group).collect();
-            let timelines = reader.list(|reader| Ok((Arc::<str>::from(reader.text()?), reader.list(read_entry)?)))?;
-            for (id, group) in ids.into_iter().filter_map(|id| Some((id, population.quiet_groups.get(id)?))) {
+            let mut by_group = BTreeMap::<_, Vec<_>>::new();
+            for member in members.filter_map(|id| population.find(id)) {
+                by_group.entry(member.quiet_group).or_default().push(member);
+            }
+            let timelines =
+                reader.list(|reader| Ok((Arc::<str>::from(reader.text()?), reader.list(TimelineEntry::read)?)))?;
+            for (id, members) in by_group {
+                let Some((id, group)) = id.and_then(|id| Some((id, population.quiet_groups.get(id)?))) else {
+                    continue;
+                };
+                let continuing = group.members().filter(|number| continues(&population.subscriptions()[*number].id));
+                let has_strangers = continuing.count() > members.len();
                 for (values, entries) in &timelines {
                     for entry in entries {
+                        if has_strangers {
+                            let bursts =
+                                members.iter().filter_map(|member| entry.burst_for(population, member, values));
+                            bursts.for_each(|burst| self.merge(burst, timers));
+                            continue;
+                        }
                         if entry.audience.points.width() > group.tree(population).corners().0.len() {
                             return Err(Malformed("a quiet period has other thresholds than its subscription"));
                         }

@@ -3,7 +3,7 @@
 //! A result *dominates* another if its audience includes that of the other. Only the results that can still decide a
 //! suppression are kept, which is about two for a steady burst.
 
-use super::burst::notification_bytes;
+use super::burst::{Burst, QuietSubscription, RELEASED, notification_bytes, quiet_key};
 use crate::plan::population::Population;
 use crate::plan::quiet::classes::axes;
 use crate::plan::quiet::groups::QuietGroup;
@@ -11,6 +11,7 @@ use crate::plan::quiet::members::{Audience, MemberSubset, QuietTree};
 use crate::plan::subscription::Subscription;
 use crate::state::results::notification::Notification;
 use crate::state::results::query_result::notification_id_of;
+use crate::state::uncertainty::missed::key_digests;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::sync::Arc;
@@ -53,6 +54,34 @@ impl TimelineEntry {
         self.held.iter().map(|held| (notification_id_of(&member.id, &held.id_suffix), held))
     }
 
+    /// The order in a timeline.
+    pub(crate) fn order(&self) -> (i64, bool) {
+        (self.time, !self.is_released)
+    }
+
+    /// Converts the entry for one member of its group. Returns `None` if that is not in the audience.
+    pub(crate) fn burst_for(&self, population: &Population, member: &Subscription, values: &str) -> Option<Burst> {
+        let point = QuietGroup::point_of(population, member);
+        (self.audience.points.width() <= point.len() && self.audience.contains(&point)).then_some(())?;
+        let first = self.with_ids(member).min_by_key(|(id, _)| *id).filter(|_| !self.is_released);
+        Some(Burst {
+            owner: QuietSubscription::of(population, member),
+            key: quiet_key(member, values),
+            digests: key_digests(values),
+            start: self.time,
+            end: self.time,
+            // An entry that is neither held nor released loses every tie.
+            id: if self.is_released { RELEASED } else { first.map_or([u8::MAX; 16], |(id, _)| id) },
+            held: first.map(|(notification_id, held)| {
+                Box::new(Notification {
+                    subscription_id: member.id.clone(),
+                    notification_id,
+                    ..held.notification.clone()
+                })
+            }),
+        })
+    }
+
     /// Whether the entry holds nothing, and its neighbours dominate it and are at most `shortest_period` apart.
     fn is_redundant_between(&self, before: &TimelineEntry, after: &TimelineEntry, shortest_period: i64) -> bool {
         self.held.is_empty()
@@ -72,11 +101,11 @@ impl TimelineEntry {
 }
 
 #[derive(Debug, Default)]
-pub(super) struct Timeline {
+pub(crate) struct Timeline {
     /// The keys of the quiet period, as one verbatim value.
     pub(super) values: Arc<str>,
     /// Sorted by time.
-    pub(super) entries: Vec<TimelineEntry>,
+    pub(crate) entries: Vec<TimelineEntry>,
     heap_bytes: usize,
     pruned_length: usize,
     /// The time under which the log has queued the timeline for expiry.
@@ -86,6 +115,14 @@ pub(super) struct Timeline {
 impl Timeline {
     pub(super) fn new(values: Arc<str>, expiry: i64) -> Timeline {
         Timeline { values, expiry, ..Timeline::default() }
+    }
+
+    /// Builds a timeline without a key, from those `entries` that matter to a result from `floor` on.
+    pub(crate) fn pruned(mut entries: Vec<TimelineEntry>, members: &QuietTree, floor: i64) -> Timeline {
+        entries.sort_by_key(TimelineEntry::order);
+        let mut timeline = Timeline { entries, ..Timeline::default() };
+        timeline.prune_now(members, floor);
+        timeline
     }
 
     /// Includes the timeline's entries in B-trees whose nodes are half full.
@@ -117,7 +154,7 @@ impl Timeline {
     }
 
     /// Returns the members of a result's audience that no earlier result silences, and adds the work to `cost`.
-    pub(super) fn notified<'t>(
+    pub(crate) fn notified<'t>(
         &self,
         members: &'t QuietTree,
         (time, audience): (i64, &Audience),
@@ -168,7 +205,7 @@ impl Timeline {
     }
 
     /// Adds an entry. The entry before it goes if that becomes redundant.
-    pub(super) fn insert(&mut self, mut entry: TimelineEntry, shortest_period: i64) {
+    pub(crate) fn insert(&mut self, mut entry: TimelineEntry, shortest_period: i64) {
         self.heap_bytes += entry.heap_bytes();
         let tied = self.positions_at(entry.time);
         let absorbs = |other: &&mut TimelineEntry| {
@@ -262,13 +299,15 @@ impl Timeline {
     }
 
     /// Once the timeline has doubled, drops the entries that matter to no result from `floor` on.
-    ///
+    pub(crate) fn prune(&mut self, members: &QuietTree, floor: i64) {
+        if self.entries.len() >= MIN_PRUNED_LENGTH.max(2 * self.pruned_length) {
+            self.prune_now(members, floor);
+        }
+    }
+
     /// Before `floor`, a member needs only its last result. After it, a member needs its first and its last result in any
     /// span of one period, since these two suppress all that the results between them do.
-    pub(super) fn prune(&mut self, members: &QuietTree, floor: i64) {
-        if self.entries.len() < MIN_PRUNED_LENGTH.max(2 * self.pruned_length) {
-            return;
-        }
+    fn prune_now(&mut self, members: &QuietTree, floor: i64) {
         let (min, max) = members.corners();
         let mut is_needed: Vec<bool> = self.entries.iter().map(|entry| !entry.held.is_empty()).collect();
         let first = self.entries.partition_point(|entry| entry.time.saturating_add(max[axes::PERIOD]) < floor);

@@ -1,6 +1,6 @@
 //! The subscriptions of a quiet class or group as a k-d tree, and the part of them that gets a result.
 
-use super::classes::axes;
+use super::classes::{QuietId, axes};
 use crate::collections::kd_subsets::KdSubset;
 use crate::collections::kd_tree::{Corners, KdTree};
 use crate::collections::persistent::SharedMap;
@@ -125,4 +125,15 @@ impl Audience {
         });
         members
     }
+}
+
+/// A result for an audience in a quiet group.
+#[derive(Clone, Copy)]
+pub(crate) struct GroupResult<'r> {
+    pub(crate) group: QuietId,
+    pub(crate) members: &'r QuietTree,
+    /// The keys of the quiet period, as one verbatim value.
+    pub(crate) values: &'r str,
+    pub(crate) time: i64,
+    pub(crate) audience: &'r Audience,
 }
