@@ -407,6 +407,14 @@ def test_a_join_that_is_reworded_into_another_quiet_group_keeps_its_own_period(t
     assert Counter(row[1] for row in (found + both.advance(at(99))).elements()) == {"s1": 2, "s2": 2, "s8": 1}
 
 
+def test_a_larger_lateness_repeats_no_notification_of_a_running_burst(tmp_path):
+    cluster = Both(tmp_path, "S/order[id->a] QUIET{a, 1 h}", buckets=1).cluster
+    batches = [[documents("order", [0], first + n)[0] for n in range(10)] for first in range(0, 60, 10)]
+    assert sum(cluster.publish(batch).total() for batch in batches) == 1
+    cluster.settings |= JoinSettings(lateness=timedelta(minutes=10)).for_core()
+    assert not cluster.publish(documents("order", [0], 5.5) + documents("order", [0], 1200))
+
+
 def test_a_quiet_period_is_spread_if_its_keys_determine_the_bucket(tmp_path):
     others = [f"{UNSHIPPED} QUIET{{1 s}}", f"{TWICE} QUIET{{1 s}}", f"{CHANGED} QUIET{{p, 1 s}}"]
     both = Both(tmp_path, *MONITORING, *others)

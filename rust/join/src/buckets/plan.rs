@@ -246,7 +246,6 @@ impl PartitionPlan {
                 since: since.unwrap_or(next_version),
                 group: (group, reason.is_some()),
                 stream_set: population.queries()[subscription.last_step()].stream_set,
-                has_moved: before.is_some() && inherited.is_none(),
                 names: before.map(|entry| entry.quiet_names.clone()).unwrap_or_default(),
             }));
             placed.push((inherited, last, subscription, identity, meaning, reason.is_some(), chain, since));

@@ -1,7 +1,7 @@
 //! Names the quiet groups of a plan, so that later plans find the timelines that they have stored.
 //!
 //! An audience is valid only for the members that its group had. So a group inherits a name only if all its earlier
-//! members had that name, and no other subscription had it. Otherwise, as when some members move to the serial bucket, it
+//! members had that name, and no other subscription had it. Otherwise, as when a join is reworded into another group, it
 //! gets a new name, and each member reads the entries of its *former* names as bursts of its own.
 
 use super::Map;
@@ -22,7 +22,6 @@ pub(super) struct NamedMember {
     pub(super) since: u64,
     pub(super) group: PlacedGroup,
     pub(super) stream_set: StreamSetId,
-    pub(super) has_moved: bool,
     /// The names of all groups that it has been in, oldest first.
     pub(super) names: Vec<u64>,
 }
@@ -51,8 +50,7 @@ impl QuietNames {
         let (mut names, mut former_readers) = (QuietNames::default(), BTreeMap::<_, Vec<_>>::new());
         for group in members.chunk_by_mut(|a, b| a.group == b.group) {
             let inherited: BTreeSet<u64> = group.iter().filter_map(|member| member.names.last().copied()).collect();
-            let is_intact = inherited.len() == 1 && !group.iter().any(|member| member.has_moved);
-            let kept = inherited.first().copied().filter(|name| is_intact && claims[name].len() == 1);
+            let kept = inherited.first().copied().filter(|name| inherited.len() == 1 && claims[name].len() == 1);
             let NamedMember { identity, since, group: placed, stream_set, .. } = group[0];
             // No other group has had this member at this stage of its life.
             let stage = xxh3_64_with_seed(&since.to_le_bytes(), group[0].names.len() as u64);

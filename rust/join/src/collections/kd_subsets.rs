@@ -29,7 +29,7 @@ impl<'t, T: Copy, const LEAF: usize> KdSubset<'t, T, LEAF> {
         }
     }
 
-    fn corners(&self) -> Option<Corners<'_>> {
+    pub(crate) fn corners(&self) -> Option<Corners<'_>> {
         match self {
             KdSubset::Empty => None,
             KdSubset::Item(_, point) => Some((point, point)),

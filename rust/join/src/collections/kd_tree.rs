@@ -122,11 +122,6 @@ impl<T: Copy, const LEAF: usize> KdTree<T, LEAF> {
         self.root().corners()
     }
 
-    /// The largest coordinate on `axis` that is at most `limit`.
-    pub(crate) fn floor(&self, axis: usize, limit: i64) -> Option<i64> {
-        self.root().floor(axis, limit)
-    }
-
     /// Panics if the tree is empty.
     pub(crate) fn any_item(&self) -> T {
         self.halves.as_ref().map_or_else(|| self.items[0], |(_, [low, _])| low.any_item())
@@ -231,17 +226,6 @@ impl<'t, T: Copy, const LEAF: usize> KdNode<'t, T, LEAF> {
             return Some([low, KdNode { tree, number: 2 * number + 2, range: middle..end }]);
         }
         tree.halves.as_ref().map(|(_, [low, high])| [low.root(), high.root()])
-    }
-
-    fn floor(&self, axis: usize, limit: i64) -> Option<i64> {
-        let (min, max) = self.corners();
-        if limit < min[axis] || max[axis] <= limit {
-            return Some(max[axis]).filter(|max| *max <= limit);
-        }
-        match self.children() {
-            Some([low, high]) => low.floor(axis, limit).max(high.floor(axis, limit)),
-            None => self.entries().map(|(_, point)| point[axis]).filter(|coordinate| *coordinate <= limit).max(),
-        }
     }
 
     /// The items of a leaf, with their points.

@@ -133,14 +133,22 @@ impl Engine {
             TimelineReaders::FormerMembers(numbers) => {
                 let members = numbers.iter().map(|number| &population.subscriptions()[*number]);
                 for burst in members.filter_map(|member| entry.burst_for(population, member, &values)) {
-                    match self.without_fired(burst) {
-                        // Its alarm will have the key of the burst, so it must be stored under that key.
-                        held if held.held.is_some() => self.add_quiet_result(population, (held, SmallVec::new())),
-                        other => self.quiet.merge(other, &mut self.state.timers),
-                    }
+                    self.add_converted_burst(population, self.without_fired(burst));
                 }
             }
         }
+    }
+
+    /// A held result gets an alarm with the key of its burst, and so must be stored under that key, once.
+    fn add_converted_burst(&mut self, population: &Population, burst: Burst) {
+        if burst.held.is_some() {
+            self.load_quiet_results(population, burst.key as u64);
+            let known = self.quiet.latest(burst.key, burst.start).filter(|known| burst.start <= known.until());
+            if known.is_none_or(|known| (burst.start, burst.id) < (known.start, known.id)) {
+                return self.add_quiet_result(population, (burst, SmallVec::new()));
+            }
+        }
+        self.quiet.merge(burst, &mut self.state.timers);
     }
 
     fn without_fired(&self, burst: Burst) -> Burst {

@@ -486,6 +486,7 @@ pub(crate) fn restore(
     if !is_current && reader.is_empty() == bytes.starts_with(MAGIC_SINGLE_WATERMARK) {
         return Err(Malformed("its end is not where its format has it").into());
     }
+    let mut quiet_log: &[u8] = &[];
     while !reader.is_empty() {
         let (tag, section) = (reader.read_u32()?, &mut Reader::new(reader.block()?));
         match tag {
@@ -534,12 +535,7 @@ pub(crate) fn restore(
             }
             REPORTED_ABSENCES => engine.absences.reported.restore(population, &engine.state, section)?,
             QUIET_PERIODS => engine.quiet.restore(section, |id| restored.contains_key(id), &mut engine.state.timers)?,
-            QUIET_LOG => engine.quiet.restore_log(
-                population,
-                section,
-                |id| restored.contains_key(id),
-                &mut engine.state.timers,
-            )?,
+            QUIET_LOG => quiet_log = section.take(section.remaining())?,
             PAUSES => engine.absences.waiting.pauses = Pauses::restore(section)?,
             FRONTIERS => engine.absences.waiting.frontiers = Frontiers::restore(section)?,
             SEPARATE_STREAMS => engine.absences.waiting.frontiers.restore_separate(section)?,
@@ -554,6 +550,9 @@ pub(crate) fn restore(
         engine.state.drop_document_if_unused(document);
     }
     population.adopt_versions(version, |subscription| restored.get(&*subscription.id).map(|(since, _)| *since));
+    // Audiences refer to the saved versions.
+    let continues = |id: &str| restored.contains_key(id);
+    engine.quiet.restore_log(population, &mut Reader::new(quiet_log), continues, &mut engine.state.timers)?;
     engine.absence_operator().keep_existing_replies(population);
     Ok(dropped)
 }

@@ -11,7 +11,6 @@ use super::AbsenceOperator;
 use super::arrival::shapes_of;
 use super::belated::value_hash;
 use super::cases::{Case, RowMatch};
-use super::quiet_classes::{ClassAxes, DueAudience};
 use super::rows::TupleRow;
 use super::watches::{Partner, Watch, WatchId};
 use crate::ids::{TupleId, ValueId};
@@ -19,6 +18,7 @@ use crate::operators::partial_match::{MatchKey, PartialMatch};
 use crate::operators::timer_output::{Silence, TimerOutput};
 use crate::plan::absences::shapes::{Awaited, Shape, ShapeMember};
 use crate::plan::budget::ExceededLimit;
+use crate::plan::parts::QueryId;
 use crate::plan::population::Population;
 use crate::plan::query::{Query, QueryKey};
 use crate::plan::quiet::classes::QuietId;
@@ -35,7 +35,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 
-const RESULT_COST: u64 = 70;
+pub(super) const RESULT_COST: u64 = 70;
 /// A grouped step looks for its partial match among this many. The pair operator merges any others.
 const MAX_RECENT_MATCHES: usize = 16;
 
@@ -59,6 +59,30 @@ pub(super) struct DueResult {
     unknown: Option<UnknownPartner>,
     /// Whether a cast failed in the block of a possible reply.
     has_doubt: bool,
+}
+
+impl DueResult {
+    /// A result for an audience in the quiet group of `query`.
+    pub(super) fn shared(
+        query: QueryId,
+        right: Option<TupleId>,
+        nodes: OutputNodes,
+        key: &[ValueId],
+        is_tied: bool,
+    ) -> DueResult {
+        DueResult {
+            member: ShapeMember { query, is_intermediate: false },
+            right,
+            nodes,
+            since: 0,
+            newest: u64::MAX,
+            key: if right.is_none() { key.into() } else { SmallVec::new() },
+            is_tied,
+            has_late_rival: false,
+            unknown: None,
+            has_doubt: false,
+        }
+    }
 }
 
 /// Leaves one result for each subscription. A newer subscription sees fewer documents, so it gets all results of an older
@@ -88,7 +112,7 @@ type VersionedMembers = SmallVec<[(ShapeMember, u64); 4]>;
 pub(super) struct WatchVerdict {
     pub(super) results: Vec<DueResult>,
     /// The results for audiences in quiet groups. The member of each stands for its group.
-    shared: Vec<(DueResult, Arc<(QuietId, Audience)>)>,
+    pub(super) shared: Vec<(DueResult, Arc<(QuietId, Audience)>)>,
     /// The undecided members, each with its version and the limit that is to blame.
     undecided: BTreeMap<(ShapeMember, u64), ExceededLimit>,
     /// The shortest window that stays open.
@@ -301,90 +325,7 @@ impl AbsenceOperator<'_> {
         Some(())
     }
 
-    /// Like [`Self::add_results`], for all open members of a quiet class at once. Returns false, and adds nothing, if the
-    /// members must be listed: because each may get a failure or uncertainty of its own, or reports a silence.
-    fn add_shared_results(
-        &self,
-        population: &Population,
-        case: &mut Case<'_>,
-        watch: &Watch,
-        row_match: Option<&RowMatch<'_>>,
-        elapsed: i64,
-        verdict: &mut WatchVerdict,
-    ) -> Option<bool> {
-        let Some(row) = case.row.filter(|_| case.shape.members.root().count() > 1) else { return Some(false) };
-        let member = case.shape.members.any_item();
-        let (query, left) = (&population.queries()[member.query], &self.state.tuples[watch.left]);
-        let Some(class) = query.quiet_class().map(|id| population.quiet_groups.class(id)) else { return Some(false) };
-        let (right, key) =
-            (row_match.map(|row_match| watch.partners[row_match.partner].tuple), case.shape.left.key(row));
-        if !self.state.shares_quiet_class(class)
-            || query.key.reports_silences()
-            || self.may_lack_partner(population, case, watch, &query.key, (key, right))
-        {
-            return Some(false);
-        }
-        if let Some(bucket) = &self.state.partition
-            && !bucket.decides((member.query, false), Some(key), &self.state.values, watch.due)
-        {
-            return Some(true);
-        }
-        let audiences = ClassAxes::new(population, class, case.shape).due_audiences(
-            case,
-            (elapsed, row_match.and_then(|row_match| row_match.satisfied.as_ref())),
-            left.since..=left.version,
-            |candidate| self.is_rival(watch, row_match, candidate),
-        )?;
-        let mut groups = audiences.iter().filter_map(|due| population.quiet_groups.get(due.group));
-        let may_fail_twice = query.may_repeat && groups.any(|group| group.may_fail(self.state.settings.results));
-        if may_fail_twice || case.matches.iter().any(RowMatch::has_raised_error) {
-            return Some(false);
-        }
-        case.allowance.charge(RESULT_COST * audiences.len() as u64)?;
-        let nodes = self.output_nodes(&query.key, case, watch, row, row_match);
-        verdict.shared.extend(audiences.into_iter().map(|DueAudience { group, query, audience, is_tied }| {
-            let due_result = DueResult {
-                member: ShapeMember { query, is_intermediate: false },
-                right,
-                nodes: nodes.clone(),
-                since: 0,
-                newest: u64::MAX,
-                key: if right.is_none() { key.into() } else { SmallVec::new() },
-                is_tied,
-                has_late_rival: false,
-                unknown: None,
-                has_doubt: false,
-            };
-            (due_result, Arc::new((group, audience)))
-        }));
-        Some(true)
-    }
-
-    /// Returns false only if no lost, late or unreadable document affects a query in the shape of `query`.
-    fn may_lack_partner(
-        &self,
-        population: &Population,
-        case: &Case<'_>,
-        watch: &Watch,
-        query: &QueryKey,
-        (key, right): (&[ValueId], Option<TupleId>),
-    ) -> bool {
-        if self.state.possible_losses.is_empty() {
-            return false;
-        }
-        let times = self.state.tuples[watch.left].time.saturating_add(case.shape.min_gap().min(1))..=watch.due;
-        let finds_doubts = |id| population.parts().pattern_nodes[id].has_doubt_filter;
-        let may_lack_reply = || {
-            self.possible_loss_of(population, case, watch, None, watch.due).is_some()
-                || (case.shape.right.measure_count() > 0 && case.shape.right.pattern_nodes().any(finds_doubts))
-                || self.state.has_doubt(population, case.shape, query, key, times.clone())
-        };
-        population.run_operands(watch.awaited.source).is_some()
-            || self.has_late_partner(population, case, query, &times)
-            || (right.is_none() && may_lack_reply())
-    }
-
-    fn output_nodes(
+    pub(super) fn output_nodes(
         &self,
         query: &QueryKey,
         case: &Case<'_>,
@@ -404,7 +345,7 @@ impl AbsenceOperator<'_> {
     }
 
     /// Whether `candidate` ties with the partner of `NEXT` or, without such a `row_match`, nearly answers an absence.
-    fn is_rival(&self, watch: &Watch, row_match: Option<&RowMatch<'_>>, candidate: &RowMatch<'_>) -> bool {
+    pub(super) fn is_rival(&self, watch: &Watch, row_match: Option<&RowMatch<'_>>, candidate: &RowMatch<'_>) -> bool {
         let tuple = |candidate: &RowMatch<'_>| &self.state.tuples[watch.partners[candidate.partner].tuple];
         match row_match {
             Some(row_match) => candidate.gap == row_match.gap && !tuple(candidate).shares_document(tuple(row_match)),
@@ -458,7 +399,7 @@ impl AbsenceOperator<'_> {
     }
 
     /// Whether a late document within `times` may have matched the right block of a query, with the key of the case.
-    fn has_late_partner(
+    pub(super) fn has_late_partner(
         &self,
         population: &Population,
         case: &Case<'_>,
@@ -508,7 +449,7 @@ impl AbsenceOperator<'_> {
 
     /// Returns the limit that may have hidden a reply with the key of the case before `due`. Without a `query`,
     /// all windows of the shape count, but no entry of a pattern table does.
-    fn possible_loss_of(
+    pub(super) fn possible_loss_of(
         &self,
         population: &Population,
         case: &Case<'_>,

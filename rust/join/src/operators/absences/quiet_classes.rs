@@ -2,34 +2,44 @@
 //!
 //! The points of a case (`cases.rs`) are translated into a formula over the axes of the class.
 
+use super::AbsenceOperator;
 use super::cases::{Case, RowMatch};
+use super::fire::{DueResult, RESULT_COST, WatchVerdict};
 use super::regions::Region;
 use super::rows::Allowance;
+use super::watches::Watch;
 use crate::collections::kd_tree::Corners;
 use crate::collections::point_sets::PointSet;
+use crate::ids::{TupleId, ValueId};
 use crate::plan::absences::member_tree::{FIRST_BOUND_AXIS, MIN_GAP_AXIS, VERSION_AXIS, WINDOW_AXIS};
 use crate::plan::absences::shapes::Shape;
 use crate::plan::parts::QueryId;
 use crate::plan::population::Population;
+use crate::plan::query::QueryKey;
 use crate::plan::quiet::classes::{QuietClass, QuietId, axes};
 use crate::plan::quiet::members::{Audience, MemberSubset};
 use smallvec::SmallVec;
 use std::ops::RangeInclusive;
+use std::sync::Arc;
 
 /// The cost of adding one right row to the formula of a group.
 const MATCH_COST: u64 = 20;
+/// With more right rows than this for each query, counted once for each group, listing the open queries is cheaper.
+const MATCHES_PER_QUERY: usize = 4;
+/// The formula of an audience has at most this many rows that settle members, and as many rivals.
+const MAX_PARTS: usize = 32;
 
 /// The members of a quiet group that get the same result of a case.
-pub(super) struct DueAudience {
-    pub(super) group: QuietId,
+struct DueAudience {
+    group: QuietId,
     /// Any query of the group.
-    pub(super) query: QueryId,
-    pub(super) audience: Audience,
-    pub(super) is_tied: bool,
+    query: QueryId,
+    audience: Audience,
+    is_tied: bool,
 }
 
 /// The translation from the axes of a shape to those of its quiet class.
-pub(super) struct ClassAxes<'p> {
+struct ClassAxes<'p> {
     population: &'p Population,
     class: &'p QuietClass,
     /// The axis in the class for each bound of the shape.
@@ -37,7 +47,7 @@ pub(super) struct ClassAxes<'p> {
 }
 
 impl<'p> ClassAxes<'p> {
-    pub(super) fn new(population: &'p Population, class: &'p QuietClass, shape: &Shape) -> ClassAxes<'p> {
+    fn new(population: &'p Population, class: &'p QuietClass, shape: &Shape) -> ClassAxes<'p> {
         let key = &population.queries()[shape.members.any_item().query].key;
         let bounds = [true, false].into_iter().flat_map(|is_left| key.bounds_of(is_left));
         let positions = bounds.filter_map(|bound| class.dimensions.iter().position(|other| *other == bound.dimension));
@@ -73,9 +83,30 @@ impl<'p> ClassAxes<'p> {
         PointSet::intersection(row_match.twins.iter().map(|twin| !self.reached_by(twin)).chain([reached]))
     }
 
+    /// The union of [`Self::settled_by`] for some rows. Returns `None` if that has too many parts.
+    fn settled_by_any<'m>(
+        &self,
+        matches: impl Iterator<Item = &'m RowMatch<'m>>,
+        is_next: bool,
+        group: Corners<'_>,
+        allowance: &mut Allowance,
+    ) -> Option<PointSet> {
+        let mut parts: Vec<PointSet> = Vec::new();
+        for row_match in matches {
+            allowance.charge(MATCH_COST + parts.len() as u64)?;
+            let settled = self.settled_by(row_match, is_next, group, allowance).simplified(group);
+            if !parts.iter().any(|part| part.includes(&settled)) {
+                parts.retain(|part| !settled.includes(part));
+                (parts.len() < MAX_PARTS).then(|| parts.push(settled))?;
+            }
+        }
+        Some(PointSet::union(parts))
+    }
+
     /// Returns the members of these `versions` whose absence is due after `elapsed`, or else whose `NEXT` pairs with the
-    /// row that has satisfied `partner`. Errors in `WHERE` count as false. Returns `None` if the allowance runs out.
-    pub(super) fn due_audiences(
+    /// row that has satisfied `partner`. Errors in `WHERE` count as false. Returns `None` if listing the open queries is
+    /// cheaper, or if the allowance runs out.
+    fn due_audiences(
         &self,
         case: &mut Case<'_>,
         (elapsed, partner): (i64, Option<&Region<'_>>),
@@ -86,27 +117,40 @@ impl<'p> ClassAxes<'p> {
         let of_time =
             partner.map_or(PointSet::range(axes::WINDOW, elapsed..=elapsed), |region| self.reached_by(&region.point));
         let steps = case.steps.map(|steps| steps.on_axis(axes::STEP));
-        let wanted = PointSet::intersection([self.reached_by(&case.left_point), of_time].into_iter().chain(steps));
-        let groups = population.find_quiet_groups(&self.class.all_members(population), |corners| {
+        let (members, matches) = (self.class.all_members(population), case.matches);
+        let is_affordable = |groups: usize| groups * matches.len() <= MATCHES_PER_QUERY * self.class.query_count;
+        let whole_class = members.corners().filter(|_| is_affordable(1))?;
+        let settles = |other: &&RowMatch<'_>| if is_next { other.gap < elapsed } else { !other.is_near_miss };
+        // The terms of a family are known only for one group, since each group has its own variants.
+        let has_terms = !is_next && self.class.terms.is_some();
+        let mut wanted = vec![self.reached_by(&case.left_point), of_time];
+        wanted.extend(steps);
+        if !has_terms {
+            wanted.push(!self.settled_by_any(matches.iter().filter(settles), is_next, whole_class, case.allowance)?);
+        }
+        let wanted = PointSet::intersection(wanted).simplified(whole_class);
+        let groups = population.find_quiet_groups(&members, |corners| {
             cost += 1;
             wanted.decide(corners) != Some(false)
                 && partner.is_none_or(|region| region.decide_terms(corners, case.allowance) != Some(false))
         });
+        is_affordable(groups.len()).then_some(())?;
         let mut found = Vec::new();
         for (group, query) in groups {
-            case.allowance.charge(MATCH_COST * case.matches.len() as u64)?;
             let tree = population.quiet_groups.get(group)?.tree(population);
-            let (mut open, mut rivals) = (vec![wanted.clone()], Vec::new());
+            let mut open = vec![wanted.clone()];
             open.extend(partner.map(|region| region.satisfied_terms(tree.corners(), case.allowance)));
-            for other in case.matches.iter().filter(|other| other.error.is_none()) {
-                let settles = if is_next { other.gap < elapsed } else { !other.is_near_miss };
-                if settles {
-                    open.push(!self.settled_by(other, is_next, tree.corners(), case.allowance));
-                } else if is_rival(other) {
-                    rivals.push(self.settled_by(other, is_next, tree.corners(), case.allowance));
-                }
+            if has_terms {
+                open.push(!self.settled_by_any(
+                    matches.iter().filter(settles),
+                    is_next,
+                    tree.corners(),
+                    case.allowance,
+                )?);
             }
-            let (open, tied) = (PointSet::intersection(open).simplified(tree.corners()), PointSet::union(rivals));
+            let rivals = matches.iter().filter(|other| other.error.is_none() && is_rival(other));
+            let tied = self.settled_by_any(rivals, is_next, tree.corners(), case.allowance)?;
+            let open = PointSet::intersection(open).simplified(tree.corners());
             for (is_tied, part) in [(false, !tied.clone()), (true, tied)] {
                 let Some(audience) =
                     Audience::new(tree, versions.clone(), &PointSet::intersection([open.clone(), part]))
@@ -121,5 +165,81 @@ impl<'p> ClassAxes<'p> {
             }
         }
         case.allowance.charge(cost).map(|()| found)
+    }
+}
+
+impl AbsenceOperator<'_> {
+    /// Adds the results for all open members of a quiet class at once. `row_match` is the partner of `NEXT`. Returns false,
+    /// and adds nothing, if the members must be listed: because that is cheaper, because they report silences, or because
+    /// each may get a failure or uncertainty of its own. Returns `None` if the allowance runs out.
+    pub(super) fn add_shared_results(
+        &self,
+        population: &Population,
+        case: &mut Case<'_>,
+        watch: &Watch,
+        row_match: Option<&RowMatch<'_>>,
+        elapsed: i64,
+        verdict: &mut WatchVerdict,
+    ) -> Option<bool> {
+        let Some(row) = case.row.filter(|_| case.shape.members.root().count() > 1) else { return Some(false) };
+        let member = case.shape.members.any_item();
+        let (query, left) = (&population.queries()[member.query], &self.state.tuples[watch.left]);
+        let Some(class) = query.quiet_class().map(|id| population.quiet_groups.class(id)) else { return Some(false) };
+        let (right, key) =
+            (row_match.map(|row_match| watch.partners[row_match.partner].tuple), case.shape.left.key(row));
+        if !self.state.shares_quiet_class(class)
+            || query.key.reports_silences()
+            || self.may_lack_partner(population, case, watch, &query.key, (key, right))
+        {
+            return Some(false);
+        }
+        if let Some(bucket) = &self.state.partition
+            && !bucket.decides((member.query, false), Some(key), &self.state.values, watch.due)
+        {
+            return Some(true);
+        }
+        let audiences = ClassAxes::new(population, class, case.shape).due_audiences(
+            case,
+            (elapsed, row_match.and_then(|row_match| row_match.satisfied.as_ref())),
+            left.since..=left.version,
+            |candidate| self.is_rival(watch, row_match, candidate),
+        );
+        let Some(audiences) = audiences else { return Some(false) };
+        let mut groups = audiences.iter().filter_map(|due| population.quiet_groups.get(due.group));
+        let may_fail_twice = query.may_repeat && groups.any(|group| group.may_fail(self.state.settings.results));
+        if may_fail_twice || case.matches.iter().any(RowMatch::has_raised_error) {
+            return Some(false);
+        }
+        case.allowance.charge(RESULT_COST * audiences.len() as u64)?;
+        let nodes = self.output_nodes(&query.key, case, watch, row, row_match);
+        verdict.shared.extend(audiences.into_iter().map(|DueAudience { group, query, audience, is_tied }| {
+            let due_result = DueResult::shared(query, right, nodes.clone(), key, is_tied);
+            (due_result, Arc::new((group, audience)))
+        }));
+        Some(true)
+    }
+
+    /// Returns false only if no lost, late or unreadable document affects a query in the shape of `query`.
+    fn may_lack_partner(
+        &self,
+        population: &Population,
+        case: &Case<'_>,
+        watch: &Watch,
+        query: &QueryKey,
+        (key, right): (&[ValueId], Option<TupleId>),
+    ) -> bool {
+        if self.state.possible_losses.is_empty() {
+            return false;
+        }
+        let times = self.state.tuples[watch.left].time.saturating_add(case.shape.min_gap().min(1))..=watch.due;
+        let finds_doubts = |id| population.parts().pattern_nodes[id].has_doubt_filter;
+        let may_lack_reply = || {
+            self.possible_loss_of(population, case, watch, None, watch.due).is_some()
+                || (case.shape.right.measure_count() > 0 && case.shape.right.pattern_nodes().any(finds_doubts))
+                || self.state.has_doubt(population, case.shape, query, key, times.clone())
+        };
+        population.run_operands(watch.awaited.source).is_some()
+            || self.has_late_partner(population, case, query, &times)
+            || (right.is_none() && may_lack_reply())
     }
 }

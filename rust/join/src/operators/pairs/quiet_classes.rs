@@ -24,6 +24,8 @@ use std::sync::Arc;
 
 /// The cost of testing one choice of nodes, apart from evaluating and searching.
 const CHOICE_COST: u64 = 20;
+/// Several choices may have the same outputs, so a result is compared with this many before it.
+const COMPARED_RESULTS: usize = 8;
 
 /// A new tuple and a stored partner, for the queries of a class.
 #[derive(Clone, Copy)]
@@ -156,6 +158,14 @@ impl PairOperator<'_> {
                 for_group: Some(Arc::new(for_group)),
                 ..self.state.query_result(query, sides, nodes.clone())
             };
+            let is_redundant = |earlier: &QueryResult| {
+                earlier.for_group.as_deref().zip(result.for_group.as_deref()).is_some_and(|(known, new)| {
+                    known.0 == new.0 && earlier.has_same_content(&result) && known.1.includes(&new.1)
+                })
+            };
+            if run.output.results.iter().rev().take(COMPARED_RESULTS).any(is_redundant) {
+                continue;
+            }
             if let Some(quiet_key) = quiet_key.as_ref().filter(|_| !self.may_withdraw(pair.partner)) {
                 self.saturate_audience(run, pair.class, quiet_key, &result);
             }
@@ -216,18 +226,17 @@ impl PairOperator<'_> {
 }
 
 /// Returns the outputs of the queries, followed by the other nodes that `WHERE` and the thresholds read. Returns `None` if
-/// combining the nodes of the thresholds would cost more than a proof for each query.
+/// combining those other nodes would cost more than a proof for each query.
 fn nodes_to_choose(population: &Population, pair: ClassPair<'_, '_>) -> Option<SmallVec<[QueryOutput; 8]>> {
     let mut nodes = SmallVec::<[_; 8]>::from_slice(&pair.query.key.outputs);
     for input in pair.query.key.condition.iter().flat_map(|condition| &condition.form.inputs) {
         let node = node_of(population, input.is_left, input.operand);
         nodes.extend((!nodes.contains(&node)).then_some(node));
     }
-    let first_threshold = nodes.len();
     for dimension in pair.class.dimensions.iter() {
         let node = node_of(population, dimension.is_left, dimension.operand);
         nodes.extend((!nodes.contains(&node)).then_some(node));
     }
-    let counts = nodes[first_threshold..].iter().map(|node| pair.binding_count(node));
+    let counts = nodes[pair.query.key.outputs.len()..].iter().map(|node| pair.binding_count(node));
     (counts.fold(1, usize::saturating_mul) <= pair.class.query_count).then_some(nodes)
 }

@@ -20,6 +20,9 @@ use std::ops::RangeInclusive;
 use std::sync::Arc;
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
+/// Removing a member may leave timelines that nobody needs, and pays for checking this many.
+const TIMELINES_PER_REMOVAL: usize = 1000;
+
 /// A group, a hash of the digests of a key, and a hash of its values. A burst knows only the digests.
 pub(crate) type TimelineKey = (QuietId, u64, u64);
 
@@ -54,18 +57,26 @@ pub(super) struct GroupLimits {
     first_version: i64,
     shortest_period: i64,
     longest_period: i64,
+    /// [`QuietGroup::removal_count`] when all timelines were last checked.
+    removal_count: usize,
 }
 
 impl GroupLimits {
     fn of(population: &Population, group: &QuietGroup) -> GroupLimits {
         let (shortest_period, longest_period) = group.periods(population);
         let first_version = group.tree(population).corners().0[axes::VERSION];
-        GroupLimits { set: group.stream_set, first_version, shortest_period, longest_period }
+        GroupLimits {
+            set: group.stream_set,
+            first_version,
+            shortest_period,
+            longest_period,
+            removal_count: group.removal_count,
+        }
     }
 
     /// Limits that keep everything until the next `sync_with`.
     pub(super) fn unknown(set: StreamSetId) -> GroupLimits {
-        GroupLimits { set, first_version: -1, shortest_period: 0, longest_period: i64::MAX }
+        GroupLimits { set, first_version: -1, shortest_period: 0, longest_period: i64::MAX, removal_count: 0 }
     }
 }
 
@@ -265,12 +276,20 @@ impl QuietLog {
     /// Adopts the members of a new version, and drops the timelines that none of them sees.
     pub(super) fn sync_with(&mut self, population: &Population, unheld: &mut Vec<(StreamSetId, i64)>) {
         for (id, former) in self.groups.clone() {
-            let limits = population.quiet_groups.get(id).map(|group| GroupLimits::of(population, group));
-            self.groups.extend(limits.map(|limits| (id, limits)));
-            if limits.is_some_and(|now| {
-                now.first_version <= former.first_version && now.longest_period >= former.longest_period
-            }) {
-                continue;
+            if let Some(group) = population.quiet_groups.get(id) {
+                let now = GroupLimits::of(population, group);
+                let removed = now.removal_count.saturating_sub(former.removal_count);
+                let is_checked = now.first_version > former.first_version
+                    || now.longest_period < former.longest_period
+                    || removed >= group.member_count()
+                    || removed * TIMELINES_PER_REMOVAL >= self.timelines.len();
+                self.groups.insert(
+                    id,
+                    if is_checked { now } else { GroupLimits { removal_count: former.removal_count, ..now } },
+                );
+                if !is_checked {
+                    continue;
+                }
             }
             for key in self.timelines.range(keys_of(id)).map(|(key, _)| *key).collect::<Vec<_>>() {
                 if self.requeue(population, key).is_none() {

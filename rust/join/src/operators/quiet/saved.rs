@@ -1,6 +1,6 @@
 //! Encodes the log of quiet periods as a section of a saved state.
 //!
-//! A group has no stable name. It is saved with the ids of its members, and restored for their current groups. An
+//! A group is saved with the ids of its members, and restored for their current groups. An
 //! audience says nothing about the members of another saved group, so if two groups have become one, each member gets bursts.
 
 use super::QuietPeriods;

@@ -247,7 +247,6 @@ impl Timeline {
     }
 
     /// Once a timestamp holds more than two results for each member, keeps only each member's result with the smallest id.
-    /// An entry that loses all its results goes too, because the winners silence the same members.
     pub(super) fn drop_losing_ties(&mut self, population: &Population, group: &QuietGroup, time: i64) {
         let tied = self.positions_at(time);
         if self.entries[tied.clone()].iter().map(|entry| entry.held.len()).sum::<usize>() <= 2 * group.member_count() {
@@ -256,7 +255,7 @@ impl Timeline {
         // The results are numbered consecutively across the entries.
         let (mut winners, mut first) = (BTreeMap::new(), 0);
         for entry in self.entries[tied.clone()].iter().filter(|entry| !entry.held.is_empty()) {
-            entry.audience.members(group.tree(population), &mut 0).for_each(|member| {
+            self.notified(group.tree(population), (time, &entry.audience), &mut 0).for_each(|member| {
                 let ids = entry.with_ids(&population.subscriptions()[member]).map(|(id, _)| id);
                 let winner = ids.zip(first..).chain(winners.remove(&member)).min();
                 winners.extend(winner.map(|winner| (member, winner)));
@@ -265,15 +264,12 @@ impl Timeline {
         }
         let kept: BTreeSet<usize> = winners.into_values().map(|(_, number)| number).collect();
         let mut numbers = 0..first;
-        let loses_all = |entry: &mut TimelineEntry| {
-            let was_waiting = !entry.held.is_empty() && !entry.is_released;
+        for entry in &mut self.entries[tied] {
             self.heap_bytes -= entry.heap_bytes();
             entry.held.retain(|_| numbers.next().is_some_and(|number| kept.contains(&number)));
-            let is_dropped = was_waiting && entry.held.is_empty();
-            self.heap_bytes += if is_dropped { 0 } else { entry.heap_bytes() };
-            is_dropped
-        };
-        self.entries.extract_if(tied, loses_all).for_each(drop);
+            entry.held.shrink_to_fit();
+            self.heap_bytes += entry.heap_bytes();
+        }
     }
 
     /// The end of the last period that a result has started for a member, or `None` if no result reaches a member.
@@ -305,13 +301,14 @@ impl Timeline {
         }
     }
 
-    /// Before `floor`, a member needs only its last result. After it, a member needs its first and its last result in any
-    /// span of one period, since these two suppress all that the results between them do.
+    /// A member needs its first and its last result in any span of one period, since these two suppress all that the results
+    /// between them do. Before `floor`, one span suffices: its first results matter only if the lateness is raised.
     fn prune_now(&mut self, members: &QuietTree, floor: i64) {
         let (min, max) = members.corners();
         let mut is_needed: Vec<bool> = self.entries.iter().map(|entry| !entry.held.is_empty()).collect();
         let first = self.entries.partition_point(|entry| entry.time.saturating_add(max[axes::PERIOD]) < floor);
         let mut start = self.entries.partition_point(|entry| entry.time < floor);
+        self.mark_first_results(members, first..start, &mut is_needed);
         self.mark_first_results(members, (first..start).rev(), &mut is_needed);
         while let Some(entry) = self.entries.get(start) {
             let end = self.positions_at(entry.time.saturating_add(min[axes::PERIOD])).end;

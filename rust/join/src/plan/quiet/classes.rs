@@ -21,13 +21,13 @@ use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// Identifies a quiet class or a quiet group. An id is not reused, so the state needs no other name for a group.
+/// Identifies a quiet class or a quiet group. A population does not reuse an id.
 pub(crate) type QuietId = u32;
 
 /// A search checks whether it has found all groups of a box only if their ids span fewer than this.
 const FEW_GROUPS: QuietId = 4;
 
-/// The axes of a member's point. Saved states refer to them.
+/// The axes of a member's point. They are part of the format of saved states and of segments.
 pub(crate) mod axes {
     /// In the tree of a class.
     pub(crate) const GROUP: usize = 0;

@@ -63,6 +63,8 @@ pub(crate) struct QuietGroup {
     pub(crate) stream_set: StreamSetId,
     has_fallible_constructor: bool,
     members: Members,
+    /// How many members have been removed.
+    pub(crate) removal_count: usize,
 }
 
 impl QuietGroup {
@@ -227,6 +229,7 @@ impl Population {
                 .as_ref()
                 .is_some_and(|(body, _)| !cannot_fail(self, subscription, body)),
             members: Members::default(),
+            removal_count: 0,
         };
         let id = self.quiet_groups.new_id();
         self.quiet_groups.ids.insert_mut(key, id);
@@ -244,6 +247,7 @@ impl Population {
             .map(|point_of| updates_trees.then(|| point_of(self, subscription)));
         let Some(group) = self.quiet_groups.groups.get_mut(&id) else { return };
         let Some(class) = self.quiet_groups.classes.get_mut(&group.class()) else { return };
+        group.removal_count += usize::from(!is_added);
         group.members.count(number, in_group, is_added);
         class.members.count(number, in_class, is_added);
         let (key, is_empty) = (group.key.clone(), group.member_count() == 0);

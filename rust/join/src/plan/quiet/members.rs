@@ -81,7 +81,9 @@ pub(crate) struct Audience {
 impl Audience {
     /// Returns the members in `points` that have these versions, or `None` if there obviously are none.
     pub(crate) fn new(members: &QuietTree, versions: RangeInclusive<u64>, points: &PointSet) -> Option<Audience> {
-        let last_version = members.floor(axes::VERSION, i64::try_from(*versions.end()).unwrap_or(i64::MAX))?;
+        let (min, max) = members.corners();
+        let last_version = i64::try_from(*versions.end()).unwrap_or(i64::MAX).min(max[axes::VERSION]);
+        (min[axes::VERSION] <= last_version).then_some(())?;
         let parts = [points, &of_versions(&(*versions.start()..=u64::MAX))];
         let points = PointSet::intersection(parts.map(|part| part.simplified(members.corners())));
         (points.decide(members.corners()) != Some(false)).then_some(Audience { last_version, points })
