@@ -59,7 +59,8 @@ def test_a_removed_member_frees_the_keys_that_only_it_needed() -> None:
 
 def test_a_long_reply_is_not_compared_with_each_group() -> None:
     broker = Broker(BrokerSettings(limits=Limits(cost_limit=200_000)))
-    rule = "SELECT <r>{0}</r> FROM /r[@host->a] NOT FOLLOWED BY{{a = b WHERE w > {1}, 5 s}} /x[@host->b][p->w] QUIET{{a, 1 h}}"
+    rule = "SELECT <r>{0}</r> FROM /r[@host->a] NOT FOLLOWED BY{{a = b WHERE w > {1}, 5 s}} /x[@host->b][p->w]"
+    rule += " QUIET{{a, 1 h}}"
     broker.register_many((f"q{n}", rule.format(n // 2, n), "xscl") for n in range(200))
     reply = Document("x", f"<x host='A'>{''.join(f'<p>{n}</p>' for n in range(200))}</x>", timestamp=at(1))
     report = broker.publish_many([reading(0), reply, reading(9)])

@@ -1,4 +1,4 @@
-"""Joins with `QUIET` that differ in their constants, against the definition applied to their results without `QUIET`."""
+"""Joins with `QUIET` that differ in constants, against the definition applied to their results without `QUIET`."""
 
 from collections import Counter, defaultdict
 from random import Random
