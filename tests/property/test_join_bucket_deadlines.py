@@ -348,10 +348,21 @@ def test_random_streams_whose_quiet_periods_are_shared(tmp_path, count):
     assert sum(compare_quiet_stream(tmp_path / str(seed), seed) for seed in range(SEED, SEED + count)) > count
 
 
+class BothWithDistinctLetters(Both):
+    """Spark may combine the dead letters of one document, subscription and kind."""
+
+    def _compared(self, found, wanted):
+        def combined(rows):
+            letters = {row: row[:3] for row in rows if row[2] == "dynamic_error"}
+            return Counter(row for row in rows.elements() if row not in letters) + Counter(set(letters.values()))
+
+        return super()._compared(combined(found), combined(wanted))
+
+
 def compare_quiet_stream(folder, seed):
     random, active, earlier, total = Random(seed), {}, [], 0
     rule, periods = quiet_joins.rule(random), random.choices(("0 s", "1 s", "3 s", "8 s", "30 s", "INF"), k=2)
-    both = Both(folder, buckets=1 + seed % 3)
+    both = BothWithDistinctLetters(folder, buckets=1 + seed % 3)
     for first in range(0, 96, 12):
         for number in range(random.randrange(3) if first else 16):
             query = f"{quiet_joins.with_constants(rule, random)} QUIET{{h, {random.choice(periods)}}}"
@@ -360,11 +371,11 @@ def compare_quiet_stream(folder, seed):
         both.change([*active.values(), *[Subscription("p", PUBLISHER, "xscl")] * (random.random() < 0.15)])
         times = {n: START + timedelta(seconds=n // 2 - random.randint(0, 3)) for n in range(first, first + 12)}
         batch = [quiet_joins.document(random, number, time) for number, time in times.items()]
-        if " NOT " in rule:  # Spark reports an unreadable reply once in a batch, and a broker once for each request
-            batch = [replace(one, payload=one.payload.replace("n/a", "7")) for one in batch]
         conflicts = [
             replace(one, payload=random.choice(batch).payload) for one in earlier[-3:] if random.random() < 0.2
         ]
+        if "idiv" in rule:  # a dead letter is withdrawn only with its own document, and not with the partner
+            conflicts = []
         total, earlier = total + both.publish(batch + conflicts).total(), batch
         if random.random() < 0.3:
             total += both.advance(at(first // 2 + 3.5)).total()
@@ -471,6 +482,14 @@ def test_the_settled_history_of_a_key_is_not_loaded(tmp_path):
         assert both.publish(states).total() == 5 - (first == 0)
         loaded.append(both.cluster.counts["join_loaded_units"])
     assert loaded[-1] - loaded[-2] <= 2
+
+
+def test_an_earlier_reply_answers_a_request_that_another_key_has_loaded(tmp_path):
+    both = Both(tmp_path, UNSHIPPED.replace("10 s", "-5 s TO 10 s"), buckets=1)
+    both.publish(
+        documents("ship", [1] * 9, 18) + documents("order", [0], 20, "<id>1</id>") + documents("ship", [2], 25)
+    )
+    assert both.publish(documents("ship", [0], 40)).total() == 1
 
 
 def test_a_unit_with_too_many_keys_is_decided_in_every_bucket(tmp_path):

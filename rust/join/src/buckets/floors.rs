@@ -115,6 +115,13 @@ impl Shard {
             && self.is_time_below(tuple.source, tuple.time, self.floors.of(index_key(key, DEADLINE_ROLE)))
     }
 
+    /// Whether all requests that a tuple can answer are below the floor too. Otherwise it must be offered to their watches,
+    /// which another key of such a request may have opened already.
+    pub(super) fn is_below_with_look_back(&self, key: PartitionKey, tuple: &Tuple) -> bool {
+        let latest_request = tuple.time.saturating_add(self.look_back(tuple.source));
+        self.is_time_below(tuple.source, latest_request, self.floors.of(index_key(key, DEADLINE_ROLE)))
+    }
+
     /// Whether a record is a tuple below its floor, even with its look-back, and no total needs it.
     pub(super) fn is_record_below(&self, record: &[u8], floors: &[(StreamSetId, i64)]) -> bool {
         record::is_tuple(record)

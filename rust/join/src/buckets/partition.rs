@@ -240,7 +240,7 @@ impl Partition for Shard {
 
     fn is_below_floors(&self, tuple: &Tuple, values: &Values) -> bool {
         !self.floors.by_index_key.is_empty()
-            && self.deadline_keys(&(tuple, values)).all(|key| self.is_below(key, tuple))
+            && self.deadline_keys(&(tuple, values)).all(|key| self.is_below_with_look_back(key, tuple))
     }
 }
 

@@ -142,7 +142,7 @@ pub(crate) trait Partition: std::any::Any + std::fmt::Debug + Send + Sync {
     /// Whether earlier batches have fired everything that is due at `due`, or at least the notification with this id.
     fn has_fired(&self, id: &[u8; 16], set: StreamSetId, due: i64) -> bool;
 
-    /// Whether a loaded tuple is known to wait for nothing under any of its keys (`buckets/floors.rs`).
+    /// Whether a loaded tuple is known neither to wait nor to answer under any of its keys (`buckets/floors.rs`).
     fn is_below_floors(&self, tuple: &Tuple, values: &Values) -> bool;
 }
 
