@@ -235,7 +235,7 @@ def test_extremes_of_a_long_window_equal_a_scan() -> None:
         ("/r[@v > {}][@w->w] GROUP{{1 s}} HAVING avg(w) > 5", True),
         ("/r[v[. > {}]->v] GROUP{{1 s}} HAVING max(v) > 5", True),
         ("/r[@v > 1] GROUP{{{0} s}} HAVING count() < {0}", False),
-        ("/r[@v > {0}][@w->w] GROUP{{{0} s}} HAVING max(w) > {0}", False),
+        ("/r[@v > {0}][@w->w] GROUP{{{0} s}} HAVING max(w) > {0}", True),
     ],
 )
 def test_registration_warns_of_many_totals_that_share_no_series(form: str, warns: bool) -> None:

@@ -237,8 +237,9 @@ def test_future_timestamps(tmp_path):
     assert [row[4:] for row in found] == [("order0-0", "ship")]
 
 
-def test_hot_keys_are_named(tmp_path):
-    cluster = Both(tmp_path, FOREVER).cluster
+@pytest.mark.parametrize("query", [FOREVER, "/order[id->k] GROUP{k, 1 h} HAVING count() > 9999"])
+def test_hot_keys_are_named(tmp_path, query):
+    cluster = Both(tmp_path, query).cluster
     cluster.publish(documents("order", range(4000), 0))
     assert hot_key_warning(cluster.reports, 5) is None
     cluster.publish(documents("order", ["n/a" if n % 2 else n for n in range(4000)], 1))

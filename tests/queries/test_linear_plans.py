@@ -124,3 +124,17 @@ def test_quiet_is_named_if_each_join_finds_its_own_suppressed_results(operator, 
     assert not report.refused
     assert bool(report.warnings) == is_reported
     assert sum("period of QUIET" in warning for warning in report.warnings) == is_reported
+
+
+@pytest.mark.parametrize(
+    ("form", "advice"),
+    [
+        ("/o[t > 0.{n}][k->a][t->v] GROUP{{a, 1 h}} HAVING max(v) > {n}", "own copy"),
+        (
+            "/o[t > {n}][k->a] JOIN{{a = b WHERE b > {n}, 1{n} s}} /ship[t < 9{n}][k->b] QUIET{{a, 1 h}}",
+            "three constants",
+        ),
+    ],
+)
+def test_a_join_that_is_slow_only_while_it_matches_is_reported(form, advice):
+    assert [advice in warning for warning in Broker().register_many(rows(form, "xscl")).warnings] == [True]

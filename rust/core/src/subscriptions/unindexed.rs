@@ -96,11 +96,19 @@ fn warning_of_conditions(count: &str) -> String {
     )
 }
 
+fn warning_of_totals(count: &str) -> String {
+    format!(
+        "{count} queries have this form, and differ in the constants of their block: where HAVING may hold, they are tried \
+         one by one, each on its own copy of the key's values. Use fewer different blocks, and vary the window and the \
+         constants after HAVING instead (docs/internals/joins.md)"
+    )
+}
+
 fn warning_of_quiet(count: &str) -> String {
     format!(
         "{count} queries have this form, and cannot share a period of QUIET: their results are found one by one, even \
-         those that QUIET suppresses. Use fewer different windows in an absence, and fewer different lists and arguments \
-         of functions in WHERE (docs/internals/joins.md)"
+         those that QUIET suppresses. Let them differ in at most three constants, and not in the window of an absence \
+         or in the lists and arguments of functions in WHERE (docs/internals/joins.md)"
     )
 }
 
@@ -261,6 +269,8 @@ impl View {
                 let warning = |count: &str| {
                     if self.joins.unselective_quiet_group(join) == Some(group) {
                         warning_of_quiet(count)
+                    } else if self.joins.copies_series(join) {
+                        warning_of_totals(count)
                     } else if is_of_conditions {
                         warning_of_conditions(count)
                     } else {

@@ -6,6 +6,7 @@
 
 use super::Map;
 use super::keys::KeySide;
+use crate::plan::patterns::verbatim::verbatim_texts;
 use crate::plan::population::Population;
 use crate::state::tuples::tuple::Tuple;
 use crate::state::tuples::values::{Values, key_text};
@@ -55,7 +56,7 @@ pub(super) fn describe_key(
         let path = path.map(|path| population.paths().full_text(path)).unwrap_or_default();
         let stored: Vec<&[u8]> = tuple.cells_of(*operand).map(|cell| values.key(cell.value)).collect();
         match stored.iter().find(|value| stored.len() == 1 || xxh3_64(value) == key).and_then(|value| key_text(value)) {
-            Some(text) => format!("{path} = {text:?}"),
+            Some(text) => format!("{path} = {:?}", verbatim_texts(text).next().unwrap_or(text)),
             None => format!("{path} = …"),
         }
     });

@@ -22,6 +22,8 @@ const WEIGHT_OF_RECORDS: u64 = 32;
 const RUNS_PER_VARIANT: usize = 6;
 /// Finding this many steps of a step group for a pair counts as one more partial match.
 const STEPS_PER_VARIANT: u16 = 64;
+/// If the members of a quiet group differ in more constants, a search of their tree visits much of it.
+const MAX_QUIET_AXES: u32 = 3;
 
 impl Population {
     /// Returns the hashes of a group and a variant for each reason why a join is not shared: a pattern node, an earlier
@@ -75,12 +77,24 @@ impl Population {
             .then(|| hash_of((self.hash_blocks(&subscription.steps).finish(), "quiet")))
     }
 
-    /// Hashes the constants in which the members of a quiet group cannot differ, except for the selective equalities.
+    /// Whether a total gets a copy of a key's values once it may notify (`operators/totals/entry_series.rs`).
+    pub fn copies_series(&self, subscription: &Subscription) -> bool {
+        !subscription.table_places.is_empty() && self.queries()[subscription.last_step()].key.having().is_some()
+    }
+
+    /// Hashes the constants that cause separate work for `QUIET`.
     fn quiet_variant(&self, subscription: &Subscription) -> u64 {
         let last = &self.queries()[subscription.last_step()];
         let variants: Vec<_> = last.key.condition.iter().flat_map(Condition::variants).collect();
         let window = (last.key.kind == OperatorKind::Absence).then_some(last.key.window);
-        hash_of((last.quiet_class(), variants, window, last.key.reports_silences().then(|| subscription.last_step())))
+        let group = subscription.quiet_group.and_then(|id| self.quiet_groups.get(id));
+        let is_scattered = group.is_some_and(|group| group.varying_axes.count_ones() > MAX_QUIET_AXES);
+        hash_of((
+            last.quiet_class(),
+            variants,
+            window,
+            (is_scattered || last.key.reports_silences()).then(|| subscription.last_step()),
+        ))
     }
 
     /// The variants of a pattern table are its expected runs or, if each entry causes separate work, its entries.
@@ -101,9 +115,7 @@ impl Population {
             return Some((hash_of((filter_group, stream)), hash_of(id)));
         }
         hash_selective(path, &mut group);
-        let having = self.queries()[subscription.last_step()].key.having();
-        let copies_series = having.is_some_and(|having| having.form.favours_subsets());
-        if !table.is_document_element || filter_group.is_some() || copies_series {
+        if !table.is_document_element || filter_group.is_some() || self.copies_series(subscription) {
             return Some((hash_of((group.finish(), stream)), hash_of(id)));
         }
         let runs = self.table_planner.as_ref()?.expected_runs(stream, path, self.tables.len_of(entry.place.table));

@@ -65,6 +65,8 @@ pub(crate) struct QuietGroup {
     members: Members,
     /// How many members have been removed.
     pub(crate) removal_count: usize,
+    /// A bit for each constant in which members have differed.
+    pub(crate) varying_axes: u64,
 }
 
 impl QuietGroup {
@@ -111,6 +113,13 @@ impl QuietGroup {
         let (min, max) = self.tree(population).corners();
         (min[axes::PERIOD], max[axes::PERIOD])
     }
+}
+
+/// Returns a bit for each window, threshold or constant in which the coordinates of two queries differ. A coordinate that is
+/// only the complement of the one before it does not count.
+fn differing_constants(a: &[i64], b: &[i64]) -> u64 {
+    let differs = |at: &usize| a[*at] != b[*at] && a[*at] != !a[at - 1] && axes::MIN_GAP + at != axes::STEP;
+    (1..a.len().min(64)).filter(differs).map(|at| 1 << at).sum()
 }
 
 /// The groups of single blocks with thresholds that read one source.
@@ -230,6 +239,7 @@ impl Population {
                 .is_some_and(|(body, _)| !cannot_fail(self, subscription, body)),
             members: Members::default(),
             removal_count: 0,
+            varying_axes: 0,
         };
         let id = self.quiet_groups.new_id();
         self.quiet_groups.ids.insert_mut(key, id);
@@ -247,6 +257,10 @@ impl Population {
             .map(|point_of| updates_trees.then(|| point_of(self, subscription)));
         let Some(group) = self.quiet_groups.groups.get_mut(&id) else { return };
         let Some(class) = self.quiet_groups.classes.get_mut(&group.class()) else { return };
+        let coordinates =
+            |member: SubscriptionId| self.queries[self.subscriptions[member].last_step()].quiet_coordinates();
+        let other = group.members().next().unwrap_or(number);
+        group.varying_axes |= differing_constants(coordinates(number), coordinates(other));
         group.removal_count += usize::from(!is_added);
         group.members.count(number, in_group, is_added);
         class.members.count(number, in_class, is_added);

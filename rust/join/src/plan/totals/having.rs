@@ -72,14 +72,6 @@ impl HavingForm {
     pub(crate) fn watches_departures(&self) -> bool {
         !matches!(self.comparisons[..], [(aggregate, false)] if self.aggregates[aggregate].0.is_total())
     }
-
-    /// Whether a comparison that is false for a window tends to hold for a subset of its values, as `count() < 5` does.
-    pub(crate) fn favours_subsets(&self) -> bool {
-        self.comparisons.iter().any(|&(aggregate, is_below)| {
-            let function = self.aggregates[aggregate].0;
-            function == Aggregate::Avg || function.needs_whole_window(is_below)
-        })
-    }
 }
 
 #[derive(Debug, PartialEq, Eq, Hash)]
