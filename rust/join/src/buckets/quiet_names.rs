@@ -2,7 +2,7 @@
 //!
 //! An audience is valid only for the members that its group had. So a group inherits a name only if all its earlier
 //! members had that name, and no other subscription had it. Otherwise, as when a join is reworded into another group, it
-//! gets a new name, and each member reads the entries of its *former* names as bursts of its own.
+//! gets a new name, and each member converts the entries under its *former* names into separate bursts.
 
 use super::Map;
 use crate::plan::query::SubscriptionId;

@@ -25,7 +25,7 @@ use std::sync::Arc;
 /// The costs of logging a result, and of computing the id that decides a tie for one subscription.
 const ENTRY_COST: u64 = 30;
 const TIE_COST: u64 = 20;
-/// The cost of merging the result of one query with those of its group.
+/// The cost of merging the result of one query with the equal results in its group.
 const MERGE_COST: u64 = 10;
 
 /// Equal results of queries in one quiet group.
@@ -91,7 +91,7 @@ impl Attempt<'_> {
         let (mut logging, mut merger, mut separate) = (Logging::default(), ResultMerger::default(), BTreeMap::new());
         for result in results.iter() {
             let (query, state) = (&population.queries()[result.query], &self.engine.state);
-            // Such a query has results of its own only for the groups that the budget excludes.
+            // A single block with thresholds is matched as a separate query only for the groups that the budget excludes.
             let is_matched_by_group = query.key.is_matched_by_group(population.parts());
             let Some(keys) = keys_of(result).filter(|_| result.only_for.is_none()) else {
                 logging.individual.push(result.clone());
@@ -235,7 +235,7 @@ impl Attempt<'_> {
 }
 
 impl Engine {
-    /// Returns the queries of those members of a result's audience for which the log does not suppress it.
+    /// Returns the queries of the subscriptions that get a shared result, unless the log suppresses it for them.
     pub(super) fn notified_queries(&mut self, population: &Population, result: &QueryResult) -> BTreeSet<QueryId> {
         let mut queries = BTreeSet::new();
         if let Some((id, audience)) = result.for_group.as_deref()

@@ -77,7 +77,7 @@ impl Engine {
         }
     }
 
-    /// In a streaming bucket, loads all else that can suppress the results which the log holds at `time`.
+    /// In a streaming bucket, loads the bursts and former timelines that can suppress the results held at `time`.
     pub(super) fn load_before_release(&mut self, population: &Population, set: StreamSetId, time: i64) {
         let Some(bucket) = self.state.streaming_partition() else { return };
         let mut keys = Vec::new();

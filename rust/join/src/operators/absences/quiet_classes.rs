@@ -38,7 +38,7 @@ struct DueAudience {
     is_tied: bool,
 }
 
-/// The translation from the axes of a shape to those of its quiet class.
+/// The translation from the axes of a shape to the axes of its quiet class.
 struct ClassAxes<'p> {
     population: &'p Population,
     class: &'p QuietClass,
@@ -121,7 +121,7 @@ impl<'p> ClassAxes<'p> {
         let is_affordable = |groups: usize| groups * matches.len() <= MATCHES_PER_QUERY * self.class.query_count;
         let whole_class = members.corners().filter(|_| is_affordable(1))?;
         let settles = |other: &&RowMatch<'_>| if is_next { other.gap < elapsed } else { !other.is_near_miss };
-        // The terms of a family are known only for one group, since each group has its own variants.
+        // The terms of a family are known only for one group, since groups differ in their variants.
         let has_terms = !is_next && self.class.terms.is_some();
         let mut wanted = vec![self.reached_by(&case.left_point), of_time];
         wanted.extend(steps);
@@ -171,7 +171,7 @@ impl<'p> ClassAxes<'p> {
 impl AbsenceOperator<'_> {
     /// Adds the results for all open members of a quiet class at once. `row_match` is the partner of `NEXT`. Returns false,
     /// and adds nothing, if the members must be listed: because that is cheaper, because they report silences, or because
-    /// each may get a failure or uncertainty of its own. Returns `None` if the allowance runs out.
+    /// their failures or uncertainties may differ. Returns `None` if the allowance runs out.
     pub(super) fn add_shared_results(
         &self,
         population: &Population,

@@ -384,7 +384,7 @@ impl PairOperator<'_> {
         }
     }
 
-    /// Checks the queries of a decision one by one, except those of its quiet classes.
+    /// Checks the queries of a decision one by one, except the queries in [`Decision::quiet`].
     #[inline(always)] // runs for every pair
     fn check_decision(
         &mut self,

@@ -226,7 +226,7 @@ impl PairOperator<'_> {
 }
 
 /// Returns the outputs of the queries, followed by the other nodes that `WHERE` and the thresholds read. Returns `None` if
-/// combining those other nodes would cost more than a proof for each query.
+/// trying all combinations of the added nodes would cost more than a proof for each query.
 fn nodes_to_choose(population: &Population, pair: ClassPair<'_, '_>) -> Option<SmallVec<[QueryOutput; 8]>> {
     let mut nodes = SmallVec::<[_; 8]>::from_slice(&pair.query.key.outputs);
     for input in pair.query.key.condition.iter().flat_map(|condition| &condition.form.inputs) {

@@ -46,7 +46,7 @@ pub(super) struct PairKey {
 }
 
 impl PairKey {
-    /// Returns `None` for a later partner, whose result has a time of its own.
+    /// Returns `None` if the partner is later than the new tuple, because the result then has the partner's timestamp.
     pub(super) fn of(
         population: &Population,
         query: &QueryKey,

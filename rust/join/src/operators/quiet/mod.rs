@@ -38,7 +38,7 @@ use std::sync::Arc;
 
 /// A result for one subscription's burst takes about as long as scanning this many entries of a timeline.
 const ENTRIES_PER_BURST: usize = 256;
-/// An audience is narrow if it has less than this fraction of its group, as a divisor.
+/// An audience is narrow if it has at most the size of its group divided by this number.
 const NARROW_SHARE: usize = 64;
 
 /// The new results of a streaming bucket that have yet to be written to a segment.

@@ -117,7 +117,7 @@ impl Timeline {
         Timeline { values, expiry, ..Timeline::default() }
     }
 
-    /// Builds a timeline without a key, from those `entries` that matter to a result from `floor` on.
+    /// Builds a timeline without a key, and keeps only the entries needed to suppress results from `floor` on.
     pub(crate) fn pruned(mut entries: Vec<TimelineEntry>, members: &QuietTree, floor: i64) -> Timeline {
         entries.sort_by_key(TimelineEntry::order);
         let mut timeline = Timeline { entries, ..Timeline::default() };

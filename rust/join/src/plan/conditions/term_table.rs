@@ -138,7 +138,7 @@ impl PairTest<'_> {
         self.table.family.formula.evaluate(&mut decide)
     }
 
-    /// Returns the conditions that hold, among those in a box that have one variant of each term.
+    /// Returns the conditions in a box that hold for the pair. The box must have only one variant of each term.
     pub(crate) fn satisfied(&self, corners: Corners<'_>, evaluate: &mut impl VariantEvaluator) -> PointSet {
         self.satisfied_part(&self.table.family.formula, corners, evaluate)
     }

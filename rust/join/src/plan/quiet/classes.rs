@@ -108,7 +108,7 @@ pub(crate) struct QuietClass {
 }
 
 impl QuietClass {
-    /// Whether finding the results of each group is cheaper than finding those of each query.
+    /// Whether finding results once for each group is cheaper than finding them once for each query.
     pub(crate) fn is_worth_sharing(&self) -> bool {
         self.query_count >= 2 * self.group_count
     }
@@ -151,7 +151,7 @@ impl Query {
 }
 
 impl Population {
-    /// Returns the groups of those `members` of a class that pass `test`, each with the query of one such member.
+    /// Returns each group in which one of `members` passes `test`, together with the query of that member.
     pub(crate) fn find_quiet_groups(
         &self,
         members: &MemberSubset<'_>,

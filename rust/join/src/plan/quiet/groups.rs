@@ -1,6 +1,6 @@
 //! A *quiet group*: members of a quiet class that build the same notification from a result, apart from its id.
 //!
-//! They differ in their periods, versions and constants. A result notifies those members of its audience that are in the
+//! The members differ in periods, versions and constants. A result notifies the members of its audience that are in the
 //! audience of no earlier result within their period.
 
 use super::classes::{ClassKey, QuietClass, QuietId, axes, member_point};
@@ -30,7 +30,7 @@ impl QueryKey {
         self.quiet.is_some() && is_single_block && !self.bounds.is_empty() && self.bounds.iter().all(is_on_root)
     }
 
-    /// The constants that all members of a group have in common. Each window of an absence has its own due times.
+    /// The constants that all members of a group have in common. Absences with different windows are due at different times.
     fn constants_of_group(&self) -> Coordinates {
         let is_absence = self.left.is_some() && self.kind == OperatorKind::Absence;
         let mut constants: Coordinates = is_absence.then_some(self.window).into_iter().collect();
@@ -135,7 +135,7 @@ pub(crate) struct QuietGroups {
     groups: SharedMap<QuietId, QuietGroup>,
     pub(super) class_ids: SharedMap<Arc<ClassKey>, QuietId>,
     pub(super) classes: SharedMap<QuietId, QuietClass>,
-    /// The groups of each query's subscriptions, with the numbers of those subscriptions.
+    /// For each query, how many of its subscriptions are in each group.
     by_query: SharedMap<QueryId, BTreeMap<QuietId, u32>>,
     by_source: SharedMap<SourceId, SourceGroups>,
     last_id: QuietId,

@@ -56,7 +56,7 @@ pub(crate) struct QueryResult {
     pub(crate) uncertainty: Option<Uncertainty>,
     /// If several tuples begin the same silence: the sorted subscriptions for which this result reports it.
     pub(crate) only_for: Option<Arc<[SubscriptionId]>>,
-    /// Set if the result is for an audience in a quiet group, whatever its queries. `query` is any of the group's queries.
+    /// Set if the result is for an audience in a quiet group. `query` is then any query of that group.
     pub(crate) for_group: Option<Arc<(QuietId, Audience)>>,
 }
 
