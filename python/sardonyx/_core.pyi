@@ -699,9 +699,9 @@ class JoinBucket:
     """One batch in one bucket. Not thread-safe."""
 
     def next_chunk(self, most_bytes: int) -> dict[str, Any] | None:
-        """Join more documents: `document_ids`, `marks`, the `undated` ones, and the outcomes `unique` and `repeated`.
+        """Join more documents: `document_ids`, the `undated` ones, and the outcomes `unique` and `repeated`.
 
-        An outcome is what `JoinState.hear` gives, with the `marks` of each notification.
+        An outcome is what `JoinState.hear` gives, with the `marks` of each notification and the `error_marks`.
         """
     def finish(self) -> dict[str, Any]:
         """The new `segment`, `clock_us`, `watermarks`, `fired`, `hot_keys`, `void` and `tentative` marks, counts.

@@ -348,21 +348,10 @@ def test_random_streams_whose_quiet_periods_are_shared(tmp_path, count):
     assert sum(compare_quiet_stream(tmp_path / str(seed), seed) for seed in range(SEED, SEED + count)) > count
 
 
-class BothWithDistinctLetters(Both):
-    """Spark may combine the dead letters of one document, subscription and kind."""
-
-    def _compared(self, found, wanted):
-        def combined(rows):
-            letters = {row: row[:3] for row in rows if row[2] == "dynamic_error"}
-            return Counter(row for row in rows.elements() if row not in letters) + Counter(set(letters.values()))
-
-        return super()._compared(combined(found), combined(wanted))
-
-
 def compare_quiet_stream(folder, seed):
     random, active, earlier, total = Random(seed), {}, [], 0
     rule, periods = quiet_joins.rule(random), random.choices(("0 s", "1 s", "3 s", "8 s", "30 s", "INF"), k=2)
-    both = BothWithDistinctLetters(folder, buckets=1 + seed % 3)
+    both = Both(folder, buckets=1 + seed % 3)
     for first in range(0, 96, 12):
         for number in range(random.randrange(3) if first else 16):
             query = f"{quiet_joins.with_constants(rule, random)} QUIET{{h, {random.choice(periods)}}}"
@@ -374,8 +363,6 @@ def compare_quiet_stream(folder, seed):
         conflicts = [
             replace(one, payload=random.choice(batch).payload) for one in earlier[-3:] if random.random() < 0.2
         ]
-        if "idiv" in rule:  # a dead letter is withdrawn only with its own document, and not with the partner
-            conflicts = []
         total, earlier = total + both.publish(batch + conflicts).total(), batch
         if random.random() < 0.3:
             total += both.advance(at(first // 2 + 3.5)).total()
@@ -473,6 +460,47 @@ def test_a_result_that_cannot_be_made_suppresses_nothing(tmp_path):
     both = Both(tmp_path, "SELECT <r>{xs:integer($v)}</r> FROM S/order[id->a][n->v] QUIET{a, 1 h}")
     found = [both.publish(documents("order", [0], second, f"<n>{value}</n>")) for second, value in enumerate("x1y2")]
     assert sum([*found, both.advance(at(100))], Counter()).total() == 3
+
+
+FAILING = "SELECT <r>{xs:integer($p)}</r> FROM S/order[id->a][n->p]"
+
+
+@pytest.mark.parametrize("buckets", [1, 5])
+@pytest.mark.parametrize("operator", ["NEXT", "FOLLOWED BY", "NOT FOLLOWED BY"])
+def test_each_failed_result_of_a_document_is_a_dead_letter(tmp_path, operator, buckets):
+    both = Both(tmp_path, f"{FAILING} {operator}{{a = b, 9 s}} S/ship[id->b]", CHANGED, buckets=buckets)
+    ships = [] if "NOT" in operator else documents("ship", [0], 1, "<id>1</id>")
+    found = both.publish(documents("order", [0], 0, "<n>x</n><n>y</n><n>y</n>") + ships) + both.advance(at(20))
+    assert [row[2] for row in found.elements()] == ["dynamic_error"] * 3
+    assert not both.publish(documents("order", [0], 2)) + both.advance(at(21))
+
+
+def test_a_failed_result_does_not_hide_another_with_the_same_deadline(tmp_path):
+    both = Both(tmp_path, FAILING + " NEXT{a = b, 9 s} S/ship[id->b]", buckets=1)
+    both.publish(documents("order", [0], 0, "<id>1</id><n>x</n>"))
+    for ship in documents("ship", [0, 1], 1):
+        assert (both.publish([ship]) + both.advance(at(2))).total() == 1
+
+
+def test_the_dead_letter_of_a_chain_names_a_document_of_its_result(tmp_path):
+    both = Both(tmp_path, FAILING + " NEXT{a = b, 9 s} S/ship[id->b] JOIN{b = c, 9 s} S/bill[id->c]")
+    both.publish(documents("order", [0, 1], 0, "<n>x</n>") + documents("bill", [0, 1], 0))
+    found = both.publish(documents("ship", [0, 1], 1)) + both.advance(at(20))
+    assert sorted(row[0] for row in found.elements()) == ["bill0-0", "bill0-1"]
+
+
+def test_a_duplicate_with_other_keys_causes_no_dead_letter_for_its_partner(tmp_path):
+    both = Both(tmp_path, FAILING + " FOLLOWED BY{a = b, 9 s} S/ship[id->b]")
+    both.publish(documents("order", range(20), 0, "<n>1</n>"))
+    assert not both.publish(documents("order", range(20, 40), 0, "<n>x</n>") + documents("ship", range(20, 40), 1))
+
+
+def test_an_unreadable_partner_is_a_dead_letter_for_each_request(tmp_path):
+    both = Both(
+        tmp_path, "S/order[id->a][n->p] NOT FOLLOWED BY{a = b WHERE xs:integer(q) > p, 9 s} S/ship[id->b][n->q]"
+    )
+    both.publish(documents("order", [0, 0], 0, "<n>1</n>") + documents("ship", [0], 1, "<n>x</n>"))
+    assert sorted(row[0] for row in both.advance(at(20)).elements()) == ["order0-0", "order0-1", "ship1-0", "ship1-0"]
 
 
 def test_the_settled_history_of_a_key_is_not_loaded(tmp_path):

@@ -196,6 +196,8 @@ class JoinOutput(NamedTuple):
     """The tables of `Index.match_batch`, if filters and transformations were asked in the same parse."""
     marks: pa.Array | None = None
     """In a bucket, the marks of each notification."""
+    error_marks: pa.Array | None = None
+    """In a bucket, the marks of each error."""
 
     @classmethod
     def of(cls, answer: Mapping[str, Any]) -> JoinOutput:

@@ -8,7 +8,7 @@ use crate::joins::{JoinState, WitnessRows, outcome_dict, outcome_tables};
 use crate::matches::ErrorTable;
 use arrow_array::cast::AsArray;
 use arrow_array::types::{UInt8Type, UInt64Type};
-use arrow_array::{Array, ListArray, StringArray, UInt8Array, UInt64Array};
+use arrow_array::{Array, ListArray, StringArray, UInt8Array};
 use arrow_pyarrow::ToPyArrow;
 use pyo3::exceptions::{PyTypeError, PyValueError};
 use pyo3::prelude::*;
@@ -330,22 +330,25 @@ impl JoinBucket {
             let Some(chunk) = self.0.as_mut().ok_or_else(finished)?.next_chunk(most_bytes).map_err(malformed)? else {
                 return Ok(None);
             };
-            let tables = |MarkedOutcome { outcome, marks }| -> Result<_, Failed> {
-                let lists = marks.into_iter().map(|own| Some(own.into_iter().map(Some)));
-                let marks = ListArray::from_iter_primitive::<UInt64Type, _, _>(lists);
+            let tables = |MarkedOutcome { outcome, marks, error_marks }| -> Result<_, Failed> {
+                let marks = [("marks", marks), ("error_marks", error_marks)].map(|(name, rows)| {
+                    let lists = rows.into_iter().map(|row| Some(row.into_iter().map(Some)));
+                    (name, ListArray::from_iter_primitive::<UInt64Type, _, _>(lists))
+                });
                 Ok((outcome_tables(outcome, ErrorTable::default())?, marks))
             };
             let outcomes = [("unique", tables(chunk.unique)?), ("repeated", tables(chunk.repeated)?)];
-            Ok(Some((StringArray::from_iter(chunk.ids), UInt64Array::from(chunk.marks), chunk.undated, outcomes)))
+            Ok(Some((StringArray::from_iter(chunk.ids), chunk.undated, outcomes)))
         })?;
-        let Some((ids, marks, undated, outcomes)) = chunk else { return Ok(None) };
+        let Some((ids, undated, outcomes)) = chunk else { return Ok(None) };
         let dict = PyDict::new(py);
         dict.set_item("document_ids", to_pyarrow(py, &ids)?)?;
-        dict.set_item("marks", marks.to_data().to_pyarrow(py)?)?;
         dict.set_item("undated", undated)?;
         for (name, (tables, marks)) in outcomes {
             let outcome = outcome_dict(py, tables)?;
-            outcome.set_item("marks", marks.to_data().to_pyarrow(py)?)?;
+            for (column, lists) in marks {
+                outcome.set_item(column, lists.to_data().to_pyarrow(py)?)?;
+            }
             dict.set_item(name, outcome)?;
         }
         Ok(Some(dict))

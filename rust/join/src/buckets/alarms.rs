@@ -165,17 +165,20 @@ pub(super) fn loaded_key(mark: u64) -> u64 {
     xxh3_64_with_seed(&mark.to_le_bytes(), NoteKind::Loaded as u64)
 }
 
-/// The id of a failure at a due time. Release 0.3.0 and earlier stored all ids without that time.
+/// Identifies a failure by its document, its message and an optional due time.
 fn failure_id_at(failure: &Failure, due: Option<i64>) -> [u8; 16] {
     let Failure { subscription_id, document_id, error, .. } = failure;
     let due = due.map(|due| format!(" {due}")).unwrap_or_default();
     xxh3_128(format!("{subscription_id:?} {document_id:?} {error}{due}").as_bytes()).to_le_bytes()
 }
 
-/// Documents may share an id, so the failures of their results are told apart by their due times.
+/// The id under which a failure is recorded as emitted. Several results of one document may fail with the same message.
 fn failure_id(failure: &Failure) -> [u8; 16] {
-    let is_of_result = matches!(failure.error, FailureReason::Constructor(_) | FailureReason::Summand(_));
-    failure_id_at(failure, failure.due.filter(|_| is_of_result))
+    let Some(result) = &failure.result else {
+        // Documents may share an id, so their unreadable values are told apart by the due time.
+        return failure_id_at(failure, failure.due.filter(|_| matches!(failure.error, FailureReason::Summand(_))));
+    };
+    xxh3_128(&[&result.notification_id, failure.error.to_string().as_bytes()].concat()).to_le_bytes()
 }
 
 impl Shard {
@@ -203,7 +206,9 @@ impl Shard {
                 .map(|subscription| plan.population().queries()[subscription.last_step()].stream_set)
         };
         outcome.failures.retain(|failure| {
-            !self.was_emitted(&failure_id(failure)) && !self.was_emitted(&failure_id_at(failure, None))
+            // Release 0.4.0 recorded failed results by their due times, and earlier releases without them.
+            let ids = [failure_id(failure), failure_id_at(failure, failure.due), failure_id_at(failure, None)];
+            !ids.iter().any(|id| self.was_emitted(id))
         });
         for failure in &outcome.failures {
             set_of(&failure.subscription_id)

@@ -47,12 +47,15 @@ pub struct BatchInput {
     pub void: Vec<u64>,
 }
 
-/// An outcome, with the marks of the documents that each of its notifications depends on.
+/// An outcome, with the marks of the documents that each of its notifications and dead letters depends on.
 #[derive(Debug, Default)]
 pub struct MarkedOutcome {
     pub outcome: Outcome,
     /// An entry for each notification.
     pub marks: Vec<Marks>,
+    /// An entry for each refusal, and then for each failure. The last mark of an entry tells the dead letters of one
+    /// document id, subscription and kind apart, and is equal in the copies that other buckets have.
+    pub error_marks: Vec<Marks>,
 }
 
 /// A piece of a bucket's output.
@@ -61,7 +64,7 @@ pub struct Chunk {
     /// The id for each document number in the outcomes, or `None` for a round of timers.
     pub ids: Vec<Option<Arc<str>>>,
     /// The mark for each document number.
-    pub marks: Vec<u64>,
+    pub(super) marks: Vec<u64>,
     /// The numbers of the documents that were refused as undated.
     pub undated: Vec<u32>,
     /// Output that no other bucket has.

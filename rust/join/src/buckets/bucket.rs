@@ -289,6 +289,9 @@ impl Bucket {
                 shard.store_entries(results.entries.drain(..), batch);
             }
         }
+        for marked in [&mut chunk.unique, &mut chunk.repeated] {
+            marked.error_marks = self.shard().document_marks.error_marks(&marked.outcome, &chunk.marks);
+        }
         self.shard().cached_keys.clear();
         Ok((!chunk.ids.is_empty()).then_some(chunk))
     }

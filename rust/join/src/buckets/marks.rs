@@ -8,12 +8,14 @@
 //! tuples before the next batch.
 
 use super::Map;
+use crate::engine::outcome::Outcome;
 use crate::plan::population::Population;
+use crate::state::results::failure::FailureReason;
 use crate::state::results::notification::{Notification, hexadecimal};
 use smallvec::SmallVec;
 use std::sync::Arc;
+use xxhash_rust::xxh3::xxh3_64;
 
-/// Sorted and distinct.
 pub type Marks = SmallVec<[u64; 2]>;
 
 #[derive(Debug)]
@@ -52,7 +54,7 @@ impl DocumentMarks {
         self.admitted.get(&id.as_ptr().addr()).map(|admitted| admitted.route)
     }
 
-    /// Returns the marks of the documents `ids`. Documents of earlier batches have none.
+    /// Returns the sorted, distinct marks of the documents `ids`. Documents of earlier batches have none.
     pub(super) fn marks<'a>(&self, ids: impl Iterator<Item = &'a str>) -> Marks {
         let mut marks = Marks::new();
         for id in ids {
@@ -75,6 +77,22 @@ impl DocumentMarks {
             self.derived.insert(hexadecimal(&notification.notification_id).to_string(), marks.clone());
         }
         marks
+    }
+
+    /// Computes [`super::batch::MarkedOutcome::error_marks`], given the mark for each document number.
+    pub(super) fn error_marks(&self, outcome: &Outcome, by_number: &[u64]) -> Vec<Marks> {
+        let of_refusals = outcome.refused.iter().map(|(number, _)| Marks::from_elem(by_number[*number as usize], 1));
+        let of_failures = outcome.failures.iter().map(|failure| {
+            let mut marks = self.marks(failure.matched_documents().iter().map(|id| &**id));
+            marks.push(by_number[failure.number as usize]);
+            if let Some(result) = &failure.result {
+                marks.push(xxh3_64(&result.notification_id));
+            } else if let FailureReason::UnreadableInWhere { left, .. } = &failure.error {
+                marks.push(xxh3_64(left.as_bytes()));
+            }
+            marks
+        });
+        of_refusals.chain(of_failures).collect()
     }
 
     /// Forgets the documents that have left the state, in amortised constant time for each.

@@ -83,7 +83,10 @@ pub(super) fn emit_timer_results(
     engine.state.record_missing_results(population, &fired.failures, time);
     outcome.failures.extend(fired.failures);
     for failure in &mut outcome.failures {
-        (failure.number, failure.document_id) = (number, failure.document_id.take().or(fired.document_id.clone()));
+        // Chains continue with the pairs of several timers, so the timer's document may be no part of the result.
+        let of_chain = failure.matched_documents().last().filter(|_| !fired.partial_matches.is_empty());
+        failure.document_id = failure.document_id.as_ref().or(of_chain).or(fired.document_id.as_ref()).cloned();
+        failure.number = number;
         failure.due = Some(time);
     }
     outcome

@@ -47,7 +47,9 @@ pub(super) fn catch_up(
             if !document_outcome.failures.is_empty() || !document_outcome.refused.is_empty() {
                 siblings.iter().for_each(|tuple| engine.state.deferred.note_incomplete(tuple.serial));
             }
-            document_outcome.failures.retain(|failure| failed.insert(failure.subscription_id.clone()));
+            document_outcome
+                .failures
+                .retain(|failure| failure.result.is_some() || failed.insert(failure.subscription_id.clone()));
             outcome.add(document_outcome);
         }
         siblings.iter().for_each(|tuple| engine.state.deferred.remove(tuple));

@@ -147,8 +147,8 @@ impl Attempt<'_> {
 
     fn notify(&mut self, recipient: Recipient, result: &QueryResult) {
         let subscription = &self.population.subscriptions()[recipient.number];
-        if let Some(keys) = &self.population.queries()[result.query].key.quiet {
-            return self.hold_for_quiet_period(recipient, subscription, result, &result.quiet_values(keys));
+        if self.population.queries()[result.query].key.quiet.is_some() {
+            return self.hold_for_quiet_period(recipient, subscription, result);
         }
         let id = notification_id(&subscription.id, result);
         if let Some(notification) = self.notification(recipient, result, id).filter(|_| !self.was_emitted(&id)) {
@@ -163,14 +163,9 @@ impl Attempt<'_> {
         self.engine.state.partition.as_ref().is_some_and(|partition| partition.was_emitted(id))
     }
 
-    /// Queues a result for its subscription's quiet period. `values` has the keys, as one verbatim value.
-    fn hold_for_quiet_period(
-        &mut self,
-        recipient: Recipient,
-        subscription: &Subscription,
-        result: &QueryResult,
-        values: &str,
-    ) {
+    /// Queues a result for its subscription's quiet period.
+    fn hold_for_quiet_period(&mut self, recipient: Recipient, subscription: &Subscription, result: &QueryResult) {
+        let values = &result.quiet_values(self.population);
         let (id, partition) = (notification_id(&subscription.id, result), &self.engine.state.partition);
         if partition.as_ref().is_some_and(|partition| !partition.owns_quiet_key(result.query, values))
             || self.was_emitted(&id)
@@ -199,7 +194,7 @@ impl Attempt<'_> {
                 Ok(text) => Some(text?),
                 Err(error) => {
                     let failure = Failure::new(self.number, subscription.id.clone(), error.into());
-                    self.outcome.failures.push(failure.of_total(found));
+                    self.outcome.failures.push(failure.of_result(found));
                     return None;
                 }
             }

@@ -84,8 +84,8 @@ impl Attempt<'_> {
     /// Queues the results of quiet groups for the log. Returns the results that must be handled for each subscription.
     pub(super) fn log_quiet_results<'r>(&mut self, results: Cow<'r, [QueryResult]>) -> Cow<'r, [QueryResult]> {
         let population = self.population;
-        let keys_of = |result: &QueryResult| population.queries()[result.query].key.quiet.as_deref();
-        if !population.has_deadlines() || results.iter().all(|result| keys_of(result).is_none()) {
+        let is_quiet = |result: &QueryResult| population.queries()[result.query].key.quiet.is_some();
+        if !population.has_deadlines() || !results.iter().any(is_quiet) {
             return results;
         }
         let (mut logging, mut merger, mut separate) = (Logging::default(), ResultMerger::default(), BTreeMap::new());
@@ -93,14 +93,14 @@ impl Attempt<'_> {
             let (query, state) = (&population.queries()[result.query], &self.engine.state);
             // A single block with thresholds is matched as a separate query only for the groups that the budget excludes.
             let is_matched_by_group = query.key.is_matched_by_group(population.parts());
-            let Some(keys) = keys_of(result).filter(|_| result.only_for.is_none()) else {
+            if !is_quiet(result) || result.only_for.is_some() {
                 logging.individual.push(result.clone());
                 continue;
-            };
+            }
             if state
                 .partition
                 .as_ref()
-                .is_some_and(|bucket| !bucket.owns_quiet_key(result.query, &result.quiet_values(keys)))
+                .is_some_and(|bucket| !bucket.owns_quiet_key(result.query, &result.quiet_values(population)))
             {
                 continue;
             }
@@ -183,8 +183,7 @@ impl Attempt<'_> {
         if self.budget.is_excluded(&payer) {
             return false;
         }
-        let keys = population.queries()[result.query].key.quiet.as_deref().unwrap_or_default();
-        let values = Arc::<str>::from(result.quiet_values(keys));
+        let values = Arc::<str>::from(result.quiet_values(population));
         self.engine.load_timeline(population, id, &values);
         let for_group = GroupResult { group: id, members: group.tree(population), values: &values, time, audience };
         if audience.points != PointSet::constant(true) {
@@ -241,8 +240,7 @@ impl Engine {
         if let Some((id, audience)) = result.for_group.as_deref()
             && let Some(group) = population.quiet_groups.get(*id)
         {
-            let values =
-                &result.quiet_values(population.queries()[result.query].key.quiet.as_deref().unwrap_or_default());
+            let values = &result.quiet_values(population);
             self.load_timeline(population, *id, values);
             let result =
                 GroupResult { group: *id, members: group.tree(population), values, time: result.time(), audience };

@@ -209,8 +209,7 @@ class BucketTask:
         index, arrival_us = self.witnesses.index.index(), self.witnesses.arrival_us
         rows = joined_rows(index, chunk["document_ids"], output, self.ids, arrival_us)
         yield _marked(notifications := next(rows), output.marks)
-        of_errors = chunk["marks"].take(output.errors["document"])
-        yield _marked(next(rows), pa.ListArray.from_arrays(np.arange(len(of_errors) + 1, dtype=np.int32), of_errors))
+        yield _marked(next(rows), output.error_marks)
         for derived in filter(len, rows):  # a derived document has the id of its notification
             origins = pc.index_in(derived["document_id"], notifications["notification_id"])
             yield _marked(derived, pc.take(output.marks, origins))
@@ -229,7 +228,7 @@ class BucketTask:
 def unpack(batches: Iterable[pa.RecordBatch], void: bytes, with_mark: bool = False) -> Iterator[pa.RecordBatch]:
     """From the content of packets to rows of `frames.FLAT`, in batches of bounded size; `void` marks are sorted.
 
-    `with_mark` adds a column with the mark of a dead letter's document, which tells documents with one id apart.
+    `with_mark` adds a column with a dead letter's last mark, which identifies its result or else its document.
     """
     reduce_task_overhead()
     schema = FLAT.append(pa.field("mark", pa.int64())) if with_mark else FLAT
@@ -245,7 +244,7 @@ def unpack(batches: Iterable[pa.RecordBatch], void: bytes, with_mark: bool = Fal
 
 
 def _marks_of_dead_letters(rows: pa.RecordBatch) -> pa.Array:
-    """The largest mark of each dead letter, and 0 for the other rows."""
+    """The last mark of each dead letter, and 0 for the other rows."""
     marks = np.zeros(len(rows), dtype=np.uint64)
     marks[pc.list_parent_indices(rows[_MARKS.name]).to_numpy()] = pc.list_flatten(rows[_MARKS.name]).to_numpy()
     return pc.if_else(rows["error"].is_valid(), marks.view(np.int64), 0)

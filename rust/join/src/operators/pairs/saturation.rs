@@ -275,8 +275,7 @@ impl PairOperator<'_> {
         if group.may_fail(self.state.settings.results) {
             return false;
         }
-        let query = &population.queries()[result.query];
-        let values = &result.quiet_values(query.key.quiet.as_deref().unwrap_or_default());
+        let values = &result.quiet_values(population);
         let result = GroupResult { group: id, members: group.tree(population), values, time, audience };
         let is_suppressed = match self.state.streaming_partition() {
             Some(bucket) => bucket.is_suppressed(result, &mut cost),

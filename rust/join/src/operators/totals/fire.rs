@@ -204,7 +204,7 @@ impl TotalOperator<'_> {
             let notified =
                 subscriptions.filter(|subscription| (found.since..=found.version).contains(&subscription.since));
             failures.extend(
-                notified.map(|subscription| Failure::new(0, subscription.id.clone(), reason.clone()).of_total(found)),
+                notified.map(|subscription| Failure::new(0, subscription.id.clone(), reason.clone()).of_result(found)),
             );
         }
         failures.sort_by(|a, b| a.subscription_id.cmp(&b.subscription_id));

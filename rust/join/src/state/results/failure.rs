@@ -1,7 +1,7 @@
 //! Failures of single subscriptions, which the runner turns into dead letters. Other subscriptions still get the
 //! document.
 
-use super::query_result::QueryResult;
+use super::query_result::{QueryResult, notification_id};
 use crate::plan::budget::ExceededLimit;
 use sardonyx_transform::error::TransformError;
 use std::sync::Arc;
@@ -47,6 +47,14 @@ pub enum FailureReason {
     },
 }
 
+/// The result that a failure is about. Buckets deduplicate and withdraw such a failure as they would the notification.
+#[derive(Clone, Debug)]
+pub(crate) struct FailedResult {
+    pub(crate) notification_id: [u8; 16],
+    /// The ids of the matched documents. A total has none.
+    pub(crate) documents: Box<[Arc<str>]>,
+}
+
 /// The failure of one subscription on one document or timer.
 #[derive(Clone, Debug)]
 pub struct Failure {
@@ -58,16 +66,26 @@ pub struct Failure {
     pub document_id: Option<Arc<str>>,
     /// The due time, if a timer failed.
     pub(crate) due: Option<i64>,
+    pub(crate) result: Option<FailedResult>,
 }
 
 impl Failure {
-    /// Attributes the failure to the last document of `result`, if that is a total.
-    pub(crate) fn of_total(self, result: &QueryResult) -> Failure {
+    /// Records the result that has failed. The failure of a total is attributed to its last document.
+    pub(crate) fn of_result(self, result: &QueryResult) -> Failure {
         let last = result.crossing.as_ref().and_then(|crossing| crossing.documents.last());
-        Failure { document_id: last.map(|document| document.id.clone()), ..self }
+        let failed = FailedResult {
+            notification_id: notification_id(&self.subscription_id, result),
+            documents: result.documents.iter().map(|document| document.id.clone()).collect(),
+        };
+        Failure { document_id: last.map(|document| document.id.clone()), result: Some(failed), ..self }
+    }
+
+    /// The ids of the documents in the failed result, if there is one.
+    pub(crate) fn matched_documents(&self) -> &[Arc<str>] {
+        self.result.as_ref().map_or(&[], |result| &result.documents)
     }
 
     pub(crate) fn new(number: u32, subscription_id: Arc<str>, error: FailureReason) -> Failure {
-        Failure { number, subscription_id, error, document_id: None, due: None }
+        Failure { number, subscription_id, error, document_id: None, due: None, result: None }
     }
 }

@@ -4,6 +4,7 @@
 use super::crossing::Crossing;
 use crate::plan::parts::QueryId;
 use crate::plan::patterns::verbatim::{encode_verbatim, verbatim_texts};
+use crate::plan::population::Population;
 use crate::plan::query::{QueryKey, QuietOperand, SubscriptionId};
 use crate::plan::quiet::classes::QuietId;
 use crate::plan::quiet::members::Audience;
@@ -83,7 +84,8 @@ impl QueryResult {
     }
 
     /// Returns the keys of the quiet period as one verbatim value.
-    pub(crate) fn quiet_values(&self, keys: &[QuietOperand]) -> String {
+    pub(crate) fn quiet_values(&self, population: &Population) -> String {
+        let keys = population.queries()[self.query].key.quiet.as_deref().unwrap_or_default();
         match &self.crossing {
             Some(crossing) => encode_verbatim(keys.iter().filter_map(|key| crossing.keys().nth(key.position))),
             None => encode_verbatim(self.key[self.key.len() - keys.len()..].iter().flatten().map(|value| &**value)),
