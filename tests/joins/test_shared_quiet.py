@@ -76,6 +76,16 @@ def test_narrow_bands_notify_once_although_their_timeline_overflows() -> None:
     assert broker.stats()["join_state_quiet_periods"] > 1
 
 
+def test_a_suppressed_pair_in_a_narrow_band_does_not_scan_the_timeline() -> None:
+    rule = "/r[@host->a][@v->p] FOLLOWED BY{{a = b WHERE q - p > {} and q - p < {}, 1 min}} /r[@host->b][@v->q]"
+    broker = broker_with(*(rule.format(n, n + 2) + " QUIET{a, 1 d}" for n in range(600)))
+    readings = list(map(reading, range(300), Random(0).choices(range(1000), k=300)))
+    broker.publish_many(readings[:200])
+    before = broker.stats()["join_work"]
+    broker.publish_many(readings[200:])
+    assert (broker.stats()["join_work"] - before) / 100 < 10_000
+
+
 def test_a_newer_subscription_is_not_marked_for_a_reply_that_it_has_not_seen() -> None:
     broker = broker_with(rule := "/r[@host->a] NOT FOLLOWED BY{a = b, 5 s} /x[@host->b]")
     broker.publish(Document("x", "<x host='A'/>", timestamp=at(0)))

@@ -197,9 +197,9 @@ impl Partition for Shard {
 
     fn is_suppressed(&self, result: GroupResult<'_>, cost: &mut u64) -> bool {
         let subscriptions = self.plan.population_of(self.is_serial()).subscriptions();
-        !self.possibly_notified(result, cost).search(&mut |_| true, &mut |member, _| {
-            !self.has_certain_suppressor(quiet_key(&subscriptions[member], result.values), result.time)
-        })
+        let has_burst =
+            |member| self.has_certain_suppressor(quiet_key(&subscriptions[member], result.values), result.time);
+        self.is_certainly_suppressed(result, has_burst, cost)
     }
 
     fn timeline_keys(&self, group: QuietId, key_hash: u64) -> SmallVec<[u64; 1]> {

@@ -14,8 +14,9 @@ use super::{Map, Set};
 use crate::operators::quiet::log::{UnstoredEntry, key_hash_of};
 use crate::operators::quiet::timeline::{Timeline, TimelineEntry};
 use crate::plan::population::Population;
+use crate::plan::query::SubscriptionId;
 use crate::plan::quiet::classes::{QuietId, axes};
-use crate::plan::quiet::members::{GroupResult, MemberSubset, QuietTree};
+use crate::plan::quiet::members::{GroupResult, QuietTree};
 use crate::state::partition::{StoredEntry, TimelineReaders};
 use sardonyx_index::bytes::{Read, Reader};
 use std::collections::BTreeMap;
@@ -177,10 +178,15 @@ impl Shard {
         }))
     }
 
-    /// Returns the members for which no certain entry suppresses a result, and adds the work to `cost`.
-    pub(super) fn possibly_notified<'r>(&self, result: GroupResult<'r>, cost: &mut u64) -> MemberSubset<'r> {
+    /// Calls [`Timeline::is_suppressed`] for the entries that cannot be withdrawn.
+    pub(super) fn is_certainly_suppressed(
+        &self,
+        result: GroupResult<'_>,
+        has_burst: impl Fn(SubscriptionId) -> bool,
+        cost: &mut u64,
+    ) -> bool {
         self.with_certain_timeline((result.group, result.members), key_hash_of(result.values), |timeline| {
-            timeline.notified(result.members, (result.time, result.audience), cost)
+            timeline.is_suppressed(result, has_burst, cost)
         })
     }
 
@@ -201,7 +207,7 @@ impl Shard {
                 time: done.min(entry.time),
                 audience: &entry.audience,
             };
-            if shortest_period == i64::MAX && self.possibly_notified(at_watermark, &mut 0).is_empty() {
+            if shortest_period == i64::MAX && self.is_certainly_suppressed(at_watermark, |_| false, &mut 0) {
                 continue;
             }
             let held = (!entry.held.is_empty()).then(|| entry_note(population, (id, name), batch, &values, &entry));

@@ -143,12 +143,21 @@ impl PointSet {
     }
 
     /// Returns true only if `other` is a subset. This compares the formulas, and so misses some subsets.
+    #[inline]
     pub(crate) fn includes(&self, other: &PointSet) -> bool {
-        use PointSet::{Complement, Intersection, Range, Union};
         match (self, other) {
-            (Range { axis, min, max }, Range { axis: other_axis, min: low, max: high }) => {
+            (PointSet::Range { axis, min, max }, PointSet::Range { axis: other_axis, min: low, max: high }) => {
                 axis == other_axis && min <= low && high <= max
             }
+            _ => self.includes_nested(other),
+        }
+    }
+
+    /// The recursive part of [`Self::includes`]. It is separate so that ranges are compared without a call.
+    #[inline(never)]
+    fn includes_nested(&self, other: &PointSet) -> bool {
+        use PointSet::{Complement, Intersection, Union};
+        match (self, other) {
             (Intersection(parts), _) => parts.iter().all(|part| part.includes(other)),
             (_, Union(parts)) => parts.iter().all(|part| self.includes(part)),
             (Union(_), Intersection(parts)) if parts.iter().any(|part| matches!(part, Union(_))) => {

@@ -35,11 +35,7 @@ use log::{LoggedResult, QuietLog, UnstoredEntry};
 use sardonyx_index::bytes::{Read, Reader, Writer};
 use std::collections::BTreeMap;
 use std::sync::Arc;
-
-/// A result for one subscription's burst takes about as long as scanning this many entries of a timeline.
-const ENTRIES_PER_BURST: usize = 256;
-/// An audience is narrow if it has at most the size of its group divided by this number.
-const NARROW_SHARE: usize = 64;
+use timeline::Timeline;
 
 /// The new results of a streaming bucket that have yet to be written to a segment.
 #[derive(Debug, Default)]
@@ -121,30 +117,19 @@ impl QuietPeriods {
         }
     }
 
-    /// Whether a result has so few members, and its timeline so many entries, that bursts are cheaper. This happens if
-    /// the audiences seldom overlap. `queued` further entries are about to be added.
+    /// See [`Timeline::prefers_bursts`].
     pub(crate) fn prefers_bursts(&self, result: GroupResult<'_>, queued: usize) -> bool {
-        let narrow_count = result.members.root().count() / NARROW_SHARE;
-        if narrow_count == 0 {
-            return false;
-        }
-        let length = self.log.timeline(result.group, result.values).map_or(0, |timeline| timeline.entries.len());
-        let mut room = narrow_count.min((length + queued) / ENTRIES_PER_BURST);
-        room > 0
-            && !MemberSubset::all(result.members)
-                .search(&mut |corners| result.audience.decide(corners) != Some(false), &mut |_, _| {
-                    room.checked_sub(1).map(|rest| room = rest).is_none()
-                })
+        self.log.timeline(result.group, result.values).unwrap_or(&Timeline::default()).prefers_bursts(result, queued)
     }
 
     /// Whether the log and the bursts together suppress a result for its whole audience. Adds the work to `cost`.
     pub(crate) fn is_suppressed(&self, population: &Population, result: GroupResult<'_>, cost: &mut u64) -> bool {
-        let mut lacks_burst = |member, _: &[i64]| {
+        let has_burst = |member| {
             let key = quiet_key(&population.subscriptions()[member], result.values);
-            self.latest(key, result.time.saturating_sub(1)).is_none_or(|burst| burst.until() < result.time)
+            self.latest(key, result.time.saturating_sub(1)).is_some_and(|burst| result.time <= burst.until())
         };
-        let unlogged = self.notified(result, cost);
-        unlogged.is_empty() || (!self.bursts.is_empty() && !unlogged.search(&mut |_| true, &mut lacks_burst))
+        let timeline = self.log.timeline(result.group, result.values);
+        timeline.unwrap_or(&Timeline::default()).is_suppressed(result, has_burst, cost)
     }
 
     /// Whether a burst of the subscription extends to a result with this key and time.

@@ -5,9 +5,10 @@
 
 use super::burst::{Burst, QuietSubscription, RELEASED, notification_bytes, quiet_key};
 use crate::plan::population::Population;
+use crate::plan::query::SubscriptionId;
 use crate::plan::quiet::classes::axes;
 use crate::plan::quiet::groups::QuietGroup;
-use crate::plan::quiet::members::{Audience, MemberSubset, QuietTree};
+use crate::plan::quiet::members::{Audience, GroupResult, MemberSubset, QuietTree};
 use crate::plan::subscription::Subscription;
 use crate::state::results::notification::Notification;
 use crate::state::results::query_result::notification_id_of;
@@ -22,6 +23,10 @@ const MIN_PRUNED_LENGTH: usize = 8;
 const MERGED_ENTRIES: usize = 8;
 /// An audience is compared with this many others at once. Further audiences are subtracted one after another.
 const COMPARED_ENTRIES: usize = 16;
+/// A result for one subscription's burst takes about as long as scanning this many entries.
+const ENTRIES_PER_BURST: usize = 256;
+/// An audience is narrow if it has at most the size of its group divided by this number.
+const NARROW_SHARE: usize = 64;
 
 /// A result that waits until time has passed it.
 #[derive(Clone, Debug)]
@@ -202,6 +207,28 @@ impl Timeline {
             });
         }
         notified
+    }
+
+    /// Whether a result has so few members, and the timeline so many entries, that bursts are cheaper. This happens if
+    /// the audiences seldom overlap. `queued` further entries are about to be added.
+    pub(super) fn prefers_bursts(&self, result: GroupResult<'_>, queued: usize) -> bool {
+        let narrow_count = result.members.root().count() / NARROW_SHARE;
+        let mut room = narrow_count.min((self.entries.len() + queued) / ENTRIES_PER_BURST);
+        room > 0 && result.all_members(|_| room.checked_sub(1).map(|rest| room = rest).is_some())
+    }
+
+    /// Whether an entry or a burst suppresses a result for each member of its audience. Adds the work to `cost`.
+    pub(crate) fn is_suppressed(
+        &self,
+        result: GroupResult<'_>,
+        has_burst: impl Fn(SubscriptionId) -> bool,
+        cost: &mut u64,
+    ) -> bool {
+        if self.prefers_bursts(result, 0) && result.all_members(&has_burst) {
+            return true;
+        }
+        let unlogged = self.notified(result.members, (result.time, result.audience), cost);
+        !unlogged.search(&mut |_| true, &mut |member, _| !has_burst(member))
     }
 
     /// Adds an entry. The entry before it goes if that becomes redundant.

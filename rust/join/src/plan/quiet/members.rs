@@ -139,3 +139,11 @@ pub(crate) struct GroupResult<'r> {
     pub(crate) time: i64,
     pub(crate) audience: &'r Audience,
 }
+
+impl GroupResult<'_> {
+    /// Whether each member of the audience passes `test`. Stops at the first that fails.
+    pub(crate) fn all_members(self, mut test: impl FnMut(SubscriptionId) -> bool) -> bool {
+        let mut may_overlap = |corners: Corners<'_>| self.audience.decide(corners) != Some(false);
+        !MemberSubset::all(self.members).search(&mut may_overlap, &mut |member, _| !test(member))
+    }
+}
