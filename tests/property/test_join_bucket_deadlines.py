@@ -10,12 +10,12 @@ import pytest
 pytest.importorskip("pyspark")
 from sardonyx import Broker, Document, JoinSettings, Limits, Subscription
 from sardonyx.joins.progress import InputProgress
-from sardonyx.model import to_microseconds
 from sardonyx.spark.joins.buckets.results import warnings_of
 from sardonyx.spark.joins.timing import Advance
 from tests.property.profiles import SEED, rounds
 from tests.support.drivers import join_runs
-from tests.support.drivers.join_buckets import Cluster, Oracle
+from tests.support.drivers.bucket_deadlines import Both, at, documents
+from tests.support.drivers.join_buckets import Cluster
 from tests.support.generators import quiet_joins
 from tests.support.generators.join_rules import scenario_with_rules, without_ties
 from tests.support.generators.joins_over_time import scenario_over_time
@@ -31,66 +31,6 @@ RESENT_TO_A_NEW_JOIN = 724
 """The seed of a scenario that sends a document again after a join of a slower stream was added."""
 SAME_FAILURE_TWICE = 880
 """The seed of a scenario with rules, in which two documents with one id lead to the same dead letter."""
-LATE = JoinSettings(lateness=timedelta(seconds=3))
-
-
-def at(second):
-    return to_microseconds(START + timedelta(seconds=second))
-
-
-def documents(name, ids, second, more="", stream="S"):
-    time = START + timedelta(seconds=second)
-    return [
-        Document(f"{name}{second}-{n}", f"<{name}><id>{id_}</id>{more}</{name}>", stream, time)
-        for n, id_ in enumerate(ids)
-    ]
-
-
-class Both:
-    """A cluster that is compared with a broker after each batch."""
-
-    def __init__(self, folder, *queries, settings=LATE, buckets=5, limits=None):
-        self.oracle, self.cluster = Oracle(settings, limits), Cluster(folder, settings, buckets, limits)
-        self.put_off = 0
-        self.change([Subscription(query, query, "xscl") for query in queries])
-
-    def change(self, subscriptions):
-        self.oracle.change(subscriptions)
-        self.cluster.change(subscriptions)
-
-    def report(self, *inputs):
-        self.oracle.broker.joins.report_progress(inputs)
-        self.cluster.progress = inputs
-
-    def publish(self, batch):
-        found = self.cluster.publish(batch)
-        if self.cluster.fires_again:
-            self.put_off += 1
-            found += self.cluster.advance(None)
-        return self._compared(found, self.oracle.publish(batch))
-
-    def advance(self, time_us):
-        alarm_us = self.cluster.next_deadline_us
-        found = self._compared(self.cluster.advance(time_us), self.oracle.advance(time_us))
-        assert not found or alarm_us < time_us, "a stream would not have ticked"
-        assert self.cluster.next_deadline_us is None or self.cluster.next_deadline_us >= time_us
-        return found
-
-    def use_clock(self):
-        self.oracle.broker.joins.use_clock()
-        self.cluster.has_clock = True
-
-    def advance_one(self, set_id, time_us):
-        clock_us, alarm_us = self.cluster.times[set_id]
-        found = self.cluster.publish([], advances=[Advance(set_id, clock_us, time_us)])
-        assert not found or alarm_us < time_us, "a stream would not have ticked"
-        _, alarm_us = self.cluster.times[set_id]
-        assert alarm_us is None or alarm_us >= time_us
-        return self._compared(found, self.oracle.advance(time_us, [set_id]))
-
-    def _compared(self, found, wanted):
-        assert (found - wanted, wanted - found) == ({}, {})
-        return found
 
 
 each_generator = pytest.mark.parametrize("make", [scenario_over_time, scenario_with_rules])
@@ -460,47 +400,6 @@ def test_a_result_that_cannot_be_made_suppresses_nothing(tmp_path):
     both = Both(tmp_path, "SELECT <r>{xs:integer($v)}</r> FROM S/order[id->a][n->v] QUIET{a, 1 h}")
     found = [both.publish(documents("order", [0], second, f"<n>{value}</n>")) for second, value in enumerate("x1y2")]
     assert sum([*found, both.advance(at(100))], Counter()).total() == 3
-
-
-FAILING = "SELECT <r>{xs:integer($p)}</r> FROM S/order[id->a][n->p]"
-
-
-@pytest.mark.parametrize("buckets", [1, 5])
-@pytest.mark.parametrize("operator", ["NEXT", "FOLLOWED BY", "NOT FOLLOWED BY"])
-def test_each_failed_result_of_a_document_is_a_dead_letter(tmp_path, operator, buckets):
-    both = Both(tmp_path, f"{FAILING} {operator}{{a = b, 9 s}} S/ship[id->b]", CHANGED, buckets=buckets)
-    ships = [] if "NOT" in operator else documents("ship", [0], 1, "<id>1</id>")
-    found = both.publish(documents("order", [0], 0, "<n>x</n><n>y</n><n>y</n>") + ships) + both.advance(at(20))
-    assert [row[2] for row in found.elements()] == ["dynamic_error"] * 3
-    assert not both.publish(documents("order", [0], 2)) + both.advance(at(21))
-
-
-def test_a_failed_result_does_not_hide_another_with_the_same_deadline(tmp_path):
-    both = Both(tmp_path, FAILING + " NEXT{a = b, 9 s} S/ship[id->b]", buckets=1)
-    both.publish(documents("order", [0], 0, "<id>1</id><n>x</n>"))
-    for ship in documents("ship", [0, 1], 1):
-        assert (both.publish([ship]) + both.advance(at(2))).total() == 1
-
-
-def test_the_dead_letter_of_a_chain_names_a_document_of_its_result(tmp_path):
-    both = Both(tmp_path, FAILING + " NEXT{a = b, 9 s} S/ship[id->b] JOIN{b = c, 9 s} S/bill[id->c]")
-    both.publish(documents("order", [0, 1], 0, "<n>x</n>") + documents("bill", [0, 1], 0))
-    found = both.publish(documents("ship", [0, 1], 1)) + both.advance(at(20))
-    assert sorted(row[0] for row in found.elements()) == ["bill0-0", "bill0-1"]
-
-
-def test_a_duplicate_with_other_keys_causes_no_dead_letter_for_its_partner(tmp_path):
-    both = Both(tmp_path, FAILING + " FOLLOWED BY{a = b, 9 s} S/ship[id->b]")
-    both.publish(documents("order", range(20), 0, "<n>1</n>"))
-    assert not both.publish(documents("order", range(20, 40), 0, "<n>x</n>") + documents("ship", range(20, 40), 1))
-
-
-def test_an_unreadable_partner_is_a_dead_letter_for_each_request(tmp_path):
-    both = Both(
-        tmp_path, "S/order[id->a][n->p] NOT FOLLOWED BY{a = b WHERE xs:integer(q) > p, 9 s} S/ship[id->b][n->q]"
-    )
-    both.publish(documents("order", [0, 0], 0, "<n>1</n>") + documents("ship", [0], 1, "<n>x</n>"))
-    assert sorted(row[0] for row in both.advance(at(20)).elements()) == ["order0-0", "order0-1", "ship1-0", "ship1-0"]
 
 
 def test_the_settled_history_of_a_key_is_not_loaded(tmp_path):

@@ -611,8 +611,8 @@ impl From<ExtractionError> for Fields {
 }
 
 fn add_errors(outcome: &Outcome, errors: &mut ErrorTable) {
-    for (number, refusal) in &outcome.refused {
-        errors.add(*number, None, &refusal.into());
+    for refused in &outcome.refused {
+        errors.add(refused.number, None, &(&refused.reason).into());
     }
     for failure in &outcome.failures {
         errors.add(failure.number, Some(&failure.subscription_id), &(&failure.error).into());

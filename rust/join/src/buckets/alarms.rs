@@ -172,13 +172,14 @@ fn failure_id_at(failure: &Failure, due: Option<i64>) -> [u8; 16] {
     xxh3_128(format!("{subscription_id:?} {document_id:?} {error}{due}").as_bytes()).to_le_bytes()
 }
 
-/// The id under which a failure is recorded as emitted. Several results of one document may fail with the same message.
-fn failure_id(failure: &Failure) -> [u8; 16] {
-    let Some(result) = &failure.result else {
-        // Documents may share an id, so their unreadable values are told apart by the due time.
-        return failure_id_at(failure, failure.due.filter(|_| matches!(failure.error, FailureReason::Summand(_))));
-    };
-    xxh3_128(&[&result.notification_id, failure.error.to_string().as_bytes()].concat()).to_le_bytes()
+/// The id under which a failure is recorded as emitted. A result that cannot be built has the id of its notification.
+pub(super) fn failure_id(failure: &Failure) -> [u8; 16] {
+    match (&failure.subject, &failure.error) {
+        // An incomplete total is still notified, and a quiet period may hold that notification for a later batch.
+        (Some(subject), FailureReason::Incomplete(_)) => xxh3_128(&subject.id).to_le_bytes(),
+        (Some(subject), _) => subject.id,
+        (None, _) => failure_id_at(failure, failure.due),
+    }
 }
 
 impl Shard {
@@ -206,9 +207,9 @@ impl Shard {
                 .map(|subscription| plan.population().queries()[subscription.last_step()].stream_set)
         };
         outcome.failures.retain(|failure| {
-            // Release 0.4.0 recorded failed results by their due times, and earlier releases without them.
+            // Release 0.4.0 and earlier recorded failures without their subjects, and some without their due times.
             let ids = [failure_id(failure), failure_id_at(failure, failure.due), failure_id_at(failure, None)];
-            !ids.iter().any(|id| self.was_emitted(id))
+            !ids.iter().chain(failure.subject.as_ref().map(|subject| &subject.id)).any(|id| self.was_emitted(id))
         });
         for failure in &outcome.failures {
             set_of(&failure.subscription_id)

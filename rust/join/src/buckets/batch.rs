@@ -53,8 +53,8 @@ pub struct MarkedOutcome {
     pub outcome: Outcome,
     /// An entry for each notification.
     pub marks: Vec<Marks>,
-    /// An entry for each refusal, and then for each failure. The last mark of an entry tells the dead letters of one
-    /// document id, subscription and kind apart, and is equal in the copies that other buckets have.
+    /// An entry for each refusal, and then for each failure. The last value of an entry identifies the copies of its dead
+    /// letter. It is the mark of the document or, if that can have several such letters, an added hash that is never void.
     pub error_marks: Vec<Marks>,
 }
 

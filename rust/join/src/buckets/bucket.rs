@@ -23,7 +23,7 @@ use super::shard::Shard;
 use crate::engine::Engine;
 use crate::engine::attempts::process_document;
 use crate::engine::firing::{FiringScope, TimerRun, fire_timers};
-use crate::engine::outcome::{LateScope, Outcome, Refusal, Warning};
+use crate::engine::outcome::{LateScope, Outcome, Refusal, RefusedDocument, Warning};
 use crate::engine::publish::OutputOptions;
 use crate::engine::saved::witnesses::decode_witnesses;
 use crate::operators::quiet::UnstoredResults;
@@ -310,7 +310,7 @@ impl Bucket {
             self.steps.push_front(BucketStep::Fire(FiringScope::Targets { shared_limit: None }));
         }
         let bytes = outcome_bytes(&outcome);
-        let late = outcome.refused.extract_if(.., |(_, refusal)| matches!(refusal, Refusal::Late { .. }));
+        let late = outcome.refused.extract_if(.., |refused| matches!(refused.reason, Refusal::Late { .. }));
         chunk.unique.outcome.refused.extend(late);
         chunk.unique.outcome.warnings.append(&mut outcome.warnings);
         if entry.flags & COPIED != 0 {
@@ -381,7 +381,10 @@ impl Bucket {
         let (plan, slot) = (self.plan.clone(), self.engine.state.watermarks.register_stream(stream));
         let population = plan.population_of(self.is_serial);
         let lateness = self.engine.state.lateness(population, slot, time, entry.sources());
-        let late = lateness.as_ref().filter(|_| reports).map(|late| (number, Refusal::late(time, late, false)));
+        let late = lateness
+            .as_ref()
+            .filter(|_| reports)
+            .map(|late| RefusedDocument::new(number, Refusal::late(time, late, false)));
         if lateness.as_ref().is_some_and(|late| late.is_for_all) {
             self.summary.late += u64::from(reports);
             outcome.refused.extend(late);
@@ -435,7 +438,7 @@ impl Bucket {
             // Only the bucket that gets all copies of a document reports what is wrong with the document itself.
             outcome
                 .refused
-                .retain(|(_, refusal)| !matches!(refusal, Refusal::Late { scope: LateScope::SomeJoins, .. }));
+                .retain(|refused| !matches!(refused.reason, Refusal::Late { scope: LateScope::SomeJoins, .. }));
             outcome.warnings.retain(|warning| !matches!(warning, Warning::Conflict(_)));
             if outcome.repetitions == 0 {
                 self.summary.late += u64::from(late.is_some());

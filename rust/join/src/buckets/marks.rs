@@ -8,14 +8,15 @@
 //! tuples before the next batch.
 
 use super::Map;
+use super::alarms::failure_id;
 use crate::engine::outcome::Outcome;
 use crate::plan::population::Population;
-use crate::state::results::failure::FailureReason;
 use crate::state::results::notification::{Notification, hexadecimal};
 use smallvec::SmallVec;
 use std::sync::Arc;
-use xxhash_rust::xxh3::xxh3_64;
+use xxhash_rust::xxh3::xxh3_64_with_seed;
 
+/// The marks of the documents that a result or a tuple depends on.
 pub type Marks = SmallVec<[u64; 2]>;
 
 #[derive(Debug)]
@@ -81,14 +82,13 @@ impl DocumentMarks {
 
     /// Computes [`super::batch::MarkedOutcome::error_marks`], given the mark for each document number.
     pub(super) fn error_marks(&self, outcome: &Outcome, by_number: &[u64]) -> Vec<Marks> {
-        let of_refusals = outcome.refused.iter().map(|(number, _)| Marks::from_elem(by_number[*number as usize], 1));
+        let of_refusals = outcome.refused.iter().map(|refused| Marks::from_elem(by_number[refused.number as usize], 1));
         let of_failures = outcome.failures.iter().map(|failure| {
-            let mut marks = self.marks(failure.matched_documents().iter().map(|id| &**id));
-            marks.push(by_number[failure.number as usize]);
-            if let Some(result) = &failure.result {
-                marks.push(xxh3_64(&result.notification_id));
-            } else if let FailureReason::UnreadableInWhere { left, .. } = &failure.error {
-                marks.push(xxh3_64(left.as_bytes()));
+            let documents = failure.subject.iter().flat_map(|subject| &subject.documents);
+            let (mut marks, of_trigger) = (self.marks(documents.map(|id| &**id)), by_number[failure.number as usize]);
+            marks.push(of_trigger);
+            if failure.subject.is_some() || failure.due.is_some() {
+                marks.push(xxh3_64_with_seed(&failure_id(failure), of_trigger));
             }
             marks
         });

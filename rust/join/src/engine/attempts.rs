@@ -9,7 +9,7 @@ use super::Engine;
 use super::catch_up::catch_up;
 use super::firing::TimerRun;
 use super::joining::NotJoined;
-use super::outcome::{DerivedDocument, Outcome, Refusal, Warning};
+use super::outcome::{DerivedDocument, Outcome, Refusal, RefusedDocument, Warning};
 use super::publish::OutputOptions;
 use super::render::{ResultRenderer, internal_document_limits};
 use crate::extract::witnesses::{PublishedDocument, Witnesses, extract_derived};
@@ -82,13 +82,7 @@ pub(super) fn emit_timer_results(
     }
     engine.state.record_missing_results(population, &fired.failures, time);
     outcome.failures.extend(fired.failures);
-    for failure in &mut outcome.failures {
-        // Chains continue with the pairs of several timers, so the timer's document may be no part of the result.
-        let of_chain = failure.matched_documents().last().filter(|_| !fired.partial_matches.is_empty());
-        failure.document_id = failure.document_id.as_ref().or(of_chain).or(fired.document_id.as_ref()).cloned();
-        failure.number = number;
-        failure.due = Some(time);
-    }
+    outcome.attribute_to_timer(number, fired.document_id.as_ref(), time);
     outcome
 }
 
@@ -109,10 +103,7 @@ pub(super) fn emit_released(
         }
         true
     });
-    for failure in &mut outcome.failures {
-        failure.document_id = failure.document_id.take().or(notification.documents.last().cloned());
-        failure.due = Some(notification.time);
-    }
+    outcome.attribute_to_timer(number, notification.documents.last(), notification.time);
     outcome
 }
 
@@ -218,7 +209,7 @@ fn run_attempts(
                 let undecided = budget.undecided(population).into_iter();
                 outcome.failures.extend(undecided.map(|(id, excess)| Failure::new(number, id, excess.into())));
             }
-            let is_full = || outcome.refused.iter().any(|(_, refusal)| matches!(refusal, Refusal::Full(_)));
+            let is_full = || outcome.refused.iter().any(|refused| matches!(refused.reason, Refusal::Full(_)));
             let has_losses = budget.has_exclusions() || !outcome.failures.is_empty();
             if has_losses && population.has_deadlines() && (is_joined || is_full()) {
                 engine.state.record_excluded(population, &budget, time);
@@ -243,8 +234,10 @@ fn run_attempts(
             if !engine.absences.reported.belated.is_empty() {
                 outcome.warnings.extend(engine.absences.reported.belated.drain(..).map(Warning::BelatedReply));
             }
-            rows.into_iter()
-                .for_each(|rows| outcome.failures.extend(engine.total_operator().add_rows(population, rows, number)));
+            for (id, rows) in rows {
+                let failures = engine.total_operator().add_rows(population, rows, number);
+                outcome.failures.extend(failures.into_iter().map(|failure| failure.of_document(&id)));
+            }
             quiet_results.into_iter().for_each(|result| engine.add_quiet_result(population, result));
             logged_results.into_iter().for_each(|result| engine.add_logged_result(population, result));
             budget.swap_buffers(&mut engine.charge_buffers);
@@ -269,8 +262,8 @@ pub(super) struct Attempt<'h> {
     pub(super) outcome: Outcome,
     /// The derived documents that have not been joined yet.
     pub(super) derived: VecDeque<DerivedDocument>,
-    /// The rows to add to totals on commit.
-    rows: Vec<DocumentRows>,
+    /// The rows to add to totals on commit, each with the id of their document.
+    rows: Vec<(Arc<str>, DocumentRows)>,
     /// The results to add to quiet periods on commit.
     pub(super) quiet_results: Vec<NewQuietResult>,
     pub(super) logged_results: Vec<UnstoredEntry>,
@@ -322,7 +315,7 @@ impl Attempt<'_> {
         let (carrier, first_rows) = (document_carrier(&derived.stream, &derived.id), self.rows.len());
         self.engine.state.record_uncertain(population, &derived.stream, arrived.time, carrier, uncertainty);
         self.join_document(&arrived, true);
-        for carrier in self.rows[first_rows..].iter().flat_map(|rows| rows.carriers(population)) {
+        for carrier in self.rows[first_rows..].iter().flat_map(|(_, rows)| rows.carriers(population)) {
             self.engine.state.record_uncertain(population, &derived.stream, arrived.time, carrier, uncertainty);
         }
     }
@@ -346,7 +339,7 @@ impl Attempt<'_> {
                     Ok((output, rows)) => {
                         self.add_output(&output);
                         if !rows.is_empty() {
-                            self.rows.push(rows);
+                            self.rows.push((arrived.id.clone(), rows));
                         }
                         (
                             true,
@@ -364,7 +357,7 @@ impl Attempt<'_> {
                     }
                     Err(NotJoined::Full(full)) => {
                         self.engine.state.record_refused(population, arrived);
-                        self.outcome.refused.push((self.number, full.into()));
+                        self.outcome.refused.push(RefusedDocument::new(self.number, full.into()));
                         return false;
                     }
                 }
@@ -381,7 +374,9 @@ impl Attempt<'_> {
                 self.engine.state.record_late_partner(population, arrived);
                 self.engine.state.record_missed(population, arrived);
             }
-            self.outcome.refused.push((self.number, Refusal::late(arrived.time, lateness, is_derived)));
+            self.outcome
+                .refused
+                .push(RefusedDocument::new(self.number, Refusal::late(arrived.time, lateness, is_derived)));
         }
         is_joined
     }
@@ -401,7 +396,7 @@ impl Attempt<'_> {
     fn add_or_refuse(&mut self, output: Result<JoinOutput, StateFull>) {
         match output {
             Ok(output) => self.add_output(&output),
-            Err(full) => self.outcome.refused.push((self.number, full.into())),
+            Err(full) => self.outcome.refused.push(RefusedDocument::new(self.number, full.into())),
         }
     }
 

@@ -49,7 +49,7 @@ pub(super) fn catch_up(
             }
             document_outcome
                 .failures
-                .retain(|failure| failure.result.is_some() || failed.insert(failure.subscription_id.clone()));
+                .retain(|failure| failure.subject.is_some() || failed.insert(failure.subscription_id.clone()));
             outcome.add(document_outcome);
         }
         siblings.iter().for_each(|tuple| engine.state.deferred.remove(tuple));

@@ -94,13 +94,29 @@ pub enum Refusal {
     Full(#[from] StateFull),
 }
 
+/// A refusal, with the document that its dead letter names.
+#[derive(Clone, Debug)]
+pub struct RefusedDocument {
+    /// The position of the document in its batch.
+    pub number: u32,
+    pub reason: Refusal,
+    /// If a timer's result was refused, the document of that timer.
+    pub document_id: Option<Arc<str>>,
+}
+
+impl RefusedDocument {
+    pub(crate) fn new(number: u32, reason: Refusal) -> RefusedDocument {
+        RefusedDocument { number, reason, document_id: None }
+    }
+}
+
 /// Everything that the engine returns to the runner. The `u32` in each pair is the number, within the batch, of the
 /// document that caused the entry.
 #[derive(Debug, Default)]
 pub struct Outcome {
     pub notifications: Vec<(u32, Notification)>,
     pub derived: Vec<(u32, DerivedDocument)>,
-    pub refused: Vec<(u32, Refusal)>,
+    pub refused: Vec<RefusedDocument>,
     pub failures: Vec<Failure>,
     pub warnings: Vec<Warning>,
     /// The number of duplicates that were skipped.
@@ -112,6 +128,18 @@ pub struct Outcome {
 }
 
 impl Outcome {
+    /// Makes the dead letters name the document of their timer, and not the document that has moved the time.
+    #[inline]
+    pub(super) fn attribute_to_timer(&mut self, number: u32, document_id: Option<&Arc<str>>, due: i64) {
+        for failure in &mut self.failures {
+            failure.document_id = failure.document_id.take().or(document_id.cloned());
+            (failure.number, failure.due) = (number, Some(due));
+        }
+        for refused in &mut self.refused {
+            refused.document_id = document_id.cloned();
+        }
+    }
+
     /// Appends a later outcome.
     #[inline]
     pub fn add(&mut self, mut next: Outcome) {

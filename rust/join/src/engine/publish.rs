@@ -7,7 +7,7 @@ use super::Engine;
 use super::attempts::{Trigger, process_document};
 use super::catch_up::catch_up_if_half_full;
 use super::firing::{FiringScope, TimerRun, fire_timers_into};
-use super::outcome::{Outcome, Refusal, Warning};
+use super::outcome::{Outcome, Refusal, RefusedDocument, Warning};
 use crate::extract::witnesses::Witnesses;
 use crate::plan::population::Population;
 use crate::state::admission::{ArrivedDocument, sources_of};
@@ -63,7 +63,7 @@ pub(crate) fn publish(
     let (before, mut batch) = (engine.state.watermarks.clock(), batch.iter_mut().peekable());
     while let Some(document) = batch.next() {
         if let Some(refusal) = check_timestamp(&engine.state.settings, document) {
-            outcome.refused.push((document.number, refusal));
+            outcome.refused.push(RefusedDocument::new(document.number, refusal));
             continue;
         }
         let ExtractedDocument { number, stream, id, time, arrival, now, version, digest, .. } = *document;

@@ -33,12 +33,13 @@ pub(crate) fn outcome_tables(outcome: Outcome, mut errors: ErrorTable) -> Result
     Ok(Tables { batches, repetitions: outcome.repetitions, warnings: outcome.warnings })
 }
 
-/// Errors that end with the failures of an outcome, and a column with the ids of the documents that timers failed on.
+/// Errors that end with the refusals and failures of an outcome, and a column with the document ids of their timers.
 fn error_table(outcome: &Outcome, errors: ErrorTable) -> Result<RecordBatch, ArrowError> {
     let table = errors.finish()?;
-    let others = std::iter::repeat_n(None, table.num_rows() - outcome.failures.len());
-    let ids: StringArray =
-        others.chain(outcome.failures.iter().map(|failure| failure.document_id.as_deref())).collect();
+    let others = std::iter::repeat_n(None, table.num_rows() - outcome.refused.len() - outcome.failures.len());
+    let of_refusals = outcome.refused.iter().map(|refused| refused.document_id.as_deref());
+    let of_failures = outcome.failures.iter().map(|failure| failure.document_id.as_deref());
+    let ids: StringArray = others.chain(of_refusals).chain(of_failures).collect();
     let fields = table.schema_ref().fields().iter().zip(table.columns());
     let columns = fields.map(|(field, column)| (field.name().as_str(), column.clone(), field.is_nullable()));
     RecordBatch::try_from_iter_with_nullable(columns.chain([("document_id", Arc::new(ids) as ArrayRef, true)]))

@@ -228,7 +228,7 @@ class BucketTask:
 def unpack(batches: Iterable[pa.RecordBatch], void: bytes, with_mark: bool = False) -> Iterator[pa.RecordBatch]:
     """From the content of packets to rows of `frames.FLAT`, in batches of bounded size; `void` marks are sorted.
 
-    `with_mark` adds a column with a dead letter's last mark, which identifies its result or else its document.
+    `with_mark` adds a column with a dead letter's last mark, which is equal in its copies from other buckets.
     """
     reduce_task_overhead()
     schema = FLAT.append(pa.field("mark", pa.int64())) if with_mark else FLAT

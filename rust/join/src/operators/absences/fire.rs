@@ -25,7 +25,7 @@ use crate::plan::quiet::classes::QuietId;
 use crate::plan::quiet::members::Audience;
 use crate::plan::streams::flows::streams_of;
 use crate::state::results::failure::{Failure, FailureReason};
-use crate::state::results::query_result::{OutputNodes, QueryResult, Uncertainty};
+use crate::state::results::query_result::{OutputNodes, QueryResult, Uncertainty, notification_id};
 use crate::state::tuples::values::key_text;
 use crate::state::uncertainty::possible_losses::{
     entry_subject, late_subject, pattern_node_subject, stream_subject, value_subject,
@@ -149,6 +149,10 @@ impl AbsenceOperator<'_> {
         let mut fired = TimerOutput { document_id: last, ..TimerOutput::default() };
         self.report_undecided(population, left, &undecided, &mut fired);
         self.report_unknown_partners(population, left, &results, &mut fired);
+        if !fired.failures.is_empty() {
+            let request = self.state.query_result(0, [Some(&self.state.tuples[left]), None], OutputNodes::new());
+            fired.failures = fired.failures.into_iter().map(|failure| failure.of_deadline(&request, due)).collect();
+        }
         let is_dated = start > time && self.waiting.pauses.has_only_dated(&self.state.watermarks, stream_set);
         let reported_due = if is_dated { time.saturating_add(elapsed) } else { due };
         let shared = shared.into_iter().map(|(due_result, for_group)| (due_result, Some(for_group)));
@@ -285,6 +289,10 @@ impl AbsenceOperator<'_> {
         let Some((first, _)) = members.first() else { return Some(()) };
         let Some(row) = case.row.filter(|_| loss.is_none()) else {
             let excess = loss.unwrap_or(ExceededLimit::Cost(self.state.settings.cost_limit));
+            let key = &population.queries()[first.query].key;
+            if let Some(nodes) = case.row.map(|row| self.output_nodes(key, case, watch, row, None)) {
+                members.retain(|(member, _)| !self.was_notified(population, *member, watch.left, &nodes));
+            }
             verdict.undecided.extend(members.iter().map(|member| (*member, excess)));
             return Some(());
         };
@@ -371,6 +379,15 @@ impl AbsenceOperator<'_> {
         Some(partners)
     }
 
+    /// Whether an earlier batch of a bucket has notified an absence. A belated document then causes no failure for it.
+    fn was_notified(&self, population: &Population, member: ShapeMember, left: TupleId, nodes: &OutputNodes) -> bool {
+        self.state.streaming_partition().is_some_and(|bucket| {
+            let result = self.state.query_result(member.query, [Some(&self.state.tuples[left]), None], nodes.clone());
+            let mut numbers = population.queries()[member.query].subscriptions.iter();
+            numbers.any(|number| bucket.was_emitted(&notification_id(&population.subscriptions()[*number].id, &result)))
+        })
+    }
+
     /// Adds one failure for each subscription and unknown partner in `results`.
     fn report_unknown_partners(
         &self,
@@ -379,9 +396,13 @@ impl AbsenceOperator<'_> {
         results: &[DueResult],
         fired: &mut TimerOutput,
     ) {
-        let (left, mut errors) = (&self.state.tuples[left], BTreeSet::new());
+        let mut errors = BTreeSet::new();
         for due_result in results {
             let Some((partner, error)) = &due_result.unknown else { continue };
+            if self.was_notified(population, due_result.member, left, &due_result.nodes) {
+                continue;
+            }
+            let left = &self.state.tuples[left];
             for number in &population.queries()[due_result.member.query].subscriptions {
                 let subscription = &population.subscriptions()[*number];
                 if (left.since.max(due_result.since)..=left.version.min(due_result.newest))

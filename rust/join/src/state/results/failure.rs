@@ -4,7 +4,9 @@
 use super::query_result::{QueryResult, notification_id};
 use crate::plan::budget::ExceededLimit;
 use sardonyx_transform::error::TransformError;
+use std::fmt::Debug;
 use std::sync::Arc;
+use xxhash_rust::xxh3::xxh3_128;
 
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum FailureReason {
@@ -47,11 +49,12 @@ pub enum FailureReason {
     },
 }
 
-/// The result that a failure is about. Buckets deduplicate and withdraw such a failure as they would the notification.
+/// The result, deadline or document that a failure is about. Buckets need this to report each failure once.
 #[derive(Clone, Debug)]
-pub(crate) struct FailedResult {
-    pub(crate) notification_id: [u8; 16],
-    /// The ids of the matched documents. A total has none.
+pub(crate) struct FailureSubject {
+    /// Equal in every bucket and batch that finds the same failure. For a result, this is its notification id.
+    pub(crate) id: [u8; 16],
+    /// The failure is withdrawn if one of these documents turns out to be a duplicate.
     pub(crate) documents: Box<[Arc<str>]>,
 }
 
@@ -66,26 +69,38 @@ pub struct Failure {
     pub document_id: Option<Arc<str>>,
     /// The due time, if a timer failed.
     pub(crate) due: Option<i64>,
-    pub(crate) result: Option<FailedResult>,
+    pub(crate) subject: Option<FailureSubject>,
 }
 
 impl Failure {
     /// Records the result that has failed. The failure of a total is attributed to its last document.
     pub(crate) fn of_result(self, result: &QueryResult) -> Failure {
         let last = result.crossing.as_ref().and_then(|crossing| crossing.documents.last());
-        let failed = FailedResult {
-            notification_id: notification_id(&self.subscription_id, result),
+        let subject = FailureSubject {
+            id: notification_id(&self.subscription_id, result),
             documents: result.documents.iter().map(|document| document.id.clone()).collect(),
         };
-        Failure { document_id: last.map(|document| document.id.clone()), result: Some(failed), ..self }
+        Failure { document_id: last.map(|document| document.id.clone()), subject: Some(subject), ..self }
     }
 
-    /// The ids of the documents in the failed result, if there is one.
-    pub(crate) fn matched_documents(&self) -> &[Arc<str>] {
-        self.result.as_ref().map_or(&[], |result| &result.documents)
+    /// Records the document whose values cannot be read. It may be a derived document.
+    pub(crate) fn of_document(self, id: &Arc<str>) -> Failure {
+        self.with_subject(id, Box::new([id.clone()]))
+    }
+
+    /// Records the deadline that has failed. `request` is a result with only the left side.
+    pub(crate) fn of_deadline(self, request: &QueryResult, due: i64) -> Failure {
+        let roots: Vec<u32> = request.documents.iter().map(|document| document.root).collect();
+        let identity = (notification_id("", request), roots, due, self.document_id.clone(), self.error.to_string());
+        self.with_subject(identity, Box::default())
+    }
+
+    fn with_subject(self, identity: impl Debug, documents: Box<[Arc<str>]>) -> Failure {
+        let id = xxh3_128(format!("{:?} {identity:?}", self.subscription_id).as_bytes()).to_le_bytes();
+        Failure { subject: Some(FailureSubject { id, documents }), ..self }
     }
 
     pub(crate) fn new(number: u32, subscription_id: Arc<str>, error: FailureReason) -> Failure {
-        Failure { number, subscription_id, error, document_id: None, due: None, result: None }
+        Failure { number, subscription_id, error, document_id: None, due: None, subject: None }
     }
 }

@@ -84,7 +84,7 @@ impl State {
         }
         let failures = errors.into_iter().map(|(id, error)| Failure {
             document_id: Some(arrived.id.clone()),
-            ..Failure::new(number, id.clone(), FailureReason::UnreadableInBlock(error.clone()))
+            ..Failure::new(number, id.clone(), FailureReason::UnreadableInBlock(error.clone())).of_document(&arrived.id)
         });
         failures.collect()
     }
