@@ -66,5 +66,5 @@ class Both:
         return self._compared(found, self.oracle.advance(time_us, [set_id]))
 
     def _compared(self, found, wanted):
-        assert (found - wanted, wanted - found) == ({}, {})
+        assert found == wanted, f"extra: {found - wanted}, missing: {wanted - found}"
         return found
