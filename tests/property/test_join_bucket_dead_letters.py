@@ -63,6 +63,12 @@ def test_a_belated_document_does_not_report_a_total_again(letters, failing_total
     assert letters([query], [event("order 1", 1), event("order 2", 2)], 3, [event("order 3", 2)]) == expected
 
 
+@pytest.mark.parametrize("between", [[], [2]], ids=["the timer is last", "the bill is last"])
+def test_a_failed_chain_names_its_last_document(letters, between):
+    query = f"{FAILING} NEXT{SHIP} JOIN{{b = c, 9 s}} S/bill[id->c]"
+    assert letters([query], [event("order", 0, values="x"), event("ship", 1)], *between, [event("bill", 3)]) == ["bill"]
+
+
 def test_a_silence_that_has_failed_is_not_reported_again(letters):
     query = "SELECT <r>{xs:integer($a)}</r> FROM S/order[id->a] NOT FOLLOWED BY{a = b, 4 s} S/order[id->b]"
     assert letters([query], [event("order 2", 0, "x")], 9, [event("order 1", 0, "x")]) == ["order 2"]

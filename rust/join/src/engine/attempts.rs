@@ -80,6 +80,11 @@ pub(super) fn emit_timer_results(
             },
         );
     }
+    if !fired.partial_matches.is_empty() {
+        // A chain's result is completed by this timer or by its last document, depending on the batches. Its dead letter
+        // names that document in both cases.
+        outcome.failures.iter_mut().for_each(Failure::attribute_to_last_document);
+    }
     engine.state.record_missing_results(population, &fired.failures, time);
     outcome.failures.extend(fired.failures);
     outcome.attribute_to_timer(number, fired.document_id.as_ref(), time);

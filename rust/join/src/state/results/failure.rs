@@ -83,6 +83,13 @@ impl Failure {
         Failure { document_id: last.map(|document| document.id.clone()), subject: Some(subject), ..self }
     }
 
+    /// If a result cannot be built, blames its last document, which its notification would have named.
+    pub(crate) fn attribute_to_last_document(&mut self) {
+        if let (FailureReason::Constructor(_), Some(subject)) = (&self.error, &self.subject) {
+            self.document_id = subject.documents.last().cloned();
+        }
+    }
+
     /// Records the document whose values cannot be read. It may be a derived document.
     pub(crate) fn of_document(self, id: &Arc<str>) -> Failure {
         self.with_subject(id, Box::new([id.clone()]))
