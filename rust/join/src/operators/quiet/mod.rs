@@ -35,7 +35,7 @@ use log::{LoggedResult, QuietLog, UnstoredEntry};
 use sardonyx_index::bytes::{Read, Reader, Writer};
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use timeline::Timeline;
+use timeline::{NARROW_SHARE, Timeline};
 
 /// The new results of a streaming bucket that have yet to be written to a segment.
 #[derive(Debug, Default)]
@@ -119,12 +119,19 @@ impl QuietPeriods {
 
     /// See [`Timeline::prefers_bursts`].
     pub(crate) fn prefers_bursts(&self, result: GroupResult<'_>, queued: usize) -> bool {
+        // A small group has no narrow audience, so its timeline need not be looked up.
+        if result.members.root().count() < NARROW_SHARE {
+            return false;
+        }
         self.log.timeline(result.group, result.values).unwrap_or(&Timeline::default()).prefers_bursts(result, queued)
     }
 
     /// Whether the log and the bursts together suppress a result for its whole audience. Adds the work to `cost`.
     pub(crate) fn is_suppressed(&self, population: &Population, result: GroupResult<'_>, cost: &mut u64) -> bool {
         let has_burst = |member| {
+            if self.bursts.is_empty() {
+                return false;
+            }
             let key = quiet_key(&population.subscriptions()[member], result.values);
             self.latest(key, result.time.saturating_sub(1)).is_some_and(|burst| result.time <= burst.until())
         };

@@ -26,7 +26,7 @@ const COMPARED_ENTRIES: usize = 16;
 /// A result for one subscription's burst takes about as long as scanning this many entries.
 const ENTRIES_PER_BURST: usize = 256;
 /// An audience is narrow if it has at most the size of its group divided by this number.
-const NARROW_SHARE: usize = 64;
+pub(super) const NARROW_SHARE: usize = 64;
 
 /// A result that waits until time has passed it.
 #[derive(Clone, Debug)]
