@@ -16,6 +16,8 @@ from sardonyx.joins.small_times import SmallTimes
 
 __all__ = ["JoinEngine", "Matching", "Pause", "StreamSet", "join_in_step"]
 
+_FOR_OWNERS = ("tie", "same_id", "belated_reply", "date_as_number", "hot_key", "unreadable_value", "uncertain_result")
+
 
 class Matching(NamedTuple):
     """How filters and transformations are asked in the same parse: these arguments of `Index.match_batch`."""
@@ -221,12 +223,7 @@ class JoinEngine:
         self._small_times.see(self._state.clock_us)
         if output.warnings:
             self._warnings.add(Counter(output.warnings))
-            self.for_owners.update(
-                each
-                for each in output.warnings
-                if each.kind
-                in ("tie", "belated_reply", "date_as_number", "hot_key", "unreadable_value", "uncertain_result")
-            )
+            self.for_owners.update(each for each in output.warnings if each.kind in _FOR_OWNERS)
             self.has_conflict |= any(each.kind == "conflict" for each in output.warnings)
         return output
 

@@ -21,6 +21,7 @@ __all__ = [
     "DATE_AS_NUMBER",
     "HOT_KEY",
     "JOIN_ERRORS",
+    "SAME_ID",
     "UNCERTAIN_RESULT",
     "UNREADABLE_VALUE",
     "JoinOutput",
@@ -29,6 +30,7 @@ __all__ = [
     "WarningLog",
     "sharing",
     "summarised",
+    "uncertain_warning",
 ]
 
 JOIN_ERRORS = ("late_document", "future_timestamp", "state_limit", "timestamp")
@@ -41,6 +43,10 @@ DATE_AS_NUMBER = (
 HOT_KEY = (
     "Many documents in its window have the same key, and each new one is compared or paired with over a hundred of "
     "them. Add an equality to the key, or shorten the window. In a chain, use NEXT if the first partner is enough"
+)
+SAME_ID = (
+    "Two different documents would have made a pair, but they have the same stream and id, and such documents never "
+    "pair. Give each document an id of its own, such as its whole path"
 )
 UNCERTAIN_RESULT = (
     "Another join counts that result like any document, in an absence, NEXT, QUIET or HAVING, and may therefore omit a "
@@ -72,6 +78,7 @@ _WARNINGS = {
         "shrinks, an absence whose reply came just before its request may not be marked as uncertain. Raise "
         "JoinSettings.state_bytes"
     ),
+    "same_id": f"joins that have skipped a pair: %s, such as %r. {SAME_ID}. This is logged once for each join",
     "tie": (
         "joins for which equal timestamps have prevented a pair, or decided a step of NEXT: %s, such as %r. A plain "
         "window needs a later partner; FOLLOWED BY admits an equal timestamp with a window such as 0 s TO 1 h, unless "
@@ -111,6 +118,7 @@ class JoinWarning(NamedTuple):
         "hot_key",
         "lagging",
         "nearly_full",
+        "same_id",
         "tie",
         "uncertain",
         "uncertain_result",
@@ -120,6 +128,11 @@ class JoinWarning(NamedTuple):
     ]
     subject: str
     """The id of the document, subscription or notification that it is about."""
+
+
+def uncertain_warning(uncertainty: str, notification_id: str) -> JoinWarning:
+    """The warning about an uncertain notification, for an output that cannot mark it."""
+    return JoinWarning(_WARNING_KINDS[uncertainty], notification_id)
 
 
 def summarised(warnings: Counter[JoinWarning]) -> Counter[JoinWarning]:
@@ -138,7 +151,7 @@ class WarningLog:
     def add(self, warnings: Counter[JoinWarning]) -> None:
         """Log one line for each kind of warning. A stream that lags goes on lagging, so that is logged once."""
         new = Counter({each: count for each, count in warnings.items() if each not in self._logged})
-        self._logged.update(each for each in new if each.kind in ("tie", "date_as_number", "hot_key"))
+        self._logged.update(each for each in new if each.kind in ("tie", "same_id", "date_as_number", "hot_key"))
         for (kind, subject), count in summarised(new).items():
             if kind != "lagging" or not self._has_lagged:
                 _log.warning(_WARNINGS[kind], f"{count:,}", subject)
@@ -231,7 +244,7 @@ class JoinOutput(NamedTuple):
             return warnings
         for cause in causes.drop_null().unique().to_pylist():
             ids = self.notifications["notification_id"].filter(pc.equal(causes, cause))
-            warnings[JoinWarning(_WARNING_KINDS[cause], ids[0].as_py())] = len(ids)
+            warnings[uncertain_warning(cause, ids[0].as_py())] = len(ids)
         return warnings
 
     def named_errors(self, ids: pa.Array | None) -> pa.RecordBatch:

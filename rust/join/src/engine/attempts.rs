@@ -33,6 +33,7 @@ use crate::state::results::query_result::QueryResult;
 use crate::state::settings::Settings;
 use crate::state::uncertainty::inherited::document_carrier;
 use crate::state::uncertainty::missed::KeyDigests;
+use crate::state::uncertainty::ties::Obstacle;
 use crate::state::uncertainty::unreadable::Misreading;
 use foldhash::fast::FixedState;
 use hashbrown::{HashMap, HashSet};
@@ -221,8 +222,11 @@ fn run_attempts(
                 engine.state.record_missing_results(population, &outcome.failures, time);
             }
             engine.commit(population);
-            for id in engine.state.ties.take_subscriptions(population) {
+            for id in engine.state.ties.take_subscriptions(Obstacle::Tie, population) {
                 outcome.warnings.push(Warning::Tie(id));
+            }
+            for id in engine.state.ties.take_subscriptions(Obstacle::SameId, population) {
+                outcome.warnings.push(Warning::SameId(id));
             }
             if !engine.state.slow_searches.unreported.is_empty() {
                 let slow = engine.state.slow_searches.take_subscriptions(population);

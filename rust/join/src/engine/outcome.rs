@@ -59,6 +59,8 @@ pub enum Warning {
     Lagging(Arc<str>),
     /// Equal timestamps have prevented a pair of the subscription with this id, or decided a step of its chain.
     Tie(Arc<str>),
+    /// The subscription with this id has skipped a pair only because two different documents have one stream and id.
+    SameId(Arc<str>),
     /// The work of the subscription with this id grows with the documents of a hot key.
     HotKey(Arc<str>),
     /// A possible reply has come after an advance had reported its absence to the subscription with this id.

@@ -66,6 +66,7 @@ pub(crate) fn outcome_dict(py: Python<'_>, tables: Tables) -> PyResult<Bound<'_,
         Warning::BelatedReply(subscription_id) => ("belated_reply", &**subscription_id),
         Warning::UncertainResult(subscription_id) => ("uncertain_result", &**subscription_id),
         Warning::HotKey(subscription_id) => ("hot_key", &**subscription_id),
+        Warning::SameId(subscription_id) => ("same_id", &**subscription_id),
         Warning::Tie(subscription_id) => ("tie", &**subscription_id),
     });
     dict.set_item("warnings", warnings.collect::<Vec<_>>())?;

@@ -14,6 +14,7 @@ use crate::plan::population::Population;
 use crate::state::tuples::tuple::{NOT_POSTED, Tuple};
 use crate::state::tuples::twins::is_twin;
 use crate::state::tuples::values::Values;
+use crate::state::uncertainty::ties::Obstacle;
 use smallvec::SmallVec;
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -262,7 +263,7 @@ impl AbsenceOperator<'_> {
                 members.search(members.corners().1, &[], |member, _| note(member));
             }
         }
-        queries.into_iter().for_each(|query| self.state.ties.record(query));
+        queries.into_iter().for_each(|query| self.state.ties.record(Obstacle::Tie, query));
     }
 
     /// Returns the other tuples of the right tuple's document that match the left `source` (`state/tuples/twins.rs`).

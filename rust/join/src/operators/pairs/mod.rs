@@ -38,6 +38,7 @@ use crate::state::hot_keys::slow_searches::{SLOW_PAIRS, SlowCause};
 use crate::state::results::query_result::{OutputNodes, QueryResult};
 use crate::state::tuples::classes::EdgeSetId;
 use crate::state::tuples::tuple::{DocumentId, Tuple};
+use crate::state::uncertainty::ties::Obstacle;
 use condition_index::TuplePair;
 use decisions::{CandidateQuery, Decision, DecisionCache, NO_EDGES, PairScope, gap_between};
 use foldhash::fast::FixedState;
@@ -351,7 +352,11 @@ impl PairOperator<'_> {
             let head = self.state.heads[other as usize];
             let is_formed_elsewhere = self.decisions.scope == PairScope::Chains
                 && !self.state.deferred.forms_pair(tuple, &self.state.tuples[other]);
-            if is_formed_elsewhere || self.is_same_document(head.name_hash, other, tuple) {
+            if is_formed_elsewhere {
+                continue;
+            }
+            let shares_id = self.shares_id(head.name_hash, other, tuple);
+            if shares_id && self.state.has_equal_document(tuple, other) {
                 continue;
             }
             let key = (head.edges, head.class);
@@ -364,16 +369,22 @@ impl PairOperator<'_> {
                 last = Some((key, decision));
             }
             let Some((_, decision)) = &last else { continue };
+            if shares_id {
+                for each in std::iter::once(&**decision).chain(decision.quiet.iter().map(|(_, of_class)| of_class)) {
+                    self.probe_prevented_pair(run.population, each, (tuple, other, is_left), Obstacle::SameId);
+                }
+                continue;
+            }
             // Without thresholds and conditions, the tied tuples of one class and version have the same answer.
             if tuple.time == head.time
                 && (probed.replace((key, head.version)) != Some((key, head.version)) || !decision.is_countable)
             {
-                self.probe_tied_pair(run.population, decision, tuple, other, is_left);
+                self.probe_prevented_pair(run.population, decision, (tuple, other, is_left), Obstacle::Tie);
             }
             self.check_decision(run, decision, tuple, other, is_left);
             for (class, of_class) in &decision.quiet {
                 if tuple.time == head.time {
-                    self.probe_tied_pair(run.population, of_class, tuple, other, is_left);
+                    self.probe_prevented_pair(run.population, of_class, (tuple, other, is_left), Obstacle::Tie);
                 }
                 let Some(query) = of_class.any_query().map(|id| &run.population.queries()[id]) else { continue };
                 let (class, partner) = (run.population.quiet_groups.class(*class), &self.state.tuples[other]);
@@ -532,7 +543,7 @@ impl PairOperator<'_> {
 
     /// Whether two tuples have documents with the same stream and id, which never join. `name` is the hash in the
     /// stored tuple's head.
-    fn is_same_document(&self, name: u64, other: TupleId, tuple: &Tuple) -> bool {
+    fn shares_id(&self, name: u64, other: TupleId, tuple: &Tuple) -> bool {
         if name != 0 && tuple.roots.iter().all(|root| root.name_hash != name) {
             return false;
         }

@@ -1,8 +1,7 @@
-//! Detects the pairs of `FOLLOWED BY` that only equal timestamps have prevented, so that their subscriptions get a
-//! warning.
+//! Detects the pairs that only equal timestamps or equal ids have prevented, so that their subscriptions get a warning.
 //!
-//! The pair is evaluated as if the right tuple were one microsecond later. It produces no result.
-//! `state/uncertainty/ties.rs` collects the affected queries.
+//! Such a pair is evaluated as if the obstacle were absent, but produces no result. `state/uncertainty/ties.rs` collects
+//! the affected queries.
 
 use super::PairOperator;
 use super::condition_index::TuplePair;
@@ -14,6 +13,7 @@ use crate::plan::patterns::bounds::Measures;
 use crate::plan::population::Population;
 use crate::plan::query::STRICTLY_LATER;
 use crate::state::tuples::tuple::Tuple;
+use crate::state::uncertainty::ties::Obstacle;
 
 /// Probing has its own limits, and is not charged to the document's budget, so that a warning never leaves a
 /// subscription undecided.
@@ -21,16 +21,15 @@ const MAX_COST_PER_PAIR: u64 = 100_000;
 const MAX_COST_PER_TUPLE: u64 = 800_000;
 
 impl PairOperator<'_> {
-    /// Records the queries that two tuples with one timestamp would satisfy if the right tuple were later. Only the
-    /// forward queries of the decision, at index 0, are affected.
+    /// Records the queries that two tuples would satisfy without the `obstacle`. For a tie, the right tuple counts as
+    /// one microsecond later, and only the forward queries of the decision, at index 0, are affected.
     #[cold]
-    pub(super) fn probe_tied_pair(
+    pub(super) fn probe_prevented_pair(
         &mut self,
         population: &Population,
         decision: &Decision,
-        tuple: &Tuple,
-        other: TupleId,
-        is_left: bool,
+        (tuple, other, is_left): (&Tuple, TupleId, bool),
+        obstacle: Obstacle,
     ) {
         if self.state.ties.cost >= MAX_COST_PER_TUPLE {
             return;
@@ -38,17 +37,20 @@ impl PairOperator<'_> {
         let (parts, stored, mut budget) =
             (population.parts(), &self.state.tuples[other], ResourceBudget::new(MAX_COST_PER_PAIR));
         let (left, right) = if is_left { (tuple, stored) } else { (stored, tuple) };
-        let (mut candidates, mut conditioned) =
-            (decision.forward[..decision.counts_within(STRICTLY_LATER).0].to_vec(), Vec::new());
-        if decision.has_bounds() {
-            decision.bounded[0].find(
-                &Measures::of(right, Some(left), parts, &self.state.values),
-                STRICTLY_LATER,
-                &mut candidates,
-            );
+        let is_tie = obstacle == Obstacle::Tie;
+        let gap = if is_tie { STRICTLY_LATER } else { right.time.saturating_sub(left.time) };
+        let (forward, two_way) = decision.counts_within(gap);
+        let plain = [&decision.forward[..forward], &decision.two_way[..two_way]];
+        let (mut candidates, mut conditioned) = (Vec::new(), Vec::new());
+        for direction in usize::from(gap <= 0)..=usize::from(!is_tie) {
+            candidates.extend_from_slice(plain[direction]);
+            if decision.has_bounds() {
+                let measures = Measures::of(right, Some(left), parts, &self.state.values);
+                decision.bounded[direction].find(&measures, gap.saturating_abs(), &mut candidates);
+            }
+            let pair = TuplePair::new(self.state, left, right);
+            decision.conditioned[direction].find(population, pair, gap.saturating_abs(), &mut budget, &mut conditioned);
         }
-        let pair = TuplePair::new(self.state, left, right);
-        decision.conditioned[0].find(population, pair, STRICTLY_LATER, &mut budget, &mut conditioned);
         candidates.extend(
             conditioned
                 .into_iter()
@@ -65,9 +67,10 @@ impl PairOperator<'_> {
                     Proof::run(query, parts, &self.state.values, Some(left), right, &mut budget, Payer::Query(id));
                 choices.is_some_and(|choices| !choices.is_empty())
             };
-            let is_new = query.key.min_gap == STRICTLY_LATER && !self.state.ties.known.contains(&id);
+            let is_prevented = !is_tie || query.key.min_gap == STRICTLY_LATER;
+            let is_new = is_prevented && !self.state.ties.is_known(obstacle, id);
             if is_new && since <= left.version.min(right.version) && (!needs_proof || is_proved()) {
-                self.state.ties.record(id);
+                self.state.ties.record(obstacle, id);
             }
         }
         self.state.ties.cost += budget.spent();

@@ -4,6 +4,7 @@
 //! Entries are indexed by the hash of that name, so that unpacked or loaded tuples of one document share an entry.
 
 use super::tuple::{DocumentEntry, DocumentId, Tuple};
+use crate::ids::TupleId;
 use crate::state::State;
 use crate::state::admission::ArrivedDocument;
 use foldhash::fast::FixedState;
@@ -44,9 +45,20 @@ impl State {
         })
     }
 
+    /// Whether `tuple` and a stored tuple share a document, or have two copies of it with the same id and content.
+    pub(crate) fn has_equal_document(&self, tuple: &Tuple, stored: TupleId) -> bool {
+        let is_equal = |one: &DocumentEntry, other: &DocumentEntry| {
+            let has_same_content = one.short_digest != 0 && one.short_digest == other.short_digest;
+            (one.time == other.time || has_same_content) && (&one.stream, &one.id) == (&other.stream, &other.id)
+        };
+        let others = || self.tuples[stored].roots.iter().map(|root| &self.documents[root.document]);
+        tuple.roots.iter().any(|root| others().any(|other| is_equal(&self.documents[root.document], other)))
+    }
+
     /// Adds a document before its tuples are created. `drop_document_if_unused` must follow.
     pub(crate) fn add_document(&mut self, arrived: &ArrivedDocument<'_>) -> DocumentId {
         let document = self.add_named_document(arrived.stream.clone(), arrived.id.clone(), arrived.time);
+        self.documents[document].short_digest = arrived.digest as u32;
         if arrived.witnesses.len() > 1 && !self.hot_keys.is_empty() {
             self.siblings.insert(document, Vec::new());
         }
@@ -65,7 +77,7 @@ impl State {
 
     pub(crate) fn add_named_document(&mut self, stream: Option<Arc<str>>, id: Arc<str>, time: i64) -> DocumentId {
         let hash = name_hash(stream.as_deref(), &id);
-        let entry = DocumentEntry { stream, id, time, name_hash: hash, tuple_count: 0 };
+        let entry = DocumentEntry { stream, id, time, name_hash: hash, tuple_count: 0, short_digest: 0 };
         self.stored_bytes += entry.memory_bytes();
         let document = self.documents.insert(entry);
         let documents = &self.documents;

@@ -21,6 +21,8 @@ pub(crate) struct DocumentEntry {
     /// A hash of the stream and the id.
     pub(super) name_hash: u64,
     pub(crate) tuple_count: u32,
+    /// Half of the digest of the content, which decides only a warning. It is not saved, and is zero if unknown.
+    pub(super) short_digest: u32,
 }
 
 impl DocumentEntry {

@@ -6,5 +6,5 @@ pub(crate) mod inherited;
 mod lost_runs;
 pub(crate) mod missed;
 pub(crate) mod possible_losses;
-pub(super) mod ties;
+pub(crate) mod ties;
 pub(crate) mod unreadable;

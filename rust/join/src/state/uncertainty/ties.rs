@@ -1,4 +1,5 @@
-//! Collects warnings about *ties*: pairs that only equal timestamps have prevented.
+//! Collects warnings about *ties*, which are pairs that only equal timestamps have prevented, and about pairs that only
+//! equal ids have prevented.
 //!
 //! A plain window needs a strictly later partner, which surprises users with coarse timestamps. So operators *probe*
 //! tuples with equal timestamps, by testing whether they would pair if one were later. This file limits the work of
@@ -13,13 +14,21 @@ use std::sync::Arc;
 /// The number of tied tuples of one source that `NEXT` probes for a new tuple on a hot key.
 const MAX_PROBES: u32 = 64;
 
-/// The queries that a tie has affected. Operators record them, and the engine takes the warnings after each document.
+/// The only reason why two tuples make no pair.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Obstacle {
+    Tie,
+    /// Two different documents have the same stream and id.
+    SameId,
+}
+
+/// The queries that each obstacle has affected. Operators record them, and the engine takes the warnings after each document.
 #[derive(Debug, Default)]
 pub(crate) struct TieWarnings {
     /// The population version that the query ids belong to.
     version: u64,
-    pub(crate) known: HashSet<QueryId, FixedState>,
-    unreported: HashSet<QueryId, FixedState>,
+    known: [HashSet<QueryId, FixedState>; 2],
+    unreported: [HashSet<QueryId, FixedState>; 2],
     /// The pairs of left and right source that had more ties than probes. All their `NEXT` queries count as affected.
     pub(crate) overflowed: HashSet<(SourceId, SourceId), FixedState>,
     probes_left: u32,
@@ -52,20 +61,25 @@ impl TieWarnings {
         self.probes_left.checked_sub(1).map(|rest| self.probes_left = rest).is_some()
     }
 
-    pub(crate) fn record(&mut self, query: QueryId) {
-        if self.known.insert(query) {
-            self.unreported.insert(query);
+    pub(crate) fn is_known(&self, obstacle: Obstacle, query: QueryId) -> bool {
+        self.known[obstacle as usize].contains(&query)
+    }
+
+    pub(crate) fn record(&mut self, obstacle: Obstacle, query: QueryId) {
+        if self.known[obstacle as usize].insert(query) {
+            self.unreported[obstacle as usize].insert(query);
         }
     }
 
     /// Returns the sorted ids of the subscriptions whose queries were recorded since the last call. Queries do not list
     /// the chains that continue them, so those are found by a scan.
     #[inline]
-    pub(crate) fn take_subscriptions(&mut self, population: &Population) -> Vec<Arc<str>> {
-        if self.unreported.is_empty() {
+    pub(crate) fn take_subscriptions(&mut self, obstacle: Obstacle, population: &Population) -> Vec<Arc<str>> {
+        let unreported = &mut self.unreported[obstacle as usize];
+        if unreported.is_empty() {
             return Vec::new();
         }
-        let (queries_to_report, subscriptions) = (std::mem::take(&mut self.unreported), population.subscriptions());
+        let (queries_to_report, subscriptions) = (std::mem::take(unreported), population.subscriptions());
         let queries = || queries_to_report.iter().filter_map(|id| population.queries().get(*id));
         let mut ids: Vec<_> = if queries().any(|query| query.partial_match_source.is_some()) {
             let affected = subscriptions
