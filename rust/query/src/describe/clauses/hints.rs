@@ -131,6 +131,15 @@ impl<'d> Explanation<'_, 'd, '_> {
                 "`{local}` is one name, and the steps of a path have `/` between them: write `{path}`"
             ));
         }
+        if step.axis == Axis::Child
+            && nodes == [NodeRef::ROOT]
+            && !self.names(Step { axis: Axis::Descendant, ..bare }, nodes).is_empty()
+        {
+            return Some(format!(
+                "a path starts above the root element, also without `/`, and `{local}` is further down: begin the path \
+                 with `//`"
+            ));
+        }
         let (axis, message) = match step.axis {
             Axis::Attribute => (Axis::Child, "is an element here, not an attribute: leave out `@`"),
             Axis::Child => (Axis::Attribute, "is an attribute here, not an element: write `@` before it"),
@@ -234,6 +243,9 @@ impl<'d> Explanation<'_, 'd, '_> {
                 values.map_or_else(|| not_one(op, text), |values| no_number(printer, compared, text, &texts(&values))),
             );
         }
+        if let Some(hint) = self.unquoted_text(a, b, contexts).or_else(|| self.unquoted_text(b, a, contexts)) {
+            return Some(hint);
+        }
         // Constants stand on the right.
         let (Expr::StringConstant(slot) | Expr::NumberConstant(slot)) = self.query.expr(b) else { return None };
         let values = self.values(a, contexts)?;
@@ -263,6 +275,15 @@ impl<'d> Explanation<'_, 'd, '_> {
                 Some(no_number(printer, (op, a, constant), value, &values))
             }
         }
+    }
+
+    /// The hint for `item = Tea`, where `name` finds no element, but is spelled like a value of the `other` operand.
+    fn unquoted_text(&mut self, other: ExprId, name: ExprId, contexts: &[NodeRef]) -> Option<String> {
+        let Expr::Path(PathStart::Context, _) = self.query.expr(name) else { return None };
+        let text = self.printer.text(name);
+        let is_value = self.values(name, contexts)?.is_empty()
+            && self.values(other, contexts)?.iter().any(|value| value.trim() == text);
+        is_value.then(|| format!("`{text}` without quotes is the name of an element: write `'{text}'`"))
     }
 
     /// The first values of an expression at these nodes; None for numbers and truth values, and if they cost too much.
