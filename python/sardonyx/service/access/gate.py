@@ -8,6 +8,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Any
 from urllib.parse import parse_qs
 
+from fastapi.routing import APIRoute
 from starlette.convertors import PathConvertor, register_url_convertor
 from starlette.datastructures import Headers
 from starlette.exceptions import HTTPException
@@ -18,6 +19,7 @@ from starlette.types import ASGIApp, Receive, Scope, Send
 
 from sardonyx.errors import QuotaError
 from sardonyx.service.access.bodies import Body, BodyLimit, MemoryBudget, Reservation
+from sardonyx.service.access.parameters import check_parameters
 from sardonyx.service.access.responses import Sender
 from sardonyx.service.access.rules import ANYBODY, OPERATOR, RULES
 from sardonyx.service.access.validation import check_url, checked_body
@@ -82,6 +84,9 @@ class Gate:
         try:
             self._check_key(routed, headers, scope)
             check_url(routed)
+            has_parameters = scope["query_string"] and routed["path"].startswith("/v1/")
+            if has_parameters and isinstance(route := self._route(scope), APIRoute):
+                check_parameters(route, Request(scope).query_params)
             account = state.get("account", self._service)
             if (throttle := account.throttle) is not None:
                 turn = AsyncExitStack()
@@ -159,9 +164,12 @@ class Gate:
 
         scope["state"].update(key=key, account=account, is_authorized=is_authorized)
 
+    def _route(self, scope: Scope) -> BaseRoute | None:
+        return next((each for each in self._routes if each.matches(scope)[0] == Match.FULL), None)
+
     def _rule(self, scope: Scope) -> str:
         """The rule of the route that will get a request; `OPERATOR` if there is none."""
-        route = next((each for each in self._routes if each.matches(scope)[0] == Match.FULL), None)
+        route = self._route(scope)
         return RULES.get(f"{scope['method']} {getattr(route, 'path', None)}", OPERATOR)
 
     def _limit(self, method: str, path: str, account: Account) -> BodyLimit:
