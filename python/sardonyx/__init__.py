@@ -25,9 +25,10 @@ if typing.TYPE_CHECKING:
     from sardonyx.broker import Broker, check
     from sardonyx.explanation import Explanation
     from sardonyx.fields import Fields
-    from sardonyx.inputs.documents import read_documents
     from sardonyx.inputs.json_mapping import json_as_xml
+    from sardonyx.inputs.reading import read_documents
     from sardonyx.model import DeadLetter, Document, MatchedNode, Notification, Subscription
+    from sardonyx.quoting import literal
     from sardonyx.reports import MatchReport, MatchResult, PublishReport, PublishTables, RegisterReport
     from sardonyx.settings import BrokerSettings, JoinSettings, Limits, XPushSettings
     from sardonyx.tables.reading import Tables, TablesReport, read_tables
@@ -36,9 +37,10 @@ _DEFERRED = {
     "broker": ("Broker", "check"),
     "explanation": ("Explanation",),
     "fields": ("Fields",),
-    "inputs.documents": ("read_documents",),
+    "inputs.reading": ("read_documents",),
     "inputs.json_mapping": ("json_as_xml",),
     "model": ("DeadLetter", "Document", "MatchedNode", "Notification", "Subscription"),
+    "quoting": ("literal",),
     "reports": ("MatchReport", "MatchResult", "PublishReport", "PublishTables", "RegisterReport"),
     "settings": ("BrokerSettings", "JoinSettings", "Limits", "XPushSettings"),
     "tables.reading": ("Tables", "TablesReport", "read_tables"),
@@ -70,6 +72,7 @@ __all__ = [
     "check",
     "errors",
     "json_as_xml",
+    "literal",
     "read_documents",
     "read_tables",
 ]

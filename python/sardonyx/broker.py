@@ -1,26 +1,27 @@
 """The broker: subscriptions in memory, and the documents that are matched against them.
 
-The core does the work. This module checks arguments and hands single documents over; `batches` does so for
-many, and `registering` for subscriptions.
+The core does the work. This module checks arguments and hands single documents over; `document_batches` does so
+for many, and `registering` for subscriptions. `broker_internals` has the state, and the members that few programs need.
 """
 
 from __future__ import annotations
 
+import functools
 import os
-import warnings
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
-from datetime import datetime
-from typing import Any, Literal, get_args, overload
+from datetime import datetime, timedelta
+from pathlib import Path
+from typing import TYPE_CHECKING, Any, Literal, NoReturn, Self, TypedDict, Unpack, overload
 from warnings import warn
 
 import pyarrow as pa
 
 from sardonyx import _core, compat, registering
-from sardonyx.compat.members import OldBroker
+from sardonyx.broker_internals import BrokerInternals
 from sardonyx.compat.settings import old_schema
-from sardonyx.document_batches import Batches, Routes
+from sardonyx.document_batches import Routes
 from sardonyx.errors import (
     DocumentError,
     IndexFormatError,
@@ -30,54 +31,118 @@ from sardonyx.errors import (
     UnknownSubscriptionError,
 )
 from sardonyx.explanation import Explanation
-from sardonyx.fields import FieldTally, GivenFields, given_fields
+from sardonyx.fields import Fields, FieldTally, GivenFields, given_fields
 from sardonyx.inputs import payloads
 from sardonyx.inputs.element_graph import read_schema
-from sardonyx.inputs.repair import Repairer
-from sardonyx.joins.engine import JoinEngine
-from sardonyx.joins.reception import Reception, dated
+from sardonyx.inputs.payloads import GivenDocument
+from sardonyx.joins.batches import as_tables
+from sardonyx.joins.reception import dated
 from sardonyx.joins.restarts import dropped_state_warnings
+from sardonyx.losses import NO_LOG, LossLog
 from sardonyx.model import (
     DeadLetter,
     Document,
+    GivenNamespaces,
+    Language,
     MatchedNode,
     Notification,
     Subscription,
-    to_microseconds,
+    with_empty_prefix,
 )
-from sardonyx.notification_ids import NotificationIds
 from sardonyx.reports import MatchReport, MatchResult, PublishReport, PublishTables, RegisterReport, omitted_nodes
-from sardonyx.settings import BrokerSettings, MatcherName
-from sardonyx.subscriptions import unreadable
-from sardonyx.subscriptions.saved import require_index, split_sources
+from sardonyx.settings import BrokerSettings, GivenDuration, JoinSettings, MatcherName
+from sardonyx.subscriptions import tabular, unreadable
+from sardonyx.subscriptions.hints import log_mistake
+from sardonyx.subscriptions.saved import require_index, spare_subscriptions, split_sources
 from sardonyx.subscriptions.sources import batches_of
-from sardonyx.subscriptions.tabular import Defaults
+from sardonyx.subscriptions.tabular import Defaults, Naming
 from sardonyx.system import durable
 from sardonyx.system.locations import local_path
 
-__all__ = ["Broker", "Routes", "check", "load_index", "open_broker"]
+__all__ = ["Broker", "QuietBroker", "Routes", "check", "load_index", "open_broker"]
 
 _NO_MATCH = PublishReport((), (), 1)
 _SHOWN_DEADLINES = 10
 """How many open deadlines an explanation lists."""
 
 
-def _time_us(time: object) -> int:
-    if not isinstance(time, datetime):
-        raise TypeError(f"time is {time!r}; it must be a datetime")
-    return to_microseconds(time)
+class BrokerOptions(TypedDict, total=False):
+    """The keywords of `Broker`."""
+
+    namespaces: GivenNamespaces | None
+    ignore_namespaces: bool
+    json: bool
+    lateness: GivenDuration | None
+
+
+def _configured(
+    settings: BrokerSettings | None,
+    *,
+    namespaces: GivenNamespaces | None = None,
+    ignore_namespaces: bool = False,
+    json: bool = False,
+    lateness: GivenDuration | None = None,
+) -> tuple[BrokerSettings, Naming | None]:
+    """The settings and the naming that the arguments of `Broker` stand for."""
+    settings = BrokerSettings.from_environment() if settings is None else settings
+    if not isinstance(settings, BrokerSettings):
+        raise TypeError(
+            f"settings is {settings!r}; it must be BrokerSettings(...). For subscriptions, use Broker.open(...)"
+        )
+    if json:
+        settings = settings.model_copy(update={"limits": settings.limits.model_copy(update={"json_documents": True})})
+    if lateness is not None:
+        joins = settings.joins.model_copy(update={"lateness": JoinSettings(lateness=lateness).lateness})
+        settings = settings.model_copy(update={"joins": joins})
+    prefixes = with_empty_prefix({} if namespaces is None else namespaces)
+    if not tabular.is_prefix_map(prefixes):
+        raise SettingsError(f"namespaces is {namespaces!r}; it must map prefixes to URIs or lists of URIs")
+    return settings, Naming(dict(prefixes), bool(ignore_namespaces)) if prefixes or ignore_namespaces else None
 
 
 def _schema(settings: BrokerSettings) -> _core.Schema | None:
     return old_schema(settings) if settings.dtd is None else read_schema(settings.dtd)
 
 
-class Broker(OldBroker):
+if TYPE_CHECKING:
+    from builtins import classmethod as constructor
+else:
+
+    class constructor(classmethod):  # noqa: N801
+        """A class method that makes a broker. Called on an instance, it warns that this instance stays as it is."""
+
+        def __get__(self, broker: Broker | None, owner: type[Broker] | None = None) -> Callable[..., Broker]:
+            method = super().__get__(broker, owner)
+
+            @functools.wraps(method)
+            def warn_and_call(*args: Any, **given: Any) -> Broker:
+                broker._losses.mistake("on_instance", method.__name__, method.__name__)
+                return method(*args, **given)
+
+            return method if broker is None else warn_and_call
+
+
+class Broker(BrokerInternals):
     """Holds subscriptions in memory, and finds those that a document satisfies.
 
-    All methods are thread-safe. Matching never waits for registration or compaction: it uses a snapshot of the
-    subscriptions. Raises `SettingsError` for an unknown `matcher`, and `TypeError` if `settings` is not a
-    `BrokerSettings`.
+    Add subscriptions with `register`, `register_many` or `Broker.open`. `match` returns the ids of those that a
+    document satisfies. `publish` returns notifications and also runs joins, whose deadlines `advance` fires.
+    `explain` says why a subscription does or does not match.
+
+    A document is bytes, a string with its text, a `Path`, an open file, an element of lxml or ElementTree, or a
+    `Document`, which adds an id, a stream and a timestamp. The id of a file is its path.
+
+    - `namespaces` binds prefixes for every query that is registered here. A subscription's own prefixes override them.
+    - `ignore_namespaces` makes all these queries compare local names only.
+    - `json` accepts JSON too, as text or as a dict. Its root element is `/json`.
+    - `lateness`, such as `"5 min"`, is how far the timestamps of documents may be out of order for joins.
+    - `settings` has all other settings; without it, they come from the environment.
+
+    Reports list what a call has lost, such as refused subscriptions and unreadable documents. The first loss of each
+    kind is also a warning of the logger `sardonyx`.
+
+    All methods are thread-safe, and matching never waits for registration. For other processes, use `save` and `load`.
+    Raises `SettingsError` for a wrong value, and `TypeError` if `settings` is not a `BrokerSettings`.
 
     >>> broker = Broker()
     >>> broker.register("big-orders", "/order[@total > 100]")
@@ -90,49 +155,34 @@ class Broker(OldBroker):
     (2, True, ['big-orders', 'books'])
     """
 
-    def __init__(self, settings: BrokerSettings | None = None, matcher: MatcherName | None = None) -> None:
-        """Make an empty broker, with the `settings` of the environment if you give none; `matcher` overrides theirs."""
-        settings = BrokerSettings.from_environment() if settings is None else settings
-        if not isinstance(settings, BrokerSettings):
-            raise TypeError(f"settings is {settings!r}; it must be BrokerSettings(...)")
+    def __init__(
+        self,
+        settings: BrokerSettings | None = None,
+        matcher: MatcherName | None = None,
+        *,
+        namespaces: GivenNamespaces | None = None,
+        ignore_namespaces: bool = False,
+        json: bool = False,
+        lateness: GivenDuration | None = None,
+    ) -> None:
+        """Make an empty broker."""
+        settings, naming = _configured(
+            settings, namespaces=namespaces, ignore_namespaces=ignore_namespaces, json=json, lateness=lateness
+        )
         limits = settings.limits
         index = _core.Index(
             limits.for_core(), limits.cost_limit, settings.xpush.for_core(), settings.strategy, _schema(settings)
         )
-        self._adopt(index, settings, matcher)
+        self._adopt(index, settings, matcher, naming)
 
-    def _adopt(self, index: _core.Index, settings: BrokerSettings, matcher: MatcherName | None) -> None:
-        self._index = index
-        self._settings = settings
-        self._refused: tuple[DeadLetter, ...] = ()
-        self._joins = JoinEngine(index, settings.joins.for_core(), settings.limits.cost_limit)
-        self.notification_ids = NotificationIds(settings.notification_ids)
-        self._matcher: MatcherName = settings.matcher if matcher is None else matcher
-        if self._matcher not in get_args(MatcherName):
-            raise SettingsError(f"matcher is {matcher!r}; it must be one of {', '.join(get_args(MatcherName))}")
-        self._repairer = Repairer(settings.limits, logs=True)
-        self._batches = Batches(self._joins, Reception(settings.joins), self._repairer, self._matcher, settings.threads)
-
-    def _repaired(self, document: Document | bytes | str, error: DocumentError) -> Document | bytes | str:
-        """The document to try again after the core's `error`; raises that error unless the document is repaired."""
-        payload, _, error.document_id, _ = payloads.single(document)
-        repaired = self._repairer.payload(payload, error.document_id)
-        if repaired == payload:
-            self._repairer.advise(error, payload)
-            raise error
-        return replace(document, payload=repaired) if isinstance(document, Document) else repaired
-
-    def _checked(self, document: Document | bytes | str) -> Document | bytes | str:
-        """A document that is read more than once, repaired beforehand."""
-        return self._repairer.document(document) if isinstance(document, Document) else self._repairer.payload(document)
-
-    @classmethod
-    def open(cls, *sources: Any, settings: BrokerSettings | None = None) -> Broker:
-        """Open a broker with the subscriptions of files, folders, Arrow tables and at most one saved index.
+    @constructor
+    def open(cls, *sources: Any, settings: BrokerSettings | None = None, **options: Unpack[BrokerOptions]) -> Broker:
+        """Make a broker with the subscriptions of files, folders, dicts, tables and at most one saved index.
 
         docs/reference/subscriptions.md describes the formats. The saved index is read first, so others may replace its
         subscriptions. Those that cannot be registered are in `refused`; a Python warning names them, and files that
-        were left out. Raises `SubscriptionFileError` or `IndexFormatError` for an unreadable file.
+        were left out. Raises `SubscriptionFileError` or `IndexFormatError` for an unreadable file. `options` are the
+        keywords of `Broker`.
 
         >>> import pathlib, tempfile
         >>> with tempfile.TemporaryDirectory() as folder:
@@ -141,7 +191,7 @@ class Broker(OldBroker):
         ...     Broker.open(file).match("<order/>")
         ['1']
         """
-        broker, report = open_broker(sources, settings)
+        broker, report = _opened(Broker, sources, settings, None, None, options)
         broker._refused = report.refused
         told = list(report.warnings)
         if report.refused:
@@ -150,16 +200,24 @@ class Broker(OldBroker):
             warn(warning, stacklevel=2)
         return broker
 
-    @classmethod
-    def load(cls, path: str | os.PathLike[str], settings: BrokerSettings | None = None, verify: bool = True) -> Broker:
-        """Open an index that `save` wrote; it is memory-mapped, which takes milliseconds.
+    @constructor
+    def load(
+        cls,
+        path: str | os.PathLike[str],
+        settings: BrokerSettings | None = None,
+        verify: bool = True,
+        **options: Unpack[BrokerOptions],
+    ) -> Self:
+        """Make a broker with an index that `save` wrote. It is memory-mapped, so processes share it.
 
         With `verify`, the hash of the whole file is checked first. If the settings have no `dtd`, the index keeps the
         one that it was saved with. Files of earlier releases open too, and are never changed; one in an older format is
         recompiled in memory. Query limits apply to later registrations only. Raises `IndexFormatError` if the file is
         not an index, is truncated, damaged or from a newer release, or cannot be opened.
+
+        `options` are the keywords of `Broker`, which the file does not hold. The saved queries keep their namespaces.
         """
-        settings = BrokerSettings.from_environment() if settings is None else settings
+        settings, naming = _configured(settings, **options)
         limits = settings.limits
         broker = cls.__new__(cls)
         index = _core.Index.load(
@@ -172,87 +230,27 @@ class Broker(OldBroker):
             _schema(settings),
             pattern_tables=True,
         )
-        broker._adopt(index, settings, None)
+        broker._adopt(index, settings, None, naming)
         return broker
 
-    @property
-    def settings(self) -> BrokerSettings:
-        """The settings of this broker."""
-        return self._settings
-
-    @property
-    def repairs(self) -> dict[str, int]:
-        """By kind of repair, how many documents have needed it under `Limits.repair`. The counts are logged too.
-
-        >>> broker = Broker(BrokerSettings(limits={"repair": True}))
-        >>> broker.match("<name>Q&A</name>"), broker.repairs
-        ([], {'bare_ampersand': 1})
-        """
-        return dict(self._repairer.tally.kinds)
-
-    @property
-    def refused(self) -> tuple[DeadLetter, ...]:
-        """The subscriptions that `open` could not register, each with its file, line and the reason."""
-        return self._refused
-
-    @property
-    def index(self) -> _core.Index:
-        """The index itself, for code that takes it to other processes (`sardonyx.spark`)."""
-        return self._index
-
-    @property
-    def joins(self) -> JoinEngine:
-        """The engine that holds the join state, for the runners of Sardonyx; it may change between releases."""
-        return self._joins
-
-    @property
-    def generation(self) -> int:
-        """The number of the current generation; each change of the subscriptions makes a new one."""
-        return self._index.generation
-
-    def __len__(self) -> int:
-        """How many subscriptions there are."""
-        return len(self._index)
-
-    def __contains__(self, subscription_id: object) -> bool:
-        """Whether a subscription of this id is registered."""
-        return isinstance(subscription_id, str) and subscription_id in self._index
-
-    def __getitem__(self, subscription_id: str) -> Subscription:
-        """The subscription with this id; raises `UnknownSubscriptionError`, which is a `KeyError`, if there is none.
-
-        The query of a filter is in canonical form: it may be spelled differently, and means the same.
-
-        >>> broker = Broker()
-        >>> broker.register("cheap", "//item [price<10]", stream="shop")
-        >>> broker["cheap"].query, broker["cheap"].stream
-        ('//item[price < 10]', 'shop')
-        """
-        if not isinstance(subscription_id, str):
-            raise TypeError(f"subscription_id is {subscription_id!r}; it must be a string")
-        known = self._index.get(subscription_id)
-        if known is None:
-            raise UnknownSubscriptionError("no such subscription is registered", subscription_id=subscription_id)
-        return Subscription(subscription_id, **known)
-
-    def __iter__(self) -> Iterator[str]:
-        """The ids of all subscriptions at this moment."""
-        ids: list[Any] = pa.array(self._index.ids()).to_pylist()
-        return iter(ids)
-
-    def __repr__(self) -> str:
-        """Size, generation and matcher."""
-        return f"<Broker: {len(self)} subscriptions, generation {self.generation}, matcher {self._matcher}>"
-
     def register(
-        self, subscription: Subscription | str, query: str | None = None, *, keep_state: bool = False, **fields: Any
+        self,
+        subscription: Subscription | str,
+        query: str | None = None,
+        *,
+        language: Language = "xpath",
+        namespaces: GivenNamespaces | None = None,
+        stream: str | None = None,
+        ignore_namespaces: bool = False,
+        notify_empty: bool = False,
+        keep_state: bool = False,
     ) -> None:
-        """Register a subscription: a `Subscription`, or its id, its query and other fields.
+        """Register a subscription: its id, its query and the other fields of `Subscription`, or such an object.
 
         It replaces one with the same id. Raises `SubscriptionError` (`QuerySyntaxError`, `UnboundPrefixError`, ...),
         and warns of a query that can never match, may mislead, or has look-alike characters such as typographic quotes.
-        Of a form of queries that are tried one by one it warns once, when the broker has 100 of them. Use
-        `register_many` for many, because each call makes a generation.
+        Of a form of queries that are tried one by one it warns once, when the broker has 100 of them. `register_many`
+        is faster for many. To put a subscriber's text into a query, use `literal`.
 
         A join that replaces another starts with an empty state, and a warning says so. With `keep_state` it keeps the
         open deadlines, totals and earlier documents, unless its meaning has changed; layout and comments do not count.
@@ -264,16 +262,26 @@ class Broker(OldBroker):
             ...
         sardonyx.errors.QuerySyntaxError: ...
         """
+        fields = (language, namespaces, stream, ignore_namespaces, notify_empty)
         if isinstance(subscription, Subscription):
-            if query is not None or fields:
+            if query is not None or fields != ("xpath", None, None, False, False):
                 raise TypeError("register(subscription): query and other fields are part of the subscription")
         elif query is not None:
-            subscription = Subscription(subscription, query, **fields)
+            subscription = Subscription(subscription, query, *fields)
         elif isinstance(subscription, str):
             raise TypeError("register(subscription_id, query): the query is missing")
         else:
-            raise TypeError(f"{type(subscription).__name__} cannot be registered; a Subscription is needed")
-        for warning in registering.register_one(self._index, subscription, self._joins.has_joined, keep_state):
+            raise TypeError(
+                f"{type(subscription).__name__} cannot be registered; a Subscription is needed, or register_many"
+            )
+        if self._naming is not None:
+            subscription = self._naming.of(tabular.check(subscription))
+        warnings = registering.register_one(self._index, subscription, self._joins.has_joined, keep_state)
+        if subscription.language == "xscl":
+            self._note_joins()
+        if not warnings and self._logs_losses:
+            log_mistake(subscription.subscription_id, subscription.query, subscription.language, self._losses)
+        for warning in warnings:
             warn(warning, stacklevel=2)
 
     def register_many(
@@ -290,23 +298,43 @@ class Broker(OldBroker):
         They replace earlier ones with the same ids. If several in one call have the same id, the last one wins, and the
         others are refused. The report's `warnings` name the queries that may mislead or be slow.
 
-        `subscriptions` is the path of a file or folder (docs/reference/subscriptions.md describes the formats); or an
-        iterable of `Subscription`, of mappings with its fields, or of tuples `(subscription_id, query, ...)`; or an
-        Arrow table, record batch or reader, a Polars frame, or anything else with `__arrow_c_stream__`, with the fields
-        as columns. In tables, `namespaces` may be JSON text or a map, and the first column may be called `id`.
-        `on_progress` gets the number of subscriptions so far. Raises `SubscriptionFileError` for an unreadable file.
-        With `stored`, the subscriptions were accepted before, and checks that later releases added do not refuse them.
-        `keep_state` is that of `register`.
+        `subscriptions` is one of these:
+
+        - a dict from ids to queries, or to dicts with the fields of `Subscription`;
+        - an iterable of `Subscription`, of dicts with its fields, or of tuples `(subscription_id, query, ...)`;
+        - the path of a file or folder (docs/reference/subscriptions.md describes the formats);
+        - a table of Arrow, pandas or Polars with the fields as columns. Its `namespaces` may be JSON text or a map,
+          and the first column may be called `id`.
+
+        `on_progress` gets the number of subscriptions so far, and `keep_state` is that of `register`. Raises
+        `SubscriptionFileError` for an unreadable file.
 
         >>> broker = Broker()
-        >>> report = broker.register_many([("1", "/a"), ("2", "/b["), {"subscription_id": "3", "query": "//c"}])
+        >>> report = broker.register_many({"1": "/a", "2": "/b[", "3": {"query": "//c", "stream": "news"}})
         >>> report.registered, [letter.subscription_id for letter in report.refused]
         (2, ['2'])
         """
+        losses = NO_LOG if stored else self._losses
+        return self._register_many(subscriptions, defaults, on_progress, stored, keep_state, losses)
+
+    def _register_many(
+        self,
+        subscriptions: Any,
+        defaults: Defaults | None,
+        on_progress: Callable[[int], None] | None,
+        stored: bool,
+        keep_state: bool,
+        losses: LossLog,
+    ) -> RegisterReport:
         batches = batches_of(subscriptions, defaults, self._settings.register_rows)
-        return registering.register_batches(
-            self._index, batches, stored, lambda: self._joins.has_joined, on_progress, keep_state
-        )
+        named = batches if self._naming is None else map(self._naming.of_batch, batches)
+        mistakes = NO_LOG if stored else self._losses
+        try:
+            return registering.register_batches(
+                self._index, named, stored, lambda: self._joins.has_joined, on_progress, keep_state, losses, mistakes
+            )
+        finally:
+            self._note_joins()
 
     def unregister(self, subscription_ids: str | Iterable[str]) -> list[str]:
         """Remove one or many subscriptions, in one generation; returns the ids that were not there.
@@ -319,24 +347,40 @@ class Broker(OldBroker):
         names = [subscription_ids] if isinstance(subscription_ids, str) else list(subscription_ids)
         return self._index.unregister(names)
 
-    def compact(self) -> None:
-        """Merge the index into one segment, and wait until that is done.
+    @overload
+    def match(self, document: GivenDocument, nodes: Literal[False] = False) -> list[str]: ...
+    @overload
+    def match(self, document: GivenDocument, nodes: Literal[True]) -> list[MatchResult]: ...
+    def match(self, document: GivenDocument, nodes: bool = False) -> list[str] | list[MatchResult]:
+        """The ids of the filters and transformations that a document satisfies, sorted. Joins need `publish`.
 
-        Small segments are merged in the background anyway: call this only to minimise the index. Other threads keep
-        matching and registering meanwhile, and the generation stays the same.
+        With `nodes`, each comes with the nodes that its query selected. Those beyond `BrokerSettings.node_limit` are
+        counted in `MatchResult.omitted`, with a warning unless you have set that limit. `transform` gives the results
+        of transformations. Raises `DocumentError` if the document cannot be processed, `OSError` for an unreadable
+        file, and `CostLimitError` if a query costs too much (`match_batch` reports that query, and evaluates all
+        others).
 
         >>> broker = Broker()
-        >>> broker.register("1", "/a")
-        >>> broker.register("2", "/b")
-        >>> broker.unregister("1")
-        []
-        >>> broker.compact()
-        >>> broker.stats()["segments"], broker.stats()["tombstones"]
-        (1, 0)
+        >>> broker.register("cheap", "/shop/item[price < 10]")
+        >>> broker.match("<shop><item><price>5</price></item></shop>", nodes=True)[0].nodes[0].path
+        '/shop/item'
         """
-        self._index.compact()
+        if type(document) is not bytes or self._has_unrun_joins:
+            document = self._without_joins(document, "match")
+        payload, stream, _, arrival = payloads.single(document)
+        try:
+            if not nodes:
+                return self._index.match(payload, stream, self._matcher, arrival)
+            found = self._index.match_nodes(payload, stream, self._matcher, self._settings.node_limit, arrival)
+        except DocumentError as error:
+            repaired = self._repaired(document, error)
+            return self.match(repaired, nodes=True) if nodes else self.match(repaired)
+        results = [MatchResult(who, tuple(MatchedNode(**node) for node in own), more) for who, own, more in found]
+        if "node_limit" not in self._settings.model_fields_set and (warning := omitted_nodes(results)):
+            warn(warning, stacklevel=2)
+        return results
 
-    def transform(self, document: Document | bytes | str) -> dict[str, str]:
+    def transform(self, document: GivenDocument) -> dict[str, str]:
         """The results of the transformations for a document: XML text by subscription id, in the order of the ids.
 
         A subscription that selects nothing of the document has no entry, unless it has `notify_empty`. Raises
@@ -351,58 +395,13 @@ class Broker(OldBroker):
         >>> broker.transform("<shop><item><name>pen</name><price>50</price></item></shop>")
         {}
         """
+        if type(document) is not bytes or self._has_unrun_joins:
+            document = self._without_joins(document, "transform")
         payload, stream, _, arrival = payloads.single(document)
         try:
             return dict(self._index.transform(payload, stream, arrival))
         except DocumentError as error:
             return self.transform(self._repaired(document, error))
-
-    @overload
-    def match(self, document: Document | bytes | str, nodes: Literal[False] = False) -> list[str]: ...
-    @overload
-    def match(self, document: Document | bytes | str, nodes: Literal[True]) -> list[MatchResult]: ...
-    def match(self, document: Document | bytes | str, nodes: bool = False) -> list[str] | list[MatchResult]:
-        """The ids of the subscriptions that a document satisfies, sorted.
-
-        With `nodes`, each comes with the nodes that its query selected. Those beyond `BrokerSettings.node_limit` are
-        counted in `MatchResult.omitted`, with a warning unless you have set that limit. `transform` gives the results
-        of transformations. Raises `DocumentError` if the document cannot be processed, and `CostLimitError` if a query
-        costs too much on it (`match_batch` reports that query, and evaluates all others).
-
-        >>> broker = Broker()
-        >>> broker.register("cheap", "/shop/item[price < 10]")
-        >>> broker.match("<shop><item><price>5</price></item></shop>", nodes=True)[0].nodes[0].path
-        '/shop/item'
-        """
-        payload, stream, _, arrival = payloads.single(document)
-        try:
-            if not nodes:
-                return self._index.match(payload, stream, self._matcher, arrival)
-            found = self._index.match_nodes(payload, stream, self._matcher, self._settings.node_limit, arrival)
-        except DocumentError as error:
-            repaired = self._repaired(document, error)
-            return self.match(repaired, nodes=True) if nodes else self.match(repaired)
-        results = [MatchResult(who, tuple(MatchedNode(**node) for node in own), more) for who, own, more in found]
-        if "node_limit" not in self._settings.model_fields_set and (warning := omitted_nodes(results)):
-            warn(warning, stacklevel=2)
-        return results
-
-    def results(self, document: Document | bytes | str, *, shares: int = 1) -> list[tuple[str, str | None]]:
-        """As `match`, each id with the result of its transformation, or None for filters.
-
-        Raises as `transform` does. `publish` makes notifications of these. `shares` is that of `match_batch`.
-
-        >>> broker = Broker()
-        >>> broker.register("titles", "<titles>{//title}</titles>", language="xquery")
-        >>> broker.register("all", "//title")
-        >>> broker.results("<book><title>Emma</title></book>")
-        [('all', None), ('titles', '<titles><title>Emma</title></titles>')]
-        """
-        payload, stream, _, arrival = payloads.single(document)
-        try:
-            return self._index.results(payload, stream, self._matcher, self._index.view(), arrival, shares)
-        except DocumentError as error:
-            return self.results(self._repaired(document, error), shares=shares)
 
     def match_batch(
         self,
@@ -414,13 +413,15 @@ class Broker(OldBroker):
         shares: int = 1,
         fields: GivenFields = None,
     ) -> MatchReport:
-        """Match many documents at once, on several threads and without the GIL.
+        """Match many documents at once, on several threads and without the GIL. Joins need `publish_batch`.
 
-        `documents` is an iterable of `Document`, bytes or text, or an Arrow array or chunked array of binary or string
-        type. A document that cannot be processed is a row of the report's `errors`, and so is each `DeadLetter` that
-        `read_documents` has yielded among the documents. `streams` has the stream of each document, if the documents do
-        not name it themselves. `arrival` is their `Document.arrival`, if they have none: one for all or one for each;
-        by default the clock is read once. Each document gets `cost_limit` and `output_bytes` divided by `shares`.
+        `documents` is an iterable of documents, such as `read_documents` gives; a column of Arrow, pandas or Polars; or
+        a table or dict of columns. Its columns are the fields of `Document`: `payload` (binary or string), and
+        optionally `document_id` and `stream` (string), `timestamp` and `arrival` (timestamp). Raises `TypeError` for
+        anything else. A document that cannot be read or processed is a row of the report's `errors`.
+
+        `streams` has the stream of each document, in place of its own. `arrival` is their `Document.arrival`, if they
+        have none: one for all or one for each; by default the clock is read once.
         `fields` is a `Fields`, its mapping or its file: typed columns that the same parse reads into the report's
         `fields`. Raises `SettingsError` for a wrong field, and warns of a field that is in none of the documents.
 
@@ -432,41 +433,59 @@ class Broker(OldBroker):
         >>> broker.match_batch([b"<a n='7'/>", b"<b/>"], fields={"n": ("/a/@n", "int")}).fields.to_pydict()
         {'n': [7, None]}
         """
-        typed = given_fields(fields)
-        report = self._batches.match(documents, streams, arrival, threads, self._index.view(), shares, None, typed)
+        if self._naming is not None and isinstance(fields, Mapping) and fields:
+            fields = Fields(fields, self._naming.namespaces, self._naming.ignore_namespaces)
+        typed, columns = given_fields(fields), payloads.as_arrow(documents)
+        if isinstance(columns, pa.Table):
+            report = self._batches.match_table(columns, streams, arrival, threads, shares, typed)
+        else:
+            given = documents if columns is None else columns
+            report = self._batches.match(given, streams, arrival, threads, self._index.view(), shares, None, typed)
+        if self._has_unrun_joins:
+            self._warn_of_joins("match_batch")
+        self._losses.match_report(report)
         if typed is not None:
             tally = FieldTally(typed)
             tally.add(report.fields, report.errors, report.field_errors)
             for warning in tally.warnings():
-                warnings.warn(warning, stacklevel=2)
+                warn(warning, stacklevel=2)
             report.rescued_paths.update(tally.rescued_paths(None))
         return report
 
     def publish(
-        self, document: Document | bytes | str, *, timestamp: datetime | None = None, stream: str | None = None
+        self,
+        document: GivenDocument | DeadLetter,
+        *,
+        document_id: str | None = None,
+        timestamp: datetime | None = None,
+        stream: str | None = None,
     ) -> PublishReport:
         """Match one document, join it with earlier ones, and return the notifications.
 
-        Plain bytes and text get a random `document_id`. A bad document becomes a dead letter, not an exception.
-        Notifications of transformations and joins have a `result`. `timestamp` and `stream` override the document's.
+        `document_id`, `timestamp` and `stream` override the document's own. A document without an id gets a random one.
+        A bad document becomes a dead letter of the report, not an exception. Notifications of transformations and joins
+        have a `result`.
 
         >>> broker = Broker()
         >>> broker.register("1", "/a")
         >>> [n.subscription_id for n in broker.publish("<a/>")]
         ['1']
-        >>> broker.publish(Document("m2", b"<a>")).dead_letters[0].kind
+        >>> broker.publish(b"<a>").dead_letters[0].kind
         'not_well_formed'
         >>> query = "//order->o[sku->a] FOLLOWED BY{a = b, 1 h} //ship->s[sku->b]"
         >>> broker.register("shipped", query, language="xscl")
-        >>> noon = datetime(2026, 5, 1, 12)
-        >>> len(broker.publish(Document("o1", "<order><sku>K</sku></order>"), timestamp=noon))
+        >>> len(broker.publish("<order><sku>K</sku></order>", document_id="o1"))
         0
-        >>> report = broker.publish(Document("s1", "<ship><sku>K</sku></ship>"), timestamp=noon.replace(minute=30))
+        >>> report = broker.publish("<ship><sku>K</sku></ship>", document_id="s1")
         >>> report.notifications[0].documents, report.notifications[0].result
         (('o1', 's1'), '<result><order><sku>K</sku></order><ship><sku>K</sku></ship></result>')
         """
         if not isinstance(document, Document):
-            (document,) = payloads.published([document])
+            document = payloads.to_publish(document, self._settings.limits)
+            if isinstance(document, DeadLetter):
+                return self.publish_many([document])
+        if document_id is not None:
+            document = replace(document, document_id=document_id)
         if timestamp is not None:
             document = replace(document, timestamp=timestamp)
         if stream is not None:
@@ -474,7 +493,7 @@ class Broker(OldBroker):
         if document.payload is not None and not self._joins.has_joined and not self._index.view().joins:
             # Where nothing goes wrong there is nothing to report but the notifications.
             with suppress(SardonyxError):
-                found, name, ids = self.results(document), document.document_id, self.notification_ids
+                found, name, ids = self._results(document, 1), document.document_id, self.notification_ids
                 if not found:
                     return _NO_MATCH
                 ids.observe([(name, document.stream)])
@@ -486,37 +505,37 @@ class Broker(OldBroker):
 
     def publish_many(
         self,
-        documents: Iterable[Document | bytes | str],
+        documents: Iterable[GivenDocument | DeadLetter],
         *,
         threads: int | None = None,
         together: bool = False,
         routes: Routes | None = None,
         shares: int = 1,
     ) -> PublishReport:
-        """Publish many documents, in batches on several threads.
+        """Publish an iterable of documents in their order, in batches on several threads.
 
-        For joins, each document counts as published alone; with `together` all are one batch, in which no document
-        makes another one late. `routes` are for `sardonyx.routing`. Raises `TypeError` for an item that is not a
-        document: for a sequence, before anything is published; for an iterator, when the item is reached. `shares` is
-        that of `match_batch`, and does not apply to joins.
+        The dead letters that `read_documents` yields go into the report. Raises `TypeError` for an item that is not a
+        document: for a sequence, before anything is published; for an iterator, when the item is reached.
 
-        `publish_batch` is faster, because it makes no Python objects.
+        For a table, use `publish_batch`, which makes no Python objects.
         """
-        if isinstance(documents, str | bytes | Document):
-            raise TypeError("publish_many needs several documents; use publish for a single one")
-        return self._batches.publish_many(documents, self.notification_ids, threads, together, routes, shares)
+        if type(documents) is not list:
+            payloads.require_several(documents)
+            if payloads.is_table(documents):
+                raise TypeError("publish_many needs an iterable of documents; use publish_batch for a table")
+        report = self._batches.publish_many(documents, self.notification_ids, threads, together, routes, shares)
+        self._losses.dead_letters(report.dead_letters)
+        return report
 
     def publish_batch(
         self, documents: Any, *, threads: int | None = None, together: bool = False, with_uncertainty: bool = False
     ) -> PublishTables:
-        """Publish the rows of an Arrow table, and return the notifications as an Arrow table.
+        """Publish many documents, and return the notifications as an Arrow table.
 
-        The answers and the join state are those of `publish_many`, with no Python object for a document or a
-        notification. `documents` is an Arrow table, record batch or reader, a Polars frame, or a mapping of columns.
-        Its columns are the fields of `Document`: `payload` (binary or string), and optionally `document_id` and
-        `stream` (string), `timestamp` and `arrival` (timestamp; UTC without a time zone). A row without an id gets a
-        random one. A bad document is a row of the report's `dead_letters`. Raises `TypeError` for a missing or wrong
-        column, before anything is published.
+        `documents` is anything that `match_batch` takes. The answers and the join state are those of `publish_many`;
+        for a table or a column, no Python object is made for a document or a notification. A document without an id
+        gets a random one. A bad document is a row of the report's `dead_letters`. Raises `TypeError` for a missing or
+        wrong column, before anything is published.
 
         `with_uncertainty` adds the column `uncertainty`; without it, notifications that may be false are only logged.
 
@@ -527,35 +546,51 @@ class Broker(OldBroker):
         >>> report.notifications.select(["subscription_id", "documents"]).to_pylist()
         [{'subscription_id': 'shipped', 'documents': ['o1', 's1']}]
         """
-        return self._batches.publish_table(documents, self.notification_ids, threads, together, with_uncertainty)
+        ids = self.notification_ids
+        if (columns := payloads.as_arrow(documents)) is None:
+            report = as_tables(self._batches.publish_many(documents, ids, threads, together, None, 1), with_uncertainty)
+        else:
+            table = columns if isinstance(columns, pa.Table) else pa.table({"payload": columns})
+            report = self._batches.publish_table(table, ids, threads, together, with_uncertainty)
+        self._losses.dead_letter_table(report.dead_letters)
+        return report
 
-    def advance(self, time: datetime) -> PublishReport:
+    def advance(self, time: datetime | timedelta) -> PublishReport:
         """Declare that no more documents are expected before `time`, and report all that is due before it.
 
         That is: absences whose window ends before `time`, totals and `NEXT` pairs, and what other subscriptions make of
-        their published results. A time without a zone is in UTC. The watermark does not move: a document behind `time`
-        is still accepted, and retracts nothing. Nothing is reported twice. Other threads may publish meanwhile. Raises
-        `TypeError` if `time` is no `datetime`.
+        their published results. A document behind `time` is still accepted, and retracts nothing. Nothing is reported
+        twice. Other threads may publish meanwhile. A time without a zone is in UTC; to follow the real clock, give
+        `datetime.now(UTC)`.
+
+        A `timedelta` lets so much time pass, as in a test or at the end of a replay. It counts from the latest
+        timestamp or `advance`, or from now if that is later and documents had no timestamp. Such documents then arrive
+        no earlier than the new time. Raises `ValueError` if it is negative, and `TypeError` for another type.
 
         >>> broker = Broker()
         >>> broker.register("unshipped", "/order[id->a] NOT FOLLOWED BY{a = b, 2 d} /ship[order->b]", language="xscl")
-        >>> len(broker.publish(Document("o1", "<order><id>7</id></order>", timestamp=datetime(2026, 5, 1))))
+        >>> first_of_may = datetime.fromisoformat("2026-05-01T00:00Z")
+        >>> len(broker.publish("<order><id>7</id></order>", document_id="o1", timestamp=first_of_may))
         0
-        >>> [(n.kind, n.document_id, str(n.due)) for n in broker.advance(datetime(2026, 5, 4))]
+        >>> [(n.kind, n.document_id, str(n.due)) for n in broker.advance(timedelta(days=3))]
         [('absence', 'o1', '2026-05-03 00:00:00+00:00')]
         """
-        return self._batches.advance(_time_us(time), self.notification_ids)
+        report = self._batches.advance(time, self.notification_ids)
+        self._losses.dead_letters(report.dead_letters)
+        return report
 
-    def advance_batch(self, time: datetime, *, with_uncertainty: bool = False) -> PublishTables:
+    def advance_batch(self, time: datetime | timedelta, *, with_uncertainty: bool = False) -> PublishTables:
         """As `advance`, with the answer in Arrow tables as `publish_batch` gives it."""
-        return self._batches.advance_tables(_time_us(time), self.notification_ids, with_uncertainty)
+        report = self._batches.advance_tables(time, self.notification_ids, with_uncertainty)
+        self._losses.dead_letter_table(report.dead_letters)
+        return report
 
     @compat.keywords(subscription_id="subscription")
     def explain(
         self,
         subscription: Subscription | str,
-        document: Document | bytes | str | None = None,
-        *others: Document | bytes | str,
+        document: GivenDocument | None = None,
+        *others: GivenDocument,
     ) -> Explanation:
         """Explain why a document does or does not satisfy a subscription; `print` the result.
 
@@ -575,7 +610,8 @@ class Broker(OldBroker):
         True
         """
         if isinstance(subscription, Subscription):
-            drafts = Broker(self._settings, self._matcher)
+            drafts = QuietBroker(self._settings, self._matcher)
+            drafts._naming = self._naming
             drafts.register(subscription)
             return drafts.explain(subscription.subscription_id, document, *others)
         known = self[subscription]
@@ -591,6 +627,7 @@ class Broker(OldBroker):
         if others or document is None:
             count = len(others) + (document is not None)
             raise TypeError(f"subscription {subscription!r} is not a join, so it needs one document, not {count}")
+        document = payloads.converted(document, self._settings.limits)
         payload, stream, _, arrival = payloads.single(document)
         try:
             if known.language == "xquery":
@@ -603,30 +640,10 @@ class Broker(OldBroker):
         except DocumentError as error:
             return self.explain(subscription, self._repaired(document, error))
 
-    def groups(self, document: Document | bytes | str) -> dict[str, list[list[list[str]]]]:
-        """The nodes that transformations select from a document, by subscription id, before any XML is written.
-
-        There is one group for each binding of the outermost `for`. It has a list for each returned path, in the order
-        of the query, with the XML text of the nodes, or the values of attributes. Transformations that select nothing
-        are left out; so are those that fail on the document, with a warning. Raises `DocumentError`.
-
-        >>> broker = Broker()
-        >>> broker.register("t", "<r>{for $i in //i return <x>{$i/a}{$i/b}</x>}</r>", language="xquery")
-        >>> broker.groups("<d><i><a>1</a><a>2</a></i><i><b>3</b></i></d>")
-        {'t': [[['<a>1</a>', '<a>2</a>'], []], [[], ['<b>3</b>']]]}
-        """
-        payload, stream, _, arrival = payloads.single(document)
-        try:
-            groups, failed = self._index.transformation_groups(payload, stream, arrival)
-        except DocumentError as error:
-            return self.groups(self._repaired(document, error))
-        if failed:
-            who, reason = failed[0]
-            warn(f"failed transformations are left out: {len(failed):,}, such as {who!r}: {reason}", stacklevel=2)
-        return dict(groups)
-
     def save(self, path: str | os.PathLike[str]) -> str:
-        """Write all subscriptions to one file, atomically; returns the hash of its content.
+        """Write the compiled subscriptions to one binary file, atomically, for `load`; returns the hash of its content.
+
+        Raises `SubscriptionFileError` if that would overwrite a file of subscriptions, such as a YAML file.
 
         >>> import tempfile, pathlib
         >>> broker = Broker()
@@ -636,14 +653,21 @@ class Broker(OldBroker):
         ...     Broker.load(pathlib.Path(folder) / "one.sdx").match("<a/>")
         ['1']
         """
-        return self._index.save(os.fspath(local_path(path, "the index file")))
+        return self._index.save(os.fspath(self._saved_file(path, "the index file", "save")))
+
+    def _saved_file(self, path: str | os.PathLike[str], what: str, method: str) -> Path:
+        file = local_path(path, what)
+        if spare_subscriptions(file):
+            self._losses.mistake("index_suffix", os.fspath(path), method)
+        return file
 
     def save_state(self, path: str | os.PathLike[str]) -> None:
         """Write the join state to a file: documents that may still join, and the watermarks.
 
-        `restore_state` loads it into a broker that has the same subscriptions. Raises `OSError` if writing fails.
+        `restore_state` loads it into a broker that has the same subscriptions. Raises `OSError` if writing fails, and
+        `SubscriptionFileError` as `save` does.
         """
-        durable.write_bytes(local_path(path, "the state file"), self._joins.save())
+        durable.write_bytes(self._saved_file(path, "the state file", "save_state"), self._joins.save())
 
     def restore_state(self, path: str | os.PathLike[str]) -> None:
         """Restore the join state that `save_state` wrote.
@@ -691,11 +715,92 @@ class Broker(OldBroker):
         """
         return {**self._index.stats(), **self._joins.stats()}
 
+    @property
+    def settings(self) -> BrokerSettings:
+        """The settings of this broker."""
+        return self._settings
 
-def check(query: str, **fields: Any) -> None:
+    @property
+    def repairs(self) -> dict[str, int]:
+        """By kind of repair, how many documents have needed it under `Limits.repair`. The counts are logged too.
+
+        >>> broker = Broker(BrokerSettings(limits={"repair": True}))
+        >>> broker.match("<name>Q&A</name>"), broker.repairs
+        ([], {'bare_ampersand': 1})
+        """
+        return dict(self._repairer.tally.kinds)
+
+    @property
+    def refused(self) -> tuple[DeadLetter, ...]:
+        """The subscriptions that `open` could not register, each with its file, line and the reason."""
+        return self._refused
+
+    def __len__(self) -> int:
+        """How many subscriptions there are."""
+        return len(self._index)
+
+    def __contains__(self, subscription_id: object) -> bool:
+        """Whether a subscription of this id is registered."""
+        return isinstance(subscription_id, str) and subscription_id in self._index
+
+    def __getitem__(self, subscription_id: str) -> Subscription:
+        """The subscription with this id; raises `UnknownSubscriptionError`, which is a `KeyError`, if there is none.
+
+        The query of a filter is in canonical form: it may be spelled differently, and means the same.
+
+        >>> broker = Broker()
+        >>> broker.register("cheap", "//item [price<10]", stream="shop")
+        >>> broker["cheap"].query, broker["cheap"].stream
+        ('//item[price < 10]', 'shop')
+        """
+        if not isinstance(subscription_id, str):
+            raise TypeError(f"subscription_id is {subscription_id!r}; it must be a string")
+        known = self._index.get(subscription_id)
+        if known is None:
+            raise UnknownSubscriptionError("no such subscription is registered", subscription_id=subscription_id)
+        return Subscription(subscription_id, **known)
+
+    def __iter__(self) -> Iterator[str]:
+        """The ids of all subscriptions at this moment."""
+        ids: list[Any] = pa.array(self._index.ids()).to_pylist()
+        return iter(ids)
+
+    def __repr__(self) -> str:
+        """Size, generation and matcher."""
+        return f"<Broker: {len(self)} subscriptions, generation {self.generation}, matcher {self._matcher}>"
+
+    def __reduce__(self) -> NoReturn:
+        """Refuse to be pickled, and name the remedy."""
+        raise TypeError(
+            "a Broker cannot be pickled. To use it in other processes, call broker.save(path) once, and "
+            "Broker.load(path) in each process: they then share the index in memory"
+        )
+
+    def __copy__(self) -> Self:
+        """Another object with the same subscriptions and state; `copy` would otherwise use `__reduce__`."""
+        other = object.__new__(type(self))
+        vars(other).update(vars(self))
+        return other
+
+
+class QuietBroker(Broker):
+    """A broker that logs no losses, for the runners of Sardonyx: each of them reports losses in its own way."""
+
+    _logs_losses = False
+
+
+def check(
+    query: str,
+    *,
+    language: Language = "xpath",
+    namespaces: GivenNamespaces | None = None,
+    stream: str | None = None,
+    ignore_namespaces: bool = False,
+    notify_empty: bool = False,
+) -> None:
     """Check a query without registering it: raise the `SubscriptionError` that `register` would raise.
 
-    `fields` are those of `Subscription`, such as `language` and `namespaces`.
+    The keywords are the fields of `Subscription`.
 
     >>> check("/order[@total > 100]")
     >>> check("/order[@total >")
@@ -704,7 +809,9 @@ def check(query: str, **fields: Any) -> None:
     sardonyx.errors.QuerySyntaxError: ...
     """
     try:
-        Broker().register("query", query, **fields)
+        QuietBroker().register(
+            Subscription("query", query, language, namespaces, stream, ignore_namespaces, notify_empty)
+        )
     except SubscriptionError as error:
         error.subscription_id = None
         raise
@@ -713,7 +820,7 @@ def check(query: str, **fields: Any) -> None:
 def load_index(path: str | os.PathLike[str], settings: BrokerSettings | None = None) -> Broker:
     """`Broker.load` for a path given as subscriptions; the error for another kind of file lists the known formats."""
     require_index(path)
-    return Broker.load(path, settings)
+    return QuietBroker.load(path, settings)
 
 
 @compat.keywords(paths="sources")
@@ -724,7 +831,7 @@ def open_broker(
     defaults: Defaults | None = None,
     on_progress: Callable[[int], None] | None = None,
 ) -> tuple[Broker, RegisterReport]:
-    """A broker with the subscriptions of files, folders, Arrow tables or a saved index, and what was refused.
+    """A `QuietBroker` with the subscriptions of files, folders, Arrow tables or a saved index, and what was refused.
 
     `sources` is a path or an iterable of paths and tables. At most one may be a saved index; its subscriptions come
     first, and others may replace them. Raises `SubscriptionFileError` and `IndexFormatError`.
@@ -737,13 +844,25 @@ def open_broker(
     >>> list(broker), report.registered, report.refused[0].subscription_id
     (['1'], 1, '2')
     """
+    return _opened(QuietBroker, sources, settings, defaults, on_progress, {})
+
+
+def _opened(
+    kind: type[Broker],
+    sources: Any,
+    settings: BrokerSettings | None,
+    defaults: Defaults | None,
+    on_progress: Callable[[int], None] | None,
+    options: BrokerOptions,
+) -> tuple[Broker, RegisterReport]:
+    """The work of `open_broker` and `Broker.open`. The caller tells the user of the losses in the report."""
     index, batches = split_sources(sources, defaults)
-    broker = Broker(settings) if index is None else load_index(index, settings)
+    if index is not None:
+        require_index(index)
+    broker = kind(settings, **options) if index is None else kind.load(index, settings, **options)
     saved = len(broker)
-    report = broker.register_many(
-        batches,
-        on_progress=None if on_progress is None else (lambda done: on_progress(saved + done)),
-    )
+    progress = None if on_progress is None else (lambda done: on_progress(saved + done))
+    report = broker._register_many(batches, None, progress, stored=False, keep_state=False, losses=NO_LOG)
     registered = saved + report.registered
     warnings = report.warnings
     if overridden := registered - len(broker):

@@ -8,7 +8,7 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime, timedelta
 from functools import partial
-from itertools import islice
+from itertools import islice, repeat
 from typing import Any, Protocol
 
 import pyarrow as pa
@@ -20,13 +20,15 @@ from sardonyx.fields import Fields
 from sardonyx.inputs import payloads
 from sardonyx.inputs.repair import Repairer
 from sardonyx.joins.batches import BatchTables, DerivedMatches
+from sardonyx.joins.broker_clock import BrokerClock
 from sardonyx.joins.engine import JoinEngine, Matching
 from sardonyx.joins.output import Joined, JoinOutput, sharing
 from sardonyx.joins.reception import Arrived, Reception, document_columns, unnamed
+from sardonyx.losses import LossLog
 from sardonyx.model import DeadLetter, Document, Notification, to_microseconds
 from sardonyx.notification_ids import NotificationIds
 from sardonyx.reports import MatchReport, PublishReport, PublishTables
-from sardonyx.settings import MatcherName
+from sardonyx.settings import BrokerSettings, MatcherName
 from sardonyx.subscriptions.unreadable import Search
 
 __all__ = ["Batches", "Routes", "documents_at_once", "processors"]
@@ -139,10 +141,16 @@ class Batches:
     """Matches and publishes for one `Broker`, whose methods describe the arguments. Thread-safe."""
 
     def __init__(
-        self, engine: JoinEngine, reception: Reception, repairer: Repairer, matcher: MatcherName, threads: int | None
+        self, engine: JoinEngine, settings: BrokerSettings, repairer: Repairer, matcher: MatcherName, losses: LossLog
     ) -> None:
-        self._index, self._engine, self._reception = engine.index, engine, reception
-        self._repairer, self._matcher, self._threads = repairer, matcher, threads
+        self._index, self._engine, self._reception = engine.index, engine, Reception(settings.joins)
+        self._repairer, self._matcher, self._threads, self._limits = (
+            repairer,
+            matcher,
+            settings.threads,
+            settings.limits,
+        )
+        self._clock = BrokerClock(engine, self._reception.clock, settings.joins, losses)
 
     def _workers(self, threads: int | None) -> int:
         return threads or self._threads or processors()
@@ -169,7 +177,7 @@ class Batches:
         workers = self._workers(threads)
         if size_limit is not None:  # each thread may exceed the limit by the results of one document
             workers = min(workers, documents_at_once(shares))
-        batch = payloads.many(documents, streams, arrival)
+        batch = payloads.many(documents, streams, arrival, self._limits)
         routing = None if routes is None else routes.index
         reader = None if fields is None else fields._reader
         checker = None if search is None else search.checker
@@ -208,9 +216,26 @@ class Batches:
             document_ids=batch.ids,
         )
 
+    def match_table(
+        self, table: pa.Table, streams: Any, arrival: Any, threads: int | None, shares: int, fields: Fields | None
+    ) -> MatchReport:
+        """As `match`, for a table whose columns are the fields of `Document`."""
+        columns = document_columns(table, makes_ids=False)
+        ids, own_streams, own_arrivals = (
+            None if columns[name].null_count == len(columns) else columns[name]
+            for name in ("document_id", "stream", "arrival")
+        )
+        if own_arrivals is not None:
+            moments = own_arrivals.cast(pa.timestamp("us", "UTC")).to_pylist()
+            given = repeat(arrival) if arrival is None or isinstance(arrival, datetime) else arrival
+            arrival = [own or other for own, other in zip(moments, given, strict=False)]
+        streams = own_streams if streams is None else streams
+        report = self.match(columns["payload"], streams, arrival, threads, self._index.view(), shares, None, fields)
+        return report if ids is None else replace(report, document_ids=ids.to_pylist())
+
     def publish_many(
         self,
-        documents: Iterable[Document | bytes | str],
+        documents: Iterable[Any],
         ids: NotificationIds,
         threads: int | None,
         together: bool,
@@ -219,15 +244,22 @@ class Batches:
     ) -> PublishReport:
         """As `Broker.publish_many`."""
         found, count = _Report(ids), 0
-        items = iter(payloads.published(documents) if isinstance(documents, Sequence) else documents)
-        while chunk := payloads.published(items if together else islice(items, _PUBLISH_DOCUMENTS)):
-            count += len(chunk)
+        items = (each if type(each) is Document else payloads.to_publish(each, self._limits) for each in documents)
+        remaining = iter(list(items)) if isinstance(documents, Sequence) else items
+        while given := list(remaining if together else islice(remaining, _PUBLISH_DOCUMENTS)):
+            count += len(given)
+            chunk = [each for each in given if isinstance(each, Document)]
+            if len(chunk) < len(given):
+                found.letters += (each for each in given if isinstance(each, DeadLetter))
+            if not chunk:
+                continue
             # Everything is matched and joined with the subscriptions of one moment.
             view, now = self._index.view(), datetime.now(UTC)
             if not self._joins(view):
                 found.add_matches(self.match(chunk, None, now, threads, view, shares, routes), chunk)
                 continue
             chunk = list(map(self._repairer.document, chunk)) if self._repairer.is_on else chunk
+            self._clock.see(chunk)
             arrived = self._reception.receive(chunk, now)
             output = self._join(arrived, together, threads, shares, routes)
             is_text = arrived.texts is not None and output.matched[1].num_rows
@@ -239,13 +271,14 @@ class Batches:
         return found.report(count)
 
     def publish_table(
-        self, documents: Any, ids: NotificationIds, threads: int | None, together: bool, with_uncertainty: bool
+        self, documents: pa.Table, ids: NotificationIds, threads: int | None, together: bool, with_uncertainty: bool
     ) -> PublishTables:
         """As `Broker.publish_batch`."""
         table, found = document_columns(documents), BatchTables(ids, with_uncertainty)
         for rows in [table] if together and table.num_rows else _slices(table):
             view, arrived = self._index.view(), self._reception.receive_table(rows)
             if self._joins(view):
+                self._clock.see_table(rows, documents.schema)
                 repaired, repairs = self._repairer.column(arrived.payloads, self._workers(threads))
                 output = self._join(arrived := arrived._replace(payloads=repaired), together, threads)
                 found.add_matches(self._repairer.advised(output.matched, repaired), arrived.ids, arrived.streams)
@@ -262,17 +295,19 @@ class Batches:
             column, arrived.streams, workers, self._matcher, view, arrivals_us=arrived.now_us
         )
 
-    def advance(self, time_us: int, ids: NotificationIds) -> PublishReport:
+    def advance(self, target: datetime | timedelta, ids: NotificationIds) -> PublishReport:
         """As `Broker.advance`."""
         found, now_us = _Report(ids), to_microseconds(datetime.now(UTC))
-        output = self._engine.advance(time_us, now_us)
+        output = self._engine.advance(self._clock.advance(target), now_us)
         found.add_joined(output.objects(now_us), self._match_derived(output, now_us, None))
         return found.report(0)
 
-    def advance_tables(self, time_us: int, ids: NotificationIds, with_uncertainty: bool) -> PublishTables:
+    def advance_tables(
+        self, target: datetime | timedelta, ids: NotificationIds, with_uncertainty: bool
+    ) -> PublishTables:
         """As `Broker.advance_batch`."""
         found, now_us = BatchTables(ids, with_uncertainty), to_microseconds(datetime.now(UTC))
-        output = self._engine.advance(time_us, now_us)
+        output = self._engine.advance(self._clock.advance(target), now_us)
         found.add_joined(output, None, self._match_derived(output, now_us, None))
         return found.report(0)
 

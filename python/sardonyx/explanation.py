@@ -216,6 +216,10 @@ class Explanation(OldExplanation):
             console.print(self, soft_wrap=True)
             return out.getvalue().rstrip("\n")
 
+    def _repr_pretty_(self, printer: Any, _is_cycle: bool) -> None:
+        """IPython and notebooks show the tree, as `print` does."""
+        printer.text(str(self))
+
 
 def printable(text: str) -> str:
     """Text that any terminal can show: undecodable bytes of file names and control characters are escaped."""

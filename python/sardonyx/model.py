@@ -10,16 +10,19 @@ import reprlib
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from datetime import UTC, datetime, timedelta
-from typing import Any, Literal, TypeAlias
+from typing import TYPE_CHECKING, Any, Literal, TypeAlias
 
 from sardonyx import _core
 from sardonyx.compat.members import OldSubscription, id_keyword
 from sardonyx.errors import SardonyxError
 from sardonyx.notification_ids import notification_id
+from sardonyx.system.contents import CONTENTS, Content, payload_of
 
 __all__ = [
     "DeadLetter",
     "Document",
+    "GivenNamespaces",
+    "Language",
     "MatchedNode",
     "Namespaces",
     "Notification",
@@ -30,6 +33,11 @@ __all__ = [
 
 Namespaces: TypeAlias = Mapping[str, str | Sequence[str]]
 """For each prefix the URI that it stands for, or a list of them."""
+
+GivenNamespaces: TypeAlias = Namespaces | Mapping[str | None, str | Sequence[str]]
+"""The same, where the empty prefix may also be None, as in lxml's `nsmap`."""
+
+Language: TypeAlias = Literal["xpath", "xpath3", "xquery", "xscl"]
 
 FILTER_LANGUAGES = ("xpath", "xpath3")
 """The languages of filters; the others are `xquery` and `xscl`."""
@@ -57,7 +65,7 @@ class Subscription(OldSubscription):
     """The language of the query: `xpath` or `xpath3` (a filter), `xquery` (a transformation) or `xscl` (a join)."""
     namespaces: Namespaces | None = field(default=None, hash=False)
     """The prefixes of the query, each with a URI or a list of them. The empty prefix stands for element names without a
-    prefix."""
+    prefix; in Python it may be None, as in lxml's `nsmap`."""
     stream: str | None = None
     """The stream that it reads; without one, it reads every stream."""
     ignore_namespaces: bool = False
@@ -65,10 +73,29 @@ class Subscription(OldSubscription):
     notify_empty: bool = False
     """Whether a transformation gives a notification even if it selects nothing."""
 
+    if TYPE_CHECKING:  # the fields of a subscription from a file may hold any language, until it is registered
+
+        def __init__(
+            self, subscription_id: str, query: str, language: Language = "xpath",
+            namespaces: GivenNamespaces | None = None, stream: str | None = None, ignore_namespaces: bool = False,
+            notify_empty: bool = False,
+        ) -> None: ...  # fmt: skip
+
+
+def with_empty_prefix(namespaces: Any) -> Any:
+    """`GivenNamespaces` as `Namespaces`. Any other value is returned as it is, for the caller to refuse.
+
+    >>> with_empty_prefix({None: "urn:a", "b": "urn:b"})
+    {'': 'urn:a', 'b': 'urn:b'}
+    """
+    if namespaces is None or not isinstance(namespaces, Mapping) or None not in namespaces:
+        return namespaces
+    return {"" if prefix is None else prefix: uris for prefix, uris in namespaces.items()}
+
 
 @dataclass(frozen=True, slots=True)
 class Document:
-    """One published XML message. Immutable; raises `TypeError` for a field of the wrong type.
+    """One published XML message. Immutable; raises `TypeError` for a wrong field, `OSError` for an unreadable file.
 
     >>> Document("m1", b"<order total='12'/>", stream="orders").stream
     'orders'
@@ -81,8 +108,9 @@ class Document:
     document_id: str
     """The id that the publisher gave the document."""
     payload: bytes | str | None
-    """The XML: bytes in the encoding that it declares, or decoded text. Other buffers are copied. If the source had no
-    payload it is None, and the document becomes a dead letter."""
+    """The XML: bytes in the encoding that it declares, or decoded text. A `Path`, an open file, an element, a
+    dict for JSON or another buffer is converted when the document is made. If the source had no payload it is None, and
+    the document becomes a dead letter."""
     stream: str | None = None
     """The stream it belongs to."""
     timestamp: datetime | None = None
@@ -91,15 +119,22 @@ class Document:
     """The value of `current-dateTime()`; UTC if it has no time zone. None: the time at which it is matched. It
     does not affect the windows of joins, nor the equality of documents."""
 
+    if TYPE_CHECKING:
+
+        def __init__(
+            self, document_id: str, payload: Content | None, stream: str | None = None,
+            timestamp: datetime | None = None, *, arrival: datetime | None = None,
+        ) -> None: ...  # fmt: skip
+
     def __post_init__(self) -> None:
         """Refuse fields of the wrong type here, where their maker is at hand, and not where it is published."""
         if not isinstance(self.document_id, str):
             raise _wrong("document_id", self.document_id, "a string")
         payload: object = self.payload
         if not isinstance(payload, (bytes, str)) and payload is not None:
-            if not isinstance(payload, bytearray | memoryview):
-                raise _wrong("payload", payload, "bytes or a string")
-            object.__setattr__(self, "payload", bytes(payload))
+            if (converted := payload_of(payload)) is None:
+                raise _wrong("payload", payload, CONTENTS)
+            object.__setattr__(self, "payload", converted)
         if self.stream is not None:
             check_stream(self.stream)
         # The missing moment of pandas (NaT) is a datetime too, of no year.
@@ -286,7 +321,7 @@ class DeadLetter:
     offset: int | None = None
     """Offset of the error in bytes, from 0."""
     source: str | None = None
-    """Where a subscription was read from, as `FILE:LINE`."""
+    """Where a subscription was read from, as `FILE:LINE`; or the id of a document that is named by its row."""
 
     @classmethod
     def of(cls, error: SardonyxError, source: str | None = None) -> DeadLetter:

@@ -3,18 +3,20 @@
 from __future__ import annotations
 
 import time
-from collections.abc import Callable, Iterable
+from collections import defaultdict
+from collections.abc import Callable, Iterable, Sequence
 from datetime import timedelta
 
 from sardonyx import _core
 from sardonyx.errors import from_core
 from sardonyx.joins.restarts import join_ids, meanings, restart_warnings
+from sardonyx.losses import LossLog
 from sardonyx.model import DeadLetter, Subscription
 from sardonyx.reports import RegisterReport
 from sardonyx.subscriptions import tabular, typography
 from sardonyx.subscriptions.cautions import Cautions, caution
 from sardonyx.subscriptions.duplicates import Registered, replaced
-from sardonyx.subscriptions.hints import add_hints
+from sardonyx.subscriptions.hints import add_hints, log_mistakes
 from sardonyx.subscriptions.tabular import SubscriptionBatch
 
 __all__ = ["register_batches", "register_one"]
@@ -50,19 +52,30 @@ def register_batches(
     stored: bool,
     has_joined: Callable[[], bool],
     on_progress: Callable[[int], None] | None,
-    keep_state: bool = False,
+    keep_state: bool,
+    losses: LossLog,
+    mistakes: LossLog,
 ) -> RegisterReport:
-    """The work of `Broker.register_many`. `has_joined` is asked for each batch, since other threads may publish."""
+    """The work of `Broker.register_many`. `has_joined` is asked for each batch, since other threads may publish.
+
+    `losses` gets what the report lists, and `mistakes` gets the likely mistakes that it does not list.
+    """
     started = time.perf_counter()
     registered = 0
     rejected: list[DeadLetter] = []
     warnings: list[str] = []
+    by_kind: defaultdict[str, list[str]] = defaultdict(list)
+
+    def note(kind: str, texts: Sequence[str]) -> None:
+        warnings.extend(texts)
+        by_kind[kind] += texts
+
     handled = hopeless = 0
     cautions = Cautions()
     parts: list[Registered] = []
     size, generation = len(index), index.generation
     for batch in batches:
-        warnings.extend(batch.warnings)
+        note("left_out", batch.warnings)
         letters = list(batch.refused)
         refused = []
         if batch.table.num_rows:
@@ -70,21 +83,22 @@ def register_batches(
             refused = index.register(batch.table, stored, keep_state)
             for _row, name, _fields in refused:
                 before.pop(name or "", None)
-            warnings += restart_warnings(index, before, keep_state)
+            note("restarted", restart_warnings(index, before, keep_state))
         if accepted := batch.table.num_rows - len(refused):
             ids = batch.table.column("id" if "id" in batch.table.column_names else "subscription_id")
             parts.append(Registered(ids, frozenset(row for row, _name, _fields in refused), batch.locate))
             registered += accepted
-            warnings.extend(tabular.look_alikes(batch, parts[-1].refused))
+            note("doubtful", tabular.look_alikes(batch, parts[-1].refused))
             never = index.never_matching(ids)
             skipped = parts[-1].refused.union(row for row, _ in never)
             cautions.add(index, ids, batch.table["query"], skipped, batch.locate)
+            log_mistakes(ids, batch.table, skipped, mistakes)
             for row, reason in never:
                 if row not in parts[-1].refused:
                     hopeless += 1
                     if hopeless <= _NEVER_MATCHING_TOLD:
                         place = None if batch.locate is None else batch.locate(row)
-                        warnings.append(tabular.never_matching(ids[row].as_py(), reason, place))
+                        note("never_matching", [tabular.never_matching(ids[row].as_py(), reason, place)])
         for row, name, fields in refused:
             error = from_core(fields["kind"], {**fields, "subscription_id": name})
             letters.append(tabular.rejection(batch, row, error))
@@ -99,8 +113,10 @@ def register_batches(
         registered -= len(repeated)
         rejected.extend(repeated)
     if hopeless > _NEVER_MATCHING_TOLD:
-        warnings.append(f"{hopeless - _NEVER_MATCHING_TOLD:,} more subscriptions can never match")
+        note("never_matching", [f"{hopeless - _NEVER_MATCHING_TOLD:,} more subscriptions can never match"])
     cautions.add_unindexed(index, parts)
-    warnings += cautions.warnings()
+    note("doubtful", cautions.warnings())
     duration = timedelta(seconds=time.perf_counter() - started)
-    return RegisterReport(registered, tuple(rejected), duration, index.generation, tuple(warnings))
+    report = RegisterReport(registered, tuple(rejected), duration, index.generation, tuple(warnings))
+    losses.register_report(report, by_kind)
+    return report

@@ -5,12 +5,14 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
 from datetime import timedelta
+from typing import Any
 
 import pyarrow as pa
 import pyarrow.compute as pc
 
 from sardonyx import compat
 from sardonyx.compat.members import SECONDS, OldDuration, OldRefused
+from sardonyx.display import Displayed
 from sardonyx.model import DeadLetter, Document, MatchedNode, Notification
 from sardonyx.notification_ids import NotificationIds
 
@@ -75,7 +77,7 @@ DERIVED_SCHEMA = pa.schema(
 
 @compat.keywords(rejected="refused", seconds=SECONDS)
 @dataclass(frozen=True, slots=True)
-class RegisterReport(OldRefused, OldDuration):
+class RegisterReport(Displayed, OldRefused, OldDuration):
     """What `register_many` did."""
 
     registered: int
@@ -90,6 +92,9 @@ class RegisterReport(OldRefused, OldDuration):
     """What may be a mistake: files that were left out because they are empty or of an unknown kind, subscriptions of an
     index that were replaced, queries that can never match or may mislead, and forms of queries that are tried
     one by one."""
+
+    def _overview(self) -> dict[str, Any]:
+        return {"registered": self.registered, "refused": self.refused, "warnings": self.warnings}
 
 
 @dataclass(frozen=True, slots=True)
@@ -113,7 +118,7 @@ def omitted_nodes(results: Iterable[MatchResult]) -> str | None:
 
 @compat.keywords(seconds=SECONDS)
 @dataclass(frozen=True, slots=True)
-class MatchReport(OldDuration):
+class MatchReport(Displayed, OldDuration):
     """What `match_batch` found. The tables are Arrow, so Parquet, pandas and Spark take them without a copy."""
 
     matches: pa.Table
@@ -208,7 +213,8 @@ class MatchReport(OldDuration):
     def dead_letters(self, document_ids: Sequence[str | None] | None = None) -> list[DeadLetter]:
         """The errors, and then those of fields, as dead letters.
 
-        `document_ids`, such as the attribute of that name, names the documents; without it, their row numbers do.
+        `document_ids`, such as the attribute of that name, names the documents; without it, their row numbers do,
+        and the `source` of a dead letter is the id of its document, if the input had ids.
         """
         errors = self.errors.to_pylist() if self.errors.num_rows else []
         if self.field_errors is not None:
@@ -217,12 +223,17 @@ class MatchReport(OldDuration):
         for error in errors:
             row = error.pop("document")
             name = None if document_ids is None else document_ids[row]
-            letters.append(DeadLetter(document_id=str(row) if name is None else name, **error))
+            source = self.document_ids[row] if name is None and self.document_ids is not None else None
+            letters.append(DeadLetter(document_id=str(row) if name is None else name, source=source, **error))
         return letters
+
+    def _overview(self) -> dict[str, Any]:
+        typed = {} if self.fields is None else {"fields": self.fields, "field errors": self.field_errors}
+        return {"documents": self.documents, "matches": self.matches, "errors": self.errors, **typed}
 
 
 @dataclass(frozen=True, slots=True)
-class PublishReport:
+class PublishReport(Displayed):
     """What `publish` and `publish_many` found. Iterating gives the notifications."""
 
     notifications: tuple[Notification, ...]
@@ -244,9 +255,12 @@ class PublishReport:
         """How many notifications there are."""
         return len(self.notifications)
 
+    def _overview(self) -> dict[str, Any]:
+        return {"documents": self.documents, "notifications": self.notifications, "dead letters": self.dead_letters}
+
 
 @dataclass(frozen=True, slots=True)
-class PublishTables:
+class PublishTables(Displayed):
     """What `publish_batch` and `advance_batch` found: a `PublishReport` in Arrow tables."""
 
     notifications: pa.Table
@@ -268,3 +282,6 @@ class PublishTables:
     """How many of them were duplicates for joins, with the same stream, id and timestamp."""
     derived: pa.Table = field(repr=False)
     """The documents that joins published. Columns: `document_id`, `payload`, `stream`, `timestamp`."""
+
+    def _overview(self) -> dict[str, Any]:
+        return {"documents": self.documents, "notifications": self.notifications, "dead letters": self.dead_letters}

@@ -12,7 +12,7 @@ import reprlib
 from collections.abc import Callable, Mapping
 from contextlib import suppress
 from datetime import timedelta
-from typing import Annotated, Any, Final, Literal
+from typing import TYPE_CHECKING, Annotated, Any, Final, Literal, TypeAlias
 
 from pydantic import BaseModel, BeforeValidator, Field, PlainValidator, ValidationError, WrapValidator
 from pydantic_core import PydanticCustomError
@@ -24,6 +24,7 @@ from sardonyx.notification_ids import IdRule
 __all__ = [
     "BrokerSettings",
     "DoctypePolicy",
+    "GivenDuration",
     "JoinSettings",
     "Limits",
     "MatcherName",
@@ -85,6 +86,8 @@ Whole = Annotated[int, BeforeValidator(_whole)]
 """A whole number."""
 Duration = Annotated[timedelta, WrapValidator(_time)]
 """A `timedelta`; in files and in the environment seconds, `5 s` or `PT5S`."""
+GivenDuration: TypeAlias = timedelta | str | float
+"""A `Duration` as a program may give it."""
 Dtd = Annotated[str | os.PathLike[str], PlainValidator(_dtd, json_schema_input_type=str)]
 """A file, or text."""
 
@@ -314,7 +317,7 @@ class JoinSettings(Settings, OldJoinSettings, frozen=True):
 
     >>> JoinSettings(lateness=timedelta(seconds=5), timestamps={"news": "/rss/channel/item/pubDate"}).lateness
     datetime.timedelta(seconds=5)
-    >>> JoinSettings(**{"lateness": "5 s", "ahead_by_stream": {"forecasts": "10 d"}}).ahead_by_stream
+    >>> JoinSettings(lateness="5 s", ahead_by_stream={"forecasts": "10 d"}).ahead_by_stream
     {'forecasts': datetime.timedelta(days=10)}
     """
 
@@ -368,6 +371,15 @@ class JoinSettings(Settings, OldJoinSettings, frozen=True):
         "2822, HL7, or seconds or milliseconds since 1970. In other streams, the arrival time is used.",
     )
     namespaces: Mapping[str, str] | None = _setting(None, "The URIs of the prefixes in `timestamps`.")
+
+    if TYPE_CHECKING:  # the arguments may have more types than the fields
+
+        def __init__(
+            self, *, lateness: GivenDuration = ..., grace: GivenDuration = ..., hold_timeout: GivenDuration = ...,
+            ahead: GivenDuration = ..., ahead_by_stream: Mapping[str, GivenDuration] | None = ...,
+            state_bytes: int = ..., memory_bytes: int = ..., results: bool = ...,
+            timestamps: Mapping[str, str] | None = ..., namespaces: Mapping[str, str] | None = ...,
+        ) -> None: ...  # fmt: skip
 
     def for_core(self) -> dict[str, Any]:
         """The settings as the core takes them, times in microseconds."""
@@ -424,6 +436,15 @@ class BrokerSettings(Settings, OldBrokerSettings, frozen=True):
         "once more, unless that has waited for time to pass. After a change the service keeps the ids in its log; "
         "elsewhere, notifications that are read or made again get the new ones.",
     )
+
+    if TYPE_CHECKING:  # the arguments may have more types than the fields
+
+        def __init__(
+            self, *, limits: Limits | Mapping[str, Any] = ..., matcher: MatcherName = ..., strategy: StrategyName = ...,
+            dtd: str | os.PathLike[str] | None = ..., xpush: XPushSettings | Mapping[str, Any] = ...,
+            joins: JoinSettings | Mapping[str, Any] = ..., threads: int | None = ..., node_limit: int = ...,
+            register_rows: int = ..., notification_ids: IdRule | None = ...,
+        ) -> None: ...  # fmt: skip
 
     @classmethod
     def from_environment(cls, **given: Any) -> BrokerSettings:

@@ -181,9 +181,8 @@ def test_tables_that_can_not_be_read_are_refused(table: pa.Table) -> None:
 
 
 def test_single_subscriptions_are_no_population() -> None:
-    for wrong in (b"/a", {"id": "1", "query": "/a"}):
-        with pytest.raises(TypeError):
-            Broker().register_many(wrong)
+    with pytest.raises(TypeError):
+        Broker().register_many(b"/a")
     with pytest.raises(SubscriptionFileError, match="/a: no reader"):
         Broker().register_many("/a")
 
@@ -428,8 +427,8 @@ def test_only_documents_are_published(broker: Broker) -> None:
     """The whole of a sequence is looked at before anything is published."""
     broker.register("join", "//a->x JOIN{x = y, INF} //a->y", language="xscl")
     documents: list[Any] = [Document(str(number), "<a/>") for number in range(2000)]
-    for wrong in (None, 7, ("d", "<a/>"), {"document_id": "d"}):
-        said = f"{type(wrong).__name__} cannot be published; a Document, bytes or text is needed"
+    refused = {"not None": None, "not int": 7, "not tuple": ("d", "<a/>"), "json=True": {"document_id": "d"}}
+    for said, wrong in refused.items():
         with pytest.raises(TypeError, match=said):
             broker.publish(wrong)  # type: ignore[arg-type]
         with pytest.raises(TypeError, match=said):
@@ -437,16 +436,15 @@ def test_only_documents_are_published(broker: Broker) -> None:
         with pytest.raises(TypeError, match=said):
             broker.publish_many(iter([*documents[:2], wrong]), together=True)
     for single in (b"<a/>", "<a/>", documents[0]):
-        with pytest.raises(TypeError, match="use publish for a single one"):
+        with pytest.raises(TypeError, match="use match or publish for a single document"):
             broker.publish_many(single)
     assert broker.stats()["join_documents"] == 0
 
 
-@pytest.mark.parametrize(("name", "cause"), [("inbox", "Is a directory"), ("missing.xml", "No such file")])
-def test_publishing_unreadable_input_names_the_cause(broker: Broker, tmp_path: Path, name: str, cause: str) -> None:
-    (tmp_path / "inbox").mkdir()
-    with pytest.raises(TypeError, match=f"document '{name}'.*{cause}"):
-        broker.publish_many(read_documents(tmp_path / name))  # type: ignore[arg-type]
+def test_publishing_unreadable_input_names_the_cause(broker: Broker, tmp_path: Path) -> None:
+    (letter,) = broker.publish_many(read_documents(tmp_path / "missing.xml")).dead_letters
+    assert letter.document_id == "missing.xml"
+    assert "No such file" in letter.message
 
 
 def test_bytes_and_text_are_published_under_new_ids(broker: Broker) -> None:

@@ -38,7 +38,7 @@ def test_values_are_frozen_small_hashable_and_travel(value: object) -> None:
         ("document_id", 7, "document_id is 7; it must be a string"),
         ("document_id", None, "document_id is None"),
         ("document_id", b"d", "document_id is b'd'"),
-        ("payload", 7, "payload is 7; it must be bytes or a string"),
+        ("payload", 7, "payload is 7; it must be bytes, a string, a Path"),
         ("payload", ["<a/>"] * 1000, "payload is ['<a/>', '<a/>', "),
         ("stream", 7, "stream is 7; it must be a string or None"),
         ("stream", b"S", "stream is b'S'"),

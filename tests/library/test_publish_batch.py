@@ -133,8 +133,9 @@ def test_no_rows_give_tables_with_the_same_columns():
 @pytest.mark.parametrize(
     ("given", "message"),
     [
-        (["<a/>"], "use publish_many"),
-        ({"xml": ["<a/>"]}, "the column 'payload'; this table has 'xml'"),
+        ("<a/>", "use match or publish for a single document"),
+        ({"xml": ["<a/>"]}, r"the column 'payload', but this one has \['xml'\]"),
+        (pa.table({"xml": ["<a/>"]}), "the column 'payload'; this table has 'xml'"),
         ({"payload": [1]}, "binary or string type, not int64"),
         ({"payload": ["<a/>"], "document_id": [1]}, "'document_id' has the type int64; cast it to string"),
         ({"payload": ["<a/>"], "timestamp": [1]}, "'timestamp' has the type int64; cast it to timestamp"),

@@ -62,11 +62,6 @@ _SECTIONS = {
         LazyCommand("fields", "draft:draft_fields", "Print a draft of typed fields for documents like these."),
         LazyCommand("check", "check:check", "Find subscriptions that cannot be registered."),
         LazyCommand("index", "index:index", "Build, change and inspect saved indexes."),
-        LazyCommand(
-            "workload",
-            "workload:workload",
-            "Generate documents and subscriptions that match each other, for tests and benchmarks.",
-        ),
     ),
     "Run the service": (
         LazyCommand(
@@ -85,11 +80,18 @@ _SECTIONS = {
     "Run on Spark": (
         LazyCommand("run", "run:run", "Match documents, or load them into tables, with Spark."),
         LazyCommand("demo", "demo:demo", "Match a week of orders against 100,000 subscriptions on Spark."),
-        LazyCommand("archive", "archive:archive", "Pack Sardonyx and its dependencies for a Spark cluster."),
     ),
     "Run between Kafka clusters, or in a database": (
         LazyCommand("route", "route:route", "Route documents by content between sites, each with its own Kafka."),
         LazyCommand("relational", "relational:relational", "Keep subscriptions in a database, and match there."),
+    ),
+    "Tools": (
+        LazyCommand("archive", "archive:archive", "Pack Sardonyx and its dependencies for a Spark cluster."),
+        LazyCommand(
+            "workload",
+            "workload:workload",
+            "Generate documents and subscriptions that match each other, for tests and benchmarks.",
+        ),
     ),
 }
 

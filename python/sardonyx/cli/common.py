@@ -20,7 +20,7 @@ from sardonyx.broker import Broker, open_broker
 from sardonyx.errors import SardonyxError
 from sardonyx.explanation import printable
 from sardonyx.inputs.files import find_files
-from sardonyx.model import DeadLetter, Namespaces, parse_time
+from sardonyx.model import DeadLetter, Namespaces, Subscription, parse_time
 from sardonyx.reports import RegisterReport
 from sardonyx.settings import BrokerSettings
 from sardonyx.subscriptions.tabular import Defaults
@@ -138,7 +138,7 @@ class OpenedSubscriptions:
 
 
 def load_population(
-    sources: Iterable[Path],
+    sources: Iterable[Path | Sequence[Subscription]],
     namespaces: Namespaces,
     ignore_namespaces: bool,
     settings: BrokerSettings,

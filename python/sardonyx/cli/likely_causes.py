@@ -7,7 +7,7 @@ from contextlib import suppress
 from datetime import datetime
 from itertools import islice
 
-from sardonyx.broker import Broker
+from sardonyx.broker import Broker, QuietBroker
 from sardonyx.cli.matched import Matched
 from sardonyx.errors import SardonyxError
 from sardonyx.inputs import payloads
@@ -81,7 +81,7 @@ def _as_filter(subscription: Subscription, broker: Broker) -> Broker:
     """A broker with the filter that a document must satisfy to matter to a transformation or a join."""
     from sardonyx.routing.interests import conditions, filters_of  # slow to import, and rarely needed
 
-    filters = Broker(broker.settings)
+    filters = QuietBroker(broker.settings)
     for table in filters_of(conditions(tabular.table_of([subscription]))):
         filters.index.register(table)
     return filters

@@ -38,7 +38,7 @@ from sardonyx.inputs.file_batches import ListBatch, batches, read_ahead
 from sardonyx.inputs.files import has_pipes, read_runs
 from sardonyx.inputs.items import each_document
 from sardonyx.joins.output import Joined
-from sardonyx.model import DeadLetter
+from sardonyx.model import DeadLetter, Language, Subscription
 from sardonyx.settings import MatcherName
 from sardonyx.subscriptions.streams import StreamTally
 from sardonyx.subscriptions.unreadable import CUT_SHORT, UnreadableTally
@@ -48,7 +48,7 @@ from sardonyx.tables.writing import check_new, table_files
 _SHOWN_UNREADABLE = 20
 
 _SECTIONS = {
-    "Subscriptions": ("--subscriptions", "--namespace", "--ignore-namespaces"),
+    "Subscriptions": ("--subscriptions", "--query", "--language", "--namespace", "--ignore-namespaces"),
     "Documents": ("--profile", "--record", "--record-ids", "--extract", "--stream", "--dtd"),
     "Joins and time": ("--timestamp", "--until", "--arrival"),
     "Output": ("--json", "--nodes", "--field", "--fields", "--field-language", "--output", "--explode", "--overwrite"),
@@ -78,6 +78,9 @@ With --json each line has at least the keys of one of these
 
 @click.command(cls=SectionedCommand, sections=_SECTIONS, epilog=_JSON_LINES)
 @functools.partial(common.subscription_options, required=False)
+@click.option("-q", "--query", "queries", multiple=True, metavar="QUERY",
+              help="A subscription without a file; its id is the query itself. May be repeated.")  # fmt: skip
+@click.option("--language", type=click.Choice(get_args(Language)), help="The language of --query.  [default: xpath]")
 @RECORD
 @RECORD_IDS
 @EXTRACT
@@ -107,6 +110,8 @@ def match(
     ignore_namespaces: bool,
     dtd: str | None,
     limits: dict[str, str],
+    queries: tuple[str, ...],
+    language: Language | None,
     record: str | None,
     record_ids: str | None,
     extract: str | None,
@@ -149,6 +154,7 @@ def match(
 
     \b
     Examples:
+      sardonyx match -q '/order[@total > 100]' inbox/
       sardonyx match -s queries.txt message.xml
       sardonyx match -s alerts.yaml --nodes 'inbox/**/*.xml'
       sardonyx match -s cheap.xq --json inbox/ | jq -r .result
@@ -162,8 +168,12 @@ def match(
       curl -s https://example.org/feed | sardonyx match -s feeds.csv --json -
       sardonyx match -s queries.txt -n v=http://www.ivoa.net/xml/VOEvent/v2.0 events/
     """
-    if not sources and not field_specs and fields_path is None:
-        raise click.UsageError("Missing option '-s' / '--subscriptions', or '-f' / '--field', or '--fields'.")
+    if not sources and not queries and not field_specs and fields_path is None:
+        raise click.UsageError(
+            "Missing option '-s' / '--subscriptions', or '-q' / '--query', or '-f' / '--field', or '--fields'."
+        )
+    if language is not None and not queries:
+        raise click.UsageError("--language is for --query; a file of subscriptions states their languages itself.")
     if explode is not None and table_path is None:
         raise click.UsageError("--explode is for the table of --output.")
     with common.failures(), ExitStack() as files:
@@ -176,7 +186,8 @@ def match(
         reader = replace(reader, by_offset=record_ids == "offset")
         if fields is not None and fields.rescued is not None and record == fields._record:
             reader = replace(reader, needs_records=True, needs_all_values=True)
-        population = common.load_population(sources, namespaces, ignore_namespaces, settings, profile)
+        inline = [Subscription(query, query, language or "xpath") for query in dict.fromkeys(queries)]
+        population = common.load_population([*sources, inline], namespaces, ignore_namespaces, settings, profile)
         names = common.expand(documents)
         write = None
         if table_path is not None:
@@ -263,7 +274,7 @@ def match(
             common.warn(warning)
         if tally is not None and (rescued := tally.rescued_summary()):
             common.warn(rescued)
-    context.exit(codes.of(found if sources else parsed, letters + len(population.report.refused)))
+    context.exit(codes.of(found if sources or queries else parsed, letters + len(population.report.refused)))
 
 
 @contextmanager

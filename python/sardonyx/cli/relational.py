@@ -15,6 +15,7 @@ import click
 from sardonyx.cli import codes, common
 from sardonyx.cli.documents import RECORD, read_all
 from sardonyx.inputs.documents import FileReader
+from sardonyx.losses import NO_LOG
 from sardonyx.model import DeadLetter, Document, join_fields_as_text
 from sardonyx.notification_ids import IdRule
 from sardonyx.subscriptions.tabular import Defaults
@@ -155,7 +156,7 @@ def register(
     with _opened(store, schema, _check_matching, makes=True) as opened:
         from sardonyx.relational import Matcher, undecidable_in_database
 
-        refused = 0
+        refused, opened._losses = 0, NO_LOG  # the command prints the reports
         for source in sources:
             with common.progress("subscriptions") as advance:
                 report = opened.register_many(

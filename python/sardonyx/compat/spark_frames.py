@@ -16,7 +16,7 @@ from pyspark.sql import DataFrame, SparkSession
 from pyspark.sql import functions as sf
 from pyspark.sql.types import LongType, StructType
 
-from sardonyx.broker import Broker
+from sardonyx.broker import QuietBroker
 from sardonyx.compat import warn
 from sardonyx.compat.spark_progress import JOIN_COUNTS, BatchCounts, JoinProgress
 from sardonyx.errors import SettingsError
@@ -131,7 +131,7 @@ def _prepared(subscriptions: Any, directory: str | Path | None = None, limits: A
     prepared = population.prepare(subscriptions, limits=limits)
     if directory is None or population._built(subscriptions) is not None:
         return prepared
-    return replace(prepared, generation=publish_generation(Broker.load(prepared.generation.path), directory))
+    return replace(prepared, generation=publish_generation(QuietBroker.load(prepared.generation.path), directory))
 
 
 def prepare(current: Callable[..., Population], /, *args: Any, **given: Any) -> Population:

@@ -22,7 +22,7 @@ from sardonyx.errors import SettingsError, SubscriptionError
 from sardonyx.fields.declarations import FieldSpec, as_list, declared, each_field
 from sardonyx.fields.tally import FieldTally
 from sardonyx.fields.time_zones import transitions
-from sardonyx.model import FILTER_LANGUAGES, Namespaces, Subscription
+from sardonyx.model import FILTER_LANGUAGES, GivenNamespaces, Language, Namespaces, Subscription, with_empty_prefix
 from sardonyx.registering import register_one
 from sardonyx.subscriptions import typography
 
@@ -53,12 +53,12 @@ class Fields:
     def __init__(
         self,
         fields: Mapping[str, FieldSpec],
-        namespaces: Namespaces | None = None,
+        namespaces: GivenNamespaces | None = None,
         ignore_namespaces: bool = False,
         language: Literal["xpath", "xpath3"] = "xpath",
     ) -> None:
         """Check and compile the fields."""
-        index = self._compile(fields, namespaces, ignore_namespaces, language)
+        index = self._compile(fields, with_empty_prefix(namespaces), ignore_namespaces, language)
         every = [field for field in each_field(self._columns) if not field.is_rescued]
         paths, names = [each.path for each in every], pa.array([each.full_name for each in every], pa.string())
         found = [(row, reason) for row, path in enumerate(paths) if (reason := typography.warning(path, language))]
@@ -87,7 +87,11 @@ class Fields:
         return self
 
     def _compile(
-        self, fields: Mapping[str, FieldSpec], namespaces: Namespaces | None, ignore_namespaces: bool, language: str
+        self,
+        fields: Mapping[str, FieldSpec],
+        namespaces: Namespaces | None,
+        ignore_namespaces: bool,
+        language: Language,
     ) -> _core.Index:
         if not isinstance(fields, Mapping) or not fields:
             raise SettingsError(f"fields is {fields!r}; it must map at least one name to a path, or to (path, type)")

@@ -22,7 +22,6 @@ from sardonyx.inputs.entities import Entities
 from sardonyx.inputs.extraction import Extracted, Link, check_extract, extracted
 from sardonyx.inputs.items import Dump, Item, Records, each_document, each_item
 from sardonyx.inputs.json_records import JSON_IS_OFF, Located, begins_like_json, is_commented_json, json_records
-from sardonyx.inputs.repair import Repairer
 from sardonyx.inputs.repair.advice import POSSIBLE_REPAIR, is_repairable
 from sardonyx.inputs.repair.encodings import with_repaired_encoding
 from sardonyx.inputs.streams import Stream, unreadable
@@ -30,7 +29,7 @@ from sardonyx.inputs.trimmed import untrimmed, with_origins
 from sardonyx.model import DeadLetter, Document
 from sardonyx.settings import Limits
 
-__all__ = ["WITH_ANCESTORS", "FileReader", "Item", "Source", "check_record", "read_documents", "too_large"]
+__all__ = ["WITH_ANCESTORS", "FileReader", "Item", "Source", "check_record", "too_large"]
 
 Source: TypeAlias = str | os.PathLike[str] | bytes | IO[bytes]
 
@@ -57,66 +56,6 @@ _ALL_CHILDREN = re.compile(r"\s*/(?:\{[^{}]*\})?[^/|{}]+/\*(?:[\s|]|$)")
 """The start of a pattern that is meant to omit nothing, as the patterns of drafts are."""
 _STEP = r"(?:\{[^{}]*\})?(?:\*|[^\s/|{}\[\]()<>@*,=]+)"
 _PATH = rf"\s*/{{0,2}}{_STEP}(?:/{_STEP})*\s*"
-
-
-def read_documents(
-    source: str | os.PathLike[str] | bytes | IO[bytes],
-    *,
-    name: str | None = None,
-    record: str | None = None,
-    dtd: str | os.PathLike[str] | None = None,
-    extract: str | None = None,
-    stream: str | None = None,
-    limits: Limits | None = None,
-    on_skip: Callable[[str], None] | None = None,
-) -> Iterator[Document | DeadLetter]:
-    """Yield the documents of a file, which may be compressed, an archive, or a dump of many records.
-
-    `source` is a path, the bytes of a file, or a binary file, which stays open. It is streamed. gzip, bzip2, xz, zstd,
-    zip, tar and mail are recognised by content; so are PDF attachments and PKCS #7 signed files, which need the extra
-    `wrappers`. Signatures are not verified. With `record`, each element that it selects is a document: `article`,
-    `article|book`, `/dblp/*`, `{uri}item`, or `*` for each of many concatenated documents. After a pattern,
-    ` with ancestors` keeps the tags around each record, with their attributes. `dtd` (a file or text)
-    declares entities that the documents use. With `limits.json_documents`, JSON is read too: `record` is then the key
-    of an array, `item` for a top-level array, or `*` for JSON Lines. With `extract`, a JSON Pointer such as
-    `/data/xml`, the file holds JSON messages, and that field of each is read as a file, from text or Base64.
-    A step `*`, as in `/Records/*/body`, takes each item of an array.
-
-    A folder is not read: call the function for each of its files.
-
-    Ids are `name` (by default the file's name without its folder, else `-`), then `!/path` for a member of an archive,
-    then `#0`, `#1` and so on for records.
-
-    What cannot be read or exceeds `limits` is a `DeadLetter`; well-formedness is checked later, by matching. `on_skip`
-    gets a message for each member that is not XML, each file without records, and each file with text or broken markup
-    between its records; by default it is logged as a warning. With `limits.repair`, documents come repaired, and a last
-    message counts the repairs. Raises `SettingsError` for a wrong `record`, `dtd` or `extract`.
-    Use each iterator from one thread at a time.
-
-    >>> import gzip
-    >>> dump = gzip.compress(b"<all><paper n='1'/><paper n='2'/></all>")
-    >>> [(each.document_id, each.payload) for each in read_documents(dump, name="all.xml.gz", record="paper")]
-    [('all.xml.gz#0', b"<paper n='1'/>"), ('all.xml.gz#1', b"<paper n='2'/>")]
-    """
-    if isinstance(source, io.TextIOBase):
-        raise TypeError("source is a text file; open it in binary mode")
-    if name is None:
-        path = source if isinstance(source, str | os.PathLike) else getattr(source, "name", None)
-        name = os.path.basename(path) if isinstance(path, str | os.PathLike) else "-"
-    reader = FileReader.of(record, dtd, limits, extract)
-    documents = reader.documents(source, name, stream, on_skip)
-    return _repaired(documents, reader.limits, on_skip or _logger.warning) if reader.limits.repair else documents
-
-
-def _repaired(
-    documents: Iterable[Document | DeadLetter], limits: Limits, warn: Callable[[str], None]
-) -> Iterator[Document | DeadLetter]:
-    repairer = Repairer(limits)
-    try:
-        yield from repairer.documents(documents)
-    finally:
-        for warning in repairer.tally.warnings():
-            warn(warning)
 
 
 def check_record(record: str) -> str:

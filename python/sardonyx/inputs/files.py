@@ -10,6 +10,7 @@ import sys
 import threading
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import replace
+from functools import cache
 from typing import TypeAlias
 
 from sardonyx.errors import MissingPayloadError
@@ -20,8 +21,20 @@ from sardonyx.inputs.small_files import SmallFiles
 from sardonyx.model import DeadLetter, Document
 from sardonyx.system import folders
 
-__all__ = ["Run", "Warn", "file_runs", "find_files", "has_pipes", "read_runs", "with_hints"]
+__all__ = [
+    "Paths",
+    "Run",
+    "Warn",
+    "file_runs",
+    "find_files",
+    "has_pipes",
+    "path_list",
+    "read_runs",
+    "with_hints",
+    "without_repeats",
+]
 
+Paths: TypeAlias = str | os.PathLike[str] | Iterable[str | os.PathLike[str]]
 Warn: TypeAlias = Callable[[str], None]
 Run: TypeAlias = Document | DeadLetter | Dump | rows.Rows
 """A document, or many that stay in Arrow."""
@@ -35,6 +48,30 @@ class _RegularFile(str):
     """The name of a file that is no pipe or device, so that it can be opened more than once."""
 
     __slots__ = ()
+
+
+def path_list(paths: Paths) -> list[str]:
+    """One path or several, as texts without `~`. Raises `TypeError` for anything else."""
+    given = [paths] if isinstance(paths, str | os.PathLike) or not isinstance(paths, Iterable) else list(paths)
+    for path in given:
+        if not isinstance(path, str | os.PathLike):
+            raise TypeError(f"a path is needed, not {type(path).__name__}; for a list of documents, use match_batch")
+        if isinstance(path, str) and path.lstrip().startswith("<"):
+            raise TypeError("a text is taken for a path; give the content of a file as bytes")
+    return [os.path.expanduser(path) for path in given]
+
+
+def without_repeats(names: Iterable[str | DeadLetter]) -> list[str | DeadLetter]:
+    """The first name of each file, however its folder is spelled. A file that is read twice would repeat its rows."""
+    real_folder = cache(os.path.realpath)
+    first_names: dict[object, str | DeadLetter] = {}
+    for name in names:
+        if isinstance(name, DeadLetter):
+            first_names[name] = name
+        else:
+            folder, file = os.path.split(name)
+            first_names.setdefault((real_folder(folder), file), name)
+    return list(first_names.values())
 
 
 def find_files(names: Iterable[str], warn: Warn) -> list[str | DeadLetter]:

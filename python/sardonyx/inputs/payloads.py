@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import mmap
+import os
 import reprlib
 import uuid
 from collections.abc import Iterable, Mapping, Sequence
@@ -10,7 +11,7 @@ from dataclasses import dataclass, replace
 from datetime import UTC, datetime
 from itertools import groupby, repeat
 from operator import is_
-from typing import Any
+from typing import Any, TypeAlias, cast
 
 import pyarrow as pa
 import pyarrow.compute as pc
@@ -22,24 +23,37 @@ from sardonyx.inputs.items import numbers
 from sardonyx.inputs.parsed import PARSED, trees_of
 from sardonyx.model import DeadLetter, Document, check_stream, to_microseconds
 from sardonyx.reports import ERRORS_SCHEMA, FIELD_ERRORS_SCHEMA, MATCHES_SCHEMA
+from sardonyx.settings import Limits
+from sardonyx.system.contents import CONTENTS, Content, file_name, is_element, payload_of
 
 __all__ = [
     "Batch",
+    "GivenDocument",
     "Part",
     "arrivals_us",
+    "as_arrow",
     "collect",
     "collect_fields",
+    "converted",
     "ids_by_row",
+    "is_table",
     "many",
     "payload_array",
     "published",
+    "require_several",
     "single",
     "sorted_matches",
     "subscription_lists",
+    "to_publish",
     "unreadable_texts",
 ]
 
+GivenDocument: TypeAlias = Document | Content
+"""A document as the methods of `Broker` take it."""
 Moments = list[datetime | None]
+
+_PLAIN = (bytes, str, Document, DeadLetter, bytearray, memoryview, type(None))
+"""The types that `converted` leaves as they are."""
 
 _MANY_IDS = 4096
 _NO_ERRORS = pa.table([pa.nulls(0, field.type) for field in ERRORS_SCHEMA], schema=ERRORS_SCHEMA)
@@ -78,11 +92,36 @@ class Batch:
     """The id of each row, if any row has one."""
 
 
+def converted(document: Any, limits: Limits | None) -> Document | bytes | str:
+    """A path, an open file, an element or a dict as bytes or text; a file becomes a `Document` with its path as the id.
+
+    This is the one place where methods accept such values. Raises `OSError` for an unreadable file, and `TypeError` for
+    a value that is no document, which includes a dict unless the `limits` allow JSON.
+    """
+    if isinstance(document, _PLAIN):
+        return cast("Document | bytes | str", document)
+    if isinstance(document, Mapping) and limits is not None and not limits.json_documents:
+        raise TypeError("a dict is a JSON document, which needs Broker(json=True) or the setting limits.json_documents")
+    if (payload := payload_of(document, None if limits is None else limits.document_bytes)) is None:
+        advice = "; for several, use match_batch or publish_many" if isinstance(document, Iterable) else ""
+        raise TypeError(f"a document must be a Document, {CONTENTS}, not {type(document).__name__}{advice}")
+    return payload if (name := file_name(document)) is None else Document(name, payload)
+
+
+def _converted_or_letter(document: Any, limits: Limits | None) -> Document | DeadLetter | bytes | str:
+    try:
+        return converted(document, limits)
+    except OSError as error:
+        return DeadLetter.of(MissingPayloadError(str(error), document_id=file_name(document)))
+
+
 def single(document: Document | bytes | str) -> tuple[bytes | str, str | None, str | None, int | None]:
     """Payload, stream, id and arrival in microseconds of a document.
 
     Raises `EncodingError` for text that is not Unicode, `MissingPayloadError` for None, `TypeError` for other things.
     """
+    if type(document) is bytes:
+        return document, None, None, None
     if isinstance(document, Document):
         payload, stream, name = document.payload, document.stream, document.document_id
         arrival = None if document.arrival is None else to_microseconds(document.arrival)
@@ -122,16 +161,62 @@ def unreadable_texts(payloads: Iterable[object]) -> dict[int, EncodingError]:
 
 
 def published(documents: Iterable[Any]) -> list[Document]:
-    """Documents as a list, with a new id for each that is bytes or text alone; raises `TypeError` if one is neither."""
-    return [document if isinstance(document, Document) else _new(document) for document in documents]
+    """`to_publish` for each document, for a runner that takes no dead letters. Raises `TypeError`."""
+    items = [document if isinstance(document, Document) else to_publish(document, None) for document in documents]
+    if letter := next((item for item in items if isinstance(item, DeadLetter)), None):
+        raise TypeError(f"DeadLetter cannot be published; it reports input that could not be read: {letter}")
+    return cast("list[Document]", items)
 
 
-def _new(document: object) -> Document:
-    if isinstance(document, DeadLetter):
-        raise TypeError(f"DeadLetter cannot be published; it reports input that could not be read: {document}")
-    if not isinstance(document, str | bytes | bytearray | memoryview):
-        raise TypeError(f"{type(document).__name__} cannot be published; a Document, bytes or text is needed")
-    return Document(uuid.uuid4().hex, document if isinstance(document, str) else bytes(document))
+def to_publish(document: Any, limits: Limits | None) -> Document | DeadLetter:
+    """A document with a random id if it has none, or the dead letter of an unreadable file. Raises `TypeError`."""
+    if not isinstance(document, _PLAIN):
+        document = _converted_or_letter(document, limits)
+    if isinstance(document, Document | DeadLetter):
+        return document
+    if document is None:
+        raise TypeError(f"a document must be a Document, {CONTENTS}, not None")
+    return Document(uuid.uuid4().hex, document)
+
+
+def require_several(documents: object) -> None:
+    """Raise `TypeError` if the argument of a batch method is one document, or a dict whose keys are no documents."""
+    if isinstance(documents, str | bytes | Document | os.PathLike) or is_element(documents):
+        raise TypeError(
+            f"a sequence of documents is needed, not one {type(documents).__name__}: use match or publish for a single "
+            "document, and read_documents for a folder, a pattern or a file of records"
+        )
+    keys = documents if isinstance(documents, Mapping) and "payload" not in documents else ()
+    if keys and all(isinstance(key, str) and key.lstrip("\ufeff \t\r\n")[:1] not in "<{[" for key in keys):
+        raise TypeError(
+            f"a dict of columns needs the column 'payload', but this one has {reprlib.repr(list(keys))}; to give texts "
+            "their ids, use Document(id, text)"
+        )
+
+
+def is_table(documents: object) -> bool:
+    """Whether the argument of a batch method is a table, a frame or a dict of columns."""
+    if isinstance(documents, Mapping):
+        return "payload" in documents
+    return hasattr(type(documents), "columns") and hasattr(type(documents), "shape")
+
+
+def as_arrow(documents: Any) -> pa.Table | pa.Array | pa.ChunkedArray | None:
+    """The argument of a batch method as a table or a column, or None if it is an iterable of documents.
+
+    Raises `TypeError` as `require_several` does.
+    """
+    if type(documents) is list or isinstance(documents, DocumentColumns):
+        return None
+    if isinstance(documents, pa.Table | pa.Array | pa.ChunkedArray):
+        return documents
+    require_several(documents)
+    if is_table(documents):
+        return pa.table(documents)
+    if hasattr(documents, "__arrow_c_stream__"):
+        column = pa.chunked_array(documents)
+        return pa.Table.from_struct_array(column) if pa.types.is_struct(column.type) else column
+    return pa.array(documents) if hasattr(documents, "__arrow_c_array__") else None
 
 
 def arrivals_us(moments: Sequence[datetime | None], now: datetime) -> pa.Array | int:
@@ -148,11 +233,15 @@ def arrivals_us(moments: Sequence[datetime | None], now: datetime) -> pa.Array |
 
 
 def many(
-    documents: Any, streams: Sequence[str | None] | None = None, arrival: datetime | Sequence[datetime] | None = None
+    documents: Any,
+    streams: Sequence[str | None] | None = None,
+    arrival: datetime | Sequence[datetime] | None = None,
+    limits: Limits | None = None,
 ) -> Batch:
     """The batch for a sequence of documents or an Arrow array; raises `TypeError` for anything else.
 
-    `arrival` counts for documents without their own: one for all or one for each, and by default the clock.
+    `arrival` counts for documents without their own: one for all or one for each, and by default the clock. `limits`
+    are those of `converted`.
     """
     if isinstance(documents, DocumentColumns):
         streams = [documents.stream] * len(documents) if streams is None else streams
@@ -161,15 +250,17 @@ def many(
     now = arrival if isinstance(arrival, datetime) else datetime.now(UTC)
     moments = None if arrival is None or isinstance(arrival, datetime) else _moments(arrival)
     streams = None if streams is None else _names(streams)
-    if hasattr(documents, "__arrow_c_array__") or hasattr(documents, "__arrow_c_stream__"):
-        return _from_arrow(documents, streams, moments, now)
-    if isinstance(documents, str | bytes | Document):
-        raise TypeError("match_batch needs a sequence of documents; use match for a single one")
+    if (column := as_arrow(documents)) is not None:
+        return _from_arrow(column, streams, moments, now)
     items = list(documents)
     if streams is not None and len(streams) != len(items):
         raise ValueError(f"there are {len(items)} documents and {len(streams)} streams")
     _check_count(len(items), moments)
-    payloads, ids, given_types = items, None, set(map(type, items))
+    given_types = set(map(type, items))
+    if not all(issubclass(each, _PLAIN) for each in given_types):
+        items = [_converted_or_letter(item, limits) for item in items]
+        given_types = set(map(type, items))
+    payloads, ids = items, None
     unreadable: dict[int, EncodingError | DeadLetter] = {}
     if any(issubclass(each, Document | DeadLetter) for each in given_types):
         ids = [getattr(item, "document_id", None) for item in items]
@@ -183,7 +274,7 @@ def many(
             moments = own if moments is None else [first or second for first, second in zip(own, moments, strict=True)]
     parts: list[Part] = []
     start = 0
-    types = set(map(type, payloads))
+    types = given_types if payloads is items and not unreadable else set(map(type, payloads))
     kinds = {str if issubclass(each, str) else bytes if issubclass(each, bytes) else object for each in types}
     is_uniform = len(kinds) == 1 and object not in kinds
     for kind, group in [(kinds.pop(), iter(payloads))] if is_uniform else groupby(payloads, key=_kind):
@@ -233,6 +324,8 @@ def _kind(payload: object) -> type[Any]:
         return str
     if payload is None or isinstance(payload, bytes | bytearray | memoryview):
         return bytes
+    if isinstance(payload, DeadLetter):
+        raise TypeError(f"DeadLetter cannot be matched; it reports input that could not be read: {payload}")
     raise TypeError(f"a document must be Document, bytes or str, not {type(payload).__name__}")
 
 

@@ -2,17 +2,19 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Iterable, Sequence
+from typing import Any
 
 import pyarrow as pa
 import pyarrow.compute as pc
 
-from sardonyx.joins.output import JOIN_ERRORS, JoinOutput, WarningLog
+from sardonyx.joins.output import JOIN_ERRORS, JoinOutput, WarningLog, uncertain_warning
 from sardonyx.joins.reception import Arrived
 from sardonyx.notification_ids import NotificationIds
-from sardonyx.reports import DEAD_LETTERS_SCHEMA, DERIVED_SCHEMA, NOTIFICATIONS_SCHEMA, PublishTables
+from sardonyx.reports import DEAD_LETTERS_SCHEMA, DERIVED_SCHEMA, NOTIFICATIONS_SCHEMA, PublishReport, PublishTables
 
-__all__ = ["BatchTables", "DerivedMatches"]
+__all__ = ["BatchTables", "DerivedMatches", "as_tables"]
 
 DerivedMatches = Iterable[tuple[slice, Sequence[pa.RecordBatch]]]
 """Rows of the derived documents, each time with the core's tables of their matches and errors."""
@@ -105,6 +107,29 @@ class BatchTables:
             self._repetitions,
             pa.Table.from_batches(self._derived, DERIVED_SCHEMA),
         )
+
+
+def as_tables(report: PublishReport, with_uncertainty: bool) -> PublishTables:
+    """A report of Python objects as Arrow tables. Uncertain notifications are logged if no column marks them."""
+    if not with_uncertainty:
+        marked = (each for each in report.notifications if each.uncertainty)
+        WarningLog().add(Counter(uncertain_warning(str(each.uncertainty), each.notification_id) for each in marked))
+    return PublishTables(
+        _table_of(report.notifications, _WITH_UNCERTAINTY if with_uncertainty else NOTIFICATIONS_SCHEMA),
+        _table_of(report.dead_letters, DEAD_LETTERS_SCHEMA),
+        report.documents,
+        report.repetitions,
+        _table_of(report.derived, DERIVED_SCHEMA),
+    )
+
+
+def _table_of(items: Sequence[Any], schema: pa.Schema) -> pa.Table:
+    """The attributes of some objects as columns. Lone surrogates, as in some names of files, are escaped."""
+
+    def storable(value: object) -> object:
+        return value.encode(errors="backslashreplace").decode() if isinstance(value, str) else value
+
+    return pa.table({name: [storable(getattr(item, name)) for item in items] for name in schema.names}, schema=schema)
 
 
 def _batch(schema: pa.Schema, **columns: pa.Array) -> pa.RecordBatch:

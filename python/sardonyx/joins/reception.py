@@ -60,15 +60,15 @@ class Reception:
 
     def __init__(self, settings: JoinSettings, *, is_replay: bool = False) -> None:
         self._settings, self._is_replay = settings, is_replay
-        self._clock = ArrivalClock(settings.ahead)
+        self.clock = ArrivalClock(settings.ahead)
 
     def _arrives(self, is_dated: bool, arrival: datetime | None = None) -> int:
         """When a document arrives that comes now; if that is its timestamp, it is later than the one before."""
         if self._is_replay and arrival is not None:
-            now_us = max(to_microseconds(arrival), self._clock.last_us)
+            now_us = max(to_microseconds(arrival), self.clock.last_us)
         else:
             now_us = time.time_ns() // 1000
-        return self._clock.read(now_us) if is_dated else self._clock.stamp(now_us)
+        return self.clock.read(now_us) if is_dated else self.clock.stamp(now_us)
 
     def receive(self, documents: Sequence[Document], now: datetime) -> Arrived:
         """Convert documents; those without an arrival arrive `now`."""
@@ -102,11 +102,11 @@ class Reception:
         )
         now_us = time.time_ns() // 1000
         if times.null_count:
-            before = pa.scalar(self._clock.stamp(now_us, times.null_count) - 1, pa.int64())
+            before = pa.scalar(self.clock.stamp(now_us, times.null_count) - 1, pa.int64())
             arrivals = pc.cumulative_sum(pc.is_null(times).cast(pa.int64()), start=before)
             times = pc.if_else(are_undated(documents, self._settings.timestamps), arrivals, times).combine_chunks()
         else:
-            arrivals = self._clock.read(now_us)
+            arrivals = self.clock.read(now_us)
         return Arrived(
             payloads,
             ids,
@@ -169,22 +169,21 @@ def _texts(texts: Sequence[str | None], kind: pa.DataType) -> pa.Array:
     return pa.array(texts, kind)
 
 
-def document_columns(documents: Any) -> pa.Table:
+def document_columns(documents: Any, *, makes_ids: bool = True) -> pa.Table:
     """Payloads, ids, timestamps in microseconds, streams and arrivals in microseconds, of a table of documents.
 
-    Missing ids are made up; other missing values are null. Raises `TypeError` for a missing or wrong column.
+    Missing ids are made up if it `makes_ids`; other missing values are null. Raises `TypeError` for a missing or wrong
+    column.
 
     >>> document_columns({"payload": ["<a/>"], "document_id": ["m1"]}).to_pylist()
     [{'payload': '<a/>', 'document_id': 'm1', 'timestamp': None, 'stream': None, 'arrival': None}]
     """
-    needed = "publish_batch needs an Arrow table with the column 'payload'"
-    if isinstance(documents, Sequence | Document | pa.Array | pa.ChunkedArray):
-        raise TypeError(f"{needed}, not {type(documents).__name__}; use publish_many for a sequence of documents")
     table = pa.table(documents)
     if "payload" not in table.column_names:
-        raise TypeError(f"{needed}; this table has {', '.join(map(repr, table.column_names)) or 'no column'}")
+        columns = ", ".join(map(repr, table.column_names)) or "no column"
+        raise TypeError(f"a table of documents needs the column 'payload'; this table has {columns}")
     ids = _names(table, "document_id")
-    if ids.null_count:
+    if makes_ids and ids.null_count:
         rows = pc.cumulative_sum(pa.repeat(1, len(ids))).cast(pa.string())
         ids = pc.coalesce(ids, pc.binary_join_element_wise(uuid.uuid4().hex, rows, "-"))
     return pa.table(

@@ -11,7 +11,7 @@ import pyarrow as pa
 import pyarrow.compute as pc
 
 from sardonyx import _core
-from sardonyx.broker import Broker
+from sardonyx.broker import QuietBroker
 from sardonyx.inputs.items import numbers
 from sardonyx.profiles.profile import Profile
 
@@ -60,7 +60,7 @@ class FormatCheck:
 
     def __init__(self, profile: Profile) -> None:
         self.profile = profile
-        broker, prefixes = Broker(), profile.prefixes()
+        broker, prefixes = QuietBroker(), profile.prefixes()
         rows = enumerate(profile._format_filters())
         broker.register_many([(f"recognised\n{number}", query, "xpath", prefixes) for number, query in rows])
         self.index = broker.index

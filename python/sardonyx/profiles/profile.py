@@ -16,7 +16,7 @@ import yaml
 from pydantic import Field
 
 from sardonyx._core import is_json
-from sardonyx.broker import Broker
+from sardonyx.broker import Broker, QuietBroker
 from sardonyx.errors import DocumentError, LimitError, SettingsError, SubscriptionError
 from sardonyx.inputs.envelopes import Envelope, root_name, unwrap
 from sardonyx.inputs.feeds.entries import Entry, ParsedFeed
@@ -476,7 +476,7 @@ def _load(name: str) -> Profile:
 
 def _broker(queries: Any, nodes: int, folder: str) -> Broker:
     # Whether JSON is accepted is decided where documents are matched.
-    broker = Broker(BrokerSettings(node_limit=nodes, limits=Limits(json_documents=True)))
+    broker = QuietBroker(BrokerSettings(node_limit=nodes, limits=Limits(json_documents=True)))
     rows = [dict(zip(("subscription_id", "query", "language", "namespaces"), row, strict=True)) for row in queries]
     refused = broker.register_many(rows).refused
     if refused:

@@ -8,7 +8,7 @@ from dataclasses import replace
 from functools import cache, partial
 from itertools import chain
 
-from sardonyx.broker import Broker
+from sardonyx.broker import QuietBroker
 from sardonyx.errors import SardonyxError
 from sardonyx.inputs.parsed import PARSED, parsed
 from sardonyx.model import DeadLetter, Document, Subscription
@@ -221,7 +221,7 @@ class Recipients:
         transformations = [each for each in map(self._find, names) if each and each.language == "xquery"]
         if not transformations:
             return {}
-        broker = Broker(self._references.streams.settings.broker)
+        broker = QuietBroker(self._references.streams.settings.broker)
         broker.register_many(transformations, stored=True)
         return broker.match_batch([document]).results()[0]
 

@@ -50,7 +50,7 @@ class LiveSubscriptions:
         self.areas, self.once = Areas(), Rules()
         self.index = SavedIndex(
             store, folder, settings.broker, on_areas=self._update_areas, skips_lookups=True,
-            on_refresh=self.once.refresh,
+            on_refresh=self.once.refresh, logs_losses=False,
         )  # fmt: skip
         store.declare(settings.lookups)
         store.lookups.check()

@@ -17,6 +17,7 @@ import pyarrow.compute as pc
 from sardonyx.errors import SettingsError
 from sardonyx.inputs import payloads
 from sardonyx.inputs.repair import Repairer
+from sardonyx.losses import LossLog
 from sardonyx.model import DeadLetter, Document, from_microseconds
 from sardonyx.notification_ids import NotificationIds
 from sardonyx.relational.databases import Connection, Reader, connected
@@ -95,6 +96,7 @@ class Matcher:
         self._joins_reported_up_to = 0
         self._shredder = Shredder(self._reader, settings.limits)
         self._repairer = Repairer(settings.limits, logs=True)
+        self._losses = LossLog(is_on=True)
         self._verifier = Verifier(self._reader, settings)
 
     @property
@@ -119,8 +121,10 @@ class Matcher:
         threads: int | None = None,
         arrival: datetime | Sequence[datetime] | None = None,
     ) -> MatchReport:
-        """Match documents, given as to `Broker.match_batch`, with the same report."""
-        return self._match(documents, streams, arrival, threads or self._threads, None)
+        """Match an iterable or a column of documents as `Broker.match_batch` does, with the same report and log."""
+        report = self._match(documents, streams, arrival, threads or self._threads, None)
+        self._losses.match_report(report)
+        return report
 
     def publish_many(self, documents: Iterable[Document | bytes | str]) -> PublishReport:
         """Match documents and make the notifications; `Store.publish` writes them.
@@ -196,6 +200,7 @@ class Matcher:
             payload_bytes=batch.payload_bytes,
             duration=timedelta(seconds=time.perf_counter() - started),
             threads=threads,
+            document_ids=batch.ids,
         )
 
     def _follow(self) -> None:

@@ -8,7 +8,7 @@ from datetime import datetime
 
 import pyarrow as pa
 
-from sardonyx.broker import Broker
+from sardonyx.broker import QuietBroker
 from sardonyx.relational.databases import Reader
 from sardonyx.relational.filters import Integers
 from sardonyx.reports import MatchReport
@@ -30,7 +30,7 @@ class Verifier:
         self._connection = connection
         self._settings = settings
         self._held: dict[int, str] = {}
-        self._broker = Broker(settings)
+        self._broker = QuietBroker(settings)
 
     def forget(self, numbers: Sequence[int]) -> None:
         """Drop subscriptions that have changed."""
@@ -39,7 +39,7 @@ class Verifier:
     def forget_all(self) -> None:
         """Drop all subscriptions."""
         self._held.clear()
-        self._broker = Broker(self._settings)
+        self._broker = QuietBroker(self._settings)
 
     def match(
         self,

@@ -20,7 +20,7 @@ from typing import Any, NamedTuple
 import pyarrow as pa
 
 from sardonyx import _core
-from sardonyx.broker import Broker
+from sardonyx.broker import Broker, QuietBroker
 from sardonyx.errors import EvaluationError
 from sardonyx.model import DeadLetter, Document, Notification, Subscription
 from sardonyx.routing.history import Candidates, History, newest_fitting
@@ -247,7 +247,7 @@ def _needs(row: tuple[object, ...]) -> _Needs:
 def _remainders(settings: BrokerSettings, remainders: Sequence[Subscription]) -> Broker:
     """A broker with these remainder queries."""
     limits = settings.limits.model_copy(update=_QUERY_LIMITS)
-    broker = Broker(BrokerSettings(limits=limits, threads=settings.threads, strategy=settings.strategy))
+    broker = QuietBroker(BrokerSettings(limits=limits, threads=settings.threads, strategy=settings.strategy))
     report = broker.register_many(remainders, stored=True)
     assert not report.refused, "the core has parsed them"
     return broker

@@ -12,7 +12,7 @@ from dataclasses import dataclass, replace
 from itertools import takewhile
 from typing import NamedTuple
 
-from sardonyx.broker import Broker
+from sardonyx.broker import QuietBroker
 from sardonyx.model import Subscription
 from sardonyx.routing.heartbeats import Watermark
 from sardonyx.routing.table_versions import Position
@@ -50,7 +50,7 @@ class Candidates:
         own = dict.fromkeys(one for edit in edits for one in (edit.before, edit.after if edit.is_own else None))
         self.versions = {str(at): one for at, one in enumerate(own) if one is not None and one.language == "xquery"}
         """This shard's transformations among them, by their ids in `broker`."""
-        self.broker = Broker(settings)
+        self.broker = QuietBroker(settings)
         numbered = [replace(one, subscription_id=key) for key, one in self.versions.items()]
         self.broker.register_many(numbered, stored=True)
 

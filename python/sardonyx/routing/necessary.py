@@ -12,7 +12,7 @@ from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 import pyarrow as pa
 import pyarrow.compute as pc
 
-from sardonyx.broker import Broker
+from sardonyx.broker import QuietBroker
 from sardonyx.model import Subscription
 from sardonyx.routing.interests import EVERYTHING, conditions, filters_of
 from sardonyx.settings import BrokerSettings
@@ -74,7 +74,7 @@ class IndexedFilters(NecessaryFilters):
         self, settings: BrokerSettings, prefix: str, join_prefix: str = "", *, skips_plain_filters: bool = False
     ) -> None:
         super().__init__(skips_plain_filters=skips_plain_filters)
-        self.broker = Broker(settings)
+        self.broker = QuietBroker(settings)
         self.join_ids: set[str] = set()
         self._prefix, self._join_prefix = prefix, join_prefix or prefix
         self._profile_filter_ids: set[str] = set()

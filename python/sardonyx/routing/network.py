@@ -12,7 +12,7 @@ from typing import Any
 
 import pyarrow as pa
 
-from sardonyx.broker import Broker
+from sardonyx.broker import Broker, QuietBroker
 from sardonyx.inputs import payloads
 from sardonyx.inputs.encoding import as_bytes
 from sardonyx.kafka.records import Received, Record
@@ -81,7 +81,7 @@ class Network:
         """
         self.sites = Sites(links)
         self.routers = {
-            site: Router(site, self.sites, Broker(settings), Broker(settings) if aggregate else None)
+            site: Router(site, self.sites, Broker(settings), QuietBroker(settings) if aggregate else None)
             for site in self.sites.neighbours
         }
         """The router of each site."""

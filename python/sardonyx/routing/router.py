@@ -10,7 +10,7 @@ from itertools import groupby
 from pathlib import Path
 
 from sardonyx._core import is_json
-from sardonyx.broker import Broker, Routes
+from sardonyx.broker import Broker, QuietBroker, Routes
 from sardonyx.errors import DocumentError, GenerationError, SettingsError
 from sardonyx.generations import clean, publish_generation
 from sardonyx.inputs.encoding import as_bytes
@@ -62,7 +62,7 @@ class Router:
         """`broker` holds the subscriptions of this site; `wanted` is that of another router, to decide as it does."""
         if wanted is None:
             # A site that has announced nothing yet wants everything: too much is slow, too little is lost.
-            wanted = Broker(broker.settings)
+            wanted = QuietBroker(broker.settings)
             wanted.register_many([(f"{other}\n", EVERYTHING) for other in sites.neighbours if other != site])
         self._set(site, sites, broker, wanted, {})
 
@@ -142,7 +142,8 @@ class Router:
         if state is None:
             raise GenerationError(f"{root} holds no router; Router.save writes one")
         router = cls.__new__(cls)
-        broker, wanted = (Broker.load(root / name / state[name], settings) for name in ("subscriptions", "wanted"))
+        broker = Broker.load(root / "subscriptions" / state["subscriptions"], settings)
+        wanted = QuietBroker.load(root / "wanted" / state["wanted"], settings)
         sites = Sites([(one, other) for one, other in state["links"]])
         router._set(state["site"], sites, broker, wanted, state["generations"])
         router.needs = {site: frozenset(lines) for site, lines in state.get("needs", {}).items()}
@@ -276,7 +277,7 @@ class Router:
 
     def _is_readable(self, document: Document) -> bool:
         try:
-            Broker(self.broker.settings).match(document.payload or b"")
+            QuietBroker(self.broker.settings).match(document.payload or b"")
         except DocumentError:
             return False
         return True

@@ -7,7 +7,7 @@ from collections.abc import Sequence
 
 import pyarrow.compute as pc
 
-from sardonyx.broker import Broker
+from sardonyx.broker import QuietBroker
 from sardonyx.kafka.records import Received, Record
 from sardonyx.routing.partitions import Partitions
 from sardonyx.routing.planner import Planner
@@ -61,8 +61,10 @@ class ShardedRouter:
         planner.apply(held)
         partitions = Partitions.balanced(table, self._count)
         self._handover = Handover(site, 0, "", partitions, planner.has_rest(partitions), broker.settings.limits)
-        places, nothing = partitions.place(table), Broker(broker.settings)
-        self._shards = [Router(site, self._router.sites, Broker(broker.settings), nothing) for _ in range(self._count)]
+        places, nothing = partitions.place(table), QuietBroker(broker.settings)
+        self._shards = [
+            Router(site, self._router.sites, QuietBroker(broker.settings), nothing) for _ in range(self._count)
+        ]
         for number, shard in enumerate(self._shards):
             shard.versions = Versions()  # in a `Network`, no edit overtakes a document
             shard.broker.register_many(table.filter(pc.equal(places, number)), stored=True)

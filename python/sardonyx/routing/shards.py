@@ -19,7 +19,7 @@ from collections import Counter, defaultdict
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 
-from sardonyx.broker import Broker
+from sardonyx.broker import QuietBroker
 from sardonyx.kafka.records import Headers, Received, Record
 from sardonyx.routing.partitions import Partitions
 from sardonyx.routing.records import Arrival, arrivals
@@ -136,7 +136,7 @@ class Handover:
 def forwarder(router: Router) -> Router:
     """A router that shares the routing table of another, and has no subscriptions."""
     made = copy.copy(router)
-    made.broker, made.versions = Broker(router.broker.settings), Versions()
+    made.broker, made.versions = QuietBroker(router.broker.settings), Versions()
     return made
 
 

@@ -13,7 +13,7 @@ import pyarrow as pa
 import pyarrow.compute as pc
 import sqlalchemy as sa
 
-from sardonyx.broker import Broker
+from sardonyx.broker import Broker, QuietBroker
 from sardonyx.errors import IndexFormatError
 from sardonyx.model import DeadLetter
 from sardonyx.settings import BrokerSettings
@@ -46,7 +46,8 @@ class SavedIndex:
     may have reached that version after the file was written. That goes by the file's modification time, so do not copy
     the file of a store that you restore. `on_areas` gets the areas of subscriptions (GeoJSON by id; None for one that
     has none any more) before the broker matches them, and `on_refresh` then gets the connection that has read them.
-    Subscriptions with look-ups are in `refused`, unless it `skips_lookups` for a caller that matches them. Thread-safe.
+    Subscriptions with look-ups are in `refused`, unless it `skips_lookups` for a caller that matches them.
+    A caller that reports dead letters itself turns `logs_losses` off. Thread-safe.
 
     >>> import tempfile
     >>> with tempfile.TemporaryDirectory() as folder, Store() as store:
@@ -68,13 +69,14 @@ class SavedIndex:
         on_areas: Callable[[Mapping[str, str | None]], None] | None = None,
         skips_lookups: bool = False,
         on_refresh: Callable[[sa.Connection], None] | None = None,
+        logs_losses: bool = True,
     ) -> None:
         self._on_areas, self._has_areas, self._on_refresh = on_areas, False, on_refresh
         self._store, self._skips_lookups = store, skips_lookups
         self._folder = local_path(folder, "the index folder")
         self._identity = store.identity
         self._changing = threading.Lock()
-        self.broker, self.version = self._load(settings)
+        self.broker, self.version = self._load(Broker if logs_losses else QuietBroker, settings)
         self.refused: list[DeadLetter] = []
         """Subscriptions of the store that this broker cannot take, each with the reason."""
         self._withheld: set[str] = set()
@@ -89,7 +91,7 @@ class SavedIndex:
         """The files of this store with their versions, newest first."""
         return numbered(self._folder, self._identity, ".sdx")
 
-    def _load(self, settings: BrokerSettings | None) -> tuple[Broker, int]:
+    def _load(self, kind: type[Broker], settings: BrokerSettings | None) -> tuple[Broker, int]:
         files = self._files()
         current = self._store.version
         for version, path in files:
@@ -98,10 +100,10 @@ class SavedIndex:
                 path.unlink(missing_ok=True)
                 continue
             try:
-                return Broker.load(path, settings), version
+                return kind.load(path, settings), version
             except IndexFormatError as error:
                 warnings.warn(f"the index is rebuilt from the store: {error}", stacklevel=3)
-        return Broker(settings), 0
+        return kind(settings), 0
 
     def _may_be_older_than(self, path: Path, version: int, current: int) -> bool:
         """Whether a file may have been written before the store made the change that the file claims to include."""

@@ -18,6 +18,7 @@ from sardonyx.broker import Broker
 from sardonyx.errors import UnknownSubscriptionError
 from sardonyx.explanation import Explanation
 from sardonyx.inputs import payloads
+from sardonyx.losses import LossLog
 from sardonyx.model import DeadLetter, Document, Notification, Subscription
 from sardonyx.notification_ids import IdRule, NotificationIds
 from sardonyx.reports import PublishReport, RegisterReport
@@ -85,7 +86,7 @@ class Store(Database):
         notification_ids: IdRule | None = None,
         lookups: Declared | None = None,
     ) -> None:
-        self.lookups = Lookups()
+        self.lookups, self._losses = Lookups(), LossLog(is_on=True)
         self._with_lookups: StoredLookups | None = None
         super().__init__(url, schema=schema, precheck=precheck, notification_ids=notification_ids)
         try:
@@ -139,7 +140,9 @@ class Store(Database):
         (1, ['2'])
         """
         registration = Registration(self, RegistrationPolicy(judge, lookups=self.lookups), delivery, delay)
-        return registration.run(subscriptions, defaults, part_rows, on_progress)
+        report = registration.run(subscriptions, defaults, part_rows, on_progress)
+        self._losses.register_report(report, {"doubtful": report.warnings})
+        return report
 
     def unregister(self, subscription_ids: str | Iterable[str]) -> list[str]:
         """Remove subscriptions, all in one transaction; returns the ids that were not there.
@@ -243,7 +246,7 @@ class Store(Database):
                     name,
                 )
 
-    def advance(self, time: datetime, broker: Broker) -> PublishReport:
+    def advance(self, time: datetime | timedelta, broker: Broker) -> PublishReport:
         """Call `Broker.advance`, and write the notifications and dead letters in one transaction.
 
         As in `publish`, the join state is in the broker, and is not rolled back if writing fails. Do not call it for

@@ -17,7 +17,7 @@ from typing import Any, NamedTuple
 import pyarrow as pa
 import sqlalchemy as sa
 
-from sardonyx.broker import Broker
+from sardonyx.broker import Broker, QuietBroker
 from sardonyx.model import DeadLetter, Document, Notification, Subscription
 from sardonyx.reports import PublishReport
 from sardonyx.settings import BrokerSettings
@@ -209,7 +209,7 @@ def _subscriptions(
     earlier = sa.select(*(former[name] for name in names), former.area if has_former_areas(connection) else no_area)
     earlier = earlier.where(former.until_version > since)
     asked = earlier.where(_is_immediate_now()) if only_overtaken else sa.union_all(current, earlier)
-    broker, delayed = Broker(settings), list[_Delayed]()
+    broker, delayed = QuietBroker(settings), list[_Delayed]()
     for table in as_tables(connection, asked, _DELAYED):
         places = pa.array(range(len(delayed), len(delayed) + table.num_rows)).cast(pa.string())
         delayed.extend(map(_Delayed, *(table[name].to_pylist() for name in _Delayed._fields)))
@@ -247,7 +247,7 @@ class _Round:
             self._broker, self._delayed = (
                 _subscriptions(connection, since or 0, settings, only_overtaken, with_areas=select is None)
                 if waiting
-                else (Broker(settings), [])
+                else (QuietBroker(settings), [])
             )
         self._parts = list(_parts(waiting, self._at_a_time()))
         self._matcher = matcher_of and matcher_of(self._broker, self._stored_id, self._applies)

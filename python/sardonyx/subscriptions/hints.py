@@ -1,18 +1,77 @@
-"""Adds the likely cause to the error of a query."""
+"""Names the likely cause when a query is refused, or is valid but was probably written by mistake."""
 
 from __future__ import annotations
 
+import re
+
+import pyarrow as pa
+import pyarrow.compute as pc
+
 from sardonyx._core import query_summary
 from sardonyx.errors import SardonyxError
+from sardonyx.losses import LossLog
+from sardonyx.model import FILTER_LANGUAGES
 from sardonyx.subscriptions import typography
 
-__all__ = ["add_hints"]
+__all__ = ["add_hints", "log_mistake", "log_mistakes"]
+
+# These patterns must mean the same in Python and in Arrow's RE2.
+_LIKE_QUERY = r"^\s*\.?/|\w\[.+\]"
+_IN_FILTERS = {
+    "binding": r"""^([^'"]|'[^']*'|"[^"]*")*?\w->[A-Za-z]""",
+    "relative_path": r"^\s*(\./)?[A-Za-z_][\w.-]*(:[\w*][\w.-]*)?\s*($|[/\[=<>!|])",
+}
+_LIKE_ID = re.compile(r"[\w .:@-]+")
+_LIKE_XQUERY = re.compile(r"\s*(<[^\W\d]|(for|let)\s+\$|declare\s+\w|xquery\s+version\b)")
 
 
 def add_hints(error: SardonyxError, query: str | None, language: str | None) -> SardonyxError:
-    """Extend the message if the query is a join in another language, or has a look-alike character."""
-    is_unreadable = language != "xscl" and error.kind in ("query_syntax", "not_xpath_1")
-    if is_unreadable and query_summary(query or "", "xscl")["has_join_operator"]:
-        error.message += "; the query looks like a join, which needs the language `xscl`"
+    """Extend the message if the query is in another language, is swapped with its id, or has a look-alike character."""
+    if cause := _likely_cause(error, query or "", language or "xpath"):
+        error.message += f"; {cause}"
         error.args = (error.message,)
     return typography.add_hint(error, query)
+
+
+def _likely_cause(error: SardonyxError, query: str, language: str) -> str | None:
+    if _are_swapped(str(error.subscription_id or ""), query):
+        return "the id and the query look swapped: the id comes first"
+    if error.kind not in ("query_syntax", "not_xpath_1") or language == "xscl":
+        return None
+    if query_summary(query, "xscl")["has_join_operator"]:
+        return "the query looks like a join, which needs the language `xscl`"
+    if language != "xquery" and _LIKE_XQUERY.match(query) and "is valid in" not in error.message:
+        return "the query looks like a transformation, which needs the language `xquery`"
+    return None
+
+
+def _are_swapped(subscription_id: str, query: str) -> bool:
+    return bool(_LIKE_ID.fullmatch(query) and re.search(_LIKE_QUERY, subscription_id))
+
+
+def log_mistake(subscription_id: str, query: str, language: str | None, losses: LossLog) -> None:
+    """Warn of a valid subscription whose id and query look swapped, or whose filter is written as in lxml or XSCL."""
+    if query.startswith("/") and "->" not in query:
+        return
+    if _are_swapped(subscription_id, query):
+        losses.mistake("swapped", subscription_id, query)
+        return
+    kind = next((kind for kind, pattern in _IN_FILTERS.items() if re.match(pattern, query)), None)
+    if kind is not None and (language or "xpath") in FILTER_LANGUAGES:
+        losses.mistake(kind, subscription_id, query[:200])
+
+
+def log_mistakes(ids: pa.ChunkedArray, table: pa.Table, skipped: frozenset[int], losses: LossLog) -> None:
+    """`log_mistake` for the first suspects in a table of subscriptions with these `ids`, except the `skipped` rows."""
+    if not any(map(losses.wants, ("swapped", *_IN_FILTERS))):
+        return
+    queries = table["query"]
+    is_unusual = pc.or_(pc.invert(pc.starts_with(queries, "/")), pc.match_substring_regex(queries, "->"))
+    if "language" in table.column_names:
+        is_unusual = pc.and_(is_unusual, pc.is_in(table["language"].fill_null("xpath"), pa.array(FILTER_LANGUAGES)))
+    if not len(rows := pc.indices_nonzero(is_unusual)):
+        return
+    for texts, pattern in (ids, _LIKE_QUERY), *((queries, pattern) for pattern in _IN_FILTERS.values()):
+        suspects = rows.filter(pc.match_substring_regex(texts.take(rows), pattern))[: len(skipped) + 1].to_pylist()
+        if (row := next((row for row in suspects if row not in skipped), None)) is not None:
+            log_mistake(ids[row].as_py(), queries[row].as_py(), None, losses)

@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Iterable
+import sys
+from collections.abc import Iterable, Mapping
 from contextlib import suppress
 from itertools import chain
 from pathlib import Path
@@ -13,12 +14,13 @@ import pyarrow as pa
 
 from sardonyx.errors import IndexFormatError, SubscriptionFileError
 from sardonyx.subscriptions.readers import reader_for
-from sardonyx.subscriptions.sources import KNOWN, read
+from sardonyx.subscriptions.sources import KNOWN, batches_of, read
 from sardonyx.subscriptions.tabular import Defaults, SubscriptionBatch, from_table
 
-__all__ = ["is_index", "require_index", "split_sources"]
+__all__ = ["is_index", "require_index", "spare_subscriptions", "split_sources"]
 
 _INDEX_START = b"SDXINDEX"
+_STATE_START = b"SDXJOIN"
 
 
 def is_index(path: str | os.PathLike[str]) -> bool:
@@ -45,6 +47,25 @@ def require_index(path: str | os.PathLike[str]) -> None:
         )
 
 
+def spare_subscriptions(path: str | os.PathLike[str]) -> bool:
+    """Raise `SubscriptionFileError` if saving to a path would destroy a file of subscriptions.
+
+    Returns whether the path has the suffix of such a file. Earlier releases saved under any name, so an empty file, a
+    saved index and a saved state may be replaced.
+    """
+    if reader_for(Path(path)) is None:
+        return False
+    if os.path.isfile(path):
+        with open(path, "rb") as file:
+            start = file.read(len(_INDEX_START))
+        if start and not start.startswith((_INDEX_START, _STATE_START)):
+            raise SubscriptionFileError(
+                f"{os.fspath(path)}: saving writes a binary file, which would destroy this file of subscriptions; "
+                f"choose another name, such as {Path(path).with_suffix('.sdx').name}"
+            )
+    return True
+
+
 def split_sources(sources: Any, defaults: Defaults | None) -> tuple[Any, Iterable[SubscriptionBatch]]:
     """The path of the saved index, if any, and lazy batches of the rest. Raises `SubscriptionFileError` for two."""
     every = [sources] if isinstance(sources, str | os.PathLike) else list(sources)
@@ -61,4 +82,6 @@ def split_sources(sources: Any, defaults: Defaults | None) -> tuple[Any, Iterabl
 def _batches(source: Any, defaults: Defaults | None) -> Iterable[SubscriptionBatch]:
     if isinstance(source, str | os.PathLike):
         return read(source, defaults)
+    if isinstance(source, Mapping | list | tuple):
+        return batches_of(source, defaults, sys.maxsize)
     return [from_table(pa.table(source), defaults)]

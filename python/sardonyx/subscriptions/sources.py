@@ -43,6 +43,8 @@ def batches_of(subscriptions: Any, defaults: Defaults | None, rows: int) -> Iter
     >>> [batch.table.num_rows for batch in batches_of([("1", "/a"), ("2", "/b"), ("3", "/c")], None, rows=2)]
     [2, 1]
     """
+    if isinstance(subscriptions, Mapping):
+        subscriptions = _from_mapping(subscriptions)
     if hasattr(subscriptions, "__arrow_c_stream__") or hasattr(subscriptions, "__arrow_c_array__"):
         if isinstance(subscriptions, pa.Table):
             table = subscriptions
@@ -63,8 +65,8 @@ def batches_of(subscriptions: Any, defaults: Defaults | None, rows: int) -> Iter
     if isinstance(subscriptions, LazyBatches):
         yield from subscriptions.batches
         return
-    if isinstance(subscriptions, bytes | Mapping):
-        raise TypeError("register_many needs a file or folder, an iterable of subscriptions, or an Arrow table")
+    if isinstance(subscriptions, bytes):
+        raise TypeError("register_many needs a file or folder, a dict or an iterable of subscriptions, or a table")
     items = iter(subscriptions)
     while chunk := list(islice(items, rows)):
         records: list[tuple[object, str | None]] = []
@@ -78,6 +80,20 @@ def batches_of(subscriptions: Any, defaults: Defaults | None, rows: int) -> Iter
                 records.append((item, None))
         if records:
             yield tabular.from_records(records, defaults)
+
+
+def _from_mapping(mapping: Mapping[Any, Any]) -> Any:
+    """The records or the table that a mapping stands for: queries by id, fields by id, one record, or columns.
+
+    >>> list(_from_mapping({"a": "/a", "b": {"query": "/b"}})), list(_from_mapping({"id": "a", "query": "/a"}))
+    ([('a', '/a'), {'query': '/b', 'subscription_id': 'b'}], [{'id': 'a', 'query': '/a'}])
+    """
+    if "query" in mapping and ("id" in mapping or "subscription_id" in mapping):
+        return [mapping] if isinstance(mapping["query"], str) else pa.table(mapping)
+    return (
+        {**given, "subscription_id": name} if isinstance(given, Mapping) else (name, given)
+        for name, given in mapping.items()
+    )
 
 
 def files_of(path: str | os.PathLike[str]) -> tuple[list[Path], dict[Path, str]]:

@@ -19,7 +19,15 @@ import pyarrow.compute as pc
 
 from sardonyx.compat.members import OldRefused
 from sardonyx.errors import InvalidFieldError, SardonyxError, SubscriptionError
-from sardonyx.model import FILTER_LANGUAGES, DeadLetter, Namespaces, Subscription, is_unicode
+from sardonyx.model import (
+    FILTER_LANGUAGES,
+    DeadLetter,
+    GivenNamespaces,
+    Namespaces,
+    Subscription,
+    is_unicode,
+    with_empty_prefix,
+)
 from sardonyx.subscriptions import typography
 from sardonyx.subscriptions.hints import add_hints
 
@@ -28,6 +36,7 @@ __all__ = [
     "FLAGS",
     "SCHEMA",
     "Defaults",
+    "Naming",
     "SubscriptionBatch",
     "from_records",
     "from_table",
@@ -75,6 +84,40 @@ class Defaults:
         """These defaults with more prefixes, which replace those of the same name in every language."""
         for_filters = None if self.filter_namespaces is None else {**self.filter_namespaces, **namespaces}
         return replace(self, namespaces={**(self.namespaces or {}), **namespaces}, filter_namespaces=for_filters)
+
+
+@dataclass(frozen=True, slots=True)
+class Naming:
+    """What names mean in all queries of a broker.
+
+    Unlike `Defaults`, its prefixes are also added to those that a subscription has, so that a query may use both.
+    """
+
+    namespaces: Namespaces
+    """The prefixes of every query."""
+    ignore_namespaces: bool
+    """Whether all queries compare only local names."""
+
+    def of(self, subscription: Subscription) -> Subscription:
+        """A subscription that has passed `check`, with this naming."""
+        prefixes = {**self.namespaces, **with_empty_prefix(subscription.namespaces or {})}
+        is_ignoring = self.ignore_namespaces or subscription.ignore_namespaces
+        return replace(subscription, namespaces=prefixes or None, ignore_namespaces=is_ignoring)
+
+    def of_batch(self, batch: SubscriptionBatch) -> SubscriptionBatch:
+        """A batch with this naming."""
+        table = from_table(batch.table, Defaults(ignore_namespaces=self.ignore_namespaces)).table
+        if self.namespaces:
+            own = table["namespaces"].fill_null("{}").combine_chunks().dictionary_encode()
+            merged = pa.array(map(self._merged, own.dictionary.to_pylist()), pa.string()).take(own.indices)
+            table = table.set_column(FIELDS.index("namespaces"), "namespaces", merged)
+        return replace(batch, table=table)
+
+    def _merged(self, own: str) -> str | None:
+        try:
+            return _json_of({**self.namespaces, **(json.loads(own) or {})})
+        except (ValueError, TypeError, RecursionError):
+            return own  # the core refuses the row, and says why
 
 
 @dataclass(frozen=True, slots=True)
@@ -146,7 +189,7 @@ def check(subscription: Subscription) -> Subscription:
     for field, flag in zip(FLAGS, _flags_of(subscription), strict=True):
         if not isinstance(flag, bool):
             raise refuse(field, "true or false")
-    if subscription.namespaces is not None and not is_prefix_map(subscription.namespaces):
+    if subscription.namespaces is not None and not is_prefix_map(with_empty_prefix(subscription.namespaces)):
         raise refuse("namespaces", "a mapping of prefixes to URIs or lists of URIs, all of them strings")
     return subscription
 
@@ -199,8 +242,8 @@ def row_of(subscription: Subscription) -> dict[str, Any]:
     return {**row, "namespaces": _json_of(subscription.namespaces)}
 
 
-def _json_of(namespaces: Namespaces | None) -> str | None:
-    return None if namespaces is None else json.dumps(dict(namespaces))
+def _json_of(namespaces: GivenNamespaces | None) -> str | None:
+    return None if namespaces is None else json.dumps(dict(with_empty_prefix(namespaces)))
 
 
 def are_filters(languages: pa.ChunkedArray) -> pa.ChunkedArray:

@@ -14,7 +14,7 @@ from typing import Literal
 
 import pyarrow as pa
 
-from sardonyx.broker import Broker
+from sardonyx.broker import QuietBroker
 from sardonyx.compat import caller_level
 from sardonyx.document_batches import processors
 from sardonyx.errors import SettingsError
@@ -233,7 +233,7 @@ class Tables(Mapping[str, pa.Table]):
             yield from self._read(on_progress)
 
     def _read(self, on_progress: Callable[[int], None] | None) -> Iterator[NamedRows]:
-        converter, broker = self._converter, Broker(self._settings)
+        converter, broker = self._converter, QuietBroker(self._settings)
         broker._repairer.logs = False
         has_own_ids = (holds_many(name, converter.reader) for name in self._source.names if isinstance(name, str))
         checks_ids = isinstance(converter.layout, LinkedTables) and any(has_own_ids)

@@ -3,53 +3,26 @@
 from __future__ import annotations
 
 import io
-import os
 import sys
 import threading
 from collections import deque
-from collections.abc import Generator, Iterable, Iterator
+from collections.abc import Generator, Iterator
 from contextlib import closing
-from functools import cache
 from typing import IO, Any, TypeAlias, cast
 
 from sardonyx.errors import SettingsError
 from sardonyx.inputs.documents import FileReader
 from sardonyx.inputs.file_batches import Batch, batches, read_ahead
-from sardonyx.inputs.files import Run, Warn, find_files, has_pipes, read_runs
+from sardonyx.inputs.files import Paths, Run, Warn, find_files, has_pipes, path_list, read_runs, without_repeats
 from sardonyx.inputs.streams import Stream, chunks
 from sardonyx.model import DeadLetter
 
 __all__ = ["GivenSource", "Paths", "Source", "path_list"]
 
-Paths: TypeAlias = str | os.PathLike[str] | Iterable[str | os.PathLike[str]]
 GivenSource: TypeAlias = Paths | bytes | IO[bytes]
 
 _HEAD_BYTES = 5 * 1024 * 1024
 """How much of an open file is held to recognise a dump."""
-
-
-def path_list(paths: Paths) -> list[str]:
-    """One path or several, as texts without `~`. Raises `TypeError` for anything else."""
-    given = [paths] if isinstance(paths, str | os.PathLike) or not isinstance(paths, Iterable) else list(paths)
-    for path in given:
-        if not isinstance(path, str | os.PathLike):
-            raise TypeError(f"a path is needed, not {type(path).__name__}; for a list of documents, use match_batch")
-        if isinstance(path, str) and path.lstrip().startswith("<"):
-            raise TypeError("a text is taken for a path; give the content of a file as bytes")
-    return [os.path.expanduser(path) for path in given]
-
-
-def _without_repeats(names: Iterable[str | DeadLetter]) -> list[str | DeadLetter]:
-    """The first name of each file, however its folder is spelled. A file that is read twice would repeat its rows."""
-    real_folder = cache(os.path.realpath)
-    first_names: dict[object, str | DeadLetter] = {}
-    for name in names:
-        if isinstance(name, DeadLetter):
-            first_names[name] = name
-        else:
-            folder, file = os.path.split(name)
-            first_names.setdefault((real_folder(folder), file), name)
-    return list(first_names.values())
 
 
 class _PeekedFile(io.RawIOBase):
@@ -87,7 +60,7 @@ class Source:
         elif (paths := path_list(given)) == ["-"]:
             self._content = _PeekedFile(sys.stdin.buffer)
         else:
-            self.names = _without_repeats(find_files(paths, warn))
+            self.names = without_repeats(find_files(paths, warn))
         self._is_pipe = isinstance(self._content, _PeekedFile) or has_pipes(self.names)
         self._sampled: deque[Run] = deque()
         self._after_sample: Iterator[Run] | None = None

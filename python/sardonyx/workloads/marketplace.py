@@ -8,7 +8,7 @@ from datetime import UTC, datetime, timedelta
 from itertools import product
 from typing import NamedTuple
 
-from sardonyx.model import Document, Subscription
+from sardonyx.model import Document, Language, Subscription
 
 DAYS = ("Monday", "Tuesday", "Wednesday", "Thursday", "Friday")
 STREAM = "market"
@@ -71,7 +71,7 @@ def subscriptions(count: int) -> Iterator[DescribedSubscription]:
 
 
 def _described(
-    subscription_id: str, language: str, templates: tuple[str, str], **values: object
+    subscription_id: str, language: Language, templates: tuple[str, str], **values: object
 ) -> DescribedSubscription:
     query, sentence = (template.format_map(values) for template in templates)
     return DescribedSubscription(Subscription(subscription_id, query, language), sentence)

@@ -8,7 +8,7 @@ from dataclasses import dataclass, field, replace
 from typing import NamedTuple
 
 from sardonyx import _core, json_as_xml
-from sardonyx.broker import Broker
+from sardonyx.broker import Broker, QuietBroker
 from sardonyx.inputs.payloads import single
 from sardonyx.model import FILTER_LANGUAGES, DeadLetter, Document, Namespaces, Subscription
 from sardonyx.profiles import Profile
@@ -137,7 +137,7 @@ class PartSelector:
     def _compiled(
         settings: BrokerSettings, subscriptions: Sequence[Subscription], document: Document, found: Selections
     ) -> Broker:
-        broker = Broker(settings)
+        broker = QuietBroker(settings)
         for letter in broker.register_many(subscriptions, stored=True).refused:
             found.give_up(document, [str(letter.subscription_id)], letter.message, letter.kind)
         return broker

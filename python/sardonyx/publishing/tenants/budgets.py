@@ -12,7 +12,7 @@ from collections.abc import Callable, Iterable, Sequence
 from contextlib import suppress
 from dataclasses import replace
 
-from sardonyx.broker import Broker
+from sardonyx.broker import Broker, QuietBroker
 from sardonyx.errors import UnknownSubscriptionError
 from sardonyx.model import DeadLetter, Document, Notification, Subscription
 from sardonyx.publishing.identity import content_of
@@ -40,7 +40,7 @@ _Owners = list[tuple[Owner, list[str]]]
 
 def match_alone(settings: BrokerSettings, subscriptions: Sequence[Subscription], document: Document) -> Matches:
     """Match a document with a few subscriptions, on a budget of their own."""
-    broker = Broker(settings)
+    broker = QuietBroker(settings)
     broker.register_many(subscriptions, stored=True)
     return Matches.of_batch(broker, [document])
 

@@ -6,7 +6,7 @@ import threading
 from collections.abc import Mapping
 from functools import partial
 
-from sardonyx.broker import Broker
+from sardonyx.broker import QuietBroker
 from sardonyx.kafka.clients import LOG
 from sardonyx.routing.kafka.control.plane import Control
 from sardonyx.routing.kafka.control.subscriptions import held_by_router
@@ -27,7 +27,7 @@ class Worker:
     def __init__(self, settings: SiteSettings) -> None:
         """Raises `SettingsError` and `confluent_kafka.KafkaException`, also where topics are missing."""
         self.settings = settings
-        self.router = Router(settings.site, settings.sites, Broker(settings.for_broker()))
+        self.router = Router(settings.site, settings.sites, QuietBroker(settings.for_broker()))
         subscriptions, progress = held_by_router(settings, self.router.broker), partial(committed_progress, settings)
         self.control = Control(settings, self.router, subscriptions=subscriptions, progress=progress)
         self.dispatcher = Dispatcher(settings, self.control.subscriptions, lambda: self.control.leads)

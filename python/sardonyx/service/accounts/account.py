@@ -14,7 +14,7 @@ from typing import Any
 import pyarrow as pa
 import pyarrow.compute as pc
 
-from sardonyx.broker import Broker
+from sardonyx.broker import QuietBroker
 from sardonyx.errors import (
     DocumentError,
     InvalidFieldError,
@@ -396,7 +396,7 @@ class Account(Queries):
             return None if may_publish else f"PUBLISH {stream} needs an API key that also has the scope 'publish'"
 
         policy = RegistrationPolicy(
-            lambda: Broker(self.settings.broker).index,
+            lambda: QuietBroker(self.settings.broker).index,
             checks_references=True,
             row_options=True,
             check_area=read_area,

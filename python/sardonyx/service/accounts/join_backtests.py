@@ -11,7 +11,7 @@ from itertools import islice
 from operator import attrgetter
 from typing import Any
 
-from sardonyx.broker import Broker
+from sardonyx.broker import QuietBroker
 from sardonyx.errors import DocumentError, EvaluationError
 from sardonyx.joins.engine import JoinEngine
 from sardonyx.joins.outline import JoinOutline, outline_of
@@ -151,7 +151,7 @@ class _Blocks:
     """Counts the documents that each block of a join matches as a filter, with the paths of its operands."""
 
     def __init__(self, join: Subscription, outline: JoinOutline, settings: BrokerSettings) -> None:
-        self._broker = Broker(settings)
+        self._broker = QuietBroker(settings)
         self.trials: list[BlockTrial] = []
         for number, block in enumerate(outline.blocks, 1):
             own = replace(join, subscription_id=str(number), query=block.filter, language="xpath", stream=block.stream)

@@ -9,10 +9,11 @@ from typing import NamedTuple
 
 from sardonyx.errors import SardonyxError
 from sardonyx.model import Namespaces, Subscription
+from sardonyx.quoting import literal
 from sardonyx.service.accounts.account import Account
 from sardonyx.service.accounts.rule_queries import rule_of
 from sardonyx.service.accounts.rule_widening import widened
-from sardonyx.service.accounts.rules import TESTS, Condition, Rule, Selection, label_of, literal
+from sardonyx.service.accounts.rules import TESTS, Condition, Rule, Selection, label_of
 from sardonyx.service.joins.details.rule_comments import NAMED, without_comment
 from sardonyx.store.records import Backtest, StoredSubscription
 

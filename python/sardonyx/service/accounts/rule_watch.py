@@ -11,7 +11,7 @@ from datetime import datetime, timedelta
 from functools import partial
 from typing import NamedTuple
 
-from sardonyx.broker import Broker
+from sardonyx.broker import QuietBroker
 from sardonyx.errors import SardonyxError, SubscriptionError
 from sardonyx.model import Document
 from sardonyx.service.accounts import rule_safeguards
@@ -66,7 +66,7 @@ class RuleWatch:
     def __init__(self, operator: Account) -> None:
         self._operator, self._store, self._publishing = operator, operator.store, operator.stages.publishing
         self._running, self._follower = asyncio.Lock(), DocumentFollower(self._store)
-        self._broker = Broker(operator.settings.broker)
+        self._broker = QuietBroker(operator.settings.broker)
         self._checks: dict[str, _Check] = {}
         self._rules: set[Candidate] = set()
         self._numbers: set[int] = set()

@@ -11,8 +11,9 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Literal, NamedTuple
 
-from sardonyx.model import Subscription
+from sardonyx.model import Language, Subscription
 from sardonyx.profiles.display import formatted
+from sardonyx.quoting import literal
 from sardonyx.service.accounts.account import Account
 from sardonyx.service.accounts.searches import Formats
 from sardonyx.service.accounts.vocabulary import NamedField, Vocabulary
@@ -30,7 +31,6 @@ __all__ = [
     "Rule",
     "Selection",
     "label_of",
-    "literal",
     "prefixes_in",
 ]
 
@@ -255,7 +255,7 @@ class Rule:
         return list(dict.fromkeys(filter(None, found)))
 
     @property
-    def language(self) -> str:
+    def language(self) -> Language:
         """The language of `query`."""
         if self.kind != "filter":
             return "xscl"
@@ -445,20 +445,6 @@ def _as_number(notation: str, node: str) -> str:
 
 def _capitalised(text: str) -> str:
     return text[:1].upper() + text[1:]
-
-
-def literal(text: str) -> str:
-    """A string of XPath 1.0, which has no escapes.
-
-    >>> print(literal('''Joe's 5" nails'''))
-    concat('Joe', "'", 's 5" nails')
-    """
-    if "'" not in text:
-        return f"'{text}'"
-    if '"' not in text:
-        return f'"{text}"'
-    pieces = filter(None, re.split("(')", text))
-    return f"concat({', '.join(map(literal, pieces))})"
 
 
 def label_of(path: str) -> str:

@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from sardonyx._core import search_habit, search_needs_option, search_spans
 from sardonyx.errors import InvalidFieldError
 from sardonyx.inputs.feeds.formats import ROOTS
-from sardonyx.model import Subscription
+from sardonyx.model import Language, Subscription
 from sardonyx.profiles import Profile
 from sardonyx.profiles.articles import article_key
 from sardonyx.profiles.profile import Search
@@ -95,7 +95,7 @@ class Formats:
         "/cap:alert/cap:info[sx:search(cap:headline | cap:event, 'storm')]"
         """
         # A string of XPath 1.0 cannot hold both kinds of quotation marks.
-        language = "xpath3" if "'" in words and '"' in words else "xpath"
+        language: Language = "xpath3" if "'" in words and '"' in words else "xpath"
         literal = f'"{words}"' if "'" in words and language == "xpath" else "'" + words.replace("'", "''") + "'"
         # Sites of that release cannot read the option, so it is left out where it changes nothing.
         literal += ", 'prefixes'" if has_prefixes and search_needs_option(words) else ""

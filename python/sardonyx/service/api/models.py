@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import json
 from datetime import date, datetime, timedelta
-from typing import Annotated, Any, Literal, Self
+from typing import Annotated, Any, Literal, Self, cast
 
 from pydantic import BaseModel, BeforeValidator, ConfigDict, Field, NonNegativeFloat, PositiveFloat
 
 from sardonyx.errors import InvalidFieldError
-from sardonyx.model import Subscription, parse_time
+from sardonyx.model import Language, Subscription, parse_time
 from sardonyx.service.delivery.timed import outage_fields
 from sardonyx.service.joins.time.timekeeper import OpenDeadlines
 from sardonyx.store import Delivery
@@ -56,8 +56,8 @@ class Draft(Model):
     def subscription(self, subscription_id: str) -> Subscription:
         """The subscription that it describes."""
         return Subscription(
-            subscription_id, self.query, self.language, self.namespaces, self.stream, self.ignore_namespaces,
-            self.notify_empty,
+            subscription_id, self.query, cast("Language", self.language), self.namespaces, self.stream,
+            self.ignore_namespaces, self.notify_empty,
         )  # fmt: skip
 
 

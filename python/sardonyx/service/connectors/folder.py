@@ -19,7 +19,7 @@ from typing import IO, Annotated, Any
 
 from pydantic import AfterValidator, Field
 
-from sardonyx.broker import Broker
+from sardonyx.broker import QuietBroker
 from sardonyx.errors import DocumentError
 from sardonyx.inputs.documents import FileReader, Item
 from sardonyx.inputs.extraction import ends_as_json, with_json
@@ -145,7 +145,7 @@ class FolderSource(Source):
         self._seen = SeenRecords(own) if is_skipping else None
         self._batch = _Batch()
         self._unfinished: dict[str, _Unfinished] = {}
-        self._broker = Broker(broker)
+        self._broker = QuietBroker(broker)
         self._fault: str | None = None
         """Which file could not be read at this look, and why."""
         self._unread: set[str] = set()

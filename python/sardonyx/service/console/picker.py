@@ -14,7 +14,7 @@ from typing import NamedTuple
 from pydantic import TypeAdapter
 
 from sardonyx import _core
-from sardonyx.broker import Broker
+from sardonyx.broker import QuietBroker
 from sardonyx.errors import SardonyxError
 from sardonyx.model import MatchedNode, Namespaces
 from sardonyx.profiles import Profile
@@ -148,7 +148,7 @@ def selected_nodes(
 ) -> dict[str, tuple[MatchedNode, ...]]:
     """The nodes that each query selects; an invalid query selects nothing."""
     # An explicit node limit cuts without a warning. The page itself reports JSON that the service refuses.
-    broker = Broker(BrokerSettings.from_environment(node_limit=node_limit, limits={"json_documents": True}))
+    broker = QuietBroker(BrokerSettings.from_environment(node_limit=node_limit, limits={"json_documents": True}))
     broker.register_many((name, query, language, namespaces) for name, query in queries.items())
     try:
         return {result.subscription_id: result.nodes for result in broker.match(text, nodes=True)}

@@ -10,7 +10,7 @@ from collections.abc import AsyncIterator, Mapping
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from datetime import timedelta
-from typing import Any
+from typing import Any, cast
 
 from fastapi import APIRouter, Depends, HTTPException, Request
 from fastapi.responses import RedirectResponse, Response
@@ -25,7 +25,7 @@ from sardonyx.errors import (
     UnknownSubscriptionError,
 )
 from sardonyx.explanation import Explanation, Part
-from sardonyx.model import FILTER_LANGUAGES, Document, Namespaces, Subscription
+from sardonyx.model import FILTER_LANGUAGES, Document, Language, Namespaces, Subscription
 from sardonyx.profiles import Profile
 from sardonyx.publishing.areas import selection as areas
 from sardonyx.publishing.areas.geometry import as_geojson, as_written, read_area
@@ -323,7 +323,8 @@ class Trial:
         profile = self._profile(fields)
         namespaces = {**(profile.prefixes(fields.language) if profile else {}), **_as_namespaces(fields.prefixes)}
         name = fields.subscription_id.strip() or "draft"
-        draft = Subscription(name, fields.query.strip(), fields.language, namespaces or None, fields.stream or None)
+        language = cast("Language", fields.language)  # registering refuses an unknown one
+        draft = Subscription(name, fields.query.strip(), language, namespaces or None, fields.stream or None)
         known = self._changed(fields)
         if known is None:
             return draft

@@ -5,11 +5,11 @@ from __future__ import annotations
 import re
 from collections.abc import Sequence
 from contextlib import suppress
-from typing import Any
+from typing import Any, cast
 
 from sardonyx import _core
 from sardonyx.errors import SardonyxError
-from sardonyx.model import Namespaces, Subscription
+from sardonyx.model import Language, Namespaces, Subscription
 from sardonyx.profiles import Profile
 from sardonyx.service.delivery.text import plain
 from sardonyx.subscriptions import lookups, tabular
@@ -33,7 +33,7 @@ def searches_in(query: str, language: str = "xpath", namespaces: Namespaces | No
         return ()
     if (translated := lookups.translate(query, language)) is not None:
         query = translated.stand_in
-    table = tabular.table_of([Subscription("1", query, language, namespaces, ignore_namespaces=True)])
+    table = tabular.table_of([Subscription("1", query, cast("Language", language), namespaces, ignore_namespaces=True)])
     return tuple(dict.fromkeys(_core.searches(table)))[:MOST_SEARCHES]
 
 

@@ -10,7 +10,7 @@ from typing import Any, NamedTuple
 import pyarrow as pa
 import pyarrow.compute as pc
 
-from sardonyx.broker import Broker
+from sardonyx.broker import Broker, QuietBroker
 from sardonyx.errors import InvalidFieldError, QuotaError, SardonyxError, SettingsError, from_core
 from sardonyx.model import Subscription
 from sardonyx.publishing.quotas import Quotas, exceeded
@@ -222,7 +222,7 @@ class _Admission:
 
     def _check_isolated(self, rows: dict[int, dict[str, Any]], replaced: set[str]) -> dict[int, SardonyxError]:
         """Joins, and readers of streams that only a join can feed."""
-        judge, most = Broker(self._settings), self._quotas.joins
+        judge, most = QuietBroker(self._settings), self._quotas.joins
         stored = [each.subscription for each in self._holdings.isolated(self._scope.prefix)]
         known = {each.subscription_id for each in stored}
         new = [number for number, row in rows.items() if row["subscription_id"] not in known]

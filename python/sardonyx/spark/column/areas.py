@@ -17,7 +17,7 @@ import pyarrow as pa
 import pyarrow.compute as pc
 from pyspark.sql import DataFrame
 
-from sardonyx.broker import Broker
+from sardonyx.broker import Broker, QuietBroker
 from sardonyx.errors import MissingExtraError
 from sardonyx.model import Document, from_microseconds
 from sardonyx.profiles import Profile
@@ -113,6 +113,6 @@ def _loaded(areas: SubscriptionAreas) -> StandaloneAreas | None:
 def _broker(index: IndexReference) -> Broker:
     """A broker around the index that the worker has loaded already."""
     limits: dict[str, Any] = {**index.limits, **index.unpacking, "cost_limit": index.cost_limit}
-    broker = Broker.__new__(Broker)
+    broker = QuietBroker.__new__(QuietBroker)
     broker._adopt(index.index(), BrokerSettings(limits=Limits(**limits)), None)
     return broker

@@ -10,7 +10,7 @@ from pyspark.sql import DataFrame, SparkSession
 from pyspark.sql import functions as sf
 from pyspark.sql.types import StructType
 
-from sardonyx.broker import Broker
+from sardonyx.broker import QuietBroker
 from sardonyx.errors import SettingsError
 from sardonyx.generations import Generation
 from sardonyx.model import from_microseconds, to_microseconds
@@ -100,7 +100,7 @@ class _NoSubscriptions(Source):
         return 0
 
     def build(self, settings: BrokerSettings, defaults: Defaults | None) -> Built:  # noqa: ARG002
-        return Built(0, Broker(settings))
+        return Built(0, QuietBroker(settings))
 
 
 class TableBatch(PipelineBatch):

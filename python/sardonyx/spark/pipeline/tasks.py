@@ -11,7 +11,7 @@ import pyarrow as pa
 import pyarrow.compute as pc
 from pyspark import Accumulator, TaskContext
 
-from sardonyx.broker import Broker
+from sardonyx.broker import QuietBroker
 from sardonyx.fields import FieldTally
 from sardonyx.inputs.file_batches import batches
 from sardonyx.inputs.files import Run
@@ -87,7 +87,7 @@ class TableTask:
     def __call__(self, documents: Iterator[Run], counts: Counter[str]) -> Iterator[NamedRows]:
         """The rows, and the `TABLE_COUNTS`."""
         limits, tally = self.converter.reader.limits, FieldTally(self.converter.fields)
-        broker = Broker(BrokerSettings(limits=limits, threads=1))
+        broker = QuietBroker(BrokerSettings(limits=limits, threads=1))
         broker._repairer.logs = False
         for report, tables in self.converter.convert(batches(_decompressed(documents, limits)), broker):
             tally.add(report.fields, report.errors, report.field_errors)

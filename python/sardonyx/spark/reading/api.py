@@ -15,6 +15,7 @@ from pyspark.sql import DataFrame, SparkSession
 from sardonyx.errors import SettingsError
 from sardonyx.fields import Fields, FieldSpec, given_fields
 from sardonyx.inputs.documents import FileReader
+from sardonyx.inputs.files import path_list
 from sardonyx.inputs.rows import DocumentColumns
 from sardonyx.model import check_stream
 from sardonyx.notification_ids import IdRule, NotificationIds
@@ -31,7 +32,6 @@ from sardonyx.spark.reading.sources import FileSource
 from sardonyx.spark.reading.storage import LocalStorage
 from sardonyx.spark.reading.task import ReadTask
 from sardonyx.spark.worker import IndexReference
-from sardonyx.tables.sources import path_list
 
 __all__ = ["read"]
 

@@ -24,7 +24,7 @@ import pyspark
 from pyspark.errors import PySparkException
 from pyspark.sql import DataFrame
 
-from sardonyx.broker import Broker
+from sardonyx.broker import QuietBroker
 from sardonyx.errors import SettingsError
 from sardonyx.generations import pin, unpin
 from sardonyx.kafka import clients
@@ -121,8 +121,8 @@ class SparkRunner:
         self._spark = spark or local_session(settings=CONNECTOR)
         self._query: Any = None
         broker = settings.for_broker()
-        self._population = Broker(broker)
-        self._router = Router(settings.site, settings.sites, Broker(broker))
+        self._population = QuietBroker(broker)
+        self._router = Router(settings.site, settings.sites, QuietBroker(broker))
         subscriptions = held_by_router(settings, self._router.broker, self._population)
         self._control = Control(
             settings, self._router, subscriptions=subscriptions, progress=partial(committed_progress, settings)

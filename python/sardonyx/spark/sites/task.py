@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Any
 
 import pyarrow as pa
 
-from sardonyx.broker import Broker
+from sardonyx.broker import Broker, QuietBroker
 from sardonyx.inputs.repair import Repairer
 from sardonyx.kafka.loop import next_size
 from sardonyx.kafka.records import Received, Record
@@ -183,9 +183,9 @@ def _router(
 
 def _load(index: IndexReference | None, settings: BrokerSettings) -> Broker:
     if index is None:
-        return Broker(settings)
+        return QuietBroker(settings)
     with index.path() as path:
-        return Broker.load(path, settings, verify=False)
+        return QuietBroker.load(path, settings, verify=False)
 
 
 def _first(documents: list[Received], most: int, room: int) -> list[Received]:

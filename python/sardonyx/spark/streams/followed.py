@@ -19,7 +19,7 @@ import pyarrow as pa
 import pyarrow.compute as pc
 
 from sardonyx import _core
-from sardonyx.broker import Broker
+from sardonyx.broker import QuietBroker
 from sardonyx.errors import IndexFormatError, SardonyxError, SettingsError, SubscriptionFileError
 from sardonyx.generations import Generation, clean, current, is_published, pinned, pinned_batches, publish_generation
 from sardonyx.model import DeadLetter
@@ -155,7 +155,7 @@ class FollowedSubscriptions:
         if source.is_store or not names or not len(built.broker) or not is_published(self.directory):
             return built
         try:
-            previous = Broker.load(current(self.directory).path, self._settings)
+            previous = QuietBroker.load(current(self.directory).path, self._settings)
         except (IndexFormatError, OSError):  # the refusals are reported all the same
             return built
         built.broker.register_many([previous[name] for name in sorted(names) if name in previous], stored=True)

@@ -40,7 +40,9 @@ class StoreSource(Source):
         with self._reader.opened() as store:
             if self._index is None:
                 self._areas, self._packed_areas = {}, None
-                self._index = SavedIndex(store, TemporaryPath.named("unsaved"), settings, on_areas=self._note_areas)
+                self._index = SavedIndex(
+                    store, TemporaryPath.named("unsaved"), settings, on_areas=self._note_areas, logs_losses=False
+                )
             else:
                 self._index.refresh()
         index = self._index

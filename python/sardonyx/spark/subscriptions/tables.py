@@ -13,7 +13,7 @@ from pyspark.errors import PySparkException
 from pyspark.sql import DataFrame, SparkSession
 from pyspark.sql import functions as sf
 
-from sardonyx.broker import Broker
+from sardonyx.broker import QuietBroker
 from sardonyx.errors import SardonyxError, SettingsError, SubscriptionFileError
 from sardonyx.settings import BrokerSettings
 from sardonyx.spark.hadoop import HadoopPath
@@ -36,7 +36,7 @@ _BELOW_TABLE = re.compile(r"(?:/[^/]*=[^/]*)*/[^/]*$")
 
 def registered(version: object, subscriptions: Any, settings: BrokerSettings, defaults: Defaults | None) -> Built:
     """Index a DataFrame, classic or of Spark Connect, or anything that `Broker.register_many` takes."""
-    broker = Broker(settings)
+    broker = QuietBroker(settings)
     rows = to_arrow(subscriptions) if hasattr(subscriptions, "sparkSession") else subscriptions
     report = broker.register_many(rows, defaults=defaults)
     return Built(version, broker, report.refused, report.warnings)

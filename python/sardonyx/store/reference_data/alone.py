@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from dataclasses import replace
 
 from sardonyx import _core
-from sardonyx.broker import Broker
+from sardonyx.broker import QuietBroker
 from sardonyx.errors import DocumentError, EvaluationError, LookupFailedError, from_core
 from sardonyx.explanation import Explanation
 from sardonyx.model import DeadLetter, Document, Subscription
@@ -36,7 +36,7 @@ class Alone:
         self._subscription, self._lookups, self._tenant = subscription, lookups, tenant
         row = tabular.row_of(tabular.check(subscription))
         self._translation = found = translate(subscription.query, subscription.language, subscription.ignore_namespaces)
-        self._broker, self._matcher = Broker(settings), None
+        self._broker, self._matcher = QuietBroker(settings), None
         checked = row if found is None else {**row, "query": found.stand_in}
         if (refused := self._broker.index.register_one(**checked)) is not None:
             error = from_core(refused["kind"], {**refused, "subscription_id": subscription.subscription_id})

@@ -13,7 +13,7 @@ from typing import Any, NamedTuple
 
 import pyarrow as pa
 
-from sardonyx.broker import Broker
+from sardonyx.broker import QuietBroker
 from sardonyx.errors import LookupFailedError, SardonyxError, SubscriptionError
 from sardonyx.model import DeadLetter, Document, Notification
 from sardonyx.notification_ids import NotificationIds
@@ -66,9 +66,9 @@ class LookupMatcher:
 
     def __init__(self, lookups: Lookups, settings: BrokerSettings | None) -> None:
         self._lookups = lookups
-        self._candidates = Broker(settings)
+        self._candidates = QuietBroker(settings)
         """The necessary condition of each group."""
-        self.broker = Broker(self._candidates.settings)
+        self.broker = QuietBroker(self._candidates.settings)
         """The subscriptions, translated for enriched documents."""
         self._groups: dict[_Needs, _Group] = {}
         self._named: dict[str, _Group] = {}

@@ -9,7 +9,7 @@ from contextlib import contextmanager
 from datetime import UTC, datetime
 from pathlib import Path
 
-from sardonyx.broker import Broker
+from sardonyx.broker import Broker, QuietBroker
 from sardonyx.document_batches import processors
 from sardonyx.joins.output import Joined
 from sardonyx.joins.reception import Reception
@@ -123,7 +123,7 @@ class OperatorJoins(JoinMemory):
     @contextmanager
     def _emptied(self, _owners: Collection[str]) -> Iterator[AddJoins]:
         self._covered, self._written = last_document(self._store), None
-        self._stand_in = stand_in = Broker(self._index.broker.settings)
+        self._stand_in = stand_in = QuietBroker(self._index.broker.settings)
         stand_in.joins.use_clock()
         try:
             yield lambda _, joins: stand_in.register_many([each.subscription for each in joins], stored=True)

@@ -7,7 +7,7 @@ from dataclasses import dataclass
 
 import pyarrow as pa
 
-from sardonyx.broker import Broker
+from sardonyx.broker import QuietBroker
 from sardonyx.kafka.clients import LOG
 from sardonyx.model import Document
 from sardonyx.routing.entries import SILENT_KEY
@@ -46,7 +46,7 @@ def explain(settings: SiteSettings, document: Document) -> list[Taker]:
     behind = settings.sites.behind(settings.site, settings.site)
 
     def matching(site: str, neighbour: str, queries: pa.Table) -> list[Taker]:
-        wanted = Broker(BrokerSettings(limits=settings.limits))
+        wanted = QuietBroker(BrokerSettings(limits=settings.limits))
         for table in filters_of(queries):
             wanted.register_many(table, stored=True)
         return [Taker(site, neighbour, name, wanted[name].query) for name in wanted.match(document)]
@@ -82,7 +82,7 @@ def link_payloads(settings: SiteSettings, document: Document) -> list[Cargo]:
     if (tables := link_tables(settings, known)) is not None:
         router = link_router(settings, tables)
     else:
-        router = Router(settings.site, settings.sites, Broker(BrokerSettings(limits=settings.limits)))
+        router = Router(settings.site, settings.sites, QuietBroker(BrokerSettings(limits=settings.limits)))
         for site, announced in known.by_site.items():
             if site != settings.site and site in settings.sites.neighbours:
                 router.learn(Interests(site, announced.generation, known.queries(site)))

@@ -12,7 +12,7 @@ from heapq import nlargest
 from operator import itemgetter
 from typing import Any
 
-from sardonyx.broker import Broker
+from sardonyx.broker import Broker, QuietBroker
 from sardonyx.errors import InvalidFieldError, SardonyxError, SettingsError
 from sardonyx.kafka import clients
 from sardonyx.kafka.clients import KafkaError, KafkaException, TopicPartition
@@ -73,7 +73,7 @@ def find_hosts(
     candidates = _candidates(settings, known, place, published)
     documents = [(site, document) for _, site, document in nlargest(RECENT, _all(published), key=itemgetter(0))]
     # A router of no site knows what all sites want. One that has announced nothing gets everything.
-    network = Router("", settings.sites, Broker(BrokerSettings(limits=settings.limits)))
+    network = Router("", settings.sites, QuietBroker(BrokerSettings(limits=settings.limits)))
     tables = link_tables(settings, known)
     for site in settings.sites.neighbours:
         if tables is not None:
@@ -88,7 +88,7 @@ def find_hosts(
         site = target.removesuffix(IN_PARTS)
         if registered in new and site != settings.site:
             raise _taken(settings, registered, site)
-    asking = Broker(BrokerSettings(limits=settings.limits))
+    asking = QuietBroker(BrokerSettings(limits=settings.limits))
     for table in filters_of(conditions(tabular.from_records((one, None) for one in new.values()).table)):
         asking.register_many(table)
     wanting: dict[str, list[int]] = {name: [] for name in new}

@@ -7,7 +7,7 @@ from contextlib import suppress
 
 import pyarrow as pa
 
-from sardonyx.broker import Broker
+from sardonyx.broker import Broker, QuietBroker
 from sardonyx.kafka import clients
 from sardonyx.kafka.clients import KafkaException
 from sardonyx.model import Subscription
@@ -81,7 +81,7 @@ def link_tables(settings: SiteSettings, known: InterestsTopic) -> dict[str, Seal
 
 def link_router(settings: SiteSettings, tables: Mapping[str, SealedTable]) -> Router:
     """A router without subscriptions that decides by these `link_tables`, as the workers do."""
-    router = Router(settings.site, settings.sites, Broker(BrokerSettings(limits=settings.limits)))
+    router = Router(settings.site, settings.sites, QuietBroker(BrokerSettings(limits=settings.limits)))
     router.table.start_over(by_link=True)
     for neighbour, table in tables.items():
         if table.generation is not None and not table.is_broken:
@@ -126,6 +126,6 @@ def registered(settings: SiteSettings) -> Broker:
         for record in clients.read_all(settings.cluster(), settings.topic("registrations"), settings.group)
     )
     found = {one.name: one.registered for one in records if one.kind == "subscription"}
-    broker = Broker(BrokerSettings(limits=settings.limits))
+    broker = QuietBroker(BrokerSettings(limits=settings.limits))
     broker.register_many((one for one in found.values() if one is not None), stored=True)
     return broker

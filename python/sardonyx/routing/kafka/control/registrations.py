@@ -13,7 +13,7 @@ from pydantic import Field
 from pydantic_core import from_json, to_json
 
 from sardonyx import _core
-from sardonyx.broker import Broker
+from sardonyx.broker import Broker, QuietBroker
 from sardonyx.errors import SardonyxError, from_core
 from sardonyx.kafka import clients
 from sardonyx.model import DeadLetter, Subscription
@@ -72,7 +72,7 @@ def register(settings: SiteSettings, subscriptions: Iterable[Subscription]) -> R
     Those that the workers of the site would refuse are in the report, and change nothing: a former subscription of the
     same id stays. Raises `KafkaException`, and `SettingsError` if the topic is another application's.
     """
-    broker = Broker(BrokerSettings(limits=settings.limits))
+    broker = QuietBroker(BrokerSettings(limits=settings.limits))
     report = broker.register_many(subscriptions)
     _write(settings, (("subscription", name, _fields(broker, name)) for name in broker))
     return report

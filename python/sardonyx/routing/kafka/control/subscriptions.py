@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import time
 
-from sardonyx.broker import Broker
+from sardonyx.broker import Broker, QuietBroker
 from sardonyx.kafka.clients import LOG
 from sardonyx.routing.changes import Changed, SubscriptionChanges
 from sardonyx.routing.kafka.settings import SiteSettings
@@ -71,7 +71,7 @@ class SampledSubscriptions(LocalSubscriptions):
     def __init__(self, site: str, broker: Broker, population: Broker | None, shards: int) -> None:
         super().__init__(site, broker)
         self.planner = Planner(shards)
-        self._joining = LocalSubscriptions(site, Broker(broker.settings), population)
+        self._joining = LocalSubscriptions(site, QuietBroker(broker.settings), population)
 
     def apply(self, changed: Changed) -> None:
         """Sample subscriptions; `population` gets all, since filters may want what joins publish."""

@@ -15,7 +15,7 @@ from collections import deque
 from collections.abc import Iterator
 from typing import NamedTuple
 
-from sardonyx.broker import Broker
+from sardonyx.broker import QuietBroker
 from sardonyx.kafka import clients
 from sardonyx.kafka.clients import LOG, KafkaError, KafkaException, TopicPartition
 from sardonyx.model import Subscription
@@ -62,7 +62,7 @@ class ShardIndex:
         self._settings, self._shard, self._partitions = settings, shard, partitions
         self._topic = settings.topic("registrations")
         self._has_neighbours = bool(settings.neighbours)
-        self.broker = Broker(settings.for_broker())
+        self.broker = QuietBroker(settings.for_broker())
         self._subscriptions = LocalSubscriptions(settings.site, self.broker)
         self.versions = self._subscriptions.versions
         self._ahead: deque[_Change] = deque()

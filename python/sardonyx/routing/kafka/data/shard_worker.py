@@ -9,7 +9,7 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from functools import partial
 from itertools import groupby
 
-from sardonyx.broker import Broker
+from sardonyx.broker import QuietBroker
 from sardonyx.errors import SettingsError
 from sardonyx.kafka import clients
 from sardonyx.kafka.clients import LOG
@@ -138,7 +138,7 @@ class _Matcher(Stage):
         self._used_at: dict[str, float] = {}
         self._current: str | None = None
         self._partition_plans: dict[int, bytes] = {}
-        self._nothing, self._sites = Broker(settings.for_broker()), settings.sites
+        self._nothing, self._sites = QuietBroker(settings.for_broker()), settings.sites
         self._look_at = self._warn_at = 0.0
         self._unreached = 0
 

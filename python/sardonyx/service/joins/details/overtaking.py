@@ -16,7 +16,7 @@ from datetime import UTC, datetime, timedelta
 from functools import partial
 from itertools import product
 
-from sardonyx.broker import Broker
+from sardonyx.broker import Broker, QuietBroker
 from sardonyx.errors import SardonyxError
 from sardonyx.inputs.encoding import as_bytes
 from sardonyx.model import Document, Notification
@@ -226,7 +226,7 @@ def _absences(
 
     Raises `TimeoutError` once the thread's CPU time has passed `until`.
     """
-    trial = Broker(broker.settings)
+    trial = QuietBroker(broker.settings)
     trial.register_many([broker[subscription_id]], stored=True)
     found: list[Notification] = []
     for start in range(0, len(documents), _BATCH_DOCUMENTS):

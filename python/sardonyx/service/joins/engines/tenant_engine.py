@@ -10,7 +10,7 @@ from typing import Any
 import pyarrow as pa
 
 from sardonyx import _core
-from sardonyx.broker import Broker
+from sardonyx.broker import QuietBroker
 from sardonyx.joins.output import Joined, sharing
 from sardonyx.model import DeadLetter, Subscription
 from sardonyx.service.tenants.admission import Extent, extent_of
@@ -44,7 +44,7 @@ class TenantEngine:
     def __init__(self, owner: Owner) -> None:
         assert owner.scope.tenant is not None
         self.owner, self.tenant = owner, owner.scope.tenant
-        self.broker = Broker(owner.budget())
+        self.broker = QuietBroker(owner.budget())
         self.broker.joins.use_clock()
         self.subscriptions: dict[str, Subscription | None] = {}
         """The subscriptions by stored id; None for a subscription that is withheld."""

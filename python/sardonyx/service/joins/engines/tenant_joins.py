@@ -11,7 +11,7 @@ from datetime import UTC, datetime
 
 import pyarrow as pa
 
-from sardonyx.broker import Broker
+from sardonyx.broker import Broker, QuietBroker
 from sardonyx.joins.engine import join_in_step
 from sardonyx.joins.output import Joined
 from sardonyx.joins.reception import Reception
@@ -47,7 +47,7 @@ class TenantJoins(JoinMemory):
     def __init__(self, store: Store, tenants: Tenants, clock: Clock, keep_days: Mapping[str, float | None]) -> None:
         self._tenants, settings = tenants, tenants.settings
         super().__init__(store, settings.broker.joins, keep_days, clock.now)
-        self._patterns = Broker(within(settings.broker, settings.quotas))
+        self._patterns = QuietBroker(within(settings.broker, settings.quotas))
         self._match_patterns = BrokerMatcher(self._patterns)
         self._reception = Reception(settings.broker.joins)
         self._engines: dict[str, TenantEngine] = {}

@@ -1,0 +1,175 @@
+"""The state of a `Broker`, and its members that everyday programs do not need."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from typing import get_args
+from warnings import warn
+
+import pyarrow as pa
+
+from sardonyx import _core
+from sardonyx.compat.members import OldBroker
+from sardonyx.document_batches import Batches
+from sardonyx.errors import DocumentError, SettingsError
+from sardonyx.inputs import payloads
+from sardonyx.inputs.payloads import GivenDocument
+from sardonyx.inputs.repair import Repairer
+from sardonyx.joins.engine import JoinEngine
+from sardonyx.losses import LossLog, file_name_hint
+from sardonyx.model import DeadLetter, Document
+from sardonyx.notification_ids import NotificationIds
+from sardonyx.settings import BrokerSettings, MatcherName
+from sardonyx.subscriptions.tabular import Naming
+
+__all__ = ["BrokerInternals"]
+
+
+class BrokerInternals(OldBroker):
+    """The members of `Broker` that serve the runners of Sardonyx, benchmarks and tests.
+
+    These parameters of the everyday methods serve them too:
+
+    - `matcher` overrides `BrokerSettings.matcher`.
+    - `stored` says that the subscriptions were accepted before: the checks of later releases do not refuse them, and
+      nothing is logged about them.
+    - `shares` divides each document's `cost_limit` and `output_bytes`. It does not apply to joins.
+    - `together` joins the documents as one batch, in which no document makes another one late.
+    - `routes` collects the targets of the documents for `sardonyx.routing`.
+
+    The attribute `notification_ids` holds the broker's rule for these ids.
+    """
+
+    _logs_losses = True
+
+    def _adopt(
+        self, index: _core.Index, settings: BrokerSettings, matcher: MatcherName | None, naming: Naming | None = None
+    ) -> None:
+        self._index, self._settings, self._naming = index, settings, naming
+        self._refused: tuple[DeadLetter, ...] = ()
+        self._joins = JoinEngine(index, settings.joins.for_core(), settings.limits.cost_limit)
+        self.notification_ids = NotificationIds(settings.notification_ids)
+        self._matcher: MatcherName = settings.matcher if matcher is None else matcher
+        if self._matcher not in get_args(MatcherName):
+            raise SettingsError(f"matcher is {matcher!r}; it must be one of {', '.join(get_args(MatcherName))}")
+        self._repairer = Repairer(settings.limits, logs=True)
+        self._losses = LossLog(is_on=self._logs_losses)
+        self._batches = Batches(self._joins, settings, self._repairer, self._matcher, self._losses)
+        self._has_unrun_joins = False
+        """Whether a call that runs no joins has to warn of them. It spares each `match` a question to the core."""
+        self._note_joins()
+
+    def _note_joins(self) -> None:
+        """Must follow each registration."""
+        if self._losses.wants("unrun_joins") and self._index.joins:
+            self._has_unrun_joins = True
+
+    def _warn_of_joins(self, method: str) -> None:
+        self._has_unrun_joins = False
+        if self._index.joins:
+            for name in pa.array(self._index.ids())[-1:].to_pylist():  # the core lists joins last
+                self._losses.mistake("unrun_joins", method, name)
+
+    def _without_joins(self, document: GivenDocument, method: str) -> Document | bytes | str:
+        """Convert the argument of a method that runs no joins, and warn if there are any."""
+        given = payloads.converted(document, self._settings.limits)
+        if self._has_unrun_joins:
+            self._warn_of_joins(method)
+        return given
+
+    def _repaired(self, document: Document | bytes | str, error: DocumentError) -> Document | bytes | str:
+        """The document to try again after the core's `error`; raises that error unless the document is repaired."""
+        payload, _, error.document_id, _ = payloads.single(document)
+        repaired = self._repairer.payload(payload, error.document_id)
+        if repaired == payload:
+            self._repairer.advise(error, payload)
+            if self._logs_losses and isinstance(payload, str):
+                error.message += file_name_hint(error)
+            raise error
+        return replace(document, payload=repaired) if isinstance(document, Document) else repaired
+
+    def _checked(self, document: GivenDocument) -> Document | bytes | str:
+        """A document that is read more than once, converted and repaired beforehand."""
+        given = payloads.converted(document, self._settings.limits)
+        return self._repairer.document(given) if isinstance(given, Document) else self._repairer.payload(given)
+
+    @property
+    def index(self) -> _core.Index:
+        """The index itself, for code that takes it to other processes (`sardonyx.spark`)."""
+        return self._index
+
+    @property
+    def joins(self) -> JoinEngine:
+        """The engine that holds the join state, for the runners of Sardonyx; it may change between releases."""
+        return self._joins
+
+    @property
+    def generation(self) -> int:
+        """The number of the current generation; each change of the subscriptions makes a new one."""
+        return self._index.generation
+
+    def compact(self) -> None:
+        """Merge the index into one segment, and wait until that is done.
+
+        Small segments are merged in the background anyway: call this only to minimise the index. Other threads keep
+        matching and registering meanwhile, and the generation stays the same.
+
+        >>> from sardonyx import Broker
+        >>> broker = Broker()
+        >>> broker.register("1", "/a")
+        >>> broker.register("2", "/b")
+        >>> broker.unregister("1")
+        []
+        >>> broker.compact()
+        >>> broker.stats()["segments"], broker.stats()["tombstones"]
+        (1, 0)
+        """
+        self._index.compact()
+
+    def results(self, document: GivenDocument, *, shares: int = 1) -> list[tuple[str, str | None]]:
+        """As `match`, each id with the result of its transformation, or None for filters.
+
+        Raises as `transform` does. `publish` makes notifications of these.
+
+        >>> from sardonyx import Broker
+        >>> broker = Broker()
+        >>> broker.register("titles", "<titles>{//title}</titles>", language="xquery")
+        >>> broker.register("all", "//title")
+        >>> broker.results("<book><title>Emma</title></book>")
+        [('all', None), ('titles', '<titles><title>Emma</title></titles>')]
+        """
+        if type(document) is not bytes or self._has_unrun_joins:
+            document = self._without_joins(document, "results")
+        return self._results(document, shares)
+
+    def _results(self, document: Document | bytes | str, shares: int) -> list[tuple[str, str | None]]:
+        payload, stream, _, arrival = payloads.single(document)
+        try:
+            return self._index.results(payload, stream, self._matcher, self._index.view(), arrival, shares)
+        except DocumentError as error:
+            return self._results(self._repaired(document, error), shares)
+
+    def groups(self, document: GivenDocument) -> dict[str, list[list[list[str]]]]:
+        """The nodes that transformations select from a document, by subscription id, before any XML is written.
+
+        There is one group for each binding of the outermost `for`. It has a list for each returned path, in the order
+        of the query, with the XML text of the nodes, or the values of attributes. Transformations that select nothing
+        are left out; so are those that fail on the document, with a warning. Raises `DocumentError`.
+
+        >>> from sardonyx import Broker
+        >>> broker = Broker()
+        >>> broker.register("t", "<r>{for $i in //i return <x>{$i/a}{$i/b}</x>}</r>", language="xquery")
+        >>> broker.groups("<d><i><a>1</a><a>2</a></i><i><b>3</b></i></d>")
+        {'t': [[['<a>1</a>', '<a>2</a>'], []], [[], ['<b>3</b>']]]}
+        """
+        if type(document) is not bytes or self._has_unrun_joins:
+            document = self._without_joins(document, "groups")
+        payload, stream, _, arrival = payloads.single(document)
+        try:
+            groups, failed = self._index.transformation_groups(payload, stream, arrival)
+        except DocumentError as error:
+            return self.groups(self._repaired(document, error))
+        if failed:
+            who, reason = failed[0]
+            warn(f"failed transformations are left out: {len(failed):,}, such as {who!r}: {reason}", stacklevel=2)
+        return dict(groups)

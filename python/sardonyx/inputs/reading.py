@@ -1,0 +1,105 @@
+"""`read_documents`: files, folders and patterns as `Document` objects."""
+
+from __future__ import annotations
+
+import io
+import logging
+import os
+from collections.abc import Callable, Iterable, Iterator
+from typing import IO, Any
+
+from sardonyx.inputs.documents import FileReader
+from sardonyx.inputs.files import Paths, Warn, find_files, path_list, read_runs, without_repeats
+from sardonyx.inputs.items import each_document
+from sardonyx.inputs.repair import Repairer
+from sardonyx.model import DeadLetter, Document
+from sardonyx.settings import Limits
+
+__all__ = ["read_documents"]
+
+_logger = logging.getLogger("sardonyx")
+
+
+def read_documents(
+    source: Paths | bytes | IO[bytes],
+    *,
+    name: str | None = None,
+    record: str | None = None,
+    dtd: str | os.PathLike[str] | None = None,
+    extract: str | None = None,
+    stream: str | None = None,
+    limits: Limits | None = None,
+    on_skip: Callable[[str], None] | None = None,
+) -> Iterator[Document | DeadLetter]:
+    """Yield the documents of files, which may be compressed, archives, or dumps of many records.
+
+    `source` is a file, a folder, a pattern such as `inbox/**/*.xml`, or a list of these, as for `read_tables`. It may
+    also be the bytes of a file, or a binary file, which stays open. Files are streamed. gzip, bzip2, xz, zstd,
+    zip, tar and mail are recognised by content; so are PDF attachments and PKCS #7 signed files, which need the extra
+    `wrappers`. Signatures are not verified. With `record`, each element that it selects is a document: `article`,
+    `article|book`, `/dblp/*`, `{uri}item`, or `*` for each of many concatenated documents. After a pattern,
+    ` with ancestors` keeps the tags around each record, with their attributes. `dtd` (a file or text)
+    declares entities that the documents use. With `limits.json_documents`, JSON is read too: `record` is then the key
+    of an array, `item` for a top-level array, or `*` for JSON Lines. With `extract`, a JSON Pointer such as
+    `/data/xml`, the file holds JSON messages, and that field of each is read as a file, from text or Base64.
+    A step `*`, as in `/Records/*/body`, takes each item of an array.
+
+    In a folder, a pattern or a list, an id begins with the file's path. For a single file it begins with `name`, by
+    default the file's name without its folder, else `-`; so give `[path]` if files of two folders may have one name.
+    Then follow `!/path` for a member of an archive, and `#0`, `#1` and so on for records.
+
+    What is missing, cannot be read or exceeds `limits` is a `DeadLetter`; matching checks well-formedness. `on_skip`
+    gets a message for each member that is not XML, each file without records, and each file with text or broken markup
+    between its records; by default it is logged as a warning. With `limits.repair`, documents come repaired, and a last
+    message counts the repairs. Raises `SettingsError` for a wrong `record`, `dtd` or `extract`.
+    Use each iterator from one thread at a time.
+
+    >>> import gzip
+    >>> dump = gzip.compress(b"<all><paper n='1'/><paper n='2'/></all>")
+    >>> [(each.document_id, each.payload) for each in read_documents(dump, name="all.xml.gz", record="paper")]
+    [('all.xml.gz#0', b"<paper n='1'/>"), ('all.xml.gz#1', b"<paper n='2'/>")]
+    """
+    if isinstance(source, io.TextIOBase):
+        raise TypeError("source is a text file; open it in binary mode")
+    reader, warn = FileReader.of(record, dtd, limits, extract), on_skip or _logger.warning
+    given: Any = source
+    if isinstance(source, str | os.PathLike):
+        is_one_file = name is not None or not _is_folder_or_pattern(os.path.expanduser(source))
+    else:
+        is_one_file = isinstance(source, bytes | bytearray | memoryview) or hasattr(source, "read")
+    if is_one_file:
+        if name is None:
+            path = source if isinstance(source, str | os.PathLike) else getattr(source, "name", None)
+            name = os.path.basename(path) if isinstance(path, str | os.PathLike) else "-"
+        documents = reader.documents(given, name, stream, on_skip)
+    elif name is not None:
+        raise TypeError("name is for a single file; the ids of several files are their paths")
+    else:
+        documents = _of_files(path_list(given), stream, reader, warn)
+    return _repaired(documents, reader.limits, warn) if reader.limits.repair else documents
+
+
+def _is_folder_or_pattern(path: str) -> bool:
+    is_pattern = any(sign in path for sign in "*?[") and not path.lstrip().startswith("<")
+    return os.path.isdir(path) or (is_pattern and not os.path.lexists(path))
+
+
+def _of_files(paths: list[str], stream: str | None, reader: FileReader, warn: Warn) -> Iterator[Document | DeadLetter]:
+    names: list[str | DeadLetter] = []
+    for path in paths:
+        try:
+            names += find_files([path], warn)
+        except FileNotFoundError as error:
+            names.append(DeadLetter("source", str(error), path))
+    yield from each_document(read_runs(without_repeats(names), stream, reader, warn))
+
+
+def _repaired(
+    documents: Iterable[Document | DeadLetter], limits: Limits, warn: Callable[[str], None]
+) -> Iterator[Document | DeadLetter]:
+    repairer = Repairer(limits)
+    try:
+        yield from repairer.documents(documents)
+    finally:
+        for warning in repairer.tally.warnings():
+            warn(warning)
