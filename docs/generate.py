@@ -26,6 +26,7 @@ import click
 
 import sardonyx
 from sardonyx import errors
+from sardonyx.broker_internals import BrokerInternals
 from sardonyx.cli import main as command_line
 from sardonyx.settings import BrokerSettings, JoinSettings, Limits, Settings, XPushSettings
 
@@ -84,12 +85,12 @@ Settings are frozen objects, given once. There are several places for them:
 
 | where | how |
 |---|---|
-| Python | `Broker(BrokerSettings(limits=Limits(depth=2000)))`, or with plain data `BrokerSettings(limits={"depth": 2000})` |
+| Python | `Broker(BrokerSettings(limits=Limits(depth=2000)))`, or with plain data `BrokerSettings(limits={"depth": 2000})`. `Broker` has the shortcuts `json=True` and `lateness="5 min"` |
 | command line | `--limit depth=2000` |
 | a pipeline's YAML | `limits: {depth: 2000}` |
 | environment | `SARDONYX_LIMITS__DEPTH=2000`, for a `Broker` that is given no settings, and for the command line without the option |
 
-Times are `timedelta` in Python. Elsewhere they are seconds, a number with `us`, `ms`, `s`, `min`, `h` or `d`
+Times are a `timedelta`, seconds, a number with `us`, `ms`, `s`, `min`, `h` or `d`
 (`1.5 h`), or ISO 8601 (`PT90M`). A setting that is unknown or out of range is refused with `SettingsError`, which says
 its name, its value and what is needed.
 
@@ -255,6 +256,8 @@ HTTP_API = """\
 Send an [API key](../guides/tenants.md#create-api-keys) with the route's scope as `Authorization: Bearer KEY`.
 Every `GET` route also takes `HEAD`, and request bodies may have the `Content-Encoding` `gzip` or `deflate`. Errors are
 [ProblemDetails](#problemdetails) (RFC 9457); see also the [limits](limits.md#fixed-limits).
+A query parameter that looks like a filter or field which the route does not have gets the status 422.
+Other unknown parameters are ignored.
 `GET /v1/openapi.json` returns this reference as OpenAPI.
 """
 
@@ -370,18 +373,47 @@ The public names of [`sardonyx`](#sardonyx), and of its packages [`spark`](#sard
 
 ## Reports, warnings and logs
 
-- Every call returns what it found, dead letters included. `register_many`, `match_batch` and `publish` return reports.
-- A Python warning is about something that you should act on, where a call returns no report: `Broker.open` warns of
-  subscriptions that it could not register.
-- The logger `sardonyx` reports what happens in the background, such as settings that came from the environment.
-  `logging.basicConfig(level="INFO")` shows it.
-"""
+`register_many`, `match_batch` and `publish` do not stop at a bad item. Their reports list every loss, and a broker
+also logs the first loss of each kind as a warning of the logger `sardonyx`:
+
+| loss | listed in |
+|---|---|
+| a refused subscription | `RegisterReport.refused` |
+| a query that can never match or may mislead, a file that is left out, or a join that loses its state | `RegisterReport.warnings` |
+| an unreadable document, or a subscription that fails on a document | `MatchReport.errors`, or the `dead_letters` of a publishing call |
+| a document that is late for a join, or that joins refuse for another reason | the `dead_letters` of a publishing call |
+| a value that a field cannot read | `MatchReport.field_errors` |
+| the joins that `match`, `match_batch` and `transform` do not run | no report |
+
+Likely mistakes, such as a local time without a zone, are logged once in the same way.
+A call without a report raises an exception or a Python warning instead, as `match`, `register` and `Broker.open` do.
+
+Python prints logged warnings on standard error unless you configure logging.
+`logging.basicConfig(level="INFO")` also shows background events, such as settings that came from the environment.
+"""  # noqa: E501  rows of a table
+
+
+EVERYDAY = (
+    "Broker",
+    "Document",
+    "Subscription",
+    "Notification",
+    "DeadLetter",
+    "literal",
+    "read_documents",
+    "read_tables",
+)
+"""The names of `sardonyx` that come first."""
+PLUMBING = ("XPushSettings",)
+PLUMBING_METHODS = ("for_core", "of_filter", "of_transformation", "of_join")
 
 
 def api_page() -> str:
     """docs/reference/api.md."""
-    parts = [f"# Python API\n\n{NOTE}\n{API}", "## sardonyx\n", *members(sardonyx)]
+    others = sorted(set(sardonyx.__all__) - {*EVERYDAY, *PLUMBING}, key=str.lower)
+    parts = [f"# Python API\n\n{NOTE}\n{API}", "## sardonyx\n", *members(sardonyx, [*EVERYDAY, *others])]
     parts.append(f"### errors\n\n{fenced(errors.__doc__ or '')}\n")
+    parts += plumbing()
     guides = {"spark": "spark", "store": "relational", "relational": "relational", "routing": "routing"}
     for package, guide in guides.items():
         parts.append(f"## sardonyx.{package}\n\n[The guide](../guides/{guide}.md) shows how to use this package.\n")
@@ -389,9 +421,20 @@ def api_page() -> str:
     return "\n".join(parts)
 
 
-def members(module: ModuleType) -> Iterator[str]:
-    """What a module offers, with signatures and docstrings."""
-    for name in sorted(module.__all__, key=str.lower):
+def plumbing() -> Iterator[str]:
+    """The section with the names and members of `sardonyx` that everyday programs do not need."""
+    yield f"### Plumbing\n\n{docstring(BrokerInternals)}\n"
+    yield from methods("Broker", BrokerInternals)
+    for name in PLUMBING:
+        yield f"#### {name}\n\n{docstring(getattr(sardonyx, name))}\n"
+    for name in sorted(sardonyx.__all__, key=str.lower):
+        if inspect.isclass(value := getattr(sardonyx, name)):
+            yield from methods(name, value, are_plumbing=True)
+
+
+def members(module: ModuleType, names: list[str] | None = None) -> Iterator[str]:
+    """What a module offers, with signatures and docstrings; by default all its names, in alphabetical order."""
+    for name in names or sorted(module.__all__, key=str.lower):
         value = getattr(module, name)
         if not callable(value):
             continue
@@ -401,12 +444,18 @@ def members(module: ModuleType) -> Iterator[str]:
         descriptions = field_descriptions(value) if dataclasses.is_dataclass(value) or issubclass(value, tuple) else {}
         if descriptions:
             yield "\n".join(f"- `{field}`: {text}" for field, text in descriptions.items()) + "\n"
-        for member, function in attributes(value).items():
-            target = getattr(function, "__func__", getattr(function, "fget", function))
-            if not inspect.isfunction(target) or (member.startswith("_") and member != "__call__"):
-                continue
-            if target.__module__.startswith("pydantic."):  # a hook that it adds to models with private attributes
-                continue
+        yield from methods(name, value)
+
+
+def methods(name: str, cls: type[Any], are_plumbing: bool = False) -> Iterator[str]:
+    """The public methods and properties of a class: those in `PLUMBING_METHODS`, or all others."""
+    for member, function in attributes(cls).items():
+        target = getattr(function, "__func__", getattr(function, "fget", function))
+        if not inspect.isfunction(target) or (member.startswith("_") and member != "__call__"):
+            continue
+        if target.__module__.startswith("pydantic."):  # a hook that it adds to models with private attributes
+            continue
+        if (member in PLUMBING_METHODS and name in sardonyx.__all__) == are_plumbing:
             called = "" if isinstance(function, property) else signature(f"{name}.{member}", target)
             yield f"#### {name}.{member}\n\n{called}{docstring(target)}\n"
 

@@ -98,7 +98,7 @@ def _type(text: str) -> None:
         program, *arguments = shlex.split(command, comments=True)
         if program == "python":
             with contextlib.redirect_stdout(io.StringIO()) as printed:
-                runpy.run_path(arguments[0], run_name="__main__")
+                runpy.run_path(str(Path(arguments[0]).absolute()), run_name="__main__")
             output = printed.getvalue()
         elif program == "pytest":
             # Another page may have had a module of the same name.
