@@ -19,6 +19,10 @@ SHIPMENT = "<ship><sku>K</sku><Who><Date>2026-05-01T12:30:00</Date></Who></ship>
 SHIPPED = "//order->o[sku->a] FOLLOWED BY{a = b, 1 h} //ship->s[sku->b]"
 UNSHIPPED = SHIPPED.replace("FOLLOWED", "NOT FOLLOWED")
 PAID = "/payment[card->c] GROUP{c, 1 h} HAVING count() >= 1"
+INVOICE = "<invoice><line><item>Pen</item></line></invoice>"
+INVOICE_XSD = """<schema xmlns="http://www.w3.org/2001/XMLSchema"><element name="invoice"><complexType><sequence>
+<element name="line" maxOccurs="unbounded"><complexType><sequence><element name="item" type="string"/></sequence>
+</complexType></element></sequence></complexType></element></schema>"""
 
 
 def frozen(release: str, name: str) -> Path:
@@ -55,7 +59,9 @@ def write_inputs() -> None:
     documents = "message.xml order.xml shop.xml inbox/a.xml alerts/a.xml events/a.xml"
     texts = {
         documents: ORDER,
-        "invoices/a.xml": "<invoice><line><item>Pen</item></line></invoice>",
+        "invoices/a.xml january/a.xml": INVOICE,
+        "invoice.xsd": INVOICE_XSD,
+        "posts.xml": "<posts><post id='1'/><post id='2'/></posts>",
         "invoice.yaml": "fields: {lines: {each: /invoice/line, fields: {item: item}}}",
         "shipment.xml alerts/b.xml": SHIPMENT,
         "dump.xml": f"<dump><article>{ORDER}</article></dump>",
@@ -81,9 +87,10 @@ def write_inputs() -> None:
         for file in map(Path, names.split()):
             file.parent.mkdir(exist_ok=True)
             file.write_text(text)
-    for name in ("queries.txt", "dblp.xml", "all.xml"):
+    for name in ("queries.txt", "dblp.xml", "all.xml", "posts.xml"):
         Path(f"{name}.gz").write_bytes(gzip.compress(texts[name].encode()))
     Path("more.jsonl.gz").write_bytes(gzip.compress(json.dumps({"payload": ORDER}).encode()))
+    shutil.make_archive("february", "zip", "january")
     pq.write_table(pa.table({"payload": [ORDER]}), "orders.parquet")
     for name in ("order.dtd", "nitf-2-5.dtd"):
         shutil.copy(ROOT / "tests" / "support" / "generators" / "news.dtd", name)

@@ -76,6 +76,10 @@ def test_command(line: str) -> None:
         call(f"sardonyx relational register {store[0]} -s rules.csv")
     if "-o orders.parquet" in line:
         Path("orders.parquet").unlink()
+    if re.search("january/|february.zip", line):  # the first saves the draft that the second reads
+        Path("invoice.yaml").unlink()
+    if "february.zip" in line:
+        call(next(each for each in COMMANDS if "january/" in each))
     if LARGE.search(line):
         shutil.rmtree("orders")  # a workload needs a new folder, and one page chooses this name
     if "news/" in line:
@@ -105,4 +109,5 @@ def test_command_on_spark(line: str) -> None:
                 process.send_signal(signal.SIGINT)
     assert process.returncode == (codes.INTERRUPTED if endless else codes.FOUND), output
     of_demo = "100 alerts" if "--keep" in line else "100,000 subscriptions"
-    assert (of_demo if "demo" in line else "1 document, 1 matched") in output
+    of_run = "1 document, 2 rows" if "--linked" in line else "1 document, 1 matched"
+    assert (of_demo if "demo" in line else of_run) in output

@@ -80,7 +80,7 @@ def check_examples(page: Path, text: str) -> None:
     # Docstrings count on the names of their module.
     names = {**PACKAGE, "datetime": datetime, "timedelta": timedelta} if page.name == "api.md" else {}
     names |= {"QuerySyntaxError": sardonyx.errors.QuerySyntaxError, "pa": pa} if names else {}
-    if page == frozen("be2618e", "api.md"):  # this page has the packages too
+    if page in (frozen("be2618e", "api.md"), frozen("49b9b82", "api.md")):  # these pages have the packages too
         for package in ("spark", "routing", "store", "relational"):
             module = pytest.importorskip(f"sardonyx.{package}")
             names |= {name: getattr(module, name) for name in module.__all__}
@@ -131,7 +131,7 @@ def test_changes_silence_and_totals(name: str, examples: int) -> None:
 
 SETTINGS = {
     text: f"{release}/{page.stem}-{number}"
-    for release in ("65502f1", "be2618e")
+    for release in ("65502f1", "be2618e", "49b9b82")
     for page in sorted(FIXTURES.glob(f"{release}/pages/*.md"))
     for number, text in enumerate(blocks(page, "yaml"))
     if re.search(r"^(streams|channels|kafka|broker|store|links|sink):", text, re.MULTILINE)
@@ -147,10 +147,11 @@ def test_settings_of_services_sites_and_pipelines(text: str, monkeypatch: pytest
     kind = SiteSettings if "links" in given else ServiceSettings
     if "sink" in given:
         kind = pytest.importorskip("sardonyx.spark").PipelineSettings
+        write_inputs()
     assert len(kind(**given).model_fields_set) >= len(given)
 
 
-@pytest.mark.parametrize("release", ["f61aa92", "be2618e"])
+@pytest.mark.parametrize("release", ["f61aa92", "be2618e", "49b9b82"])
 def test_profile(release: str, tmp_path: Path) -> None:
     page = frozen(release, "profiles.md")
     Path("samples").mkdir()
