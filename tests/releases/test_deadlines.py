@@ -13,7 +13,7 @@ from tests.releases.writers import deadlines
 from tests.releases.writers.deadlines import QUERIES, SINCE_0_4, Step, play
 
 FIXTURES = Path(__file__).with_name("fixtures")
-FORMATS = {"65502f1": b"SDXJOIN4", "be2618e": b"SDXJOIN5"}
+FORMATS = {"65502f1": b"SDXJOIN4", "be2618e": b"SDXJOIN5", "49b9b82": b"SDXJOIN6"}
 EXPECTED = {release: json.loads((FIXTURES / release / "deadlines/expected.json").read_text()) for release in FORMATS}
 # This total may lack a refused document. The release said so only in a dead letter, and now the total is marked too.
 EXPECTED["be2618e"]["undecided"][1][-1] = "unread_input"

@@ -1,0 +1,97 @@
+"""Joins whose state release 49b9b82 shared between subscribers continue with its answers, ids and marks."""
+
+import json
+import shutil
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from sardonyx import Broker
+from tests.releases.archives import extract
+from tests.releases.writers import shared_joins
+from tests.releases.writers.deadlines import play
+from tests.releases.writers.shared_joins import AFTER, FAMILIES, IN_BUCKETS, SETTINGS, subscription, subscriptions
+
+FIXTURE = Path(__file__).with_name("fixtures") / "49b9b82" / "shared_joins" / "states.tar.xz"
+
+each_family = pytest.mark.parametrize("name", FAMILIES)
+
+
+@pytest.fixture(scope="module")
+def families(tmp_path_factory: pytest.TempPathFactory) -> Path:
+    extract(FIXTURE, folder := tmp_path_factory.mktemp("families"))
+    return folder
+
+
+@pytest.fixture
+def folder(families: Path, name: str) -> Path:
+    """The files of one family. The tests share them."""
+    return families / name
+
+
+@pytest.fixture
+def expected(folder: Path) -> list[list[Any]]:
+    return json.loads((folder / "expected.json").read_text())["broker"]
+
+
+@each_family
+def test_a_state_continues_with_its_index(folder: Path, expected: list[list[Any]]) -> None:
+    assert (folder / "joins.state").read_bytes().startswith(b"SDXJOIN6")
+    broker = Broker.load(folder / "index.sdx", SETTINGS)
+    broker.restore_state(folder / "joins.state")
+    assert play(broker, AFTER) == expected
+
+
+@each_family
+def test_a_state_continues_when_registered_in_another_order_and_saved_again(
+    name: str, folder: Path, expected: list[list[Any]], tmp_path: Path
+) -> None:
+    """It is saved in the middle, when it holds documents of both releases."""
+    first, second = Broker(SETTINGS), Broker(SETTINGS)
+    assert not first.register_many(reversed(subscriptions(name))).refused
+    first.restore_state(folder / "joins.state")
+    found = play(first, AFTER[:3])
+    first.save_state(tmp_path / "joins.state")
+    play(second, subscriptions(name))
+    second.restore_state(tmp_path / "joins.state")
+    assert found + [[step + 3, *row] for step, *row in play(second, AFTER[3:])] == expected
+
+
+@each_family
+def test_a_state_continues_while_subscribers_come_and_go(name: str, folder: Path, expected: list[list[Any]]) -> None:
+    """The newcomers get the answers of a broker that begins with them."""
+    broker, alone = Broker.load(folder / "index.sdx", SETTINGS), Broker(SETTINGS)
+    broker.restore_state(folder / "joins.state")
+    gone, newcomers = ["s0", "s9", "s25"], [subscription(name, number) for number in range(28, 32)]
+    broker.unregister(gone)
+    for each in (broker, alone):
+        assert not each.register_many(newcomers).refused
+    staying = [row for row in expected if row[1] not in gone]
+    assert sorted(play(broker, AFTER), key=str) == sorted(staying + play(alone, AFTER), key=str)
+
+
+@each_family
+def test_a_replay_of_all_documents_gives_the_ids_of_the_release(name: str, expected: list[list[Any]]) -> None:
+    """Only the marks, which are the last field, may differ from those of a restored state."""
+    assert [row[:-1] for row in play(shared_joins.filled(name), AFTER)] == [row[:-1] for row in expected]
+
+
+@each_family
+def test_the_answers_depend_on_the_state_and_on_the_constants(
+    name: str, folder: Path, expected: list[list[Any]]
+) -> None:
+    without_state = play(Broker.load(folder / "index.sdx", SETTINGS), AFTER)
+    changed = {tuple(row[:4]) for row in expected} ^ {tuple(row[:4]) for row in without_state}
+    assert len({subscription_id for _, subscription_id, *_ in changed}) >= 10
+    told = {str([row[4] for row in expected if row[1] == each.subscription_id]) for each in subscriptions(name)}
+    assert len(told) >= 5
+
+
+@pytest.mark.parametrize("name", IN_BUCKETS)
+def test_buckets_continue(name: str, folder: Path, tmp_path: Path) -> None:
+    pytest.importorskip("pyspark")
+    found = shared_joins.resume_buckets(name, shutil.copytree(folder / "buckets", tmp_path / "buckets"))
+    answers = json.loads((folder / "expected.json").read_text())
+    assert found == answers["buckets"]
+    assert sorted(row[3] for row in found) == sorted(row[3] for row in answers["broker"])

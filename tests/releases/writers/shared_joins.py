@@ -1,0 +1,218 @@
+"""Saves the states of joins that differ only in constants, and how the release continues from them.
+
+In the repository's root, with the Python of the release: `python -m tests.releases.writers.shared_joins FOLDER`.
+
+Release 0.5.0 has several ways to share such joins, and each leaves its traces in the state. For each of the `FAMILIES`,
+the archive has a broker's index, state and answers. Those `IN_BUCKETS` also have the state of Spark's executors.
+"""
+
+import io
+import pickle
+import shutil
+import sys
+import tempfile
+from datetime import timedelta
+from pathlib import Path
+from typing import Any, NamedTuple
+
+from sardonyx import Broker, BrokerSettings, Document, JoinSettings, Subscription
+from sardonyx.model import to_microseconds
+from tests.releases.archives import pack, write_lists
+from tests.releases.writers.deadlines import at, event, play
+
+
+class Family(NamedTuple):
+    """A query with constants that depend on the subscriber, and the means by which release 0.5.0 shares it."""
+
+    template: str
+    sharing: set[str]
+
+
+_ORDER, _SHIP = "/order#[id->a][total->p]", "/ship#[id->b][total->q]"
+_SHIPPED = "/order[total > $low][id->a] FOLLOWED BY{a = b WHERE q > $low, $hours h} /ship[id->b][total->q]"
+_EITHER = "[total > $high or weight > $digit]"
+
+
+def _joining(left: str, operator: str, right: str = "") -> str:
+    """Orders and shipments, each with a condition."""
+    return f"{_ORDER.replace('#', left)} {operator} {_SHIP.replace('#', right)}"
+
+
+FAMILIES = {
+    "pairs with negations": Family(_joining("[cat != $cat][cat != $other]", "FOLLOWED BY{a = b, 9 h}"), {"table"}),
+    "pairs with lists": Family(_joining("[cat = ($cat, $other)]", "FOLLOWED BY{a = b, $hours h}"), {"table"}),
+    # Each constant after `=` has a pattern of its own.
+    "pairs with equalities": Family(_joining("[cat = $cat]", "JOIN{a = b, $hours h}", "[weight != 3]"), set()),
+    "absences with equalities": Family(_joining("", "NOT FOLLOWED BY{a = b, $hours h}", "[cat = $cat]"), set()),
+    "pairs with negated lists": Family(_joining("[not(cat = ($cat, $other))]", "JOIN{a = b, 9 h}"), {"table"}),
+    # The roots are below the document element, and the join does not bind the value that their block tests.
+    "pairs of lines": Family(
+        "/order/line[price * 1.$low > 60][sku->a] FOLLOWED BY{a = b, $hours h} /ship/line[price > $high][sku->b]",
+        {"table"},
+    ),
+    # Conditions with `or` over several sources form a clan.
+    "pairs with conditions": Family(
+        _joining(_EITHER, "JOIN{a = b WHERE q > p * 1.$low or contains(q, '$digit'), 9 h}"), {"table"}
+    ),
+    "next": Family(_joining("", "NEXT{a = b, $hours h}", _EITHER), {"table"}),
+    "absences of requests": Family(_joining(_EITHER, "NOT FOLLOWED BY{a = b, $hours h}", "[total > 50]"), {"table"}),
+    "absences of replies": Family(_joining("", "NOT FOLLOWED BY{a = b, $hours h}", _EITHER), {"table"}),
+    "look-backs": Family(
+        f"{_SHIP.replace('#', '')} NOT PRECEDED BY{{b = a, $hours h}} {_ORDER.replace('#', _EITHER)}", {"table"}
+    ),
+    "chains of pairs": Family(_SHIPPED + " FOLLOWED BY{b = c, 12 h} /bill[id->c]", {"steps"}),
+    "chains with an absence": Family(_SHIPPED + " NOT FOLLOWED BY{b = c, 12 h} /bill[total > $high][id->c]", {"steps"}),
+    "chains after next": Family(
+        _joining(_EITHER, "NEXT{a = b, $hours h}") + " FOLLOWED BY{b = c, 12 h} /bill[id->c]", {"table", "steps"}
+    ),
+    "quiet pairs": Family(f"SELECT <r>{{$a}}</r> FROM {_SHIPPED} QUIET{{a, $hours h}}", {"quiet"}),
+    "quiet absences": Family(
+        _joining("[total > $low]", "NOT FOLLOWED BY{a = b, 4 h}", "[total > 70]") + " QUIET{a, 1$digit h}", {"quiet"}
+    ),
+    "quiet blocks": Family(f"/order{_EITHER}[id->a] QUIET{{a, 1$digit h}}", {"table", "quiet"}),
+    "rising totals": Family("/*[total > $low][id->a][total->p] GROUP{a, $hours h} HAVING sum(p) > 1$high", {"series"}),
+    "averages": Family(
+        "SELECT <r>{$avg}</r> FROM /*[id->a][total->p] GROUP{a, $hours h} HAVING avg(p) > $high or count() < 2",
+        {"series"},
+    ),
+    "totals with alternatives": Family(
+        f"/*{_EITHER}[id->a][total->p] GROUP{{a, 12 h}} HAVING avg(p) > $high", {"table", "series"}
+    ),
+    "quiet totals": Family(
+        "/*[id->a][total->p] GROUP{a, 5 h} HAVING sum(p) > 1$low QUIET{a, $hours h}", {"series", "quiet"}
+    ),
+}
+IN_BUCKETS = [
+    "pairs with lists", "absences with equalities", "chains with an absence", "rising totals", "averages",
+    *(name for name, family in FAMILIES.items() if "quiet" in family.sharing),
+]  # fmt: skip
+"""Spark has no pattern tables and step groups, so fewer families show its ways of sharing."""
+SETTINGS = BrokerSettings(threads=1, joins=JoinSettings(lateness=timedelta(hours=2)))
+BUCKETS = 3
+
+
+def subscription(name: str, number: int) -> Subscription:
+    """The join of one subscriber to a family."""
+    constants = {
+        "$low": 10 + number * 7 % 41,
+        "$high": 50 + number * 11 % 43,
+        "$digit": 3 + number * 3 % 7,
+        "$hours": 6 + number * 5 % 8,
+        "$cat": f"'c{number % 6}'",
+        "$other": f"'c{number // 6 + 2}'",
+    }
+    query = FAMILIES[name].template
+    for slot, value in constants.items():
+        query = query.replace(slot, str(value))
+    return Subscription(f"s{number}", query, "xscl")
+
+
+def _document(hour: int) -> Document:
+    name = ("order", "ship", "order", "bill", "ship")[hour % 5]
+    lines = [f"<sku>{(hour + line) % 4}</sku><price>{30 + (hour * 13 + line * 29) % 60}</price>" for line in range(2)]
+    values = {"cat": f"c{hour * 5 % 7}", "total": 15 + hour * 37 % 83, "weight": hour * 4 % 11}
+    return event(name, hour, id=hour % 3, **values, line=lines)
+
+
+DOCUMENTS = [_document(hour) for hour in range(30)]
+EARLY, SAVED = 12, 18
+"""So many documents are published before the subscriptions change, and before the state is saved."""
+AFTER = [DOCUMENTS[SAVED + 1], DOCUMENTS[SAVED], *DOCUMENTS[SAVED + 2 :], at(99)]
+"""The first two are out of order, but not late."""
+FIRST, SINGLY, ADDED, REMOVED = range(24), range(4), range(24, 28), (2, 20)
+"""The numbers of the subscribers. Some of the first are registered one by one, and so stay outside the tables."""
+
+
+def subscriptions(name: str) -> list[Subscription]:
+    """Those that a family has when its state is saved."""
+    return [subscription(name, number) for number in (*FIRST, *ADDED) if number not in REMOVED]
+
+
+def filled(name: str) -> Broker:
+    """A broker in the state that is saved. Its newer subscriptions have not seen the early documents."""
+    broker = Broker(SETTINGS)
+    play(broker, [subscription(name, number) for number in SINGLY])
+    assert not broker.register_many(subscription(name, number) for number in FIRST[len(SINGLY) :]).refused
+    play(broker, DOCUMENTS[:EARLY])
+    broker.unregister([f"s{number}" for number in REMOVED])
+    play(broker, [*(subscription(name, number) for number in ADDED), *DOCUMENTS[EARLY:SAVED]])
+    return broker
+
+
+def _fill_buckets(name: str, folder: Path) -> None:
+    from tests.support.drivers.join_buckets import Cluster
+
+    cluster = Cluster(folder, SETTINGS.joins, BUCKETS)
+    cluster.change([subscription(name, number) for number in FIRST])
+    cluster.publish(DOCUMENTS[:EARLY])
+    cluster.change(subscriptions(name))
+    cluster.publish(DOCUMENTS[EARLY:SAVED])
+    assert cluster.saved.startswith(b"SDXPLAN3" if "quiet" in FAMILIES[name].sharing else b"SDXPLAN2")
+    assert not cluster.due
+    stores = {label: dict(store) for label, store in cluster.stores.items()}
+    (folder / "stores.pickle").write_bytes(pickle.dumps((cluster.saved, stores)))
+
+
+def resume_buckets(name: str, folder: Path) -> list[list[Any]]:
+    """What the executors' tasks report for two batches and a tick; each row begins with the number of its batch."""
+    from tests.support.drivers.join_buckets import Cluster, MapState
+
+    cluster = Cluster(folder, SETTINGS.joins, BUCKETS)
+    cluster.saved, stores = pickle.loads((folder / "stores.pickle").read_bytes())
+    cluster.stores.update({label: MapState(store) for label, store in stores.items()})
+    cluster.was_dated = True
+    cluster.change(subscriptions(name))
+    reports = [cluster.publish(AFTER[:6]), cluster.publish(AFTER[6:-1]), cluster.advance(to_microseconds(AFTER[-1]))]
+    return [[number, *row] for number, rows in enumerate(reports) for row in sorted(rows.elements(), key=str)]
+
+
+def _identities(state: bytes) -> list[bytes]:
+    """Of each subscription in a state: its places in step groups, its identity, and its places in pattern tables."""
+    assert state.startswith(b"SDXJOIN6")
+    reader = io.BytesIO(state[32:])  # after the checksum and the population's version
+
+    def number() -> int:
+        return int.from_bytes(reader.read(8), "little")
+
+    if reader.read(1)[0]:  # the clock
+        number()
+    reader.read(number())  # the watermarks
+    # Each subscription has its id, its identity and its version.
+    return [(reader.read(number()), reader.read(number()), number())[1] for _ in range(number())]
+
+
+def _sharing(broker: Broker, state: bytes) -> set[str]:
+    """The means of sharing that a state shows. The release has no counters for pattern tables and step groups."""
+    identities, stats = _identities(state), broker.stats()
+    assert len(identities) == stats["joins"]
+    in_steps = [identity.startswith(b"\1") for identity in identities]
+    in_table = [b"\0" in identity[25 * is_in_step :] for identity, is_in_step in zip(identities, in_steps, strict=True)]
+    shown = {
+        "table": sum(in_table) > len(identities) / 2,
+        "steps": sum(in_steps) > len(identities) / 2,
+        # Without sharing, each subscription would have a period or a series for each of the three keys.
+        "quiet": 0 < stats["join_state_quiet_periods"] < len(identities),
+        "series": 0 < stats["join_state_series"] < len(identities),
+    }
+    return {name for name, is_shown in shown.items() if is_shown}
+
+
+def main(target: Path) -> None:
+    with tempfile.TemporaryDirectory() as scratch:
+        for name, family in FAMILIES.items():
+            (folder := Path(scratch, name)).mkdir()
+            broker = filled(name)
+            broker.save(folder / "index.sdx")
+            broker.save_state(folder / "joins.state")
+            assert _sharing(broker, (folder / "joins.state").read_bytes()) == family.sharing, name
+            answers = {"broker": play(broker, AFTER)}
+            if name in IN_BUCKETS:
+                _fill_buckets(name, folder / "buckets")
+                with tempfile.TemporaryDirectory() as copy:  # going on changes the files of the buckets
+                    answers["buckets"] = resume_buckets(name, shutil.copytree(folder / "buckets", Path(copy, "copy")))
+            write_lists(answers, folder / "expected.json")
+        pack(Path(scratch), target / "states.tar.xz")
+
+
+if __name__ == "__main__":
+    main(Path(sys.argv[1]))
