@@ -1,0 +1,82 @@
+"""The drafts of release 49b9b82 keep their tables, and new drafts keep the names of its columns."""
+
+import json
+import re
+from decimal import Decimal
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from sardonyx import read_tables
+from tests.releases.archives import extract
+from tests.releases.writers import drafts
+from tests.releases.writers.drafts import INPUTS, LAYOUTS
+
+FIXTURE = Path(__file__).with_name("fixtures") / "49b9b82" / "drafts" / "drafts.tar.xz"
+CASES = [(name, layout) for name in INPUTS for layout in LAYOUTS]
+SHARED_TABLE = ("catalog", "linked")
+"""The release put the header and the books into one table, which a new draft need not do."""
+
+
+@pytest.fixture(scope="module")
+def folder(tmp_path_factory: pytest.TempPathFactory) -> Path:
+    extract(FIXTURE, folder := tmp_path_factory.mktemp("drafts"))
+    return folder
+
+
+def released(folder: Path, name: str, layout: str) -> dict[str, Any]:
+    return json.loads((folder / f"{name}, {layout}.json").read_text())
+
+
+def differences(old: Any, new: Any, place: str = "") -> list[str]:
+    """Where `new` lacks a name or value of `old`. It may have more names, other decimals, and fewer rescued values."""
+    if isinstance(old, dict) and isinstance(new, dict):
+        names = [name for name in old if name != "rescued"]
+        missing = [f"{place}/{name} is gone" for name in names if name not in new]
+        kept = (name for name in names if name in new)
+        return missing + [each for name in kept for each in differences(old[name], new[name], f"{place}/{name}")]
+    if isinstance(old, list) and isinstance(new, list) and len(old) == len(new):
+        return [
+            each for at, pair in enumerate(zip(old, new, strict=True)) for each in differences(*pair, f"{place}/{at}")
+        ]
+    if all(isinstance(each, str) and re.fullmatch(r"\d+\.\d+", each) for each in (old, new)):
+        old, new = Decimal(old), Decimal(new)
+    is_kept = old == new or (old == "" and new is not None)  # an empty element may get another value
+    return [] if is_kept else [f"{place} is {new!r}, not {old!r}"]
+
+
+def rows_of(tables: dict[str, Any]) -> dict[str, Any]:
+    return {name: table["rows"] for name, table in tables.items() if table["rows"]}
+
+
+@pytest.mark.parametrize(("name", "layout"), CASES)
+def test_a_saved_draft_gives_the_tables_of_the_release(folder: Path, name: str, layout: str) -> None:
+    """With their types, rescued values and dead letters, also for documents that the draft has not seen."""
+    assert drafts.with_draft(name, layout, folder / f"{name}.yaml") == released(folder, name, layout)["with the draft"]
+
+
+@pytest.mark.parametrize(("name", "layout"), [case for case in CASES if case != SHARED_TABLE])
+def test_a_path_that_had_a_column_keeps_its_name_in_a_new_draft(folder: Path, name: str, layout: str) -> None:
+    assert differences(rows_of(released(folder, name, layout)["drafted"]), rows_of(drafts.drafted(name, layout))) == []
+
+
+@pytest.mark.filterwarnings("ignore::UserWarning")  # of what a draft leaves out or rescues
+def test_python_drafts_the_same_names(folder: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.chdir(tmp_path)
+    drafts.write_files()
+    for name, tables in {
+        "sampled invoices": read_tables("invoices", samples=2, linked=True),
+        "orders": read_tables("orders", xsd="order.xsd", linked=True),
+    }.items():
+        rows = json.loads(json.dumps({table: tables[table].to_pylist() for table in tables}, default=str))
+        assert differences(rows_of(released(folder, name, "linked")["drafted"]), rows) == []
+
+
+def test_only_additions_to_a_table_pass() -> None:
+    old = {"iban": "CH-1", "line": [{"price": "1.50"}], "rescued": ["DE-1"]}
+    assert differences(old, {"iban": "CH-1", "buyer_iban": "DE-1", "line": [{"price": "1.5", "unit": "EUR"}]}) == []
+    assert differences(old, {"iban": "DE-1", "line": [{"line_price": "1.50"}]}) == [
+        "/iban is 'DE-1', not 'CH-1'",
+        "/line/0/price is gone",
+    ]
