@@ -10,14 +10,16 @@ import pytest
 
 from sardonyx.service import Service
 from sardonyx.service.operations.backup import restore
+from tests.console.forms import Form
 from tests.releases.archives import extract
-from tests.releases.writers import outages, service, tenants
+from tests.releases.writers import invoices, outages, service, tenants
 from tests.releases.writers.service import resume, settings_of
 from tests.service.conftest import stop_jobs
 from tests.support.databases import sql
 
 FIXTURES = Path(__file__).with_name("fixtures")
 FIXTURE = FIXTURES / "f61aa92" / "service"
+INVOICES = FIXTURES / "49b9b82" / "invoices"
 
 
 def assert_continued(found, expected, is_restored, varying=("match_count",)):
@@ -72,7 +74,7 @@ def test_the_service_continues(data, tmp_path, request):
     ("release", "data"),
     [
         pytest.param(release, data, marks=[] if release == "be2618e" or data == "data" else [pytest.mark.soak])
-        for release in ("9a070ee", "65502f1", "be2618e")
+        for release in ("9a070ee", "65502f1", "be2618e", "49b9b82")
         for data in ("data", "restored", "moved")
     ],
 )
@@ -97,7 +99,7 @@ def test_tenants_and_channels_continue(release, data, tmp_path, request, monkeyp
 
 
 @pytest.mark.parametrize("copy", outages.COPIES)
-@pytest.mark.parametrize("release", ["65502f1", "be2618e"])
+@pytest.mark.parametrize("release", ["65502f1", "be2618e", "49b9b82"])
 def test_deadlines_that_wait_for_sources_fire_as_in_the_release(release, copy, tmp_path, caplog, monkeypatch):
     """The operator's and a tenant's, with their ids, postponed times and outages; also totals and a held digest."""
     stop_jobs(monkeypatch, "firing deadlines", "reporting conditions")
@@ -117,7 +119,51 @@ def test_deadlines_that_wait_for_sources_fire_as_in_the_release(release, copy, t
     assert caplog.text.count("rebuilt the join state") <= (copy == "restored")
 
 
-@pytest.mark.parametrize(("release", "version"), [("9a070ee", "0008"), ("65502f1", "0015"), ("be2618e", "0023")])
+@pytest.mark.parametrize("data", ["data", pytest.param("restored", marks=pytest.mark.soak), "moved"])
+def test_rules_for_invoices_and_waiting_documents_continue(data, tmp_path, request, caplog):
+    """The rules keep their queries, postponed deadlines fire under their ids, and the waiting orders are joined."""
+    extract(INVOICES / "service.tar.xz", tmp_path)
+    if data == "restored":
+        restore(invoices.settings_of(tmp_path / data), tmp_path / "backup.db")
+    if data == "moved":
+        move(invoices, tmp_path / (data := "data"), request)
+    found = invoices.resume(tmp_path / data, tmp_path / "keys.json")
+    assert found == json.loads((INVOICES / "expected.json").read_text())
+    assert "rebuilding the join state" not in caplog.text, "a snapshot is unreadable"
+
+
+def test_the_form_opens_the_saved_rules_and_keeps_their_queries(tmp_path):
+    extract(INVOICES / "service.tar.xz", tmp_path)
+    expected = json.loads((INVOICES / "expected.json").read_text())["rules"]
+    with invoices.serving(
+        tmp_path / "data", json.loads((tmp_path / "keys.json").read_text()), invoices.RESUMED_S
+    ) as session:
+        waiting = session.pending("unpaid")
+        for name, (_, conditions, fields) in invoices.RULES.items():
+            form = Form(session.operator, f"/alerts/new?alert={name}")
+            rows = zip(*(form.values.get(column, ()) for column in ("path", "test", "value")), strict=True)
+            assert [row for row in rows if row[0]] == conditions
+            assert {field: form.values[field] for field in fields} == {field: [fields[field]] for field in fields}
+            form.save()
+        assert session.rules() == expected
+        assert session.pending("unpaid") == waiting != []
+
+
+def test_the_links_of_a_readers_mail_work(tmp_path):
+    extract(INVOICES / "service.tar.xz", tmp_path)
+    keys = json.loads((tmp_path / "keys.json").read_text())
+    with invoices.serving(tmp_path / "data", keys, invoices.RESUMED_S) as session:
+        assert "3,000.50 EUR" in session.client.get(keys["open"]).text
+        assert session.client.post(keys["stop"]).is_success
+        session.publish("ubl", "R-7", invoices.ubl("R-7", "Mill", "1500.00"))
+        session.wait_for_mail()
+        mailed = "".join(mail.text for mail in session.mailbox.mails if "R-7" in mail.text)
+    assert ("large" in mailed, "from the mill" in mailed) == (True, False)
+
+
+@pytest.mark.parametrize(
+    ("release", "version"), [("9a070ee", "0008"), ("65502f1", "0015"), ("be2618e", "0023"), ("49b9b82", "0028")]
+)
 def test_the_migration_keeps_every_row(release, version, tmp_path):
     extract(FIXTURES / release / "tenants" / "service.tar.xz", tmp_path)
     with closing(sqlite3.connect(tmp_path / "data" / "sardonyx.db")) as database:

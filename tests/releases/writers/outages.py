@@ -51,6 +51,7 @@ STEP = timedelta(seconds=9)
 UNSIMULATED = {
     "0.3.0": ("store.subscriptions", "store.documents", "service.publishing.batch", "service.publishing.deadlines"),
     "0.4.0": ("store.subscriptions", "store.documents", "publishing.batch", "service.publishing.deadlines"),
+    "0.5.0": ("store.subscriptions", "store.documents", "publishing.batch", "service.joins.engines.deadlines"),
 }
 """By version, the modules that store the machine's time, from which a later start would derive its downtime."""
 

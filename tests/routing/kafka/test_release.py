@@ -191,17 +191,18 @@ def test_the_reports_of_progress_of_the_release_are_understood() -> None:
 
 
 @pytest.mark.parametrize("runs_on", ["spark", "service"])
+@pytest.mark.parametrize(("release", "migration"), [("be2618e", "0023"), ("49b9b82", "0028")])
 def test_publishing_continues_from_the_offsets_that_spark_left_in_the_store(
-    cluster: tuple[str, kafka.Line], database: str, tmp_path: Path, runs_on: str
+    cluster: tuple[str, kafka.Line], database: str, tmp_path: Path, release: str, migration: str, runs_on: str
 ) -> None:
     """Kafka has no committed offsets. The records before the store's offsets have new ids, so a repeat would notify."""
     pytest.importorskip("pyspark")
     from tests.releases.writers import spark_offsets
 
-    fixture, admin = FIXTURES / "be2618e" / "offsets", Administrator(cluster[0])
+    fixture, admin = FIXTURES / release / "offsets", Administrator(cluster[0])
     backup = lzma.decompress((fixture / "postgresql.sql.xz").read_bytes()).decode()
     sql(database, backup.replace(spark_offsets.TOPIC_ID, spark_offsets.create_topic(admin)))
-    assert sql(database, f"SELECT * FROM {spark_offsets.SCHEMA}.sardonyx_version") == [("0023",)]
+    assert sql(database, f"SELECT * FROM {spark_offsets.SCHEMA}.sardonyx_version") == [(migration,)]
     sql(database, f"UPDATE {spark_offsets.SCHEMA}.dead_letter SET refused_at = now()")  # they are kept for 30 days
     for turn in range(3):
         spark_offsets.send(admin, turn, prefix="repeated-")

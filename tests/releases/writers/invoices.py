@@ -1,0 +1,256 @@
+"""Writes a service with the console's rules for invoices and with waiting documents, and how the release continues.
+
+In the repository's root, with the Python of the release: `python -m tests.releases.writers.invoices FOLDER`.
+
+The rules are saved by the console's form, after an upload of samples. Their open deadlines have been postponed by ten
+minutes of downtime. The source of shipments is unread, so most orders wait in the store for a tenant's joins.
+"""
+
+import json
+import re
+import sys
+import tempfile
+from collections.abc import Iterator
+from contextlib import contextmanager
+from dataclasses import replace
+from datetime import datetime, timedelta
+from pathlib import Path
+from typing import Any
+from unittest.mock import patch
+
+import pytest
+from anyio.from_thread import start_blocking_portal
+from fastapi.testclient import TestClient
+
+from sardonyx import Document
+from sardonyx.service import Service, ServiceSettings, create_app
+from sardonyx.service.operations.backup import backup
+from tests.console.forms import Form
+from tests.console.week import _as_the_only_time
+from tests.releases.archives import pack, write_lists
+from tests.releases.writers.deadlines import START
+from tests.releases.writers.outages import STEP, Polled, PolledSettings
+from tests.releases.writers.service import wait_until
+from tests.service.clock import SimulatedClock
+from tests.service.conftest import stop_jobs
+from tests.service.tenants.conftest import ROOMY, User
+from tests.support.databases import sql
+from tests.support.servers.smtp import mail_server
+
+_UBL, _CII = "urn:oasis:names:specification:ubl:schema:xsd:", "urn:un:unece:uncefact:data:standard:"
+_UNPAID = {"key": "$Number", "reply_key": "$Payment reference"}
+RULES = {
+    "large": ("filter&stream=ubl", [("$Amount", "above", "1000")], {"address": "ana@example.org"}),
+    "from the mill": ("filter&stream=ubl", [("$Supplier", "is", "Mill"), ("$Buyer reference", "is", "Desk")], {}),
+    "low balance": ("filter&stream=camt", [("$Closing balance", "below", "1000")], {}),
+    "overdrawn": ("filter&stream=camt", [("$Closing balance (debit)", "above", "0")], {}),
+    "total": ("total&stream=ubl", [], {"summand": "$Amount", "key": "$Supplier", "threshold": "5000", "window": "30"}),
+    "unpaid": ("absence&stream=ubl", [], _UNPAID | {"window": "30", "unit": "d"}),
+    "unpaid soon": ("absence&stream=ubl", [], _UNPAID | {"window": "2", "unit": "min"}),
+}
+"""By name, the form's address, its conditions, and its other fields.
+
+The form proposes the first rule's recipient for the others, and adds a second alert to each of the last three.
+"""
+JOINS = {
+    "shipped": "shop/order[id->a] FOLLOWED BY{a = b, 1 min} depot/ship[id->b]",
+    "unshipped": "shop/order[id->a] NOT FOLLOWED BY{a = b, 1 min} depot/ship[id->b]",
+}
+"""The tenant's."""
+RESUMED_S = 720
+"""So many seconds after `START`, and soon after its stop, the service continues."""
+
+
+def ubl(number: str, supplier: str, amount: str, currency: str = "EUR", root: str = "Invoice") -> str:
+    return (
+        f"<{root} xmlns='{_UBL}{root}-2' xmlns:a='{_UBL}CommonAggregateComponents-2' "
+        f"xmlns:b='{_UBL}CommonBasicComponents-2'><b:ID>{number}</b:ID><b:IssueDate>2025-04-28</b:IssueDate>"
+        "<b:BuyerReference>Desk</b:BuyerReference><a:AccountingSupplierParty><a:Party><a:PartyName>"
+        f"<b:Name>{supplier}</b:Name></a:PartyName></a:Party></a:AccountingSupplierParty><a:LegalMonetaryTotal>"
+        f"<b:PayableAmount currencyID='{currency}'>{amount}</b:PayableAmount></a:LegalMonetaryTotal></{root}>"
+    )
+
+
+def cii(number: str, supplier: str, amount: str) -> str:
+    return (
+        f"<r:CrossIndustryInvoice xmlns:r='{_CII}CrossIndustryInvoice:100' "
+        f"xmlns='{_CII}ReusableAggregateBusinessInformationEntity:100'><r:ExchangedDocument><ID>{number}</ID>"
+        "<TypeCode>380</TypeCode></r:ExchangedDocument><r:SupplyChainTradeTransaction><ApplicableHeaderTradeAgreement>"
+        f"<SellerTradeParty><Name>{supplier}</Name></SellerTradeParty></ApplicableHeaderTradeAgreement>"
+        "<ApplicableHeaderTradeSettlement><InvoiceCurrencyCode>EUR</InvoiceCurrencyCode>"
+        f"<SpecifiedTradeSettlementHeaderMonetarySummation><DuePayableAmount>{amount}</DuePayableAmount>"
+        "</SpecifiedTradeSettlementHeaderMonetarySummation></ApplicableHeaderTradeSettlement>"
+        "</r:SupplyChainTradeTransaction></r:CrossIndustryInvoice>"
+    )
+
+
+def statement(name: str, balance: int, *references: str) -> str:
+    """Each reference is that of a payment of one euro."""
+    entries = "".join(
+        "<Ntry><Amt Ccy='EUR'>1.00</Amt><CdtDbtInd>DBIT</CdtDbtInd><Sts><Cd>BOOK</Cd></Sts>"
+        f"<NtryDtls><TxDtls><RmtInf><Ustrd>{reference}</Ustrd></RmtInf></TxDtls></NtryDtls></Ntry>"
+        for reference in references
+    )
+    return (
+        "<Document xmlns='urn:iso:std:iso:20022:tech:xsd:camt.053.001.08'><BkToCstmrStmt>"
+        f"<GrpHdr><MsgId>{name}</MsgId></GrpHdr><Stmt><Acct><Id><IBAN>XX00TEST0000000001</IBAN></Id></Acct>"
+        f"<Bal><Tp><CdOrPrtry><Cd>CLBD</Cd></CdOrPrtry></Tp><Amt Ccy='EUR'>{abs(balance)}</Amt>"
+        f"<CdtDbtInd>{'DBIT' if balance < 0 else 'CRDT'}</CdtDbtInd></Bal>{entries}</Stmt></BkToCstmrStmt></Document>"
+    )
+
+
+def _dated(name: str, number: int, seconds: float, note: str = "") -> Document:
+    """A document of the day before `START`."""
+    time = START + timedelta(days=-1, seconds=seconds)
+    return Document(f"{name} {number}", f"<{name}><id>{number}</id>{note}</{name}>", timestamp=time)
+
+
+ORDERS = [replace(_dated("order", number, 30 * number, "x" * 10_000), stream="shop") for number in range(24)]
+SHIPMENTS = [replace(_dated("ship", number, 30 * number + 5), stream="depot") for number in range(24) if number % 8]
+
+
+def settings_of(data: Path) -> ServiceSettings:
+    """The streams `ubl` and `camt` are in the store, since an upload has made them."""
+    streams = {name: {"sources": [PolledSettings(given=Polled())], "keep_days": None} for name in ("shop", "depot")}
+    settings = {"allowed_networks": ["127.0.0.0/8"], "public_url": "http://testserver", "time_zone": "UTC"}
+    return ServiceSettings(data=data, streams=streams, quotas=ROOMY, **settings)
+
+
+class Session:
+    """A running service whose clock moves and whose sources are polled only on request."""
+
+    def __init__(self, service: Service, client: TestClient, mailbox: Any, keys: dict[str, str]) -> None:
+        self.service, self.client, self.mailbox = service, client, mailbox
+        self.operator, self.tenant = (User(self, keys.get(name)) for name in ("operator", "acme"))
+        self.runners = {runner.stream: runner for runner in service.stages.supervisor.runners}
+        for runner in self.runners.values():
+            client.portal.call(runner.open)
+        server = {"host": "127.0.0.1", "port": mailbox.port, "encryption": "none"}
+        self.operator.ok("PUT", "/v1/channels/mail", {"kind": "mail", "sender_address": "a@example.org", **server})
+
+    def step(self, **polls: list[Document]) -> None:
+        """Move the clock, and poll the sources of some streams."""
+        call = self.client.portal.call
+        call(self.service.clock.move, STEP)
+        for stream, documents in polls.items():
+            self.service.settings.streams[stream].sources[0].given.documents = documents
+            call(self.runners[stream].read)
+        call(self.service.fire_deadlines)
+
+    def publish(self, stream: str, name: str, payload: str) -> None:
+        self.step()
+        self.operator.publish(stream, name, payload)
+        self.client.portal.call(self.service.fire_deadlines)
+
+    def rules(self) -> list[dict[str, Any]]:
+        fields = ("subscription_id", "query", "language", "stream", "endpoint", "paused")
+        rows = self.operator.get("/v1/subscriptions")
+        return sorted(({field: row.get(field) for field in fields} for row in rows), key=str)
+
+    def pending(self, name: str) -> list[dict[str, Any]]:
+        return self.operator.get(f"/v1/subscriptions/{name}")["deadlines"]["pending"]
+
+    def wait_for_mail(self) -> None:
+        wait_until(lambda: not any(each["waiting"] for each in self.operator.get("/v1/endpoints")))
+
+
+@contextmanager
+def serving(data: Path, keys: dict[str, str], seconds: float) -> Iterator[Session]:
+    """A service that starts so many seconds after `START`."""
+    clock = SimulatedClock()
+    clock.move(START + timedelta(seconds=seconds) - clock.now())
+    without_dns = patch("socket.getfqdn", lambda *_: "client.example.org")  # for EHLO, smtplib would ask DNS
+    with pytest.MonkeyPatch.context() as patches, _as_the_only_time(clock, patches), without_dns, mail_server() as box:
+        stop_jobs(patches, "firing deadlines", "reporting conditions", "watching rules")
+        service = Service(settings_of(data), clock)
+        if not keys:
+            keys["operator"] = (data / "key").read_text().strip()
+        client = TestClient(create_app(service))  # it is not entered, since the service would then poll by itself
+        with start_blocking_portal() as client.portal:
+            client.portal.call(service.start)
+            try:
+                yield Session(service, client, box, keys)
+            finally:
+                client.portal.call(service.stages.supervisor.shared.aclose)
+                client.portal.call(service.close)
+
+
+def _make_rules(session: Session) -> None:
+    samples = {"invoice.xml": ubl("S-1", "Mill", "10.00"), "statement.xml": statement("sample", 10, "S-1")}
+    session.operator.ok("POST", "/upload", files=[("files", (name, text.encode())) for name, text in samples.items()])
+    for name, (address, conditions, fields) in RULES.items():
+        Form(session.operator, f"/alerts/new?kind={address}").save(*conditions, **fields, name=name)
+
+
+def fill(folder: Path) -> None:
+    data, keys = folder / "data", {}
+    with serving(data, keys, 0) as session:
+        _make_rules(session)
+        session.publish("camt", "early", statement("early", 5000, "R-6"))
+        session.publish("ubl", "R-1", ubl("R-1", "Mill", "3000.50"))
+        session.publish("ubl", "R-2", cii("R-2", "Crane", "400.00"))
+        session.publish("ubl", "R-3", ubl("R-3", "Crane", "900.00", "USD"))
+        session.publish("ubl", "R-4", ubl("R-4", "Crane", "20.00"))
+        session.publish("camt", "first", statement("first", 500, "R-4"))
+        before = session.pending("unpaid soon")
+        session.wait_for_mail()
+        mail = next(mail for mail in session.mailbox.mails if "R-1" in mail.text)
+        keys["open"], keys["stop"], *_ = re.findall(r"http://testserver\S+", mail.text)
+    with serving(data, keys, 654) as session:
+        session.publish("ubl", "R-5", cii("R-5", "Mill", "1000.00"))
+        postponed = session.pending("unpaid soon")[: len(before)]
+        assert len(before) == 3
+        for old, new in zip(before, postponed, strict=True):
+            assert datetime.fromisoformat(new["due"]) - datetime.fromisoformat(old["due"]) > timedelta(minutes=9)
+        tenant = {"streams": ["shop", "depot"], "quotas": {"join_state_bytes": 200_000}}
+        session.operator.ok("PUT", "/v1/tenants/acme", tenant)
+        key = {"name": "app", "tenant": "acme", "scopes": ["admin"]}
+        keys["acme"] = session.tenant.key = session.operator.ok("POST", "/v1/keys", key)["key"]
+        for name, query in JOINS.items():
+            session.tenant.subscribe(name, query, language="xscl")
+        session.step(shop=ORDERS)
+    ((waiting,),) = sql(data / "sardonyx.db", "SELECT count(*) FROM sardonyx_join_queue WHERE stream IS NOT NULL")
+    assert waiting > len(ORDERS) / 2, waiting
+    backup(settings_of(data), folder / "backup.db")
+    (folder / "keys.json").write_text(json.dumps(keys))
+
+
+def _notifications(user: User) -> list[dict[str, Any]]:
+    """Without their times, since a later release may wait otherwise after an outage."""
+    fields = ("subscription_id", "document_id", "notification_id", "kind", "uncertainty")
+    rows = user.get("/v1/notifications?limit=1000")
+    return sorted(({field: row.get(field) for field in fields} for row in rows), key=str)
+
+
+def resume(data: Path, keys_file: Path) -> dict[str, list[Any]]:
+    """Publish more invoices and the missing shipments, and let the short deadlines pass. Returns the API's lists."""
+    with serving(data, json.loads(keys_file.read_text()), RESUMED_S) as session:
+        session.step(shop=[], depot=SHIPMENTS)
+        session.publish("camt", "second", statement("second", -20_000, "R-2", "Invoice R-1"))
+        session.publish("ubl", "R-6", ubl("R-6", "Mill", "1500.00"))
+        session.publish("ubl", "R-3 again", cii("R-3", "Crane", "900.00"))
+        session.publish("ubl", "C-1", ubl("C-1", "Crane", "7000.00", root="CreditNote"))
+        session.publish("camt", "third", statement("third", 999))
+        for _ in range(100):  # so long that all of the downtime could pass again
+            session.step(shop=[], depot=[])
+            if not session.pending("unpaid soon"):
+                break
+        session.wait_for_mail()
+        return {
+            "rules": session.rules(),
+            "notifications": _notifications(session.operator),
+            "open": sorted(each["documents"] for each in session.pending("unpaid")),
+            "dead letters": session.operator.get("/v1/dead-letters"),
+            "mailed": sorted({name for mail in session.mailbox.mails for name in re.findall(r"\b[RC]-\d", mail.text)}),
+        }
+
+
+def main(target: Path) -> None:
+    with tempfile.TemporaryDirectory() as name:
+        fill(folder := Path(name))
+        pack(folder, target / "service.tar.xz")
+        write_lists(resume(folder / "data", folder / "keys.json"), target / "expected.json")
+
+
+if __name__ == "__main__":
+    main(Path(sys.argv[1]))
