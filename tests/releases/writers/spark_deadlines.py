@@ -45,7 +45,15 @@ class Scenario(NamedTuple):
     fields: dict[str, Any]
 
 
-SCENARIOS = {"0.3.0": Scenario(QUERIES, FIELDS), "0.4.0": Scenario(QUERIES | SINCE_0_4, FIELDS | NESTED_FIELDS)}
+QUIET_CLASS = {
+    f"quiet above {least}": f"/payment[amount > {least}][card->c] QUIET{{c, {hours} h}}"
+    for least, hours in ((0, 3), (35, 8), (99, 8))
+}
+SCENARIOS = {
+    "0.3.0": Scenario(QUERIES, FIELDS),
+    "0.4.0": Scenario(QUERIES | SINCE_0_4, FIELDS | NESTED_FIELDS),
+    "0.5.0": Scenario(QUERIES | SINCE_0_4 | QUIET_CLASS, FIELDS | NESTED_FIELDS),
+}
 """By version."""
 
 

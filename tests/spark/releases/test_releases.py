@@ -17,7 +17,7 @@ from sardonyx.errors import SettingsError
 from sardonyx.spark import PipelineSettings, read_results, run_pipeline
 from sardonyx.spark.portability import SPARK
 from tests.releases.archives import extract
-from tests.releases.writers import spark_deadlines
+from tests.releases.writers import spark_deadlines, spark_files
 from tests.releases.writers.spark import DOCUMENTS, ROOT, START_S, SUBSCRIPTIONS, files_with_paths, put
 from tests.spark.spark_support import contents
 
@@ -99,15 +99,28 @@ def test_a_new_checkpoint_does_not_overwrite_the_results(spark, folder):
 
 @pytest.mark.parametrize("joins_on", ["driver", pytest.param("executors", marks=STATE_STORE)])
 @pytest.mark.parametrize(
-    ("release", "version"), [pytest.param("65502f1", "0.3.0", marks=pytest.mark.soak), ("be2618e", "0.4.0")]
+    ("release", "version"),
+    [
+        pytest.param("65502f1", "0.3.0", marks=pytest.mark.soak),
+        ("be2618e", "0.4.0"),
+        pytest.param("49b9b82", "0.5.0", marks=pytest.mark.soak),  # test_shared_joins.py has its formats without Spark
+    ],
 )
 def test_open_deadlines_and_totals_fire_under_the_ids_of_the_release(spark, tmp_path, release, version, joins_on):
     """First by a tick, then by documents. The results have typed fields.
 
-    Release be2618e also has nested fields, averages and quiet periods.
+    Release be2618e also has nested fields, averages and quiet periods. In 49b9b82, several joins share such periods.
     """
     fixture = FIXTURES / release / "spark"
     extract(fixture / f"{joins_on}.tar.xz", tmp_path)
     spark_deadlines.relocate(tmp_path, ROOT, tmp_path)
     results = spark_deadlines.resume(spark, tmp_path, spark_deadlines.SCENARIOS[version])
     assert results == json.loads((fixture / "expected.json").read_text())["results"]
+
+
+@pytest.mark.parametrize("name", ["read", "linked", pytest.param("once", marks=pytest.mark.soak)])
+def test_read_and_linked_tables_continue_with_the_ids_of_the_release(spark, tmp_path, name):
+    """The streams repeat only their uncommitted batch, and the batch job replaces the files of the release."""
+    fixture = FIXTURES / "49b9b82" / "files"
+    extract(fixture / f"{name}.tar.xz", tmp_path)
+    assert spark_files.resume(spark, tmp_path, name) == json.loads((fixture / f"{name}.json").read_text())
