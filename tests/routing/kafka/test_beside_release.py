@@ -30,6 +30,7 @@ def reported(worker):
         ("9a070ee", True, False, False),
         ("65502f1", True, True, False),
         ("be2618e", True, True, True),
+        ("49b9b82", True, True, True),
     ],
 )
 def test_a_site_of_the_release_routes_between_new_ones(
