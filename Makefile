@@ -225,22 +225,15 @@ test-rust: ## rustfmt, clippy and the tests of the Rust crates (the bindings are
 costs: ## record the costs that the last run of each tier has measured; they decide which tests are cheap
 	$(BIN)/python -m tests.tiers.costs
 
-# tests/tiers/soak.py says which tests each of these parts has.
-SOAK_MARKED := $(addprefix soak-,core properties joins join-buckets join-busy-keys sql \
-	spark spark-kills spark-lost-stage spark-3.5 spark-4.0 spark-newest wheel \
-	service service-kills service-memory brokers broker-kills routing sites sites-spark sites-releases prefilter \
-	growing growing-kills simulation simulation-service simulation-driver simulation-executors simulation-prefilter \
-	simulation-grown simulation-site simulation-kafka simulation-matching-jobs simulation-publishing-jobs)
-SOAK_PARTS := $(SOAK_MARKED) soak-volume soak-parser soak-rust
-.PHONY: $(SOAK_PARTS)
+LIST_SOAK = $(PYTHON) tests/tiers/soak_parts.py
 
 soak: ## the long runs: killed processes, large random comparisons, other Spark versions (hours); soak-NAME runs one part
-	$(MAKE) --keep-going --no-print-directory $(SOAK_PARTS)
+	$(MAKE) --keep-going --no-print-directory $$($(LIST_SOAK))
 
 list-soak: ## list the parts of `make soak`, each of at most 30 minutes on two idle cores
-	@printf '%s\n' $(SOAK_PARTS)
+	@$(LIST_SOAK)
 
-$(SOAK_MARKED): soak-%: release-core
+soak-%: release-core
 	JDK_JAVA_OPTIONS='$(SHORT_JVM)' $(PYTEST) -m soak --soak-part $* -o faulthandler_timeout=0 $(RECORDED)
 
 # Esper chooses its own garbage collector, and a JVM refuses two.

@@ -9,52 +9,26 @@ permissions:
   contents: read
 
 jobs:
+  parts:
+    runs-on: ubuntu-24.04
+    outputs:
+      targets: ${{ steps.list.outputs.targets }}
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - id: list
+        run: echo "targets=$(make --silent list-soak | jq --raw-input . | jq --slurp --compact-output .)" >>"$GITHUB_OUTPUT"
+
   # The runner has no ../shared, so tests of recorded answers are skipped; see CONTRIBUTING.md.
   soak:
+    needs: parts
     runs-on: ubuntu-24.04 # brings Rust and conda
     timeout-minutes: 60 # the build, and a part of at most 30 minutes
     strategy:
       fail-fast: false
       matrix:
-        part:
-          - core
-          - properties
-          - joins
-          - join-buckets
-          - join-busy-keys
-          - sql
-          - spark
-          - spark-kills
-          - spark-lost-stage
-          - spark-3.5
-          - spark-4.0
-          - spark-newest
-          - wheel
-          - service
-          - service-kills
-          - service-memory
-          - brokers
-          - broker-kills
-          - routing
-          - sites
-          - sites-spark
-          - sites-releases
-          - prefilter
-          - growing
-          - growing-kills
-          - simulation
-          - simulation-service
-          - simulation-driver
-          - simulation-executors
-          - simulation-prefilter
-          - simulation-grown
-          - simulation-site
-          - simulation-kafka
-          - simulation-matching-jobs
-          - simulation-publishing-jobs
-          - volume
-          - parser
-          - rust
+        target: ${{ fromJSON(needs.parts.outputs.targets) }}
     steps:
       - uses: actions/checkout@v5
         with:
@@ -73,5 +47,5 @@ jobs:
         uses: actions/cache@v4
         with:
           path: ~/.cache/sardonyx-tests
-          key: soak-servers-${{ matrix.part }}-${{ hashFiles('tests/support/servers/*.py', 'constraints.txt') }}
-      - run: make PYTHON=python soak-${{ matrix.part }}
+          key: servers-${{ matrix.target }}-${{ hashFiles('tests/support/servers/*.py', 'constraints.txt') }}
+      - run: make PYTHON=python ${{ matrix.target }}

@@ -6,7 +6,8 @@ from pathlib import Path
 
 import yaml
 
-from tests.tiers.soak import PARTS, part_of
+from tests.tiers.soak import part_of
+from tests.tiers.soak_parts import OWN_RECIPES, PARTS
 
 PREFIXES = [prefix for prefixes in PARTS.values() for prefix in prefixes]
 
@@ -39,6 +40,13 @@ def test_make_runs_each_part_once(repository: Path) -> None:
     assert sorted(re.findall(r"--soak-part (\S+)", make(repository, "--dry-run", "soak"))) == sorted(PARTS)
 
 
+def test_a_part_keeps_its_prerequisites_and_a_recipe_of_its_own(repository: Path) -> None:
+    assert "chromedriver" in make(repository, "--dry-run", "soak-service")
+    assert all("--soak-part" not in make(repository, "--dry-run", f"soak-{part}") for part in OWN_RECIPES)
+
+
 def test_the_weekly_workflow_runs_each_part_once(repository: Path) -> None:
-    job = yaml.safe_load((repository / ".github" / "workflows" / "soak.yml").read_text())["jobs"]["soak"]
-    assert [f"soak-{part}" for part in job["strategy"]["matrix"]["part"]] == make(repository, "list-soak").split()
+    jobs = yaml.safe_load((repository / ".github" / "workflows" / "soak.yml").read_text())["jobs"]
+    assert "make --silent list-soak" in jobs["parts"]["steps"][-1]["run"]
+    assert jobs["soak"]["strategy"]["matrix"] == {"target": "${{ fromJSON(needs.parts.outputs.targets) }}"}
+    assert make(repository, "list-soak").split() == [f"soak-{part}" for part in (*PARTS, *OWN_RECIPES)]

@@ -2,7 +2,7 @@
 
 Where the data is absent, `DATA` is a folder of the same form that the project generates. Only tests of what others
 recorded are skipped then (`needs_data`, `needs_cases`), and the last lines of a run say so. With `SDX_TEST_STRICT=1`,
-which `.ci/run` sets, a test fails if its data or a program that it needs is missing.
+which `.ci/run` sets where the folder exists, a test fails if its data or a program that it needs is missing.
 """
 
 import os
