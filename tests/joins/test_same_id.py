@@ -80,6 +80,19 @@ def test_exactly_the_joins_that_would_pair_with_other_ids_are_warned():
     assert len(seen) > 5
 
 
+def test_probing_costs_the_budget_nothing():
+    queries = [
+        (str(n), f"/order[@id->a] FOLLOWED BY{{a = b, {3600 + n} s}} /order[@id->b]", "xscl") for n in range(100)
+    ]
+
+    def work(total):
+        broker = Broker.open(queries)
+        broker.publish_many([document("d", "order", 0), document("d", "order", 1, total=total)])
+        return broker.stats()["join_work"], len(broker.joins.for_owners)
+
+    assert (work(5), work(0)[1]) == ((work(0)[0], 100), 0)
+
+
 def test_buckets_warn_too(tmp_path):
     cluster = pytest.importorskip("tests.support.drivers.join_buckets").Cluster(tmp_path, JoinSettings(), 2)
     cluster.change([Subscription("shipped", SHIPPED, "xscl")])

@@ -355,8 +355,10 @@ impl PairOperator<'_> {
             if is_formed_elsewhere {
                 continue;
             }
-            let shares_id = self.shares_id(head.name_hash, other, tuple);
-            if shares_id && self.state.has_equal_document(tuple, other) {
+            if self.shares_id(head.name_hash, other, tuple) {
+                if self.state.ties.same_id_probes_left > 0 {
+                    self.probe_same_id(run.population, (tuple, other, is_left));
+                }
                 continue;
             }
             let key = (head.edges, head.class);
@@ -369,12 +371,6 @@ impl PairOperator<'_> {
                 last = Some((key, decision));
             }
             let Some((_, decision)) = &last else { continue };
-            if shares_id {
-                for each in std::iter::once(&**decision).chain(decision.quiet.iter().map(|(_, of_class)| of_class)) {
-                    self.probe_prevented_pair(run.population, each, (tuple, other, is_left), Obstacle::SameId);
-                }
-                continue;
-            }
             // Without thresholds and conditions, the tied tuples of one class and version have the same answer.
             if tuple.time == head.time
                 && (probed.replace((key, head.version)) != Some((key, head.version)) || !decision.is_countable)

@@ -21,6 +21,24 @@ const MAX_COST_PER_PAIR: u64 = 100_000;
 const MAX_COST_PER_TUPLE: u64 = 800_000;
 
 impl PairOperator<'_> {
+    /// Records the queries that two tuples would satisfy if their documents had different ids.
+    #[cold]
+    pub(super) fn probe_same_id(&mut self, population: &Population, pair: (&Tuple, TupleId, bool)) {
+        let (tuple, other, is_left) = pair;
+        if self.state.has_equal_document(tuple, other) {
+            return;
+        }
+        self.state.ties.same_id_probes_left -= 1;
+        let (head, unpaid_work) = (self.state.heads[other as usize], self.decisions.unpaid_work);
+        let (left, right) = if is_left { (tuple.class, head.class) } else { (head.class, tuple.class) };
+        let decision = self.decisions.decide(population, &self.state.classes, head.edges, left, right);
+        self.state.ties.cost[Obstacle::SameId as usize] +=
+            std::mem::replace(&mut self.decisions.unpaid_work, unpaid_work) - unpaid_work;
+        for each in std::iter::once(&*decision).chain(decision.quiet.iter().map(|(_, of_class)| of_class)) {
+            self.probe_prevented_pair(population, each, pair, Obstacle::SameId);
+        }
+    }
+
     /// Records the queries that two tuples would satisfy without the `obstacle`. For a tie, the right tuple counts as
     /// one microsecond later, and only the forward queries of the decision, at index 0, are affected.
     #[cold]
@@ -31,7 +49,7 @@ impl PairOperator<'_> {
         (tuple, other, is_left): (&Tuple, TupleId, bool),
         obstacle: Obstacle,
     ) {
-        if self.state.ties.cost >= MAX_COST_PER_TUPLE {
+        if self.state.ties.cost[obstacle as usize] >= MAX_COST_PER_TUPLE {
             return;
         }
         let (parts, stored, mut budget) =
@@ -56,10 +74,10 @@ impl PairOperator<'_> {
                 .into_iter()
                 .map(|(candidate, is_certain)| CandidateQuery { needs_proof: !is_certain, ..candidate }),
         );
-        self.state.ties.cost += candidates.len() as u64;
+        self.state.ties.cost[obstacle as usize] += candidates.len() as u64;
         for CandidateQuery { query: id, since, needs_proof, .. } in candidates {
             let query = &population.queries()[id];
-            if left.lacks_previous_step(&query.key, &self.state.values) {
+            if self.state.ties.is_known(obstacle, id) || left.lacks_previous_step(&query.key, &self.state.values) {
                 continue;
             }
             let mut is_proved = || {
@@ -68,11 +86,10 @@ impl PairOperator<'_> {
                 choices.is_some_and(|choices| !choices.is_empty())
             };
             let is_prevented = !is_tie || query.key.min_gap == STRICTLY_LATER;
-            let is_new = is_prevented && !self.state.ties.is_known(obstacle, id);
-            if is_new && since <= left.version.min(right.version) && (!needs_proof || is_proved()) {
+            if is_prevented && since <= left.version.min(right.version) && (!needs_proof || is_proved()) {
                 self.state.ties.record(obstacle, id);
             }
         }
-        self.state.ties.cost += budget.spent();
+        self.state.ties.cost[obstacle as usize] += budget.spent();
     }
 }

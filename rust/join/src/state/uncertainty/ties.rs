@@ -13,6 +13,9 @@ use std::sync::Arc;
 
 /// The number of tied tuples of one source that `NEXT` probes for a new tuple on a hot key.
 const MAX_PROBES: u32 = 64;
+/// The number of stored tuples with its own id that a new tuple probes. There are thousands if a publisher sends each
+/// state of a thing under one id, and the first few show the same joins as the rest.
+const MAX_SAME_ID_PROBES: u32 = 4;
 
 /// The only reason why two tuples make no pair.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -32,8 +35,9 @@ pub(crate) struct TieWarnings {
     /// The pairs of left and right source that had more ties than probes. All their `NEXT` queries count as affected.
     pub(crate) overflowed: HashSet<(SourceId, SourceId), FixedState>,
     probes_left: u32,
-    /// The cost so far of the current tuple's probes for `FOLLOWED BY`.
-    pub(crate) cost: u64,
+    pub(crate) same_id_probes_left: u32,
+    /// For each obstacle, the cost so far of the current tuple's probes for pairs.
+    pub(crate) cost: [u64; 2],
 }
 
 impl TieWarnings {
@@ -43,7 +47,7 @@ impl TieWarnings {
         if self.version != population.version() {
             *self = TieWarnings { version: population.version(), ..TieWarnings::default() };
         }
-        (self.probes_left, self.cost) = (MAX_PROBES, 0);
+        (self.probes_left, self.same_id_probes_left, self.cost) = (MAX_PROBES, MAX_SAME_ID_PROBES, [0; 2]);
     }
 
     /// Must precede the probes of `NEXT` for the tuples of two sources.
