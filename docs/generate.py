@@ -257,7 +257,7 @@ Send an [API key](../guides/tenants.md#create-api-keys) with the route's scope a
 Every `GET` route also takes `HEAD`, and request bodies may have the `Content-Encoding` `gzip` or `deflate`. Errors are
 [ProblemDetails](#problemdetails) (RFC 9457); see also the [limits](limits.md#fixed-limits).
 A query parameter that looks like a filter or field which the route does not have gets the status 422.
-Other unknown parameters are ignored.
+So does a parameter with several values. Other unknown parameters are ignored.
 `GET /v1/openapi.json` returns this reference as OpenAPI.
 """
 
@@ -385,7 +385,8 @@ also logs the first loss of each kind as a warning of the logger `sardonyx`:
 | a value that a field cannot read | `MatchReport.field_errors` |
 | the joins that `match`, `match_batch` and `transform` do not run | no report |
 
-Likely mistakes, such as a local time without a zone, are logged once in the same way.
+Likely mistakes are logged once in the same way, such as a local time without a zone. For a forgotten namespace and
+the like, a broker compares a few new subscriptions with the next few documents; `explain` examines any of them.
 A call without a report raises an exception or a Python warning instead, as `match`, `register` and `Broker.open` do.
 
 Python prints logged warnings on standard error unless you configure logging.

@@ -52,7 +52,7 @@ from sardonyx.model import (
 from sardonyx.reports import MatchReport, MatchResult, PublishReport, PublishTables, RegisterReport, omitted_nodes
 from sardonyx.settings import BrokerSettings, GivenDuration, JoinSettings, MatcherName
 from sardonyx.subscriptions import tabular, unreadable
-from sardonyx.subscriptions.hints import log_mistake
+from sardonyx.subscriptions.hints import log_mistake, log_mistakes
 from sardonyx.subscriptions.saved import require_index, spare_subscriptions, split_sources
 from sardonyx.subscriptions.sources import batches_of
 from sardonyx.subscriptions.tabular import Defaults, Naming
@@ -130,7 +130,8 @@ class Broker(BrokerInternals):
     `explain` says why a subscription does or does not match.
 
     A document is bytes, a string with its text, a `Path`, an open file, an element of lxml or ElementTree, or a
-    `Document`, which adds an id, a stream and a timestamp. The id of a file is its path.
+    `Document`, which adds an id, a stream and a timestamp. The id of a file is its path, and equal ids give equal
+    notification ids, so name each version of a file that changes.
 
     - `namespaces` binds prefixes for every query that is registered here. A subscription's own prefixes override them.
     - `ignore_namespaces` makes all these queries compare local names only.
@@ -191,7 +192,7 @@ class Broker(BrokerInternals):
         ...     Broker.open(file).match("<order/>")
         ['1']
         """
-        broker, report = _opened(Broker, sources, settings, None, None, options)
+        broker, report = open_broker(sources, settings, **options)
         broker._refused = report.refused
         told = list(report.warnings)
         if report.refused:
@@ -277,8 +278,7 @@ class Broker(BrokerInternals):
         if self._naming is not None:
             subscription = self._naming.of(tabular.check(subscription))
         warnings = registering.register_one(self._index, subscription, self._joins.has_joined, keep_state)
-        if subscription.language == "xscl":
-            self._note_joins()
+        self._note_new([subscription.subscription_id])
         if not warnings and self._logs_losses:
             log_mistake(subscription.subscription_id, subscription.query, subscription.language, self._losses)
         for warning in warnings:
@@ -328,13 +328,13 @@ class Broker(BrokerInternals):
     ) -> RegisterReport:
         batches = batches_of(subscriptions, defaults, self._settings.register_rows)
         named = batches if self._naming is None else map(self._naming.of_batch, batches)
-        mistakes = NO_LOG if stored else self._losses
-        try:
-            return registering.register_batches(
-                self._index, named, stored, lambda: self._joins.has_joined, on_progress, keep_state, losses, mistakes
-            )
-        finally:
-            self._note_joins()
+        return registering.register_batches(
+            self._index, named, stored, lambda: self._joins.has_joined, on_progress, keep_state, losses, self._examine
+        )
+
+    def _examine(self, ids: pa.ChunkedArray, table: pa.Table, skipped: frozenset[int]) -> None:
+        log_mistakes(ids, table, skipped, self._losses)
+        self._note_new(ids[row].as_py() for row in range(len(ids)) if row not in skipped)
 
     def unregister(self, subscription_ids: str | Iterable[str]) -> list[str]:
         """Remove one or many subscriptions, in one generation; returns the ids that were not there.
@@ -365,7 +365,7 @@ class Broker(BrokerInternals):
         >>> broker.match("<shop><item><price>5</price></item></shop>", nodes=True)[0].nodes[0].path
         '/shop/item'
         """
-        if type(document) is not bytes or self._has_unrun_joins:
+        if type(document) is not bytes or self._is_watching:
             document = self._without_joins(document, "match")
         payload, stream, _, arrival = payloads.single(document)
         try:
@@ -395,7 +395,7 @@ class Broker(BrokerInternals):
         >>> broker.transform("<shop><item><name>pen</name><price>50</price></item></shop>")
         {}
         """
-        if type(document) is not bytes or self._has_unrun_joins:
+        if type(document) is not bytes or self._is_watching:
             document = self._without_joins(document, "transform")
         payload, stream, _, arrival = payloads.single(document)
         try:
@@ -441,7 +441,7 @@ class Broker(BrokerInternals):
         else:
             given = documents if columns is None else columns
             report = self._batches.match(given, streams, arrival, threads, self._index.view(), shares, None, typed)
-        if self._has_unrun_joins:
+        if self._is_watching:
             self._warn_of_joins("match_batch")
         self._losses.match_report(report)
         if typed is not None:
@@ -493,7 +493,7 @@ class Broker(BrokerInternals):
         if document.payload is not None and not self._joins.has_joined and not self._index.view().joins:
             # Where nothing goes wrong there is nothing to report but the notifications.
             with suppress(SardonyxError):
-                found, name, ids = self._results(document, 1), document.document_id, self.notification_ids
+                found, name, ids = self.results(document), document.document_id, self.notification_ids
                 if not found:
                     return _NO_MATCH
                 ids.observe([(name, document.stream)])
@@ -564,8 +564,9 @@ class Broker(BrokerInternals):
         `datetime.now(UTC)`.
 
         A `timedelta` lets so much time pass, as in a test or at the end of a replay. It counts from the latest
-        timestamp or `advance`, or from now if that is later and documents had no timestamp. Such documents then arrive
-        no earlier than the new time. Raises `ValueError` if it is negative, and `TypeError` for another type.
+        timestamp or `advance`, or from now if that is later and documents had no timestamp. The clock that stamps such
+        documents moves ahead too, which `save_state` does not record. Raises `ValueError` if it is negative, and
+        `TypeError` for another type.
 
         >>> broker = Broker()
         >>> broker.register("unshipped", "/order[id->a] NOT FOLLOWED BY{a = b, 2 d} /ship[order->b]", language="xscl")
@@ -643,7 +644,8 @@ class Broker(BrokerInternals):
     def save(self, path: str | os.PathLike[str]) -> str:
         """Write the compiled subscriptions to one binary file, atomically, for `load`; returns the hash of its content.
 
-        Raises `SubscriptionFileError` if that would overwrite a file of subscriptions, such as a YAML file.
+        Open deadlines and the other state of joins need `save_state`. Raises `SubscriptionFileError` if the file would
+        replace a file of subscriptions, such as a YAML file.
 
         >>> import tempfile, pathlib
         >>> broker = Broker()
@@ -670,7 +672,7 @@ class Broker(BrokerInternals):
         durable.write_bytes(self._saved_file(path, "the state file", "save_state"), self._joins.save())
 
     def restore_state(self, path: str | os.PathLike[str]) -> None:
-        """Restore the join state that `save_state` wrote.
+        """Replace the join state with the one that `save_state` wrote.
 
         Subscriptions that had the same meaning then join the documents of that time; others join those published
         from now on. A warning names the saved joins that have changed or are not registered, since their state is
@@ -817,10 +819,16 @@ def check(
         raise
 
 
-def load_index(path: str | os.PathLike[str], settings: BrokerSettings | None = None) -> Broker:
+def load_index(
+    path: str | os.PathLike[str],
+    settings: BrokerSettings | None = None,
+    *,
+    kind: type[Broker] = Broker,
+    **options: Unpack[BrokerOptions],
+) -> Broker:
     """`Broker.load` for a path given as subscriptions; the error for another kind of file lists the known formats."""
     require_index(path)
-    return QuietBroker.load(path, settings)
+    return kind.load(path, settings, **options)
 
 
 @compat.keywords(paths="sources")
@@ -830,11 +838,14 @@ def open_broker(
     *,
     defaults: Defaults | None = None,
     on_progress: Callable[[int], None] | None = None,
+    kind: type[Broker] = Broker,
+    **options: Unpack[BrokerOptions],
 ) -> tuple[Broker, RegisterReport]:
-    """A `QuietBroker` with the subscriptions of files, folders, Arrow tables or a saved index, and what was refused.
+    """A broker with the subscriptions of files, folders, Arrow tables or a saved index, and what was refused.
 
     `sources` is a path or an iterable of paths and tables. At most one may be a saved index; its subscriptions come
-    first, and others may replace them. Raises `SubscriptionFileError` and `IndexFormatError`.
+    first, and others may replace them. The caller tells the user of the losses in the report. Raises
+    `SubscriptionFileError` and `IndexFormatError`.
 
     >>> import pathlib, tempfile
     >>> with tempfile.TemporaryDirectory() as folder:
@@ -844,22 +855,8 @@ def open_broker(
     >>> list(broker), report.registered, report.refused[0].subscription_id
     (['1'], 1, '2')
     """
-    return _opened(QuietBroker, sources, settings, defaults, on_progress, {})
-
-
-def _opened(
-    kind: type[Broker],
-    sources: Any,
-    settings: BrokerSettings | None,
-    defaults: Defaults | None,
-    on_progress: Callable[[int], None] | None,
-    options: BrokerOptions,
-) -> tuple[Broker, RegisterReport]:
-    """The work of `open_broker` and `Broker.open`. The caller tells the user of the losses in the report."""
     index, batches = split_sources(sources, defaults)
-    if index is not None:
-        require_index(index)
-    broker = kind(settings, **options) if index is None else kind.load(index, settings, **options)
+    broker = kind(settings, **options) if index is None else load_index(index, settings, kind=kind, **options)
     saved = len(broker)
     progress = None if on_progress is None else (lambda done: on_progress(saved + done))
     report = broker._register_many(batches, None, progress, stored=False, keep_state=False, losses=NO_LOG)

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable
+from contextlib import suppress
 from dataclasses import replace
 from typing import get_args
 from warnings import warn
@@ -32,7 +34,7 @@ class BrokerInternals(OldBroker):
 
     - `matcher` overrides `BrokerSettings.matcher`.
     - `stored` says that the subscriptions were accepted before: the checks of later releases do not refuse them, and
-      nothing is logged about them.
+      the losses in the report are not logged.
     - `shares` divides each document's `cost_limit` and `output_bytes`. It does not apply to joins.
     - `together` joins the documents as one batch, in which no document makes another one late.
     - `routes` collects the targets of the documents for `sardonyx.routing`.
@@ -55,25 +57,26 @@ class BrokerInternals(OldBroker):
         self._repairer = Repairer(settings.limits, logs=True)
         self._losses = LossLog(is_on=self._logs_losses)
         self._batches = Batches(self._joins, settings, self._repairer, self._matcher, self._losses)
-        self._has_unrun_joins = False
-        """Whether a call that runs no joins has to warn of them. It spares each `match` a question to the core."""
-        self._note_joins()
+        self._is_watching = self._logs_losses
+        """Whether the next call that runs no joins may have to warn. Testing this is all that most calls pay."""
 
-    def _note_joins(self) -> None:
+    def _note_new(self, ids: Iterable[str]) -> None:
         """Must follow each registration."""
-        if self._losses.wants("unrun_joins") and self._index.joins:
-            self._has_unrun_joins = True
+        self._batches.first_documents.expect(ids)
+        self._is_watching = self._logs_losses
 
     def _warn_of_joins(self, method: str) -> None:
-        self._has_unrun_joins = False
-        if self._index.joins:
+        self._is_watching = self._batches.first_documents.is_waiting
+        if self._losses.wants("unrun_joins") and self._index.joins:
             for name in pa.array(self._index.ids())[-1:].to_pylist():  # the core lists joins last
                 self._losses.mistake("unrun_joins", method, name)
 
     def _without_joins(self, document: GivenDocument, method: str) -> Document | bytes | str:
-        """Convert the argument of a method that runs no joins, and warn if there are any."""
+        """Convert the argument of a method that runs no joins, and warn of what it may lose."""
         given = payloads.converted(document, self._settings.limits)
-        if self._has_unrun_joins:
+        if self._is_watching:
+            with suppress(DocumentError):  # the caller raises it
+                self._batches.first_documents.see([payloads.single(given)[:2]])
             self._warn_of_joins(method)
         return given
 
@@ -138,16 +141,13 @@ class BrokerInternals(OldBroker):
         >>> broker.results("<book><title>Emma</title></book>")
         [('all', None), ('titles', '<titles><title>Emma</title></titles>')]
         """
-        if type(document) is not bytes or self._has_unrun_joins:
+        if type(document) is not bytes or self._is_watching:
             document = self._without_joins(document, "results")
-        return self._results(document, shares)
-
-    def _results(self, document: Document | bytes | str, shares: int) -> list[tuple[str, str | None]]:
         payload, stream, _, arrival = payloads.single(document)
         try:
             return self._index.results(payload, stream, self._matcher, self._index.view(), arrival, shares)
         except DocumentError as error:
-            return self._results(self._repaired(document, error), shares)
+            return self.results(self._repaired(document, error), shares=shares)
 
     def groups(self, document: GivenDocument) -> dict[str, list[list[list[str]]]]:
         """The nodes that transformations select from a document, by subscription id, before any XML is written.
@@ -162,7 +162,7 @@ class BrokerInternals(OldBroker):
         >>> broker.groups("<d><i><a>1</a><a>2</a></i><i><b>3</b></i></d>")
         {'t': [[['<a>1</a>', '<a>2</a>'], []], [[], ['<b>3</b>']]]}
         """
-        if type(document) is not bytes or self._has_unrun_joins:
+        if type(document) is not bytes or self._is_watching:
             document = self._without_joins(document, "groups")
         payload, stream, _, arrival = payloads.single(document)
         try:

@@ -20,6 +20,10 @@ class Displayed:
 
     __slots__ = ()
 
+    def __init_subclass__(cls) -> None:
+        # IPython prefers a class's own `__repr__`, which dataclasses have, to an inherited `_repr_pretty_`.
+        cls._repr_pretty_ = Displayed._repr_pretty_  # type: ignore[method-assign]
+
     def _overview(self) -> Mapping[str, int | pa.Table | Sequence[Any]]:
         """The report's counts, tables, and sequences of dataclasses or texts, by their titles."""
         raise NotImplementedError

@@ -8,7 +8,7 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime, timedelta
 from functools import partial
-from itertools import islice, repeat
+from itertools import islice
 from typing import Any, Protocol
 
 import pyarrow as pa
@@ -29,6 +29,7 @@ from sardonyx.model import DeadLetter, Document, Notification, to_microseconds
 from sardonyx.notification_ids import NotificationIds
 from sardonyx.reports import MatchReport, PublishReport, PublishTables
 from sardonyx.settings import BrokerSettings, MatcherName
+from sardonyx.subscriptions.first_documents import FirstDocuments
 from sardonyx.subscriptions.unreadable import Search
 
 __all__ = ["Batches", "Routes", "documents_at_once", "processors"]
@@ -37,6 +38,12 @@ _PUBLISH_DOCUMENTS = 1024
 """How many documents are published at a time; enough to keep all threads at work, little to hold."""
 _SMALL_DOCUMENTS, _SMALL_BYTES = 4096, 1 << 20
 """So many rows of a table are published at a time if they fit into so many bytes, since each call has a fixed cost."""
+_MEANT_COLUMNS = {
+    **dict.fromkeys(("id", "documentid", "docid", "messageid"), "document_id"),
+    **dict.fromkeys(("timestamp", "time", "ts", "datetime", "eventtime"), "timestamp"),
+    "stream": "stream",
+}
+"""For a name in lower case and without separators, the column of a table of documents that it probably means."""
 
 
 def processors() -> int:
@@ -144,13 +151,10 @@ class Batches:
         self, engine: JoinEngine, settings: BrokerSettings, repairer: Repairer, matcher: MatcherName, losses: LossLog
     ) -> None:
         self._index, self._engine, self._reception = engine.index, engine, Reception(settings.joins)
-        self._repairer, self._matcher, self._threads, self._limits = (
-            repairer,
-            matcher,
-            settings.threads,
-            settings.limits,
-        )
+        self._repairer, self._matcher = repairer, matcher
+        self._threads, self._limits = settings.threads, settings.limits
         self._clock = BrokerClock(engine, self._reception.clock, settings.joins, losses)
+        self._losses, self.first_documents = losses, FirstDocuments(engine.index, losses)
 
     def _workers(self, threads: int | None) -> int:
         return threads or self._threads or processors()
@@ -178,6 +182,8 @@ class Batches:
         if size_limit is not None:  # each thread may exceed the limit by the results of one document
             workers = min(workers, documents_at_once(shares))
         batch = payloads.many(documents, streams, arrival, self._limits)
+        if self.first_documents.is_waiting and batch.parts:
+            self.first_documents.see_columns(batch.parts[0].payloads, batch.parts[0].streams)
         routing = None if routes is None else routes.index
         reader = None if fields is None else fields._reader
         checker = None if search is None else search.checker
@@ -220,15 +226,15 @@ class Batches:
         self, table: pa.Table, streams: Any, arrival: Any, threads: int | None, shares: int, fields: Fields | None
     ) -> MatchReport:
         """As `match`, for a table whose columns are the fields of `Document`."""
-        columns = document_columns(table, makes_ids=False)
+        columns = self._document_columns(table, makes_ids=False)
         ids, own_streams, own_arrivals = (
             None if columns[name].null_count == len(columns) else columns[name]
             for name in ("document_id", "stream", "arrival")
         )
         if own_arrivals is not None:
             moments = own_arrivals.cast(pa.timestamp("us", "UTC")).to_pylist()
-            given = repeat(arrival) if arrival is None or isinstance(arrival, datetime) else arrival
-            arrival = [own or other for own, other in zip(moments, given, strict=False)]
+            given = [arrival] * len(moments) if arrival is None or isinstance(arrival, datetime) else arrival
+            arrival = [own or other for own, other in zip(moments, given, strict=True)]
         streams = own_streams if streams is None else streams
         report = self.match(columns["payload"], streams, arrival, threads, self._index.view(), shares, None, fields)
         return report if ids is None else replace(report, document_ids=ids.to_pylist())
@@ -260,6 +266,8 @@ class Batches:
                 continue
             chunk = list(map(self._repairer.document, chunk)) if self._repairer.is_on else chunk
             self._clock.see(chunk)
+            if self.first_documents.is_waiting:
+                self.first_documents.see((each.payload, each.stream) for each in chunk)
             arrived = self._reception.receive(chunk, now)
             output = self._join(arrived, together, threads, shares, routes)
             is_text = arrived.texts is not None and output.matched[1].num_rows
@@ -274,7 +282,9 @@ class Batches:
         self, documents: pa.Table, ids: NotificationIds, threads: int | None, together: bool, with_uncertainty: bool
     ) -> PublishTables:
         """As `Broker.publish_batch`."""
-        table, found = document_columns(documents), BatchTables(ids, with_uncertainty)
+        table, found = self._document_columns(documents, makes_ids=True), BatchTables(ids, with_uncertainty)
+        if self.first_documents.is_waiting:
+            self.first_documents.see_columns(table["payload"], table["stream"])
         for rows in [table] if together and table.num_rows else _slices(table):
             view, arrived = self._index.view(), self._reception.receive_table(rows)
             if self._joins(view):
@@ -289,6 +299,14 @@ class Batches:
                 found.add_matches(matched, arrived.ids, arrived.streams)
             self._repairer.count(repairs, arrived.ids)
         return found.report(table.num_rows)
+
+    def _document_columns(self, table: pa.Table, *, makes_ids: bool) -> pa.Table:
+        """`document_columns`, with a warning if a column is ignored only because of its name."""
+        for name in table.column_names if self._losses.wants("column") else ():
+            meant = _MEANT_COLUMNS.get(name.lower().replace("_", "").replace(" ", ""))
+            if meant is not None and meant not in table.column_names and (makes_ids or meant == "stream"):
+                self._losses.mistake("column", name, meant)
+        return document_columns(table, makes_ids=makes_ids)
 
     def _match_arrived(self, arrived: Arrived, view: _core.View, workers: int, column: pa.Array) -> Sequence[Any]:
         return self._index.match_batch(

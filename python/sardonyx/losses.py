@@ -21,11 +21,12 @@ _log = logging.getLogger("sardonyx")
 _LOSSES = {
     "refused": "subscriptions that were refused",
     "never_matching": "warnings about subscriptions that can never match",
-    "left_out": "warnings about the files of subscriptions",
+    "left_out": "warnings about files or tables of subscriptions",
     "restarted": "warnings about joins that lost their state",
     "doubtful": "warnings about queries that may mislead or be slow",
     "unreadable": "documents that could not be read",
     "undecided": "cases in which a subscription failed on a document, and is undecided",
+    "unstored": "documents or notifications that the store has refused",
     "field": "values of fields that could not be read, and are null",
     "late_document": "documents that came too late for joins",
     "future_timestamp": "documents whose timestamp is too far ahead for joins",
@@ -57,6 +58,17 @@ _MISTAKES = {
         "the query of the subscription %r, %r, has `->`, which a filter reads as a minus and a comparison. A query "
         'that binds variables needs language="xscl"'
     ),
+    "namespace": (
+        "the subscription %r asks for `%s` in no namespace, but in a document that element is in the namespace %s. "
+        "Give `namespaces`, or use ignore_namespaces=True"
+    ),
+    "json_root": "the subscription %r misses JSON documents, whose root is `json`. Begin its path with /json or //",
+    "unquoted": "the subscription %r compares with an element `%s`, but a document has it as a value. Write '%s'",
+    "no_stream": (
+        "a document has no stream, so the subscriptions that read a named stream, such as %r, do not see it. Give the "
+        "document its `stream`"
+    ),
+    "column": "the column %r of the documents is ignored. If it holds their `%s`, give it that name",
     "on_instance": "Broker.%s returns a new broker, and does not change this one. Write: broker = Broker.%s(...)",
     "index_suffix": (
         "%r is now a binary file, although its name is that of a file of subscriptions. Broker.%s writes no YAML, JSON "
@@ -103,6 +115,11 @@ class LossLog:
         if letters and self._untold:
             errors = ((each.kind, each.subscription_id) for each in letters)
             self._by_kind(errors, letters.__getitem__, "PublishReport.dead_letters")
+
+    def unstored(self, letters: Sequence[DeadLetter]) -> None:
+        """Log the dead letters that a store has added to those of its publisher."""
+        if letters:
+            self._loss("unstored", len(letters), letters[0], "PublishReport.dead_letters")
 
     def dead_letter_table(self, letters: pa.Table) -> None:
         """Log the dead letters of a `PublishTables`."""

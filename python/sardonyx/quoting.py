@@ -14,8 +14,9 @@ def literal(text: str, language: Language = "xpath") -> str:
     """Quote a text for a query, so that it stays one string whatever characters it has.
 
     Use it for every text that comes from a subscriber. For a transformation, and for the `SELECT` of a join, give the
-    `language` `xquery`, in whose strings `&` has a meaning. Raises `TypeError` if `text` is not a string, and
-    `ValueError` for an unknown language. Thread-safe.
+    `language` `xquery`, in whose strings `&` has a meaning. In `xpath`, a text with both kinds of quotes becomes a call
+    of `concat`, which `sx:search` refuses; use `xpath3` for such searches. Raises `TypeError` if `text` is not a
+    string, and `ValueError` for an unknown language. Thread-safe.
 
     >>> district = "Miller's Bay"
     >>> print(f"//area[name = {literal(district)}]")
@@ -24,7 +25,7 @@ def literal(text: str, language: Language = "xpath") -> str:
     concat('Joe', "'", 's 5" nails') 'Q&amp;A'
     """
     if not isinstance(text, str):
-        raise TypeError(f"text is {text!r}; it must be a string")
+        raise TypeError(f"text is {text!r}; it must be a string. A number needs no quotes in a query")
     if language not in get_args(Language):
         raise ValueError(f"language is {language!r}; it must be one of {', '.join(get_args(Language))}")
     if language == "xquery":
@@ -33,6 +34,8 @@ def literal(text: str, language: Language = "xpath") -> str:
         return f"'{text}'"
     if '"' not in text:
         return f'"{text}"'
+    if language in ("xpath3", "xquery"):
+        return "'" + text.replace("'", "''") + "'"
     # XPath 1.0 has no escapes. The compiler joins the pieces again, so the query is indexed like any other.
     pieces = filter(None, re.split("(')", text))
     return f"concat({', '.join(map(literal, pieces))})"

@@ -7,6 +7,8 @@ from collections import defaultdict
 from collections.abc import Callable, Iterable, Sequence
 from datetime import timedelta
 
+import pyarrow as pa
+
 from sardonyx import _core
 from sardonyx.errors import from_core
 from sardonyx.joins.restarts import join_ids, meanings, restart_warnings
@@ -16,7 +18,7 @@ from sardonyx.reports import RegisterReport
 from sardonyx.subscriptions import tabular, typography
 from sardonyx.subscriptions.cautions import Cautions, caution
 from sardonyx.subscriptions.duplicates import Registered, replaced
-from sardonyx.subscriptions.hints import add_hints, log_mistakes
+from sardonyx.subscriptions.hints import add_hints
 from sardonyx.subscriptions.tabular import SubscriptionBatch
 
 __all__ = ["register_batches", "register_one"]
@@ -54,11 +56,12 @@ def register_batches(
     on_progress: Callable[[int], None] | None,
     keep_state: bool,
     losses: LossLog,
-    mistakes: LossLog,
+    examine: Callable[[pa.ChunkedArray, pa.Table, frozenset[int]], None],
 ) -> RegisterReport:
     """The work of `Broker.register_many`. `has_joined` is asked for each batch, since other threads may publish.
 
-    `losses` gets what the report lists, and `mistakes` gets the likely mistakes that it does not list.
+    `losses` gets the losses in the report. `examine` gets the ids and the table of each registered batch, and the rows
+    that are refused or can never match.
     """
     started = time.perf_counter()
     registered = 0
@@ -92,7 +95,7 @@ def register_batches(
             never = index.never_matching(ids)
             skipped = parts[-1].refused.union(row for row, _ in never)
             cautions.add(index, ids, batch.table["query"], skipped, batch.locate)
-            log_mistakes(ids, batch.table, skipped, mistakes)
+            examine(ids, batch.table, skipped)
             for row, reason in never:
                 if row not in parts[-1].refused:
                     hopeless += 1

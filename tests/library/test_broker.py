@@ -181,8 +181,9 @@ def test_tables_that_can_not_be_read_are_refused(table: pa.Table) -> None:
 
 
 def test_single_subscriptions_are_no_population() -> None:
-    with pytest.raises(TypeError):
-        Broker().register_many(b"/a")
+    for wrong in (b"/a", {"id": "1", "query": "/a"}, {"query": "/a", "language": "xpath"}):
+        with pytest.raises(TypeError):
+            Broker().register_many(wrong)
     with pytest.raises(SubscriptionFileError, match="/a: no reader"):
         Broker().register_many("/a")
 

@@ -252,10 +252,13 @@ def test_a_store_and_its_matchers_log_each_loss_once(said, tmp_path):
         matcher = Matcher(store)
         for number, publisher in enumerate((store.broker(), SavedIndex(store, tmp_path).broker, matcher)):
             store.publish([Document(f"d{number}", "<a>")], publisher)
+        for _ in range(2):
+            store.publish([Document("taken", "<a/>"), Document("taken", "<b/>")], matcher)
         matcher.close()
     assert [message.partition(":")[0] for message in said()] == [
         "subscriptions that were refused",
         *3 * ["documents that could not be read"],
+        "documents or notifications that the store has refused",
     ]
 
 

@@ -69,7 +69,8 @@ def test_help_shows_the_everyday_members_first():
 
 def pretty(value):
     texts = []
-    value._repr_pretty_(SimpleNamespace(text=texts.append), False)
+    # IPython takes the method only from the class that defines `__repr__`.
+    vars(type(value))["_repr_pretty_"](value, SimpleNamespace(text=texts.append), False)
     return "".join(texts)
 
 

@@ -6,7 +6,7 @@ from datetime import UTC, datetime, timedelta
 import pyarrow as pa
 import pytest
 
-from sardonyx import Broker, Document, Subscription
+from sardonyx import Broker, BrokerSettings, Document, Subscription
 from sardonyx.errors import NotWellFormedError, SubscriptionError, SubscriptionFileError
 
 ALARM = "/order[@id->a] NOT FOLLOWED BY{a = b, 0 s TO 15 min} /ack[@order->b]"
@@ -66,6 +66,16 @@ def test_a_replay_without_zones_and_times_without_joins_get_no_warning(caplog):
     assert caplog.messages == []
 
 
+@pytest.mark.parametrize("is_table", [False, True])
+@pytest.mark.parametrize(("zone", "is_warned"), [("", True), ("Z", False), ("+09:00", False)])
+def test_a_time_without_a_zone_inside_a_document_is_logged(caplog, is_table, zone, is_warned):
+    broker = Broker(BrokerSettings(joins={"timestamps": {"shop": "/*/@at"}}))
+    broker.register("unanswered", ALARM, language="xscl")
+    order = f"<order id='1' at='{datetime.now(UTC) - timedelta(hours=5):%FT%T}{zone}'/>"
+    broker.publish_batch({"payload": [order], "stream": ["shop"]} if is_table else [Document("o1", order, "shop")])
+    assert ["has no time zone" in message for message in caplog.messages] == [True] * is_warned
+
+
 def fired(report):
     return [each.document_id for each in report]
 
@@ -87,6 +97,15 @@ def test_a_duration_counts_from_the_real_clock_for_undated_documents(monkeypatch
     broker.publish(ORDER, document_id="first")
     monkeypatch.setattr(time, "time_ns", lambda: later_ns)
     assert fired(broker.advance(timedelta(0))) == ["first"]
+
+
+def test_the_clock_goes_on_after_a_duration(monkeypatch):
+    broker, later_ns = alarming(), time.time_ns() + 20 * 60 * 10**9
+    broker.publish("<other/>")
+    broker.advance(timedelta(days=1))
+    broker.publish(ORDER, document_id="first")
+    monkeypatch.setattr(time, "time_ns", lambda: later_ns)
+    assert fired(broker.publish("<ack order='1'/>")) == ["first"]
 
 
 def test_advance_refuses_other_times():
@@ -125,6 +144,7 @@ def test_saving_under_such_a_name_still_works_with_a_warning(tmp_path, caplog, m
         (("a", "item"), "begins with a relative path"),
         (("a", "./item[price > 5]", "xpath3"), "begins with a relative path"),
         (("a", "order/item"), "begins with a relative path"),
+        (("a", "größe[x]"), "begins with a relative path"),
         (("a", "/order->o[sku->a]"), 'needs language="xscl"'),
         (("/alerts/big", "/order"), None),
         (("a", ".//item"), None),
@@ -149,6 +169,8 @@ def test_a_likely_mistake_in_a_valid_subscription_is_logged_once(caplog, is_bulk
         ("a", "for $o in /order return <paid/>", "needs the language `xquery`"),
         ("a", "<titles>{//title}</titles>", "needs the language `xquery`"),
         ("a", "let $o := /order return $o", "valid in the language 'xpath3'"),
+        ("a", "/order[@a == 1 && @b == 2]", "XPath writes `=`, `and` and `or`"),
+        ("a", "//{urn:a}title", "bind the prefix"),
         ("a", ALARM, "needs the language `xscl`"),
     ],
 )
@@ -190,3 +212,56 @@ def test_the_name_of_a_file_as_a_string_gets_a_hint(caplog):
         Broker().match("inbox/order.xml")
     Broker().publish("inbox/order.xml")
     assert "give a file as a pathlib.Path" in caplog.text
+
+
+FEED = "<feed xmlns='urn:atom' xmlns:m='urn:media' id='7'><entry><id>1</id><m:size>2</m:size></entry></feed>"
+CALLS = {
+    "match": lambda broker, text: broker.match(text.encode()),
+    "publish": lambda broker, text: broker.publish(text),
+    "match_batch": lambda broker, text: broker.match_batch(["<other/>", text]),
+    "publish_batch": lambda broker, text: broker.publish_batch({"payload": [text]}),
+}
+
+
+@pytest.mark.parametrize("call", CALLS)
+@pytest.mark.parametrize(
+    ("fields", "document", "words"),
+    [
+        (("/feed/entry",), FEED, "`feed` in no namespace, but in a document that element is in the namespace urn:atom"),
+        (("/a:feed/entry", "xpath", {"a": "urn:atom"}), FEED, "`entry` in no namespace"),
+        (("<r>{//size}</r>", "xquery"), FEED, "is in the namespace with the prefix m"),
+        (("/order[state = paid]",), "<order><state>paid</state></order>", "Write 'paid'"),
+        (("/order[total > 100]",), '{"total": 200}', "Begin its path with /json"),
+        (("/order", "xpath", None, "shop"), "<order/>", "such as 'shop', do not see it"),
+        (("/feed/entry", "xpath", {"": "urn:atom"}), FEED, None),
+        (("/feed/entry", "xpath", None, None, True), FEED, None),
+        (("/*[@id = 7]/*[local-name() = 'entry']",), FEED, None),
+        (("/order",), FEED, None),
+        (("//size",), "<a xmlns:m='urn:media'><m:size/><size/></a>", None),
+        (("//b",), "<a xmlns='urn:a'><c xmlns=''><b/></c></a>", None),
+        (("/order[state = paid]",), "<order><state>paid</state><paid>no</paid></order>", None),
+        (("/json[total > 100]",), '{"total": 200}', None),
+    ],
+)
+def test_a_subscription_that_cannot_match_the_first_documents_is_logged_once(caplog, call, fields, document, words):
+    broker = Broker(json=True)
+    for register in (broker.register, lambda subscription: broker.register_many([subscription])):
+        register(Subscription("one", *fields))
+        CALLS[call](broker, document)
+        assert [words in message for message in caplog.messages] == ([] if words is None else [True])
+
+
+def test_a_join_without_its_namespace_is_logged(caplog):
+    alarming().publish("<order xmlns='urn:shop' id='1'/>")
+    (message,) = caplog.messages
+    assert "'unanswered' asks for `order` in no namespace" in message
+
+
+def test_a_column_that_is_ignored_because_of_its_name_is_logged(caplog):
+    broker = alarming()
+    broker.publish_batch({"payload": [ORDER], "document_id": ["o1"], "id": [7], "customer": ["Ada"]})
+    assert caplog.messages == []
+    broker.publish_batch({"payload": [ORDER], "Timestamp": [PAST]})
+    broker.register_many(pa.table({"id": ["a"], "query": ["/a"], "Stream": ["shop"]}))
+    of_documents, of_subscriptions = caplog.messages
+    assert "'Timestamp'" in of_documents and "did you mean stream?" in of_subscriptions

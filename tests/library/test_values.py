@@ -9,6 +9,7 @@ import random
 from datetime import UTC, date, datetime, timedelta
 from decimal import Decimal
 from pathlib import Path
+from types import SimpleNamespace
 from xml.etree import ElementTree
 from xml.sax.saxutils import escape
 
@@ -87,6 +88,25 @@ def test_an_open_file_is_read_once_although_it_is_repaired():
         assert call(broker, io.BytesIO(b"<order><city>Q&A</city></order>")) == ["cities"]
 
 
+@pytest.mark.parametrize("method", ["match_batch", "publish_many", "publish_batch"])
+def test_an_iterator_may_clear_each_element_after_yielding_it(method):
+    def orders():
+        for _, element in etree.iterparse(io.BytesIO(f"<all>{ORDER * 3}</all>".encode()), tag="order"):
+            yield element
+            element.clear()
+
+    report = getattr(Broker.open({"big": "/order[@total > 100]"}), method)(orders())
+    assert len(report.matches if method == "match_batch" else report.notifications) == 3
+
+
+@pytest.mark.parametrize("dtype", [object, "string"])
+def test_an_empty_cell_of_pandas_is_a_dead_letter(dtype):
+    frame = pd.read_csv(io.StringIO("n,payload\n1,<a/>\n2,\n"), dtype={"payload": dtype})
+    for documents in (frame, frame["payload"]):
+        report = Broker.open({"all": "/a"}).match_batch(documents)
+        assert (report.ids(), report.errors["kind"].to_pylist()) == ([["all"], []], ["missing_payload"])
+
+
 def test_a_join_is_explained_with_elements_and_paths(tmp_path):
     order = written(tmp_path / "7.xml", b"<order id='7'/>")
     shipment = ElementTree.Element("shipment", order="7")
@@ -112,9 +132,15 @@ def test_an_unreadable_file_raises_or_is_a_dead_letter(tmp_path):
 
 def test_a_file_is_not_read_far_beyond_the_limit():
     file = io.BytesIO(b"<a>" + b" " * (4 << 20))
-    with pytest.raises(LimitError):
-        Broker(BrokerSettings(limits={"document_bytes": 1000})).match(file)
+    broker = Broker(BrokerSettings(limits={"document_bytes": 1000}))
+    with pytest.raises(LimitError, match="more than 1000 bytes"):
+        broker.match(file)
     assert file.tell() < 1 << 20
+    wrongly_opened = io.TextIOWrapper(io.BytesIO(LATIN), encoding="utf-8")
+    assert [each.kind for each in broker.publish_many([file, wrongly_opened]).dead_letters] == [
+        "limit",
+        "missing_payload",
+    ]
 
 
 def test_an_element_keeps_its_namespaces_and_carriage_returns():
@@ -143,7 +169,8 @@ BATCHES = {
     "table": lambda: pa.table(COLUMNS),
     "record batch": lambda: pa.record_batch(COLUMNS),
     "reader": lambda: pa.table(COLUMNS).to_reader(max_chunksize=2),
-    "pandas": lambda: pd.DataFrame(COLUMNS, index=[7, 3, 5]),
+    "pandas": lambda: pd.DataFrame({**COLUMNS, "notes": [1, "a", {}]}, index=[7, 3, 5]),
+    "structs": lambda: SimpleNamespace(__arrow_c_array__=pa.record_batch(COLUMNS).__arrow_c_array__),
     "Polars": lambda: pl.DataFrame(COLUMNS),
 }
 UNNAMED = {
@@ -209,7 +236,6 @@ def test_publish_many_refuses_a_frame_instead_of_publishing_the_names_of_its_col
         {"7": "/a"},
         {7: "/a"},
         {"7": {"query": "/a", "language": "xpath3"}},
-        {"id": "7", "query": "/a"},
         {"subscription_id": ["7"], "query": ["/a"]},
     ],
 )
@@ -217,6 +243,11 @@ def test_subscriptions_may_be_a_dict(given):
     broker = Broker()
     assert broker.register_many(given).registered == 1
     assert broker.match("<a/>") == Broker.open(given).match("<a/>") == ["7"]
+
+
+def test_open_takes_a_list_of_paths(tmp_path):
+    files = [written(tmp_path / f"{name}.yaml", f"- {{id: {name}, query: /a}}".encode()) for name in "ab"]
+    assert Broker.open(files).match("<a/>") == ["a", "b"]
 
 
 def test_namespaces_may_be_those_of_lxml():
@@ -321,3 +352,8 @@ def test_a_quoted_text_matches_only_itself(language, query):
     for number, text in enumerate(texts):
         documents = [f"<a k='{number}'><n>{escape(text, {chr(13): '&#13;'})}</n></a>", f"<b k='{number}'/>"]
         assert [each.subscription_id for each in broker.publish_many(documents)] == [str(number)]
+
+
+def test_a_quoted_search_may_have_a_phrase_and_an_apostrophe():
+    words = literal('"Miller\'s Bay" flood', "xpath3")
+    assert Broker.open([("a", f"/a[sx:search(., {words})]", "xpath3")]).match("<a>Flood at Miller's Bay</a>") == ["a"]

@@ -52,6 +52,14 @@ def adapted_parameters(value, old):
     return [was if was in declared else now for was, now in zip(old, new, strict=False)] + new[len(old) :]
 
 
+def spelled_out(old):
+    """Old parameters with the keywords that their `**fields` took, which were those of a subscription."""
+    if old[-1:] != ["**fields"]:
+        return old
+    fields = ["language='xpath'", "namespaces=None", "stream=None", "ignore_namespaces=False", "notify_empty=False"]
+    return [*old[:-1], "*", *fields]
+
+
 def python_breaks(release):
     for name, old in json.loads((FIXTURES / release / "surface" / "python.json").read_text()).items():
         module, _, path = name.partition(":")
@@ -69,7 +77,8 @@ def python_breaks(release):
                 yield f"{name} no longer unpacks into {count} values"
         if old is not None:
             new = adapted_parameters(value, old) if release == "3cc8c1a" else surface.parameters(value)
-            yield from (f"{name}: {reason}" for reason in signature_breaks(old, new))
+            before = old if new[-1:] == ["**fields"] else spelled_out(old)
+            yield from (f"{name}: {reason}" for reason in signature_breaks(before, new))
 
 
 def fact_breaks(release, today):

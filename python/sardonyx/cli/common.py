@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
-from sardonyx.broker import Broker, open_broker
+from sardonyx.broker import Broker, QuietBroker, open_broker
 from sardonyx.errors import SardonyxError
 from sardonyx.explanation import printable
 from sardonyx.inputs.files import find_files
@@ -152,7 +152,7 @@ def load_population(
     if profile is not None:
         defaults = replace(profile.defaults().binding(namespaces), ignore_namespaces=ignore_namespaces)
     with progress("subscriptions") as advance:
-        broker, report = open_broker(sources, settings, defaults=defaults, on_progress=advance)
+        broker, report = open_broker(sources, settings, defaults=defaults, on_progress=advance, kind=QuietBroker)
     for warning in report.warnings:
         warn(warning)
     return OpenedSubscriptions(broker, report)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 import mmap
 import os
 import reprlib
@@ -17,7 +18,7 @@ import pyarrow as pa
 import pyarrow.compute as pc
 
 from sardonyx import _core
-from sardonyx.errors import EncodingError, MissingPayloadError
+from sardonyx.errors import EncodingError, LimitError, MissingPayloadError
 from sardonyx.inputs.columns import DocumentColumns
 from sardonyx.inputs.items import numbers
 from sardonyx.inputs.parsed import PARSED, trees_of
@@ -95,23 +96,32 @@ class Batch:
 def converted(document: Any, limits: Limits | None) -> Document | bytes | str:
     """A path, an open file, an element or a dict as bytes or text; a file becomes a `Document` with its path as the id.
 
-    This is the one place where methods accept such values. Raises `OSError` for an unreadable file, and `TypeError` for
-    a value that is no document, which includes a dict unless the `limits` allow JSON.
+    This is the one place where methods accept such values. Raises `OSError` and `LimitError` for a file, and
+    `TypeError` for a value that is no document, which includes a dict unless the `limits` allow JSON.
     """
     if isinstance(document, _PLAIN):
         return cast("Document | bytes | str", document)
     if isinstance(document, Mapping) and limits is not None and not limits.json_documents:
-        raise TypeError("a dict is a JSON document, which needs Broker(json=True) or the setting limits.json_documents")
+        raise TypeError("a dict is a JSON document, which needs Broker(json=True); its paths begin with /json")
     if (payload := payload_of(document, None if limits is None else limits.document_bytes)) is None:
         advice = "; for several, use match_batch or publish_many" if isinstance(document, Iterable) else ""
         raise TypeError(f"a document must be a Document, {CONTENTS}, not {type(document).__name__}{advice}")
-    return payload if (name := file_name(document)) is None else Document(name, payload)
+    name = file_name(document)
+    if limits is not None and len(payload) > limits.document_bytes:  # the parser would report the size that was read
+        raise LimitError(
+            f"the document has more than {limits.document_bytes} bytes (limits.document_bytes)", document_id=name
+        )
+    return payload if name is None else Document(name, payload)
 
 
 def _converted_or_letter(document: Any, limits: Limits | None) -> Document | DeadLetter | bytes | str:
+    if (isinstance(document, float) and math.isnan(document)) or type(document).__name__ == "NAType":
+        return DeadLetter.of(MissingPayloadError("the payload is missing"))  # an empty cell of pandas
     try:
         return converted(document, limits)
-    except OSError as error:
+    except LimitError as error:
+        return DeadLetter.of(error)
+    except (OSError, UnicodeDecodeError) as error:
         return DeadLetter.of(MissingPayloadError(str(error), document_id=file_name(document)))
 
 
@@ -186,6 +196,8 @@ def require_several(documents: object) -> None:
             f"a sequence of documents is needed, not one {type(documents).__name__}: use match or publish for a single "
             "document, and read_documents for a folder, a pattern or a file of records"
         )
+    if hasattr(documents, "collect_schema") and not is_table(documents):
+        raise TypeError("a lazy frame has no rows yet: call its method collect")
     keys = documents if isinstance(documents, Mapping) and "payload" not in documents else ()
     if keys and all(isinstance(key, str) and key.lstrip("\ufeff \t\r\n")[:1] not in "<{[" for key in keys):
         raise TypeError(
@@ -212,11 +224,25 @@ def as_arrow(documents: Any) -> pa.Table | pa.Array | pa.ChunkedArray | None:
         return documents
     require_several(documents)
     if is_table(documents):
-        return pa.table(documents)
-    if hasattr(documents, "__arrow_c_stream__"):
-        column = pa.chunked_array(documents)
-        return pa.Table.from_struct_array(column) if pa.types.is_struct(column.type) else column
-    return pa.array(documents) if hasattr(documents, "__arrow_c_array__") else None
+        names = list(
+            documents if isinstance(documents, Mapping) else getattr(documents, "column_names", documents.columns)
+        )
+        # Other columns keep only their names, since a frame may hold values that Arrow refuses.
+        used = {name: _column(documents[name]) for name in names if name in Document.__slots__}
+        nothing = pa.nulls(len(next(iter(used.values()), ())))
+        return pa.table({str(name): used.get(name, nothing) for name in names})
+    if not (hasattr(documents, "__arrow_c_stream__") or hasattr(documents, "__arrow_c_array__")):
+        return None
+    column = _column(documents)
+    if pa.types.is_struct(column.type):
+        return pa.table(column.flatten(), names=[each.name for each in column.type])
+    return column
+
+
+def _column(values: Any) -> pa.Array | pa.ChunkedArray:
+    if isinstance(values, pa.Array | pa.ChunkedArray):
+        return values
+    return pa.chunked_array(values) if hasattr(values, "__arrow_c_stream__") else pa.array(values)
 
 
 def arrivals_us(moments: Sequence[datetime | None], now: datetime) -> pa.Array | int:
@@ -252,7 +278,9 @@ def many(
     streams = None if streams is None else _names(streams)
     if (column := as_arrow(documents)) is not None:
         return _from_arrow(column, streams, moments, now)
-    items = list(documents)
+    # An iterator may reuse or close an item as soon as it is asked for the next, as the loops over `iterparse` do.
+    is_stable = isinstance(documents, Sequence)
+    items: list[Any] = list(documents) if is_stable else [_converted_or_letter(item, limits) for item in documents]
     if streams is not None and len(streams) != len(items):
         raise ValueError(f"there are {len(items)} documents and {len(streams)} streams")
     _check_count(len(items), moments)
@@ -331,9 +359,7 @@ def _kind(payload: object) -> type[Any]:
 
 def payload_array(documents: Any) -> pa.Array | pa.ChunkedArray:
     """Arrow data as an array of payloads that the core reads; raises `TypeError` for another type."""
-    array = documents if isinstance(documents, pa.Array | pa.ChunkedArray) else None
-    if array is None:
-        array = pa.chunked_array(documents) if hasattr(documents, "__arrow_c_stream__") else pa.array(documents)
+    array = _column(documents)
     if pa.types.is_dictionary(array.type):
         array = array.cast(array.type.value_type)
     if pa.types.is_null(array.type):

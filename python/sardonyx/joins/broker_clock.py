@@ -2,27 +2,33 @@
 
 from __future__ import annotations
 
+import re
+import threading
 import time
 from collections.abc import Sequence
+from contextlib import suppress
 from datetime import UTC, datetime, timedelta
 
 import pyarrow as pa
 import pyarrow.compute as pc
 
+from sardonyx import _core
+from sardonyx.errors import SardonyxError
 from sardonyx.joins.engine import JoinEngine
 from sardonyx.joins.undated import ArrivalClock, are_undated, is_undated
 from sardonyx.losses import LossLog
-from sardonyx.model import Document, from_microseconds, to_microseconds
+from sardonyx.model import Document, from_microseconds, parse_time, to_microseconds
 from sardonyx.settings import JoinSettings, microseconds
 
 __all__ = ["BrokerClock"]
 
+_WITHOUT_ZONE = re.compile(r"[T ]\d\d?:\d\d(:[\d.,]+)?\s*$")
 _DAY_US = microseconds(timedelta(days=1))
 _FIRST_US, _LAST_US = (to_microseconds(limit.replace(tzinfo=UTC)) for limit in (datetime.min, datetime.max))  # noqa: DTZ901
 
 
 class BrokerClock:
-    """Knows how far a broker's time has come, and warns of times without a zone. All times are microseconds.
+    """Knows how far a broker's time has come, and warns of times without a zone. Thread-safe.
 
     Such times count as UTC. That is harmless while all times of a broker are alike and lie in the past, as in a
     replay. It shifts deadlines once the broker also has times from the real clock or with a zone, and a time within a
@@ -31,7 +37,8 @@ class BrokerClock:
 
     def __init__(self, engine: JoinEngine, arrivals: ArrivalClock, settings: JoinSettings, losses: LossLog) -> None:
         self._engine, self._arrivals, self._settings, self._losses = engine, arrivals, settings, losses
-        self._advanced_us = _FIRST_US
+        self._advancing, self._advanced_us = threading.Lock(), _FIRST_US
+        self._unseen_paths = dict(settings.timestamps or {}) if losses.wants("naive_time") else {}
         self._has_undated = self._has_zoned = False
         self._naive_us: int | None = None
 
@@ -40,6 +47,8 @@ class BrokerClock:
         for document in documents:
             if document.timestamp is not None:
                 self._see_time(document.timestamp)
+            elif document.stream in self._unseen_paths:
+                self._see_stated_time(document.payload, document.stream)
             elif not self._has_undated:
                 self._has_undated = is_undated(document, self._settings)
         self._check()
@@ -49,6 +58,9 @@ class BrokerClock:
         times = documents["timestamp"]
         if times.null_count and not self._has_undated:
             self._has_undated = pc.any(are_undated(documents, self._settings.timestamps)).as_py()
+        for stream in list(self._unseen_paths) if times.null_count else ():
+            if (row := pc.index(documents["stream"], stream).as_py()) >= 0:
+                self._see_stated_time(documents["payload"][row].as_py(), stream)
         if times.null_count < len(times):
             if given.field("timestamp").type.tz is not None:
                 self._has_zoned = True
@@ -58,21 +70,32 @@ class BrokerClock:
 
     def advance(self, target: object) -> int:
         """The time up to which `Broker.advance` fires deadlines. Raises `TypeError` and `ValueError`."""
-        if isinstance(target, datetime):
-            self._see_time(target)
-            self._check()
-            target_us = to_microseconds(target)
-        elif not isinstance(target, timedelta):
+        if not isinstance(target, datetime | timedelta):
             raise TypeError(f"time is {target!r}; it must be a datetime or a timedelta")
-        elif target < timedelta(0):
+        if isinstance(target, timedelta) and target < timedelta(0):
             raise ValueError(f"time is {target!r}; for a time in the past, give a datetime")
-        elif (clock_us := self._engine.clock_us) is None:
-            return _FIRST_US  # nothing can be due before the first document
-        else:
-            present_us = max(clock_us, self._advanced_us, time.time_ns() // 1000 if self._has_undated else clock_us)
-            target_us = self._arrivals.earliest_us = min(present_us + microseconds(target), _LAST_US)
-        self._advanced_us = max(self._advanced_us, target_us)
+        with self._advancing:
+            if isinstance(target, datetime):
+                self._see_time(target)
+                self._check()
+                target_us = to_microseconds(target)
+            elif (clock_us := self._engine.clock_us) is None:
+                target_us = _FIRST_US  # nothing can be due before the first document
+            else:
+                wall_us = time.time_ns() // 1000
+                arrival_us = wall_us + self._arrivals.offset_us if self._has_undated else clock_us
+                target_us = min(max(clock_us, self._advanced_us, arrival_us) + microseconds(target), _LAST_US)
+                self._arrivals.offset_us = max(self._arrivals.offset_us, target_us - wall_us)
+            self._advanced_us = max(self._advanced_us, target_us)
         return target_us
+
+    def _see_stated_time(self, payload: bytes | str | None, stream: str) -> None:
+        """Look at the time that the first document of a stream states. The core reads the times of all others."""
+        path = self._unseen_paths.pop(stream, None)
+        with suppress(SardonyxError, TypeError, ValueError):  # the core reports a document without a readable time
+            text = str(_core.Document.parse(payload or b"").evaluate(f"string({path})", self._settings.namespaces))
+            if _WITHOUT_ZONE.search(text):
+                self._naive_us = to_microseconds(parse_time(text))
 
     def _see_time(self, moment: datetime) -> None:
         if moment.utcoffset() is None:

@@ -45,8 +45,8 @@ HOT_KEY = (
     "them. Add an equality to the key, or shorten the window. In a chain, use NEXT if the first partner is enough"
 )
 SAME_ID = (
-    "Two different documents would have made a pair, but they have the same stream and id, and such documents never "
-    "pair. Give each document an id of its own, such as its whole path"
+    "Two documents would have made a pair, but they have the same stream and id, and such documents never pair. Unless "
+    "one is a copy of the other, give each document an id of its own, such as its whole path"
 )
 UNCERTAIN_RESULT = (
     "Another join counts that result like any document, in an absence, NEXT, QUIET or HAVING, and may therefore omit a "

@@ -45,8 +45,8 @@ class ArrivalClock:
         self._tolerance_us = microseconds(tolerance)
         self.last_us = 0
         """The last time that it gave."""
-        self.earliest_us = 0
-        """It gives no earlier time. `Broker.advance` sets this when it lets a duration pass."""
+        self.offset_us = 0
+        """How far it is ahead of the wall clock, after `Broker.advance` has let a duration pass."""
 
     def read(self, now_us: int) -> int:
         """When a dated document arrives that comes now: not before the last document."""
@@ -59,6 +59,6 @@ class ArrivalClock:
         return first_us
 
     def _move(self, now_us: int, least_us: int) -> int:
-        now_us = max(now_us, self.earliest_us)
+        now_us += self.offset_us
         self.last_us = least_us if now_us < least_us <= now_us + self._tolerance_us else now_us
         return self.last_us

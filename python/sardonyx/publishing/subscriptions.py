@@ -12,7 +12,7 @@ from pathlib import Path
 import pyarrow as pa
 import pyarrow.compute as pc
 
-from sardonyx.broker import Broker
+from sardonyx.broker import Broker, QuietBroker
 from sardonyx.errors import UnknownSubscriptionError
 from sardonyx.model import Subscription
 from sardonyx.profiles import Profile
@@ -50,7 +50,7 @@ class LiveSubscriptions:
         self.areas, self.once = Areas(), Rules()
         self.index = SavedIndex(
             store, folder, settings.broker, on_areas=self._update_areas, skips_lookups=True,
-            on_refresh=self.once.refresh, logs_losses=False,
+            on_refresh=self.once.refresh, kind=QuietBroker,
         )  # fmt: skip
         store.declare(settings.lookups)
         store.lookups.check()

@@ -13,7 +13,7 @@ import pyarrow as pa
 import pyarrow.compute as pc
 import sqlalchemy as sa
 
-from sardonyx.broker import Broker, QuietBroker
+from sardonyx.broker import Broker
 from sardonyx.errors import IndexFormatError
 from sardonyx.model import DeadLetter
 from sardonyx.settings import BrokerSettings
@@ -47,7 +47,7 @@ class SavedIndex:
     the file of a store that you restore. `on_areas` gets the areas of subscriptions (GeoJSON by id; None for one that
     has none any more) before the broker matches them, and `on_refresh` then gets the connection that has read them.
     Subscriptions with look-ups are in `refused`, unless it `skips_lookups` for a caller that matches them.
-    A caller that reports dead letters itself turns `logs_losses` off. Thread-safe.
+    `kind` is the class of the broker. Thread-safe.
 
     >>> import tempfile
     >>> with tempfile.TemporaryDirectory() as folder, Store() as store:
@@ -69,14 +69,14 @@ class SavedIndex:
         on_areas: Callable[[Mapping[str, str | None]], None] | None = None,
         skips_lookups: bool = False,
         on_refresh: Callable[[sa.Connection], None] | None = None,
-        logs_losses: bool = True,
+        kind: type[Broker] = Broker,
     ) -> None:
         self._on_areas, self._has_areas, self._on_refresh = on_areas, False, on_refresh
         self._store, self._skips_lookups = store, skips_lookups
         self._folder = local_path(folder, "the index folder")
         self._identity = store.identity
         self._changing = threading.Lock()
-        self.broker, self.version = self._load(Broker if logs_losses else QuietBroker, settings)
+        self.broker, self.version = self._load(kind, settings)
         self.refused: list[DeadLetter] = []
         """Subscriptions of the store that this broker cannot take, each with the reason."""
         self._withheld: set[str] = set()

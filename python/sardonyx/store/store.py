@@ -231,6 +231,7 @@ class Store(Database):
                 written, unstorable = storable_notifications(charset, found.matches.notifications)
                 notifications += written
                 letters += (*found.matches.letters, *unstorable, *refused)
+                self._losses.unstored((*unstorable, *refused))
                 repetitions += sum(each.is_duplicate for each in answers)
         letters.sort(key=lambda letter: letter.kind != "invalid_field")
         return PublishReport(tuple(notifications), tuple(letters), len(given), repetitions)
@@ -260,6 +261,7 @@ class Store(Database):
             with self.writing(publishes=True) as connection:
                 Transaction(connection, PublishPolicy(), version).advance(matches)
         written, unstorable = storable_notifications(charset_of(self.engine.dialect), matches.notifications)
+        self._losses.unstored(unstorable)
         return PublishReport(tuple(written), (*matches.letters, *unstorable), 0, derived=report.derived)
 
     def _lookup_matcher(self, settings: BrokerSettings | None, version: int) -> StoredLookups:

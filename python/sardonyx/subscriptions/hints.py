@@ -15,11 +15,15 @@ from sardonyx.subscriptions import typography
 
 __all__ = ["add_hints", "log_mistake", "log_mistakes"]
 
-# These patterns must mean the same in Python and in Arrow's RE2.
 _LIKE_QUERY = r"^\s*\.?/|\w\[.+\]"
+_MOST_SUSPECTS = 1000
 _IN_FILTERS = {
     "binding": r"""^([^'"]|'[^']*'|"[^"]*")*?\w->[A-Za-z]""",
-    "relative_path": r"^\s*(\./)?[A-Za-z_][\w.-]*(:[\w*][\w.-]*)?\s*($|[/\[=<>!|])",
+    "relative_path": r"^\s*(\./)?[^\W\d][\w.-]*(:[\w*][\w.-]*)?\s*($|[/\[=<>!|])",
+}
+_FOREIGN_SYNTAX = {
+    r"==|&&|\|\|": "XPath writes `=`, `and` and `or`",
+    r"(^|[/\[@])\{[^{}]*:[^{}]*\}\w": "for lxml's {uri}name, write prefix:name and bind the prefix in `namespaces`",
 }
 _LIKE_ID = re.compile(r"[\w .:@-]+")
 _LIKE_XQUERY = re.compile(r"\s*(<[^\W\d]|(for|let)\s+\$|declare\s+\w|xquery\s+version\b)")
@@ -42,7 +46,7 @@ def _likely_cause(error: SardonyxError, query: str, language: str) -> str | None
         return "the query looks like a join, which needs the language `xscl`"
     if language != "xquery" and _LIKE_XQUERY.match(query) and "is valid in" not in error.message:
         return "the query looks like a transformation, which needs the language `xquery`"
-    return None
+    return next((advice for sign, advice in _FOREIGN_SYNTAX.items() if re.search(sign, query)), None)
 
 
 def _are_swapped(subscription_id: str, query: str) -> bool:
@@ -69,9 +73,6 @@ def log_mistakes(ids: pa.ChunkedArray, table: pa.Table, skipped: frozenset[int],
     is_unusual = pc.or_(pc.invert(pc.starts_with(queries, "/")), pc.match_substring_regex(queries, "->"))
     if "language" in table.column_names:
         is_unusual = pc.and_(is_unusual, pc.is_in(table["language"].fill_null("xpath"), pa.array(FILTER_LANGUAGES)))
-    if not len(rows := pc.indices_nonzero(is_unusual)):
-        return
-    for texts, pattern in (ids, _LIKE_QUERY), *((queries, pattern) for pattern in _IN_FILTERS.values()):
-        suspects = rows.filter(pc.match_substring_regex(texts.take(rows), pattern))[: len(skipped) + 1].to_pylist()
-        if (row := next((row for row in suspects if row not in skipped), None)) is not None:
+    for row in pc.indices_nonzero(is_unusual)[:_MOST_SUSPECTS].to_pylist():
+        if row not in skipped:
             log_mistake(ids[row].as_py(), queries[row].as_py(), None, losses)

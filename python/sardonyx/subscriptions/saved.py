@@ -68,7 +68,8 @@ def spare_subscriptions(path: str | os.PathLike[str]) -> bool:
 
 def split_sources(sources: Any, defaults: Defaults | None) -> tuple[Any, Iterable[SubscriptionBatch]]:
     """The path of the saved index, if any, and lazy batches of the rest. Raises `SubscriptionFileError` for two."""
-    every = [sources] if isinstance(sources, str | os.PathLike) else list(sources)
+    given: list[Any] = [sources] if isinstance(sources, str | os.PathLike) else list(sources)
+    every = [each for source in given for each in (source if _are_paths(source) else [source])]
     indexes: list[Any] = []
     others: list[Any] = []
     for source in every:
@@ -77,6 +78,10 @@ def split_sources(sources: Any, defaults: Defaults | None) -> tuple[Any, Iterabl
     if len(indexes) > 1:
         raise SubscriptionFileError(f"{indexes[1]}: only one saved index can be opened at a time")
     return next(iter(indexes), None), chain.from_iterable(_batches(source, defaults) for source in others)
+
+
+def _are_paths(source: object) -> bool:
+    return isinstance(source, list | tuple) and all(isinstance(each, str | os.PathLike) for each in source)
 
 
 def _batches(source: Any, defaults: Defaults | None) -> Iterable[SubscriptionBatch]:

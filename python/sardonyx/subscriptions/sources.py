@@ -54,6 +54,9 @@ def batches_of(subscriptions: Any, defaults: Defaults | None, rows: int) -> Iter
             table = pa.table(subscriptions)
         else:
             table = pa.Table.from_batches([pa.record_batch(subscriptions)])
+        meant = {name: name.strip().lower().replace(" ", "_") for name in table.column_names}
+        wrong = (name for name in meant if meant[name] in tabular.FIELDS and meant[name] not in meant)
+        yield from notices(*(f"the column {name!r} is ignored; did you mean {meant[name]}?" for name in wrong))
         is_ready = defaults is None and tabular.is_ready(table.schema)
         for start in range(0, table.num_rows, rows):
             part = table.slice(start, rows)
@@ -83,13 +86,15 @@ def batches_of(subscriptions: Any, defaults: Defaults | None, rows: int) -> Iter
 
 
 def _from_mapping(mapping: Mapping[Any, Any]) -> Any:
-    """The records or the table that a mapping stands for: queries by id, fields by id, one record, or columns.
+    """The records or the table that a mapping stands for: queries by id, fields by id, or columns.
 
-    >>> list(_from_mapping({"a": "/a", "b": {"query": "/b"}})), list(_from_mapping({"id": "a", "query": "/a"}))
-    ([('a', '/a'), {'query': '/b', 'subscription_id': 'b'}], [{'id': 'a', 'query': '/a'}])
+    >>> list(_from_mapping({"a": "/a", "b": {"query": "/b"}}))
+    [('a', '/a'), {'query': '/b', 'subscription_id': 'b'}]
     """
-    if "query" in mapping and ("id" in mapping or "subscription_id" in mapping):
-        return [mapping] if isinstance(mapping["query"], str) else pa.table(mapping)
+    if isinstance(mapping.get("query"), str) and len(mapping) > 1 and mapping.keys() <= {"id", *tabular.FIELDS}:
+        raise TypeError("this dict may be one subscription, or queries by id; give a list of dicts or of pairs instead")
+    if "query" in mapping and not isinstance(mapping["query"], str | Mapping):
+        return pa.table(mapping)
     return (
         {**given, "subscription_id": name} if isinstance(given, Mapping) else (name, given)
         for name, given in mapping.items()

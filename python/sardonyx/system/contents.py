@@ -33,7 +33,7 @@ CONTENTS = "bytes, a string, a Path, an open file, an element, or a dict for JSO
 def payload_of(content: object, limit: int | None = None) -> bytes | str | None:
     """The bytes or text of a `Content`, or None for any other value. Raises `OSError` for an unreadable file.
 
-    Reading a file stops just beyond `limit`, which is enough for the parser to refuse it.
+    Reading a file stops just beyond `limit`.
 
     >>> from xml.etree import ElementTree
     >>> payload_of(ElementTree.fromstring("<a><b n='1'/>tail</a>")[0]), payload_of({"day": date(2026, 5, 1)})
@@ -58,7 +58,7 @@ def file_name(content: object) -> str | None:
     if isinstance(content, os.PathLike):
         return os.fsdecode(content)
     name = getattr(content, "name", None) if hasattr(content, "read") else None
-    return os.fsdecode(name) if name and isinstance(name, str | os.PathLike) else None
+    return os.fsdecode(name) if isinstance(name, str | os.PathLike) and name not in ("", "<stdin>") else None
 
 
 def is_element(content: object) -> bool:

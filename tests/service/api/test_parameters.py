@@ -24,6 +24,7 @@ def test_names_that_would_mislead_are_refused(routes):
         ("GET /v1/deadlines", "subscription_id", "it has no parameters"),
         ("PUT /v1/subscriptions/{subscription_id}", "stream", "give stream in the JSON body"),
         ("PUT /v1/subscriptions/{subscription_id}", "display-name", "give display_name in the JSON body"),
+        ("DELETE /v1/subscriptions/{subscription_id}", "dry_run", "it has no parameters"),
         ("POST /v1/subscriptions", "language", "it has stream, endpoint"),
         ("POST /v1/streams/{stream}/documents", "id", "it has timestamp, record"),
         ("PUT /v1/streams/{stream}/documents/{document_id}", "record", "it has timestamp"),
@@ -38,7 +39,7 @@ def test_each_route_takes_its_documented_parameters_and_unrelated_ones(client, r
     for path, operations in client.get("/v1/openapi.json").json()["paths"].items():
         for method, operation in operations.items():
             own = [each["name"] for each in operation.get("parameters", ()) if each["in"] == "query"]
-            check_parameters(routes[f"{method.upper()} {path}"], own + unrelated)
+            check_parameters(routes[f"{method.upper()} {path}"], list({*own, *unrelated}))
             checked += len(own)
     assert checked > 40
 
@@ -47,6 +48,8 @@ def test_a_refused_request_changes_nothing(client):
     refused = client.put("/v1/subscriptions/one?stream=another", json={"query": "/order"})
     assert (refused.status_code, client.get("/v1/subscriptions/one").status_code) == (422, 404)
     assert "give stream in the JSON body" in refused.json()["detail"]
+    assert client.get("/v1/notifications?subscription_id=a&subscription_id=b").status_code == 422
+    assert client.get("/v1/notifications?limit=5&limit=5").status_code == 200
     assert client.head("/v1/notifications?subscription=one").status_code == 422
     assert client.get("/v1/notifications?subscription=one", headers={"Authorization": ""}).status_code == 401
 

@@ -86,7 +86,8 @@ class Gate:
             check_url(routed)
             has_parameters = scope["query_string"] and routed["path"].startswith("/v1/")
             if has_parameters and isinstance(route := self._route(scope), APIRoute):
-                check_parameters(route, Request(scope).query_params)
+                given = dict.fromkeys(Request(scope).query_params.multi_items())  # an exact repeat is harmless
+                check_parameters(route, [name for name, _ in given])
             account = state.get("account", self._service)
             if (throttle := account.throttle) is not None:
                 turn = AsyncExitStack()

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import difflib
 import re
-from collections.abc import Iterable
+from collections.abc import Sequence
 
 from fastapi.routing import APIRoute
 
@@ -16,21 +16,23 @@ from sardonyx.subscriptions.tabular import FIELDS
 
 __all__ = ["check_parameters"]
 
-_OF_DOCUMENTS = ("id", "document_id", "stream", "timestamp", "time", "record")
+_OF_DOCUMENTS = ("id", "document_id", "stream", "timestamp", "time", "event_time", "record", "dry_run")
 """The suspicious names when a document is published. The list is short, since a refusal costs the document."""
 _FILTERS = (
     *FIELDS, "id", "document_id", "endpoint_id", "channel", "source_id", "tenant_id", "kind", "status", "state",
     "paused", "suspended", "unhealthy", "q", "search", "filter", "since", "until", "from", "to", "start", "end",
     "after", "before", "cursor", "offset", "page", "page_size", "per_page", "limit", "max_bytes", "sort", "order",
-    "follow",
+    "follow", "sub", "dry_run",
 )  # fmt: skip
 """The suspicious names on all other routes."""
 _MOST_CHARACTERS = 64
 
 
-def check_parameters(route: APIRoute, given: Iterable[str]) -> None:
-    """Raise `Problem` for the first `given` name that looks like a filter or field, but is no parameter of a route."""
+def check_parameters(route: APIRoute, given: Sequence[str]) -> None:
+    """Raise `Problem` for a `given` name that is repeated, or that looks like a filter or field but is no parameter."""
     own = [each.alias for each in route.dependant.query_params]
+    if repeated := next((name for name in own if given.count(name) > 1), None):
+        raise Problem(422, "invalid_request", f"the query parameter {repeated} takes one value, but has several")
     unknown = [name for name in given if name not in own and name != "key" and len(name) <= _MOST_CHARACTERS]
     if not unknown:
         return

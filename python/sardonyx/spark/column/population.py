@@ -13,7 +13,7 @@ from pathlib import Path
 from typing import Any
 
 from sardonyx import _core, compat
-from sardonyx.broker import Broker, load_index, open_broker
+from sardonyx.broker import Broker, QuietBroker, load_index, open_broker
 from sardonyx.compat.members import OldPopulation
 from sardonyx.errors import SettingsError
 from sardonyx.generations import Generation, current, is_published, publish_generation
@@ -156,7 +156,7 @@ def build_index(
         return subscriptions, (), (), None
     settings = BrokerSettings(limits=given_limits(limits), dtd=dtd)
     if isinstance(subscriptions, str | Path):
-        broker, report = open_broker(subscriptions, settings, defaults=defaults)
+        broker, report = open_broker(subscriptions, settings, defaults=defaults, kind=QuietBroker)
         return broker, report.refused, report.warnings, None
     if isinstance(subscriptions, Source):
         subscriptions.poll()

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
+from sardonyx.broker import QuietBroker
 from sardonyx.settings import BrokerSettings
 from sardonyx.spark.subscriptions.areas import SubscriptionAreas
 from sardonyx.spark.subscriptions.source import Built, Source
@@ -41,7 +42,7 @@ class StoreSource(Source):
             if self._index is None:
                 self._areas, self._packed_areas = {}, None
                 self._index = SavedIndex(
-                    store, TemporaryPath.named("unsaved"), settings, on_areas=self._note_areas, logs_losses=False
+                    store, TemporaryPath.named("unsaved"), settings, on_areas=self._note_areas, kind=QuietBroker
                 )
             else:
                 self._index.refresh()
