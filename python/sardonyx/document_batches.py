@@ -154,7 +154,7 @@ class Batches:
         self._repairer, self._matcher = repairer, matcher
         self._threads, self._limits = settings.threads, settings.limits
         self._clock = BrokerClock(engine, self._reception.clock, settings.joins, losses)
-        self._losses, self.first_documents = losses, FirstDocuments(engine.index, losses)
+        self._losses, self.first_documents = losses, FirstDocuments(engine.index, settings.limits, losses)
 
     def _workers(self, threads: int | None) -> int:
         return threads or self._threads or processors()

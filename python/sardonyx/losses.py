@@ -49,21 +49,11 @@ _MISTAKES = {
         "the subscription %r has the query %r: the two look swapped. The id comes first, and then the query, also in "
         "a dict of queries"
     ),
-    "relative_path": (
-        "the query of the subscription %r, %r, begins with a relative path. Unlike in lxml, that starts above the root "
-        "element, so it finds only a root element of this name. Begin it with // to find the name anywhere, or with / "
-        "if you mean the root element"
-    ),
     "binding": (
         "the query of the subscription %r, %r, has `->`, which a filter reads as a minus and a comparison. A query "
         'that binds variables needs language="xscl"'
     ),
-    "namespace": (
-        "the subscription %r asks for `%s` in no namespace, but in a document that element is in the namespace %s. "
-        "Give `namespaces`, or use ignore_namespaces=True"
-    ),
-    "json_root": "the subscription %r misses JSON documents, whose root is `json`. Begin its path with /json or //",
-    "unquoted": "the subscription %r compares with an element `%s`, but a document has it as a value. Write '%s'",
+    "likely_cause": "the subscription %r misses a document, perhaps by mistake: %s. See Broker.explain",
     "no_stream": (
         "a document has no stream, so the subscriptions that read a named stream, such as %r, do not see it. Give the "
         "document its `stream`"

@@ -264,7 +264,7 @@ def test_a_store_and_its_matchers_log_each_loss_once(said, tmp_path):
 
 def test_the_broker_of_runners_logs_nothing(said):
     broker = QuietBroker()
-    broker.register_many([("bad", "/a["), ("relative", "a"), ("unanswered", JOIN, "xscl")])
+    broker.register_many([("bad", "/a["), ("/swapped", "a"), ("unanswered", JOIN, "xscl")])
     broker.publish_many(["<a>", Document("o1", "<order id='1'/>", timestamp=datetime.now())])
     broker.match_batch(["<a>"])
     assert said() == []

@@ -6,7 +6,7 @@ from datetime import UTC, datetime, timedelta
 import pyarrow as pa
 import pytest
 
-from sardonyx import Broker, BrokerSettings, Document, Subscription
+from sardonyx import Broker, BrokerSettings, Document, Subscription, _core
 from sardonyx.errors import NotWellFormedError, SubscriptionError, SubscriptionFileError
 
 ALARM = "/order[@id->a] NOT FOLLOWED BY{a = b, 0 s TO 15 min} /ack[@order->b]"
@@ -141,15 +141,9 @@ def test_saving_under_such_a_name_still_works_with_a_warning(tmp_path, caplog, m
     [
         (("/order[@total > 100]", "big-orders"), "look swapped"),
         (("order[@total > 100]", "big"), "look swapped"),
-        (("a", "item"), "begins with a relative path"),
-        (("a", "./item[price > 5]", "xpath3"), "begins with a relative path"),
-        (("a", "order/item"), "begins with a relative path"),
-        (("a", "größe[x]"), "begins with a relative path"),
         (("a", "/order->o[sku->a]"), 'needs language="xscl"'),
         (("/alerts/big", "/order"), None),
-        (("a", ".//item"), None),
-        (("a", "count(//item) > 1"), None),
-        (("a", "descendant::item"), None),
+        (("a", "order"), None),
         (("a", "/route[. = 'Bern->Basel']"), None),
         (("a", "shop/a[@k->a] FOLLOWED BY{a = b, 1 h} shop/b[@k->b]", "xscl"), None),
     ],
@@ -227,11 +221,16 @@ CALLS = {
 @pytest.mark.parametrize(
     ("fields", "document", "words"),
     [
-        (("/feed/entry",), FEED, "`feed` in no namespace, but in a document that element is in the namespace urn:atom"),
-        (("/a:feed/entry", "xpath", {"a": "urn:atom"}), FEED, "`entry` in no namespace"),
-        (("<r>{//size}</r>", "xquery"), FEED, "is in the namespace with the prefix m"),
-        (("/order[state = paid]",), "<order><state>paid</state></order>", "Write 'paid'"),
-        (("/order[total > 100]",), '{"total": 200}', "Begin its path with /json"),
+        (("/feed/entry",), FEED, "`feed` is in the namespace urn:atom, and in the query in none"),
+        (("/a:feed/entry", "xpath", {"a": "urn:atom"}), FEED, "write `a:entry`"),
+        (("<r>{//size}</r>", "xquery"), FEED, "`size` is in the namespace urn:media"),
+        (("/order[state = paid]",), "<order><state>paid</state></order>", "write `'paid'`"),
+        (("./item",), "<order><item/></order>", "begin the path with `//`"),
+        (("/order[name = 'Ada']",), "<order><name> Ada </name></order>", "white space differs"),
+        (("/order[sum > 1000]",), "<order><sum>1,250.00</sum></order>", "'1,250.00' is not one"),
+        (("/a[contains(tag, 'py')]",), "<a><tag>news</tag><tag>python</tag></a>", "reads only the first"),
+        (("order[@total > 1]",), "<order total='0'/>", None),
+        (("/order[total > 100]",), '{"total": 200}', "begin the path with `/json`"),
         (("/order", "xpath", None, "shop"), "<order/>", "such as 'shop', do not see it"),
         (("/feed/entry", "xpath", {"": "urn:atom"}), FEED, None),
         (("/feed/entry", "xpath", None, None, True), FEED, None),
@@ -251,10 +250,26 @@ def test_a_subscription_that_cannot_match_the_first_documents_is_logged_once(cap
         assert [words in message for message in caplog.messages] == ([] if words is None else [True])
 
 
-def test_a_join_without_its_namespace_is_logged(caplog):
-    alarming().publish("<order xmlns='urn:shop' id='1'/>")
-    (message,) = caplog.messages
-    assert "'unanswered' asks for `order` in no namespace" in message
+@pytest.mark.parametrize(
+    ("document", "words"),
+    [
+        ("<order xmlns='urn:shop' id='1'/>", "`order` is in the namespace urn:shop"),
+        ("<ack orderNumber='1'/>", "it has no `@order`, which the join binds"),
+        ("<other/>", None),
+    ],
+)
+def test_a_join_that_cannot_use_a_document_is_logged(caplog, document, words):
+    alarming().publish(document)
+    assert [words in message for message in caplog.messages] == ([] if words is None else [True])
+
+
+def test_only_the_first_documents_after_a_registration_are_examined():
+    broker = Broker.open({"orders": "/order"})
+    for _ in range(5):
+        broker.match(b"<other/>")
+    before = _core.parse_count()
+    broker.match(b"<other/>"), broker.publish(b"<other/>"), broker.match_batch([b"<other/>"])
+    assert _core.parse_count() - before == 3
 
 
 def test_a_column_that_is_ignored_because_of_its_name_is_logged(caplog):

@@ -17,10 +17,7 @@ __all__ = ["add_hints", "log_mistake", "log_mistakes"]
 
 _LIKE_QUERY = r"^\s*\.?/|\w\[.+\]"
 _MOST_SUSPECTS = 1000
-_IN_FILTERS = {
-    "binding": r"""^([^'"]|'[^']*'|"[^"]*")*?\w->[A-Za-z]""",
-    "relative_path": r"^\s*(\./)?[^\W\d][\w.-]*(:[\w*][\w.-]*)?\s*($|[/\[=<>!|])",
-}
+_BINDING = re.compile(r"""([^'"]|'[^']*'|"[^"]*")*?\w->[A-Za-z]""")
 _FOREIGN_SYNTAX = {
     r"==|&&|\|\|": "XPath writes `=`, `and` and `or`",
     r"(^|[/\[@])\{[^{}]*:[^{}]*\}\w": "for lxml's {uri}name, write prefix:name and bind the prefix in `namespaces`",
@@ -54,20 +51,16 @@ def _are_swapped(subscription_id: str, query: str) -> bool:
 
 
 def log_mistake(subscription_id: str, query: str, language: str | None, losses: LossLog) -> None:
-    """Warn of a valid subscription whose id and query look swapped, or whose filter is written as in lxml or XSCL."""
-    if query.startswith("/") and "->" not in query:
-        return
+    """Warn of a valid subscription whose id and query look swapped, or whose filter binds variables as a join does."""
     if _are_swapped(subscription_id, query):
         losses.mistake("swapped", subscription_id, query)
-        return
-    kind = next((kind for kind, pattern in _IN_FILTERS.items() if re.match(pattern, query)), None)
-    if kind is not None and (language or "xpath") in FILTER_LANGUAGES:
-        losses.mistake(kind, subscription_id, query[:200])
+    elif "->" in query and (language or "xpath") in FILTER_LANGUAGES and _BINDING.match(query):
+        losses.mistake("binding", subscription_id, query[:200])
 
 
 def log_mistakes(ids: pa.ChunkedArray, table: pa.Table, skipped: frozenset[int], losses: LossLog) -> None:
     """`log_mistake` for the first suspects in a table of subscriptions with these `ids`, except the `skipped` rows."""
-    if not any(map(losses.wants, ("swapped", *_IN_FILTERS))):
+    if not (losses.wants("swapped") or losses.wants("binding")):
         return
     queries = table["query"]
     is_unusual = pc.or_(pc.invert(pc.starts_with(queries, "/")), pc.match_substring_regex(queries, "->"))
