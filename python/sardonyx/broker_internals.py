@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Iterable
-from contextlib import suppress
 from dataclasses import replace
 from typing import get_args
 from warnings import warn
@@ -75,8 +74,8 @@ class BrokerInternals(OldBroker):
         """Convert the argument of a method that runs no joins, and warn of what it may lose."""
         given = payloads.converted(document, self._settings.limits)
         if self._is_watching:
-            with suppress(DocumentError):  # the caller raises it
-                self._batches.first_documents.see([payloads.single(given)[:2]])
+            if (first := self._batches.first_documents).is_waiting:
+                given = first.see_documents([given])[0] if isinstance(given, Document) else first.see(given, None)
             self._warn_of_joins(method)
         return given
 

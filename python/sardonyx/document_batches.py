@@ -182,8 +182,6 @@ class Batches:
         if size_limit is not None:  # each thread may exceed the limit by the results of one document
             workers = min(workers, documents_at_once(shares))
         batch = payloads.many(documents, streams, arrival, self._limits)
-        if self.first_documents.is_waiting and batch.parts:
-            self.first_documents.see_columns(batch.parts[0].payloads, batch.parts[0].streams)
         routing = None if routes is None else routes.index
         reader = None if fields is None else fields._reader
         checker = None if search is None else search.checker
@@ -194,7 +192,7 @@ class Batches:
             trees = part.trees if column is part.payloads else None
             return self._index.match_batch(*given, trees, reader, size_limit, checker)
 
-        for part in batch.parts:
+        for part in map(self._examined, batch.parts):
             (matches, errors, *others), _, repairs = self._repairer.answer(part.payloads, partial(ask, part), workers)
             matched, size = (len(part.payloads), 0) if size_limit is None else others.pop()
             self._repairer.count({part.start + row: kinds for row, kinds in repairs.items() if row < matched}, name)
@@ -221,6 +219,11 @@ class Batches:
             field_errors=field_errors,
             document_ids=batch.ids,
         )
+
+    def _examined(self, part: payloads.Part) -> payloads.Part:
+        if part.trees is not None or not self.first_documents.is_waiting:
+            return part
+        return replace(part, trees=self.first_documents.see_columns(part.payloads, part.streams))
 
     def match_table(
         self, table: pa.Table, streams: Any, arrival: Any, threads: int | None, shares: int, fields: Fields | None
@@ -267,7 +270,7 @@ class Batches:
             chunk = list(map(self._repairer.document, chunk)) if self._repairer.is_on else chunk
             self._clock.see(chunk)
             if self.first_documents.is_waiting:
-                self.first_documents.see((each.payload, each.stream) for each in chunk)
+                chunk = self.first_documents.see_documents(chunk)
             arrived = self._reception.receive(chunk, now)
             output = self._join(arrived, together, threads, shares, routes)
             is_text = arrived.texts is not None and output.matched[1].num_rows
@@ -283,14 +286,15 @@ class Batches:
     ) -> PublishTables:
         """As `Broker.publish_batch`."""
         table, found = self._document_columns(documents, makes_ids=True), BatchTables(ids, with_uncertainty)
-        if self.first_documents.is_waiting:
-            self.first_documents.see_columns(table["payload"], table["stream"])
         for rows in [table] if together and table.num_rows else _slices(table):
             view, arrived = self._index.view(), self._reception.receive_table(rows)
+            if self.first_documents.is_waiting:
+                arrived = arrived._replace(trees=self.first_documents.see_columns(arrived.payloads, arrived.streams))
             if self._joins(view):
                 self._clock.see_table(rows, documents.schema)
-                repaired, repairs = self._repairer.column(arrived.payloads, self._workers(threads))
-                output = self._join(arrived := arrived._replace(payloads=repaired), together, threads)
+                repaired, repairs = self._repairer.column(arrived.payloads, self._workers(threads), arrived.trees)
+                arrived = arrived._replace(payloads=repaired, trees=None) if repairs else arrived
+                output = self._join(arrived, together, threads)
                 found.add_matches(self._repairer.advised(output.matched, repaired), arrived.ids, arrived.streams)
                 found.add_joined(output, arrived, self._match_derived(output, arrived.now_us, threads))
             else:
@@ -309,8 +313,9 @@ class Batches:
         return document_columns(table, makes_ids=makes_ids)
 
     def _match_arrived(self, arrived: Arrived, view: _core.View, workers: int, column: pa.Array) -> Sequence[Any]:
+        trees = arrived.trees if column is arrived.payloads else None
         return self._index.match_batch(
-            column, arrived.streams, workers, self._matcher, view, arrivals_us=arrived.now_us
+            column, arrived.streams, workers, self._matcher, view, arrivals_us=arrived.now_us, trees=trees
         )
 
     def advance(self, target: datetime | timedelta, ids: NotificationIds) -> PublishReport:

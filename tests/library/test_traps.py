@@ -263,13 +263,12 @@ def test_a_join_that_cannot_use_a_document_is_logged(caplog, document, words):
     assert [words in message for message in caplog.messages] == ([] if words is None else [True])
 
 
-def test_only_the_first_documents_after_a_registration_are_examined():
-    broker = Broker.open({"orders": "/order"})
-    for _ in range(5):
-        broker.match(b"<other/>")
-    before = _core.parse_count()
-    broker.match(b"<other/>"), broker.publish(b"<other/>"), broker.match_batch([b"<other/>"])
-    assert _core.parse_count() - before == 3
+@pytest.mark.parametrize("call", CALLS)
+def test_only_the_first_documents_are_examined_and_without_a_second_parse(caplog, call):
+    broker, before = Broker.open({"orders": "/order"}), _core.parse_count()
+    for text in ["<other/>"] * 5 + ["<order xmlns='urn:shop'/>"]:
+        CALLS[call](broker, text)
+    assert (_core.parse_count() - before, caplog.messages) == (12 if call == "match_batch" else 6, [])
 
 
 def test_a_column_that_is_ignored_because_of_its_name_is_logged(caplog):

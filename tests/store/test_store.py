@@ -104,7 +104,7 @@ def test_documents_without_an_id(store: Store) -> None:
     store.register_many([("a", "/a")])
     first, second = store.publish([b"<a/>", "<a/>"], store.broker())
     assert first.document_id != second.document_id
-    with pytest.raises(TypeError, match="cannot be published"):
+    with pytest.raises(TypeError, match="a document must be"):
         store.publish([1], store.broker())  # type: ignore[list-item]
 
 

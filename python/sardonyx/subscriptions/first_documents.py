@@ -10,20 +10,23 @@ import re
 import time
 from collections.abc import Iterable, Iterator
 from contextlib import suppress
-from itertools import islice, repeat
-from typing import Any
+from dataclasses import replace
+from itertools import islice
+from typing import TypeVar, cast
 
 import pyarrow as pa
 
 from sardonyx import _core
 from sardonyx.errors import SardonyxError
-from sardonyx.inputs.parsed import parsed
+from sardonyx.inputs.parsed import PARSED, parsed, trees_of
 from sardonyx.losses import LossLog
-from sardonyx.model import FILTER_LANGUAGES, Subscription
+from sardonyx.model import FILTER_LANGUAGES, Document, Subscription
 from sardonyx.settings import Limits
 from sardonyx.subscriptions import tabular
 
 __all__ = ["FirstDocuments"]
+
+_Payload = TypeVar("_Payload", bound=bytes | str | None)
 
 _SUBSCRIPTIONS = 10
 _DOCUMENTS = 5
@@ -53,30 +56,40 @@ class FirstDocuments:
             self._ids = [*self._ids, *islice(ids, _SUBSCRIPTIONS)][-_SUBSCRIPTIONS:]
             self._documents_left = _DOCUMENTS
 
-    def see_columns(self, payloads: pa.Array | pa.ChunkedArray, streams: pa.Array | None) -> None:
-        """As `see`, for documents in Arrow."""
-        names = repeat(None) if streams is None else streams[:_DOCUMENTS].to_pylist()
+    def see_columns(
+        self, payloads: pa.Array | pa.ChunkedArray, streams: pa.Array | None
+    ) -> list[_core.Tree | None] | None:
+        """As `see`, for the first documents of a column. Returns the trees for the whole column, or None."""
+        count, carriers = min(self._documents_left, len(payloads)), []
         with suppress(UnicodeDecodeError):  # matching reports such a text
-            self.see(zip((each.as_py() for each in payloads[:_DOCUMENTS]), names, strict=False))
+            carriers = [
+                self.see(payloads[row].as_py(), None if streams is None else streams[row].as_py())
+                for row in range(count)
+            ]
+        trees = trees_of(carriers)
+        return trees and trees + [None] * (len(payloads) - count)
 
-    def see(self, documents: Iterable[tuple[Any, str | None]]) -> None:
-        """Examine the first of some payloads, each with its stream."""
-        for payload, stream in islice(documents, max(self._documents_left, 0)):
-            self._documents_left, self._examined = self._documents_left - 1, self._examined + 1
-            if stream is None and self._losses.wants("no_stream") and (read := self._index.input_streams()):
-                self._losses.mistake("no_stream", read[0][0])
-            if not payload or len(payload) > _DOCUMENT_BYTES:
-                continue
-            carrier = parsed(payload, self._limits)
-            for name in self._ids:
-                if self._seconds_left <= 0 or not self._losses.wants("likely_cause"):
-                    self._documents_left = 0
-                    return
+    def see_documents(self, documents: list[Document]) -> list[Document]:
+        """As `see`, for the first documents of a list."""
+        first = documents[: max(self._documents_left, 0)]
+        return [replace(each, payload=self.see(each.payload, each.stream)) for each in first] + documents[len(first) :]
+
+    def see(self, payload: _Payload, stream: str | None) -> _Payload:
+        """Examine a document. The returned payload carries its tree, so that matching need not parse it again."""
+        self._documents_left, self._examined = self._documents_left - 1, self._examined + 1
+        if stream is None and self._losses.wants("no_stream") and (read := self._index.input_streams()):
+            self._losses.mistake("no_stream", read[0][0])
+        if not isinstance(payload, bytes | str) or len(payload) > _DOCUMENT_BYTES:
+            return payload
+        carrier = parsed(payload, self._limits)
+        for name in self._ids:
+            if self._seconds_left > 0 and self._losses.wants("likely_cause") and isinstance(carrier, PARSED):
                 started = time.thread_time()
                 with suppress(SardonyxError):  # matching reports an unreadable document and a costly query
                     for cause in self._causes(name, carrier, stream):
                         self._losses.mistake("likely_cause", name, cause)
                 self._seconds_left -= time.thread_time() - started
+        return cast("_Payload", carrier)
 
     def _causes(self, name: str, payload: bytes | str, stream: str | None) -> Iterator[str]:
         known, index = self._index.get(name), self._index
