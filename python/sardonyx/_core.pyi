@@ -522,17 +522,20 @@ class FieldReader:
 
     Each field of the Arrow `schema` is the value of the filter in `index` that has the field's name as its id. The id
     of a struct's member is `struct.member`. By id, `notations` has the formats, the transitions of the time zone (since
-    when which offset holds, in seconds), the decimal mark, and the content (`all`, `own` or `xml`). A wrong format
-    raises `ValueError(id, format, fault)`. `rescued` has the name of the rescued column, the URIs of each prefix, and
-    whether namespaces are ignored; the filter of that column selects the nodes to ignore.
+    when which offset holds, in seconds), the decimal mark, the content (`all`, `own`, `xml`, `presence` or
+    `position`), and whether the values are versions. A wrong format raises `ValueError(id, format, fault)`. `rescued`
+    has the name of the rescued column, the URIs of each prefix, and whether namespaces are ignored; the filter of that
+    column selects the nodes to ignore. `survey` says whether the survey is exact, and has the ids of the fields whose
+    types are tentative. With it, the errors also have rows of the kind `feature`.
     """
 
     def __new__(
         cls,
         index: Index,
         schema: Any,
-        notations: Mapping[str, tuple[Sequence[str], Sequence[tuple[int, int]] | None, str | None, str | None]],
+        notations: Mapping[str, tuple[Sequence[str], Sequence[tuple[int, int]] | None, str | None, str | None, bool]],
         rescued: tuple[str, Sequence[tuple[str, Sequence[str]]], bool] | None,
+        survey: tuple[bool, Sequence[str]] | None,
     ) -> FieldReader: ...
 
 @final

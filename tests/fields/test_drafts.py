@@ -12,7 +12,7 @@ from click.testing import CliRunner
 from sardonyx import Broker, Document, Limits, read_documents, read_tables
 from sardonyx.cli import main
 from sardonyx.fields import exploding
-from sardonyx.fields.drafts import Draft, Outline, dumps, find_dump, samples
+from sardonyx.fields.drafts import Columns, Draft, Outline, dumps, find_dump, samples
 from sardonyx.inputs.documents import FileReader
 
 pytestmark = pytest.mark.filterwarnings("ignore:field .* is in no document")
@@ -36,7 +36,9 @@ def outline_of(*documents: str) -> Outline:
 
 def row_of(document: str, outline: Outline | None = None) -> dict[str, Any]:
     """The cells that are not null, with only the texts of rescued values."""
-    [row] = Broker().match_batch([document], fields=(outline or outline_of(document)).fields()).fields.to_pylist()
+    [row] = (
+        Broker().match_batch([document], fields=Columns(outline or outline_of(document)).fields()).fields.to_pylist()
+    )
     row["rescued"] = row["rescued"] and [entry["text"] for entry in row["rescued"]]
     return {name: cell for name, cell in row.items() if cell is not None}
 
@@ -46,7 +48,7 @@ def row_of(document: str, outline: Outline | None = None) -> dict[str, Any]:
     [
         ("<n>Dr <given>Bo</given><family>Ek</family></n>", {"n": "Dr", "given": "Bo", "family": "Ek"}),
         ("<t>Word<ref to='#p'/></t>", {"t": "Word", "to": "#p"}),
-        ("<t>one<br/>two</t>", {"t": "one two", "br": ""}),
+        ("<t>one<br/>two</t>", {"t": "one two", "br": True}),
         ("<t>H<sub>2</sub>O is <b><i>wet</i></b></t>", {"t": "<t>H<sub>2</sub>O is <b><i>wet</i></b></t>"}),
         ("<t><b>x</b><i>y</i></t>", {"b": "x", "i": "y"}),
         ('<p>Cash <f of="C">52</f> up</p>', {"p": '<p>Cash <f of="C">52</f> up</p>', "f": 52, "of": "C"}),
@@ -63,7 +65,7 @@ def test_stray_text_and_formatting_are_named(text: str, clean_samples: int) -> N
     document = "<o>{}<t>a <b>b</b></t></o>"
     outline = outline_of(document.format(text), *[document.format("")] * clean_samples)
     assert [note.rpartition(": ")[2] for note in outline.notes] == ["/o", "/o/t/b"]
-    assert outline.yaml().startswith("# the draft leaves out rare text")
+    assert Columns(outline).yaml().startswith("# the draft leaves out rare text")
     assert row_of(document.format(text), outline) == {"t": "<t>a <b>b</b></t>", "rescued": [text]}
 
 
@@ -91,20 +93,62 @@ def test_later_elements_are_neither_glued_nor_merged(sample: str, later: str, ro
         ("menge", "11 12 13 14 15 16 17 18 19", 11),
         ("population", "10115 80331 50667", 10115),
         ("jahr", "1991 1992 1993 1994 1995 1996 2007 2008", 1991),
-        ("born", "1974 1974-12 1974-12-25", date(1974, 1, 1)),
+        ("part", "12 12E3", "12"),
+        ("mass", "1.5 12E3", 1.5),
+        ("mass", "2e-3 12E3", 0.002),
+        ("standardversion", "2.9 2.34", "2.9"),
+        ("conversion", "2 3", 2),
         ("born", "25.12.1974 1974-12-25 19741225", date(1974, 12, 25)),
         ("born", "04/05/1974 13/05/1974", date(1974, 5, 4)),
         ("born", "04/05/1974 5/13/1974", date(1974, 4, 5)),
         ("born", "04/05/1974 1974-12-25", "04/05/1974"),
         ("born", "13/05/1974 05/13/1974", "13/05/1974"),
         ("born", "1974-12-25 unknown", "1974-12-25"),
-        ("date", "1974-12", date(1974, 12, 1)),
         ("season", "2011-12", "2011-12"),
     ],
 )
 def test_codes_quantities_and_dates(name: str, texts: str, first: Any) -> None:
     row = row_of("<r>" + "".join(f"<{name}>{text}</{name}>" for text in texts.split() * 2) + "</r>")
     assert (list(row), row[name][0]) == ([name], first)
+
+
+@pytest.mark.parametrize(
+    ("name", "texts", "dates", "rescued"),
+    [
+        ("born", "1974 1974-12 1974-12-25", [(1, 1), (12, 1), (12, 25)], ["1974", "1974-12"]),
+        ("date", "1974-11 1974-12", [(11, 1), (12, 1)], ["1974-11", "1974-12"]),
+    ],
+)
+def test_a_date_without_a_day_keeps_its_text(name: str, texts: str, dates: list[Any], rescued: list[str]) -> None:
+    row = row_of("<r>" + "".join(f"<{name}>{text}</{name}>" for text in texts.split()) + "</r>")
+    assert row == {name: [date(1974, *day) for day in dates], "rescued": rescued}
+
+
+@pytest.mark.parametrize(
+    ("other", "content", "row"),
+    [
+        ("<a/>", "<a/>", {"a": True}),
+        ("<a/>", "", {"a": False}),
+        ("<a why='x'/>", "<a/>", {"a": True}),
+        ("<a><b>x</b></a>", "<a> </a>", {"a": True}),
+        ("<a>1</a>", "<a/>", {"a_exists": True}),
+        ("<a>x</a>", "<a/>", {"a": ""}),
+        ("<a>1</a><a>2</a>", "<a/>", {"a": [None]}),
+        ("<a k='x'/><a k='y'/>", "<a/>", {"a": [{"k": None}]}),
+    ],
+)
+def test_an_empty_element_shows_in_a_column(other: str, content: str, row: dict[str, Any]) -> None:
+    document = f"<r>{content}</r>"
+    assert row_of(document, outline_of(f"<r>{other}</r>", document)) == row
+
+
+def test_alternating_siblings_get_their_positions() -> None:
+    document = "<d><id>7</id><key>Paid</key><true/><key>Note</key><string>x</string><end>y</end></d>"
+    positions = {"key_positions": [{"key_position": 2}, {"key_position": 4}], "true_position": 3, "string_position": 5}
+    assert row_of(document) == {"id": "7", "key": ["Paid", "Note"], "true": True, "string": "x", "end": "y"} | positions
+    assert row_of(document, outline_of(document.replace("<true/>", "").replace("<end>", "<true/><end>")))[
+        "rescued"
+    ] == ["id key true key string end"]
 
 
 def test_sampling_is_bounded_in_bytes(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -131,7 +175,9 @@ def test_sampling_is_bounded_in_bytes(monkeypatch: pytest.MonkeyPatch) -> None:
         ([f"<invoice><id>1</id>{MANY_ROWS.replace('row', 'InvoiceLine')}</invoice>"], None),
         ([f"<invoice id='1'>{ROWS}</invoice>"], None),
         ([f"<invoice><rows>{ROWS}</rows><total>1</total></invoice>"], None),
-        ([f"<d>{ROWS}</d>", "<other/>"], None),
+        ([f"<d>{ROWS}</d>", "<other/>"], "/d/*|/other with ancestors"),
+        ([*["<d><row n='1'/></d>"] * 8, f"<d>{ROWS}</d>"], "/d/* with ancestors"),
+        (["<e><x/></e>", f"<e>{ROWS}</e>", f"<d>{MANY_ROWS}</d>"], "/d/*|/e/* with ancestors"),
         (["", "<", ROWS, f'{{"xml": "<d>{ROWS}</d>"}}'], None),
     ],
 )
@@ -143,7 +189,7 @@ def test_what_is_a_dump(files: list[str], record: str | None, pack: Any) -> None
 
 def test_very_many_records_outweigh_a_header(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(dumps, "_HEAD_BYTES", 100_000)
-    assert find_dump([f"<d day='1'><by>me</by>{ROWS * 17}</d>".encode()], FileReader()) == (
+    assert find_dump([f"<d day='1'><by>me</by>{ROWS * 17}</d>".encode()], FileReader())[:2] == (
         "row",
         "/d/* with ancestors",
     )
@@ -153,7 +199,7 @@ def test_very_many_records_outweigh_a_header(monkeypatch: pytest.MonkeyPatch) ->
 def test_exploded_rows_have_each_rescued_value_once(monkeypatch: pytest.MonkeyPatch, part_bytes: int) -> None:
     monkeypatch.setattr(exploding, "_PART_BYTES", part_bytes)
     rows = "<a>1</a><a>2</a>"
-    dump, fields = f"<r>x{rows}</r><r>y</r><r>{rows}</r>".encode(), outline_of(f"<r>{rows}</r>").fields()
+    dump, fields = f"<r>x{rows}</r><r>y</r><r>{rows}</r>".encode(), Columns(outline_of(f"<r>{rows}</r>")).fields()
     with pytest.warns(UserWarning, match="rescued"):
         table = read_tables(dump, fields=fields, record="r", explode="a")["documents"]
     assert [cell and cell[0]["text"] for cell in table["rescued"].to_pylist()] == ["x", None, "y", None, None]
@@ -161,7 +207,7 @@ def test_exploded_rows_have_each_rescued_value_once(monkeypatch: pytest.MonkeyPa
 
 def test_the_head_of_a_dump_is_enough() -> None:
     torn = gzip.compress(f"<d>{ROWS * 1000}".encode("utf-16"))[:-100]
-    assert find_dump([torn], FileReader()) == ("row", "/d/*")
+    assert find_dump([torn], FileReader())[:2] == ("row", "/d/*")
 
 
 def test_nothing_around_the_records_vanishes() -> None:

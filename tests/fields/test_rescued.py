@@ -4,6 +4,8 @@ import itertools
 import pickle
 import random
 import re
+from datetime import UTC, date, datetime
+from decimal import Decimal
 from typing import Any
 
 import pytest
@@ -17,6 +19,7 @@ pytestmark = pytest.mark.filterwarnings("ignore:field .* is in no document")
 
 RESCUED = {"rest": {"type": "rescued"}}
 XSI = "xmlns:i='http://www.w3.org/2001/XMLSchema-instance'"
+ELEVEN = datetime(2026, 5, 4, 11, tzinfo=UTC)
 GROUP = {"amount": "/r/tx/amount", "fee": "/r/tx/fee"}
 TWO_GROUPS = "<r><tx/><tx><amount>5</amount></tx><tx><fee>1</fee></tx></r>"
 
@@ -36,9 +39,23 @@ def read(document: str, fields: dict[str, Any], **options: Any) -> tuple[list[An
         ("x", {"type": "int"}, None, {"/a": "x"}),
         ("0131", {"type": "int"}, 131, {"/a": "0131"}),
         ("0.5", {"type": "double"}, 0.5, {}),
+        ("+15550100", {"type": "bigint"}, 15550100, {"/a": "+15550100"}),
+        ("-07", {"type": "int"}, -7, {"/a": "-07"}),
+        ("12E3", {"type": "int"}, 12000, {"/a": "12E3"}),
+        ("12E3", {"type": "double"}, 12000, {}),
+        ("0.10000000000000001", {"type": "double"}, 0.1, {}),
+        ("9007199254740993", {"type": "double"}, 9007199254740992, {"/a": "9007199254740993"}),
+        ("1975-08", {"type": "date", "format": ["yyyy-MM-dd", "yyyy-MM"]}, date(1975, 8, 1), {"/a": "1975-08"}),
+        ("1975-08-01", {"type": "date", "format": ["yyyy-MM-dd", "yyyy-MM"]}, date(1975, 8, 1), {}),
+        ("2026-05-04T11:00:00", {"type": "timestamp"}, ELEVEN, {"/a": "2026-05-04T11:00:00"}),
+        ("2026-05-04T11:00:00", {"type": "timestamp", "time_zone": "UTC"}, ELEVEN, {}),
+        ("2026-05-04T13:00:00.0000000+02:00", {"type": "timestamp"}, ELEVEN, {}),
+        ("Mon, 04 May 2026 11:00:00 GMT", {"type": "timestamp"}, ELEVEN, {}),
+        ("2026-05-04T11:00:00.0000001Z", {"type": "timestamp"}, ELEVEN, {"/a": "2026-05-04T11:00:00.0000001Z"}),
+        ("2026-05-04", {"type": "timestamp_ntz"}, datetime.fromisoformat("2026-05-04"), {"/a": "2026-05-04"}),
         ("<n>Zed</n> <c>9</c>", {}, None, {"/a/n": "Zed", "/a/c": "9"}),
         ("<n>9</n>", {"type": "int"}, None, {"/a/n": "9"}),
-        ("x<br/>y", {}, None, {"/a/text()[1]": "x", "/a/text()[2]": "y"}),
+        ("x<br/>y", {}, None, {"/a/text()[1]": "x", "/a/br": "", "/a/text()[2]": "y"}),
         ("x<!---->y<ref to='1' blank=' '/>", {}, "xy", {"/a/ref/@to": "1"}),
         ("x <b k='1'>y</b>", {"text": "all"}, "x y", {"/a/b/@k": "1"}),
         (" D<!---->r <b>Bo</b>jr.", {"text": "own"}, "Dr jr.", {"/a/b": "Bo"}),
@@ -53,7 +70,7 @@ def test_the_value_of_an_element(content: str, options: dict[str, str], value: A
 
 @pytest.mark.parametrize("language", ["xpath", "xpath3"])
 def test_a_row_has_one_element_of_a_group(language: str) -> None:
-    assert read(TWO_GROUPS, GROUP, language=language) == (["5", None], {"/r/tx[3]/fee": "1"})
+    assert read(TWO_GROUPS, GROUP, language=language) == (["5", None], {"/r/tx[1]": "", "/r/tx[3]/fee": "1"})
     document = "<r><tx><fee>1</fee><fee>2</fee></tx><tx><amount>5</amount><fee>3</fee></tx></r>"
     for fields, values, texts in [
         (GROUP, [None, "1"], "253"),
@@ -68,7 +85,7 @@ def test_a_row_has_one_element_of_a_group(language: str) -> None:
 @pytest.mark.parametrize("paths", [["/*/x"], ["/r/tx[1]/x"], ["/r/*/x", "/r/tx[1]/x"]])
 def test_overlapping_paths_of_other_fields_change_no_value(paths: list[str]) -> None:
     others, nulls = {path: path for path in paths}, [None] * len(paths)
-    assert read(TWO_GROUPS, others | GROUP) == ([*nulls, "5", None], {"/r/tx[3]/fee": "1"})
+    assert read(TWO_GROUPS, others | GROUP) == ([*nulls, "5", None], {"/r/tx[1]": "", "/r/tx[3]/fee": "1"})
     document = "<r><tx><fee>1</fee><fee>2</fee></tx></r>"
     assert read(document, others | GROUP) == ([*nulls, None, "1"], {"/r/tx/fee[2]": "2"})
 
@@ -83,6 +100,47 @@ def test_ignored_nodes_are_left_out_unless_they_do_not_fit() -> None:
     ignore = ["/r/s", "//@d", "/r/n", "/r/z", *(f"/r/old{number}" for number in range(300))]
     fields = {"n": ("/r/n", "int"), "z": ("/r/z", "int"), "rest": {"type": "rescued", "ignore": ignore}}
     assert read(document, fields) == ([None, 1], {"/r/n": "x", "/r/new": "4"})
+
+
+def test_a_version_in_a_decimal_keeps_its_text() -> None:
+    fields = {"v": ("/a/@standardversion", "decimal(18,2)")}
+    assert read("<a standardversion='2.9'/>", fields) == ([Decimal("2.90")], {"/a/@standardversion": "2.9"})
+    assert read("<a standardversion='2.90'/>", fields) == ([Decimal("2.90")], {})
+
+
+@pytest.mark.parametrize(
+    ("field", "value", "rescued"),
+    [
+        (("/r/a", "int"), None, {"/r/a": ""}),
+        ("/r/a/@k", None, {"/r/a": ""}),
+        (("count(/r/a)", "int"), 1, {"/r/a": ""}),
+        (("boolean(/r/b)", "boolean"), False, {"/r/a": ""}),
+        (("boolean(/r/a)", "boolean"), True, {}),
+        ("/r/a", "", {}),
+        (("/r/a", "array<int>"), [None], {}),
+        ({"path": "/r/a", "fields": {"k": "@k"}}, {"k": None}, {}),
+        (("/r", "xml"), "<r><a/></r>", {}),
+    ],
+)
+def test_an_empty_element_is_rescued_unless_a_column_shows_it(field: Any, value: Any, rescued: dict[str, str]) -> None:
+    assert read("<r><a/></r>", {"a": field}) == ([value], rescued)
+
+
+def test_an_empty_root_is_rescued_only_if_no_path_begins_with_it() -> None:
+    assert [read(document, {"a": "/r/a"})[1] for document in ("<r/>", "<other/>")] == [{}, {"/other": ""}]
+
+
+def test_alternating_siblings_are_rescued_unless_columns_show_their_order() -> None:
+    document, values = "<r><k>1</k> <k>2</k><v>3</v><k>4</k></r>", {"k": ("/r/k", "array<int>"), "v": "/r/v"}
+    keys = {"each": "/r/k", "fields": {"at": ("count(. | ./preceding-sibling::*)", "bigint")}}
+    positions = {name: (f"count(/r/{name} | /r/{name}/preceding-sibling::*)", "bigint") for name in "vw"}
+    positions = {"keys": keys, "v_at": positions["v"], "w_at": positions["w"]}
+    assert read(document, values)[1] == read(document, values | {"keys": keys})[1] == {"/r/*": "k k v k"}
+    assert read(document, values | {"all": {"each": "/r/*", "fields": {"name": "name()"}}})[1] == {}
+    found, rescued = read(document, values | positions)
+    assert (found[2:], rescued) == ([[{"at": 1}, {"at": 2}, {"at": 4}], 3, 0], {})
+    by_evaluator = Broker().match_batch([document], fields=positions).fields.to_pylist()[0]
+    assert list(by_evaluator.values()) == found[2:]
 
 
 def test_markers_are_no_values() -> None:
@@ -137,6 +195,12 @@ def test_each_value_is_in_a_column_or_is_rescued(seed: int) -> None:
     for document, row in zip(documents, rows[1:], strict=True):
         tree, rescued = etree.fromstring(document), row.pop("rest") or []
         for entry in rescued:
+            if entry["path"].endswith("/*"):
+                names = [
+                    child.tag.replace("{urn:p}", "p:") for child in tree.xpath(entry["path"], namespaces=namespaces)
+                ]
+                assert names == entry["text"].split()
+                continue
             assert len(tree.xpath(entry["path"], namespaces=namespaces)) == 1
             assert tree.xpath(f"string({entry['path']})", namespaces=namespaces) == entry["text"]
         kept = {entry["text"].strip() for entry in rescued} | set(re.findall(r"x?\d+", str(row)))
@@ -165,13 +229,15 @@ def test_without_the_column_the_row_stays_and_gets_a_warning(
 
 def test_tallies_count_paths_without_positions() -> None:
     fields = Fields(RESCUED)
-    report = Broker().match_batch(["<r k='1'><a>1</a><a>2</a></r>", "<r><a>3</a></r>", "<r/>"], fields=fields)
+    report = Broker().match_batch(["<r k='1'><a>1</a><a>2</a></r>", "<r><a>3</a></r>", "<broken"], fields=fields)
     assert list(report.rescued_paths.items()) == [("/r/a", 3), ("/r/@k", 1)]
     tally = FieldTally(fields)
     assert tally.rescued_summary() is None
     tally.add(report.fields, report.errors, report.field_errors)
     tally.merge(pickle.loads(pickle.dumps(tally)))
-    assert tally.rescued_summary() == "8 values are in the column 'rest', most often from /r/a (6), /r/@k (2)"
+    summary, remedy = tally.rescued_summary().split("; ")
+    assert summary == "8 values are in the column 'rest', most often from /r/a (6), /r/@k (2)"
+    assert "--save-fields" in remedy
     assert tally.warnings(is_complete=True) == []
 
 

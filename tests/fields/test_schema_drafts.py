@@ -5,16 +5,17 @@ import sys
 from decimal import Decimal
 from pathlib import Path
 
+import pyarrow.compute as pc
 import pyarrow.parquet as pq
 import pytest
 from click.testing import CliRunner
 
-from sardonyx import Broker, Fields, Limits
+from sardonyx import Broker, Fields, Limits, read_tables
 from sardonyx.cli import codes, main
 from sardonyx.errors import MissingExtraError, SettingsError
 from sardonyx.fields.drafts import Draft
 from sardonyx.fields.drafts.outline import MOST_NODES
-from sardonyx.fields.drafts.schemas import schema_outline
+from sardonyx.fields.drafts.schemas import Schemas
 
 MANY, OPTIONAL = 'maxOccurs="unbounded"', 'minOccurs="0"'
 
@@ -60,7 +61,7 @@ def drafted(*samples, files=("main.xsd",), **options):
     draft = Draft(Limits())
     for sample in samples:
         draft.add(sample)
-    return schema_outline(files, draft, **options)
+    return Schemas(files).outline(draft, **options)
 
 
 def shape(node):
@@ -80,8 +81,8 @@ def test_simple_types():
         restricted("xs:integer", totalDigits=25): "decimal(25,0)",
         restricted("xs:integer", totalDigits=40): "string",
         restricted("xs:int", pattern="[0-9]{5}"): "string",
-        restricted("xs:decimal"): "decimal(38,18)",
-        restricted("xs:decimal", totalDigits=18, fractionDigits=5): "decimal(23,5)",
+        restricted("xs:decimal"): "decimal(18,4)",
+        restricted("xs:decimal", totalDigits=18, fractionDigits=5): "decimal(18,5)",
         restricted("xs:decimal", totalDigits=4): "decimal(8,4)",
         restricted("xs:decimal", totalDigits=18, fractionDigits=0): "bigint",
         restricted("cents", totalDigits=6): "decimal(8,2)",
@@ -92,7 +93,7 @@ def test_simple_types():
         restricted("xs:gYear"): "string",
         restricted("xs:NMTOKENS"): "string",
         '<xs:list itemType="xs:int"/>': "string",
-        '<xs:union memberTypes="xs:int cents"/>': "decimal(38,2)",
+        '<xs:union memberTypes="xs:int cents"/>': "decimal(18,2)",
         '<xs:union memberTypes="xs:date xs:dateTime"/>': "string",
         f'<xs:union memberTypes="xs:date">{empty}</xs:union>': "date",
     }
@@ -131,7 +132,7 @@ STRUCTURES = {
         + leaf("r", "base"),
         "r(@xsi:type @on=date a b=int c)",
     ),
-    "simple content": (AMOUNT + CENTS + leaf("r", "cents"), "r=decimal(38,2)(@unit)"),
+    "simple content": (AMOUNT + CENTS + leaf("r", "cents"), "r=decimal(18,2)(@unit)"),
     "substitution": (SUBSTITUTES + parent("r", f'<xs:element ref="head" {MANY}/>'), "r(a+=bigint b+=int)"),
     "wildcard": (parent("r", parent("any", "<xs:any/>"), '<xs:element name="open"/>'), "r(any=xml open)"),
     "mixed": (parent("r", parent("name", A, mixed="true")), "r(name~own(a))"),
@@ -177,6 +178,31 @@ def test_samples_take_types_and_repeats_from_the_schema():
     assert outline.notes[0].endswith("guessed: /p:r/new")
     with pytest.raises(SettingsError, match=r"root element \{urn:other\}r, but the schema describes \{urn:r\}r"):
         drafted('<r xmlns="urn:other"/>')
+
+
+@pytest.mark.parametrize("facets", [{}, {"totalDigits": 18, "fractionDigits": 5}])
+def test_decimals_can_be_multiplied(facets):
+    import duckdb
+
+    number = f'<xs:simpleType name="n">{restricted("xs:decimal", **facets)}</xs:simpleType>'
+    write(number + parent("r", leaf("quantity", "n"), leaf("price", "n")))
+    lines = read_tables(b"<r><quantity>2000</quantity><price>950.125</price></r>", xsd="main.xsd")["documents"]
+    assert pc.multiply(lines["quantity"], lines["price"]).to_pylist() == [1_900_250]
+    assert duckdb.from_arrow(lines).project("quantity * price").fetchall() == [(1_900_250,)]
+
+
+def test_a_decimal_grows_with_late_values_as_far_as_the_schema_allows():
+    write(parent("r", leaf("a", "xs:decimal"), leaf("b", "xs:decimal")))
+    dump = f"<r><a>1</a><b>1</b></r><r><a>0.1234567</a><b>{10**20}</b></r>".encode()
+    table = read_tables(dump, record="r", xsd="main.xsd", samples=1)["documents"]
+    assert [str(table[name].type) for name in "ab"] == ["decimal128(18, 7)", "decimal128(38, 2)"]
+    assert table["rescued"].null_count == 2
+
+
+def test_each_root_has_the_types_of_its_own_declaration():
+    write(parent("x", leaf("n", "xs:int"), parent("flag", options=OPTIONAL)) + parent("y", leaf("n", "xs:date")))
+    table = read_tables(b"<x><n>1</n></x><y><n>2026-05-04</n></y>", record="*", xsd="main.xsd")["documents"]
+    assert [str(table[name].type) for name in ("n", "y_n", "flag")] == ["int32", "date32[day]", "bool"]
 
 
 def test_roots_and_records():

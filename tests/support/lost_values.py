@@ -2,7 +2,8 @@
 
 It follows the paths of a draft. A cell accounts only for one occurrence, which must have the cell's value.
 A row is wrong if a cell has a value that no node has, or if its cells come from two occurrences of a flattened element.
-The path of a rescued value must select exactly one node, which has its text.
+The path of a rescued value must select exactly one node, which has its text, or the children that its text names.
+Fields for the presence and position of elements are passed over.
 """
 
 import re
@@ -74,7 +75,7 @@ class _Paths:
 
     def struct(self, context: Any, fields: dict[str, Any], row: dict[str, Any] | None) -> list[Value]:
         """The values that the cells of a row or struct hold."""
-        cells = {name: row[name] for name in fields if row and row[name] is not None}
+        cells = {name: row[name] for name in fields if row and row[name] is not None and not _is_probe(fields[name])}
         sources = {name: list(self._sources(context, fields[name], cell)) for name, cell in cells.items()}
         shared: dict[tuple[str, ...], set[Any]] = {}
         for name, candidates in sources.items():
@@ -91,12 +92,18 @@ class _Paths:
             values += fitting[0].values
         return values
 
-    def rescued(self, root: Any, path: str, text: str) -> Value:
-        """The value that an entry of the rescued column names."""
+    def rescued(self, root: Any, path: str, text: str) -> Value | None:
+        """The value that an entry of the rescued column names; None for an empty element or an order of siblings."""
         nodes: list[Any] = [[root]]
         for step, position in _RESCUED_STEP.findall(path):
             nodes = self._selected(nodes[0], step) if len(nodes) == 1 else []
             nodes = nodes[int(position) - 1 : int(position)] if position else nodes
+        if path.endswith("/*"):
+            if [etree.QName(node).localname for node in nodes] != [re.split("[:}]", name)[-1] for name in text.split()]:
+                raise WrongRowError(f"{path} does not select {text!r:.300}")
+            return None
+        if not text and len(nodes) == 1 and not values_in(nodes[0]) and not nodes[0].findall("*"):
+            return None
         values = [value for node in nodes for value in ([node] if isinstance(node, Value) else _texts(node))]
         if [value.text for value in values] != [text]:
             raise WrongRowError(f"{path} does not select just {text!r:.300}")
@@ -135,7 +142,11 @@ class _Paths:
             names = [f"{{{uri}}}{local}" if uri else local for uri in self._uris[prefix]]
         if step.startswith("@"):
             return [Value(parent, name, text) for name, text in parent.items() if name in names]
-        return [child for child in parent if step == "*" or child.tag in names]
+        return [child for child in parent if (step == "*" and isinstance(child.tag, str)) or child.tag in names]
+
+
+def _is_probe(spec: Any) -> bool:
+    return isinstance(spec, dict) and spec.get("path", "").startswith(("boolean(", "count("))
 
 
 def _attributes(element: Any) -> list[Value]:
@@ -183,10 +194,11 @@ def _scalar(node: Any, spec: dict[str, Any], cell: Any) -> list[Value]:
 
 
 def _is_shortened(text: str, cell: Any) -> bool:
-    """Whether a number lacks the leading zeros of its text, or a date the time of day."""
+    """Whether a number lacks the plus sign or leading zeros of its text, or a date drops a time or adds a day."""
     if type(cell) is date:
-        return re.search(r"[T ](?=\d+:)[0:.]*[1-9]", text) is not None
-    return type(cell) in (int, float, Decimal) and re.match(r"\s*0\d", text) is not None
+        return re.search(r"[T ](?=\d+:)[0:.]*[1-9]|^\s*\d{4}(?:-\d\d)?\s*$", text) is not None
+    is_power = type(cell) in (int, Decimal) and "e" in text.lower()
+    return is_power or (type(cell) in (int, float, Decimal) and re.match(r"\s*(?:\+|0\d)", text) is not None)
 
 
 def _means(text: str, cell: Any, spec: dict[str, Any]) -> bool:

@@ -8,6 +8,7 @@ from pathlib import Path
 import pyarrow as pa
 import pyarrow.parquet as pq
 import pytest
+import yaml
 from click.testing import CliRunner
 
 from sardonyx.cli import codes, main
@@ -58,6 +59,61 @@ def test_a_saved_draft_serves_convert_and_match():
 def test_a_saved_draft_refuses_values_outside_its_records(command, later):
     run("convert in.xml --save-fields f.yaml -o first")
     assert run(f"{command} --fields f.yaml -o o.csv -", input=later).exit_code == codes.REFUSED
+
+
+def test_csv_tells_an_empty_text_from_a_null():
+    Path("in.xml").write_text('<r><a/><c>x,"y"\n</c></r>')
+    run("convert in.xml -f a=/r/a -f b=/r/b -f c=/r/c -o out.csv")
+    assert Path("out.csv").read_bytes() == b'\xef\xbb\xbfdocument_id,a,b,c\r\nin.xml,"",,"x,""y""\n"\r\n'
+
+
+def test_parquet_has_the_paths_and_the_calendar():
+    Path("in.xml").write_text("<r id='7'><all><l><n>1</n></l><l><n>2</n><x/></l></all></r>")
+    run("convert in.xml -o out.parquet")
+    metadata = pq.read_metadata("out.parquet").metadata
+    paths = {"id": "/r/@id", "l": "/r/all/l", "l.n": "/r/all/l/n", "l.x": "/r/all/l/x"}
+    assert (json.loads(metadata[b"sardonyx.paths"]), metadata[b"org.apache.spark.version"]) == (paths, b"3.5.0")
+    run("convert in.xml --linked -o linked")
+    run("convert in.xml --explode l -o exploded.parquet")
+    for file in ("linked/l.parquet", "exploded.parquet"):
+        assert pq.read_schema(file).field("n").metadata[b"sardonyx.path"] == b"/r/all/l/n"
+
+
+def test_messages_name_the_flags_of_the_command():
+    Path("bad.xml").write_text("<posts><post>&#4;</post></posts>")
+    for files in ("bad.xml", "in.xml bad.xml"):
+        message = run(f"convert {files} -o out.csv --overwrite").stderr
+        assert ("--repair" in message, "limits." in message) == (True, False)
+    assert "--repair" in Path("out.dead_letters.csv").read_text("utf-8-sig")
+
+
+@pytest.mark.parametrize("command", ["convert", "match"])
+def test_a_saved_draft_does_not_blame_an_optional_field(command):
+    run("convert in.xml --save-fields f.yaml -o first")
+    assert run(f"{command} --fields f.yaml -o o.jsonl -", input="<posts><post><a>z</a></post></posts>").stderr == ""
+
+
+@pytest.mark.parametrize(("options", "count"), [("", 1), ("--names path", 0), ("--save-fields f.yaml", 0)])
+def test_names_that_drop_steps_get_one_line_of_advice(options, count):
+    Path("in.xml").write_text("<invoice><seller><iban>x</iban></seller></invoice>")
+    lines = run(f"convert in.xml -o out {options}").stderr.splitlines()
+    assert ["--names path" in line and "--save-fields" in line for line in lines] == [True] * count
+
+
+def test_the_saved_draft_is_the_extended_one():
+    Path("in.xml").write_text("<posts><post><a>x</a></post><post><b>y</b><b>z</b></post></posts>")
+    assert run("convert in.xml --samples 1 --linked --save-fields f.yaml -o first").stderr == ""
+    run("convert in.xml --linked --fields f.yaml -o second")
+    assert (contents("first"), "b.parquet" in contents("first")) == (contents("second"), True)
+
+
+def test_the_printed_draft_can_have_names_by_path():
+    Path("in.xml").write_text("<invoice id='1'><seller><iban>x</iban></seller></invoice>")
+    assert list(yaml.safe_load(run("fields --names path in.xml").stdout)["fields"]) == [
+        "_id",
+        "seller__iban",
+        "rescued",
+    ]
 
 
 def test_a_failed_write_names_its_table_and_can_be_repeated(monkeypatch):

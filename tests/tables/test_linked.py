@@ -135,7 +135,7 @@ def test_repeated_ids_of_rows_get_a_warning():
 
 @pytest.mark.parametrize("layout", [{"linked": True}, {"explode": "boxes.lines"}])
 def test_a_converter_survives_pickling(layout):
-    original = read_tables(b"", FIELDS, **layout)._converter
+    original = read_tables(b"", FIELDS, **layout)._passes.converter
     batch = ListBatch([Document("good", orders(1)), Document("bad", b"<order>")])
     (first,), (second,) = (step.convert([batch], Broker()) for step in (original, pickle.loads(pickle.dumps(original))))
     tables = dict(first.tables)

@@ -134,7 +134,7 @@ def test_dead_letters_name_their_records_and_files():
 
 def test_the_report_counts_rescued_values_and_repairs():
     dump = b"<posts><post><by>Q&A</by></post><post><by>B</by><new>1</new><new>2</new></post></posts>"
-    tables = read_tables(dump, samples=1, repair=True, linked=True)
+    tables = read_tables(io.BytesIO(dump), samples=1, repair=True, linked=True)
     with pytest.warns(UserWarning, match="/post/new|bare_ampersand") as told:
         report = tables.report
     assert (report.rescued_paths, report.repairs, len(told)) == ({"/post/new": 2}, {"bare_ampersand": 1}, 2)
@@ -150,6 +150,9 @@ def test_the_report_counts_rescued_values_and_repairs():
         (io.StringIO("<a/>"), {}, TypeError, "binary mode"),
         (b"<a>&</a>", {}, SettingsError, "nothing to draft.*limits.repair"),
         (b"<a/><a/>", {}, SettingsError, r"--record '\*'"),
+        (b"<a/>", {"names": "long"}, SettingsError, "short or path"),
+        (b"<a/>", {"names": "path", "fields": NUMBER}, SettingsError, "for drafting"),
+        (b"<a><b/><b/></a>", {"explode": "c"}, SettingsError, "one of the arrays b"),
         (b"<a/>", {"samples": 0}, SettingsError, "at least 1"),
         (b"<a/>", {"explode": ["a", "b"]}, SettingsError, "linked"),
         (b"<a/>", {"explode": "a", "linked": True}, SettingsError, "linked"),

@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+import logging
+from collections.abc import Iterator, Mapping
+from contextlib import contextmanager
 from pathlib import Path
 from typing import Literal
 
@@ -10,19 +12,22 @@ import click
 
 from sardonyx.cli import codes, common
 from sardonyx.cli.documents import EXTRACT, RECORD
-from sardonyx.cli.fields import EXPLODE, FIELD, FIELD_LANGUAGE, FIELDS_FILE, fields_of
+from sardonyx.cli.fields import EXPLODE, FIELD, FIELD_LANGUAGE, FIELDS_FILE, NAMES, fields_of
 from sardonyx.cli.help import SectionedCommand
+from sardonyx.errors import SettingsError
 from sardonyx.explanation import printable
 from sardonyx.fields.drafts import SAMPLES
 from sardonyx.fields.drafts.schemas import is_schema
+from sardonyx.tables.converter import with_flags
 from sardonyx.tables.layouts import DEAD_LETTERS, DOCUMENTS
 from sardonyx.tables.reading import TablesReport, read_tables
-from sardonyx.tables.writing import check_new, table_paths
+from sardonyx.tables.writing import check_new
 
 _SHOWN_TABLES = 20
 _SECTIONS = {
     "Tables": ("--output", "--format", "--linked", "--explode", "--overwrite"),
-    "Fields": ("--fields", "--field", "--field-language", "--ignore-namespaces", "--samples", "--save-fields"),
+    "Drafted fields": ("--names", "--samples", "--save-fields"),
+    "Given fields": ("--fields", "--field", "--field-language", "--ignore-namespaces"),
     "Documents": ("--record", "--extract", "--dtd", "--repair"),
 }
 
@@ -32,15 +37,16 @@ _SECTIONS = {
               help="A folder, or a .parquet, .csv or .jsonl file, beside which any further tables go.")  # fmt: skip
 @click.option("--format", "format_name", type=click.Choice(["parquet", "csv", "jsonl"]),
               help="The format of the files in a folder.  [default: parquet]")  # fmt: skip
-@click.option("--linked", is_flag=True, help="Write a table for each array, with the keys of its parent.")
+@click.option("--linked", is_flag=True, help="Write a table for each array and kind of record, with its parent's keys.")
 @EXPLODE
 @click.option("--overwrite", is_flag=True, help="Replace files that exist.")
 @FIELDS_FILE
 @FIELD
 @FIELD_LANGUAGE
 @click.option("--ignore-namespaces", is_flag=True, help="Ignore namespaces in the paths of --field and --fields.")
+@NAMES
 @click.option("--samples", type=click.IntRange(1), default=SAMPLES, show_default=True,
-              help="From how many of the first documents to draft.")  # fmt: skip
+              help="From how many documents to begin the draft. The draft of a pipe is not extended.")  # fmt: skip
 @click.option("--save-fields", "draft_path", type=click.Path(dir_okay=False, path_type=Path), metavar="FILE",
               help="Save the draft, so that --fields gives later files the same columns.")  # fmt: skip
 @RECORD
@@ -63,6 +69,7 @@ def convert(
     field_specs: dict[str, tuple[str, str]],
     field_language: str | None,
     ignore_namespaces: bool,
+    names: Literal["short", "path"],
     samples: int,
     draft_path: Path | None,
     record: str | None,
@@ -75,17 +82,18 @@ def convert(
 ) -> None:
     """Turn XML files, folders, archives or dumps into tables.
 
-    Without fields, it drafts them from the first documents and from any argument that ends in .xsd, and finds the
-    records of a dump. Values that no drafted field takes are in `rescued`. Unreadable documents are in the table
-    dead_letters, and give the exit code 3. DOCUMENT is as for `sardonyx match`.
+    Without fields, it drafts them from the documents and from any argument that ends in .xsd, and finds the records of
+    dumps. If late documents need further columns, it reads the files a second time. Values that no drafted field takes
+    are in `rescued`. Unreadable documents are in the table dead_letters, and give the exit code 3. DOCUMENT is as for
+    `sardonyx match`.
 
     \b
     Examples:
-      sardonyx convert posts.xml.gz -o posts.parquet
+      sardonyx convert posts.xml.gz --names path -o posts.parquet
       sardonyx convert invoice.xsd january/ --linked --save-fields invoice.yaml -o tables/
       sardonyx convert february.zip --fields invoice.yaml --explode line -o lines.csv
     """
-    with common.failures(), common.plain_warnings(), common.interruptible():
+    with common.failures(), common.plain_warnings(), _messages_with_flags(), common.interruptible():
         fields = fields_of(field_specs, fields_path, {}, ignore_namespaces, field_language)
         schemas = [name for name in documents if is_schema(name)]
         tables = read_tables(
@@ -94,6 +102,7 @@ def convert(
             linked=linked,
             explode=explode,
             record=record,
+            names=names,
             xsd=schemas,
             samples=samples,
             repair=repair,
@@ -102,14 +111,30 @@ def convert(
             limits=common.settings_from(limits=limits).limits,
             threads=threads,
         )
-        if draft_path is not None:  # a refused output must leave no draft behind
-            check_new(table_paths(target, tables, format_name).values(), (), overwrite)
+        if draft_path is not None:
             check_new([draft_path], filter(None, [*schemas, dtd]), overwrite=True)
-            tables.save_fields(draft_path, overwrite=overwrite)
         with common.progress("documents") as advance:
-            paths = tables.write(target, format=format_name, overwrite=overwrite, on_progress=advance)
+            paths = tables._write_for_command(target, format_name, overwrite, advance, draft_path)
     _print_summary(tables.report, paths, tables.record if record is None else None)
     context.exit(codes.of(tables.report.rows[DOCUMENTS], tables.report.rows[DEAD_LETTERS]))
+
+
+class _LogPrinter(logging.Handler):
+    def emit(self, record: logging.LogRecord) -> None:
+        common.warn(record.getMessage())
+
+
+@contextmanager
+def _messages_with_flags() -> Iterator[None]:
+    """Print the library's log as the command's warnings, and let its errors name the command's flags."""
+    logger, printer = logging.getLogger("sardonyx"), _LogPrinter(logging.WARNING)
+    logger.addHandler(printer)
+    try:
+        yield
+    except SettingsError as error:
+        raise click.ClickException(with_flags(str(error))) from error
+    finally:
+        logger.removeHandler(printer)
 
 
 def _print_summary(report: TablesReport, paths: Mapping[str, Path], found_record: str | None) -> None:

@@ -3,17 +3,20 @@
 from __future__ import annotations
 
 from dataclasses import replace
+from typing import Literal
 
 import click
 
 from sardonyx.cli import codes, common
 from sardonyx.cli.documents import EXTRACT, RECORD, read_all
+from sardonyx.cli.fields import NAMES
 from sardonyx.errors import SettingsError
-from sardonyx.fields.drafts import SAMPLES, Draft, Outline, find_dump
-from sardonyx.fields.drafts.schemas import is_schema, schema_outline
+from sardonyx.fields.drafts import SAMPLES, Columns, Draft, Naming, find_dump
+from sardonyx.fields.drafts.schemas import Schemas, is_schema
 from sardonyx.inputs.documents import FileReader
 from sardonyx.inputs.files import with_hints
 from sardonyx.model import DeadLetter
+from sardonyx.tables.drafting import new_draft
 from sardonyx.tables.layouts import OWN_COLUMNS
 
 
@@ -25,6 +28,7 @@ from sardonyx.tables.layouts import OWN_COLUMNS
 @common.LIMITS
 @click.option("--samples", type=click.IntRange(1), default=SAMPLES, show_default=True,
               help="How many of the first documents to read.")  # fmt: skip
+@NAMES
 @click.option("--root", metavar="NAME",
               help="The root element, for a schema without samples.  [default: all outermost elements]")  # fmt: skip
 @click.argument("documents", nargs=-1, required=True, metavar="DOCUMENT...")
@@ -36,6 +40,7 @@ def draft_fields(
     dtd: str | None,
     limits: dict[str, str],
     samples: int,
+    names: Literal["short", "path"],
     root: str | None,
     documents: tuple[str, ...],
 ) -> None:
@@ -61,10 +66,10 @@ def draft_fields(
         raise click.UsageError("--root is for a schema alone; samples and --record choose the root element themselves")
     with common.failures():
         settings = common.settings_from(limits=limits, dtd=dtd)
-        reader, draft = FileReader.of(record, settings.dtd, settings.limits, extract), Draft(settings.limits)
-        names = list(common.expand(sources))
-        dump = find_dump([name for name in names if isinstance(name, str)], reader)
-        letters, has_more = _sample(draft, names, reader, samples)
+        reader, naming = FileReader.of(record, settings.dtd, settings.limits, extract), Naming(names, OWN_COLUMNS.names)
+        draft, files = new_draft(settings.limits, naming), list(common.expand(sources))
+        dump = find_dump([name for name in files if isinstance(name, str)], reader)
+        letters, has_more = _sample(draft, files, reader, samples)
         if dump and draft.documents:  # scripts rely on its records being an array, for --explode
             common.warn(
                 f"the input looks like a dump; for a row for each <{dump.element}>, add --record '{dump.record}'"
@@ -72,13 +77,16 @@ def draft_fields(
         elif dump:
             common.warn(dump.note)
             reader = replace(reader, record=dump.record)
-            letters, has_more = _sample(draft, names, reader, samples)
+            letters, has_more = _sample(draft, files, reader, samples)
         if letters:
             common.console(stderr=True).print(common.refusals("Dead letters", letters))
         if sources and not draft.documents:
             raise SettingsError("no document could be read, so there is nothing to draft")
-        outline = schema_outline(schemas, draft, reader.record, root) if schemas else draft.outline()
-        _print(replace(outline, record=reader.record if record is None else None))
+        outline = Schemas(schemas).outline(draft, reader.record, root) if schemas else draft.outline()
+        columns = Columns(replace(outline, record=reader.record), naming)
+        click.echo(columns.yaml(with_record=record is None).encode(), nl=False)
+        for note in outline.notes:
+            common.warn(note)
         if has_more:
             known = common.counted(draft.documents + len(letters), "document")
             common.warn(f"the draft knows only the first {known}; --samples reads more")
@@ -92,10 +100,3 @@ def _sample(
     documents = read_all(names, None, reader)
     letters = [with_hints(letter, reader) for letter in draft.sample(documents, most, bounds_bytes=False)]
     return letters, next(documents, None) is not None
-
-
-def _print(outline: Outline) -> None:
-    """Print the draft, and warn of the paths that it leaves out."""
-    click.echo(outline.yaml(OWN_COLUMNS.names).encode(), nl=False)
-    for note in outline.notes:
-        common.warn(note)

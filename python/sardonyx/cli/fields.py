@@ -57,6 +57,11 @@ EXPLODE = click.option(
     help="Give --output a row for each element of this array, such as lines or statements.entries. The members of its "
     "structs become columns.",
 )  # fmt: skip
+NAMES = click.option(
+    "--names", type=click.Choice(["short", "path"]), default="short", show_default=True,
+    help="How to name drafted columns. A name by path, such as seller__iban, means the same whatever else the files "
+    "hold. A short name, such as iban, may mean another path in other files.",
+)  # fmt: skip
 FIELD_LANGUAGE = click.option(
     "--field-language", type=click.Choice(["xpath", "xpath3"]),
     help="The language of the fields' paths. With xpath3, sum(//price/xs:decimal(.)) is exact.  [default: xpath]",

@@ -4,14 +4,15 @@ This package checks names, paths and types. The core evaluates the paths and cas
 
 The rescued column is a field, so that it works wherever fields do. Only its presence turns on the stricter reading of
 groups and texts, so earlier files of fields keep their rows. Values that only a function or predicate uses are rescued,
-since the table cannot give them back.
+since the table cannot give them back. The exceptions are the two expressions of `Field.probe`.
 """
 
 from __future__ import annotations
 
 import os
+import re
 import warnings
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from typing import Any, Literal, TypeAlias
 
 import pyarrow as pa
@@ -27,6 +28,8 @@ from sardonyx.registering import register_one
 from sardonyx.subscriptions import typography
 
 __all__ = ["FieldSpec", "FieldTally", "Fields", "GivenFields", "given_fields"]
+
+_VERSION = re.compile(r"(?<!con)version$", re.IGNORECASE)
 
 
 class Fields:
@@ -49,6 +52,8 @@ class Fields:
 
     _record: str | None = None
     """The default `record` of `read_tables` and the commands."""
+    _survey: tuple[bool, Sequence[str]] | None = None
+    """See `_core.FieldReader`."""
 
     def __init__(
         self,
@@ -86,6 +91,13 @@ class Fields:
         self._record = record
         return self
 
+    def _surveying(self, is_exact: bool, tentative: Sequence[str]) -> Fields:
+        """A copy whose errors also name the documents from which a draft may learn."""
+        surveying = object.__new__(Fields)
+        surveying._survey = is_exact, tentative
+        surveying._compile(*self._arguments)
+        return surveying
+
     def _compile(
         self,
         fields: Mapping[str, FieldSpec],
@@ -100,22 +112,26 @@ class Fields:
         index, self._columns, notations = _core.Index(), declared(fields), {}
         for each in each_field(self._columns):
             name, options = each.full_name, each.options
+            # The core answers a probe in linear time, and counts the element as read.
+            probe = each.probe if self.rescued is not None and language == "xpath" else None
+            content, path = probe or (each.content, each.path)
             try:
-                expression = Subscription(name, each.path, language, namespaces, ignore_namespaces=ignore_namespaces)
+                expression = Subscription(name, path, language, namespaces, ignore_namespaces=ignore_namespaces)
                 register_one(index, expression, has_joined=False)  # some of its warnings are only about matching
                 zone = transitions(options["time_zone"]) if "time_zone" in options else None
             except (SettingsError, SubscriptionError) as error:
                 error.subscription_id = None
                 raise SettingsError(f"field {name!r}: {error}") from None
-            notations[name] = as_list(options.get("format", ())), zone, options.get("decimal_mark"), each.content
+            is_version = pa.types.is_decimal(each.type) and _VERSION.search(each.full_path) is not None
+            notations[name] = as_list(options.get("format", ())), zone, options.get("decimal_mark"), content, is_version
         index.compact()
         specs = {each.name: each.spec for each in self._columns}
         self._arguments = (specs, None if namespaces is None else dict(namespaces), ignore_namespaces, language)
-        self._schema = pa.schema([(each.name, each.type) for each in self._columns])
+        self._schema = pa.schema([each.column for each in self._columns])
         bindings = [(prefix, as_list(uris)) for prefix, uris in (namespaces or {}).items()]
         rescued = None if self.rescued is None else (self.rescued, bindings, ignore_namespaces)
         try:
-            self._reader = _core.FieldReader(index, self._schema, notations, rescued)
+            self._reader = _core.FieldReader(index, self._schema, notations, rescued, self._survey)
         except ValueError as error:
             name, pattern, fault = error.args
             raise SettingsError(f"field {name!r}: the format {pattern!r} {fault}") from None

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import Any, TypeAlias, TypeGuard
 
 import pyarrow as pa
@@ -12,7 +12,7 @@ import pyarrow as pa
 from sardonyx.errors import SettingsError
 from sardonyx.model import is_unicode
 
-__all__ = ["MOST_LEVELS", "Field", "FieldSpec", "as_list", "declared", "each_field"]
+__all__ = ["MOST_LEVELS", "PATH_KEY", "Field", "FieldSpec", "as_list", "declared", "each_field"]
 
 FieldSpec: TypeAlias = str | Sequence[str] | Mapping[str, Any]
 """A path, whose value is a string; a pair of path and type; a mapping with `path`, and optionally `type`, `text`,
@@ -21,6 +21,16 @@ structs); or a mapping with the `type` `rescued`, and optionally `ignore`."""
 
 MOST_LEVELS = 16
 """How deep structs may be nested."""
+PATH_KEY = b"sardonyx.path"
+"""The key in the metadata of an Arrow field under which it has its path from the root of the document."""
+
+_STEP = r"@?(?:[^\W\d][\w.-]*:)?(?:[^\W\d][\w.-]*|\*)(?:\[1])?"
+_PLAIN_PATH = rf"\.|/?{_STEP}(?:/{_STEP}){{0,30}}"
+_PROBES = {
+    "presence": (re.compile(rf"boolean\(({_PLAIN_PATH})\)"), pa.bool_()),
+    "position": (re.compile(rf"count\(({_PLAIN_PATH}) \| \1/preceding-sibling::\*\)"), pa.int64()),
+}
+"""The expressions and types with which drafts ask whether an element exists, and where it is among its siblings."""
 
 _SCALARS: dict[str, pa.DataType] = {
     "string": pa.large_string(),
@@ -77,6 +87,8 @@ class Field:
     """The content that the field reads, if declared: `all` text, `own` (the direct text nodes) or `xml`."""
     is_rescued: bool = False
     """Whether it is the column of the values that no other field reads."""
+    start: str = ""
+    """The `full_path` of the struct around it."""
 
     @property
     def name(self) -> str:
@@ -89,9 +101,39 @@ class Field:
         return ".".join(self.names)
 
     @property
+    def probe(self) -> tuple[str, str] | None:
+        """`presence` or `position`, and the path of the element, if the field asks for one of these."""
+        for content, (expression, kind) in _PROBES.items():
+            if self.type == kind and not self.options and (found := expression.fullmatch(self.path)):
+                return content, found[1]
+        return None
+
+    @property
+    def full_path(self) -> str:
+        """The path from the root of the document to the node that the field describes."""
+        return _full_path(self.start, self.probe[1].removesuffix("[1]") if self.probe else self.path)
+
+    @property
+    def column(self) -> pa.Field:
+        """The Arrow field, which has the `full_path` in its metadata."""
+        return pa.field(self.name, self.type, metadata=None if self.is_rescued else {PATH_KEY: self.full_path})
+
+    @property
     def is_array(self) -> bool:
         """Whether it is an array, of structs or of other values."""
         return bool(pa.types.is_list(self.type))
+
+
+def _full_path(start: str, path: str) -> str:
+    """Join the path of a struct and that of its member. A `[1]` on the way only guards against a repeat.
+
+    >>> _full_path("/a/line", "tax[1]/@rate"), _full_path("/a/line", "."), _full_path("/a/line", "x | y")
+    ('/a/line/tax/@rate', '/a/line', '/a/line/(x | y)')
+    """
+    if not re.fullmatch(_PLAIN_PATH, path):
+        return f"{start}/({path})" if start else path
+    path = path.replace("[1]/", "/")
+    return path if not start or path.startswith("/") else f"{start}/{path}".removesuffix("/.")
 
 
 def as_list(texts: str | Sequence[str]) -> list[str]:
@@ -112,7 +154,7 @@ def each_field(fields: Sequence[Field]) -> Iterator[Field]:
 
 def declared(fields: Mapping[Any, Any]) -> tuple[Field, ...]:
     """The columns; raises `SettingsError` for a wrong name, form, type or option."""
-    columns, seen = _members(fields, ()), set()
+    columns, seen = _members(fields, (), ""), set()
     for each in each_field(columns):
         if each.full_name in seen:
             raise SettingsError(f"field {each.full_name!r}: a member of a struct has this name too; rename one of them")
@@ -122,7 +164,7 @@ def declared(fields: Mapping[Any, Any]) -> tuple[Field, ...]:
     return columns
 
 
-def _members(fields: Mapping[Any, Any], around: tuple[str, ...]) -> tuple[Field, ...]:
+def _members(fields: Mapping[Any, Any], around: tuple[str, ...], start: str) -> tuple[Field, ...]:
     seen: dict[str, str] = {}
     for name in fields:
         label = f"field {name!r}" + (f" of {'.'.join(around)!r}" if around else "")
@@ -132,10 +174,10 @@ def _members(fields: Mapping[Any, Any], around: tuple[str, ...]) -> tuple[Field,
             raise SettingsError(f"{label}: a name must be text of at least one character")
         if (other := seen.setdefault(name.lower(), name)) != name:
             raise SettingsError(f"{label}: Spark and SQL cannot tell it from {other!r}; rename one of them")
-    return tuple(_field((*around, name), given) for name, given in fields.items())
+    return tuple(replace(_field((*around, name), given, start), start=start) for name, given in fields.items())
 
 
-def _field(names: tuple[str, ...], given: object) -> Field:
+def _field(names: tuple[str, ...], given: object, start: str) -> Field:
     match given:
         case str():
             return _scalar(names, given, "string", {})
@@ -144,11 +186,11 @@ def _field(names: tuple[str, ...], given: object) -> Field:
         case {"type": "rescued", **others}:
             return _rescued(names, others)
         case {"each": str(path), "fields": Mapping() as members, **others} if not others:
-            return _struct(names, "each", path, members)
+            return _struct(names, "each", path, members, start)
         case {"path": str(path), "fields": Mapping() as members, **others} if not others:
-            return _struct(names, "path", path, members)
+            return _struct(names, "path", path, members, start)
         case {"fields": Mapping() as members, **others} if not others:
-            return _struct(names, "path", ".", members)
+            return _struct(names, "path", ".", members, start)
         case {"path": str(path), **others} if all(
             key in ("type", *_OPTIONS) and (isinstance(value, str) or (key == "format" and value and _are_texts(value)))
             for key, value in others.items()
@@ -165,13 +207,13 @@ def _field(names: tuple[str, ...], given: object) -> Field:
     raise _refusal(names, f"it is {given!r}; it must be {forms}{advice}")
 
 
-def _struct(names: tuple[str, ...], key: str, path: str, given: Mapping[Any, Any]) -> Field:
+def _struct(names: tuple[str, ...], key: str, path: str, given: Mapping[Any, Any], start: str) -> Field:
     if not given:
         raise _refusal(names, "its fields must map at least one name to a path")
     if len(names) > MOST_LEVELS:
         raise _refusal(names, f"structs may be nested at most {MOST_LEVELS} deep")
-    members = _members(given, names)
-    kind = pa.struct([(each.name, each.type) for each in members])
+    members = _members(given, names, _full_path(start, path))
+    kind = pa.struct([each.column for each in members])
     spec = {key: path, "fields": {each.name: each.spec for each in members}}
     return Field(names, path, _array(kind) if key == "each" else kind, spec, members=members)
 

@@ -44,7 +44,7 @@ class Explosion:
             each for each, _ in (*schema, *((step, None) for step in self.steps)) if each.name.lower() in reserved
         ]:
             raise SettingsError(f"field {taken[0].full_name!r}: {owner} a column of this name already; rename it")
-        self.schema = pa.schema([(each.name, kind) for each, kind in schema])
+        self.schema = pa.schema([each.column.with_type(kind) for each, kind in schema])
         """The columns of the fields afterwards."""
         self.rescued = next((field.name for field in columns if field.is_rescued and field.name != full_name), None)
         """The name of the rescued column, whose values only the first row of a document keeps."""

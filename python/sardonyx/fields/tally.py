@@ -11,7 +11,7 @@ import pyarrow.compute as pc
 
 from sardonyx.fields.declarations import Field, each_field
 
-__all__ = ["FieldTally"]
+__all__ = ["DRAFT_AGAIN", "FieldTally"]
 
 _TELLING_FIELDS = 3
 """Fewer fields may all be optional."""
@@ -24,6 +24,7 @@ _COUNTED_PATHS = 5000
 _PATH_CHARACTERS = 1000
 """A longer rescued path is counted by its start."""
 _SUMMARIZED_PATHS = 5
+DRAFT_AGAIN = "for columns, draft again from such documents with `sardonyx convert --save-fields`"
 _MISREADINGS = {
     "merged_group": "an element on the path repeats, so one row has values from several of them; read it with each",
     "joined_texts": "the texts of child elements were joined into one; select one child, or confirm it with text: all",
@@ -93,13 +94,18 @@ class FieldTally:
         """The most frequent paths of rescued values, without positions, and their counts."""
         return sorted(self._paths.items(), key=lambda entry: (-entry[1], entry[0]))[:most]
 
-    def rescued_summary(self) -> str | None:
+    @property
+    def has_unread_values(self) -> bool:
+        """Whether some rescued value is more than an empty element, an order, or the text of a value in a column."""
+        return f"unread:{self._rescued}" in self._misread
+
+    def rescued_summary(self, remedy: str = DRAFT_AGAIN) -> str | None:
         """A sentence on the rescued values for the end of a run; None if there are none."""
         if not self.rescued_values:
             return None
         values = f"{self.rescued_values:,} values are" if self.rescued_values > 1 else "1 value is"
         paths = ", ".join(f"{path} ({count:,})" for path, count in self.rescued_paths(_SUMMARIZED_PATHS))
-        return f"{values} in the column {self._rescued!r}, most often from {paths}"
+        return f"{values} in the column {self._rescued!r}, most often from {paths}; {remedy}"
 
     def warnings(self, *, is_complete: bool = False) -> list[str]:
         """Names each unseen or misread field, once. Unless the input `is_complete`, a few documents may lack some."""
@@ -123,7 +129,8 @@ class FieldTally:
         where = "no document" if is_complete else "no document of a batch"
         paths = {each.names: each.path for each in each_field(self._columns)}
         messages = []
-        for names, each in unseen.items():
+        # A wrong path leaves its values to the rescued column, which has a warning of its own.
+        for names, each in () if self._rescued is not None and self._has_values else unseen.items():
             if names[:-1] not in unseen:  # that a struct is missing explains its members
                 start = f"which starts from {paths[names[:-1]]}, " if len(names) > 1 else ""
                 messages.append(f"field {each.full_name!r} is in {where}; check its path, {start}and {self._options}")

@@ -91,6 +91,8 @@ class FileReader:
     """Whether a file that has content but no `record` is a dead letter, and not only a warning."""
     needs_all_values: bool = False
     """Whether values outside the records are a dead letter, if `record` selects all children of the root."""
+    is_whole: Callable[[Stream], bool] | None = None
+    """Says by a look at its content that a file is one document, although there is a `record`."""
 
     @classmethod
     def of(
@@ -166,7 +168,7 @@ class FileReader:
             for member in unpack(file, self.limits, skip):
                 if member.twin is not None:
                     warn(f"{name + member.suffix!r} {_TWICE.format(member.twin.removeprefix('!/'))}")
-                if self.record is None:
+                if self.record is None or (self.is_whole is not None and self.is_whole(member.content)):
                     yield Item(member.suffix, None, self._whole(member, content_type))
                 else:
                     codec = dump_codecs.get(member.suffix)

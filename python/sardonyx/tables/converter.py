@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterable, Iterator
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from datetime import datetime
 from typing import NamedTuple
 
@@ -19,6 +20,7 @@ from sardonyx.inputs.files import with_hints
 from sardonyx.inputs.items import numbers
 from sardonyx.model import DeadLetter
 from sardonyx.reports import MatchReport
+from sardonyx.settings import Limits
 from sardonyx.tables.layouts import DEAD_LETTERS, Layout, NamedRows
 
 __all__ = [
@@ -29,6 +31,7 @@ __all__ = [
     "document_rows",
     "field_tally",
     "parsed_rows",
+    "with_flags",
 ]
 
 _BATCH_CELLS = 2_000_000
@@ -48,6 +51,8 @@ class Converted(NamedTuple):
     report: MatchReport
     tables: Iterator[NamedRows]
     """The rows of the tables, in parts that are made on demand. No part is empty."""
+    features: pa.Table | None
+    """The findings of surveying fields, with the columns of `MatchReport.field_errors`."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -60,6 +65,8 @@ class Converter:
     """The reader of the documents. Dead letters give hints about its options."""
     arrival: datetime
     """The value of `current-dateTime()` in the fields."""
+    names_flags: bool = False
+    """Whether dead letters name the flags of `sardonyx convert`, rather than settings."""
 
     @property
     def schemas(self) -> dict[str, pa.Schema]:
@@ -75,7 +82,12 @@ class Converter:
         report = broker._batches.match(
             documents, streams, self.arrival, None, broker.index.view(), fields=self.fields, name=batch.name
         )
-        return Converted(report, self._tables(batch, report))
+        features = None
+        if self.fields._survey is not None and (errors := report.field_errors) is not None:
+            is_feature = pc.equal(errors["kind"], "feature")
+            features = errors.filter(is_feature)
+            report = replace(report, field_errors=errors.filter(pc.invert(is_feature)))
+        return Converted(report, self._tables(batch, report), features)
 
     def _tables(self, batch: Batch, report: MatchReport) -> Iterator[NamedRows]:
         if (documents := document_rows(batch, report)).num_rows:
@@ -87,10 +99,26 @@ class Converter:
         """The errors of documents and of fields, in the order of the documents."""
         schema = _DEAD_LETTERS_SCHEMA.set(0, pa.field("document", pa.uint32()))
         letters = document_letters(batch, report, self.reader)
-        rows = [letter.error() | {"document": row, "message": escaped(letter.message)} for row, letter in letters]
+        worded = with_flags if self.names_flags else str
+        rows = [
+            letter.error() | {"document": row, "message": worded(escaped(letter.message))} for row, letter in letters
+        ]
         errors = pa.concat_tables([pa.Table.from_pylist(rows, schema), report.field_errors], promote_options="default")
         documents, *others = errors.sort_by("document").select(schema.names).columns
         return pa.table([batch.ids().take(documents), *others], schema=_DEAD_LETTERS_SCHEMA)
+
+
+def with_flags(message: str) -> str:
+    """A message with the flags of `sardonyx convert` in place of the settings that it advises.
+
+    >>> with_flags("the setting limits.repair may help, or raise limits.depth")
+    '--repair may help, or raise --limit depth'
+    """
+    message = re.sub(r"(?:the setting )?\blimits\.repair\b", "--repair", message).replace(
+        "source.record (--record)", "--record"
+    )
+    message = re.sub(r"(?:the setting )?\blimits\.json_documents\b", "--limit json_documents=true", message)
+    return re.sub(rf"\blimits\.(?=(?:{'|'.join(Limits.model_fields)})\b)", "--limit ", message)
 
 
 def bounded_batches(batches: Iterable[Batch], fields: Fields | None) -> Iterator[Batch]:

@@ -1,35 +1,134 @@
-"""The fields of a conversion that was given none."""
+"""The fields of a conversion that was given none: drafted from a sample, and extended by later documents."""
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections import defaultdict
+from collections.abc import Iterator, Sequence
 from dataclasses import replace
 
+import pyarrow as pa
+
 from sardonyx.errors import SettingsError
-from sardonyx.fields.drafts import Draft, Outline, find_dump
-from sardonyx.fields.drafts.schemas import schema_outline
+from sardonyx.fields import Fields
+from sardonyx.fields.drafts import Columns, Draft, Naming, find_dump
+from sardonyx.fields.drafts.dumps import WholeFiles, with_roots
+from sardonyx.fields.drafts.outline import MOST_KINDS
+from sardonyx.fields.drafts.path_names import stable_prefix
+from sardonyx.fields.drafts.schemas import Schemas
 from sardonyx.inputs.documents import FileReader
+from sardonyx.inputs.file_batches import Batch
 from sardonyx.inputs.files import with_hints
 from sardonyx.inputs.items import each_document
 from sardonyx.inputs.repair import Repairer
+from sardonyx.settings import Limits
 from sardonyx.tables.sources import Source
 
-__all__ = ["draft_outline"]
+__all__ = ["Drafter", "new_draft"]
+
+_MOST_PATHS, _MOST_FACTS = 20_000, 400
+"""How many paths, and facts about each, lead to a look at a document. Names that are data would have no end."""
 
 
-def draft_outline(source: Source, reader: FileReader, schemas: Sequence[str], samples: int) -> Outline:
-    """Draft from the first documents and the schemas, if any. The outline names the records of a dump.
+def new_draft(limits: Limits, naming: Naming) -> Draft:
+    """An empty draft. For names by path, it does not depend on the order of the documents."""
+    return Draft(limits, stable_prefix, is_exact=True) if naming.style == "path" else Draft(limits)
 
-    Raises `SettingsError` if there is nothing to draft from, and `MissingExtraError`.
+
+class Drafter:
+    """Owns the draft of one conversion. Not thread-safe.
+
+    Looking at a document in Python takes far longer than converting it. So the first pass converts with
+    `surveying_fields`, for which the core reports the features of the documents that the draft does not foresee, and
+    `learn` adds only the first document with each feature.
     """
-    if samples < 1:
-        raise SettingsError(f"samples is {samples}; it must be at least 1")
-    if reader.record is None and (dump := find_dump(source.heads(), reader)):
-        reader = replace(reader, record=dump.record)
-    draft = Draft(reader.limits)
-    letters = draft.sample(Repairer(reader.limits).documents(each_document(source.sample(reader))), samples)
-    if not draft.documents and not schemas:
-        cause = f": {with_hints(letters[0], reader)}" if letters else ""
-        raise SettingsError(f"no document could be read, so there is nothing to draft the fields from{cause}")
-    outline = schema_outline(schemas, draft, reader.record) if schemas else draft.outline()
-    return replace(outline, record=reader.record)
+
+    def __init__(
+        self, source: Source, reader: FileReader, schemas: Sequence[str], samples: int, naming: Naming
+    ) -> None:
+        """Draft from the first documents and the schemas, if any.
+
+        Raises `SettingsError` if there is nothing to draft from, and `MissingExtraError`.
+        """
+        if samples < 1:
+            raise SettingsError(f"samples is {samples}; it must be at least 1")
+        self._is_exact = naming.style == "path"
+        self._dump = find_dump(source.heads(), reader, naming.explode, ignores_order=self._is_exact)
+        if self._dump is not None:
+            reader = replace(reader, record=self._dump.record, is_whole=WholeFiles(self._dump.record, True))
+            naming = replace(naming, dump=self._dump)
+        self.reader, self._naming, self._draft = reader, naming, new_draft(reader.limits, naming)
+        documents = Repairer(reader.limits).documents(each_document(source.sample(reader)))
+        letters = self._draft.sample(documents, samples)
+        if not self._draft.documents and not schemas:
+            cause = f": {with_hints(letters[0], reader)}" if letters else ""
+            raise SettingsError(f"no document could be read, so there is nothing to draft the fields from{cause}")
+        self._sampled_documents = self._draft.documents + len(letters)
+        self.covers_input = not (source.is_pipe or self._draft.has_cut_document) and next(documents, None) is None
+        """Whether the draft has learnt from all documents."""
+        self.is_saved = False
+        self._schemas = Schemas(schemas) if schemas else None
+        self._facts: defaultdict[tuple[str, str], set[str]] = defaultdict(set)
+        self.columns = self._drafted_columns()
+        self._first_notes = self.columns.outline.notes
+        if not self._is_exact:
+            self._draft.keep_fields()
+
+    def surveying_fields(self, fields: Fields) -> Fields:
+        """The fields of the current `columns`, made to report the features for `learn`."""
+        return fields._surveying(self._is_exact, self.columns.tentative_fields() if self._is_exact else [])
+
+    def learn(self, batch: Batch, features: pa.Table) -> bool:
+        """Add the documents of a batch that have new features. Returns whether the `columns` have changed."""
+        rows = set()
+        for row, field, path, fact in zip(
+            *features.select(["document", "field", "message", "value"]).to_pydict().values(), strict=True
+        ):
+            if (field, path) in self._facts or len(self._facts) < _MOST_PATHS:
+                facts = self._facts[field, path]
+                if fact not in facts and len(facts) < _MOST_FACTS:
+                    facts.add(fact)
+                    rows.add(row)
+        if not rows:
+            return False
+        for document in Repairer(self.reader.limits).documents(map(batch.__getitem__, sorted(rows))):
+            self._draft.sample(iter([document]), bounds_bytes=False)
+        self._draft.has_cut_document = False
+        earlier, self._naming = (
+            self.columns,
+            replace(self._naming, known={**self._naming.known, **self.columns.names()}),
+        )
+        self.columns = self._drafted_columns()
+        if (earlier.specs(), earlier.outline.namespaces) != (self.columns.specs(), self.columns.outline.namespaces):
+            return True
+        earlier.outline.notes, self.columns = self.columns.outline.notes, earlier  # even the order of columns stays
+        return False
+
+    def remedy(self, documents: int) -> str:
+        """What to do about the values that a pass over so many documents has rescued."""
+        if self.covers_input or (documents <= self._sampled_documents and not self._draft.has_cut_document):
+            return "they are too rare or too irregular for a drafted column"
+        return (
+            f"the draft knows only the first {self._sampled_documents:,} of {documents:,} documents, since a pipe or a "
+            "stream is read only once: raise --samples, or convert files to files, which extends the draft"
+        )
+
+    def advice(self) -> Iterator[str]:
+        """The messages for the end of a pass."""
+        yield from (note for note in self.columns.outline.notes if note not in self._first_notes)
+        if self.columns.drops_steps and not self.is_saved:
+            yield (
+                "other files may give these short column names to other paths; to keep their meaning, use --names "
+                "path, or --save-fields and later --fields"
+            )
+        if (roots := len(self._draft.roots)) > MOST_KINDS:
+            yield f"the records have {roots:,} different names, too many for kinds of their own, so they share columns"
+        if self._is_exact and len(self.columns.kinds) > 1 and not (self._naming.linked or self._naming.explode):
+            yield (
+                f"the input has {len(self.columns.kinds)} kinds of records, so each kind is a struct; --linked gives a "
+                "table for each, and --record NAME reads only one"
+            )
+
+    def _drafted_columns(self) -> Columns:
+        record = self.reader.record if self._dump is None else with_roots(self._dump.record, self._draft.roots)
+        outline = self._schemas.outline(self._draft, record) if self._schemas else self._draft.outline()
+        return Columns(replace(outline, record=record), self._naming)

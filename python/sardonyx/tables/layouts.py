@@ -82,7 +82,7 @@ class LinkedTables:
         children = {}
         for route, array in _arrays(fields):
             child, element = self._table_name(array), array.type.value_type
-            members = list(element) if pa.types.is_struct(element) else [pa.field(array.name, element)]
+            members = list(element) if pa.types.is_struct(element) else [array.column.with_type(element)]
             index = pa.field(_free_name([f"{child}_index"], self._taken_columns), pa.int64())
             children[route] = self._link(child, [*keys, index], members, array.members)
         return _Linked(name, self.schemas[name], children)
@@ -149,10 +149,11 @@ def _drop_arrays(column: pa.Array) -> pa.Array:
     if not pa.types.is_struct(column.type):
         return column
     members = zip(column.type, column.flatten(), strict=True)
-    staying = {member.name: _drop_arrays(values) for member, values in members if not pa.types.is_list(member.type)}
+    staying = [(member, _drop_arrays(values)) for member, values in members if not pa.types.is_list(member.type)]
     if not staying:
         return column.is_valid()
-    return pa.StructArray.from_arrays(list(staying.values()), list(staying), mask=column.is_null())
+    fields = [member.with_type(values.type) for member, values in staying]
+    return pa.StructArray.from_arrays([values for _, values in staying], fields=fields, mask=column.is_null())
 
 
 def _free_name(choices: Sequence[str], taken: set[str]) -> str:

@@ -5,28 +5,23 @@ from __future__ import annotations
 import glob
 import os
 import warnings
-from collections.abc import Callable, Generator, Iterator, Mapping
-from contextlib import closing
+from collections.abc import Callable, Iterator, Mapping
 from dataclasses import replace
-from datetime import UTC, datetime
 from pathlib import Path
 from typing import Literal
 
 import pyarrow as pa
 
-from sardonyx.broker import QuietBroker
 from sardonyx.compat import caller_level
-from sardonyx.document_batches import processors
 from sardonyx.errors import SettingsError
 from sardonyx.fields import Fields, FieldSpec, given_fields
 from sardonyx.inputs.documents import FileReader
-from sardonyx.inputs.rows import holds_many
 from sardonyx.settings import BrokerSettings, Limits
 from sardonyx.system import durable
-from sardonyx.tables.converter import Converter
-from sardonyx.tables.layouts import DEAD_LETTERS, DOCUMENTS, OWN_COLUMNS, LinkedTables, NamedRows, OneTable
+from sardonyx.tables.layouts import DEAD_LETTERS, DOCUMENTS, OWN_COLUMNS, NamedRows
+from sardonyx.tables.passes import Passes
 from sardonyx.tables.sources import GivenSource, Paths, Source, path_list
-from sardonyx.tables.summary import Summary, TablesReport
+from sardonyx.tables.summary import TablesReport
 from sardonyx.tables.writing import check_new, table_files, table_paths
 
 __all__ = ["Tables", "TablesReport", "read_tables"]
@@ -39,6 +34,7 @@ def read_tables(
     linked: bool = False,
     explode: str | None = None,
     record: str | None = None,
+    names: Literal["short", "path"] = "short",
     xsd: Paths = (),
     samples: int = 1000,
     repair: bool = False,
@@ -51,14 +47,16 @@ def read_tables(
 
     `source` is a path, a folder or a glob pattern, several of these, the bytes of a file, or a binary file. `fields` is
     a `Fields`, its mapping or its YAML file. Without it, the fields and a dump's `record` are drafted from the first
-    `samples` documents, and from the schema `xsd` if you give one. `record`, `dtd`, `extract` and `limits` are as for
-    `read_documents`, and `repair` sets `Limits.repair`.
+    `samples` documents, and from the schema `xsd` if you give one. If later documents need more, `Tables` extends the
+    draft. With `names="path"`, a drafted column's name depends only on its path; short names depend on the other
+    columns too. `record`, `dtd`, `extract` and `limits` are as for `read_documents`, and `repair` sets `Limits.repair`.
 
     The table `documents` has a row for each document, or for each element of the array `explode`. With `linked`, each
-    array is a separate table instead. Unreadable documents are in the table `dead_letters`.
+    array is a separate table instead, and so is each of several kinds of records. Unreadable documents are in the table
+    `dead_letters`.
 
-    This call reads only the sample. Raises `FileNotFoundError` if a path names nothing, and `SettingsError` for a wrong
-    argument or if there is nothing to draft from.
+    This call reads only the sample, unless that lacks the element `explode`. Raises `FileNotFoundError` if a path names
+    nothing, and `SettingsError` for a wrong argument or if there is nothing to draft from.
 
     >>> tables = read_tables(b"<order id='A7'><item>Pen</item><item>Ink</item></order>", linked=True)
     >>> tables["item"].to_pydict()
@@ -68,6 +66,12 @@ def read_tables(
     schemas = path_list(xsd or ())
     if typed is not None and schemas:
         raise SettingsError("a schema is for drafting the fields; give either xsd or fields")
+    if names not in ("short", "path"):
+        raise SettingsError(f"names is {names!r}; it must be short or path")
+    if typed is not None and names == "path":
+        raise SettingsError(
+            "names is for drafting the fields, but the given fields have their names; omit one of the two"
+        )
     if explode is not None and (linked or not isinstance(explode, str)):
         raise SettingsError("explode takes one array, for one table; for a table for each array, use only linked")
     if record is None and typed is not None:
@@ -76,17 +80,20 @@ def read_tables(
     reader = FileReader.of(record, dtd or settings.dtd, settings.limits, extract)
     rescues = typed is None or typed.rescued is not None
     reader = replace(reader, by_offset=True, needs_records=True, needs_all_values=rescues)
-    files, draft = Source(source, _warn), None
-    if typed is None:
-        from sardonyx.tables.drafting import draft_outline  # most programs start without drafts
+    files = Source(source, _warn)
+    if typed is not None:
+        if record is not None and record == typed._record and reader.has_ancestors and rescues:
+            from sardonyx.fields.drafts.dumps import WholeFiles  # most programs start without drafts
 
-        outline = draft_outline(files, reader, schemas, samples)
-        for note in outline.notes:
-            _warn(note)
-        typed, draft = outline.fields(OWN_COLUMNS.names), outline.yaml(OWN_COLUMNS.names)
-        typed, reader = typed._for_records(outline.record), replace(reader, record=outline.record)
-    layout = LinkedTables(typed) if linked else OneTable(typed, explode)
-    return Tables(files, Converter(typed, layout, reader, datetime.now(UTC)), settings, draft)
+            reader = replace(reader, is_whole=WholeFiles(record, includes_unknown_roots=False))
+        return Tables(Passes(files, reader, typed, settings, linked, explode))
+    from sardonyx.fields.drafts import Naming
+    from sardonyx.tables.drafting import Drafter
+
+    drafter = Drafter(files, reader, schemas, samples, Naming(names, OWN_COLUMNS.names, linked, explode))
+    for note in drafter.columns.outline.notes:
+        _warn(note)
+    return Tables(Passes(files, drafter.reader, drafter, settings, linked, explode))
 
 
 def _settings(limits: Limits | None, threads: int | None, repair: bool) -> BrokerSettings:
@@ -108,55 +115,63 @@ class Tables(Mapping[str, pa.Table]):
     The first look-up, such as `tables["documents"]`, reads all tables into memory. `write`, `stream` and `batches` read
     the files in constant memory instead. A pass parses each document once, and ends with Python warnings of dead
     letters, rescued values and repairs. A pipe or a file object allows only one pass, and must stay open for it.
+
+    If documents after the sample need more or wider columns, the first look-up or `write` extends the draft, and reads
+    the files a second time. `save_fields`, and listing linked tables, read the files beforehand to complete the draft.
+    `stream` and `batches` keep the draft as it is from then on, and so does a pipe; later values are then rescued.
     """
 
-    def __init__(self, source: Source, converter: Converter, settings: BrokerSettings, draft: str | None) -> None:
+    def __init__(self, passes: Passes) -> None:
         """Use `read_tables` instead."""
-        self._source, self._converter, self._settings, self._draft = source, converter, settings, draft
+        self._passes = passes
         self._loaded: dict[str, pa.Table] = {}
-        self._report: TablesReport | None = None
 
     @property
     def schemas(self) -> dict[str, pa.Schema]:
-        """The schema of each table, which is known without a pass."""
-        return self._converter.schemas
+        """The schema of each table, without a pass. The metadata `sardonyx.path` of a column has its path."""
+        return self._passes.converter.schemas
 
     @property
     def fields(self) -> Fields:
-        """The fields that were given or drafted."""
-        return self._converter.fields
+        """The fields that were given, or have been drafted so far."""
+        return self._passes.converter.fields
 
     @property
     def record(self) -> str | None:
         """The pattern that splits the files, if one was given or found."""
-        return self._converter.reader.record
+        drafter = self._passes.drafter
+        return self._passes.converter.reader.record if drafter is None else drafter.columns.outline.record
 
     @property
     def report(self) -> TablesReport:
         """The counts of the last complete pass. If there was none, it reads all tables into memory."""
-        if self._report is None:
+        if self._passes.report is None:
             self._load()
-        assert self._report is not None
-        return self._report
+        assert self._passes.report is not None
+        return self._passes.report
 
     def __getitem__(self, name: str) -> pa.Table:
         """A whole table. Raises `KeyError`."""
-        self._check_name(name)
+        if not (self._passes.linked and self._passes.may_extend):
+            self._check_name(name)
         if not self._loaded:
             self._load()
+        self._check_name(name)
         return self._loaded[name]
 
     def __iter__(self) -> Iterator[str]:
         """The names: `documents`, each linked table after its parent, and `dead_letters`."""
+        if self._passes.linked:
+            self._passes.complete_draft()
         return iter(self.schemas)
 
     def __len__(self) -> int:
         """How many tables there are."""
-        return len(self.schemas)
+        return sum(1 for _name in self)
 
     def __contains__(self, name: object) -> bool:
         """Whether there is a table of this name."""
-        return name in self.schemas
+        return name in self.schemas or name in list(self)
 
     def __repr__(self) -> str:
         """The tables with the names of their columns."""
@@ -165,7 +180,7 @@ class Tables(Mapping[str, pa.Table]):
 
     def batches(self) -> Iterator[tuple[str, pa.Table]]:
         """Yield all rows in parts, each with the name of its table. A row comes after its parent."""
-        return self._rows(None)
+        return self._loaded_rows() if self._loaded else self._passes.final_rows()
 
     def stream(self, name: str = DOCUMENTS) -> pa.RecordBatchReader:
         """One table as a stream, which DuckDB, Polars and PyArrow take. Raises `KeyError`."""
@@ -185,14 +200,19 @@ class Tables(Mapping[str, pa.Table]):
 
         A folder gets a file for each table, in Parquet or another `format`. A `target` such as `shop.csv` gets
         `documents`, with `shop.lines.csv` and so on beside it, but no file for dead letters if there is none.
-        `on_progress` gets the number of documents so far. Raises `OSError`, and `SettingsError` if a file is an
-        input, or exists without `overwrite`.
+        `on_progress` gets the number of documents so far in the pass. Raises `OSError`, and `SettingsError` if a file
+        is an input, or exists without `overwrite`.
         """
         target = os.path.expanduser(target)
-        paths = table_paths(target, self, format)
-        check_new(paths.values(), self._source.names, overwrite)
-        with table_files(paths, self.schemas, _warn) as write, closing(self._rows(on_progress)) as rows:
-            write(rows)
+
+        def write_all(rows: Iterator[NamedRows]) -> dict[str, Path]:
+            paths = table_paths(target, self.schemas, format)
+            check_new(paths.values(), self._passes.source.names, overwrite)
+            with table_files(paths, self.schemas, _warn) as write:
+                write(rows)
+            return paths
+
+        paths = write_all(self._loaded_rows()) if self._loaded else self._passes.with_rows(write_all, on_progress)
         main, is_folder = paths[DOCUMENTS], paths[DOCUMENTS] != Path(target)
         similar = main.parent.glob(f"*{main.suffix}" if is_folder else f"{glob.escape(main.stem)}.*{main.suffix}")
         if others := set(similar) - set(paths.values()):
@@ -206,46 +226,51 @@ class Tables(Mapping[str, pa.Table]):
 
         Raises `SettingsError` if the fields were given, or if the file has other content, without `overwrite`.
         """
-        if self._draft is None:
+        if (drafter := self._passes.drafter) is None:
             raise SettingsError("the fields were given, so there is no draft to save")
-        file, draft = Path(path).expanduser(), self._draft.encode()
+        self._passes.complete_draft()
+        drafter.is_saved = True
+        file, draft = Path(path).expanduser(), drafter.columns.yaml().encode()
         if not (file.is_file() and file.stat().st_size == len(draft) and file.read_bytes() == draft):
-            check_new([file], self._source.names, overwrite)
+            check_new([file], self._passes.source.names, overwrite)
             durable.write_bytes(file, draft)
+
+    def _write_for_command(
+        self,
+        target: str,
+        format_name: Literal["parquet", "csv", "jsonl"] | None,
+        overwrite: bool,
+        on_progress: Callable[[int], None],
+        draft_path: Path | None,
+    ) -> dict[str, Path]:
+        """`write`, and `save_fields` once that pass has completed the draft. What would be refused is refused first."""
+        self._passes.converter = replace(self._passes.converter, names_flags=True)
+        if draft_path is not None:
+            check_new(table_paths(target, self.schemas, format_name).values(), (), overwrite)
+            check_new([draft_path], self._passes.source.names, overwrite=True)
+            if self._passes.drafter is None or (draft_path.exists() and not overwrite):
+                self.save_fields(draft_path)
+            else:
+                self._passes.drafter.is_saved = True
+        paths = self.write(target, format=format_name, overwrite=overwrite, on_progress=on_progress)
+        if draft_path is not None:
+            self.save_fields(draft_path, overwrite=overwrite)
+        return paths
 
     def _check_name(self, name: str) -> None:
         if name not in self:
-            advice = "" if isinstance(self._converter.layout, LinkedTables) else "; linked=True adds one for each array"
+            advice = "" if self._passes.linked else "; linked=True adds one for each array"
             raise KeyError(f"there is no table {name!r}, only {', '.join(self)}{advice}")
 
     def _load(self) -> None:
-        parts: dict[str, list[pa.RecordBatch]] = {name: [] for name in self}
-        for name, rows in self.batches():
-            parts[name] += rows.to_batches()
-        self._loaded = {name: pa.Table.from_batches(parts[name], schema) for name, schema in self.schemas.items()}
+        def collect(rows: Iterator[NamedRows]) -> dict[str, pa.Table]:
+            parts: dict[str, list[pa.RecordBatch]] = {name: [] for name in self.schemas}
+            for name, part in rows:
+                parts[name] += part.to_batches()
+            return {name: pa.Table.from_batches(parts[name], schema) for name, schema in self.schemas.items()}
 
-    def _rows(self, on_progress: Callable[[int], None] | None) -> Generator[NamedRows, None, None]:
-        """The rows from memory, if they are there, or else from a pass over the files."""
-        if self._loaded:
-            for name, table in self._loaded.items():
-                yield from ((name, pa.Table.from_batches([batch])) for batch in table.to_batches())
-        else:
-            yield from self._read(on_progress)
+        self._loaded = self._passes.with_rows(collect)
 
-    def _read(self, on_progress: Callable[[int], None] | None) -> Iterator[NamedRows]:
-        converter, broker = self._converter, QuietBroker(self._settings)
-        broker._repairer.logs = False
-        has_own_ids = (holds_many(name, converter.reader) for name in self._source.names if isinstance(name, str))
-        checks_ids = isinstance(converter.layout, LinkedTables) and any(has_own_ids)
-        summary = Summary(converter, broker._repairer.tally, is_drafted=bool(self._draft), checks_ids=checks_ids)
-        with closing(self._source.batches(converter.reader, self._settings.threads or processors())) as batches:
-            for converted in converter.convert(batches, broker):
-                summary.add_documents(converted.report)
-                for name, rows in converted.tables:
-                    summary.add_rows(name, rows)
-                    yield name, rows
-                if on_progress is not None:
-                    on_progress(summary.documents)
-        self._report = summary.report()
-        for message in summary.warnings():
-            _warn(message)
+    def _loaded_rows(self) -> Iterator[NamedRows]:
+        for name, table in self._loaded.items():
+            yield from ((name, pa.Table.from_batches([batch])) for batch in table.to_batches())

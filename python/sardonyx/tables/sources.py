@@ -1,4 +1,4 @@
-"""The input of a conversion. It is looked at up to three times: for a dump's records, for a sample, and in full."""
+"""The input of a conversion. It is looked at for a dump's records, for a sample, and in full."""
 
 from __future__ import annotations
 
@@ -47,7 +47,7 @@ class Source:
     def __init__(self, given: GivenSource, warn: Warn) -> None:
         """Find the files. Raises `FileNotFoundError` and `TypeError`."""
         self.names: list[str | DeadLetter] = []
-        self._warn, self._content_name = warn, "-"
+        self.warn, self._content_name = warn, "-"
         self._content: Any = None
         if isinstance(given, io.TextIOBase):
             raise TypeError("source is a text file; open it in binary mode")
@@ -61,7 +61,7 @@ class Source:
             self._content = _PeekedFile(sys.stdin.buffer)
         else:
             self.names = without_repeats(find_files(paths, warn))
-        self._is_pipe = isinstance(self._content, _PeekedFile) or has_pipes(self.names)
+        self.is_pipe = isinstance(self._content, _PeekedFile) or has_pipes(self.names)
         self._sampled: deque[Run] = deque()
         self._after_sample: Iterator[Run] | None = None
         self._was_read = False
@@ -74,23 +74,24 @@ class Source:
 
     def sample(self, reader: FileReader) -> Iterator[Run]:
         """The first runs, which `batches` gives again. The runs of a pipe are kept until then."""
-        if not self._is_pipe:
+        if not self.is_pipe:
             yield from self._runs(reader, lambda _message: None)
             return
-        self._after_sample = self._runs(reader, self._warn)
+        self._after_sample = self._runs(reader, self.warn)
         for run in self._after_sample:
             self._sampled.append(run)
             yield run
 
-    def batches(self, reader: FileReader, threads: int) -> Generator[Batch, None, None]:
+    def batches(self, reader: FileReader, threads: int, *, warns: bool = True) -> Generator[Batch, None, None]:
         """All documents. Raises `SettingsError` if they come from a pipe that has been read."""
-        if self._is_pipe:
+        warn = self.warn if warns else lambda _message: None
+        if self.is_pipe:
             yield from batches(self._pipe_runs(reader))
         elif threads == 1:
-            yield from batches(self._runs(reader, self._warn))
+            yield from batches(self._runs(reader, warn))
         else:
             stop = threading.Event()
-            with closing(read_ahead(batches(self._runs(reader, self._warn, stop)), stop)) as ahead:
+            with closing(read_ahead(batches(self._runs(reader, warn, stop)), stop)) as ahead:
                 yield from ahead
 
     def _pipe_runs(self, reader: FileReader) -> Iterator[Run]:
@@ -99,7 +100,7 @@ class Source:
         self._was_read = True
         while self._sampled:
             yield self._sampled.popleft()
-        yield from self._after_sample or self._runs(reader, self._warn)
+        yield from self._after_sample or self._runs(reader, self.warn)
 
     def _runs(self, reader: FileReader, warn: Warn, stop: threading.Event | None = None) -> Iterator[Run]:
         if self._content is None:

@@ -6,6 +6,7 @@ from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 
 import pyarrow as pa
+import pyarrow.compute as pc
 
 from sardonyx.inputs.repair.tally import RepairTally
 from sardonyx.model import DeadLetter
@@ -16,6 +17,7 @@ from sardonyx.tables.layouts import DEAD_LETTERS, DOCUMENTS
 __all__ = ["Summary", "TablesReport"]
 
 _SHOWN_LETTERS = 5
+_LONG_ARRAY = 10
 _CHECKED_IDS = 250_000
 """A repeated id is noticed within so many documents."""
 
@@ -50,6 +52,9 @@ class Summary:
         self._letters: list[DeadLetter] = []
         self._ids: set[str] = set()
         self._repeated_id: str | None = None
+        self._arrays = [field.name for field in converter.fields._columns if field.is_array and not field.is_rescued]
+        self._longest_array = 0, ""
+        """The length and the name of the longest array in the first row."""
 
     def add_documents(self, report: MatchReport) -> None:
         """Count a batch of documents."""
@@ -59,6 +64,12 @@ class Summary:
     def add_rows(self, name: str, rows: pa.Table) -> None:
         """Count rows of a table."""
         self._rows[name] += rows.num_rows
+        if name == DOCUMENTS and self._rows[name] == 1:
+            arrays = [
+                array for array in self._arrays if array in rows.column_names and pa.types.is_list(rows[array].type)
+            ]
+            lengths = [(pc.list_value_length(rows[array])[0].as_py() or 0, array) for array in arrays]
+            self._longest_array = max(lengths, key=lambda entry: entry[0], default=(0, ""))
         if name == DEAD_LETTERS:
             shown = rows.slice(0, _SHOWN_LETTERS - len(self._letters)).drop_columns(["field", "value"])
             self._letters += [DeadLetter(**row) for row in shown.to_pylist()]
@@ -78,13 +89,22 @@ class Summary:
         rescued = self._fields.rescued_values, dict(self._fields.rescued_paths())
         return TablesReport(self.documents, dict(self._rows), *rescued, dict(self._repairs.kinds))
 
-    def warnings(self) -> Iterator[str]:
-        """The warnings to give after the last document."""
+    def warnings(self, remedy: str) -> Iterator[str]:
+        """The Python warnings to give after the last document. The `remedy` is for rescued values."""
         yield from (f"dead letter: {letter}" for letter in self._letters)
         if more := self._rows[DEAD_LETTERS] - len(self._letters):
             yield f"the table {DEAD_LETTERS} has these and {more:,} more"
         if self._repeated_id is not None:
             yield f"several documents have the id {self._repeated_id!r}, so joining the tables would mix their rows"
         yield from self._fields.warnings(is_complete=True)
-        yield from filter(None, [self._fields.rescued_summary()])
+        if self._fields.has_unread_values:
+            yield from filter(None, [self._fields.rescued_summary(remedy)])
         yield from self._repairs.warnings()
+
+    def log_messages(self, remedy: str) -> Iterator[str]:
+        """The messages for the logger, on cases in which earlier releases raised no warning."""
+        if not self._fields.has_unread_values:
+            yield from filter(None, [self._fields.rescued_summary(remedy)])
+        length, array = self._longest_array
+        if self._rows[DOCUMENTS] == 1 and length >= _LONG_ARRAY:
+            yield f"the table has 1 row, with {length:,} elements in {array!r}; --explode {array} gives one for each"

@@ -16,15 +16,16 @@ use arrow_schema::{ArrowError, DataType, Schema, SchemaRef, TimeUnit};
 use pyo3::exceptions::{PyTypeError, PyValueError};
 use pyo3::prelude::*;
 use sardonyx_core::fields::{
-    Column, Content, Field, FieldError, Fields, Kind, Misreading, Notation, Prefixes, Scalar, Table, TimeZone, Values,
+    Column, Content, Field, FieldError, Fields, Kind, Misreading, Notation, Prefixes, Scalar, Survey, Table, TimeZone,
+    Values,
 };
 use sardonyx_document::timestamps::DateFormat;
 use sardonyx_query::ir::alternatives::namespace;
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
-/// The formats of a field, the transitions of its time zone, its decimal mark, and its content.
-type GivenNotation = (Vec<String>, Option<Vec<(i64, i64)>>, Option<char>, Option<String>);
+/// The formats of a field, the transitions of its time zone, its decimal mark, its content, and whether it is a version.
+type GivenNotation = (Vec<String>, Option<Vec<(i64, i64)>>, Option<char>, Option<String>, bool);
 
 /// The name of the rescued column, the URIs of each prefix, and whether namespaces are ignored.
 type GivenRescued = (String, Vec<(String, Vec<String>)>, bool);
@@ -45,6 +46,7 @@ impl FieldReader {
         schema: PyArrowType<Schema>,
         mut notations: BTreeMap<String, GivenNotation>,
         mut rescued: Option<GivenRescued>,
+        survey: Option<(bool, Vec<String>)>,
     ) -> PyResult<FieldReader> {
         let schema = Arc::new(schema.0);
         let mut named: Vec<_> =
@@ -66,16 +68,22 @@ impl FieldReader {
             } else {
                 let scalar =
                     scalar(kind).ok_or_else(|| PyTypeError::new_err(format!("no field has the type {kind}")))?;
-                Kind::Scalar(scalar, notation(&name, notations.remove(&name).unwrap_or_default())?)
+                let is_tentative = survey.as_ref().is_some_and(|(_, tentative)| tentative.contains(&name));
+                let given = notation(&name, notations.remove(&name).unwrap_or_default())?;
+                Kind::Scalar(scalar, Notation { is_tentative, ..given })
             };
             fields.push(Field { name, kind, is_array });
         }
-        let fields = Fields::new(index.subscriptions().view().filters, fields, schema.fields().len());
+        let survey = survey.map(|(is_exact, _)| if is_exact { Survey::Exact } else { Survey::Rescued });
+        let fields = Fields::new(index.subscriptions().view().filters, fields, schema.fields().len(), survey);
         Ok(FieldReader { fields: fields.ok_or_else(|| PyTypeError::new_err("a field has no filter"))?, schema })
     }
 }
 
-fn notation(field: &str, (formats, transitions, decimal_mark, content): GivenNotation) -> PyResult<Notation> {
+fn notation(
+    field: &str,
+    (formats, transitions, decimal_mark, content, is_version): GivenNotation,
+) -> PyResult<Notation> {
     let format = |pattern: String| {
         DateFormat::new(&pattern).map_err(|fault| PyValueError::new_err((field.to_owned(), pattern, fault)))
     };
@@ -84,9 +92,18 @@ fn notation(field: &str, (formats, transitions, decimal_mark, content): GivenNot
         Some("all") => Content::All,
         Some("own") => Content::Own,
         Some("xml") => Content::Xml,
+        Some("presence") => Content::Presence,
+        Some("position") => Content::Position,
         _ => Content::Single,
     };
-    Ok(Notation { content, formats, time_zone: transitions.map(TimeZone::new), decimal_mark })
+    Ok(Notation {
+        content,
+        formats,
+        time_zone: transitions.map(TimeZone::new),
+        decimal_mark,
+        is_version,
+        is_tentative: false,
+    })
 }
 
 fn scalar(kind: &DataType) -> Option<Scalar> {
@@ -117,6 +134,7 @@ impl FieldReader {
                 Misreading::MergedGroup => "merged_group",
                 Misreading::JoinedTexts => "joined_texts",
                 Misreading::LeadingZeros => "leading_zeros",
+                Misreading::Unread => "unread",
             };
             (format!("{kind}:{}", self.fields.fields()[*field].name), String::new())
         });

@@ -2,6 +2,7 @@
 
 The pattern for a dump selects all children of the element around its records, and all siblings of that element and of
 its ancestors. So a header, a trailer and other kinds of records become documents too, even if the head lacks them.
+Each root element is decided by itself. A root that is not split is named in the pattern, as in `/posts/*|/note`.
 """
 
 from __future__ import annotations
@@ -9,22 +10,30 @@ from __future__ import annotations
 import io
 import os
 import re
-from collections.abc import Iterable, Iterator
+import stat
+from collections import Counter
+from collections.abc import Iterable, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
 from itertools import islice
-from typing import NamedTuple
+from typing import NamedTuple, TypeAlias
 
 from sardonyx.errors import DocumentError
+from sardonyx.fields.drafts.naming import snake_case
 from sardonyx.inputs.charsets import own_codec
-from sardonyx.inputs.containers import unpack
+from sardonyx.inputs.containers import HEAD_BYTES, Member, unpack
 from sardonyx.inputs.documents import WITH_ANCESTORS, FileReader
+from sardonyx.inputs.json_records import begins_like_json
 from sardonyx.inputs.streams import Stream, chunks
 from sardonyx.settings import Limits
 
-__all__ = ["FoundDump", "find_dump"]
+__all__ = ["FoundDump", "WholeFiles", "find_dump", "names_its_records", "records_with_ancestors", "with_roots"]
+
+_Source: TypeAlias = str | os.PathLike[str] | bytes
 
 _MOST_FILES, _MOST_TAGS, _MOST_LEVELS = 8, 20_000, 6
+_MOST_MEMBERS = 1000
+"""Of so many files and members of archives, the root element is looked up."""
 _HEAD_BYTES = 4 * 1024 * 1024
 """A file with more bytes is large: as one row, it may exceed the limits."""
 _MANY_RECORDS, _VERY_MANY_RECORDS = 20, 500
@@ -47,6 +56,10 @@ class FoundDump(NamedTuple):
     """The local name of the main kind of records."""
     record: str
     """The pattern for `FileReader`."""
+    first_root: str
+    """The root element, if the first files show by themselves that it is a dump; otherwise empty."""
+    repeated: frozenset[tuple[str, ...]]
+    """The paths of local names of the records that a file repeats."""
 
     @property
     def note(self) -> str:
@@ -83,6 +96,21 @@ class _Head(NamedTuple):
     exceeds_limit: bool = False
 
     @property
+    def root(self) -> str:
+        return self.path[0].name
+
+    def repeated_paths(self) -> Iterator[tuple[str, ...]]:
+        for end, parent in enumerate(self.path[:-1], 1):
+            names = [kind.name for kind in self.path[:end]]
+            yield from ((*names, child.name) for child in parent.children.values() if child.count > 1)
+
+    def is_exploded_by(self, explode: str | None) -> bool:
+        """Whether the file can stay whole, and `explode` names its records, rather than an array inside them."""
+        records = self.path[-1]
+        is_named = explode in (records.name, snake_case(records.name))
+        return is_named and not self.is_large and records.name not in records.children
+
+    @property
     def has_records(self) -> bool:
         return len(self.path) > 1 and self.path[-1].may_be_records
 
@@ -102,28 +130,98 @@ class _Head(NamedTuple):
         return records.count >= _MANY_RECORDS and not headers and not any(kind.has_attributes for kind in ancestors)
 
 
-def find_dump(sources: Iterable[str | os.PathLike[str] | bytes], reader: FileReader) -> FoundDump | None:
-    """How to split files, if the first few have one root element, and are dumps. Unreadable files are passed over.
+def find_dump(
+    sources: Sequence[_Source], reader: FileReader, explode: str | None = None, *, ignores_order: bool = False
+) -> FoundDump | None:
+    """How to split the files of each root element for which some file is a dump. Unreadable files are passed over.
 
-    Gives None if `reader` already splits files or extracts from them. Thread-safe.
+    It looks at the largest files of each root, and unless it `ignores_order`, at the first files. Small files stay
+    whole if `explode` names their records. Gives None if `reader` already splits files or extracts from them.
+    Thread-safe.
 
-    >>> find_dump([b"<posts><post id='1'/><post id='2'/></posts>"], FileReader())
-    FoundDump(element='post', record='/posts/*')
+    >>> find_dump([b"<posts><post id='1'/><post id='2'/></posts>", b"<note/>"], FileReader())[:2]
+    ('post', '/posts/*|/note with ancestors')
     """
     if reader.record is not None or reader.extract is not None:
         return None
-    probed = list(islice((head for source in sources for head in _heads(source, reader.limits)), _MOST_FILES))
-    heads = [head for head in probed if head is not None]
-    dump = max((head for head in heads if head.is_dump), key=lambda head: head.is_large, default=None)
-    if dump is None or any(head.path[0].name != dump.path[0].name for head in heads):
+    prober = _Prober(reader.limits)
+    probed = list(islice((head for source in sources for head in prober.first_heads(source)), _MOST_FILES))
+    first = [head for head in probed if head is not None]
+    heads = [*([] if ignores_order else first), *prober.largest_heads(sources)]
+    dumps = [head for head in heads if head.is_dump and not head.is_exploded_by(explode)]
+    large_roots = {head.root for head in dumps if head.is_large}
+    if not (dumps := [head for head in dumps if head.is_large or head.root not in large_roots]):
         return None
-    *ancestors, element = (kind.name for kind in dump.path)
-    record = "|".join(f"/{'/'.join(ancestors[: level + 1])}/*" for level in range(len(ancestors)))
+    containers = {tuple(kind.name for kind in head.path[:end]) for head in dumps for end in range(1, len(head.path))}
+    whole_roots = {head.root for head in heads} - {head.root for head in dumps}
+    paths = [*(f"/{'/'.join(names)}/*" for names in sorted(containers)), *(f"/{root}" for root in sorted(whole_roots))]
     # Files that were not probed may have attributes around their records, and so may the rest of a nested dump.
-    is_unsure = len(probed) == _MOST_FILES or len(heads) < len(probed) or len(ancestors) > 1
-    if is_unsure or any(head.path[0].has_attributes for head in heads):
-        record += WITH_ANCESTORS
-    return FoundDump(element, record)
+    is_unsure = len(probed) == _MOST_FILES or len(first) < len(probed) or len(paths) > 1
+    has_ancestors = is_unsure or any(head.path[0].has_attributes for head in first)
+    is_first_dump = len({head.root for head in first}) == 1 and any(head.is_dump for head in first)
+    element = max(dumps, key=lambda head: head.is_large).path[-1].name
+    repeated = frozenset(path for head in dumps for path in head.repeated_paths())
+    record = "|".join(paths) + WITH_ANCESTORS * has_ancestors
+    return FoundDump(element, record, first[0].root if is_first_dump else "", repeated)
+
+
+@dataclass(frozen=True, slots=True)
+class WholeFiles:
+    """Tells `FileReader` which files the pattern of a draft does not split, so that these keep their plain ids."""
+
+    record: str
+    includes_unknown_roots: bool
+    """Whether a file with a root that the pattern lacks is read whole, rather than being a dead letter."""
+
+    def __call__(self, content: Stream) -> bool:
+        """Whether the file is one document. It only peeks at the content."""
+        if (root := _root_name(content)) is None:
+            return False
+        paths = _paths(self.record)
+        if f"/{root}/*" not in paths:
+            return self.includes_unknown_roots or (f"/{root}" in paths and any(path.endswith("/*") for path in paths))
+        if not self.record.endswith(WITH_ANCESTORS) or len(start := content.peek(HEAD_BYTES)) == HEAD_BYTES:
+            return False
+        tags = (markup for markup in _MARKUP.finditer(_decoded(start)) if markup["name"] and not markup["end"])
+        root_tag, *children = islice(tags, 2)
+        return not children and _has_values(root_tag["rest"])  # no record would show its attributes
+
+
+def with_roots(record: str, roots: Iterable[str]) -> str:
+    """The pattern of a `FoundDump`, which also takes each file with one of these root elements that it lacks.
+
+    >>> with_roots("/a/* with ancestors", ["p:a", "p:b"])
+    '/a/*|/b with ancestors'
+    """
+    if not record.endswith(WITH_ANCESTORS):  # all files were probed, and the roots are those of the records
+        return record
+    split = [path for path in _paths(record) if path.endswith("/*")]
+    whole = {f"/{name}" for root in roots if f"/{(name := root.rpartition(':')[2])}/*" not in split}
+    return "|".join([*split, *sorted(whole | (set(_paths(record)) - set(split)))]) + WITH_ANCESTORS
+
+
+def names_its_records(record: str | None) -> bool:
+    """Whether a pattern is like `article|book`, by which a user asks for one kind of row from several elements."""
+    if record is None or record.rstrip().endswith(WITH_ANCESTORS):
+        return False
+    return not any(path.endswith("*") for path in _paths(record))
+
+
+def records_with_ancestors(record: str | None) -> re.Pattern[str] | None:
+    """An expression for the paths that a pattern of records selects, if these keep their ancestors."""
+    if record is None or not record.rstrip().endswith(WITH_ANCESTORS):
+        return None
+    expressions = []
+    for path in _paths(record):
+        names = [step.rpartition(":")[2] for step in path.lstrip("/").split("/")]
+        steps = ("/[^/@]+" if name == "*" else f"/(?:[^/@]+:)?{re.escape(name)}" for name in names)
+        expressions.append(f"{'^' if re.match('/[^/]', path) else ''}{''.join(steps)}$")
+    return re.compile("|".join(expressions))
+
+
+def _paths(record: str) -> list[str]:
+    """The alternatives of a pattern, without namespace URIs."""
+    return re.sub(r"Q?\{.*?\}|\s", "", record.rstrip().removesuffix(WITH_ANCESTORS)).split("|")
 
 
 def _is_plural(root: str, record: str) -> bool:
@@ -133,30 +231,88 @@ def _is_plural(root: str, record: str) -> bool:
     return root.endswith((*plurals, f"{record[:-1]}ies", f"of{record}"))
 
 
-def _heads(source: str | os.PathLike[str] | bytes, limits: Limits) -> Iterator[_Head | None]:
-    """The head of each member of a file, or None for one that is not XML. A pipe is left unread."""
-    if not isinstance(source, bytes) and not os.path.isfile(source):
-        yield None
-        return
-    with suppress(OSError), io.BytesIO(source) if isinstance(source, bytes) else open(source, "rb") as file:
-        for member in unpack(file, limits, lambda _suffix, _reason: None):
-            yield (head := _head(member.content, limits))
+class _Prober:
+    """Reads the heads of files and of the members of archives, each at most once. A pipe is left unread."""
+
+    def __init__(self, limits: Limits) -> None:
+        self._limits, self._most_bytes = limits, min(_HEAD_BYTES, limits.document_bytes)
+        self._heads: dict[tuple[_Source, str], _Head | None] = {}
+
+    def first_heads(self, source: _Source) -> Iterator[_Head | None]:
+        """The head of each member, up to the first large member. None stands for what is not XML, or is not read."""
+        if not _size(source):
+            yield None
+        for member in self._members(source):
+            yield (head := self._head(source, member))
             if member.suffix and head is not None and head.is_large:
-                yield None  # the further members, which a tar file gives only after all of this one
+                yield None
                 return
 
+    def largest_heads(self, sources: Sequence[_Source]) -> Iterator[_Head]:
+        """The heads of the largest files of each root element, whatever the order of the sources."""
+        by_size = sorted(sources, key=lambda source: (-_size(source), "" if isinstance(source, bytes) else str(source)))
+        files, elements, dump_roots = Counter[str](), Counter[str](), set[str]()
+        members = ((source, member) for source in by_size for member in self._members(source))
+        for source, member in islice(members, _MOST_MEMBERS):
+            if (root := _root_name(member.content)) is None or root in dump_roots:
+                continue
+            is_known = files[root] >= _MOST_FILES and elements[root] >= _MOST_TAGS
+            if is_known and not member.suffix:  # but the members of an archive are not sorted by size
+                continue
+            if (head := self._head(source, member, only_if_large=is_known)) is not None:
+                files[root] += 1
+                elements[root] += head.path[0].elements
+                dump_roots.update([root] * (head.is_large and head.is_dump))
+                yield head
 
-def _head(content: Stream, limits: Limits) -> _Head | None:
-    most_bytes = min(_HEAD_BYTES, limits.document_bytes)
-    start = b"".join(_first_chunks(content, most_bytes))
-    text = start.decode(own_codec(start) or "latin-1", "replace").lstrip("\ufeff \t\r\n")
-    if not text.startswith("<") or not (path := _main_path(_kinds(text))):
-        return None
-    head = _Head(path, is_large=len(start) > most_bytes)
-    if head.is_large and head.has_records and not head.is_dump:
-        room = limits.document_bytes - len(start)
-        return head._replace(exceeds_limit=sum(map(len, _first_chunks(content, room))) > room)
-    return head
+    def _members(self, source: _Source) -> Iterator[Member]:
+        if _size(source):
+            with suppress(OSError), io.BytesIO(source) if isinstance(source, bytes) else open(source, "rb") as file:
+                yield from unpack(file, self._limits, lambda _suffix, _reason: None)
+
+    def _head(self, source: _Source, member: Member, *, only_if_large: bool = False) -> _Head | None:
+        if (key := (source, member.suffix)) not in self._heads:
+            start = b"".join(_first_chunks(member.content, self._most_bytes))
+            if only_if_large and len(start) <= self._most_bytes:
+                return None
+            path = _main_path(_kinds(text)) if (text := _decoded(start)).startswith("<") else []
+            head = _Head(path, is_large=len(start) > self._most_bytes) if path else None
+            if head is not None and head.is_large and head.has_records and not head.is_dump:
+                room = self._limits.document_bytes - len(start)
+                head = head._replace(exceeds_limit=sum(map(len, _first_chunks(member.content, room))) > room)
+            self._heads[key] = head
+        return self._heads[key]
+
+
+def _size(source: _Source) -> int:
+    """0 for a pipe, and for a file that cannot be found."""
+    if isinstance(source, bytes):
+        return len(source)
+    with suppress(OSError):
+        if stat.S_ISREG((status := os.stat(source)).st_mode):
+            return status.st_size
+    return 0
+
+
+def _decoded(start: bytes) -> str:
+    return start.decode(own_codec(start) or "latin-1", "replace").lstrip("\ufeff \t\r\n")
+
+
+def _root_name(content: Stream) -> str | None:
+    """The local name of the root element, or None if the content does not begin like a document. It only peeks."""
+    for size in (HEAD_BYTES, _HEAD_BYTES):
+        if not (text := _decoded(start := content.peek(size))).startswith("<"):
+            return "json" if begins_like_json(start) else None
+        for markup in _MARKUP.finditer(text):
+            if markup["name"]:
+                return markup["name"]
+            if markup.end() < len(text) and text[markup.end()] in "\"'":  # the head ends inside a quoted entity
+                break
+    return None
+
+
+def _has_values(attributes: str) -> bool:
+    return not all(map(_NO_VALUE.fullmatch, _ATTRIBUTE.findall(attributes)))
 
 
 def _first_chunks(content: Stream, size: int) -> Iterator[bytes]:
@@ -182,7 +338,7 @@ def _kinds(text: str) -> _Kind:
             kind = siblings.get(name) or siblings.setdefault(name, _Kind(name))
             kind.count += 1
             if rest and not kind.has_attributes:
-                kind.has_attributes = not all(map(_NO_VALUE.fullmatch, _ATTRIBUTE.findall(rest)))
+                kind.has_attributes = _has_values(rest)
             open_kinds.append(kind)
             for outer in open_kinds[1 : _MOST_LEVELS + 1]:
                 outer.elements += 1

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 from contextlib import suppress
+from dataclasses import replace
 from datetime import date, datetime
 
 from sardonyx.fields.drafts.outline import ValueType
@@ -12,6 +13,9 @@ from sardonyx.model import parse_time
 __all__ = ["TypeGuess", "shortened"]
 
 _NUMBER = re.compile(r"-?(0|[1-9][0-9]*)(?:\.([0-9]+))?([eE][+-]?[0-9]{1,2})?")
+_DIGITS = re.compile(r"[+-]?0*([0-9]*)(?:\.([0-9]*))?")
+_POWER = re.compile(r"[0-9]+[eE][0-9]+")
+"""A part number such as 12E3, unless other values show that these are measurements."""
 _WITH_COMMA = re.compile(r"-?[0-9][0-9.]*,[0-9]+")
 _MAY_BE_GROUPED = re.compile(r"-?[1-9][0-9]{0,2}\.[0-9]{3}")
 _DATE = re.compile(r"([0-9]{4}-[0-9]{2}-[0-9]{2})(?:Z|[+-][0-9]{2}:[0-9]{2})?")
@@ -21,7 +25,7 @@ _ISO_TIME = re.compile(
 _MAIL_TIME = re.compile(r"[A-Z][a-z]{2}, [0-9]{1,2} [A-Z][a-z]{2} [0-9]{4} [0-9:]{5,8} (?:[+-][0-9]{4}|GMT|UTC?|Z)")
 _CODE = re.compile(
     r"(?:^|_)(?:id|uid|identifier|code|cd|number|nb|no|nr|ref|reference|key|zip|zone|postcode|postalcode|zipcode|phone"
-    r"|telephone|fax|iban|isbn|issn|ean|gtin|sku|version|format|name)$"
+    r"|telephone|fax|iban|isbn|issn|ean|gtin|sku|release|revision|format|name)$|(?<!con)version$"
 )
 """Names of codes. Their samples may happen to lack a leading zero or a letter."""
 _FRACTIONAL = re.compile(r"(?:^|_)(?:amount|amt|price|cost|fee|balance|discount|percent|rate)$")
@@ -60,14 +64,19 @@ class TypeGuess:
     (None, 'string')
     """
 
-    def __init__(self, name: str, commas: set[str] | None = None) -> None:
-        """`name` is in snake case. The guesses for the same samples share `commas`: the names with a decimal comma."""
+    def __init__(self, name: str, commas: set[str] | None = None, *, is_exact: bool = False) -> None:
+        """`name` is in snake case. The guesses for the same samples share `commas`: the names with a decimal comma.
+
+        Unless the guess `is_exact`, the first values alone decide whether digits of one width are years.
+        """
+        self._is_exact = is_exact
         self._name, self._commas = name, set() if commas is None else commas
         self._has_decimal_point = False
         """Whether some value has a point that cannot separate thousands."""
         self._is_code, self._is_date = _CODE.search(name) is not None, "date" in name.split("_")
         self._kinds: set[str] = set()
         self._digits = self._scale = 0
+        self._written_digits = 0, 0
         self._same_width: set[str] | None = set()
         """A few different values, as long as all are digits of one width."""
         self._fitting_formats: set[tuple[str, ...]] = set()
@@ -81,14 +90,22 @@ class TypeGuess:
             self.example = self.example or text
             if "," in text and _WITH_COMMA.fullmatch(text):
                 self._commas.add(self._name)
+            if digits := _DIGITS.fullmatch(text):
+                whole, fraction = self._written_digits
+                self._written_digits = max(whole, len(digits[1])), max(fraction, len(digits[2] or ""))
             if "string" not in self._kinds:
                 self._kinds.add(self._kind(text))
             if () not in self._fitting_formats:
                 self._fitting_formats.add(tuple(name for name in _DATE_FORMATS if _is_date(text, name)))
             if not text.isdecimal() or len(text) != len(self.example):
                 self._same_width = None
-            elif self._same_width is not None and len(self._same_width) < max(_TELLING_VALUES.values()):
+            elif self._same_width is not None and self._is_telling(text, self._same_width):
                 self._same_width.add(text)
+
+    def _is_telling(self, digits: str, known: set[str]) -> bool:
+        if len(known) < max(_TELLING_VALUES.values()):
+            return True
+        return self._is_exact and not _YEAR_OR_ROUND.fullmatch(digits) and all(map(_YEAR_OR_ROUND.fullmatch, known))
 
     def _kind(self, text: str) -> str:
         if text in ("true", "false"):
@@ -105,7 +122,20 @@ class TypeGuess:
             return "string"
         self._digits, self._scale = max(self._digits, len(number[1])), max(self._scale, len(number[2] or ""))
         self._has_decimal_point |= bool(number[2]) and not _MAY_BE_GROUPED.fullmatch(text)
-        return "double" if number[3] else "number"
+        return "number" if not number[3] else "power" if _POWER.fullmatch(text) else "double"
+
+    def keep_string(self) -> None:
+        """If the values so far are strings, let no further value change that."""
+        if self.example is not None and self.type().name == "string":
+            self._kinds.add("string")
+            self._fitting_formats.add(())
+
+    def _is_tentative(self, name: str) -> bool:
+        """Whether further values might change the type `name`, although they fit it."""
+        if name == "string":
+            may_be_dates = () not in self._fitting_formats and not self._is_code
+            return self.example is None or may_be_dates or "string" not in self._kinds
+        return name == "bigint" and self._same_width is not None and self._digits >= min(_TELLING_VALUES)
 
     @property
     def _needs_decimal_mark(self) -> bool:
@@ -131,6 +161,10 @@ class TypeGuess:
 
     def type(self) -> ValueType:
         """The type of a field for these values, with an example as its remark."""
+        guessed = self._type()
+        return replace(guessed, is_tentative=self._is_tentative(guessed.name), digits=self._written_digits)
+
+    def _type(self) -> ValueType:
         name, remark = self.plain_type(), shortened(self.example or "")
         if name == "bigint" and self._has_width_of_code():
             return ValueType(remark=f"{remark}; digits of constant width, so probably a code")
@@ -143,8 +177,9 @@ class TypeGuess:
         """Spark's name of a type that holds all values so far without a format, with room for larger values."""
         if self._needs_decimal_mark:
             return "string"
-        if self._kinds - {"number"} == {"double"}:
-            return "double" if self._digits <= _BIGINT_DIGITS else "string"
+        if (others := self._kinds - {"number"}) and others <= {"double", "power"}:
+            is_measured = "double" in others or self._scale > 0
+            return "double" if is_measured and self._digits <= _BIGINT_DIGITS else "string"
         if self._kinds != {"number"}:
             return next(iter(self._kinds)) if len(self._kinds) == 1 else "string"
         if not self._scale and not _FRACTIONAL.search(self._name):

@@ -1,4 +1,7 @@
-"""Short, distinct names for drafted fields. Members are distinct too, so that every array can be exploded."""
+"""Short, distinct names for drafted fields. Members are distinct too, so that every array can be exploded.
+
+Such a name depends on the other fields of the draft. `path_names.py` has the names that do not.
+"""
 
 from __future__ import annotations
 
@@ -6,38 +9,61 @@ import re
 from collections import Counter, deque
 from collections.abc import Iterator
 from dataclasses import dataclass, field
+from functools import cached_property
 from itertools import groupby
+from typing import Literal, TypeAlias
 
-__all__ = ["DraftedField", "assign_names", "snake_case"]
+__all__ = ["DraftedField", "Role", "Steps", "assign_names", "drops_steps", "flattened", "snake_case"]
+
+Steps: TypeAlias = tuple[str, ...]
+"""The steps from the root element to a node, with both of these."""
+Role: TypeAlias = Literal["node", "value", "exists", "position", "positions", "rows", "root"]
 
 
 @dataclass
 class DraftedField:
-    """A column, or a member of an array of structs."""
+    """A column, or a member of a struct.
+
+    `steps` and `role` identify it in every draft. The role `node` is for the value or the array of a node. `value` is
+    the text inside an array of structs. `exists`, `position` and `positions` stand beside the node's other fields.
+    `rows` is a struct or array for an element that does not repeat, and `root` is the name of the root element.
+    """
 
     path: str
-    words: list[str]
-    """The steps from the root, in snake case."""
+    steps: Steps
+    role: Role = "node"
     options: dict[str, str | list[str]] = field(default_factory=dict)
     """The keys of its declaration beside `path`, such as `type`."""
     remark: str = ""
     members: list[DraftedField] = field(default_factory=list)
+    is_array: bool = False
+    is_tentative: bool = False
+    is_addition: bool = False
+    """Whether it describes structure, for which release 0.5.0 had no field. It must not take the name of another."""
     name: str = ""
+
+    @cached_property
+    def words(self) -> list[str]:
+        """The words for its short name, from the root."""
+        *earlier, last = ("root" if step == "*" else snake_case(step) for step in self.steps)
+        if self.role in ("exists", "position", "positions"):
+            return [*earlier, f"{last}_{self.role}"]
+        return [*earlier, last, "value"] if self.role == "value" else [*earlier, last]
 
 
 def assign_names(columns: list[DraftedField], taken: set[str]) -> None:
-    """Give each field a short name that tells it from the others. Outer and shorter paths choose first.
+    """Give each field without a name a short one that is not `taken`. Outer and shorter paths choose first.
 
     A name that skips steps suggests the shortest path that has its words, so no longer path gets that name.
     """
     shortest: dict[str, int] = {}
-    for each in sorted(_flattened(columns), key=lambda each: -len(each.words)):
+    for each in sorted(flattened(columns), key=lambda each: -len(each.words)):
         shortest |= dict.fromkeys(_names(each.words), len(each.words))
     structs = deque([columns])
     while structs:
         fields = sorted(structs.popleft(), key=lambda each: len(each.words))
         claims = Counter((name, len(each.words)) for each in fields for name in _names(each.words))
-        for each in fields:
+        for each in (each for each in fields if not each.name):
             steps, endings = len(each.words), {_joined(each.words[at:]) for at in range(len(each.words))}
             apt = (name for name in _names(each.words) if name in endings or shortest[name] == steps)
             fitting = (name for name in apt if name not in taken and claims[name, steps] == 1)
@@ -47,10 +73,20 @@ def assign_names(columns: list[DraftedField], taken: set[str]) -> None:
         structs.extend(each.members for each in fields if each.members)
 
 
-def _flattened(fields: list[DraftedField]) -> Iterator[DraftedField]:
+def drops_steps(fields: list[DraftedField], row_steps: int = 1) -> bool:
+    """Whether some name lacks a step of its path below its row, so that other samples may give it to another path."""
+    return any(
+        drops_steps(each.members, len(each.steps))
+        or (len(each.steps) > row_steps + 1 and not each.name.endswith(_joined(each.words[row_steps:])))
+        for each in fields
+    )
+
+
+def flattened(fields: list[DraftedField]) -> Iterator[DraftedField]:
+    """Each field, followed by its members."""
     for each in fields:
         yield each
-        yield from _flattened(each.members)
+        yield from flattened(each.members)
 
 
 def _names(words: list[str]) -> list[str]:

@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
+import copy
 import re
-from collections import Counter
+from collections import Counter, defaultdict
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field
 from enum import Enum, auto
-from itertools import islice
+from itertools import groupby, islice
 from typing import NamedTuple
 from xml.etree import ElementTree
 
@@ -16,7 +17,7 @@ from sardonyx.errors import DocumentError, MissingPayloadError
 from sardonyx.fields.declarations import MOST_LEVELS
 from sardonyx.fields.drafts.guessing import TypeGuess, shortened
 from sardonyx.fields.drafts.naming import snake_case
-from sardonyx.fields.drafts.outline import MOST_NODES, Node, Outline, ValueType
+from sardonyx.fields.drafts.outline import MOST_KINDS, MOST_NODES, Node, Outline, ValueType
 from sardonyx.inputs.repair import Repairer
 from sardonyx.model import DeadLetter, Document
 from sardonyx.settings import Limits
@@ -58,6 +59,15 @@ class _Content(Enum):
 
 
 @dataclass
+class _Size:
+    """The size of one tree of paths."""
+
+    nodes: int = 0
+    cut_paths: list[str] = field(default_factory=list)
+    """The first few paths that were left out."""
+
+
+@dataclass
 class _Seen:
     """The values and children that the samples have at one path."""
 
@@ -65,8 +75,13 @@ class _Seen:
     path: str
     """From the root element, which is `.`."""
     values: TypeGuess
+    tree: _Size = field(default_factory=_Size)
     children: dict[str, _Seen] = field(default_factory=dict)
     is_repeated: bool = False
+    is_empty: bool = False
+    alternates: bool = False
+    keeps_rare_text: bool = False
+    """Whether any text beside child elements counts as content, rather than as stray."""
     with_text: int = 0
     with_elements: int = 0
     has_words: bool = False
@@ -101,11 +116,20 @@ class _Seen:
     def content(self) -> _Content:
         if not self.with_elements:
             return _Content.TEXT
-        if self.with_text <= self.with_elements * (_STRAY_WORDS if self.has_words else _STRAY_PUNCTUATION):
+        stray_share = 0 if self.keeps_rare_text else _STRAY_WORDS if self.has_words else _STRAY_PUNCTUATION
+        if self.with_text <= self.with_elements * stray_share:
             return _Content.ELEMENTS
         elements = [child for step, child in self.children.items() if not step.startswith("@")]
         is_formatted = self.has_words and elements and all(child.is_formatting() for child in elements)
         return _Content.PROSE if is_formatted or self.has_sentences else _Content.MIXED
+
+    def keep_fields(self) -> None:
+        """Let further documents only add fields and widen types, here and below."""
+        self.values.keep_string()
+        self.keeps_rare_text |= self.content() is not _Content.ELEMENTS
+        self.has_sentences |= self.content() is _Content.PROSE
+        for child in self.children.values():
+            child.keep_fields()
 
     def drafted_children(self) -> list[_Seen]:
         """The children, without the formatting that is part of this element's value."""
@@ -126,20 +150,28 @@ class Value(NamedTuple):
 
 
 class Draft:
-    """Collects the structure of documents. The same documents give the same outline. Not thread-safe."""
+    """Collects the structure of documents. The same documents give the same outline. Not thread-safe.
 
-    def __init__(self, limits: Limits, prefix_of: Callable[[str, str], str] = lambda _uri, own: own) -> None:
-        """`prefix_of` chooses the prefix of a namespace, given its URI and the prefix in the document."""
+    One tree has the paths of all documents. From the second root element on, each root also has a tree of its own.
+    """
+
+    def __init__(
+        self, limits: Limits, prefix_of: Callable[[str, str], str] = lambda _uri, own: own, *, is_exact: bool = False
+    ) -> None:
+        """`prefix_of` chooses the prefix of a namespace, given its URI and the prefix in the document.
+
+        If the draft `is_exact`, no text is too rare for a field, so it does not matter how often a document is added.
+        """
         self._repairer = Repairer(limits)
         self._limits, self._prefix_of = limits.for_core(), prefix_of
         self._commas: set[str] = set()
-        self._root, self._nodes = _Seen("", ".", TypeGuess("", self._commas)), 0
-        self._root_steps: set[str] = set()
+        self._is_exact = is_exact
+        self._root = self._new_root("")
+        self._root_steps: Counter[str] = Counter()
+        self._kinds: dict[str, _Seen] = {}
         self._prefixes = {_XML: "xml"}
         self._used: set[str] = set()
-        self._cut_paths: list[str] = []
-        """The first few paths that were left out."""
-        self._has_cut_document = False
+        self.has_cut_document = False
         self.documents = 0
         """How many were added."""
 
@@ -183,12 +215,33 @@ class Draft:
                     self._prefixes[uri] = self._prefix_of(uri, _unmasked(found[0]) or "ns")
             elif root is None:
                 root = found
-        self._has_cut_document |= end >= 0
+        self.has_cut_document |= end >= 0
         if not isinstance(root, ElementTree.Element):  # the part that was read has only comments
             return
-        self._root_steps.add(self._step(root.tag))
-        self._add(self._root, root, 1, _core.is_json(payload if isinstance(payload, bytes) else payload.encode()))
+        is_json = _core.is_json(payload if isinstance(payload, bytes) else payload.encode())
+        for tree in self._trees_of(self._step(root.tag)):
+            self._add(tree, root, 1, is_json)
         self.documents += 1
+
+    def keep_fields(self) -> None:
+        """Let further documents only add fields and widen types."""
+        for tree in (self._root, *self._kinds.values()):
+            tree.keep_fields()
+
+    def _new_root(self, step: str) -> _Seen:
+        return _Seen(step, ".", TypeGuess("", self._commas, is_exact=self._is_exact), keeps_rare_text=self._is_exact)
+
+    def _trees_of(self, step: str) -> list[_Seen]:
+        """Count a root element, and return the trees to which its document belongs."""
+        if len(self._root_steps) == 1 and step not in self._root_steps:
+            self._root.step = self.roots[0]
+            self._kinds[self._root.step] = copy.deepcopy(self._root, {id(self._commas): self._commas})
+        self._root_steps[step] += 1
+        if len(self._root_steps) > MOST_KINDS:
+            self._kinds.clear()
+        if not self._kinds:
+            return [self._root]
+        return [self._root, self._kinds.get(step) or self._kinds.setdefault(step, self._new_root(step))]
 
     def _step(self, name: str) -> str:
         """The name test for a name in Clark's notation."""
@@ -198,12 +251,13 @@ class Draft:
 
     def _child(self, parent: _Seen, step: str, depth: int) -> _Seen | None:
         if step not in parent.children:
-            path = parent.path_of(step)
-            if self._nodes < MOST_NODES and (depth <= MOST_LEVELS or step.startswith("@")):
-                parent.children[step] = _Seen(step, path, TypeGuess(snake_case(step), self._commas))
-                self._nodes += 1
-            elif len(self._cut_paths) <= _NAMED_PATHS and path not in self._cut_paths:
-                self._cut_paths.append(path)
+            path, tree = parent.path_of(step), parent.tree
+            if tree.nodes < MOST_NODES and (depth <= MOST_LEVELS or step.startswith("@")):
+                values = TypeGuess(snake_case(step), self._commas, is_exact=self._is_exact)
+                parent.children[step] = _Seen(step, path, values, tree, keeps_rare_text=self._is_exact)
+                tree.nodes += 1
+            elif len(tree.cut_paths) <= _NAMED_PATHS and path not in tree.cut_paths:
+                tree.cut_paths.append(path)
         return parent.children.get(step)
 
     def _add(self, seen: _Seen, element: ElementTree.Element, depth: int, is_json: bool) -> None:
@@ -212,20 +266,23 @@ class Draft:
                 attribute.add_text(_unmasked(value))
         if not len(element):
             seen.add_text(_unmasked(element.text or ""))
+            seen.is_empty = seen.is_empty or _is_empty(element, is_json)
             return
         seen.with_elements += 1
         seen.add_texts_between_children(element)
         steps = [self._step(child.tag) for child in element]
         counts = Counter(steps)
+        alternating = _alternating(steps) if len(counts) < len(steps) else ()
         for step, child in zip(steps, element, strict=True):
             if seen_child := self._child(seen, step, depth):
                 seen_child.is_repeated |= counts[step] > 1
+                seen_child.alternates |= step in alternating
                 self._add(seen_child, child, depth + 1, is_json)
 
     @property
     def is_cut_short(self) -> bool:
         """Whether nodes were left out, because there are too many paths, or these are too long."""
-        return bool(self._cut_paths)
+        return bool(self._root.tree.cut_paths)
 
     @property
     def roots(self) -> list[str]:
@@ -239,10 +296,12 @@ class Draft:
     def outline(self, record: str | None = None) -> Outline:
         """The outline of the documents so far, which the pattern `record` has cut from their files."""
         self._root.step = self.roots[0] if len(self._root_steps) == 1 else "*"
-        left_out: dict[str, list[str]] = {_TOO_MANY: self._cut_paths, _STRAY: [], _STYLES: []}
-        outline = Outline(_node(self._root, left_out), record=record)
-        outline.notes = [_note(what, self._root.step, paths) for what, paths in left_out.items() if paths]
-        if self._has_cut_document:
+        left_out: dict[str, list[str]] = {_TOO_MANY: [], _STRAY: [], _STYLES: []}
+        outline = Outline(_tree(self._root, defaultdict(list) if self._kinds else left_out), record=record)
+        if self._kinds:
+            outline.kinds = [_tree(self._kinds[step], left_out) for step, _ in self._root_steps.most_common()]
+        outline.notes = [_note(what, paths) for what, paths in left_out.items() if paths]
+        if self.has_cut_document:
             outline.notes.append(f"the draft knows only the first {_SAMPLE_BYTES >> 20} MiB of a larger document")
         if _XSD in self._used and f"{self._prefixes[_XSD]}:schema" in self._root_steps:
             outline.notes.append("an XML Schema was read as a document; to draft from it, name it as an .xsd file")
@@ -269,11 +328,42 @@ def _has_words(text: str) -> bool:
     return any(map(str.isalnum, text))
 
 
+def _is_empty(leaf: ElementTree.Element, is_json: bool) -> bool:
+    """Whether an element without children has no text and no attribute, and is not nil."""
+    if (leaf.text or "").strip(" \t\r\n") or leaf.get(f"{{{_XSI}}}nil", "").strip() in ("true", "1"):
+        return False
+    return "null" not in leaf.attrib if is_json else leaf.attrib.keys() <= _PARSER_HINTS
+
+
+def _alternating(steps: list[str]) -> set[str]:
+    """The siblings from the first one whose name returns after another name, to the one after the last such name.
+
+    The core has the same rule, and rescues the order unless all these siblings have a field for their position.
+
+    >>> sorted(_alternating(["title", "key", "true", "key", "false", "note"])), _alternating(["a", "a", "b"])
+    (['false', 'key', 'true'], set())
+    """
+    runs = [step for step, _ in groupby(steps)]
+    counts = Counter(runs)
+    returning = [number for number, step in enumerate(runs) if counts[step] > 1]
+    return set(runs[returning[0] : returning[-1] + 2]) if returning else set()
+
+
+def _tree(root: _Seen, left_out: dict[str, list[str]]) -> Node:
+    """The node of a root element. The paths that get no field are added to `left_out`, from that root."""
+    below: dict[str, list[str]] = {_TOO_MANY: root.tree.cut_paths, _STRAY: [], _STYLES: []}
+    node = _node(root, below)
+    for reason, paths in below.items():
+        left_out[reason] += [f"/{root.step}/{path}".removesuffix("/.") for path in paths]
+    return node
+
+
 def _node(seen: _Seen, left_out: dict[str, list[str]]) -> Node:
     """The node of a path and all below it. Paths that get no field are added to `left_out`, under the reason."""
     children = {child.step: _node(child, left_out) for child in seen.drafted_children()}
     left_out[_STYLES] += [child.path for step, child in seen.children.items() if step not in children]
     node = Node(seen.step, children=list(children.values()), is_repeated=seen.is_repeated)
+    node.is_empty, node.alternates = seen.is_empty, seen.alternates
     example = shortened(seen.whole_text or seen.values.example or "")
     match seen.content():
         case _Content.TEXT if seen.with_text:
@@ -282,13 +372,15 @@ def _node(seen: _Seen, left_out: dict[str, list[str]]) -> Node:
             left_out[_STRAY].append(seen.path)
         case _Content.PROSE:
             node.value = ValueType("xml", remark=f"{example}; {_AS_PLAIN_TEXT}")
+            for child in node.children:  # the XML has their order
+                child.alternates = False
         case _Content.MIXED:
             node.value, node.text = seen.values.type(), "own"
     return node
 
 
-def _note(what: str, root: str, paths: list[str]) -> str:
-    named = ", ".join(f"/{root}/{path}".removesuffix("/.") for path in paths[:_NAMED_PATHS])
+def _note(what: str, paths: list[str]) -> str:
+    named = ", ".join(paths[:_NAMED_PATHS])
     return f"the draft leaves out {what}: {named}{' and more' if len(paths) > _NAMED_PATHS else ''}"
 
 

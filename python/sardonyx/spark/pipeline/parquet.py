@@ -45,8 +45,6 @@ MapDocuments: TypeAlias = Callable[[Work, StructType], DataFrame]
 
 _FILE_BYTES = 512 * 1024 * 1024
 """A task begins new files after rows of this size, because remote files wait on its disk until they are complete."""
-_CALENDAR = {"org.apache.spark.version": pyspark.__version__}
-"""Without this metadata, Spark 3.5 refuses early dates, since Spark 2 wrote them in another calendar."""
 _WRITER_SETTINGS = (
     "spark.sql.files.maxRecordsPerFile",
     "spark.sql.parquet.compression.codec",
@@ -103,11 +101,11 @@ class ParquetOutput:
         """Write at most one file for each table. It leaves the `parts` after `_FILE_BYTES` unread."""
         context = pyspark.TaskContext.get()
         base = f"part-{context.partitionId() if context else 0:05}-{uuid.uuid4().hex}.snappy.parquet"
-        schemas = {name: schema.with_metadata(_CALENDAR) for name, schema in self.schemas.items()}
         (filesystem, folder), is_local = self.storage.arrow(self.folder), isinstance(self.storage, LocalStorage)
         files, size = set(), 0
         with nullcontext(folder) if is_local else tempfile.TemporaryDirectory(prefix="sardonyx-") as local:
-            with table_files({name: Path(local, name, base) for name in schemas}, schemas, _LOG.warning) as write:
+            paths = {name: Path(local, name, base) for name in self.schemas}
+            with table_files(paths, self.schemas, _LOG.warning) as write:
                 for name, rows in parts:
                     write([(name, rows)])
                     files.add(posixpath.join(name, base))

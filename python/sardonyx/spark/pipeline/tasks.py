@@ -89,7 +89,7 @@ class TableTask:
         limits, tally = self.converter.reader.limits, FieldTally(self.converter.fields)
         broker = QuietBroker(BrokerSettings(limits=limits, threads=1))
         broker._repairer.logs = False
-        for report, tables in self.converter.convert(batches(_decompressed(documents, limits)), broker):
+        for report, tables, _features in self.converter.convert(batches(_decompressed(documents, limits)), broker):
             tally.add(report.fields, report.errors, report.field_errors)
             counts.update(documents=report.documents, dead_letters=len(report.errors))
             counts.update(field_errors=len(report.field_errors or ()))

@@ -3,7 +3,9 @@
 use super::columns::Column;
 use super::expressions::Worker;
 use super::reading::{self, Scratch};
+use super::survey::Feature;
 use super::{FieldError, Fields, Misreading};
+use hashbrown::HashSet;
 use sardonyx_document::Document;
 use sardonyx_transform::transformer::Limits;
 use std::collections::BTreeSet;
@@ -17,14 +19,16 @@ pub struct Table {
     pub rows: Column,
     /// Sorted by row and field.
     pub errors: Vec<FieldError>,
-    /// Each with the number of its field. There are none if the fields have a rescued column.
+    /// Each with the number of its field. With a rescued column, there is only [`Misreading::Unread`].
     pub misreadings: BTreeSet<(usize, Misreading)>,
+    /// The features that the survey has reported, each with the number of its field.
+    pub(super) features: HashSet<(usize, Feature)>,
 }
 
 impl Table {
     fn new(fields: &Fields) -> Table {
         let rows = Column::of_structs(&fields.fields, 0..fields.columns);
-        Table { rows, errors: Vec::new(), misreadings: BTreeSet::new() }
+        Table { rows, errors: Vec::new(), misreadings: BTreeSet::new(), features: HashSet::new() }
     }
 }
 

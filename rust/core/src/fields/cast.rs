@@ -92,6 +92,44 @@ impl Scalar {
         value.map(Some)
     }
 
+    /// Whether the value of a text that this type accepts may say something else than the text does: the plus sign of a
+    /// phone number is gone, a part number has become a power of ten, digits are cut, or a zone, day or time is assumed.
+    pub(super) fn changes_meaning(self, text: &str, notation: &Notation) -> bool {
+        let is_code =
+            || text.starts_with('+') || text.strip_prefix('-').is_some_and(|it| usual::has_leading_zero(it.as_bytes()));
+        let decimals = || text.split_once('.').map_or("", |(_, decimals)| decimals);
+        match self {
+            Scalar::String | Scalar::Boolean => false,
+            Scalar::Decimal(_, scale) if notation.is_version && decimals().len() != scale.into() => true,
+            Scalar::Integer(_) | Scalar::Decimal(..) => is_code() || text.contains(['e', 'E']),
+            Scalar::Float | Scalar::Double => {
+                let mantissa = text.split(['e', 'E']).next().unwrap_or(text);
+                let digits = mantissa.trim_matches(['-', '0', '.']).bytes().filter(u8::is_ascii_digit).count();
+                // Programs write a double with up to 17 digits, but only 15 digits of a whole number are certain to stay.
+                is_code() || digits > if mantissa.contains('.') { 17 } else { 15 }
+            }
+            Scalar::Date | Scalar::Timestamp | Scalar::LocalTimestamp => self.changes_time(text, notation),
+        }
+    }
+
+    fn changes_time(self, text: &str, notation: &Notation) -> bool {
+        let format = notation.formats.iter().find(|format| format.read(text).is_some());
+        let has_letter = |letters: &[char]| format.map(|format| format.to_string().contains(letters));
+        if self == Scalar::Date {
+            return has_letter(&['d']) == Some(false);
+        }
+        let has_zone = || match (format, text.as_bytes()) {
+            (Some(format), _) => format.read(text).is_some_and(|written| written.zone.is_some()),
+            // The usual zones need no second parse.
+            (_, [.., b'Z'] | [.., b'+' | b'-', _, _, b':', _, _] | [.., b' ', b'+' | b'-', _, _, _, _]) => true,
+            _ => parse_written(text).is_ok_and(|written| written.zone.is_some()),
+        };
+        let is_cut = |(_, end): (&str, &str)| end.bytes().take_while(u8::is_ascii_digit).skip(6).any(|it| it != b'0');
+        !has_letter(&['H', 'h']).unwrap_or(text.len() > "yyyy-MM-dd".len())
+            || (text.len() > "yyyyMMddHHmmss.SSSSSS".len() && text.rsplit_once('.').is_some_and(is_cut))
+            || (self == Scalar::Timestamp && notation.time_zone.is_none() && !has_zone())
+    }
+
     fn number(self, text: &str) -> Result<i128, Reason> {
         match self {
             Scalar::Integer(bits) => {

@@ -4,7 +4,8 @@
 //!
 //! For each struct, one pass finds the nodes of all members with plain paths (`path_tree`); the evaluator finds those
 //! of the others. `reading` casts each value and appends it to its column (`columns`). If there is a rescued column, it
-//! also marks the nodes that it has read, and then stores the other values there (`rescue`).
+//! also marks the nodes that it has read, and then stores the other values there (`rescue`), and the
+//! order of `siblings` that no field shows. A `survey` names the documents that a draft should look at.
 
 mod batch;
 mod cast;
@@ -17,6 +18,8 @@ mod path_tree;
 mod paths;
 mod reading;
 mod rescue;
+mod siblings;
+mod survey;
 mod usual;
 
 pub use batch::{Batch, Place, Reader, Table};
@@ -25,6 +28,7 @@ pub use columns::{Column, Values};
 pub use first_nodes::{FirstNode, FirstNodes};
 pub use notation::{Content, Notation, TimeZone};
 pub use rescue::Prefixes;
+pub use survey::Survey;
 
 use expressions::Workers;
 use path_tree::PathTree;
@@ -65,7 +69,8 @@ pub struct FieldError {
     pub field: usize,
     /// The start of the text that could not be cast.
     pub value: Option<String>,
-    /// `cast`, `cost_limit` or `dynamic_error`.
+    /// `cast`, `cost_limit` or `dynamic_error`. A [`Survey`] adds entries of the kind `feature`, which are no errors:
+    /// their message and value are the hashes of a path and of a fact about it.
     pub kind: &'static str,
     /// What is wrong, with the field's name and the value.
     pub message: String,
@@ -80,6 +85,9 @@ pub enum Misreading {
     JoinedTexts,
     /// A number has lost its leading zeros.
     LeadingZeros,
+    /// The rescued column has a value that no field has read, as opposed to an empty element, an order of siblings, or
+    /// the original text of a value that is also in its column.
+    Unread,
 }
 
 /// How the items of a field are found.
@@ -94,13 +102,17 @@ struct Plan {
     tree: usize,
     /// The branch where the path ends, if it is in that tree.
     branch: Option<usize>,
-    /// The type, if the field is a single value to which the shortcuts for usual values apply.
+    /// The type, if the shortcuts for usual values apply to the items.
+    usual_item: Option<Scalar>,
+    /// The same, if the field is a single value.
     usual: Option<Scalar>,
+    /// Whether the field is 0 or false, rather than null, if its path selects nothing.
+    is_zero_if_absent: bool,
 }
 
 impl Plan {
     /// A plan outside any path tree; `None` if the snapshot lacks the field's expression.
-    fn new(snapshot: &Snapshot, field: &Field, is_member: bool) -> Option<Plan> {
+    fn new(snapshot: &Snapshot, field: &Field, is_member: bool, survey: Option<Survey>) -> Option<Plan> {
         let mut parts = snapshot.segments.iter().enumerate();
         let place = parts.find_map(|(segment, part)| Some((segment, part.find(&field.name)?)))?;
         let (query, constants) = expressions::source(snapshot, place);
@@ -108,11 +120,17 @@ impl Plan {
         let anchor = path.as_ref().map(|path| path.anchor);
         let anchor = anchor.or(query.facts(query.root).is_closed().then_some(Anchor::Root));
         let shared_by = anchor.filter(|anchor| is_member && *anchor != Anchor::Above(0));
-        let usual = match &field.kind {
-            Kind::Scalar(scalar, notation) if notation.is_usual() && !field.is_array => Some(*scalar),
-            _ => None,
+        let (usual_item, is_zero_if_absent) = match &field.kind {
+            Kind::Scalar(_, notation) if !notation.is_usual() => (None, !notation.content.is_text()),
+            // A draft leaves room for four more digits, so the survey must see the numbers that use this room.
+            Kind::Scalar(Scalar::Decimal(precision, scale), _) if survey == Some(Survey::Exact) => {
+                (Some(Scalar::Decimal(precision.saturating_sub(4), *scale)), false)
+            }
+            Kind::Scalar(scalar, _) => (Some(*scalar), false),
+            _ => (None, false),
         };
-        Some(Plan { place, path, shared_by, tree: 0, branch: None, usual })
+        let usual = usual_item.filter(|_| !field.is_array);
+        Some(Plan { place, path, shared_by, tree: 0, branch: None, usual_item, usual, is_zero_if_absent })
     }
 }
 
@@ -128,18 +146,27 @@ pub struct Fields {
     trees: Vec<PathTree>,
     /// The number of the rescued column.
     rescued: Option<usize>,
+    survey: Option<Survey>,
     workers: Workers,
 }
 
 impl Fields {
     /// The first fields are the `columns`, and the others members of structs. The expression of each field is the filter
     /// of its name in `snapshot`; `None` if one is missing.
-    pub fn new(snapshot: Arc<Snapshot>, fields: Vec<Field>, columns: usize) -> Option<Fields> {
-        let plan = |(number, field)| Plan::new(&snapshot, field, number >= columns);
+    pub fn new(snapshot: Arc<Snapshot>, fields: Vec<Field>, columns: usize, survey: Option<Survey>) -> Option<Fields> {
+        let plan = |(number, field)| Plan::new(&snapshot, field, number >= columns, survey);
         let plans = fields.iter().enumerate().map(plan).collect::<Option<_>>()?;
         let rescued = fields.iter().position(|field| matches!(field.kind, Kind::Rescued(_)));
-        let mut planned =
-            Fields { snapshot, fields, columns, plans, trees: Vec::new(), rescued, workers: Workers::default() };
+        let mut planned = Fields {
+            snapshot,
+            fields,
+            columns,
+            plans,
+            trees: Vec::new(),
+            rescued,
+            survey,
+            workers: Workers::default(),
+        };
         planned.add_trees(0..columns);
         Some(planned)
     }

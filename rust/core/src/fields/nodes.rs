@@ -33,19 +33,27 @@ fn is_blank(document: &Document, id: NodeId) -> bool {
     document.value_bytes(id).iter().all(u8::is_ascii_whitespace)
 }
 
+/// Whether an attribute is for parsers, and holds no data.
+pub(super) fn is_marker(document: &Document, id: NodeId) -> bool {
+    let name = document.name(id);
+    document.is_json()
+        || (&*name.uri == XSI && matches!(&*name.local, "nil" | "schemaLocation" | "noNamespaceSchemaLocation"))
+}
+
 /// Whether it is a text or an attribute with data, which the rescued column gets unless a field reads it.
 #[inline]
 pub(super) fn is_value(document: &Document, id: NodeId) -> bool {
-    let is_marker = || {
-        let name = document.name(id);
-        document.is_json()
-            || (&*name.uri == XSI && matches!(&*name.local, "nil" | "schemaLocation" | "noNamespaceSchemaLocation"))
-    };
     match document.node(id).kind {
         NodeKind::Text => !is_blank(document, id),
-        NodeKind::Attribute => !is_blank(document, id) && !is_marker(),
+        NodeKind::Attribute => !is_blank(document, id) && !is_marker(document, id),
         _ => false,
     }
+}
+
+/// Whether it is an element without a value or an element inside, such as `<skipped/>`. A nil element is not empty.
+pub(super) fn is_empty(document: &Document, id: NodeId) -> bool {
+    let is_content = |inner| document.node(inner).kind == NodeKind::Element || is_value(document, inner);
+    !(id + 1..=document.node(id).last).any(is_content) && !is_null(document, id)
 }
 
 /// The text that is the only child of an element. An attribute or a text gives itself.

@@ -24,6 +24,16 @@ pub enum Content {
     Own,
     /// The element as XML.
     Xml,
+    /// No text, but whether the node exists.
+    Presence,
+    /// No text, but the position of the element among the child elements of its parent, from 1.
+    Position,
+}
+
+impl Content {
+    pub(super) fn is_text(self) -> bool {
+        !matches!(self, Content::Presence | Content::Position)
+    }
 }
 
 /// The options of a field. Without them, numbers and times are read as XML Schema and other standards write them.
@@ -37,12 +47,17 @@ pub struct Notation {
     pub time_zone: Option<TimeZone>,
     /// `.` or `,`. With it, digits may also be grouped.
     pub decimal_mark: Option<char>,
+    /// Whether the values are versions, so that 2.9 and 2.90 differ.
+    pub is_version: bool,
+    /// Whether a draft might choose another type after further values, even if they fit this type.
+    pub is_tentative: bool,
 }
 
 impl Notation {
     /// Whether the shortcuts for values in their usual form apply.
     pub(super) fn is_usual(&self) -> bool {
-        self.formats.is_empty() && self.decimal_mark.is_none() && self.content != Content::Xml
+        let is_plain = self.formats.is_empty() && self.decimal_mark.is_none() && !self.is_version && !self.is_tentative;
+        is_plain && self.content.is_text() && self.content != Content::Xml
     }
 
     /// What of it applies to the numbers and times that XPath writes.

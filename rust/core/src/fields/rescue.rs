@@ -1,9 +1,11 @@
 //! The parts of the rescued column: the values that no field has read, and their paths.
 
 use super::nodes;
+use super::siblings::{Siblings, child_elements};
 use hashbrown::HashMap;
 use sardonyx_document::{Document, Name, NodeId, NodeKind, XML_URI};
 use sardonyx_query::ir::alternatives::admits;
+use std::borrow::Cow;
 
 /// The nodes of one document that fields have read.
 #[derive(Debug, Default)]
@@ -38,15 +40,54 @@ impl ReadNodes {
         self.marked.drain(count..).for_each(|node| self.is_read[node as usize] = false);
     }
 
-    /// The values without a mark, in document order.
-    pub(super) fn unread_values(&self, document: &Document) -> Vec<NodeId> {
-        let mut unread = Vec::new();
-        for (id, (node, is_read)) in document.nodes().iter().zip(&self.is_read).enumerate() {
-            if !is_read & (node.kind != NodeKind::Element) && nodes::is_value(document, id as NodeId) {
-                unread.push(id as NodeId);
+    /// Whether this node or one inside it has a mark.
+    fn has_marks(&self, document: &Document, id: NodeId) -> bool {
+        self.is_read[id as usize..=document.node(id).last as usize].contains(&true)
+    }
+
+    /// In document order: the texts, attributes and empty elements without a mark, and the elements whose children
+    /// alternate without all of these being `placed`, which means that a column shows their position.
+    pub(super) fn unread_values(
+        &self,
+        document: &Document,
+        siblings: &mut Siblings,
+        placed: &mut [NodeId],
+    ) -> Vec<NodeId> {
+        let (mut unread, mut parents) = (Vec::new(), Vec::new());
+        for (id, (node, is_read)) in (0..).zip(document.nodes().iter().zip(&self.is_read)) {
+            let is_unread = if node.kind == NodeKind::Element {
+                if siblings.may_return(document, id, node) {
+                    parents.push(node.parent);
+                }
+                !self.is_read[node.last as usize] && nodes::is_empty(document, id) && !self.has_marks(document, id)
+            } else {
+                !is_read && nodes::is_value(document, id)
+            };
+            if is_unread {
+                unread.push(id);
             }
         }
+        if !parents.is_empty() {
+            placed.sort_unstable();
+            parents.sort_unstable();
+            parents.dedup();
+            unread.extend(parents.into_iter().filter(|parent| {
+                // If no field reads the children, the rescued column has them in their order.
+                let alternation = siblings.scan(document, *parent, |_| {});
+                alternation.iter().any(|child| placed.binary_search(child).is_err())
+                    && alternation.iter().any(|child| self.has_marks(document, *child))
+            }));
+            unread.sort_unstable();
+        }
         unread
+    }
+
+    /// Whether a blank attribute or a nil element has no mark. These are no values, but a draft gives them a field.
+    pub(super) fn has_unread_blanks(&self, document: &Document) -> bool {
+        (0..).zip(document.nodes().iter().zip(&self.is_read)).any(|(id, (node, is_read))| {
+            let is_unread_nil = || nodes::is_null(document, node.parent) && !self.is_read[node.parent as usize];
+            !is_read && node.kind == NodeKind::Attribute && (!nodes::is_marker(document, id) || is_unread_nil())
+        })
     }
 }
 
@@ -110,8 +151,22 @@ impl<'d> PathWriter<'d> {
         PathWriter { document, prefixes, same_test, counts, positions, path: String::new(), steps: Vec::new() }
     }
 
-    /// The path of an attribute or text. A text without siblings has the path of its element.
-    pub(super) fn path(&mut self, value: NodeId) -> &str {
+    /// The path and the text of one of [`ReadNodes::unread_values`]. For an element with children, these are the path
+    /// of all children, and their names in order.
+    pub(super) fn entry(&mut self, value: NodeId) -> [Cow<'_, str>; 2] {
+        let (document, prefixes) = (self.document, self.prefixes);
+        if document.node(value).kind != NodeKind::Element {
+            return [self.path(value).into(), document.string_value(value).into()];
+        }
+        let name = |child| prefixes.name_test(document.name(child), NodeKind::Element).concat();
+        match &child_elements(document, value).map(name).collect::<Vec<_>>()[..] {
+            [] => [self.path(value).into(), "".into()],
+            names => [format!("{}/*", self.path(value)).into(), names.join(" ").into()],
+        }
+    }
+
+    /// The path of a node. A text without siblings has the path of its element.
+    fn path(&mut self, value: NodeId) -> &str {
         let document = self.document;
         while let Some((_, length)) = self.steps.pop_if(|(node, _)| document.node(*node).last < value) {
             self.path.truncate(length);

@@ -1,4 +1,4 @@
-"""Outlines from XML schemas (XSD), alone or with samples. Only `schema_outline` needs the extra `xsd`."""
+"""Outlines from XML schemas (XSD), alone or with samples. Only `Schemas` needs the extra `xsd`."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from sardonyx.errors import MissingExtraError
 from sardonyx.fields.drafts.outline import Outline
 from sardonyx.fields.drafts.samples import Draft
 
-__all__ = ["is_schema", "schema_outline"]
+__all__ = ["Schemas", "is_schema"]
 
 
 def is_schema(source: object) -> bool:
@@ -18,23 +18,36 @@ def is_schema(source: object) -> bool:
     return isinstance(source, str | os.PathLike) and os.fsdecode(source).lower().endswith(".xsd")
 
 
-def schema_outline(files: Sequence[str], draft: Draft, record: str | None = None, root: str | None = None) -> Outline:
-    """The outline of the documents that the schema in `files` describes, and of the samples in `draft`, if any.
+class Schemas:
+    """The files of a schema, which are read once for any number of outlines. Not thread-safe."""
 
-    `record` is the pattern that splits the files. Without samples, it or `root` chooses the root element.
-    Raises `SettingsError` and `MissingExtraError`.
-    """
-    if find_spec("xmlschema") is None:
-        raise MissingExtraError(f"{files[0]}: reading it needs xmlschema: pip install '.[xsd]' (see docs/install.md)")
-    from sardonyx.fields.drafts.schemas.expansion import expand
-    from sardonyx.fields.drafts.schemas.grammar import Grammar
-    from sardonyx.fields.drafts.schemas.loading import load
-    from sardonyx.fields.drafts.schemas.roots import chosen_roots, sampled_roots
+    def __init__(self, files: Sequence[str]) -> None:
+        """Raises `SettingsError` and `MissingExtraError`."""
+        if find_spec("xmlschema") is None:
+            advice = "pip install '.[xsd]' (see docs/install.md)"
+            raise MissingExtraError(f"{files[0]}: reading it needs xmlschema: {advice}")
+        from sardonyx.fields.drafts.schemas.loading import load
 
-    schemas, notes = load(files)
-    samples = draft.outline(record) if draft.documents else None
-    grammar = Grammar(schemas, samples.namespaces if samples else {})
-    roots = sampled_roots(grammar, draft.roots, notes) if samples else chosen_roots(grammar, root or record, notes)
-    outline = expand(grammar, roots, samples)
-    outline.notes[:0] = notes
-    return outline
+        self._schemas, self._notes = load(files)
+
+    def outline(self, draft: Draft, record: str | None = None, root: str | None = None) -> Outline:
+        """The outline of the documents that the schema describes, and of the samples in `draft`, if any.
+
+        `record` is the pattern that splits the files. Without samples, it or `root` chooses the root element.
+        Raises `SettingsError`.
+        """
+        from sardonyx.fields.drafts.schemas.expansion import expand
+        from sardonyx.fields.drafts.schemas.grammar import Grammar
+        from sardonyx.fields.drafts.schemas.roots import chosen_roots, sampled_roots
+
+        samples, notes = draft.outline(record) if draft.documents else None, list(self._notes)
+        grammar = Grammar(self._schemas, samples.namespaces if samples else {})
+        roots = sampled_roots(grammar, draft.roots, notes) if samples else chosen_roots(grammar, root or record, notes)
+        outline = expand(grammar, roots, samples)
+        for kind in samples.kinds if samples else ():
+            declarations = [element for element in roots if grammar.step(element.name) == kind.step]
+            expanded = expand(grammar, declarations, Outline(kind, record=record))
+            outline.kinds.append(expanded.root)
+            outline.namespaces |= expanded.namespaces
+        outline.notes[:0] = notes
+        return outline

@@ -10,15 +10,17 @@ from itertools import count
 from typing import Any
 
 from sardonyx.fields.declarations import MOST_LEVELS
+from sardonyx.fields.drafts.dumps import records_with_ancestors
 from sardonyx.fields.drafts.outline import MOST_NODES, Node, Outline, ValueType
 from sardonyx.fields.drafts.schemas.grammar import Child, Content, Grammar
-from sardonyx.inputs.documents import WITH_ANCESTORS
 
 __all__ = ["expand"]
 
 _MOST_UNSAMPLED = 200
 """How many paths a schema adds to the samples' paths. Further columns would mostly stay empty."""
 _NAMED_PATHS = 3
+_MULTIPLIABLE_DIGITS, _UNSAMPLED_SCALE, _MOST_DECLARED_SCALE = 18, 4, 5
+"""If a schema allows more decimal places than the last of these, or any number, the samples decide."""
 
 _TOO_MANY = "the draft leaves out the least likely paths of this large schema, unless a sample document has them"
 _RECURSIVE = "the draft leaves out elements inside themselves, or nested too deeply"
@@ -78,7 +80,7 @@ class _Expansion:
         step = steps.pop() if len(steps) == 1 else "*"
         self._root = _Path(step, Child(types), grammar.content(types), samples.root if samples else None)
         self._noted: dict[str, list[_Path]] = {}
-        self._records = _records_with_ancestors(samples.record if samples else None)
+        self._records = records_with_ancestors(samples.record if samples else None)
 
     def choose(self, most: int) -> None:
         """Choose the sampled paths and at most so many others."""
@@ -136,6 +138,7 @@ class _Expansion:
             return node
         if path.content.has_wildcard:
             self._note(_WILDCARDS, path)
+        node.is_empty |= path.sample is None and not (path.content.has_value or path.content.children)
         if path.content.has_value:
             if node.value is None and path.content.elements:
                 node.text = "own"
@@ -166,19 +169,21 @@ def _value_type(declared: str | None, guessed: ValueType) -> ValueType:
     """The schema's type. The samples decide the details that it leaves open, such as whether times have a zone."""
     if declared is None or guessed.name == "xml" or (declared, guessed.name) == ("timestamp", "timestamp_ntz"):
         return guessed
+    if narrow := _multipliable(declared, guessed):
+        return narrow
     return guessed if declared == guessed.name else ValueType(declared, remark=guessed.remark.partition("; ")[0])
 
 
-def _records_with_ancestors(record: str | None) -> re.Pattern[str] | None:
-    """An expression for the paths that a pattern of records selects, if these keep their ancestors."""
-    if record is None or not (record := record.rstrip()).endswith(WITH_ANCESTORS):
+def _multipliable(declared: str, guessed: ValueType) -> ValueType | None:
+    """A decimal of 18 digits in place of a wider one, if the samples fit. Products of wider decimals overflow."""
+    wide = re.fullmatch(r"decimal\((\d+),([1-9]\d*)\)", declared)
+    if wide is None or int(wide[1]) <= _MULTIPLIABLE_DIGITS:
         return None
-    expressions = []
-    for path in re.sub(r"Q?\{.*?\}|\s", "", record.removesuffix(WITH_ANCESTORS)).split("|"):
-        names = [step.rpartition(":")[2] for step in path.lstrip("/").split("/")]
-        steps = ("/[^/@]+" if name == "*" else f"/(?:[^/@]+:)?{re.escape(name)}" for name in names)
-        expressions.append(f"{'^' if re.match('/[^/]', path) else ''}{''.join(steps)}$")
-    return re.compile("|".join(expressions))
+    scale, (whole, fraction) = int(wide[2]), guessed.digits or (0, _UNSAMPLED_SCALE)
+    if is_open := scale > _MOST_DECLARED_SCALE:
+        scale = min(scale, max(fraction, 2))
+    precision = _MULTIPLIABLE_DIGITS if whole + scale <= _MULTIPLIABLE_DIGITS else int(wide[1])
+    return ValueType(f"decimal({precision},{scale})", remark=guessed.remark.partition("; ")[0], is_tentative=is_open)
 
 
 def _prefixes(node: Node) -> Iterator[str]:

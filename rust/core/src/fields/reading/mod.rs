@@ -6,8 +6,11 @@ use super::columns::Column;
 use super::expressions::{Context, Evaluation, Selected, Worker, within_budget};
 use super::path_tree::Selections;
 use super::rescue::{PathWriter, ReadNodes};
+use super::siblings::Siblings;
+use super::survey::{self, Feature, Survey};
 use super::{Content, FieldError, Fields, Kind, Misreading, Plan, Prefixes, Table, nodes};
-use sardonyx_document::{Document, NodeId};
+use hashbrown::HashSet;
+use sardonyx_document::{Document, NodeId, NodeKind};
 use sardonyx_query::eval::{EvaluateError, NodeRef};
 use sardonyx_query::ir::symbols::{DocumentSymbols, SymbolCache};
 use sardonyx_query::library::DynamicError;
@@ -49,6 +52,9 @@ pub(super) struct Scratch {
     read: ReadNodes,
     /// The values that did not fit their fields. They are rescued even if they are ignored, or read by another field.
     misfits: Vec<NodeId>,
+    /// The elements whose position among their siblings a column shows.
+    placed: Vec<NodeId>,
+    siblings: Siblings,
 }
 
 impl Scratch {
@@ -60,6 +66,8 @@ impl Scratch {
             positions: Vec::new(),
             read: ReadNodes::default(),
             misfits: Vec::new(),
+            placed: Vec::new(),
+            siblings: Siblings::default(),
         }
     }
 }
@@ -73,6 +81,11 @@ struct Reading<'d> {
     row: usize,
     errors: &'d mut Vec<FieldError>,
     misreadings: &'d mut BTreeSet<(usize, Misreading)>,
+    features: &'d mut HashSet<(usize, Feature)>,
+    /// How many values are in their columns, but stay unread because the type has changed their meaning.
+    changed_values: usize,
+    /// Whether a field has read an element with children as XML, or its own text.
+    has_mixed_content: bool,
     limits: Limits,
     /// By field; empty until a member needs it.
     kept: Vec<Kept<'d>>,
@@ -95,7 +108,9 @@ pub(super) fn append_row(
     if fields.rescued.is_some() {
         scratch.read.begin(document);
         scratch.misfits.clear();
+        scratch.siblings.begin(document);
     }
+    scratch.placed.clear();
     Reading {
         fields,
         document,
@@ -104,6 +119,9 @@ pub(super) fn append_row(
         row,
         errors: &mut table.errors,
         misreadings: &mut table.misreadings,
+        features: &mut table.features,
+        changed_values: 0,
+        has_mixed_content: false,
         limits,
         kept: Vec::new(),
         cost: 0,
@@ -152,7 +170,7 @@ impl<'d> Reading<'d> {
         column: &mut Column,
     ) -> Result<(), EvaluateError> {
         let (errors, read, bytes_left) = (self.errors.len(), self.scratch.read.count(), self.bytes_left);
-        let misfits = self.scratch.misfits.len();
+        let (misfits, placed) = (self.scratch.misfits.len(), self.scratch.placed.len());
         (self.cost, self.allowance) = (0, allowance);
         let outcome = match &self.fields.fields[number].kind {
             Kind::Rescued(prefixes) => self.rescue(number, prefixes, selections, column),
@@ -163,6 +181,7 @@ impl<'d> Reading<'d> {
         self.errors.truncate(errors);
         self.scratch.read.truncate(read);
         self.scratch.misfits.truncate(misfits);
+        self.scratch.placed.truncate(placed);
         self.bytes_left = bytes_left;
         self.scratch.items.clear();
         self.kept.clear();
@@ -187,7 +206,17 @@ impl<'d> Reading<'d> {
         column: &mut Column,
     ) -> Result<(), Stop> {
         let document = self.document;
-        let mut values = self.scratch.read.unread_values(document);
+        let Scratch { read, siblings, placed, .. } = self.scratch;
+        let mut values = read.unread_values(document, siblings, placed);
+        // The row itself shows an empty root element, if the path of some field begins with it.
+        if let [root] = values[..]
+            && document.node(root).parent == 0
+            && nodes::is_empty(document, root)
+            && selections.iter().any(|nodes| nodes.first() == Some(&root))
+        {
+            values.clear();
+        }
+        self.survey(number, !values.is_empty());
         if !values.is_empty() {
             self.select(number, Context::ROOT, selections)?;
             nodes::remove_subtrees(
@@ -202,17 +231,37 @@ impl<'d> Reading<'d> {
         }
         values.sort_unstable();
         values.dedup();
+        if values.iter().filter(|value| document.node(**value).kind != NodeKind::Element).count() > self.changed_values
+        {
+            self.misreadings.insert((number, Misreading::Unread));
+        }
         let (mut writer, (elements, first)) =
             (PathWriter::new(document, prefixes), column.set_array(self.row, values.len()));
         for (row, value) in (first..).zip(values) {
-            for (member, text) in
-                elements.set_struct(row).iter_mut().zip([writer.path(value), document.string_value(value)])
-            {
+            for (member, text) in elements.set_struct(row).iter_mut().zip(writer.entry(value)) {
                 self.take_bytes(VALUE_BYTES + text.len())?;
                 member.set_text(row, text.as_bytes());
             }
         }
         Ok(())
+    }
+
+    /// Reports the features of the document, if the survey asks for them. `number` is that of the rescued column.
+    fn survey(&mut self, number: usize, has_unread_values: bool) {
+        let Some(survey) = self.fields.survey else { return };
+        let is_unusual = || self.has_mixed_content || self.scratch.read.has_unread_blanks(self.document);
+        if has_unread_values || !self.scratch.misfits.is_empty() || (survey == Survey::Exact && is_unusual()) {
+            let mut misfits = self.scratch.misfits.clone();
+            misfits.sort_unstable();
+            survey::features(self.document, &misfits, |feature| self.report_feature(number, feature));
+        }
+    }
+
+    fn report_feature(&mut self, field: usize, feature @ (path, fact): Feature) {
+        if self.features.insert((field, feature)) {
+            let (message, value) = (path.to_string(), Some(fact.to_string()));
+            self.errors.push(FieldError { row: self.row, field, value, kind: "feature", message });
+        }
     }
 
     /// The selections of a path tree from a node, and the number of nodes visited. The caller puts the selections back
@@ -255,7 +304,12 @@ impl<'d> Reading<'d> {
     #[inline(always)]
     fn usual_field(&mut self, plan: &Plan, selections: &Selections, column: &mut Column, row: usize) -> bool {
         match (plan.branch.map(|branch| &selections[branch][..]), plan.usual) {
-            (Some([]), _) => true,
+            (Some([]), _) => {
+                if plan.is_zero_if_absent {
+                    column.set_number(row, 0);
+                }
+                true
+            }
             (Some([node]), Some(scalar)) => self.usual_scalar(scalar, *node, column, row),
             _ => false,
         }
@@ -345,9 +399,19 @@ impl<'d> Reading<'d> {
     /// Stores the value of a field, which has some of [`Scratch::items`].
     fn store(&mut self, number: usize, items: Range<usize>, column: &mut Column, row: usize) -> Result<(), Stop> {
         let (field, size) = (&self.fields.fields[number], items.len());
+        let plan = &self.fields.plans[number];
         match size {
-            0 => Ok(()),
+            0 => {
+                if plan.is_zero_if_absent {
+                    column.set_number(row, 0);
+                }
+                Ok(())
+            }
             _ if field.is_array => {
+                // An array of elements with different names, such as `*`, shows their order.
+                if plan.path.as_ref().and_then(|path| path.steps.last()).is_none_or(|step| step.symbol.is_none()) {
+                    self.scratch.placed.extend(self.scratch.items[items.clone()].iter().filter_map(Selected::node));
+                }
                 self.take_bytes(VALUE_BYTES * size)?;
                 let (elements, first) = column.set_array(row, size);
                 for (position, (item, row)) in (1..).zip(items.zip(first..)) {
@@ -358,7 +422,7 @@ impl<'d> Reading<'d> {
                 Ok(())
             }
             // The rescued column gets the further nodes of a plain path.
-            _ if size == 1 || (self.fields.rescued.is_some() && self.fields.plans[number].path.is_some()) => {
+            _ if size == 1 || (self.fields.rescued.is_some() && plan.path.is_some()) || plan.is_zero_if_absent => {
                 self.store_item(number, items.start, (1, 1), column, row)
             }
             _ => {
@@ -392,20 +456,31 @@ impl<'d> Reading<'d> {
         // Each item is stored once, so any placeholder will do.
         let item = std::mem::replace(&mut self.scratch.items[item], Selected::NotANumber);
         let outcome = match (&self.fields.fields[number].kind, item.node()) {
-            (Kind::Scalar(scalar, notation), Some(node))
-                if notation.is_usual() && self.usual_scalar(*scalar, node, column, row) =>
+            (Kind::Scalar(..), Some(node))
+                if self.fields.plans[number]
+                    .usual_item
+                    .is_some_and(|scalar| self.usual_scalar(scalar, node, column, row)) =>
             {
                 Ok(())
             }
             (Kind::Scalar(scalar, notation), _) => self.scalar(number, (*scalar, notation), &item, column, row),
-            (Kind::Struct(_), Some(node)) if nodes::is_null_struct(self.document, node) => Ok(()),
+            (Kind::Struct(_), Some(node)) if nodes::is_null_struct(self.document, node) => Err(Unstored::Null),
             (Kind::Struct(members), Some(node)) => {
+                self.mark_element(node);
                 return self.members(members.clone(), Context { node, position, size }, column, row);
             }
             _ => refused("is a computed value, but the path of a struct must select nodes"),
         };
         match outcome {
-            Ok(()) | Err(Unstored::Null) => Ok(()),
+            Ok(()) => Ok(()),
+            Err(Unstored::Null) => {
+                // A null in an array shows that the element is there. A single null stands only for a nil element.
+                let (document, is_array) = (self.document, self.fields.fields[number].is_array);
+                if let Some(node) = item.node().filter(|node| is_array || nodes::is_null(document, *node)) {
+                    self.mark_element(node);
+                }
+                Ok(())
+            }
             Err(Unstored::Stopped(stop)) => Err(stop),
             Err(Unstored::Refused(_)) if self.rescue_misfit(number, &item)? => Ok(()),
             Err(Unstored::Refused(reason)) => {
@@ -413,6 +488,13 @@ impl<'d> Reading<'d> {
                 let reason = format!("{value:?} {reason}");
                 self.refuse(number, Some(value), "cast", &reason)
             }
+        }
+    }
+
+    /// Notes that the row shows that an element exists. A text or attribute is not read by that.
+    fn mark_element(&mut self, node: NodeId) {
+        if self.document.node(node).kind == NodeKind::Element {
+            self.scratch.read.mark(node);
         }
     }
 

@@ -4,6 +4,8 @@ use super::{Reading, Stop};
 use crate::fields::cast::Reason;
 use crate::fields::columns::Column;
 use crate::fields::expressions::Selected;
+use crate::fields::siblings::child_elements;
+use crate::fields::survey::{self, Survey};
 use crate::fields::{Content, Kind, Misreading, Notation, Scalar, nodes, usual};
 use sardonyx_document::{Document, NodeId, NodeKind, Serializer};
 use std::borrow::Cow;
@@ -59,12 +61,20 @@ impl<'d> Reading<'d> {
         row: usize,
     ) -> Result<(), Unstored> {
         let text = match (item.node(), item) {
+            (Some(node), _) if !notation.content.is_text() => {
+                column.set_number(row, self.presence_or_position(notation.content, node).into());
+                return Ok(());
+            }
             (Some(node), _) => self.text_of(number, scalar, notation.content, node)?,
             (_, Selected::NotANumber) => refused("was computed from a value that is missing or is no number")?,
             _ if notation.content == Content::Xml => refused("is a computed value, but the type xml needs nodes")?,
             _ => item.text(self.document).into(),
         };
         self.take_bytes(text.len())?;
+        if self.fields.survey == Some(Survey::Exact) && (notation.is_tentative || scalar != Scalar::String) {
+            let shape = if notation.is_tentative { survey::tentative_shape } else { survey::shape };
+            self.report_feature(number, (0, shape(&text)));
+        }
         if scalar == Scalar::String {
             column.set_text(row, text.as_bytes());
         } else {
@@ -77,11 +87,31 @@ impl<'d> Reading<'d> {
         let Some(node) = item.node() else { return Ok(()) };
         let loses_zeros = scalar.is_number() && usual::has_leading_zero(text.trim_ascii_start().as_bytes());
         match (self.fields.rescued, loses_zeros) {
-            (Some(_), false) => for_each_source(self.document, node, notation.content, |id| self.scratch.read.mark(id)),
+            (Some(_), false) if scalar.changes_meaning(text.trim_ascii(), notation) => self.changed_values += 1,
+            (Some(_), false) => self.mark_content(node, notation.content),
             (None, true) => _ = self.misreadings.insert((number, Misreading::LeadingZeros)),
             _ => {}
         }
         Ok(())
+    }
+
+    fn presence_or_position(&mut self, content: Content, node: NodeId) -> u32 {
+        self.mark_element(node);
+        if content == Content::Presence {
+            return 1;
+        }
+        self.scratch.placed.push(node);
+        self.scratch.siblings.position(self.document, node)
+    }
+
+    /// Marks the nodes that the content of a node is made of. XML and the whole text also keep the order of elements.
+    fn mark_content(&mut self, node: NodeId, content: Content) {
+        let document = self.document;
+        for_each_source(document, node, content, |id| self.scratch.read.mark(id));
+        if matches!(content, Content::Xml | Content::All) {
+            self.scratch.placed.extend(node + 1..=document.node(node).last);
+        }
+        self.has_mixed_content |= content == Content::Xml || child_elements(document, node).next().is_some();
     }
 
     fn text_of(
@@ -167,5 +197,6 @@ fn for_each_source(document: &Document, node: NodeId, content: Content, mut visi
         Content::Xml => inside.for_each(visit),
         Content::Own => document.children(node).filter(is_text).for_each(visit),
         Content::Single | Content::All => inside.filter(is_text).for_each(visit),
+        Content::Presence | Content::Position => {}
     }
 }

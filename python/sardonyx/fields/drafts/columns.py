@@ -1,0 +1,273 @@
+"""The fields that read the nodes of an outline.
+
+Each node with a value becomes a field. A repeated element becomes an array, and all other nesting is flattened. An
+element that may be empty gets a boolean, and one that alternates with its siblings gets its position. The last field is
+the rescued column, which takes the values that the outline does not foresee.
+"""
+
+from __future__ import annotations
+
+import copy
+import re
+from collections.abc import Collection, Iterator, Mapping
+from dataclasses import dataclass, field, replace
+from typing import Literal
+
+from sardonyx.fields import Fields, FieldSpec
+from sardonyx.fields.drafts.dumps import FoundDump, names_its_records, records_with_ancestors
+from sardonyx.fields.drafts.naming import DraftedField, Role, Steps, assign_names, drops_steps, flattened, snake_case
+from sardonyx.fields.drafts.outline import MOST_KINDS, Node, Outline, ValueType
+from sardonyx.fields.drafts.path_names import PathNames
+from sardonyx.fields.drafts.yaml_text import RESCUED, yaml_text
+
+__all__ = ["Columns", "Naming"]
+
+
+@dataclass(frozen=True)
+class Naming:
+    """How to name and arrange the fields of an outline."""
+
+    style: Literal["short", "path"] = "short"
+    reserved: Collection[str] = ()
+    linked: bool = False
+    explode: str | None = None
+    """The name of an array or an element, as the user wrote it."""
+    dump: FoundDump | None = None
+    known: Mapping[tuple[Steps, Role], str] = field(default_factory=dict)
+    """The short names that an earlier draft of the same input gave."""
+
+
+class Columns:
+    """The named fields of an outline. Immutable.
+
+    A *kind* of record is a root element, or a record's path if the records keep their ancestors. Kinds share columns
+    only if the user has named them in one pattern, and has not asked for linked tables.
+    """
+
+    def __init__(self, outline: Outline, naming: Naming | None = None) -> None:
+        """Make and name the fields."""
+        self.outline, self._naming = outline, (naming := naming or Naming())
+        self._are_shared = names_its_records(outline.record) and not naming.linked
+        self._roots = [outline.root] if self._are_shared else outline.kinds or [outline.root]
+        records = records_with_ancestors(outline.record)
+        self.kinds = [kind for root in self._roots for kind in [*_records(root, (), records)] or [(root.step,)]]
+        if len(self.kinds) > MOST_KINDS:
+            self.kinds = [(root.step,) for root in self._roots]
+        self._columns = self._named(())
+        self.explode = naming.explode
+        """The full name of the array that the user means; otherwise the name as it was given."""
+        if naming.explode is not None and (exploded := self._exploded(naming.explode)):
+            self._columns = self._named(exploded)
+            self.explode = next(name for name, each in self._arrays() if each.steps == exploded)
+
+    def fields(self) -> Fields:
+        """The fields that `yaml` writes."""
+        return Fields(self.specs(), self.outline.namespaces or None)._for_records(self.outline.record)
+
+    def specs(self) -> dict[str, FieldSpec]:
+        """The declarations of the fields."""
+        return {**_specs(self._columns), RESCUED: {"type": "rescued"}}
+
+    def yaml(self, *, with_record: bool = True) -> str:
+        """A file for `Fields.read`, with the notes and remarks as comments."""
+        return yaml_text(self.outline if with_record else replace(self.outline, record=None), self._columns)
+
+    def names(self) -> dict[tuple[Steps, Role], str]:
+        """The names, for `Naming.known`."""
+        return {self._key(each): each.name for each in flattened(self._columns)}
+
+    def tentative_fields(self) -> list[str]:
+        """The full names of the fields whose type might change after values that fit it."""
+        return [name for name, each in _with_full_names(self._columns) if each.is_tentative]
+
+    @property
+    def can_explode(self) -> bool:
+        """Whether `explode` names an array."""
+        return self.explode in dict(self._arrays())
+
+    @property
+    def drops_steps(self) -> bool:
+        """Whether a name may mean another path in a draft from other documents."""
+        return self._naming.style == "short" and drops_steps(self._columns)
+
+    def _arrays(self) -> Iterator[tuple[str, DraftedField]]:
+        return ((name, each) for name, each in _with_full_names(self._columns) if each.is_array)
+
+    def _exploded(self, name: str) -> Steps:
+        """The element that `explode` means. It need not repeat in the samples. Empty if there is no such element."""
+        *outer, last = name.split(".")
+        if self._naming.style == "short":
+            arrays = dict(self._arrays())
+            if array := arrays.get(name) or next((each for each in arrays.values() if each.name == last), None):
+                return array.steps if array.role != "positions" else ()
+        wanted, outer_names = [*map(snake_case, last.split("__"))], {*map(snake_case, outer)}
+        found = [
+            (not outer_names <= {*names}, not node.is_repeated, len(steps), steps)
+            for root in self._roots
+            for steps, node in _elements(root, ())
+            if (names := [*map(snake_case, steps)])[-len(wanted) :] == wanted
+        ]
+        return min(found)[-1] if found else ()
+
+    def _named(self, exploded: Steps) -> list[DraftedField]:
+        naming, reserved = self._naming, {*self._naming.reserved, RESCUED}
+        by_path, has_kinds = naming.style == "path", len(self.kinds) > 1
+        rows = dict.fromkeys(self.kinds if has_kinds and (naming.linked or by_path) else (), naming.linked)
+        columns = _Builder(rows | {exploded: True}, exploded, has_parallel_positions=not by_path).columns(self._roots)
+        if by_path:
+            row = self.kinds[0]
+            if has_kinds or exploded == row[: len(exploded)] != ():
+                row = row[:1] if len(self._roots) == 1 and len(row) > 1 and len(exploded) != 1 else ()
+            roots = [kind.step for kind in self.outline.kinds]
+            names = PathNames(self.outline.namespaces, roots, exploded, linked=naming.linked)
+            names.assign(columns, self.kinds, row, reserved)
+            return columns
+        released = self._released_names(reserved)
+        for names_of, key_of in ((naming.known, self._key), (released, _key_below_root)):
+            for each in flattened(columns):
+                if not each.name and (name := names_of.get(key_of(each))) and name not in reserved:
+                    each.name = name
+                    reserved.add(name)
+        assign_names(columns, reserved)
+        return columns
+
+    def _key(self, each: DraftedField) -> tuple[Steps, Role]:
+        return _key_below_root(each) if self._are_shared else (each.steps, each.role)
+
+    def _released_names(self, reserved: Collection[str]) -> dict[tuple[Steps, Role], str]:
+        """The names that release 0.5.0 gave, unless the draft is being extended.
+
+        That release drafted one tree for all roots. It split files only if the first few were dumps with one root, and
+        then read no other root.
+        """
+        if self._naming.known:
+            return {}
+        root, dump = self.outline.root, self._naming.dump
+        if dump is not None and dump.first_root:
+            root = next((kind for kind in self.outline.kinds if _local(kind.step) == dump.first_root), root)
+        elif dump is not None:
+            root, repeated = copy.deepcopy(root), {path[1:] for path in dump.repeated}
+            for steps, node in _elements(root, ()):
+                node.is_repeated |= tuple(map(_local, steps[1:])) in repeated
+        columns = _without_additions(_Builder({}, (), True).columns([root]))
+        assign_names(columns, set(reserved))
+        return {_key_below_root(each): each.name for each in flattened(columns)}
+
+
+@dataclass
+class _Builder:
+    """Makes fields without names."""
+
+    rows: Mapping[Steps, bool]
+    """The elements that get a struct although they do not repeat, and whether that struct is in an array."""
+    exploded: Steps
+    has_parallel_positions: bool
+    """Whether an array of plain values stays so, with its positions in a second array."""
+
+    def columns(self, roots: list[Node]) -> list[DraftedField]:
+        has_root_names = len(roots) > 1 or roots[0].step == "*"
+        columns = [DraftedField("local-name(/*)", ("*",), "root")] if has_root_names else []
+        return columns + [each for root in roots for each in self._fields(root, f"/{root.step}", (root.step,))]
+
+    def _fields(self, node: Node, path: str, steps: Steps) -> Iterator[DraftedField]:
+        """The fields that a node adds to the struct around it."""
+        if not node.is_repeated and steps not in self.rows:
+            # If the element repeats after all, arrays would merge the contents of all its occurrences.
+            yield from self._contents(node, f"{path}[1]" if len(steps) > 1 and _has_only_arrays(node) else path, steps)
+            return
+        is_array = node.is_repeated or self.rows[steps]
+        if node.children or not is_array or (node.alternates and not self.has_parallel_positions):
+            members = list(self._contents(node, ".", steps))
+            yield DraftedField(path, steps, "node" if node.is_repeated else "rows", members=members, is_array=is_array)
+            return
+        yield _value_field(node, path, steps, "node", is_array=True)
+        if node.alternates:
+            yield DraftedField(
+                path, steps, "positions", members=[_position(".", steps)], is_array=True, is_addition=True
+            )
+
+    def _contents(self, node: Node, path: str, steps: Steps) -> Iterator[DraftedField]:
+        """The fields for the value of one node, and for all that is inside it."""
+        role: Role = "value" if node.is_repeated else "node"
+        # A row or a struct shows by itself that its element exists, unless an explosion also keeps rows without one.
+        is_shown = (path == "." and steps != self.exploded) or len(steps) == 1
+        exists = DraftedField(f"boolean({path})", steps, role, {"type": "boolean"}, "whether the element exists")
+        if node.value is None and not node.children:
+            yield exists if node.is_empty else _value_field(node, path, steps, role)
+        elif node.value is None:
+            yield from [replace(exists, is_addition=True)] * (node.is_empty and not is_shown)
+        else:
+            yield _value_field(node, path, steps, role)
+            if node.is_empty and not is_shown and node.value.name not in ("string", "xml"):
+                yield replace(exists, role="exists", is_addition=True)
+        if node.alternates:
+            yield _position(path, steps)
+        for child in node.children:
+            yield from self._fields(child, child.step if path == "." else f"{path}/{child.step}", (*steps, child.step))
+
+
+def _has_only_arrays(node: Node) -> bool:
+    if node.value is not None or not node.children:
+        return False
+    return all(child.is_repeated or _has_only_arrays(child) for child in node.children)
+
+
+def _value_field(node: Node, path: str, steps: Steps, role: Role, *, is_array: bool = False) -> DraftedField:
+    value = node.value or ValueType(is_tentative=True)
+    drafted = DraftedField(path, steps, role, remark=value.remark, is_array=is_array, is_tentative=value.is_tentative)
+    if is_array or value.name != "string":
+        drafted.options["type"] = f"array<{value.name}>" if is_array else value.name
+    if value.formats:
+        drafted.options["format"] = list(value.formats) if len(value.formats) > 1 else value.formats[0]
+    if node.text:
+        drafted.options["text"] = node.text
+    return drafted
+
+
+def _position(path: str, steps: Steps) -> DraftedField:
+    expression, remark = f"count({path} | {path}/preceding-sibling::*)", "its position among all its siblings"
+    return DraftedField(expression, steps, "position", {"type": "bigint"}, remark, is_addition=True)
+
+
+def _records(node: Node, above: Steps, records: re.Pattern[str] | None) -> Iterator[Steps]:
+    """The paths of the records at or below a node, if the records keep their ancestors."""
+    steps = (*above, node.step)
+    if records is None or node.step.startswith("@"):
+        return
+    if records.search(path := "/" + "/".join(steps)) and not records.search(f"{path}/*"):
+        yield steps
+    else:
+        yield from (record for child in node.children for record in _records(child, steps, records))
+
+
+def _elements(node: Node, above: Steps) -> Iterator[tuple[Steps, Node]]:
+    if not node.step.startswith("@"):
+        yield (steps := (*above, node.step)), node
+        yield from (found for child in node.children for found in _elements(child, steps))
+
+
+def _local(step: str) -> str:
+    return step.rpartition(":")[2]
+
+
+def _key_below_root(each: DraftedField) -> tuple[Steps, Role]:
+    return each.steps[1:], each.role
+
+
+def _without_additions(fields: list[DraftedField]) -> list[DraftedField]:
+    return [replace(each, members=_without_additions(each.members)) for each in fields if not each.is_addition]
+
+
+def _with_full_names(fields: list[DraftedField], around: str = "") -> Iterator[tuple[str, DraftedField]]:
+    for each in fields:
+        yield around + each.name, each
+        yield from _with_full_names(each.members, f"{around}{each.name}.")
+
+
+def _specs(fields: list[DraftedField]) -> dict[str, FieldSpec]:
+    return {
+        drafted.name: {"each" if drafted.is_array else "path": drafted.path, "fields": _specs(drafted.members)}
+        if drafted.members
+        else {"path": drafted.path, **drafted.options}
+        for drafted in fields
+    }

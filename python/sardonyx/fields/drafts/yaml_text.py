@@ -1,0 +1,56 @@
+"""A draft as the text of a file of fields."""
+
+from __future__ import annotations
+
+import json
+import re
+from collections.abc import Iterator
+
+from sardonyx.fields.drafts.naming import DraftedField
+from sardonyx.fields.drafts.outline import Outline
+
+__all__ = ["RESCUED", "yaml_text"]
+
+RESCUED = "rescued"
+"""The name of the rescued column of a draft."""
+
+_YAML_WORDS = ("y", "n", "yes", "no", "on", "off", "true", "false", "null")
+
+
+def yaml_text(outline: Outline, columns: list[DraftedField]) -> str:
+    """The named columns and the rescued column, with the record, namespaces and notes of their outline."""
+    lines = [_comment(note) for note in outline.notes]
+    if outline.record is not None:
+        lines.append(f"record: {_quoted(outline.record)}")
+    if outline.namespaces:
+        lines += ["field_options:", "  namespaces:"]
+    for prefix, uris in outline.namespaces.items():
+        lines.append(f"    {_key(prefix)}: {_quoted(uris if len(uris) > 1 else uris[0])}")
+    lines += ["fields:", *_lines(columns, "  ")]
+    lines.append(f'  {RESCUED}: {{type: "rescued"}}  # each value that no other field takes')
+    return "".join(f"{line}\n" for line in lines)
+
+
+def _lines(fields: list[DraftedField], indent: str) -> Iterator[str]:
+    for drafted in fields:
+        start, path = f"{indent}{_key(drafted.name)}:", _quoted(drafted.path)
+        if drafted.members:
+            yield from (start, f"{indent}  {'each' if drafted.is_array else 'path'}: {path}", f"{indent}  fields:")
+            yield from _lines(drafted.members, f"{indent}    ")
+        else:
+            options = "".join(f", {key}: {_quoted(value)}" for key, value in drafted.options.items())
+            line = f"{start} {{path: {path}{options}}}" if options else f"{start} {path}"
+            yield f"{line}  {_comment(drafted.remark)}" if drafted.remark else line
+
+
+def _comment(text: str) -> str:
+    return "# " + "".join(filter(str.isprintable, " ".join(text.split())))
+
+
+def _key(name: str) -> str:
+    return name if re.fullmatch(r"[^\W\d]\w*", name) and name.lower() not in _YAML_WORDS else _quoted(name)
+
+
+def _quoted(value: str | list[str]) -> str:
+    """JSON, which is YAML too."""
+    return json.dumps(value, ensure_ascii=not "".join(value).isprintable())

@@ -1,0 +1,146 @@
+"""The passes of a conversion over its files. The first one may extend the draft, and is then repeated."""
+
+from __future__ import annotations
+
+import logging
+from collections import deque
+from collections.abc import Callable, Generator, Iterator
+from contextlib import closing, suppress
+from dataclasses import replace
+from datetime import UTC, datetime
+from typing import TYPE_CHECKING, TypeAlias, TypeVar
+
+from sardonyx.broker import Broker, QuietBroker
+from sardonyx.document_batches import processors
+from sardonyx.fields import Fields
+from sardonyx.fields.tally import DRAFT_AGAIN
+from sardonyx.inputs.documents import FileReader
+from sardonyx.inputs.rows import holds_many
+from sardonyx.settings import BrokerSettings
+from sardonyx.tables.converter import Converted, Converter, bounded_batches
+from sardonyx.tables.layouts import Layout, LinkedTables, NamedRows, OneTable
+from sardonyx.tables.sources import Source
+from sardonyx.tables.summary import Summary, TablesReport
+
+if TYPE_CHECKING:
+    from sardonyx.tables.drafting import Drafter
+
+__all__ = ["OnProgress", "Passes"]
+
+OnProgress: TypeAlias = Callable[[int], None] | None
+_Result = TypeVar("_Result")
+_logger = logging.getLogger("sardonyx")
+
+
+class _DraftExtendedError(Exception):
+    """Ends a pass whose rows must be discarded, because they have the columns of an earlier draft."""
+
+
+class Passes:
+    """Reads the rows of a conversion, as often as its source allows. Not thread-safe.
+
+    While `may_extend` holds, a pass lets the draft learn from each batch, and `converter` follows the draft. From the
+    first change on, that pass makes no more rows, so the rest of it is cheap. After it, the draft is final.
+    """
+
+    def __init__(
+        self,
+        source: Source,
+        reader: FileReader,
+        fields: Fields | Drafter,
+        settings: BrokerSettings,
+        linked: bool,
+        explode: str | None,
+    ) -> None:
+        """Raises `SettingsError` if the fields do not suit `linked` or `explode`."""
+        self.source, self.linked, self._settings = source, linked, settings
+        self.drafter = drafter = None if isinstance(fields, Fields) else fields
+        self.may_extend = drafter is not None and not (source.is_pipe or drafter.covers_input)
+        self.report: TablesReport | None = None
+        """The counts of the last complete pass."""
+        typed = fields if isinstance(fields, Fields) else fields.columns.fields()
+        self.converter = Converter(typed, OneTable(None, None), reader, datetime.now(UTC))
+        if drafter is not None:
+            if explode is not None and not drafter.columns.can_explode:
+                self.complete_draft()
+            explode = drafter.columns.explode
+        self.converter = replace(self.converter, layout=self._layout(self.converter.fields, explode))
+
+    def complete_draft(self) -> None:
+        """Let the draft learn from all documents, without making rows."""
+        if self.may_extend:
+            with suppress(_DraftExtendedError):
+                deque(self._converted(self._broker(), None, warns=False), maxlen=0)
+
+    def with_rows(self, consume: Callable[[Iterator[NamedRows]], _Result], on_progress: OnProgress = None) -> _Result:
+        """Give all rows to a function that can discard them. It is called again if the pass has extended the draft."""
+        with suppress(_DraftExtendedError), closing(self._rows(on_progress, warns=True)) as rows:
+            return consume(rows)
+        with closing(self._rows(on_progress, warns=False)) as rows:
+            return consume(rows)
+
+    def final_rows(self) -> Iterator[NamedRows]:
+        """All rows, with the draft as it is. No later pass extends it."""
+        self.may_extend = False
+        return self._rows(None, warns=True)
+
+    def _layout(self, fields: Fields, explode: str | None) -> Layout:
+        return LinkedTables(fields) if self.linked else OneTable(fields, explode)
+
+    def _broker(self) -> Broker:
+        broker = QuietBroker(self._settings)
+        broker._repairer.logs = False
+        return broker
+
+    def _rows(self, on_progress: OnProgress, *, warns: bool) -> Generator[NamedRows, None, None]:
+        """One pass, with its messages at the end. Unless it `warns`, it is silent about the parts that it skips."""
+        converter, broker, drafter = self.converter, self._broker(), self.drafter
+        has_own_ids = (holds_many(name, converter.reader) for name in self.source.names if isinstance(name, str))
+        checks_ids = self.linked and any(has_own_ids)
+        summary = Summary(converter, broker._repairer.tally, is_drafted=drafter is not None, checks_ids=checks_ids)
+        with closing(self._converted(broker, on_progress, warns=warns)) as results:
+            for converted in results:
+                summary.add_documents(converted.report)
+                for name, rows in converted.tables:
+                    summary.add_rows(name, rows)
+                    yield name, rows
+        self.report = summary.report()
+        remedy = DRAFT_AGAIN if drafter is None else drafter.remedy(summary.documents)
+        for message in summary.warnings(remedy):
+            self.source.warn(message)
+        for message in (*summary.log_messages(remedy), *(drafter.advice() if drafter else ())):
+            _logger.warning("%s", message)
+
+    def _converted(self, broker: Broker, on_progress: OnProgress, *, warns: bool) -> Generator[Converted, None, None]:
+        """The results for the batches until the draft changes. If it does, the pass ends in `_DraftExtendedError`."""
+        drafter = self.drafter if self.may_extend else None
+        converter = self.converter if drafter is None else self._surveying(drafter)
+        threads, documents, is_extended = self._settings.threads or processors(), 0, False
+        with closing(self.source.batches(converter.reader, threads, warns=warns)) as batches:
+            for batch in batches:
+                waiting = deque([batch])
+                while waiting:
+                    part, *rest = bounded_batches([waiting.popleft()], converter.fields)
+                    waiting.extendleft(reversed(rest))
+                    (converted,) = converter.convert([part], broker)
+                    if drafter is not None and drafter.learn(part, converted.features):
+                        self._follow(drafter)
+                        converter, is_extended = self._surveying(drafter), True
+                        waiting.appendleft(part)  # the new types may refuse some of its values
+                        continue
+                    if not is_extended:
+                        yield converted
+                    documents += len(part)
+                    if on_progress is not None:
+                        on_progress(documents)
+        if drafter is not None:
+            self.may_extend, drafter.covers_input = False, True
+        if is_extended:
+            raise _DraftExtendedError
+
+    def _surveying(self, drafter: Drafter) -> Converter:
+        return replace(self.converter, fields=drafter.surveying_fields(self.converter.fields))
+
+    def _follow(self, drafter: Drafter) -> None:
+        fields, explode = drafter.columns.fields(), drafter.columns.explode if drafter.columns.can_explode else None
+        self.converter = replace(self.converter, fields=fields, layout=self._layout(fields, explode))

@@ -1,0 +1,107 @@
+"""Records are found for each root element, and different kinds of records stay apart."""
+
+import zipfile
+from pathlib import Path
+
+import pytest
+
+from sardonyx import Limits, read_tables
+
+NAMES = pytest.mark.parametrize("names", ["short", "path"])
+EXPORT = f"<export><trailer><amount>500</amount></trailer>{'<sale><amount>1</amount></sale>' * 500}</export>".encode()
+
+
+def files(*contents):
+    for number, content in enumerate(contents):
+        Path(f"{number}.xml").write_text(content)
+    return [f"{number}.xml" for number in range(len(contents))]
+
+
+def catalog(books):
+    return ("<catalog>" + "".join(f"<book><title>T{n}</title></book>" for n in range(books)) + "</catalog>").encode()
+
+
+@NAMES
+@pytest.mark.parametrize("books", [1, 19, 20, 600])
+@pytest.mark.parametrize("limit", [None, Limits(document_bytes=200)])
+def test_explode_and_record_work_at_any_number_of_records(names, books, limit):
+    titles = [f"T{n}" for n in range(books)]
+    exploded = read_tables(catalog(books), names=names, explode="book", limits=limit)["documents"]
+    assert exploded["title" if names == "short" else "book__title"].to_pylist() == titles
+    assert read_tables(catalog(books), names=names, record="book")["documents"]["title"].to_pylist() == titles
+
+
+def test_one_row_with_a_long_array_gets_a_hint(caplog):
+    for books in (2, 19, 20):
+        read_tables(catalog(books)).write(f"{books}.parquet")
+    assert caplog.messages == ["the table has 1 row, with 19 elements in 'book'; --explode book gives one for each"]
+
+
+@pytest.mark.parametrize("samples", [1, 1000])
+def test_a_file_with_another_root_or_without_records_is_read_whole(samples):
+    paths = files(*["<suites><suite name='a'/><suite name='b'/></suites>"] * 8, "<suite name='c'/>", "<suites n='0'/>")
+    tables = read_tables(paths, samples=samples)
+    rows = tables["documents"].select(["document_id", "name", "suite_name", "n"]).to_pylist()
+    assert [tuple(row.values()) for row in rows[-3:]] == [
+        ("7.xml@25", "b", None, None),
+        ("8.xml", None, "c", None),
+        ("9.xml", None, None, 0),
+    ]
+    tables.save_fields("draft.yaml")
+    assert dict(read_tables(paths, "draft.yaml")) == dict(tables)
+
+
+@pytest.mark.parametrize("step", [1, -1])
+def test_each_large_member_of_an_archive_is_split(step):
+    members = {"route.gpx": "<gpx><name>x</name></gpx>", "export.xml": EXPORT, "books.xml": catalog(100)}
+    with zipfile.ZipFile("all.zip", "w") as archive:
+        for name, content in list(members.items())[::step]:
+            archive.writestr(name, content)
+    rows = read_tables("all.zip", limits=Limits(document_bytes=1000)).report.rows
+    assert rows == {"documents": 602, "dead_letters": 0}
+
+
+@NAMES
+def test_linked_kinds_have_a_table_each(names):
+    posts, users = (f"<{root}>" + f"<row name='{root}'/>" * 30 + f"</{root}>" for root in ("posts", "users"))
+    tables = read_tables(files(posts, users), names=names, linked=True)
+    for root in ("posts", "users"):
+        table = tables[f"{root}_row" if names == "short" else f"{root}__row"]
+        assert table.columns[-1].to_pylist() == [root] * 30
+    assert tables["documents"].num_columns == 2
+
+
+@pytest.mark.parametrize("record", [None, "/export/*", "/export/* with ancestors"])
+def test_a_trailer_shares_no_column_with_the_records(record):
+    def column(name, table="documents", **options):
+        return read_tables(EXPORT, record=record, **options)[table][name].drop_null().to_pylist()
+
+    sales = "sale_amount" if record and "ancestors" in record else "amount"
+    assert (column(sales), column("trailer_amount")) == ([1] * 500, [500])
+    assert column(sales, "sale", linked=True) == column("amount", "sale", linked=True, names="path") == [1] * 500
+    assert column("trailer", names="path") == [{"amount": 500}]
+
+
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-16", "iso-8859-1"])
+def test_a_root_beyond_ascii_is_split_or_read_whole(encoding):
+    declaration = f"<?xml version='1.0' encoding='{encoding}'?>" * (encoding != "utf-8")
+    for name, content in {"a.xml": f"<Bücher>{'<Buch n=%1%/>' * 30}</Bücher>", "b.xml": "<Maß n='2'/>"}.items():
+        Path(name).write_text(declaration + content.replace("%", "'"), encoding)
+    tables = read_tables(["a.xml", "b.xml"])
+    assert (tables.record, tables.report.rows["documents"]) == ("/Bücher/*|/Maß with ancestors", 31)
+
+
+def test_records_that_a_user_names_together_share_their_columns():
+    table = read_tables(EXPORT, record="sale|trailer")["documents"]
+    assert (table.column_names, table["amount"].null_count) == (["document_id", "root", "amount", "rescued"], 0)
+
+
+def test_very_many_names_of_records_are_one_kind(caplog):
+    items = "".join(f"<item{n}><a>{n}</a></item{n}>" for n in range(60))
+    assert read_tables(f"<d>{items}</d>".encode(), record="/d/*")["documents"]["a"].to_pylist() == list(range(60))
+    assert "60 different names" in caplog.text
+
+
+def test_splitting_the_files_of_one_root_renames_no_column_of_another():
+    paths = files("<a><meta role='x'/></a>", "<groups><group role='y'/><group role='z'/></groups>")
+    assert read_tables(paths)["documents"]["role"].to_pylist() == ["x", None, None]

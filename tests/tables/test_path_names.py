@@ -1,0 +1,65 @@
+"""With `names="path"`, a column's name depends only on its path below its row."""
+
+import pytest
+
+from sardonyx import read_tables
+
+UBL = "urn:oasis:names:specification:ubl:schema:xsd:CommonBasicComponents-2"
+NAMES = {
+    "<id>1</id>": "id",
+    "<seller><IBAN>x</IBAN></seller>": "seller__IBAN",
+    "<s id='1'/>": "s___id",
+    "<s><id>1</id></s>": "s__id",
+    "<a_b><c>1</c></a_b>": "a_b__c",
+    "<a><b_c>1</b_c></a>": "a__b_c",
+    "<first-name>x</first-name>": "first-name",
+    "<title xmlns='http://purl.org/dc/elements/1.1/'>x</title>": "dc:title",
+    "<p:title xmlns:p='http://www.topografix.com/GPX/1/1'>x</p:title>": "gpx_5cb8:title",
+    f"<x:IssueDate xmlns:x='{UBL}'>x</x:IssueDate>": "IssueDate",
+}
+UNUSUAL = ["<s__id>1</s__id>", "<_id>1</_id>", "<a.b>1</a.b>", "<rescued>1</rescued>", "<Document_ID>1</Document_ID>"]
+
+
+def columns(content, table="documents", attributes="", **options):
+    schema = read_tables(f"<r {attributes}>{content}</r>".encode(), names="path", **options).schemas[table]
+    return [column.name for column in schema if column.metadata]
+
+
+@pytest.mark.parametrize(("content", "name"), NAMES.items())
+def test_usual_names_are_readable(content, name):
+    assert columns(content) == [name]
+
+
+def test_unusual_steps_take_no_usual_name_whatever_else_the_document_has():
+    names = [name for content in UNUSUAL for name in columns(content)]
+    assert all(name.endswith("_") for name in names)
+    together = columns("".join([*UNUSUAL, "<s><id>1</id></s><a_b>1</a_b>"]), attributes="id='1'")
+    assert sorted(together) == sorted([*names, "_id", "s__id", "a_b"])
+
+
+def test_names_that_sql_would_confuse_differ():
+    upper, lower = sorted(columns("<id>1</id><ID>2</ID>"))
+    assert (lower, upper[:3], len(upper)) == ("id", "ID_", 12)
+
+
+def test_the_row_of_a_linked_table_is_its_element():
+    content = "<id>1</id><tax>1</tax><tax>2</tax>" + "<line><id>2</id><tax k='a'>1</tax><tax>2</tax></line>" * 2
+    assert columns(content, "line", linked=True) == ["id"]
+    assert columns(content, "line__tax", linked=True) == ["_k", "value_"]
+    assert columns(content, explode="line") == ["id", "line__id", "line__tax", "tax"]
+    assert columns(content, explode="line.tax") == ["id", "line__id", "line__tax___k", "line__tax_value_", "tax"]
+
+
+def test_a_record_has_the_same_names_with_its_ancestors():
+    content = "<row id='1'><n>1</n></row>"
+    assert columns(content, record="row") == ["_id", "n"]
+    assert columns(content, attributes="id='9'", record="row with ancestors") == ["_id", "n", "r___id_above_"]
+
+
+def test_positions_pair_the_siblings():
+    book = b"<book><name>A</name><phone>1-1</phone><name>B</name><name>C</name><phone>3-3</phone></book>"
+    tables = read_tables(book, names="path", linked=True)
+    names, phones = (
+        {row["position_"]: row["value_"] for row in tables[name].to_pylist()} for name in ("name", "phone")
+    )
+    assert {names[position - 1]: phone for position, phone in phones.items()} == {"A": "1-1", "C": "3-3"}
