@@ -42,6 +42,7 @@ BENCHMARKS = {
     "fields": "CPU time of the fields of invoices beside the bare parse, and with a rescued column",
     "startup": "CPU time of starting a command, beside importing all commands first",
     "command_line": "CPU time of the commands: a dump to Parquet beside xml2arrow; files, dumps beside match_batch",
+    "drafts": "CPU time and memory of convert with a draft, on a uniform and a sorted dump, beside the saved draft",
     "dumps": "splitting gzipped dumps of 100 MB and 1 GB; refusing archives past the limits",
     "worst_cases": "CPU time and memory of the costliest documents; parsers stay linear on degenerate input",
     "latency": "matching while another thread registers",

@@ -24,7 +24,7 @@ from benchmarks.data import REAL_CORPORA, corpus
 from benchmarks.measure import Figure, peak_bytes
 from sardonyx import Broker
 
-__all__ = ["run"]
+__all__ = ["COMMAND", "cpu_seconds", "least", "peak_megabytes", "run", "write_orders"]
 
 _MATCH = ("match", "--threads", "1", "--overwrite")
 _FIELDS = {
@@ -34,7 +34,7 @@ _FIELDS = {
     "total": ("total", "double", "Float64"),
 }
 """The path of each column, its type, and that type for xml2arrow."""
-_SARDONYX = """
+COMMAND = """
 from sardonyx.cli import main
 def work(arguments):
     main(arguments, standalone_mode=False)
@@ -61,7 +61,7 @@ _BATCH_BYTES = 80_000_000
 _DECLARATION = re.compile(rb"\A(?:\xef\xbb\xbf)?<\?xml[^>]*>")
 
 
-def _seconds(folder: Path, program: str, *arguments: str) -> float:
+def cpu_seconds(folder: Path, program: str, *arguments: str) -> float:
     """The CPU time of a program's work on its last argument, beyond that on the tiny input before it.
 
     Both run in one new process, because imports vary by more than the work takes. Its output is in the file `printed`.
@@ -72,7 +72,7 @@ def _seconds(folder: Path, program: str, *arguments: str) -> float:
     return float((folder / "seconds").read_text())
 
 
-def _peak_megabytes(folder: Path, *arguments: str) -> float:
+def peak_megabytes(folder: Path, *arguments: str) -> float:
     """The peak RSS of a Python process. That of `getrusage` would include this process."""
     peak = 0
     with subprocess.Popen([sys.executable, *arguments], cwd=folder, stdout=subprocess.DEVNULL) as child:
@@ -83,13 +83,13 @@ def _peak_megabytes(folder: Path, *arguments: str) -> float:
     return peak / 1e6
 
 
-def _least(works: Mapping[str, Callable[[], float]], rounds: int) -> dict[str, float]:
+def least(works: Mapping[str, Callable[[], float]], rounds: int) -> dict[str, float]:
     """The least CPU time of each of the works, which take turns."""
     times = [{name: work() for name, work in works.items()} for _ in range(rounds)]
     return {name: min(each[name] for each in times) for name in works}
 
 
-def _write_orders(path: Path, count: int) -> None:
+def write_orders(path: Path, count: int) -> None:
     """Orders of about 450 bytes."""
     chance = random.Random(1)
     with path.open("w", encoding="ascii") as file:
@@ -114,21 +114,21 @@ def _dump_to_table(folder: Path, orders: int, rounds: int) -> Iterator[Figure]:
     tables = [{"name": "orders", "xml_path": "/orders", "levels": [], "fields": columns}]
     (folder / "columns.yaml").write_text(yaml.dump({"tables": tables}), encoding="ascii")
     for name, count in {"one.xml": 1, "all.xml": orders, "more.xml": 4 * orders}.items():
-        _write_orders(folder / name, count)
+        write_orders(folder / name, count)
     fields = [f"--field={name}:{kind}=/order/{path}" for name, (path, kind, _) in _FIELDS.items()]
     options = ("convert", "--threads", "1", "--overwrite", "--record", "order", "-o", "ours.parquet", *fields)
     ways = {
-        "ours": lambda: _seconds(folder, _SARDONYX, *options, "one.xml", "all.xml"),
-        "theirs": lambda: _seconds(folder, _XML2ARROW, "one.xml", "all.xml"),
+        "ours": lambda: cpu_seconds(folder, COMMAND, *options, "one.xml", "all.xml"),
+        "theirs": lambda: cpu_seconds(folder, _XML2ARROW, "one.xml", "all.xml"),
     }
-    spent = _least(ways, rounds)
+    spent = least(ways, rounds)
     ours, theirs = (pq.read_table(folder / f"{name}.parquet", columns=list(_FIELDS)).to_pydict() for name in ways)
     assert ours == theirs
     title, megabytes = "command line, a dump to Parquet", (folder / "all.xml").stat().st_size / 1e6
     yield Figure(title, "Sardonyx", megabytes / spent["ours"], "MB/s")
     yield Figure(title, "xml2arrow", megabytes / spent["theirs"], "MB/s")
     yield Figure(title, "time of Sardonyx / xml2arrow", spent["ours"] / spent["theirs"], "times", 0.6)
-    peak, larger = (_peak_megabytes(folder, "-m", "sardonyx", *options, file) for file in ("all.xml", "more.xml"))
+    peak, larger = (peak_megabytes(folder, "-m", "sardonyx", *options, file) for file in ("all.xml", "more.xml"))
     yield Figure(title, "peak RSS", peak, "MB")
     yield Figure(title, "peak RSS with four times the records", larger, "MB")
 
@@ -156,7 +156,7 @@ def _beside_match_batch(folder: Path, samples: Sequence[bytes], rounds: int) -> 
         return time.process_time() - began
 
     def command(*arguments: str) -> float:
-        return _seconds(folder, _SARDONYX, *_MATCH, "-s", "rules.sdx", *arguments)
+        return cpu_seconds(folder, COMMAND, *_MATCH, "-s", "rules.sdx", *arguments)
 
     def printing(*arguments: str) -> float:
         seconds = command("--json", *arguments)
@@ -172,7 +172,7 @@ def _beside_match_batch(folder: Path, samples: Sequence[bytes], rounds: int) -> 
     matching = next(document for document in documents if broker.match(document))
     (folder / "one.xml").write_bytes(matching)
     (folder / "tiny.xml").write_bytes(b"<dump>%b</dump>" % _DECLARATION.sub(b"", matching))
-    times = _least({"engine": engine, **ways}, rounds)
+    times = least({"engine": engine, **ways}, rounds)
     assert pq.read_table(folder / "ours.parquet")["subscription_ids"].combine_chunks().flatten().to_pylist() == wanted
     return {name: times[name] / times["engine"] for name in ways}
 
