@@ -2,6 +2,7 @@
 
 import csv
 import json
+import re
 import warnings
 from pathlib import Path
 from typing import Any
@@ -177,7 +178,7 @@ def test_json_has_no_ancestors() -> None:
 @pytest.mark.parametrize(
     ("name", "values", "kind"),
     [
-        ("count", ["12", "-3", ""], "bigint"),
+        ("count", ["12", "-3"], "bigint"),
         ("count", ["12", "007"], "string"),
         ("count", ["+49", "1"], "string"),
         ("count", ["1" * 19], "string"),
@@ -200,6 +201,13 @@ def test_json_has_no_ancestors() -> None:
 def test_a_drafted_type_changes_no_value(name: str, values: list[str], kind: str) -> None:
     [spec] = draft(*(f"<r><{name}>{value}</{name}></r>" for value in values))["fields"].values()
     assert spec == (f"/r/{name}" if kind == "string" else {"path": f"/r/{name}", "type": kind})
+
+
+def test_a_number_that_may_be_empty_gets_a_boolean_too() -> None:
+    assert draft("<r><n>12</n></r>", "<r><n/></r>")["fields"] == {
+        "n": {"path": "/r/n", "type": "bigint"},
+        "n_exists": {"path": "boolean(/r/n)", "type": "boolean"},
+    }
 
 
 def test_a_whole_amount_is_drafted_with_room_for_cents() -> None:
@@ -227,17 +235,17 @@ def test_a_draft_has_namespaces_arrays_and_distinct_names() -> None:
         "each": "ns:t",
         "fields": {"t_value": {"path": ".", "type": "bigint"}, "c": {"path": "@c", "type": "bigint"}},
     }
-    assert draft(first, second, warning="/*/ns:p/ns:b") == {
+    assert draft(first, second, warning="/ns:o/ns:p/ns:b") == {
         "field_options": {"namespaces": {"ns": ["urn:1", "urn:2"]}},
         "fields": {
             "root": "local-name(/*)",
-            "no": "/*/@no",
-            "id": "/*/ns:id",
-            "l": {"each": "/*/ns:l", "fields": {"l_id": "ns:id", "t": taxes}},
-            "p": {"path": "/*/ns:p", "type": "xml"},
-            "lang": "/*/@xml:lang",
-            "root_document_id": "/*/ns:documentId",
-            "n": {"path": "/*/n", "type": "array<string>"},
+            "no": "/ns:o/@no",
+            "id": "/ns:o/ns:id",
+            "l": {"each": "/ns:o/ns:l", "fields": {"l_id": "ns:id", "t": taxes}},
+            "p": {"path": "/ns:o/ns:p", "type": "xml"},
+            "lang": "/ns:k/@xml:lang",
+            "root_document_id": "/ns:k/ns:documentId",
+            "n": {"path": "/ns:k/n", "type": "array<string>"},
         },
     }
 
@@ -275,12 +283,15 @@ def test_a_draft_says_what_it_leaves_out() -> None:
 @pytest.mark.parametrize("name", business_tables.FORMATS)
 def test_a_draft_reads_every_value_of_its_samples(name: str) -> None:
     def count(value: Any) -> int:
-        if isinstance(value, dict | list):
-            return sum(map(count, value.values() if isinstance(value, dict) else value))
+        if isinstance(value, dict):
+            return sum(count(cell) for name, cell in value.items() if name not in flags)
+        if isinstance(value, list):
+            return sum(map(count, value))
         return value is not None and str(value).strip() != ""
 
     files = business_tables.FORMATS[name].files()
     Path("f.yaml").write_text(run("fields", *files).stdout, encoding="utf-8")
+    flags = re.findall(r'(\w+): {path: "boolean\(', Path("f.yaml").read_text(encoding="utf-8"))
     report = Broker().match_batch([file.read_bytes() for file in files], fields=Fields.read("f.yaml"))
     assert report.dead_letters() == []
     values = "count((//*[not(*)] | //@*[not(contains(namespace-uri(), 'XMLSchema-instance'))])[normalize-space()])"

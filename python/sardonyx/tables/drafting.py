@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
+from datetime import datetime
 
 import pyarrow as pa
 
@@ -21,6 +22,8 @@ from sardonyx.inputs.files import with_hints
 from sardonyx.inputs.items import each_document
 from sardonyx.inputs.repair import Repairer
 from sardonyx.settings import Limits
+from sardonyx.tables.converter import Converter
+from sardonyx.tables.layouts import LinkedTables, OneTable
 from sardonyx.tables.sources import Source
 
 __all__ = ["Drafter", "new_draft"]
@@ -56,7 +59,7 @@ class Drafter:
         if self._dump is not None:
             reader = replace(reader, record=self._dump.record, is_whole=WholeFiles(self._dump.record, True))
             naming = replace(naming, dump=self._dump)
-        self.reader, self._naming, self._draft = reader, naming, new_draft(reader.limits, naming)
+        self._reader, self._naming, self._draft = reader, naming, new_draft(reader.limits, naming)
         documents = Repairer(reader.limits).documents(each_document(source.sample(reader)))
         letters = self._draft.sample(documents, samples)
         if not self._draft.documents and not schemas:
@@ -72,6 +75,12 @@ class Drafter:
         self._first_notes = self.columns.outline.notes
         if not self._is_exact:
             self._draft.keep_fields()
+
+    def converter(self, arrival: datetime, *, names_flags: bool = False) -> Converter:
+        """The converter for the current `columns`. It explodes nothing while these lack the array."""
+        fields, explode = self.columns.fields(), self.columns.explode if self.columns.can_explode else None
+        layout = LinkedTables(fields) if self._naming.linked else OneTable(fields, explode)
+        return Converter(fields, layout, self._reader, arrival, names_flags)
 
     def surveying_fields(self, fields: Fields) -> Fields:
         """The fields of the current `columns`, made to report the features for `learn`."""
@@ -90,7 +99,7 @@ class Drafter:
                     rows.add(row)
         if not rows:
             return False
-        for document in Repairer(self.reader.limits).documents(map(batch.__getitem__, sorted(rows))):
+        for document in Repairer(self._reader.limits).documents(map(batch.__getitem__, sorted(rows))):
             self._draft.sample(iter([document]), bounds_bytes=False)
         self._draft.has_cut_document = False
         earlier, self._naming = (
@@ -129,6 +138,6 @@ class Drafter:
             )
 
     def _drafted_columns(self) -> Columns:
-        record = self.reader.record if self._dump is None else with_roots(self._dump.record, self._draft.roots)
+        record = self._reader.record if self._dump is None else with_roots(self._dump.record, self._draft.roots)
         outline = self._schemas.outline(self._draft, record) if self._schemas else self._draft.outline()
         return Columns(replace(outline, record=record), self._naming)

@@ -7,18 +7,15 @@ from collections import deque
 from collections.abc import Callable, Generator, Iterator
 from contextlib import closing, suppress
 from dataclasses import replace
-from datetime import UTC, datetime
 from typing import TYPE_CHECKING, TypeAlias, TypeVar
 
 from sardonyx.broker import Broker, QuietBroker
 from sardonyx.document_batches import processors
-from sardonyx.fields import Fields
 from sardonyx.fields.tally import DRAFT_AGAIN
-from sardonyx.inputs.documents import FileReader
 from sardonyx.inputs.rows import holds_many
 from sardonyx.settings import BrokerSettings
 from sardonyx.tables.converter import Converted, Converter, bounded_batches
-from sardonyx.tables.layouts import Layout, LinkedTables, NamedRows, OneTable
+from sardonyx.tables.layouts import LinkedTables, NamedRows, OneTable
 from sardonyx.tables.sources import Source
 from sardonyx.tables.summary import Summary, TablesReport
 
@@ -43,28 +40,16 @@ class Passes:
     first change on, that pass makes no more rows, so the rest of it is cheap. After it, the draft is final.
     """
 
-    def __init__(
-        self,
-        source: Source,
-        reader: FileReader,
-        fields: Fields | Drafter,
-        settings: BrokerSettings,
-        linked: bool,
-        explode: str | None,
-    ) -> None:
-        """Raises `SettingsError` if the fields do not suit `linked` or `explode`."""
-        self.source, self.linked, self._settings = source, linked, settings
-        self.drafter = drafter = None if isinstance(fields, Fields) else fields
+    def __init__(self, source: Source, converter: Converter, settings: BrokerSettings, drafter: Drafter | None) -> None:
+        """Raises `SettingsError` if no document has the element that the drafter is to explode."""
+        self.source, self.converter, self._settings, self.drafter = source, converter, settings, drafter
+        self.linked = isinstance(converter.layout, LinkedTables)
         self.may_extend = drafter is not None and not (source.is_pipe or drafter.covers_input)
         self.report: TablesReport | None = None
         """The counts of the last complete pass."""
-        typed = fields if isinstance(fields, Fields) else fields.columns.fields()
-        self.converter = Converter(typed, OneTable(None, None), reader, datetime.now(UTC))
-        if drafter is not None:
-            if explode is not None and not drafter.columns.can_explode:
-                self.complete_draft()
-            explode = drafter.columns.explode
-        self.converter = replace(self.converter, layout=self._layout(self.converter.fields, explode))
+        if drafter is not None and drafter.columns.explode is not None and not drafter.columns.can_explode:
+            self.complete_draft()
+            self.converter = replace(self.converter, layout=OneTable(self.converter.fields, drafter.columns.explode))
 
     def complete_draft(self) -> None:
         """Let the draft learn from all documents, without making rows."""
@@ -83,9 +68,6 @@ class Passes:
         """All rows, with the draft as it is. No later pass extends it."""
         self.may_extend = False
         return self._rows(None, warns=True)
-
-    def _layout(self, fields: Fields, explode: str | None) -> Layout:
-        return LinkedTables(fields) if self.linked else OneTable(fields, explode)
 
     def _broker(self) -> Broker:
         broker = QuietBroker(self._settings)
@@ -124,7 +106,7 @@ class Passes:
                     waiting.extendleft(reversed(rest))
                     (converted,) = converter.convert([part], broker)
                     if drafter is not None and drafter.learn(part, converted.features):
-                        self._follow(drafter)
+                        self.converter = drafter.converter(converter.arrival, names_flags=converter.names_flags)
                         converter, is_extended = self._surveying(drafter), True
                         waiting.appendleft(part)  # the new types may refuse some of its values
                         continue
@@ -140,7 +122,3 @@ class Passes:
 
     def _surveying(self, drafter: Drafter) -> Converter:
         return replace(self.converter, fields=drafter.surveying_fields(self.converter.fields))
-
-    def _follow(self, drafter: Drafter) -> None:
-        fields, explode = drafter.columns.fields(), drafter.columns.explode if drafter.columns.can_explode else None
-        self.converter = replace(self.converter, fields=fields, layout=self._layout(fields, explode))

@@ -7,8 +7,9 @@ import os
 import warnings
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import replace
+from datetime import UTC, datetime
 from pathlib import Path
-from typing import Literal
+from typing import TYPE_CHECKING, Literal
 
 import pyarrow as pa
 
@@ -18,11 +19,15 @@ from sardonyx.fields import Fields, FieldSpec, given_fields
 from sardonyx.inputs.documents import FileReader
 from sardonyx.settings import BrokerSettings, Limits
 from sardonyx.system import durable
-from sardonyx.tables.layouts import DEAD_LETTERS, DOCUMENTS, OWN_COLUMNS, NamedRows
+from sardonyx.tables.converter import Converter
+from sardonyx.tables.layouts import DEAD_LETTERS, DOCUMENTS, OWN_COLUMNS, LinkedTables, NamedRows, OneTable
 from sardonyx.tables.passes import Passes
 from sardonyx.tables.sources import GivenSource, Paths, Source, path_list
 from sardonyx.tables.summary import TablesReport
 from sardonyx.tables.writing import check_new, table_files, table_paths
+
+if TYPE_CHECKING:
+    from sardonyx.tables.drafting import Drafter
 
 __all__ = ["Tables", "TablesReport", "read_tables"]
 
@@ -86,14 +91,15 @@ def read_tables(
             from sardonyx.fields.drafts.dumps import WholeFiles  # most programs start without drafts
 
             reader = replace(reader, is_whole=WholeFiles(record, includes_unknown_roots=False))
-        return Tables(Passes(files, reader, typed, settings, linked, explode))
+        layout = LinkedTables(typed) if linked else OneTable(typed, explode)
+        return Tables(files, Converter(typed, layout, reader, datetime.now(UTC)), settings, None)
     from sardonyx.fields.drafts import Naming
     from sardonyx.tables.drafting import Drafter
 
     drafter = Drafter(files, reader, schemas, samples, Naming(names, OWN_COLUMNS.names, linked, explode))
     for note in drafter.columns.outline.notes:
         _warn(note)
-    return Tables(Passes(files, drafter.reader, drafter, settings, linked, explode))
+    return Tables(files, drafter.converter(datetime.now(UTC)), settings, drafter)
 
 
 def _settings(limits: Limits | None, threads: int | None, repair: bool) -> BrokerSettings:
@@ -121,9 +127,9 @@ class Tables(Mapping[str, pa.Table]):
     `stream` and `batches` keep the draft as it is from then on, and so does a pipe; later values are then rescued.
     """
 
-    def __init__(self, passes: Passes) -> None:
+    def __init__(self, source: Source, converter: Converter, settings: BrokerSettings, draft: Drafter | None) -> None:
         """Use `read_tables` instead."""
-        self._passes = passes
+        self._passes = Passes(source, converter, settings, draft)
         self._loaded: dict[str, pa.Table] = {}
 
     @property
