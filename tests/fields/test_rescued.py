@@ -102,6 +102,20 @@ def test_ignored_nodes_are_left_out_unless_they_do_not_fit() -> None:
     assert read(document, fields) == ([None, 1], {"/r/n": "x", "/r/new": "4"})
 
 
+def test_times_in_their_usual_form_are_read_as_python_reads_them() -> None:
+    draw, texts = random.Random(1), ["0001-01-01T00:00:00+01:00", "2026-05-04T10:60:00Z", "2026-05-04T1a:00:00Z"]
+    for _ in range(300):
+        day = date.fromordinal(draw.randrange(2, date.max.toordinal()))
+        zone = draw.choice(["Z", f"{draw.choice('+-')}{draw.randrange(14):02}:{draw.randrange(60):02}"])
+        texts.append(f"{day}T{draw.randrange(24):02}:{draw.randrange(60):02}:{draw.randrange(60):02}{zone}")
+    document = "<r>" + "".join(f"<t local='{text[:19]}'>{text}</t>" for text in texts) + "</r>"
+    (instants, local), _ = read(
+        document, {"t": ("/r/t", "array<timestamp>"), "l": ("/r/t/@local", "array<timestamp_ntz>")}
+    )
+    assert instants == [None] * 3 + [datetime.fromisoformat(text) for text in texts[3:]]
+    assert local[1:] == [None] * 2 + [datetime.fromisoformat(text[:19]) for text in texts[3:]]
+
+
 def test_a_version_in_a_decimal_keeps_its_text() -> None:
     fields = {"v": ("/a/@standardversion", "decimal(18,2)")}
     assert read("<a standardversion='2.9'/>", fields) == ([Decimal("2.90")], {"/a/@standardversion": "2.9"})

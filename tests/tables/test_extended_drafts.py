@@ -104,6 +104,12 @@ def test_late_tables_and_arrays_can_be_asked_for():
     assert read_tables(SORTED, "draft.yaml").report.rescued_values == 0
 
 
+def test_a_sample_of_broken_documents_goes_on_to_the_first_readable_one():
+    with pytest.warns(UserWarning, match="dead letter"):
+        table = read_tables(dump("&", "&", "<n>1</n>"), record="row", samples=1)["documents"]
+    assert table["n"].to_pylist() == [1]
+
+
 def test_an_interrupted_pass_can_be_repeated(monkeypatch):
     def interrupt(documents):
         if documents == 300:

@@ -91,6 +91,11 @@ def test_a_root_beyond_ascii_is_split_or_read_whole(encoding):
     assert (tables.record, tables.report.rows["documents"]) == ("/Bücher/*|/Maß with ancestors", 31)
 
 
+def test_a_kind_with_only_text_has_a_table_of_its_name():
+    tables = read_tables(b"<d><total>1</total><sale n='2'/></d>", record="/d/*", linked=True)
+    assert (tables["total"]["total"].to_pylist(), tables["sale"]["n"].to_pylist()) == ([1], [2])
+
+
 def test_records_that_a_user_names_together_share_their_columns():
     table = read_tables(EXPORT, record="sale|trailer")["documents"]
     assert (table.column_names, table["amount"].null_count) == (["document_id", "root", "amount", "rescued"], 0)

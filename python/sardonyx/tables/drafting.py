@@ -62,6 +62,8 @@ class Drafter:
         self._reader, self._naming, self._draft = reader, naming, new_draft(reader.limits, naming)
         documents = Repairer(reader.limits).documents(each_document(source.sample(reader)))
         letters = self._draft.sample(documents, samples)
+        while not (self._draft.documents or source.is_pipe) and (later := next(documents, None)) is not None:
+            self._draft.sample(iter([later]))
         if not self._draft.documents and not schemas:
             cause = f": {with_hints(letters[0], reader)}" if letters else ""
             raise SettingsError(f"no document could be read, so there is nothing to draft the fields from{cause}")

@@ -224,7 +224,7 @@ def test_the_driver_reports_unseen_fields_rescued_paths_and_repairs(spark, order
         matcher([], limits=limits)(payload, fields=fields)["fields"],
         field_reader({"b": "/p/b"})(payload)["error"]["message"].contains("limits.repair"),
     )
-    values = (date(1974, 1, 1), "<b>Q&amp;A</b>", [("/p/@new", "x")])
+    values = (date(1974, 1, 1), "<b>Q&amp;A</b>", [("/p/@born", "1974"), ("/p/@new", "x")])
     assert spark.range(0, 2, 1, 1).select(*columns).collect() == [(values, values, True)] * 2
     assert "/p/@new (2)" in caplog.text
     assert "bare_ampersand in 2" in caplog.text

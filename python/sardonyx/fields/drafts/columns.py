@@ -180,7 +180,7 @@ class _Builder:
             members = list(self._contents(node, ".", steps))
             yield DraftedField(path, steps, "node" if node.is_repeated else "rows", members=members, is_array=is_array)
             return
-        yield _value_field(node, path, steps, "node", is_array=True)
+        yield _value_field(node, path, steps, "node" if len(steps) > 1 else "rows", is_array=True)
         if node.alternates:
             yield DraftedField(
                 path, steps, "positions", members=[_position(".", steps)], is_array=True, is_addition=True

@@ -1,6 +1,7 @@
-//! Shortcuts for numbers and dates in their usual form. Every other text is left to [`Scalar::cast`].
+//! Shortcuts for numbers, dates and times in their usual form. Every other text is left to [`Scalar::cast`].
 
 use super::Scalar;
+use sardonyx_document::timestamps::MOMENTS;
 
 /// Any number of so many digits is exact in a double.
 const MOST_DIGITS: usize = 15;
@@ -33,6 +34,8 @@ pub(super) fn cast(scalar: Scalar, text: &[u8]) -> Option<i64> {
             Some((digits as f64 / (sign * POWERS_OF_TEN[places]) as f64).to_bits() as i64)
         }
         Scalar::Date => days(text),
+        Scalar::LocalTimestamp => local_time(text),
+        Scalar::Timestamp => instant(text),
         _ => None,
     }
 }
@@ -59,6 +62,31 @@ fn number(text: &[u8]) -> Option<(i64, i64, usize)> {
         }
     }
     Some((sign, digits, places.unwrap_or(0)))
+}
+
+/// The microseconds since 1970 of a time such as `2026-05-04T13:30:00`.
+fn local_time(text: &[u8]) -> Option<i64> {
+    let (date, &[b'T', h1, h2, b':', m1, m2, b':', s1, s2]) = text.split_at_checked(10)? else { return None };
+    let minutes = (days(date)? * 24 + two_digits([h1, h2], 24)?) * 60 + two_digits([m1, m2], 60)?;
+    Some((minutes * 60 + two_digits([s1, s2], 60)?) * 1_000_000)
+}
+
+/// The same for a time that ends in `Z`, or in an offset such as `+02:00`.
+fn instant(text: &[u8]) -> Option<i64> {
+    let (local, zone) = text.split_at_checked(19)?;
+    let minutes = match *zone {
+        [b'Z'] => 0,
+        [sign @ (b'+' | b'-'), h1, h2, b':', m1, m2] => {
+            (two_digits([h1, h2], 14)? * 60 + two_digits([m1, m2], 60)?) * if sign == b'+' { 1 } else { -1 }
+        }
+        _ => return None,
+    };
+    Some(local_time(local)? - minutes * 60_000_000).filter(|instant| MOMENTS.contains(instant))
+}
+
+fn two_digits(digits: [u8; 2], end: i64) -> Option<i64> {
+    let [tens, ones] = digits.map(|digit| i64::from(digit.wrapping_sub(b'0')));
+    Some(tens * 10 + ones).filter(|number| ones < 10 && *number < end)
 }
 
 /// The days since 1970 of a date such as `2026-05-04`. Leap days are left to the calendar.
