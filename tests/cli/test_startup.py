@@ -23,7 +23,7 @@ runpy.run_module("sardonyx", run_name="__main__", alter_sys=True)
 _THREADS = """
 import operator, pickle, sardonyx
 from concurrent.futures import ThreadPoolExecutor
-names = ["inputs.documents.read_documents", "joins.engine.JoinEngine", "registering", *sardonyx.__all__]
+names = ["inputs.reading.read_documents", "joins.engine.JoinEngine", "registering", *sardonyx.__all__]
 with ThreadPoolExecutor(len(names)) as pool:
     list(pool.map(lambda name: operator.attrgetter(name)(sardonyx), names))
 assert pickle.loads(pickle.dumps(sardonyx.Limits(depth=7))).depth == 7

@@ -60,7 +60,7 @@ impl PairOperator<'_> {
         let (forward, two_way) = decision.counts_within(gap);
         let plain = [&decision.forward[..forward], &decision.two_way[..two_way]];
         let (mut candidates, mut conditioned) = (Vec::new(), Vec::new());
-        for direction in usize::from(gap <= 0)..=usize::from(!is_tie) {
+        for direction in [(gap > 0).then_some(0), (!is_tie).then_some(1)].into_iter().flatten() {
             candidates.extend_from_slice(plain[direction]);
             if decision.has_bounds() {
                 let measures = Measures::of(right, Some(left), parts, &self.state.values);
