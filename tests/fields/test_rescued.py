@@ -147,7 +147,7 @@ def test_an_empty_root_is_rescued_only_if_no_path_begins_with_it() -> None:
 def test_alternating_siblings_are_rescued_unless_columns_show_their_order() -> None:
     document, values = "<r><k>1</k> <k>2</k><v>3</v><k>4</k></r>", {"k": ("/r/k", "array<int>"), "v": "/r/v"}
     keys = {"each": "/r/k", "fields": {"at": ("count(. | ./preceding-sibling::*)", "bigint")}}
-    positions = {name: (f"count(/r/{name} | /r/{name}/preceding-sibling::*)", "bigint") for name in "vw"}
+    positions = {name: (f"count(/r/{name}[1] | /r/{name}[1]/preceding-sibling::*)", "bigint") for name in "vw"}
     positions = {"keys": keys, "v_at": positions["v"], "w_at": positions["w"]}
     assert read(document, values)[1] == read(document, values | {"keys": keys})[1] == {"/r/*": "k k v k"}
     assert read(document, values | {"all": {"each": "/r/*", "fields": {"name": "name()"}}})[1] == {}
@@ -155,6 +155,25 @@ def test_alternating_siblings_are_rescued_unless_columns_show_their_order() -> N
     assert (found[2:], rescued) == ([[{"at": 1}, {"at": 2}, {"at": 4}], 3, 0], {})
     by_evaluator = Broker().match_batch([document], fields=positions).fields.to_pylist()[0]
     assert list(by_evaluator.values()) == found[2:]
+
+
+@pytest.mark.parametrize(
+    ("path", "kind", "value"),
+    [
+        ("count(/r/x | /r/x/preceding-sibling::*)", "bigint", 4),
+        ("count(/r/b/@k | /r/b/@k/preceding-sibling::*)", "bigint", 1),
+        ("count(/r/x[1] | /r/x[1]/preceding-sibling::*)", "bigint", 2),
+        ("boolean(/r/x/y)", "boolean", True),
+        ("boolean(/r/x[1]/y)", "boolean", False),
+    ],
+)
+def test_expressions_like_those_of_drafts_keep_their_xpath_values(path, kind, value) -> None:
+    document = "<r><a/><x n='1'/><b k='1'/><x n='2'><y/></x></r>"
+    assert read(document, {"n": "/r/x/@n", "asked": (path, kind)})[0][1] == value
+
+
+def test_the_text_of_a_version_in_an_array_is_rescued() -> None:
+    assert read("<version>2.1</version>", {"v": ("/version", "array<decimal(18,2)>")})[1] == {"/version": "2.1"}
 
 
 def test_markers_are_no_values() -> None:

@@ -199,3 +199,14 @@ def test_an_interrupt_leaves_the_earlier_tables(monkeypatch):
     monkeypatch.setattr(writing, "_BUFFER_BYTES", 1)
     monkeypatch.setattr(Summary, "report", interrupt)
     assert (run("convert in.xml --linked -o out --overwrite").exit_code, contents("out")) == (codes.INTERRUPTED, before)
+
+
+def test_a_draft_that_cannot_be_saved_leaves_no_tables():
+    assert run("convert in.xml --save-fields in.xml/draft.yaml -o out/").exit_code == codes.FAILED
+    assert list(Path().glob("out/*")) == []
+
+
+def test_explode_prefers_an_array_inside_the_records_to_the_records_of_that_name():
+    Path("in.xml").write_text("<lines>" + "<line><id>1</id><d><line>a</line><line>b</line></d></line>" * 2 + "</lines>")
+    assert run("convert in.xml --explode line -o out.parquet").exit_code == codes.FOUND
+    assert pq.read_table("out.parquet")["line"].to_pylist() == ["a", "b"] * 2

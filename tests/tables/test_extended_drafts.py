@@ -126,3 +126,17 @@ def test_the_second_pass_repeats_no_warning_and_no_dead_letter():
     with pytest.warns(UserWarning, match="skipped|dead letter") as told:
         report = read_tables(b"log" + SORTED.replace(b"0.5", b"&", 1), record="row", samples=5).report
     assert (len(told), report.rows["dead_letters"], report.documents) == (2, 1, 300)
+
+
+@pytest.mark.filterwarnings("ignore:.*in the column 'rescued'")
+@pytest.mark.parametrize(
+    ("first", "later", "column", "value", "rescued"),
+    [
+        ("<line><item>a</item></line>", "<line><item>b</item></line><line><item>c</item></line>", "item", "a", "c"),
+        ("<p>hi</p>", "<p>a <b>c</b> d</p>", "p", "hi", "c"),
+    ],
+)
+def test_later_documents_neither_move_nor_rewrite_a_column_with_a_short_name(first, later, column, value, rescued):
+    rows = read_tables(dump(first, later), record="row", samples=1)["documents"].to_pylist()
+    assert rows[0][column] == value
+    assert rescued in str(rows[1]["rescued"])

@@ -3,6 +3,7 @@
 import pytest
 
 from sardonyx import read_tables
+from sardonyx.errors import SettingsError
 
 UBL = "urn:oasis:names:specification:ubl:schema:xsd:CommonBasicComponents-2"
 NAMES = {
@@ -63,3 +64,23 @@ def test_positions_pair_the_siblings():
         {row["position_"]: row["value_"] for row in tables[name].to_pylist()} for name in ("name", "phone")
     )
     assert {names[position - 1]: phone for position, phone in phones.items()} == {"A": "1-1", "C": "3-3"}
+
+
+@pytest.mark.parametrize(
+    ("explode", "meant", "other"),
+    [
+        ("dc:c", "<dc:c>{}</dc:c>", "<c>0</c>"),
+        ("c", "<c>{}</c>", "<dc:c>0</dc:c>"),
+        ("line_item", "<line_item>{}</line_item>", "<LineItem>0</LineItem>"),
+        ("item", "<item>{}</item>", "<b><item>0</item><item>0</item></b>"),
+        ("a__item", "<a><item>{}</item></a>", "<b><item>0</item><item>0</item></b>"),
+    ],
+)
+def test_explode_takes_the_element_with_exactly_this_name(explode, meant, other):
+    document = f"<r xmlns:dc='http://purl.org/dc/elements/1.1/'>{other * 3}{meant.format(7)}</r>".encode()
+    assert read_tables(document, names="path", explode=explode)["documents"][explode].to_pylist() == [7]
+
+
+def test_explode_refuses_a_name_that_may_mean_two_elements():
+    with pytest.raises(SettingsError, match="give one of r__a__item, r__b__item"):
+        read_tables(b"<r><a><item>1</item></a><b><item>2</item><item>3</item></b></r>", names="path", explode="item")

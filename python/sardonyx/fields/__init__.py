@@ -122,7 +122,8 @@ class Fields:
             except (SettingsError, SubscriptionError) as error:
                 error.subscription_id = None
                 raise SettingsError(f"field {name!r}: {error}") from None
-            is_version = pa.types.is_decimal(each.type) and _VERSION.search(each.full_path) is not None
+            item = each.type.value_type if each.is_array else each.type
+            is_version = pa.types.is_decimal(item) and _VERSION.search(each.full_path) is not None
             notations[name] = as_list(options.get("format", ())), zone, options.get("decimal_mark"), content, is_version
         index.compact()
         specs = {each.name: each.spec for each in self._columns}

@@ -24,13 +24,18 @@ MOST_LEVELS = 16
 PATH_KEY = b"sardonyx.path"
 """The key in the metadata of an Arrow field under which it has its path from the root of the document."""
 
-_STEP = r"@?(?:[^\W\d][\w.-]*:)?(?:[^\W\d][\w.-]*|\*)(?:\[1])?"
+_NAME = r"(?:[^\W\d][\w.-]*:)?(?:[^\W\d][\w.-]*|\*)"
+_STEP = rf"@?{_NAME}(?:\[1])?"
 _PLAIN_PATH = rf"\.|/?{_STEP}(?:/{_STEP}){{0,30}}"
+_ONE_PARENT = rf"(?:/{_NAME}/)?(?:{_NAME}\[1]/){{0,30}}"
 _PROBES = {
-    "presence": (re.compile(rf"boolean\(({_PLAIN_PATH})\)"), pa.bool_()),
-    "position": (re.compile(rf"count\(({_PLAIN_PATH}) \| \1/preceding-sibling::\*\)"), pa.int64()),
+    "presence": (re.compile(rf"boolean\((\.|/{_NAME}|{_ONE_PARENT}{_STEP})\)"), pa.bool_()),
+    "position": (re.compile(rf"count\((\.|{_ONE_PARENT}{_NAME}\[1]) \| \1/preceding-sibling::\*\)"), pa.int64()),
 }
-"""The expressions and types with which drafts ask whether an element exists, and where it is among its siblings."""
+"""The expressions and types with which drafts ask whether an element exists, and where it is among its siblings.
+
+The core answers them by a shortcut, which equals their XPath value only if each step on the way selects one element.
+"""
 
 _SCALARS: dict[str, pa.DataType] = {
     "string": pa.large_string(),

@@ -117,7 +117,7 @@ class Drafter:
     def remedy(self, documents: int) -> str:
         """What to do about the values that a pass over so many documents has rescued."""
         if self.covers_input or (documents <= self._sampled_documents and not self._draft.has_cut_document):
-            return "they are too rare or too irregular for a drafted column"
+            return "they fit no drafted column, or the type of their column would change their text"
         return (
             f"the draft knows only the first {self._sampled_documents:,} of {documents:,} documents, since a pipe or a "
             "stream is read only once: raise --samples, or convert files to files, which extends the draft"

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import glob
 import os
+import tempfile
 import warnings
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import replace
@@ -254,6 +255,8 @@ class Tables(Mapping[str, pa.Table]):
         if draft_path is not None:
             check_new(table_paths(target, self.schemas, format_name).values(), (), overwrite)
             check_new([draft_path], self._passes.source.names, overwrite=True)
+            draft_path.parent.mkdir(parents=True, exist_ok=True)
+            tempfile.TemporaryFile(dir=draft_path.parent).close()
             if self._passes.drafter is None or (draft_path.exists() and not overwrite):
                 self.save_fields(draft_path)
             else:

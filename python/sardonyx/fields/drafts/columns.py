@@ -11,8 +11,10 @@ import copy
 import re
 from collections.abc import Collection, Iterator, Mapping
 from dataclasses import dataclass, field, replace
+from itertools import product
 from typing import Literal
 
+from sardonyx.errors import SettingsError
 from sardonyx.fields import Fields, FieldSpec
 from sardonyx.fields.drafts.dumps import FoundDump, names_its_records, records_with_ancestors
 from sardonyx.fields.drafts.naming import DraftedField, Role, Steps, assign_names, drops_steps, flattened, snake_case
@@ -94,20 +96,29 @@ class Columns:
         return ((name, each) for name, each in _with_full_names(self._columns) if each.is_array)
 
     def _exploded(self, name: str) -> Steps:
-        """The element that `explode` means. It need not repeat in the samples. Empty if there is no such element."""
+        """The element that `explode` means. It need not repeat in the samples. Empty if there is no such element.
+
+        Raises `SettingsError` if the name may mean several elements.
+        """
         *outer, last = name.split(".")
         if self._naming.style == "short":
             arrays = dict(self._arrays())
             if array := arrays.get(name) or next((each for each in arrays.values() if each.name == last), None):
                 return array.steps if array.role != "positions" else ()
-        wanted, outer_names = [*map(snake_case, last.split("__"))], {*map(snake_case, outer)}
-        found = [
-            (not outer_names <= {*names}, not node.is_repeated, len(steps), steps)
-            for root in self._roots
-            for steps, node in _elements(root, ())
-            if (names := [*map(snake_case, steps)])[-len(wanted) :] == wanted
-        ]
-        return min(found)[-1] if found else ()
+        found = [steps for root in self._roots for steps, _ in _elements(root, ())]
+        around = {*map(snake_case, outer)}
+        found = [steps for steps in found if around <= {*map(snake_case, steps)}] or found
+        wanted, row = last.split("__"), min(map(len, self.kinds))
+        # The whole path below the row prevails, so that the choice does not depend on the other elements of a sample.
+        for spell, is_whole in product((str, _local, snake_case), (True, False)):
+            ends = (steps for steps in found if not is_whole or len(steps) - len(wanted) <= row)
+            meant = [steps for steps in ends if [*map(spell, steps[-len(wanted) :])] == [*map(spell, wanted)]]
+            if len(meant) > 1:
+                paths = ", ".join(sorted("__".join(steps) for steps in meant)[:5])
+                raise SettingsError(f"explode is {name!r}, which may mean several elements; give one of {paths}")
+            if meant:
+                return meant[0]
+        return ()
 
     def _named(self, exploded: Steps) -> list[DraftedField]:
         naming, reserved = self._naming, {*self._naming.reserved, RESCUED}
@@ -191,7 +202,9 @@ class _Builder:
         role: Role = "value" if node.is_repeated else "node"
         # A row or a struct shows by itself that its element exists, unless an explosion also keeps rows without one.
         is_shown = (path == "." and steps != self.exploded) or len(steps) == 1
-        exists = DraftedField(f"boolean({path})", steps, role, {"type": "boolean"}, "whether the element exists")
+        exists = DraftedField(
+            f"boolean({_through_first(path)})", steps, role, {"type": "boolean"}, "whether the element exists"
+        )
         if node.value is None and not node.children:
             yield exists if node.is_empty else _value_field(node, path, steps, role)
         elif node.value is None:
@@ -224,7 +237,19 @@ def _value_field(node: Node, path: str, steps: Steps, role: Role, *, is_array: b
     return drafted
 
 
+def _through_first(path: str) -> str:
+    """The path through the first element of each step before its last.
+
+    >>> _through_first("/a/b/c[1]/d"), _through_first("b/c")
+    ('/a/b[1]/c[1]/d', 'b[1]/c')
+    """
+    *parents, last = path.split("/")
+    kept = 2 if path.startswith("/") else 0
+    return "/".join([*parents[:kept], *(f"{step.removesuffix('[1]')}[1]" for step in parents[kept:]), last])
+
+
 def _position(path: str, steps: Steps) -> DraftedField:
+    path = path if path == "." else _through_first(path).removesuffix("[1]") + "[1]"
     expression, remark = f"count({path} | {path}/preceding-sibling::*)", "its position among all its siblings"
     return DraftedField(expression, steps, "position", {"type": "bigint"}, remark, is_addition=True)
 

@@ -82,6 +82,9 @@ class _Kind:
     has_attributes: bool = False
     children: dict[str, _Kind] = field(default_factory=dict)
 
+    def has_descendant(self, name: str) -> bool:
+        return any(child.name == name or child.has_descendant(name) for child in self.children.values())
+
     @property
     def may_be_records(self) -> bool:
         return self.count > 1 and (self.has_attributes or self.elements > self.count)
@@ -108,7 +111,7 @@ class _Head(NamedTuple):
         """Whether the file can stay whole, and `explode` names its records, rather than an array inside them."""
         records = self.path[-1]
         is_named = explode in (records.name, snake_case(records.name))
-        return is_named and not self.is_large and records.name not in records.children
+        return is_named and not self.is_large and not records.has_descendant(records.name)
 
     @property
     def has_records(self) -> bool:

@@ -82,6 +82,8 @@ class _Seen:
     alternates: bool = False
     keeps_rare_text: bool = False
     """Whether any text beside child elements counts as content, rather than as stray."""
+    keeps_shape: bool = False
+    """Whether its fields exist already. A later repeat or markup would move or rewrite them, and is rescued instead."""
     with_text: int = 0
     with_elements: int = 0
     has_words: bool = False
@@ -126,6 +128,7 @@ class _Seen:
     def keep_fields(self) -> None:
         """Let further documents only add fields and widen types, here and below."""
         self.values.keep_string()
+        self.keeps_shape = True
         self.keeps_rare_text |= self.content() is not _Content.ELEMENTS
         self.has_sentences |= self.content() is _Content.PROSE
         for child in self.children.values():
@@ -268,6 +271,8 @@ class Draft:
             seen.add_text(_unmasked(element.text or ""))
             seen.is_empty = seen.is_empty or _is_empty(element, is_json)
             return
+        if seen.keeps_shape and seen.with_text and not seen.with_elements:
+            return
         seen.with_elements += 1
         seen.add_texts_between_children(element)
         steps = [self._step(child.tag) for child in element]
@@ -275,7 +280,7 @@ class Draft:
         alternating = _alternating(steps) if len(counts) < len(steps) else ()
         for step, child in zip(steps, element, strict=True):
             if seen_child := self._child(seen, step, depth):
-                seen_child.is_repeated |= counts[step] > 1
+                seen_child.is_repeated |= counts[step] > 1 and not (seen_child.keeps_shape and seen_child.children)
                 seen_child.alternates |= step in alternating
                 self._add(seen_child, child, depth + 1, is_json)
 
