@@ -278,7 +278,7 @@ class Broker(BrokerInternals):
         if self._naming is not None:
             subscription = self._naming.of(tabular.check(subscription))
         warnings = registering.register_one(self._index, subscription, self._joins.has_joined, keep_state)
-        self._note_new([subscription.subscription_id])
+        self._note_new([] if warnings else [subscription.subscription_id])
         if not warnings and self._logs_losses:
             log_mistake(subscription.subscription_id, subscription.query, subscription.language, self._losses)
         for warning in warnings:

@@ -17,7 +17,7 @@ from sardonyx.inputs import payloads
 from sardonyx.inputs.payloads import GivenDocument
 from sardonyx.inputs.repair import Repairer
 from sardonyx.joins.engine import JoinEngine
-from sardonyx.losses import LossLog, file_name_hint
+from sardonyx.losses import LossLog, library_hint
 from sardonyx.model import DeadLetter, Document
 from sardonyx.notification_ids import NotificationIds
 from sardonyx.settings import BrokerSettings, MatcherName
@@ -85,8 +85,8 @@ class BrokerInternals(OldBroker):
         repaired = self._repairer.payload(payload, error.document_id)
         if repaired == payload:
             self._repairer.advise(error, payload)
-            if self._logs_losses and isinstance(payload, str):
-                error.message += file_name_hint(error)
+            if self._logs_losses and (hint := library_hint(error)):
+                error.add_note(hint.removeprefix("; "))
             raise error
         return replace(document, payload=repaired) if isinstance(document, Document) else repaired
 

@@ -14,7 +14,7 @@ from sardonyx.errors import DocumentError
 from sardonyx.model import DeadLetter
 from sardonyx.reports import MatchReport, RegisterReport
 
-__all__ = ["NO_LOG", "LossLog", "file_name_hint"]
+__all__ = ["NO_LOG", "LossLog", "library_hint"]
 
 _log = logging.getLogger("sardonyx")
 
@@ -53,6 +53,10 @@ _MISTAKES = {
         "the query of the subscription %r, %r, has `->`, which a filter reads as a minus and a comparison. A query "
         'that binds variables needs language="xscl"'
     ),
+    "no_result": (
+        "the subscription %r, %r, is a filter, which tells only whether a document matches. For the text as the result "
+        'of its notifications, give language="xquery"'
+    ),
     "likely_cause": "the subscription %r misses a document, perhaps by mistake: %s. See Broker.explain",
     "no_stream": (
         "a document has no stream, so the subscriptions that read a named stream, such as %r, do not see it. Give the "
@@ -64,6 +68,10 @@ _MISTAKES = {
         "%r is now a binary file, although its name is that of a file of subscriptions. Broker.%s writes no YAML, JSON "
         "or CSV"
     ),
+}
+_SETTINGS = {
+    "limits.json_documents": "Broker(json=True)",
+    "limits.repair": 'Broker(BrokerSettings(limits={"repair": True}))',
 }
 
 
@@ -143,16 +151,17 @@ class LossLog:
         for kind, count in Counter(kinds).items():
             if self.wants(kind):
                 example = letter(kinds.index(kind))
-                self._loss(kind, count, f"{example}{file_name_hint(example)}", place)
+                self._loss(kind, count, f"{example}{library_hint(example)}", place)
 
 
 NO_LOG = LossLog(is_on=False)
 
 
-def file_name_hint(error: DocumentError | DeadLetter) -> str:
-    """The hint to append if a document begins with plain text, as the name of a file does; otherwise empty."""
-    is_text = error.offset == 0 and error.message.startswith("text found outside")
-    return "; a string is the text of a document, so give a file as a pathlib.Path" if is_text else ""
+def library_hint(error: DocumentError | DeadLetter) -> str:
+    """The remedy in Python for an unreadable document, to append to the message that all runners share; or empty."""
+    if error.offset == 0 and error.message.startswith("text found outside"):
+        return "; a string is the text of a document, so give a file as a pathlib.Path"
+    return next((f"; in Python, write {code}" for name, code in _SETTINGS.items() if name in error.message), "")
 
 
 def _errors(table: pa.Table) -> Iterable[tuple[str, str | None]]:

@@ -36,7 +36,7 @@ def test_a_transformation_needs_its_language(match):
 
 def test_a_query_that_finds_nothing_gets_one_hint(match, caplog):
     result = match("-q", "item", "--ignore-namespaces")
-    assert (result.exit_code, result.stderr.count("begin the path with `//`"), caplog.messages) == (1, 1, [])
+    assert (result.exit_code, result.stderr.count("with --record item"), caplog.messages) == (1, 1, [])
 
 
 def test_a_refused_query_is_not_taken_for_swapped_with_its_id(match):

@@ -1,5 +1,6 @@
 """A call that is valid, but probably a mistake, gets a message that names the cause."""
 
+import re
 import time
 from datetime import UTC, datetime, timedelta
 
@@ -143,6 +144,8 @@ def test_saving_under_such_a_name_still_works_with_a_warning(tmp_path, caplog, m
         (("order[@total > 100]", "big"), "look swapped"),
         (("a", "/order->o[sku->a]"), 'needs language="xscl"'),
         (("/alerts/big", "/order"), None),
+        (("a", "/order/customer/text()"), 'give language="xquery"'),
+        (("a", "/order/customer/text()", "xquery"), None),
         (("a", "order"), None),
         (("a", "/route[. = 'Bern->Basel']"), None),
         (("a", "shop/a[@k->a] FOLLOWED BY{a = b, 1 h} shop/b[@k->b]", "xscl"), None),
@@ -201,11 +204,15 @@ def test_loading_on_an_instance_is_logged(tmp_path, caplog, method):
     assert f"broker = Broker.{method}(...)" in message
 
 
-def test_the_name_of_a_file_as_a_string_gets_a_hint(caplog):
-    with pytest.raises(NotWellFormedError, match=r"give a file as a pathlib\.Path"):
-        Broker().match("inbox/order.xml")
-    Broker().publish("inbox/order.xml")
-    assert "give a file as a pathlib.Path" in caplog.text
+@pytest.mark.parametrize(
+    ("text", "words"),
+    [("inbox/order.xml", "give a file as a pathlib.Path"), ("{}", "Broker(json=True)"), ("<a>&</a>", '"repair": True')],
+)
+def test_an_unreadable_text_gets_the_remedy_in_python(caplog, text, words):
+    with pytest.raises(NotWellFormedError, match=re.escape(words)):
+        Broker().match(text)
+    Broker().publish(text)
+    assert words in caplog.text
 
 
 FEED = "<feed xmlns='urn:atom' xmlns:m='urn:media' id='7'><entry><id>1</id><m:size>2</m:size></entry></feed>"

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Container, Iterator
 from contextlib import suppress
 from datetime import datetime
@@ -51,7 +52,9 @@ class LikelyCauses:
             for document, cause in self._causes(broker, broker[name], now):
                 if cause not in told:
                     told.add(cause)
-                    yield f"subscription {name!r} does not match {document.document_id}: {cause}"
+                    inner = re.search(r"`([^`]+)` is further down", cause)
+                    advice = f", or make each one a document with --record {inner[1]}" if inner else ""
+                    yield f"subscription {name!r} does not match {document.document_id}: {cause}{advice}"
                     break
             if len(told) == _HINTS:
                 return

@@ -51,19 +51,23 @@ def _are_swapped(subscription_id: str, query: str) -> bool:
 
 
 def log_mistake(subscription_id: str, query: str, language: str | None, losses: LossLog) -> None:
-    """Warn of a valid subscription whose id and query look swapped, or whose filter binds variables as a join does."""
+    """Warn of a valid subscription whose id and query look swapped, or whose filter looks like another language."""
     if _are_swapped(subscription_id, query):
         losses.mistake("swapped", subscription_id, query)
-    elif "->" in query and (language or "xpath") in FILTER_LANGUAGES and _BINDING.match(query):
-        losses.mistake("binding", subscription_id, query[:200])
+    elif (language or "xpath") in FILTER_LANGUAGES:
+        if "->" in query and _BINDING.match(query):
+            losses.mistake("binding", subscription_id, query[:200])
+        elif query.endswith("/text()"):
+            losses.mistake("no_result", subscription_id, query[:200])
 
 
 def log_mistakes(ids: pa.ChunkedArray, table: pa.Table, skipped: frozenset[int], losses: LossLog) -> None:
     """`log_mistake` for the first suspects in a table of subscriptions with these `ids`, except the `skipped` rows."""
-    if not (losses.wants("swapped") or losses.wants("binding")):
+    if not any(map(losses.wants, ("swapped", "binding", "no_result"))):
         return
     queries = table["query"]
     is_unusual = pc.or_(pc.invert(pc.starts_with(queries, "/")), pc.match_substring_regex(queries, "->"))
+    is_unusual = pc.or_(is_unusual, pc.ends_with(queries, "/text()"))
     if "language" in table.column_names:
         is_unusual = pc.and_(is_unusual, pc.is_in(table["language"].fill_null("xpath"), pa.array(FILTER_LANGUAGES)))
     for row in pc.indices_nonzero(is_unusual)[:_MOST_SUSPECTS].to_pylist():

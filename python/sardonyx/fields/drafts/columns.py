@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import copy
 import re
-from collections.abc import Collection, Iterator, Mapping
+from collections.abc import Callable, Collection, Iterator, Mapping
 from dataclasses import dataclass, field, replace
 from itertools import product
 from typing import Literal
@@ -109,8 +109,9 @@ class Columns:
         around = {*map(snake_case, outer)}
         found = [steps for steps in found if around <= {*map(snake_case, steps)}] or found
         wanted, row = last.split("__"), min(map(len, self.kinds))
+        spellings: list[Callable[[str], str]] = [str, _local, snake_case]
         # The whole path below the row prevails, so that the choice does not depend on the other elements of a sample.
-        for spell, is_whole in product((str, _local, snake_case), (True, False)):
+        for spell, is_whole in product(spellings, (True, False)):
             ends = (steps for steps in found if not is_whole or len(steps) - len(wanted) <= row)
             meant = [steps for steps in ends if [*map(spell, steps[-len(wanted) :])] == [*map(spell, wanted)]]
             if len(meant) > 1:
