@@ -17,7 +17,6 @@ __all__ = ["add_hints", "log_mistake", "log_mistakes"]
 
 _LIKE_QUERY = r"^\s*\.?/|\w\[.+\]"
 _MOST_SUSPECTS = 1000
-_BINDING = re.compile(r"""([^'"]|'[^']*'|"[^"]*")*?\w->[A-Za-z]""")
 _FOREIGN_SYNTAX = {
     r"==|&&|\|\|": "XPath writes `=`, `and` and `or`",
     r"(^|[/\[@])\{[^{}]*:[^{}]*\}\w": "for lxml's {uri}name, write prefix:name and bind the prefix in `namespaces`",
@@ -50,12 +49,16 @@ def _are_swapped(subscription_id: str, query: str) -> bool:
     return bool(_LIKE_ID.fullmatch(query) and re.search(_LIKE_QUERY, subscription_id))
 
 
+def _has_binding(query: str) -> bool:
+    return query.count("->") > sum(written.count("->") for written, _ in query_summary(query)["strings"])
+
+
 def log_mistake(subscription_id: str, query: str, language: str | None, losses: LossLog) -> None:
     """Warn of a valid subscription whose id and query look swapped, or whose filter looks like another language."""
     if _are_swapped(subscription_id, query):
         losses.mistake("swapped", subscription_id, query)
     elif (language or "xpath") in FILTER_LANGUAGES:
-        if "->" in query and _BINDING.match(query):
+        if "->" in query and _has_binding(query):
             losses.mistake("binding", subscription_id, query[:200])
         elif query.endswith("/text()"):
             losses.mistake("no_result", subscription_id, query[:200])
