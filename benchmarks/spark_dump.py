@@ -15,7 +15,7 @@ from multiprocessing import get_context
 from pathlib import Path
 from typing import Any
 
-from benchmarks.command_line import _write_orders
+from benchmarks.command_line import write_orders
 from benchmarks.measure import Figure, spark_peaks
 from benchmarks.spark_read import checksum, discard, orders_by_sardonyx, orders_by_spark
 from sardonyx.spark import local_session
@@ -30,8 +30,8 @@ def run(full: bool) -> Iterator[Figure]:
     """The rows of both sessions are compared with the rows of Spark's XML reader."""
     seconds, answers = [], []
     with tempfile.TemporaryDirectory(prefix="sardonyx-benchmark-") as folder:
-        _write_orders(dump := Path(folder, "orders.xml"), _ORDERS)
-        _write_orders(tenth := Path(folder, "tenth.xml"), _ORDERS // 10)
+        write_orders(dump := Path(folder, "orders.xml"), _ORDERS)
+        write_orders(tenth := Path(folder, "tenth.xml"), _ORDERS // 10)
         for cores in (1, 2):
             with ProcessPoolExecutor(1, get_context("spawn")) as driver:
                 elapsed, peaks, checksums = driver.submit(_measure, cores, dump, tenth, 7 if full else 3).result()

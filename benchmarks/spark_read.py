@@ -87,7 +87,7 @@ def _small_files(spark: SparkSession, folder: Path, scale: int) -> Iterator[Figu
 
 
 def _dump(spark: SparkSession, folder: Path, scale: int) -> Iterator[Figure]:
-    command_line._write_orders(path := folder / "orders.xml", count := 120_000 * scale)
+    command_line.write_orders(path := folder / "orders.xml", count := 120_000 * scale)
     assert checksum(orders_by_spark(spark, path)) == checksum(orders_by_sardonyx(path))
     ways = {
         "Spark's XML reader": lambda: discard(orders_by_spark(spark, path)),

@@ -7,6 +7,7 @@ finds these causes for `explain`, which is too slow for every document. So a `Br
 from __future__ import annotations
 
 import re
+import threading
 import time
 from collections.abc import Iterable, Iterator
 from contextlib import suppress
@@ -38,11 +39,12 @@ _MISSING_PATH = re.compile(r"predicate \[([\w@:/.*-]+)\] is not true")
 
 
 class FirstDocuments:
-    """Explains a few new subscriptions on the next few documents. Threads may at worst examine a document more."""
+    """Explains a few new subscriptions on the next few documents. While one thread does so, the others go on."""
 
     def __init__(self, index: _core.Index, limits: Limits, losses: LossLog) -> None:
         self._index, self._limits, self._losses = index, limits, losses
         self._ids: list[str] = []
+        self._examining = threading.Lock()
         self._documents_left, self._examined, self._seconds_left = 0, 0, _LIFETIME_SECONDS
 
     @property
@@ -76,20 +78,28 @@ class FirstDocuments:
 
     def see(self, payload: _Payload, stream: str | None) -> _Payload:
         """Examine a document. The returned payload carries its tree, so that matching need not parse it again."""
-        self._documents_left, self._examined = self._documents_left - 1, self._examined + 1
-        if stream is None and self._losses.wants("no_stream") and (read := self._index.input_streams()):
-            self._losses.mistake("no_stream", read[0][0])
-        if not isinstance(payload, bytes | str) or len(payload) > _DOCUMENT_BYTES:
+        if not self._examining.acquire(blocking=False):
             return payload
-        carrier = parsed(payload, self._limits)
+        try:
+            self._documents_left, self._examined = self._documents_left - 1, self._examined + 1
+            if stream is None and self._losses.wants("no_stream") and (read := self._index.input_streams()):
+                self._losses.mistake("no_stream", read[0][0])
+            if not isinstance(payload, bytes | str) or len(payload) > _DOCUMENT_BYTES:
+                return payload
+            if isinstance(carrier := parsed(payload, self._limits), PARSED):
+                self._explain(carrier, stream)
+            return cast("_Payload", carrier)
+        finally:
+            self._examining.release()
+
+    def _explain(self, payload: bytes | str, stream: str | None) -> None:
         for name in self._ids:
-            if self._seconds_left > 0 and self._losses.wants("likely_cause") and isinstance(carrier, PARSED):
+            if self._seconds_left > 0 and self._losses.wants("likely_cause"):
                 started = time.thread_time()
                 with suppress(SardonyxError):  # matching reports an unreadable document and a costly query
-                    for cause in self._causes(name, carrier, stream):
+                    for cause in self._causes(name, payload, stream):
                         self._losses.mistake("likely_cause", name, cause)
                 self._seconds_left -= time.thread_time() - started
-        return cast("_Payload", carrier)
 
     def _causes(self, name: str, payload: bytes | str, stream: str | None) -> Iterator[str]:
         known, index = self._index.get(name), self._index
