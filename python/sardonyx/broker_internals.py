@@ -71,7 +71,7 @@ class BrokerInternals(OldBroker):
                 self._losses.mistake("unrun_joins", method, name)
 
     def _without_joins(self, document: GivenDocument, method: str) -> Document | bytes | str:
-        """Convert the argument of a method that runs no joins, and warn of what it may lose."""
+        """Convert the argument of a method that runs no joins, and warn of skipped joins and likely mistakes."""
         given = payloads.converted(document, self._settings.limits)
         if self._is_watching:
             if (first := self._batches.first_documents).is_waiting:

@@ -11,7 +11,7 @@ from functools import partial
 import pyarrow as pa
 
 from sardonyx.errors import DocumentError
-from sardonyx.model import DeadLetter
+from sardonyx.model import JOIN_ERRORS, DeadLetter
 from sardonyx.reports import MatchReport, RegisterReport
 
 __all__ = ["NO_LOG", "LossLog", "library_hint"]
@@ -33,8 +33,7 @@ _LOSSES = {
     "timestamp": "documents without a valid timestamp for joins",
     "state_limit": "documents for which the state of joins has no room",
 }
-"""The losses that a report lists. The last four are named after the kinds of their dead letters."""
-_OF_JOINS = ("late_document", "future_timestamp", "timestamp", "state_limit")
+"""The losses that a report lists. The last four are the `JOIN_ERRORS`."""
 
 _MISTAKES = {
     "unrun_joins": (
@@ -115,7 +114,7 @@ class LossLog:
             self._by_kind(errors, letters.__getitem__, "PublishReport.dead_letters")
 
     def unstored(self, letters: Sequence[DeadLetter]) -> None:
-        """Log the dead letters that a store has added to those of its publisher."""
+        """Log the dead letters that a store has added to the dead letters of its publisher."""
         if letters:
             self._loss("unstored", len(letters), letters[0], "PublishReport.dead_letters")
 
@@ -129,7 +128,7 @@ class LossLog:
             )
 
     def match_report(self, report: MatchReport) -> None:
-        """Log the errors of a `MatchReport`, and those of its fields."""
+        """Log the errors of a `MatchReport`, and the errors of its fields."""
 
         def letter(errors: pa.Table, row: int) -> DeadLetter:
             (one,) = replace(report, errors=errors[row : row + 1], field_errors=None).dead_letters(report.document_ids)
@@ -145,7 +144,7 @@ class LossLog:
         self, errors: Iterable[tuple[str, str | None]], letter: Callable[[int], DeadLetter], place: str
     ) -> None:
         kinds = [
-            kind if kind in _OF_JOINS else "unreadable" if subscription_id is None else "undecided"
+            kind if kind in JOIN_ERRORS else "unreadable" if subscription_id is None else "undecided"
             for kind, subscription_id in errors
         ]
         for kind, count in Counter(kinds).items():

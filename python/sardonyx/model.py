@@ -42,6 +42,9 @@ Language: TypeAlias = Literal["xpath", "xpath3", "xquery", "xscl"]
 FILTER_LANGUAGES = ("xpath", "xpath3")
 """The languages of filters; the others are `xquery` and `xscl`."""
 
+JOIN_ERRORS = ("late_document", "future_timestamp", "state_limit", "timestamp")
+"""The kinds of dead letters with which only joins refuse a document. Matching reports its other faults."""
+
 _EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 _MICROSECOND = timedelta(microseconds=1)
 

@@ -15,7 +15,7 @@ import pyarrow.compute as pc
 
 from sardonyx import _core
 from sardonyx.joins.reception import Arrived
-from sardonyx.model import DeadLetter, Document, Notification, from_microseconds
+from sardonyx.model import JOIN_ERRORS, DeadLetter, Document, Notification, from_microseconds
 
 __all__ = [
     "DATE_AS_NUMBER",
@@ -32,9 +32,6 @@ __all__ = [
     "summarised",
     "uncertain_warning",
 ]
-
-JOIN_ERRORS = ("late_document", "future_timestamp", "state_limit", "timestamp")
-"""What is wrong with documents for joins alone; what else is wrong with them is reported where they are matched."""
 
 DATE_AS_NUMBER = (
     "Its WHERE has compared a date or a time as a number, which is always false. Cast both sides, as in "

@@ -88,7 +88,7 @@ class Defaults:
 
 @dataclass(frozen=True, slots=True)
 class Naming:
-    """What names mean in all queries of a broker.
+    """The handling of namespaces in all queries of a broker.
 
     Unlike `Defaults`, its prefixes are also added to those that a subscription has, so that a query may use both.
     """

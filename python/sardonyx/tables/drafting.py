@@ -115,7 +115,7 @@ class Drafter:
         return False
 
     def remedy(self, documents: int) -> str:
-        """What to do about the values that a pass over so many documents has rescued."""
+        """The remedy for the values that a pass over so many documents has rescued."""
         if self.covers_input or (documents <= self._sampled_documents and not self._draft.has_cut_document):
             return "they fit no drafted column, or the type of their column would change their text"
         return (

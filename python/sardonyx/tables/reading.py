@@ -250,7 +250,7 @@ class Tables(Mapping[str, pa.Table]):
         on_progress: Callable[[int], None],
         draft_path: Path | None,
     ) -> dict[str, Path]:
-        """`write`, and `save_fields` once that pass has completed the draft. What would be refused is refused first."""
+        """`write`, and `save_fields` once that pass has completed the draft. Both targets are checked first."""
         self._passes.converter = replace(self._passes.converter, names_flags=True)
         if draft_path is not None:
             check_new(table_paths(target, self.schemas, format_name).values(), (), overwrite)
