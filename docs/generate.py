@@ -140,7 +140,7 @@ def settings_schema() -> str:
 def pipeline_settings() -> Iterator[str]:
     """The settings of pipelines and of sites."""
     from sardonyx.spark import PipelineSettings, SinkSettings, SourceSettings
-    from sardonyx.spark.pipeline.settings import FieldOptions
+    from sardonyx.spark.settings import FieldOptions
 
     yield "## Pipelines\n\nOf `sardonyx run --config FILE` and `sardonyx.spark.PipelineSettings`.\n"
     yield from tables(

@@ -84,7 +84,7 @@ def test_json_at_a_site():
 def test_in_the_tasks_of_spark(monkeypatch):
     pytest.importorskip("pyspark")
     from sardonyx.spark.column.compressed import unpacked
-    from sardonyx.spark.inputs import records
+    from sardonyx.spark.sources import records
 
     ((batch, errors),) = unpacked(pa.record_batch({"payload": [None, prefixed(JSON), AVRO, b"<a/>"]}), {})
     assert batch["payload"].to_pylist() == [None, JSON, None, b"<a/>"]

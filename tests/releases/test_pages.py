@@ -85,7 +85,7 @@ def check_examples(page: Path, text: str) -> None:
             module = pytest.importorskip(f"sardonyx.{package}")
             names |= {name: getattr(module, name) for name in module.__all__}
     if page.name == "spark-api.md":
-        names = vars(pytest.importorskip("sardonyx.spark.pipeline.settings"))
+        names = vars(pytest.importorskip("sardonyx.spark.settings"))
     if page.name == "store-api.md":
         names = {**PACKAGE, **vars(pytest.importorskip("sardonyx.store")), "timedelta": timedelta}
     if page.name == "relational-api.md":

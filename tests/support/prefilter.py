@@ -18,7 +18,7 @@ pytest.importorskip("pyspark")
 
 from sardonyx.spark.pipeline.prefilter import stage
 from sardonyx.spark.pipeline.prefilter.task import WantedTask
-from sardonyx.spark.pipeline.settings import PipelineSettings
+from sardonyx.spark.settings import PipelineSettings
 
 SINK = {"format": "kafka", "options": {"topic": "wanted"}}
 

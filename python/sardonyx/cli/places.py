@@ -57,8 +57,8 @@ def check_subscriptions(path: str) -> None:
 
 def check_sink(path: str, is_new: bool) -> None:
     """Raise `SettingsError` if a folder for results cannot be made or written to, or `is_new` and holds something."""
-    from sardonyx.spark.pipeline.results import INCOMPLETE, incomplete_message  # needs the extra `spark`
-    from sardonyx.spark.pipeline.run_files import STAGING
+    from sardonyx.spark.sinks.results import INCOMPLETE, incomplete_message  # needs the extra `spark`
+    from sardonyx.spark.sinks.run_files import STAGING
 
     local = _local(path)
     if local is None:

@@ -203,7 +203,7 @@ def run(
     with common.failures():
         spark = load_spark()
         from sardonyx.compat import spark_config, spark_pipeline, spark_progress
-        from sardonyx.spark.pipeline.edits import fingerprint
+        from sardonyx.spark.settings.edits import fingerprint
 
         old_totals = spark_progress.Totals()
         if service_file is not None:

@@ -12,7 +12,7 @@ from pydantic import BeforeValidator, Field, NonNegativeFloat, PositiveInt, mode
 from sardonyx.compat.settings import OldSettings
 from sardonyx.errors import SettingsError
 from sardonyx.settings import JoinSettings, Limits, MatcherName, Settings
-from sardonyx.spark.pipeline.settings import PipelineSettings, SinkSettings, SourceSettings
+from sardonyx.spark.settings import PipelineSettings, SinkSettings, SourceSettings
 from sardonyx.system.locations import local_path
 
 _Path = Annotated[str, BeforeValidator(lambda value: os.fspath(value) if isinstance(value, os.PathLike) else value)]

@@ -31,8 +31,8 @@ from sardonyx.spark.column.udf import column_function
 from sardonyx.spark.joins import batch as joining
 from sardonyx.spark.joins import state as join_state
 from sardonyx.spark.joins.deadlines import chosen_columns
-from sardonyx.spark.pipeline.results import BY_OUTCOME, outcome_rows
 from sardonyx.spark.schemas import MATCHES
+from sardonyx.spark.sinks.results import BY_OUTCOME, outcome_rows
 from sardonyx.spark.streams.checkpoint import Checkpoint
 from sardonyx.spark.subscriptions.areas import SubscriptionAreas
 from sardonyx.spark.worker import OUTPUT_BYTES

@@ -22,10 +22,10 @@ from sardonyx.compat.spark_frames import DEAD_LETTERS, NOTIFICATIONS, selected
 from sardonyx.compat.spark_progress import JOIN_COUNTS, BatchCounts, Progress, Summary, Totals
 from sardonyx.compat.spark_sources import empty_documents, read_documents, stream_documents
 from sardonyx.errors import SardonyxError, SettingsError
-from sardonyx.spark.pipeline.results import read_results
 from sardonyx.spark.pipeline.runner import BatchReport, Hooks, run_documents
 from sardonyx.spark.portability import Py4JError, require_classic
 from sardonyx.spark.session import local_session
+from sardonyx.spark.sinks.results import read_results
 from sardonyx.spark.streams.each_batch import EachBatch
 
 

@@ -15,11 +15,11 @@ from pyspark.sql import functions as sf
 
 from sardonyx.compat.spark_config import SourceConfig
 from sardonyx.spark.column.population import given_limits
-from sardonyx.spark.inputs.listing import ANY_FILE_AGE
-from sardonyx.spark.pipeline.location import source_files
-from sardonyx.spark.pipeline.reading import _below, source_documents
-from sardonyx.spark.pipeline.settings import PipelineSettings
-from sardonyx.spark.streams.logs import SparkLogs
+from sardonyx.spark.settings import PipelineSettings
+from sardonyx.spark.sources.documents import _below, source_documents
+from sardonyx.spark.sources.hadoop_listing import ANY_FILE_AGE
+from sardonyx.spark.sources.logs import SparkLogs
+from sardonyx.spark.sources.options import source_files
 from sardonyx.system.locations import uri_scheme
 from sardonyx.system.storage import Location, open_folder
 

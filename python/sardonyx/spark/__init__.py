@@ -26,26 +26,26 @@ if TYPE_CHECKING:
     from sardonyx.spark.column.fields import FieldReader, field_reader
     from sardonyx.spark.column.functions import Matcher, dead_letter_rows, match_counts, matcher, notification_rows
     from sardonyx.spark.column.population import Population, prepare
-    from sardonyx.spark.inputs.records import record_rows
     from sardonyx.spark.joins.batch import join
-    from sardonyx.spark.kafka import KafkaWriter
-    from sardonyx.spark.pipeline.results import read_results
     from sardonyx.spark.pipeline.runner import BatchReport, run_pipeline
-    from sardonyx.spark.pipeline.settings import PipelineSettings, SinkSettings, SourceSettings
     from sardonyx.spark.publishing.each_batch import publish_each_batch
     from sardonyx.spark.reading.api import read
+    from sardonyx.spark.settings import PipelineSettings, SinkSettings, SourceSettings
+    from sardonyx.spark.sinks.kafka import KafkaWriter
+    from sardonyx.spark.sinks.results import read_results
+    from sardonyx.spark.sources.records import record_rows
     from sardonyx.spark.streams.each_batch import match_each_batch
     from sardonyx.spark.streams.own_readers import skipped_files
 
 _PLACES = {
     "BatchReport": "pipeline.runner",
     "FieldReader": "column.fields",
-    "KafkaWriter": "kafka",
+    "KafkaWriter": "sinks.kafka",
     "Matcher": "column.functions",
-    "PipelineSettings": "pipeline.settings",
+    "PipelineSettings": "settings",
     "Population": "column.population",
-    "SinkSettings": "pipeline.settings",
-    "SourceSettings": "pipeline.settings",
+    "SinkSettings": "settings",
+    "SourceSettings": "settings",
     "dead_letter_rows": "column.functions",
     "field_reader": "column.fields",
     "join": "joins.batch",
@@ -57,8 +57,8 @@ _PLACES = {
     "prepare": "column.population",
     "publish_each_batch": "publishing.each_batch",
     "read": "reading.api",
-    "read_results": "pipeline.results",
-    "record_rows": "inputs.records",
+    "read_results": "sinks.results",
+    "record_rows": "sources.records",
     "run_pipeline": "pipeline.runner",
     "skipped_files": "streams.own_readers",
 }

@@ -15,6 +15,7 @@ __all__ = [
     "JOINED_WITH_KIND",
     "KIND_AND_DUE",
     "MATCHES",
+    "POSITION_ID",
     "REASON",
     "UNCERTAINTY",
     "WITNESSES",
@@ -81,6 +82,9 @@ def read_type(fields: Fields) -> StructType:
     """The type of a `FieldReader`'s column."""
     return _struct(("fields", field_types(fields.schema)), ("error", REASON), ("field_errors", FIELD_ERRORS))
 
+
+POSITION_ID = "concat_ws('-', topic, partition, offset)"
+"""The id of a Kafka record whose publisher gave it none, as an SQL expression."""
 
 REASON = _struct(("kind", _STRING), ("message", _STRING), ("line", _LONG), ("column", _LONG))
 """Why a document or a query failed: one of `sardonyx.errors.KINDS`, what is wrong, and where, from 1."""

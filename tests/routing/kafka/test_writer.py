@@ -10,7 +10,7 @@ import pytest
 
 from sardonyx.errors import SettingsError
 from sardonyx.kafka import clients
-from sardonyx.spark.kafka import KafkaWriter, checkpoint_id
+from sardonyx.spark.sinks.kafka import KafkaWriter, checkpoint_id
 from tests.support.kafka_admin import Administrator, until
 from tests.support.servers import kafka
 

@@ -9,7 +9,7 @@ import pytest
 
 from sardonyx.errors import SettingsError
 from sardonyx.routing.kafka import SiteSettings
-from sardonyx.spark.kafka import KafkaWriter, checkpoint_id
+from sardonyx.spark.sinks.kafka import KafkaWriter, checkpoint_id
 from sardonyx.spark.sites.checkpoint import SiteCheckpoint
 from sardonyx.spark.sites.runner import SparkRunner
 

@@ -147,9 +147,9 @@ for path in ("missing", f"{lake}/missing"):
 SKIPPED = """
 import logging.handlers, os, pathlib, queue
 from sardonyx.spark import local_session, read
-from sardonyx.spark.streams import skipped
+from sardonyx.spark.sources.skipped import checks
 
-skipped.CHECK_INTERVAL_S, skipped._PAUSE_FACTOR = 1, 0
+checks.CHECK_INTERVAL_S, checks._PAUSE_FACTOR = 1, 0
 logging.getLogger("sardonyx").addHandler(logging.handlers.QueueHandler(log := queue.Queue()))
 (inbox := pathlib.Path("in [1]")).mkdir()
 for name in ("a.xml", "_b.xml"):

@@ -21,7 +21,7 @@ from sardonyx.spark import (
     record_rows,
     run_pipeline,
 )
-from sardonyx.spark.inputs.records import SplitTask
+from sardonyx.spark.sources.records import SplitTask
 from tests.spark.spark_support import drop
 from tests.support.containers import DTD, DUMP_IDS, DUMPS, FILE_IDS, FILES, QUERY, SHIP
 from tests.support.storage import mount

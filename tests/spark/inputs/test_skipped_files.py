@@ -15,9 +15,10 @@ pytest.importorskip("pyspark")
 from sardonyx.cli.places import check_source
 from sardonyx.spark import PipelineSettings, match_each_batch, read_results, run_pipeline, skipped_files
 from sardonyx.spark.pipeline.advice import lossy_options
-from sardonyx.spark.pipeline.location import source_files
-from sardonyx.spark.pipeline.settings import SourceSettings
-from sardonyx.spark.streams import own_readers, skipped
+from sardonyx.spark.settings import SourceSettings
+from sardonyx.spark.sources.options import source_files
+from sardonyx.spark.sources.skipped import checks
+from sardonyx.spark.streams import own_readers
 from tests.spark.spark_support import configured, drop, wait_until
 from tests.support.storage import mount
 
@@ -42,7 +43,7 @@ def notified(spark, folder) -> list[str]:
 def told(caplog) -> dict[str, list[str]]:
     """The names in the warnings since the last call, by reason."""
     found: dict[str, list[str]] = {}
-    for reason, text in skipped._REASONS.items():
+    for reason, text in checks._REASONS.items():
         for message in (each for each in caplog.messages if each.endswith(text)):
             found.setdefault(reason, []).extend(re.findall("'(.*?)'", message.removesuffix(text)))
     caplog.clear()
@@ -160,15 +161,15 @@ def test_the_report_is_what_spark_leaves_out_of_a_remote_table(spark, tmp_path, 
         drop((tmp_path / name).parent, os.path.basename(name), f'{{"name": "{name}"}}')
     uri, options = mount(tmp_path)
     files = source_files(spark, SourceSettings(path=uri + pattern, format="json", options=options))
-    skipped.SkippedFiles(spark, "json", files).check()
+    checks.SkippedFiles(spark, "json", files).check()
     assert told(caplog) == expected
     read = spark.read.options(**options).json(uri + pattern, "name string").collect()
     assert set(names) - {row.name for row in read} == {name for each in expected.values() for name in each}
 
 
 def test_a_running_stream_reports_a_replaced_file_but_not_a_slowly_written_one(spark, tmp_path, caplog, monkeypatch):
-    monkeypatch.setattr(skipped, "CHECK_INTERVAL_S", 0.0)
-    monkeypatch.setattr(skipped, "_PAUSE_FACTOR", 0)
+    monkeypatch.setattr(checks, "CHECK_INTERVAL_S", 0.0)
+    monkeypatch.setattr(checks, "_PAUSE_FACTOR", 0)
     inbox, reports = tmp_path / "in", []
     for name in ("1 report.xml", "2 deleted.xml"):
         dated(inbox, name, 3 - int(name[0]))

@@ -10,7 +10,7 @@ import pytest
 pytest.importorskip("pyspark")
 from sardonyx.spark import PipelineSettings, read_results, run_pipeline
 from sardonyx.spark.pipeline.advice import JoinAdvice
-from sardonyx.spark.pipeline.reading import source_documents
+from sardonyx.spark.sources.documents import source_documents
 from tests.spark.spark_support import drop
 
 JOIN = {"id": "j", "language": "xscl", "query": "//order->o[sku->a] FOLLOWED BY{a = b, 1 h} //ship->s[sku->b]"}

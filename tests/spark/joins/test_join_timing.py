@@ -9,8 +9,8 @@ pytest.importorskip("pyspark")
 from sardonyx import Broker, JoinSettings
 from sardonyx.joins.progress import InputProgress
 from sardonyx.spark.joins.timing import Advance, Timing
+from sardonyx.spark.sources.logs import SparkLogs
 from sardonyx.spark.streams.idle import IdleTime
-from sardonyx.spark.streams.logs import SparkLogs
 from sardonyx.system.storage import open_folder
 from tests.spark.joins.join_support import Driver, documents_of
 from tests.support.oracles.join_queries import Message

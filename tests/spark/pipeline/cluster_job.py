@@ -13,7 +13,7 @@ from pyspark import TaskContext
 from sardonyx.spark import PipelineSettings, local_session, run_pipeline
 from sardonyx.spark.hadoop import HadoopPath
 from sardonyx.spark.pipeline import runner, tables
-from sardonyx.spark.pipeline.parquet import ParquetOutput
+from sardonyx.spark.sinks.parquet import ParquetOutput
 from tests.spark.pipeline.invoices import FIELDS
 
 FOLDER, DRIVER = Path(sys.argv[1]), os.getpid()

@@ -10,9 +10,9 @@ pytest.importorskip("pyspark")
 from sardonyx import Fields
 from sardonyx.errors import SettingsError
 from sardonyx.spark import PipelineSettings
-from sardonyx.spark.pipeline.changes import Definition, SchemaMerger, definitions, reads_as
-from sardonyx.spark.pipeline.edits import EditWatcher
 from sardonyx.spark.schemas import field_types
+from sardonyx.spark.settings.edits import EditWatcher
+from sardonyx.spark.sinks.changes import Definition, SchemaMerger, definitions, reads_as
 from tests.spark.spark_support import configured, drop
 
 

@@ -8,7 +8,7 @@ import pytest
 
 pytest.importorskip("pyspark")
 from sardonyx.spark import PipelineSettings, read_results, run_pipeline
-from sardonyx.spark.pipeline.reading import source_documents
+from sardonyx.spark.sources.documents import source_documents
 from tests.spark.pipeline.invoices import dump
 from tests.spark.spark_support import configured, drop
 from tests.support.formats import alert, edxl

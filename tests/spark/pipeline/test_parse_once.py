@@ -13,7 +13,7 @@ from tests.support.prefilter import selection  # noqa: F401
 pytest.importorskip("pyspark")
 
 from sardonyx.spark.column.task import MatchTask
-from sardonyx.spark.inputs.envelopes import _unwrap
+from sardonyx.spark.sources.envelopes import _unwrap
 
 ODD = [
     "<rss><channel><item><guid> \xa0</guid></item></channel></rss>",

@@ -16,8 +16,8 @@ from sardonyx.cli import main
 from sardonyx.cli.run import read_yaml
 from sardonyx.errors import SettingsError
 from sardonyx.spark import PipelineSettings, read_results, run_pipeline
-from sardonyx.spark.pipeline.messages import as_messages
 from sardonyx.spark.portability import to_arrow
+from sardonyx.spark.sinks.messages import as_messages
 from tests.spark.spark_support import configured, drop
 
 FIELDS = {

@@ -12,13 +12,13 @@ from tests.support import manual
 
 pytest.importorskip("pyspark")
 
-from sardonyx.spark.pipeline.writing import _PARQUET_OPTIONS
+from sardonyx.spark.sinks.writing import _PARQUET_OPTIONS
 
 PROGRAM = """
 from pathlib import Path
 from sardonyx import Subscription
 from sardonyx.spark import PipelineSettings, local_session, matcher, prepare, run_pipeline
-from sardonyx.spark.pipeline.writing import _PARQUET_OPTIONS
+from sardonyx.spark.sinks.writing import _PARQUET_OPTIONS
 
 spark = local_session(driver_memory="1g")
 copy = Subscription("copy", "<r>{/report}</r>", "xquery")

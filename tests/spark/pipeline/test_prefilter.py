@@ -31,9 +31,9 @@ pytest.importorskip("pyspark")
 
 from sardonyx.spark.pipeline.prefilter import filters, stage, task
 from sardonyx.spark.pipeline.prefilter.progress import CaughtUp, ProgressReporter
-from sardonyx.spark.pipeline.settings import PipelineSettings
 from sardonyx.spark.portability import Py4JError
-from sardonyx.spark.streams.logs import SparkLogs
+from sardonyx.spark.settings import PipelineSettings
+from sardonyx.spark.sources.logs import SparkLogs
 from sardonyx.spark.subscriptions.stores import StoreSource
 from tests.support.prefilter import SINK, Selection
 from tests.support.prefilter import selection as selection

@@ -10,7 +10,7 @@ pytest.importorskip("pyspark")
 from sardonyx.spark.pipeline.prefilter.progress import ProgressReporter
 from sardonyx.spark.pipeline.prefilter.stage import Prefilter
 from sardonyx.spark.pipeline.runner import run_pipeline
-from sardonyx.spark.pipeline.settings import PipelineSettings
+from sardonyx.spark.settings import PipelineSettings
 from sardonyx.store import Store
 
 

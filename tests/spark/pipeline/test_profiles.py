@@ -10,7 +10,7 @@ from sardonyx import DeadLetter, Document, Limits
 from sardonyx.inputs.items import Dump, Records, each_document
 from sardonyx.profiles import Profile
 from sardonyx.spark import PipelineSettings, read_results, run_pipeline
-from sardonyx.spark.inputs.envelopes import unwrapped, unwrapped_runs
+from sardonyx.spark.sources.envelopes import unwrapped, unwrapped_runs
 from tests.support.formats import alert, atom, edxl, invoice
 
 PAYLOADS = {"two": edxl(alert("a"), alert("b")), "one": atom(alert("c")), "bare": alert("d"), "cut": edxl()[:-3]}

@@ -24,15 +24,16 @@ from sardonyx.errors import SettingsError
 from sardonyx.inputs.documents import FileReader
 from sardonyx.spark import PipelineSettings, read_results, run_pipeline
 from sardonyx.spark.hadoop import HadoopPath
-from sardonyx.spark.pipeline import parquet, tables
-from sardonyx.spark.pipeline.reading import source_rows
-from sardonyx.spark.pipeline.run_files import RunFiles
-from sardonyx.spark.pipeline.tasks import TableTask, runs_of
-from sardonyx.spark.pipeline.writing import open_sink
-from sardonyx.spark.reading.splits import Split
-from sardonyx.spark.reading.storage import LocalStorage
+from sardonyx.spark.pipeline import tables
 from sardonyx.spark.schemas import field_types
+from sardonyx.spark.sinks import parquet
+from sardonyx.spark.sinks.run_files import RunFiles
+from sardonyx.spark.sinks.writing import open_sink
+from sardonyx.spark.sources.documents import source_rows
+from sardonyx.spark.sources.splits import Split
+from sardonyx.spark.sources.storage import LocalStorage
 from sardonyx.spark.streams.checkpoint import Checkpoint
+from sardonyx.spark.tasks.results import TableTask, runs_of
 from sardonyx.tables.converter import Converter
 from sardonyx.tables.layouts import LinkedTables
 from tests.spark.pipeline.invoices import FIELDS, LINE, converted, dump, invoice, written

@@ -11,9 +11,9 @@ import pytest
 pytest.importorskip("pyspark")
 from sardonyx.errors import SettingsError
 from sardonyx.spark import PipelineSettings, run_pipeline
-from sardonyx.spark.pipeline.direct import ListedFiles
-from sardonyx.spark.pipeline.tuning import tuning
 from sardonyx.spark.portability import SPARK
+from sardonyx.spark.settings.tuning import tuning
+from sardonyx.spark.sources.direct import ListedFiles
 from tests.spark.spark_support import configured, drop, orders
 
 ARROW_BYTES = "spark.sql.execution.arrow.maxBytesPerBatch"

@@ -17,7 +17,7 @@ from pyspark import TaskContext
 from pyspark.errors import StreamingQueryException
 
 from sardonyx.spark import local_session, read
-from sardonyx.spark.reading.access import direct_storage
+from sardonyx.spark.sources.access import direct_storage
 from tests.spark.reading.orders import FIELDS, SUBSCRIPTIONS, counted, expected, write_dump, write_inbox, write_table
 from tests.spark.spark_support import configured
 

@@ -10,11 +10,11 @@ from pyarrow import fs
 
 pytest.importorskip("pyspark")
 from sardonyx.errors import SettingsError
-from sardonyx.spark.reading.access import s3_arguments
-from sardonyx.spark.reading.connect import StorageCheck, report_skipped_files
-from sardonyx.spark.reading.listing import find_splits, located
-from sardonyx.spark.reading.storage import ArrowStorage, LocalStorage
-from sardonyx.spark.streams.skipped import _REASONS
+from sardonyx.spark.sources.access import s3_arguments
+from sardonyx.spark.sources.listing import find_splits, located
+from sardonyx.spark.sources.skipped.checks import _REASONS
+from sardonyx.spark.sources.skipped.connect import StorageCheck, report_skipped_files
+from sardonyx.spark.sources.storage import ArrowStorage, LocalStorage
 
 
 @pytest.fixture(params=["", "store://"])

@@ -63,8 +63,8 @@ def test_a_stream_continues_from_its_checkpoint_and_names_changed_files(spark, t
 
 
 def test_a_running_stream_names_the_files_that_spark_skips(spark, tmp_path, monkeypatch, caplog):
-    monkeypatch.setattr("sardonyx.spark.streams.skipped.CHECK_INTERVAL_S", 0.1)
-    monkeypatch.setattr("sardonyx.spark.streams.skipped._PAUSE_FACTOR", 0)
+    monkeypatch.setattr("sardonyx.spark.sources.skipped.checks.CHECK_INTERVAL_S", 0.1)
+    monkeypatch.setattr("sardonyx.spark.sources.skipped.checks._PAUSE_FACTOR", 0)
     (inbox := tmp_path / "in").mkdir()
     (inbox / "_early.xml").write_text("<order/>")
     writer = read(inbox, FIELDS, streaming=True, spark=spark).writeStream.trigger(processingTime="1 hour")
@@ -79,8 +79,8 @@ def test_a_running_stream_names_the_files_that_spark_skips(spark, tmp_path, monk
 
 @pytest.mark.soak
 def test_each_source_of_each_query_names_its_own_changed_files(spark, tmp_path, monkeypatch, caplog):
-    monkeypatch.setattr("sardonyx.spark.streams.skipped.CHECK_INTERVAL_S", 0.5)
-    monkeypatch.setattr("sardonyx.spark.streams.skipped._PAUSE_FACTOR", 0)
+    monkeypatch.setattr("sardonyx.spark.sources.skipped.checks.CHECK_INTERVAL_S", 0.5)
+    monkeypatch.setattr("sardonyx.spark.sources.skipped.checks._PAUSE_FACTOR", 0)
     (lake, options), slow = mount(tmp_path), tmp_path / "a" / "slow.xml"
     files = [tmp_path / name for name in ("a/unselected.txt", "a/1.xml", "b/2.xml")]
     for file in (*files, slow):

@@ -21,15 +21,15 @@ from sardonyx.inputs.documents import FileReader
 from sardonyx.inputs.rows import DocumentColumns
 from sardonyx.spark import prepare, read
 from sardonyx.spark.column.task import MatchTask
-from sardonyx.spark.inputs.records import SplitTask
-from sardonyx.spark.reading.documents import SplitReader
-from sardonyx.spark.reading.listing import find_splits, located
-from sardonyx.spark.reading.planning import Cluster, plan_tasks
-from sardonyx.spark.reading.rows import FlatRows
 from sardonyx.spark.reading.spark_listing import ListedTask
-from sardonyx.spark.reading.splits import Split
-from sardonyx.spark.reading.storage import ArrowStorage, LocalStorage
-from sardonyx.spark.reading.task import ReadTask
+from sardonyx.spark.sources.listing import find_splits, located
+from sardonyx.spark.sources.planning import Cluster, plan_tasks
+from sardonyx.spark.sources.reader import SplitReader
+from sardonyx.spark.sources.records import SplitTask
+from sardonyx.spark.sources.splits import Split
+from sardonyx.spark.sources.storage import ArrowStorage, LocalStorage
+from sardonyx.spark.tasks.flat_rows import FlatRows
+from sardonyx.spark.tasks.read import ReadTask
 from sardonyx.spark.worker import IndexReference
 from tests.spark.reading.orders import FIELDS, SUBSCRIPTIONS, counted, expected, write_dump, write_inbox, write_table
 

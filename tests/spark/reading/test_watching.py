@@ -8,7 +8,7 @@ import pytest
 
 pytest.importorskip("pyspark")
 from sardonyx.spark.jvm.access import compiled
-from sardonyx.spark.reading import watching
+from sardonyx.spark.sources.skipped import watching
 
 
 def test_a_later_context_in_the_same_jvm_can_make_a_listener(spark):
@@ -17,7 +17,7 @@ def test_a_later_context_in_the_same_jvm_can_make_a_listener(spark):
 
 
 def test_the_end_of_a_query_does_not_wait_for_a_check_that_hangs(monkeypatch):
-    monkeypatch.setattr("sardonyx.spark.streams.skipped.CHECK_INTERVAL_S", 0)
+    monkeypatch.setattr("sardonyx.spark.sources.skipped.checks.CHECK_INTERVAL_S", 0)
     run = watching._Run(Mock(), "query", Mock(), is_available_now=False)
     with run.lock:
         run.finish()

@@ -16,8 +16,8 @@ from pyspark.errors import StreamingQueryException
 from sardonyx.cli import codes, main
 from sardonyx.errors import GenerationError, JoinStateError, SettingsError
 from sardonyx.spark import PipelineSettings, match_each_batch, matcher, read_results, run_pipeline
-from sardonyx.spark.kafka import checkpoint_id
-from sardonyx.spark.pipeline.writing import open_sink
+from sardonyx.spark.sinks.kafka import checkpoint_id
+from sardonyx.spark.sinks.writing import open_sink
 from sardonyx.spark.streams.checkpoint import Checkpoint
 from tests.releases.writers.spark import DOCUMENTS, SUBSCRIPTIONS, put
 from tests.spark.spark_support import configured, contents, drop, pairs

@@ -4,7 +4,7 @@ import pytest
 
 pytest.importorskip("pyspark")
 
-from sardonyx.spark.streams.logs import SparkLogs
+from sardonyx.spark.sources.logs import SparkLogs
 from sardonyx.spark.streams.ticks import KEPT_TICKS, Ticks
 from sardonyx.system.storage import open_folder
 

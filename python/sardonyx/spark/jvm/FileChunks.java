@@ -20,7 +20,7 @@ import org.apache.spark.util.SerializableConfiguration;
 import org.apache.spark.util.TaskCompletionListener;
 
 /**
- * Turns rows (file, uri) into rows (file, error, chunk); inputs/chunks.py describes them.
+ * Turns rows (file, uri) into rows (file, error, chunk); sources/chunks.py describes them.
  *
  * <p>Compiled at run time by Spark's Janino, which has neither generics nor lambdas.
  */

@@ -14,7 +14,7 @@ import org.apache.hadoop.fs.FileSystem;
 import org.apache.hadoop.fs.Path;
 
 /**
- * Lists a source with the entries that Spark leaves out; inputs/listing.py reads the result.
+ * Lists a source with the entries that Spark leaves out; sources/hadoop_listing.py reads the result.
  *
  * <p>Compiled at run time by Spark's Janino, which has neither generics nor lambdas.
  */

@@ -17,8 +17,8 @@ _PRELOADED = (
     "pandas",
     "sardonyx.broker",
     "sardonyx.spark.column.task",
-    "sardonyx.spark.inputs.records",
-    "sardonyx.spark.reading.task",
+    "sardonyx.spark.sources.records",
+    "sardonyx.spark.tasks.read",
 )
 
 

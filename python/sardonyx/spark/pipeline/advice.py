@@ -16,9 +16,9 @@ from sardonyx.inputs.repair import RepairTally
 from sardonyx.spark.accumulators import collector
 from sardonyx.spark.column.findings import Findings
 from sardonyx.spark.column.streams import input_streams
-from sardonyx.spark.inputs.listing import FILE_SOURCES
-from sardonyx.spark.pipeline.location import is_read_by
-from sardonyx.spark.pipeline.settings import FILE_FORMATS, PipelineSettings
+from sardonyx.spark.settings import FILE_FORMATS, PipelineSettings
+from sardonyx.spark.sources.hadoop_listing import FILE_SOURCES
+from sardonyx.spark.sources.options import is_read_by
 from sardonyx.subscriptions.streams import StreamTally
 
 __all__ = ["SHARED_TIMES", "DocumentAdvice", "JoinAdvice", "StreamAdvice", "lossy_options"]

@@ -16,12 +16,12 @@ from sardonyx.generations import Generation
 from sardonyx.model import from_microseconds, to_microseconds
 from sardonyx.settings import BrokerSettings
 from sardonyx.spark.column.functions import Matcher
-from sardonyx.spark.pipeline.direct import ListedFiles
-from sardonyx.spark.pipeline.settings import PipelineSettings
-from sardonyx.spark.pipeline.tasks import ResultTask
+from sardonyx.spark.settings import PipelineSettings
+from sardonyx.spark.sources.direct import ListedFiles
 from sardonyx.spark.streams.checkpoint import Checkpoint
 from sardonyx.spark.streams.each_batch import EachBatch
 from sardonyx.spark.subscriptions import Built, Source
+from sardonyx.spark.tasks.results import ResultTask
 from sardonyx.subscriptions.tabular import Defaults
 
 __all__ = ["PipelineBatch", "TableBatch", "keep_purpose", "matched_files"]

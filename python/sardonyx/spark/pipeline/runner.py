@@ -36,24 +36,24 @@ from sardonyx.spark.joins.deadlines import OPEN_DEADLINES
 from sardonyx.spark.jvm.plans import in_session
 from sardonyx.spark.pipeline.advice import SHARED_TIMES, DocumentAdvice, JoinAdvice, StreamAdvice, lossy_options
 from sardonyx.spark.pipeline.batches import PipelineBatch, TableBatch, keep_purpose, matched_files
-from sardonyx.spark.pipeline.direct import DirectSource, ListedFiles
-from sardonyx.spark.pipeline.edits import EditWatcher
 from sardonyx.spark.pipeline.interrupts import cancellable, interruptible, to_the_end
-from sardonyx.spark.pipeline.location import source_files
-from sardonyx.spark.pipeline.parquet import ParquetOutput, storage_for_workers
-from sardonyx.spark.pipeline.reading import source_rows
-from sardonyx.spark.pipeline.rows import exploded, result_rows
-from sardonyx.spark.pipeline.settings import FILE_FORMATS, PipelineSettings
 from sardonyx.spark.pipeline.tables import TableLoader
-from sardonyx.spark.pipeline.tasks import MATCH_COUNTS, RESULT_SCHEMAS, ResultTask
-from sardonyx.spark.pipeline.tuning import private_session, tuning
-from sardonyx.spark.pipeline.writing import RunDirectory, Sink, open_sink
 from sardonyx.spark.portability import require_classic
 from sardonyx.spark.session import local_session
+from sardonyx.spark.settings import FILE_FORMATS, PipelineSettings
+from sardonyx.spark.settings.edits import EditWatcher
+from sardonyx.spark.settings.tuning import private_session, tuning
+from sardonyx.spark.sinks.parquet import ParquetOutput, storage_for_workers
+from sardonyx.spark.sinks.rows import exploded, result_rows
+from sardonyx.spark.sinks.writing import RunDirectory, Sink, open_sink
+from sardonyx.spark.sources.direct import DirectSource, ListedFiles
+from sardonyx.spark.sources.documents import source_rows
+from sardonyx.spark.sources.options import source_files
+from sardonyx.spark.sources.skipped.checks import OpenedFiles, SkippedFiles, SourceState
 from sardonyx.spark.streams.checkpoint import Checkpoint
 from sardonyx.spark.streams.each_batch import EachBatch
-from sardonyx.spark.streams.skipped import OpenedFiles, SkippedFiles
 from sardonyx.spark.subscriptions import FileSource, open_source
+from sardonyx.spark.tasks.results import MATCH_COUNTS, RESULT_SCHEMAS, ResultTask
 from sardonyx.subscriptions.tabular import Defaults
 from sardonyx.system.spark_sessions import keeping_active_session
 from sardonyx.system.storage import Folder
@@ -186,7 +186,8 @@ def _skipped_files(
     opened: OpenedFiles | None = None,
 ) -> SkippedFiles:
     kind, files = settings.source.format, source_files(spark, settings.source)
-    return SkippedFiles(spark, kind, files, checkpoint, opened, reports_empty=not hooks.reads_empty_files)
+    state = None if checkpoint is None else SourceState(checkpoint.folder, checkpoint.logs)
+    return SkippedFiles(spark, kind, files, state, opened, reports_empty=not hooks.reads_empty_files)
 
 
 def _index_dtd(settings: PipelineSettings, spark: SparkSession) -> str | os.PathLike[str] | None:

@@ -19,19 +19,19 @@ from sardonyx.errors import SettingsError
 from sardonyx.inputs.files import Run
 from sardonyx.spark.hadoop import HadoopPath
 from sardonyx.spark.pipeline.advice import DocumentAdvice
-from sardonyx.spark.pipeline.changes import definitions
-from sardonyx.spark.pipeline.direct import DirectSource, Work
-from sardonyx.spark.pipeline.parquet import MapDocuments, ParquetOutput, RowTask, storage_for_workers
-from sardonyx.spark.pipeline.reading import check_payload, file_reader
-from sardonyx.spark.pipeline.results import FIELDS_FILE, store_fields
-from sardonyx.spark.pipeline.run_files import RunFiles
-from sardonyx.spark.pipeline.settings import FILE_FORMATS, PipelineSettings
-from sardonyx.spark.pipeline.tasks import TABLE_COUNTS, TableTask, runs_of
-from sardonyx.spark.pipeline.writing import TABLE_ENTRY, Sink, check_not_source, open_table, writer_options
 from sardonyx.spark.portability import SPARK
-from sardonyx.spark.reading.frames import map_in_workers
 from sardonyx.spark.schemas import arrow_type, field_types
+from sardonyx.spark.settings import FILE_FORMATS, PipelineSettings
+from sardonyx.spark.sinks.changes import definitions
+from sardonyx.spark.sinks.parquet import MapDocuments, ParquetOutput, RowTask, storage_for_workers
+from sardonyx.spark.sinks.results import FIELDS_FILE, store_fields
+from sardonyx.spark.sinks.run_files import RunFiles
+from sardonyx.spark.sinks.writing import TABLE_ENTRY, Sink, check_not_source, open_table, writer_options
+from sardonyx.spark.sources.direct import DirectSource, Work
+from sardonyx.spark.sources.documents import check_payload, file_reader
+from sardonyx.spark.sources.frames import map_in_workers
 from sardonyx.spark.streams.checkpoint import Checkpoint
+from sardonyx.spark.tasks.results import TABLE_COUNTS, TableTask, runs_of
 from sardonyx.tables.converter import Converter
 
 __all__ = ["TableLoader"]

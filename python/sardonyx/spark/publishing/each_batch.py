@@ -19,12 +19,12 @@ from pyspark.sql.streaming.query import StreamingQuery
 from sardonyx.errors import SettingsError
 from sardonyx.publishing.settings import PublishingSettings, read_file
 from sardonyx.publishing.shared_settings import SettingsMismatchError
-from sardonyx.spark.inputs.kafka_frames import has_record_times, takes_records, warn_of_options
 from sardonyx.spark.jvm.queries import Execution
 from sardonyx.spark.portability import require_classic
 from sardonyx.spark.publishing.driver import CONNECTIONS, HEARTBEAT_S, Driver, reason
 from sardonyx.spark.publishing.row_task import RowTask
 from sardonyx.spark.publishing.rows import select_records, select_rows
+from sardonyx.spark.sources.kafka_frames import has_record_times, takes_records, warn_of_options
 from sardonyx.spark.streams.caught_up import KafkaEnds, is_replay, last_progress, shows_no_backlog
 from sardonyx.store import pipelines, shared_settings
 from sardonyx.store.db.failures import DATABASE_ERRORS, OutageWaiter

@@ -14,7 +14,7 @@ from sardonyx.inputs.messages import Message, MessageReader
 from sardonyx.kafka.records import Received, read_record
 from sardonyx.model import DeadLetter, from_microseconds, parse_time
 from sardonyx.spark.column.functions import as_column, as_text, time_columns
-from sardonyx.spark.inputs.kafka_frames import check_records, headers_of, known_headers
+from sardonyx.spark.sources.kafka_frames import check_records, headers_of, known_headers
 
 __all__ = ["messages_of", "select_records", "select_rows"]
 

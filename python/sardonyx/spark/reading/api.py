@@ -26,11 +26,11 @@ from sardonyx.spark.column.shipping import ShippedIndex
 from sardonyx.spark.column.streams import input_streams
 from sardonyx.spark.column.task import MatchTask
 from sardonyx.spark.portability import is_connect
-from sardonyx.spark.reading.documents import SplitReader
-from sardonyx.spark.reading.rows import FlatRows
 from sardonyx.spark.reading.sources import FileSource
-from sardonyx.spark.reading.storage import LocalStorage
-from sardonyx.spark.reading.task import ReadTask
+from sardonyx.spark.sources.reader import SplitReader
+from sardonyx.spark.sources.storage import LocalStorage
+from sardonyx.spark.tasks.flat_rows import FlatRows
+from sardonyx.spark.tasks.read import ReadTask
 from sardonyx.spark.worker import IndexReference
 
 __all__ = ["read"]

@@ -17,18 +17,18 @@ from sardonyx.errors import SettingsError
 from sardonyx.spark.hadoop import HadoopPath, escaped
 from sardonyx.spark.jvm.hadoop import default_file_system
 from sardonyx.spark.portability import Py4JError, is_connect
-from sardonyx.spark.reading.access import direct_storage
-from sardonyx.spark.reading.connect import report_skipped_files
-from sardonyx.spark.reading.frames import over_splits, plan, run_lookups
-from sardonyx.spark.reading.listing import find_splits, located
-from sardonyx.spark.reading.locations import Location, locate
 from sardonyx.spark.reading.spark_listing import ListedTask, Transport, listed_files, listed_rows
-from sardonyx.spark.reading.splits import Split
-from sardonyx.spark.reading.storage import ArrowStorage, LocalStorage, Storage
-from sardonyx.spark.reading.table_logs import refuse_tables, table_folder
-from sardonyx.spark.reading.task import ReadTask
-from sardonyx.spark.reading.watching import watch_skipped_files
+from sardonyx.spark.sources.access import direct_storage
+from sardonyx.spark.sources.frames import over_splits, plan, run_lookups
+from sardonyx.spark.sources.listing import find_splits, located
+from sardonyx.spark.sources.locations import Location, locate
+from sardonyx.spark.sources.skipped.connect import report_skipped_files
+from sardonyx.spark.sources.skipped.watching import watch_skipped_files
+from sardonyx.spark.sources.splits import Split
+from sardonyx.spark.sources.storage import ArrowStorage, LocalStorage, Storage
+from sardonyx.spark.sources.table_logs import refuse_tables, table_folder
 from sardonyx.spark.streams.own_readers import skipped_files
+from sardonyx.spark.tasks.read import ReadTask
 from sardonyx.system.locations import is_remote, redacted, uri_scheme
 
 __all__ = ["FileSource"]

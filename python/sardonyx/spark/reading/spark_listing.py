@@ -16,12 +16,12 @@ from pyspark.sql import DataFrame, SparkSession
 from sardonyx.inputs.file_batches import batches
 from sardonyx.inputs.files import Run
 from sardonyx.spark.hadoop import escaped
-from sardonyx.spark.inputs.chunks import chunk_rows, reassembled
-from sardonyx.spark.inputs.listing import ANY_FILE_AGE, WITHOUT_CHECKSUMS, without_authority
-from sardonyx.spark.reading.frames import map_in_workers
-from sardonyx.spark.reading.locations import Location
-from sardonyx.spark.reading.splits import Split
-from sardonyx.spark.reading.task import ReadTask
+from sardonyx.spark.sources.chunks import chunk_rows, reassembled
+from sardonyx.spark.sources.frames import map_in_workers
+from sardonyx.spark.sources.hadoop_listing import ANY_FILE_AGE, WITHOUT_CHECKSUMS, without_authority
+from sardonyx.spark.sources.locations import Location
+from sardonyx.spark.sources.splits import Split
+from sardonyx.spark.tasks.read import ReadTask
 from sardonyx.system.locations import is_remote, uri_scheme
 
 __all__ = ["ListedTask", "Transport", "listed_files", "listed_rows"]

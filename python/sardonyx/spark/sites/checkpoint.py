@@ -14,8 +14,8 @@ from typing import Any
 
 from sardonyx.errors import SettingsError
 from sardonyx.routing.kafka import SiteSettings
-from sardonyx.spark.kafka import checkpoint_id
-from sardonyx.spark.streams.logs import SparkLogs
+from sardonyx.spark.sinks.kafka import checkpoint_id
+from sardonyx.spark.sources.logs import SparkLogs
 from sardonyx.system.storage import Folder, Location, open_folder
 
 __all__ = ["SiteCheckpoint"]

@@ -53,9 +53,9 @@ from sardonyx.spark.joins.state import oldest_batch
 from sardonyx.spark.joins.timing import Timing
 from sardonyx.spark.jvm.access import MissingMemberError
 from sardonyx.spark.jvm.sessions import start_callback_server
-from sardonyx.spark.kafka import checkpoint_id
 from sardonyx.spark.portability import SCALA, Py4JError, require_classic, to_arrow
 from sardonyx.spark.session import local_session
+from sardonyx.spark.sinks.kafka import checkpoint_id
 from sardonyx.spark.sites.checkpoint import SiteCheckpoint
 from sardonyx.spark.sites.indexes import LatestHistory, LatestIndex
 from sardonyx.spark.sites.offsets import GroupOffsets
@@ -63,8 +63,8 @@ from sardonyx.spark.sites.progress import Offsets, SiteProgress
 from sardonyx.spark.sites.second_stage import SecondStage
 from sardonyx.spark.sites.sources import Input, find_inputs, may_hide_documents, read_stream
 from sardonyx.spark.sites.task import DOCUMENT_COLUMNS, ROUTED, RouteTask
+from sardonyx.spark.sources.logs import SparkLogs
 from sardonyx.spark.streams.idle import IdleTime
-from sardonyx.spark.streams.logs import SparkLogs
 from sardonyx.spark.streams.ticks import Ticks
 from sardonyx.system.locations import is_remote
 from sardonyx.system.storage import open_folder

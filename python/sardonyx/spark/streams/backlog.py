@@ -33,12 +33,10 @@ from sardonyx.spark.joins.timing import JoinTimes
 from sardonyx.spark.jvm.queries import Execution
 from sardonyx.spark.jvm.sources import LimitedSource, Partition
 from sardonyx.spark.portability import Py4JError, is_connect
+from sardonyx.spark.sources.kafka_frames import PARTITION_COLUMNS
 from sardonyx.spark.streams.transactions import TransactionHolds
 
-__all__ = ["PARTITION_COLUMNS", "Backlog"]
-
-PARTITION_COLUMNS = ("topic", "partition")
-"""The columns of Spark's Kafka source that say where a document comes from."""
+__all__ = ["Backlog"]
 
 _CONSEQUENCE = "so a backlog can make documents late and fire deadlines early"
 _REMEDY = "Let a batch take all that has arrived, or cover the disorder with JoinSettings.lateness"

@@ -23,7 +23,7 @@ from sardonyx.spark.hadoop import HadoopPath
 from sardonyx.spark.joins import JoinsOn, check_joins_on
 from sardonyx.spark.joins.state import FOLDER, oldest_batch
 from sardonyx.spark.jvm.queries import Execution
-from sardonyx.spark.streams.logs import SparkLogs
+from sardonyx.spark.sources.logs import SparkLogs
 from sardonyx.system.locations import is_remote, uri_scheme
 from sardonyx.system.storage import Folder, LocalFolder, open_folder
 

@@ -26,7 +26,6 @@ from sardonyx.settings import JoinSettings, Limits
 from sardonyx.spark.column.areas import with_area_letters
 from sardonyx.spark.column.functions import Matcher
 from sardonyx.spark.column.population import Population, given_joins, given_limits
-from sardonyx.spark.inputs.kafka_frames import STATED, check_records, read_documents, takes_records, warn_of_options
 from sardonyx.spark.joins import JoinsOn
 from sardonyx.spark.joins.batch import BatchJoins, only_of_joins
 from sardonyx.spark.joins.buckets.batches import RETAINED_BATCHES
@@ -36,6 +35,7 @@ from sardonyx.spark.joins.state import oldest_batch
 from sardonyx.spark.joins.timing import Timing
 from sardonyx.spark.jvm.queries import runs_until_stopped
 from sardonyx.spark.portability import is_connect, uses_connect
+from sardonyx.spark.sources.kafka_frames import STATED, check_records, read_documents, takes_records, warn_of_options
 from sardonyx.spark.streams.backlog import Backlog
 from sardonyx.spark.streams.checkpoint import Checkpoint
 from sardonyx.spark.streams.followed import OWN_DIRECTORY, FollowedSubscriptions

@@ -24,8 +24,8 @@ from sardonyx.settings import JoinSettings
 from sardonyx.spark.joins.timing import Advance, JoinTimes, Timing
 from sardonyx.spark.jvm.sessions import is_stopped
 from sardonyx.spark.portability import Py4JError
-from sardonyx.spark.streams.logs import SparkLogs
-from sardonyx.spark.streams.ticks import Ticks, unshared
+from sardonyx.spark.sources.logs import SparkLogs, unshared
+from sardonyx.spark.streams.ticks import Ticks
 from sardonyx.system.storage import Folder
 
 __all__ = ["IdleTime"]

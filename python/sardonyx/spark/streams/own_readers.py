@@ -8,12 +8,12 @@ from collections.abc import Iterable, Iterator
 from pyspark.sql import DataFrame, SparkSession
 
 from sardonyx.spark.hadoop import escaped
-from sardonyx.spark.inputs.listing import FILE_SOURCES, SourceFiles
 from sardonyx.spark.jvm.plans import FileReading, file_readings
 from sardonyx.spark.jvm.queries import Execution
 from sardonyx.spark.portability import Py4JError, is_connect, require_classic
+from sardonyx.spark.sources.hadoop_listing import FILE_SOURCES, SourceFiles
+from sardonyx.spark.sources.skipped.checks import SkippedFiles, SourceState
 from sardonyx.spark.streams.checkpoint import Checkpoint
-from sardonyx.spark.streams.skipped import SkippedFiles
 from sardonyx.system.locations import redacted
 
 __all__ = ["OwnReaders", "skipped_files"]
@@ -70,6 +70,7 @@ class OwnReaders:
             return
         # Spark's log of the files that it took is read only for a query's first source.
         has_log = is_alone and self._checkpoint.logs.query_id() == query_id
+        state = SourceState(self._checkpoint.folder, self._checkpoint.logs) if has_log else None
         for kind, files in sources[:-1] if has_ticks else sources:
             if files.option("maxFileAge") is None:
                 _LOG.warning(
@@ -77,7 +78,7 @@ class OwnReaders:
                     'files: give the reader the option maxFileAge="36500d", or "7d" to confirm the limit',
                     redacted(str(files.path)),
                 )
-            yield SkippedFiles(spark, kind, files, self._checkpoint if has_log else None)
+            yield SkippedFiles(spark, kind, files, state)
 
 
 def _sources(readings: Iterable[FileReading]) -> list[tuple[str, SourceFiles]]:

@@ -18,10 +18,9 @@ from pyspark.sql import functions as sf
 
 from sardonyx.spark.hadoop import escaped
 from sardonyx.spark.interpreters import for_workers
-from sardonyx.spark.streams.logs import SparkLogs
-from sardonyx.system.storage import Folder, LocalFolder, open_folder
+from sardonyx.spark.sources.logs import SparkLogs, unshared
 
-__all__ = ["Ticks", "unshared"]
+__all__ = ["Ticks"]
 
 FOLDER = "ticks"
 KEPT_TICKS = 10
@@ -29,11 +28,6 @@ KEPT_TICKS = 10
 
 _MARKER = "_sardonyx"
 """Keeps the folder in existence on an object store. Spark skips names with an underscore."""
-
-
-def unshared(folder: Folder, spark: SparkSession) -> Folder:
-    """The same folder for another thread: the cached listings of a remote folder belong to the batches' thread."""
-    return folder if isinstance(folder, LocalFolder) else open_folder(folder.uri, "checkpoint", spark)
 
 
 class Ticks:

@@ -18,10 +18,10 @@ from pyspark.sql.streaming.query import StreamingQuery
 
 from sardonyx.kafka.completion import Completion, group_of
 from sardonyx.spark.jvm.kafka import GroupOffsets
-from sardonyx.spark.pipeline.settings import FILE_FORMATS, PipelineSettings
 from sardonyx.spark.portability import Py4JError
+from sardonyx.spark.settings import FILE_FORMATS, PipelineSettings
+from sardonyx.spark.sources.logs import SparkLogs
 from sardonyx.spark.streams.caught_up import KafkaEnds, has_reached, last_progress, shows_no_backlog
-from sardonyx.spark.streams.logs import SparkLogs
 
 __all__ = ["CaughtUp", "ProgressReporter"]
 

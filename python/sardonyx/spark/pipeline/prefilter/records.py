@@ -8,9 +8,9 @@ from pyspark.sql.types import StringType
 
 from sardonyx.inputs.messages import CONTENT_HEADERS, FAULT, HEADERS, LONGEST_NAME, NAME, PART
 from sardonyx.kafka import completion
-from sardonyx.spark.inputs.messages import NO_HEADERS, headers_named
-from sardonyx.spark.pipeline.messages import kafka_record_bytes
-from sardonyx.spark.pipeline.settings import PipelineSettings
+from sardonyx.spark.settings import PipelineSettings
+from sardonyx.spark.sinks.messages import kafka_record_bytes
+from sardonyx.spark.sources.messages import NO_HEADERS, headers_named
 
 __all__ = ["forwarded_records"]
 

@@ -15,13 +15,13 @@ from sardonyx.errors import SubscriptionFileError
 from sardonyx.profiles import Profile
 from sardonyx.spark.column.functions import Matcher
 from sardonyx.spark.column.udf import column_function
-from sardonyx.spark.pipeline.messages import kafka_record_bytes
 from sardonyx.spark.pipeline.prefilter.filters import FilterSource
 from sardonyx.spark.pipeline.prefilter.progress import ProgressReporter
 from sardonyx.spark.pipeline.prefilter.records import forwarded_records
 from sardonyx.spark.pipeline.prefilter.task import WantedTask
-from sardonyx.spark.pipeline.settings import PipelineSettings
-from sardonyx.spark.streams.logs import SparkLogs
+from sardonyx.spark.settings import PipelineSettings
+from sardonyx.spark.sinks.messages import kafka_record_bytes
+from sardonyx.spark.sources.logs import SparkLogs
 
 __all__ = ["Prefilter"]
 

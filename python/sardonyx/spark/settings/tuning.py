@@ -1,0 +1,54 @@
+"""The settings of Spark with which a pipeline reads and writes, applied only to copies of the user's session."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+
+from pyspark.sql import SparkSession
+
+from sardonyx.spark.jvm.sessions import cloned
+from sardonyx.spark.portability import is_local
+from sardonyx.spark.session import BATCH_SIZES
+from sardonyx.spark.settings import PipelineSettings
+
+__all__ = ["private_session", "tuning"]
+
+_OPEN_COST = "spark.sql.files.openCostInBytes"
+_LOCAL_DOCUMENT_BYTES = 16 * 1024
+"""What opening a local document costs, as the bytes that take as long. Spark's 4 MiB give a task only 32 files."""
+_FILE_BYTES = 256 * 1024
+"""The same for a remote file, and for a file of a table."""
+
+_LISTING_THRESHOLD = "spark.sql.sources.parallelPartitionDiscovery.threshold"
+_LISTING_TASKS = "spark.sql.sources.parallelPartitionDiscovery.parallelism"
+_LEAST_LISTING_TASKS = 32
+"""A cluster with dynamic allocation may have no executors yet."""
+
+_EARLY_DATES = {
+    f"spark.sql.{name}RebaseModeInWrite": "CORRECTED" for name in ("parquet.datetime", "parquet.int96", "avro.datetime")
+}
+"""The default from Spark 4.0 on. Before, a field with a date such as 0001-01-01 would fail its batch on every retry."""
+
+
+def tuning(spark: SparkSession, settings: PipelineSettings, *, has_local_documents: bool = False) -> dict[str, str]:
+    """Values for the settings that `spark` leaves at their defaults; `PipelineSettings.spark` overrides them."""
+    context = spark.sparkContext
+    wanted = {
+        **_EARLY_DATES,
+        **{name: value for name, (value, _) in BATCH_SIZES.items()},
+        _OPEN_COST: str(_LOCAL_DOCUMENT_BYTES if has_local_documents else _FILE_BYTES),
+        # A micro-batch gets the status of each of its files again, by default in up to 10,000 tasks.
+        _LISTING_TASKS: str(max(_LEAST_LISTING_TASKS, 2 * context.defaultParallelism)),
+    }
+    if has_local_documents and is_local(context):
+        wanted[_LISTING_THRESHOLD] = str(2**31 - 1)  # tasks would ask the same disk as the driver
+    defaults = {name: value for name, value in wanted.items() if spark.conf.get(name, None) is None}
+    return defaults | {name: value for name, value in settings.spark.items() if name in wanted}
+
+
+def private_session(spark: SparkSession, settings: Mapping[str, str]) -> SparkSession:
+    """A copy of a classic session with other settings. It has the original's catalog, views and listeners."""
+    private = cloned(spark)
+    for name, value in settings.items():
+        private.conf.set(name, value)
+    return private

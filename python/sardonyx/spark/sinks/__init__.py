@@ -1,0 +1,1 @@
+"""Sinks store rows in directories, Delta tables and Kafka topics."""

@@ -1,0 +1,146 @@
+"""The DataFrame of Spark's Kafka source, as pipelines and the functions for a user's own job read it.
+
+These functions take the DataFrame whole, because columns that are chosen by hand can lack the times and partitions that
+deadlines need.
+"""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Iterator
+from contextlib import suppress
+
+from pyspark.sql import Column, DataFrame
+from pyspark.sql import functions as sf
+
+from sardonyx.errors import SettingsError
+from sardonyx.inputs.messages import HEADERS, MessageReader
+from sardonyx.settings import JoinSettings, Limits
+from sardonyx.spark.column.functions import as_text
+from sardonyx.spark.jvm.queries import Execution
+from sardonyx.spark.portability import Py4JError, is_connect
+from sardonyx.spark.schemas import POSITION_ID
+from sardonyx.spark.sources.messages import NO_HEADERS, ReadTask, headers_named
+
+__all__ = [
+    "PARTITION_COLUMNS",
+    "STATED",
+    "check_records",
+    "has_record_times",
+    "headers_of",
+    "known_headers",
+    "read_documents",
+    "read_task",
+    "takes_records",
+    "transport_time",
+    "warn_of_options",
+]
+
+PARTITION_COLUMNS = ("topic", "partition")
+"""The columns of Spark's Kafka source that say where a document comes from."""
+
+STATED = "sardonyx_read"
+"""The temporary column with the result of `ReadTask`."""
+
+_TYPES = {"value": "binary", "topic": "string", "partition": "int", "offset": "bigint", "timestamp": "timestamp"}
+_LOG = logging.getLogger("sardonyx")
+
+
+def takes_records(payload: str | Column | None, document_id: str | Column | None) -> bool:
+    """Whether a call names neither column, and so takes Kafka's DataFrame. Raises `TypeError` if it names only one."""
+    if (payload is None) != (document_id is None):
+        missing = "payload" if payload is None else "document_id"
+        raise TypeError(f"{missing} is missing: give both payload and document_id, or neither for Kafka's DataFrame")
+    return payload is None
+
+
+def check_records(records: DataFrame, *, needs_key: bool = False) -> None:
+    """Raise `SettingsError` unless a DataFrame has the columns of Spark's Kafka source."""
+    types, needed = dict(records.dtypes), _TYPES | ({"key": "binary"} if needs_key else {})
+    if missing := [f"{name} ({kind})" for name, kind in needed.items() if types.get(name) != kind]:
+        raise SettingsError(
+            f"without payload and document_id, the DataFrame must have Kafka's columns, but it lacks "
+            f"{', '.join(missing)}. Pass it as load() returns it, or name your columns in payload and document_id"
+        )
+
+
+def has_record_times(frame: DataFrame) -> bool:
+    """Whether the column `timestamp` of a DataFrame evidently comes from Spark's Kafka source."""
+    types = dict(frame.dtypes)
+    is_from_kafka = "timestampType" in types or {"topic", "partition"} <= types.keys()
+    return is_from_kafka and types.get("timestamp") == "timestamp"
+
+
+def warn_of_options(batch: DataFrame) -> None:
+    """In `foreachBatch`: log the options that `sardonyx run` sets, and that the user's reader of Kafka lacks."""
+    for problem in _missing_options(batch):
+        _LOG.warning("%s", problem)
+
+
+def _missing_options(batch: DataFrame) -> Iterator[str]:
+    if "headers" not in batch.columns:
+        yield (
+            "the DataFrame lacks the column headers, so the ids, streams, times and charsets in the headers of Kafka's "
+            'records are ignored. Give the reader the option includeHeaders="true"'
+        )
+    with suppress(Py4JError, KeyError):  # this Spark does not show the options
+        query = None if is_connect(batch.sparkSession) else Execution.current(batch.sparkSession)
+        names = [] if query is None else [name.lower() for name, _ in query.source_options()]
+        if names.count("kafka.isolation.level") < names.count("kafka.bootstrap.servers"):
+            yield (
+                "Spark also reads the records of aborted Kafka transactions. Give the reader the option "
+                'kafka.isolation.level="read_committed", or "read_uncommitted" to confirm that'
+            )
+
+
+def known_headers(*, with_times: bool) -> list[str]:
+    """The names of the headers to read. Those of times are left out if the user names a column of times."""
+    return [name for name in HEADERS if with_times or name not in ("timestamp", "arrival-time")]
+
+
+def headers_of(records: DataFrame, names: list[str]) -> Column:
+    """The headers with some names; an empty array if the reader does not include headers."""
+    return headers_named(sf.col("headers") if "headers" in records.columns else sf.expr(NO_HEADERS), names)
+
+
+def read_task(default_stream: str | None, joins: JoinSettings, limits: Limits) -> ReadTask:
+    """The task that reads keys and headers for Spark's own matching and joins."""
+    dated = frozenset(joins.timestamps or ())
+    return ReadTask(MessageReader(default_stream, dated, refuses_unreadable_time=False, empty_fault=None), limits)
+
+
+def transport_time(joins: JoinSettings) -> Column:
+    """The column `timestamp`, which is the time of a record or file, or null if `stream` has an XPath for its times.
+
+    Joins evaluate that XPath only for documents without a timestamp.
+    """
+    if not joins.timestamps:
+        return sf.col("timestamp")
+    return sf.when(sf.col("stream").isin(*joins.timestamps), None).otherwise(sf.col("timestamp"))
+
+
+def read_documents(
+    records: DataFrame, stream: str | Column | None, timestamp: str | Column | None, joins: JoinSettings, limits: Limits
+) -> tuple[DataFrame, tuple[str | Column | None, ...]]:
+    """Add `document_id`, `stream` and `STATED` to Kafka's records. Also returns their payload, id, stream and time.
+
+    The user's columns `stream` and `timestamp` outrank the headers. Raises `SettingsError` for another DataFrame.
+    """
+    check_records(records)
+    added = {"document_id", "stream"} if stream is None else {"document_id"}
+    if taken := sorted(added.intersection(map(str.lower, records.columns))):
+        raise SettingsError(
+            f"the DataFrame has a column {taken[0]!r} already, which is added here. Rename it, or name it in the "
+            f"argument {taken[0]}"
+        )
+    headers, stated = headers_of(records, known_headers(with_times=timestamp is None)), sf.col(STATED)
+    no_key = sf.lit(None).cast("binary")
+    read = read_task(None, joins, limits).column(records.sparkSession, headers, no_key, sf.col("value"))
+    identity = {
+        "document_id": sf.coalesce(stated["document_id"], sf.expr(POSITION_ID)),
+        "stream": sf.coalesce(as_text(stream), stated["stream"]),
+    }
+    if timestamp is None:
+        timestamp = sf.coalesce(sf.timestamp_micros(stated["timestamp_us"]), transport_time(joins))
+    columns = (sf.coalesce(stated["payload"], "value"), *identity, timestamp)
+    return records.withColumn(STATED, read).withColumns(identity), columns

@@ -1,0 +1,85 @@
+"""Listing files without Spark, whose own listing costs more than parsing a small file."""
+
+from __future__ import annotations
+
+import os
+import re
+from collections.abc import Iterable
+from functools import cache
+
+from sardonyx.inputs.files import Warn
+from sardonyx.spark.sources.locations import Location, locate, step_matches
+from sardonyx.spark.sources.splits import Split
+from sardonyx.spark.sources.storage import Entry, LocalStorage, Storage
+from sardonyx.spark.sources.table_logs import committed
+from sardonyx.system.locations import local_path
+
+__all__ = ["absolute_path", "find_splits", "leading_matches", "located"]
+
+_BOOKKEEPING = re.compile(
+    r"_(?<![^/]_)(?:SUCCESS|temporary|(?:spark_|common_)?metadata|(?:started|committed)_\w+)(?:/|$)"
+    r"|_COPYING_$|_\$folder\$$"
+)
+"""The markers and unfinished files of Spark's and Hadoop's writers."""
+
+
+def absolute_path(path: str, directory: str | None = None) -> str:
+    """A local path or `file:` URI as an absolute path. `directory` stands for the working directory."""
+    joined = os.path.join(directory or os.getcwd(), local_path(path, "path"))
+    return os.path.realpath(joined) if ".." in joined.split("/") else os.path.normpath(joined)
+
+
+def located(storage: Storage, path: str, directory: str | None = None) -> Location:
+    """The location that a path names in a storage."""
+    return locate(
+        path,
+        lambda given: absolute_path(given, directory) if isinstance(storage, LocalStorage) else given,
+        lambda absolute: storage.entry(absolute) is not None,
+    )
+
+
+def find_splits(storage: Storage, paths: Iterable[str | Location], warn: Warn) -> list[Split]:
+    """A split for each file of the paths, named as by `sardonyx convert`. A file that is selected twice has one.
+
+    Raises `FileNotFoundError` if a path names nothing, `SettingsError` as `committed` does, and `OSError`.
+    """
+    locations = [located(storage, path) if isinstance(path, str) else path for path in paths]
+    real_folder = cache(os.path.realpath) if isinstance(storage, LocalStorage) else str
+    splits: dict[str, Split] = {}
+    for location in locations:
+        start, selects_all = len(location.root.rstrip("/")) + 1, "**" not in location.pattern
+        for path, size, _, error, _ in committed(storage, location.root, _entries(storage, location, warn)):
+            relative = path[start:]
+            if not _BOOKKEEPING.search(relative) and (selects_all or error or location.selects(relative)):
+                folder, _, file = path.rpartition("/")
+                split = Split(path, location.name_of(relative), size, None, None, error)
+                splits.setdefault(f"{real_folder(folder)}/{file}", split)
+    return list(splits.values())
+
+
+def leading_matches(storage: Storage, location: Location) -> list[Entry]:
+    """The files and folders that match the leading steps of a location. Raises `OSError`."""
+    matches = [] if (root := storage.entry(location.root)) is None else [root]
+    for step in location.leading_steps:
+        matches = [child for parent in matches for child in _matching_children(storage, parent, step)]
+    return matches
+
+
+def _entries(storage: Storage, location: Location, warn: Warn) -> list[Entry]:
+    """The files that the leading steps of a location select."""
+    matches = leading_matches(storage, location)
+    files = [file for match in matches for file in (storage.below(match.path, warn) if match.is_folder else [match])]
+    selected = (file.error or location.selects(file.path[len(location.root) :].lstrip("/")) for file in files)
+    if not matches or ("**" in location.pattern and not any(selected)):
+        raise FileNotFoundError(f"no such document: {location}")
+    return files
+
+
+def _matching_children(storage: Storage, parent: Entry, step: str) -> list[Entry]:
+    if not parent.is_folder:
+        return [parent] if parent.error else []
+    try:
+        children = storage.children(parent.path)
+    except (PermissionError, FileNotFoundError) as error:
+        return [Entry(parent.path, error=str(error))]
+    return sorted(child for child in children if step_matches(step, child.path.rpartition("/")[2]))

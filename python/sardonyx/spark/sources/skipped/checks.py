@@ -1,0 +1,311 @@
+"""Telling the user of the files in a source that Spark skips without a word."""
+
+from __future__ import annotations
+
+import logging
+import os
+import posixpath
+import re
+import time
+from collections import defaultdict, deque
+from collections.abc import Callable, Iterator
+from functools import cached_property
+from typing import Any, NamedTuple
+
+from pyspark import Accumulator
+from pyspark.errors import PySparkException
+from pyspark.sql import SparkSession
+
+from sardonyx.spark.accumulators import collector
+from sardonyx.spark.hadoop import HadoopPath, is_glob
+from sardonyx.spark.jvm.files import duration_ms, glob_filter
+from sardonyx.spark.portability import Py4JError
+from sardonyx.spark.sources.hadoop_listing import (
+    ANY_FILE_AGE,
+    FILE_SOURCES,
+    Listed,
+    SourceFiles,
+    listing,
+    without_authority,
+)
+from sardonyx.spark.sources.logs import SparkLogs, unshared
+from sardonyx.system.storage import Folder
+
+__all__ = ["OpenedFiles", "SkippedFiles", "SourceState"]
+
+CHECK_INTERVAL_S = 10.0
+"""The least time between two checks of a running stream."""
+_PAUSE_FACTOR = 20
+"""After a check, a stream waits at least so many times as long as the check took."""
+_NAMED = 5
+
+_OPENED = "sardonyx-files.json"
+"""By path, the modification time at which a file was read, if its writer went on after Spark had listed it."""
+
+_CHECKED = "sardonyx-checked.json"
+"""`offset`: the last entry of Spark's log at the last check. `ctime_ns`: the latest status change of its files then."""
+
+_SIZES = "sardonyx-sizes.json"
+"""By path, the size at the last check of each remote file that the stream has taken, and that is still there."""
+
+_Opened = tuple[int, int] | None
+"""The modification time in milliseconds and the `st_ctime_ns` of a file, if its task waited for its writer."""
+
+_BOOKKEEPING = re.compile(
+    r"_SUCCESS|_temporary|_spark_metadata|_delta_log|_(common_)?metadata|_(started|committed)_\w+"
+    r"|\..*\.crc|\.spark-staging-.*|\.DS_Store|\.(git)?keep"
+)
+"""Names that Spark skips and that never hold documents."""
+
+_REASONS = {
+    "hidden": "their names start with '_' or '.', or end with '._COPYING_'; rename them",
+    "unreadable": "they are links to nothing, or their names are not valid in the JVM's locale",
+    "empty": "they are empty; write a file under a name that starts with '.', and then rename it",
+    "nested": "they are not in the folders of the table; set the source option recursiveFileLookup",
+    "unlogged": "the folder is the sink of another stream, whose log _spark_metadata lacks them; move them elsewhere",
+    "old": "they are older than the source option maxFileAge allows",
+    "changed": "they changed after the stream had taken them, and it reads each name once; give them new names",
+    "replaced": "they kept their modification time, but were replaced or given new attributes after the stream had "
+    "taken them, and it reads each name once; give new content a new name",
+    "rewritten": "they changed while the stream ran; unless it had yet to read them, give them new names",
+    "gone": "they were deleted or empty when their batch ran",
+}
+_FOUND_ONCE = ("gone", "replaced")
+"""Reasons that only one check finds."""
+_LOG = logging.getLogger("sardonyx")
+
+
+class SourceState(NamedTuple):
+    """The members of a `Checkpoint` that the checks of one source need."""
+
+    folder: Folder
+    logs: SparkLogs
+
+
+class OpenedFiles:
+    """The files that the tasks of a stream have opened."""
+
+    def __init__(self, spark: SparkSession) -> None:
+        self._reported: deque[tuple[str, _Opened]] = deque()
+        self._spark = spark
+
+    @cached_property
+    def accumulator(self) -> Accumulator[Any]:
+        """For `SplitTask.opened`."""
+        return collector(self._spark.sparkContext, self._reported)
+
+    def add(self, path: str, times: _Opened) -> None:
+        """Note a report that has reached the driver in another way. Thread-safe."""
+        self._reported.append((path, times))
+
+    def take(self) -> dict[str, _Opened]:
+        """The paths since the last call, each with its times then."""
+        reported = (self._reported.popleft() for _ in range(len(self._reported)))
+        return {without_authority(path): times for path, times in reported}
+
+
+class _Replacements:
+    """One check of local files by the time of their last status change, which no copy can preserve."""
+
+    def __init__(self, checkpoint: Folder) -> None:
+        self._checkpoint = checkpoint
+        self._before: dict[str, int] = checkpoint.read_json(_CHECKED) or {"offset": -1, "ctime_ns": 0}
+        self._now = {**self._before, "offset": -1}
+
+    def is_touched(self, file: Listed, offset: int, opened_ns: int | None) -> bool:
+        """Whether a file of Spark's log has changed since a task opened it, or else since the last check."""
+        try:
+            changed_ns = os.stat(file.path).st_ctime_ns
+        except OSError:  # deleted since the listing
+            return False
+        self._now = {"offset": max(self._now["offset"], offset), "ctime_ns": max(self._now["ctime_ns"], changed_ns)}
+        if opened_ns is not None:
+            return changed_ns > opened_ns
+        return offset <= self._before["offset"] and changed_ns > self._before["ctime_ns"]
+
+    def save(self) -> None:
+        """Make this check the last one."""
+        if self._now != self._before:
+            self._checkpoint.write_json(_CHECKED, self._now)
+
+
+class _Resizings:
+    """One check of remote files by their sizes: Hadoop tells no time of the last status change."""
+
+    def __init__(self, checkpoint: Folder) -> None:
+        self._checkpoint = checkpoint
+        self._before: dict[str, int] = checkpoint.read_json(_SIZES) or {}
+        self._now: dict[str, int] = {}
+
+    def is_touched(self, file: Listed, _offset: int, _opened_ns: int | None) -> bool:
+        """Whether a file of Spark's log has another size than at the last check."""
+        self._now[file.path] = file.size
+        return self._before.get(file.path, file.size) != file.size
+
+    def save(self) -> None:
+        """Make this check the last one."""
+        if self._now != self._before:
+            self._checkpoint.write_json(_SIZES, self._now)
+
+
+class SkippedFiles:
+    """Compares a source's folders with what Spark reads, and logs the difference. Not thread-safe."""
+
+    def __init__(
+        self,
+        spark: SparkSession,
+        source_format: str,
+        files: SourceFiles,
+        checkpoint: SourceState | None = None,
+        opened: OpenedFiles | None = None,
+        *,
+        reports_empty: bool = True,
+        selects: Callable[[str], bool] = lambda _: True,
+    ) -> None:
+        """Create it before the stream of `checkpoint` starts. It does nothing for sources other than files.
+
+        `selects` is false for the paths that the reader leaves out on purpose.
+        """
+        self._spark, self._checkpoint, self._opened = spark, checkpoint, opened
+        self._files, self._selects = files, selects
+        self._path = (files.path or files.option("path")) if source_format.lower() in FILE_SOURCES else None
+        self._reports_empty = reports_empty and source_format.lower() == "binaryfile"
+        self._checked_offset = -1 if checkpoint is None or self._path is None else checkpoint.logs.file_offset()
+        self._unmatched: dict[str, _Opened] = {}
+        """Opened files whose batch was not committed at the last check."""
+        self._suspected: set[tuple[str, Listed]] = set()
+        self._told: set[tuple[str, str]] = set()
+        self._has_looked = False
+        self._duration_s, self._due = 0.0, time.monotonic()
+
+    def check_if_due(self) -> None:
+        """Check a running stream. A file is reported when two checks find it unchanged, since it may be in transit."""
+        if time.monotonic() >= self._due:
+            self._check(is_patient=True)
+
+    def check(self, *, only_if_quick: bool = False) -> dict[str, str]:
+        """Report all skipped files now; returns their paths with the reasons."""
+        if not only_if_quick or self._duration_s < CHECK_INTERVAL_S:
+            self._check(is_patient=False)
+        return dict(sorted((file.path, _REASONS[reason]) for reason, file in self._suspected))
+
+    def _check(self, is_patient: bool) -> None:
+        if self._path is None:
+            return
+        started = time.monotonic()
+        try:
+            skipped = set(self._skipped(self._path))
+        except (OSError, ValueError, Py4JError, PySparkException) as error:
+            reason = " ".join(str(error).splitlines()[:2])
+            _LOG.warning("cannot check which files of the source Spark skips: %s", reason)
+        else:
+            self._report(
+                {each for each in skipped if not is_patient or each in self._suspected or each[0] in _FOUND_ONCE}
+            )
+            self._suspected = skipped
+            self._told &= {(reason, file.path) for reason, file in skipped}
+        self._duration_s = time.monotonic() - started
+        self._due = time.monotonic() + max(CHECK_INTERVAL_S, _PAUSE_FACTOR * self._duration_s)
+
+    def _report(self, skipped: set[tuple[str, Listed]]) -> None:
+        root, by_reason = without_authority(self._files.root or ""), defaultdict(list)
+        for reason, path in sorted({(reason, file.path) for reason, file in skipped} - self._told):
+            self._told.add((reason, path))
+            by_reason[reason].append(path.removeprefix(f"{root}/") if root else path)
+        for reason, names in by_reason.items():
+            more = f" and {len(names) - _NAMED:,} more" if len(names) > _NAMED else ""
+            shown = ", ".join(map(repr, names[:_NAMED]))
+            _LOG.warning("Spark skips %s%s in the source: %s", shown, more, _REASONS[reason])
+
+    def _skipped(self, path: str) -> Iterator[tuple[str, Listed]]:
+        # In this order: tasks have reported the files of a committed batch, and the listing is later than both.
+        offset = -1 if self._checkpoint is None else self._checkpoint.logs.file_offset()
+        entries = list(listing(self._spark, path, self._files.options))
+        if self._checkpoint is not None and not entries and not self._has_looked and is_glob(path):
+            _LOG.warning("the source %s is a glob pattern that matches no file yet", without_authority(path))
+        self._has_looked = True
+        unlisted, files = self._classify(entries)
+        yield from unlisted
+        if self._checkpoint is not None:
+            present, is_wanted = {entry.path for entry in entries}, self._name_filter()
+            for reason, file in self._skipped_by_stream(self._checkpoint, path, offset, files, present):
+                if self._selects(file.path) and (reason != "old" or is_wanted(posixpath.basename(file.path))):
+                    yield reason, file
+
+    def _classify(self, entries: list[Listed]) -> tuple[list[tuple[str, Listed]], dict[str, Listed]]:
+        """The wanted entries that Spark does not read, with the reasons, and by path the files that it can read."""
+        is_wanted, misplaced, unlisted, files = self._name_filter(), self._placement(entries), [], {}
+        for entry in entries:
+            name = posixpath.basename(entry.path)
+            if entry.kind == "file":
+                reason = "empty" if self._reports_empty and not entry.size else misplaced(entry)
+            else:
+                reason = None if _BOOKKEEPING.fullmatch(name) else entry.kind.removesuffix("_folder")
+            if reason is None and entry.kind == "file":
+                files[entry.path] = entry
+            elif reason is not None:
+                final = entry.path.removesuffix("._COPYING_")
+                if entry.kind == "hidden_folder" or (is_wanted(posixpath.basename(final)) and self._selects(final)):
+                    unlisted.append((reason, entry))
+        return unlisted, files
+
+    def _name_filter(self) -> Callable[[str], bool]:
+        """Whether a name passes the option `pathGlobFilter`, by which the user leaves files out on purpose."""
+        if (glob := self._files.option("pathGlobFilter")) is None:
+            return lambda _: True
+        return glob_filter(self._spark, glob)
+
+    def _placement(self, entries: list[Listed]) -> Callable[[Listed], str | None]:
+        """The reason, if any, why Spark does not look for a file where it lies."""
+        if any(not entry.depth and entry.path.endswith("/_spark_metadata") for entry in entries):
+            return lambda file: None if posixpath.basename(file.path).startswith("part-") else "unlogged"
+        if (self._files.option("recursiveFileLookup") or "").lower() == "true":
+            return lambda _: None
+
+        def is_in_partition(file: Listed) -> bool:
+            return file.depth > 0 and "=" in posixpath.basename(posixpath.dirname(file.path))
+
+        if any(is_in_partition(entry) for entry in entries if entry.kind == "file"):
+            return lambda file: None if is_in_partition(file) else "nested"
+        return lambda file: "nested" if file.depth else None
+
+    def _skipped_by_stream(
+        self, checkpoint: SourceState, path: str, offset: int, files: dict[str, Listed], present: set[str]
+    ) -> Iterator[tuple[str, Listed]]:
+        """Compare the files that Spark can read, which this consumes, with Spark's log of the files that it took."""
+        if self._opened is not None:
+            self._unmatched |= self._opened.take()
+        folder = unshared(checkpoint.folder, self._spark)
+        stored = folder.read_json(_OPENED) or {}
+        read_later, newest_ms = {}, 0
+        changed: dict[str, Listed] = {}
+        is_local = HadoopPath(self._spark, path, self._files.options).is_local
+        replacements = _Replacements(folder) if is_local else _Resizings(folder)
+        for logged in checkpoint.logs.files():
+            # Under a limit on the age of files, Spark forgets a name and can take it again.
+            file = files.pop(logged.path, None) or changed.pop(logged.path, None)
+            newest_ms = max(newest_ms, logged.modified_ms)
+            opened_ms, opened_ns = self._unmatched.get(logged.path) or (None, None)
+            is_touched = file and replacements.is_touched(file, logged.offset, opened_ns)
+            if logged.offset > offset:
+                continue
+            is_new, was_opened = logged.offset > self._checked_offset, logged.path in self._unmatched
+            if self._opened is not None and is_new and not was_opened and logged.path not in present:
+                yield "gone", Listed("file", 0, 0, 0, logged.path)
+            self._unmatched.pop(logged.path, None)
+            read_ms = opened_ms or stored.get(logged.path, logged.modified_ms)
+            if file is not None and read_ms != logged.modified_ms:
+                read_later[logged.path] = read_ms
+            # Older JVMs give modification times in whole seconds.
+            if file is not None and file.modified_ms not in (read_ms, read_ms - read_ms % 1000):
+                changed[logged.path] = file
+            elif file is not None and is_touched:
+                yield "replaced", file
+        yield from (("changed", file) for file in changed.values())
+        self._checked_offset = offset
+        replacements.save()
+        if read_later != stored:
+            folder.write_json(_OPENED, read_later)
+        if (age := self._files.option("maxFileAge") or "7d") != ANY_FILE_AGE["maxFileAge"]:
+            oldest_ms = newest_ms - duration_ms(self._spark, age)
+            yield from (("old", file) for file in files.values() if file.modified_ms < oldest_ms)
