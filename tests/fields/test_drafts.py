@@ -133,8 +133,10 @@ def test_a_date_without_a_day_keeps_its_text(name: str, texts: str, dates: list[
         ("<a><b>x</b></a>", "<a> </a>", {"a": True}),
         ("<a>1</a>", "<a/>", {"a_exists": True}),
         ("<a>x</a>", "<a/>", {"a": ""}),
-        ("<a>1</a><a>2</a>", "<a/>", {"a": [None]}),
-        ("<a k='x'/><a k='y'/>", "<a/>", {"a": [{"k": None}]}),
+        ("<a>1</a><a>2</a>", "<a/>", {"a": [None], "a_exists": True}),
+        ("<a k='x'/><a k='y'/>", "<a/>", {"a": [{"a_exists": True, "k": None}]}),
+        ("<a k='1'/>", "<a k=''/>", {"a": True}),
+        ("<a k='x'/>", "<a k=''/>", {"k": ""}),
     ],
 )
 def test_an_empty_element_shows_in_a_column(other: str, content: str, row: dict[str, Any]) -> None:
@@ -145,10 +147,36 @@ def test_an_empty_element_shows_in_a_column(other: str, content: str, row: dict[
 def test_alternating_siblings_get_their_positions() -> None:
     document = "<d><id>7</id><key>Paid</key><true/><key>Note</key><string>x</string><end>y</end></d>"
     positions = {"key_positions": [{"key_position": 2}, {"key_position": 4}], "true_position": 3, "string_position": 5}
+    positions["end_position"] = 6
     assert row_of(document) == {"id": "7", "key": ["Paid", "Note"], "true": True, "string": "x", "end": "y"} | positions
     assert row_of(document, outline_of(document.replace("<true/>", "").replace("<end>", "<true/><end>")))[
         "rescued"
     ] == ["id key true key string end"]
+
+
+@pytest.mark.parametrize(
+    "content", ["<ver>{}</ver>", "<string>{}</string>", "<version value='{}'/>", "<a appVer='{}'/>"]
+)
+def test_versions_stay_apart(content: str) -> None:
+    documents = [f"<r>{content.format(version)}</r>" for version in ("2.1", "2.10")]
+    assert [[*row_of(document, outline_of(*documents)).values()] for document in documents] == [["2.1"], ["2.10"]]
+
+
+@pytest.mark.parametrize(
+    ("name", "texts", "message"),
+    [
+        ("firmware", ["2.1", "2.10"], "'firmware' has one number for 2.1 and 2.10"),
+        ("price", ["2.1", "2.10"], None),
+        ("firmware", ["2.1", "2.10", "2.1.1"], None),
+        ("at", ["2026-05-04T01:00:00+09:00"], "'at' has its times in UTC, without offsets such as +09:00"),
+        ("at", ["Mon, 04 May 2026 11:00:00 -0500"], "'at' has its times in UTC, without offsets such as -0500"),
+        ("at", ["2026-05-04T01:00:00+00:00", "2026-05-04T01:00:00Z"], None),
+        ("at", ["2026-05-04 01:00:00"], None),
+    ],
+)
+def test_a_type_that_drops_a_spelling_is_named(name, texts, message, caplog) -> None:
+    assert read_tables("".join(f"<r {name}='{text}'/>" for text in texts).encode(), record="r").report.documents
+    assert [logged.partition(";")[0] for logged in caplog.messages] == [message] * bool(message)
 
 
 def test_sampling_is_bounded_in_bytes(monkeypatch: pytest.MonkeyPatch) -> None:

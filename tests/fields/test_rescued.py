@@ -131,7 +131,8 @@ def test_a_version_in_a_decimal_keeps_its_text() -> None:
         (("boolean(/r/b)", "boolean"), False, {"/r/a": ""}),
         (("boolean(/r/a)", "boolean"), True, {}),
         ("/r/a", "", {}),
-        (("/r/a", "array<int>"), [None], {}),
+        (("/r/a", "array<int>"), [None], {"/r/a": ""}),
+        ({"each": "/r/a", "fields": {"k": "@k"}}, [{"k": None}], {"/r/a": ""}),
         ({"path": "/r/a", "fields": {"k": "@k"}}, {"k": None}, {}),
         (("/r", "xml"), "<r><a/></r>", {}),
     ],
@@ -174,6 +175,43 @@ def test_expressions_like_those_of_drafts_keep_their_xpath_values(path, kind, va
 
 def test_the_text_of_a_version_in_an_array_is_rescued() -> None:
     assert read("<version>2.1</version>", {"v": ("/version", "array<decimal(18,2)>")})[1] == {"/version": "2.1"}
+
+
+def test_several_empty_elements_show_in_their_array() -> None:
+    assert read("<r><a/><a/></r>", {"a": ("/r/a", "array<int>")}) == ([[None, None]], {})
+
+
+def test_the_place_of_a_nil_element_among_rescued_siblings_is_kept() -> None:
+    values = {"/r/a[1]": "1", "/r/a[2]": "2"}
+    assert read(f"<r {XSI}><a>1</a><b i:nil='true'/><a>2</a></r>", {})[1] == values | {"/r/*": "a b a"}
+    assert read("<r><a>1</a><b/><a>2</a></r>", {})[1] == values | {"/r/b": ""}
+
+
+def test_a_changed_value_in_several_text_nodes_is_not_unread() -> None:
+    tally = FieldTally(fields := Fields(RESCUED | {"a": ("/a", "int")}))
+    report = Broker().match_batch(["<a>+5<!-- -->6</a>"], fields=fields)
+    tally.add(report.fields, report.errors, report.field_errors)
+    assert (tally.rescued_values, tally.has_unread_values) == (2, False)
+
+
+@pytest.mark.parametrize(
+    ("others", "is_named"),
+    [
+        ({}, False),
+        ({"rest": {"type": "rescued", "ignore": ["/r/signature", "//@debug"]}}, False),
+        ({"rest": {"type": "rescued", "ignore": ["/r/signature", "//party"]}}, True),
+        ({"rest": {"type": "rescued", "ignore": ["/r/*"]}}, True),
+        ({"raw": ("/*", "xml")}, True),
+        ({"raw": ("/", "xml")}, True),
+        ({"party": {"path": "/r/party", "text": "all"}}, True),
+        ({"name": "/r/party[name = 'bo']/name"}, True),
+    ],
+)
+def test_a_field_without_values_is_named_if_the_rescued_column_may_not_show_a_mistake(others, is_named) -> None:
+    tally = FieldTally(fields := Fields(RESCUED | {"id": "/r/@id", "name": "/r/party/nme"} | others))
+    report = Broker().match_batch(["<r id='1'><party><name>Bo</name></party></r>"], fields=fields)
+    tally.add(report.fields, report.errors, report.field_errors)
+    assert ["field 'name' is in no document" in text for text in tally.warnings(is_complete=True)] == [True] * is_named
 
 
 def test_markers_are_no_values() -> None:

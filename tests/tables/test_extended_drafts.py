@@ -7,7 +7,7 @@ import pyarrow.parquet as pq
 import pytest
 
 from sardonyx import _core, read_tables
-from sardonyx.tables import converter
+from sardonyx.tables import converter, drafting
 
 
 def dump(*contents):
@@ -24,7 +24,7 @@ SORTED = dump(*["<n>1</n>"] * 100, *["<n>0.5</n>"] * 100, *["<tag>a</tag><tag>b<
 @pytest.mark.parametrize("names", ["short", "path"])
 def test_a_sorted_dump_gets_all_its_columns_in_two_passes(names, monkeypatch):
     monkeypatch.setattr(converter, "_BATCH_DOCUMENTS", 10)
-    tables, before = read_tables(SORTED, names=names, samples=5, linked=True), _core.parse_count()
+    tables, before = read_tables(SORTED, record="row", names=names, samples=5, linked=True), _core.parse_count()
     paths = tables.write("out")
     assert 600 <= _core.parse_count() - before < 650
     assert pq.read_table(paths["documents"])["n"].to_pylist() == [1] * 100 + [Decimal("0.5")] * 100 + [None] * 100
@@ -70,6 +70,9 @@ def test_an_extended_draft_keeps_the_names_and_strings_of_the_sample():
         ("<a k=''>x</a>", "<a k='1'>x</a>"),
         ("<a>x</a>", "<a k=''>x</a>"),
         ("<a>1</a>", "<a/>"),
+        ("<a>1</a><a>2</a>", "<a/><a/>"),
+        ("<a k='1'/><a k='2'/>", "<a/><a/>"),
+        ("<a k='1'/>", "<a k=''/>"),
         ("<a>1</a><a>2</a><b>x</b>", "<a>1</a><b>x</b><a>2</a>"),
         ("<a>x <b>y</b></a>", "<a>x <link to='z'/></a>"),
         ("<a>Dr <name>Bo</name></a>", "<a>Ask <name>Bo</name> today</a>"),
@@ -140,3 +143,10 @@ def test_later_documents_neither_move_nor_rewrite_a_column_with_a_short_name(fir
     rows = read_tables(dump(first, later), record="row", samples=1)["documents"].to_pylist()
     assert rows[0][column] == value
     assert rescued in str(rows[1]["rescued"])
+
+
+@pytest.mark.filterwarnings("ignore:.*in the column 'rescued'")
+def test_a_draft_that_stops_learning_says_so(monkeypatch, caplog):
+    monkeypatch.setattr(drafting, "_MOST_PATHS", 5)
+    assert read_tables(dump(*(f"<a{n}>x</a{n}>" for n in range(9))), samples=1).report.rescued_values
+    assert "over 5 paths" in caplog.text

@@ -79,7 +79,69 @@ def test_a_trailer_shares_no_column_with_the_records(record):
     sales = "sale_amount" if record and "ancestors" in record else "amount"
     assert (column(sales), column("trailer_amount")) == ([1] * 500, [500])
     assert column(sales, "sale", linked=True) == column("amount", "sale", linked=True, names="path") == [1] * 500
-    assert column("trailer", names="path") == [{"amount": 500}]
+    assert (column("sale__amount", names="path"), column("trailer__amount", names="path")) == ([1] * 500, [500])
+
+
+@pytest.mark.parametrize("record", [None, "/export/*", "/export/* with ancestors"])
+@pytest.mark.parametrize("kinds", [["sale"], ["refund"], ["sale", "refund"]])
+def test_names_by_path_do_not_depend_on_the_other_kinds(record, kinds):
+    export = f"<export>{''.join(f'<{kind}><n>{len(kind)}</n></{kind}>' * 30 for kind in kinds)}</export>".encode()
+    flat, linked = (read_tables(export, record=record, names="path", linked=linked) for linked in (False, True))
+    for kind in kinds:
+        assert (
+            flat["documents"][f"{kind}__n"].drop_null().to_pylist() == linked[kind]["n"].to_pylist() == [len(kind)] * 30
+        )
+
+
+@pytest.mark.parametrize("sales", [2, 600])
+def test_linked_tables_have_the_same_names_whether_or_not_the_file_is_split(sales):
+    export = f"<export shop='x'>{'<sale id=%a%><tax>1</tax><tax>2</tax></sale>' * sales}</export>".replace("%", "'")
+    tables = read_tables(export.encode(), names="path", linked=True)
+    columns = {name: [column.name for column in table.schema if column.metadata] for name, table in tables.items()}
+    assert (tables.record is None) == (sales == 2)
+    assert columns == {
+        "documents": ["_shop"],
+        "sale": ["_id"],
+        "sale__tax": ["sale__tax"],
+        "rescued": [],
+        "dead_letters": [],
+    }
+
+
+@NAMES
+def test_a_record_joins_the_header_of_its_file(names, caplog):
+    paths = files(
+        *(f"<sales><head><shop>{shop}</shop></head>{f'<sale><of>{shop}</of></sale>' * 3}</sales>" for shop in "xy")
+    )
+    tables = read_tables(paths, names=names, linked=True)
+    joined = tables["sale"].join(tables["head"].select(["file_id", "shop"]), "file_id").sort_by("document_id")
+    assert joined["of"].to_pylist() == joined["shop"].to_pylist() == list("xxxyyy")
+    assert "join on file_id" in caplog.text
+    tables.save_fields("draft.yaml")
+    assert dict(read_tables(paths, "draft.yaml", linked=True)) == dict(tables)
+
+
+@NAMES
+def test_a_root_with_only_text_beside_a_dump_is_a_row(names):
+    tables = read_tables(
+        paths := files("<posts><post n='1'/><post n='2'/></posts>", "<posts>none</posts>"), names=names
+    )
+    assert (tables.report.rows, tables.report.rescued_values) == ({"documents": 3, "dead_letters": 0}, 0)
+    assert "none" in tables["documents"].to_pylist()[-1].values()
+    tables.save_fields("draft.yaml")
+    assert dict(read_tables(paths, "draft.yaml")) == dict(tables)
+
+
+@NAMES
+@pytest.mark.parametrize("usual", ["<n>1</n>", "<n k='1'/>"])
+@pytest.mark.parametrize("is_saved", [False, True])
+def test_an_exploded_empty_element_differs_from_none(names, usual, is_saved):
+    paths = files(f"<r>{usual * 2}</r>", "<r><n/></r>", "<r/>")
+    read_tables(paths[0], names=names).save_fields("draft.yaml")
+    tables = read_tables(paths, explode="n", **({"fields": "draft.yaml"} if is_saved else {"names": names}))
+    *_, empty, missing = tables["documents"].drop_columns("document_id").to_pylist()
+    assert empty != missing
+    assert tables.report.rescued_values == is_saved
 
 
 @pytest.mark.parametrize("encoding", ["utf-8", "utf-16", "iso-8859-1"])

@@ -84,3 +84,27 @@ def test_explode_takes_the_element_with_exactly_this_name(explode, meant, other)
 def test_explode_refuses_a_name_that_may_mean_two_elements():
     with pytest.raises(SettingsError, match="give one of r__a__item, r__b__item"):
         read_tables(b"<r><a><item>1</item></a><b><item>2</item><item>3</item></b></r>", names="path", explode="item")
+
+
+@pytest.mark.parametrize(
+    ("content", "message"),
+    [
+        ("<r><id>1</id><ID>2</ID></r>", "differ only in case or namespace"),
+        ("<r xmlns='urn:r'><a>1</a><a xmlns=''>2</a></r>", "differ only in case or namespace"),
+        ("<r><a xmlns='urn:a/1'>1</a><a xmlns='urn:a/2'>2</a></r>", "share their columns: urn:a/1 and urn:a/2"),
+        ("<r a='1'/><s a='2'/>", "several roots (<r>, <s>)"),
+    ],
+)
+def test_a_name_that_depends_on_the_other_paths_is_reported(content, message, caplog):
+    assert read_tables(content.encode(), names="path", record="/*").report.rescued_values == 0
+    assert [message in logged for logged in caplog.messages] == [True]
+
+
+def test_roots_that_differ_only_in_their_namespace_keep_readable_names():
+    content = b"<feed><id>1</id></feed><feed xmlns='http://www.w3.org/2005/Atom'><id>2</id></feed>"
+    assert read_tables(content, names="path", record="/*").fields.names == (
+        "root_",
+        "atom:feed__id",
+        "feed__id",
+        "rescued",
+    )

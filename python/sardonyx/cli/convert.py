@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 import logging
+import tempfile
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
+from dataclasses import replace
 from pathlib import Path
 from typing import Literal
 
@@ -20,8 +22,8 @@ from sardonyx.fields.drafts import SAMPLES
 from sardonyx.fields.drafts.schemas import is_schema
 from sardonyx.tables.converter import with_flags
 from sardonyx.tables.layouts import DEAD_LETTERS, DOCUMENTS
-from sardonyx.tables.reading import TablesReport, read_tables
-from sardonyx.tables.writing import check_new
+from sardonyx.tables.reading import Tables, TablesReport, read_tables
+from sardonyx.tables.writing import check_new, table_paths
 
 _SHOWN_TABLES = 20
 _SECTIONS = {
@@ -111,12 +113,27 @@ def convert(
             limits=common.settings_from(limits=limits).limits,
             threads=threads,
         )
+        tables._passes.converter = replace(tables._passes.converter, names_flags=True)
         if draft_path is not None:
-            check_new([draft_path], filter(None, [*schemas, dtd]), overwrite=True)
+            check_new([draft_path], filter(None, [*schemas, dtd, *tables._passes.source.names]), overwrite=True)
+            check_new(table_paths(target, tables.schemas, format_name).values(), (), overwrite)
+            _prepare_saving(tables, draft_path, overwrite)
         with common.progress("documents") as advance:
-            paths = tables._write_for_command(target, format_name, overwrite, advance, draft_path)
+            paths = tables.write(target, format=format_name, overwrite=overwrite, on_progress=advance)
+        if draft_path is not None:
+            tables.save_fields(draft_path, overwrite=overwrite)
     _print_summary(tables.report, paths, tables.record if record is None else None)
     context.exit(codes.of(tables.report.rows[DOCUMENTS], tables.report.rows[DEAD_LETTERS]))
+
+
+def _prepare_saving(tables: Tables, path: Path, overwrite: bool) -> None:
+    """Fail now if the draft cannot be saved. It is saved after the conversion, which may extend it."""
+    path.parent.mkdir(parents=True, exist_ok=True)
+    tempfile.TemporaryFile(dir=path.parent).close()
+    if (drafter := tables._passes.drafter) is None or (path.exists() and not overwrite):
+        tables.save_fields(path)
+    else:
+        drafter.is_saved = True
 
 
 class _LogPrinter(logging.Handler):

@@ -68,7 +68,7 @@ def draft_fields(
         settings = common.settings_from(limits=limits, dtd=dtd)
         reader, naming = FileReader.of(record, settings.dtd, settings.limits, extract), Naming(names, OWN_COLUMNS.names)
         draft, files = new_draft(settings.limits, naming), list(common.expand(sources))
-        dump = find_dump([name for name in files if isinstance(name, str)], reader)
+        dump = find_dump([name for name in files if isinstance(name, str)], reader, is_stable=names == "path")
         letters, has_more = _sample(draft, files, reader, samples)
         if dump and draft.documents:  # scripts rely on its records being an array, for --explode
             common.warn(
@@ -85,7 +85,7 @@ def draft_fields(
         outline = Schemas(schemas).outline(draft, reader.record, root) if schemas else draft.outline()
         columns = Columns(replace(outline, record=reader.record), naming)
         click.echo(columns.yaml(with_record=record is None).encode(), nl=False)
-        for note in outline.notes:
+        for note in (*outline.notes, *columns.advice()):
             common.warn(note)
         if has_more:
             known = common.counted(draft.documents + len(letters), "document")

@@ -10,7 +10,6 @@ since the table cannot give them back. The exceptions are the two expressions of
 from __future__ import annotations
 
 import os
-import re
 import warnings
 from collections.abc import Mapping, Sequence
 from typing import Any, Literal, TypeAlias
@@ -20,7 +19,7 @@ import pyarrow as pa
 from sardonyx import _core
 from sardonyx.compat import caller_level
 from sardonyx.errors import SettingsError, SubscriptionError
-from sardonyx.fields.declarations import FieldSpec, as_list, declared, each_field
+from sardonyx.fields.declarations import FieldSpec, as_list, declared, each_field, is_numbering
 from sardonyx.fields.tally import FieldTally
 from sardonyx.fields.time_zones import transitions
 from sardonyx.model import FILTER_LANGUAGES, GivenNamespaces, Language, Namespaces, Subscription, with_empty_prefix
@@ -28,8 +27,6 @@ from sardonyx.registering import register_one
 from sardonyx.subscriptions import typography
 
 __all__ = ["FieldSpec", "FieldTally", "Fields", "GivenFields", "given_fields"]
-
-_VERSION = re.compile(r"(?<!con)version$", re.IGNORECASE)
 
 
 class Fields:
@@ -123,7 +120,7 @@ class Fields:
                 error.subscription_id = None
                 raise SettingsError(f"field {name!r}: {error}") from None
             item = each.type.value_type if each.is_array else each.type
-            is_version = pa.types.is_decimal(item) and _VERSION.search(each.full_path) is not None
+            is_version = pa.types.is_decimal(item) and is_numbering(each.full_path)
             notations[name] = as_list(options.get("format", ())), zone, options.get("decimal_mark"), content, is_version
         index.compact()
         specs = {each.name: each.spec for each in self._columns}

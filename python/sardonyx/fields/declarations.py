@@ -12,7 +12,7 @@ import pyarrow as pa
 from sardonyx.errors import SettingsError
 from sardonyx.model import is_unicode
 
-__all__ = ["MOST_LEVELS", "PATH_KEY", "Field", "FieldSpec", "as_list", "declared", "each_field"]
+__all__ = ["MOST_LEVELS", "PATH_KEY", "Field", "FieldSpec", "as_list", "declared", "each_field", "is_numbering"]
 
 FieldSpec: TypeAlias = str | Sequence[str] | Mapping[str, Any]
 """A path, whose value is a string; a pair of path and type; a mapping with `path`, and optionally `type`, `text`,
@@ -36,6 +36,12 @@ _PROBES = {
 
 The core answers them by a shortcut, which equals their XPath value only if each step on the way selects one element.
 """
+
+_NUMBERING = re.compile(
+    r"(?:(?i:(?<!con)version)|(?<![^\W_])(?i:vers?)|(?<=[a-z])Vers?"
+    r"|(?<![^/:@])(?i:release|revision|build|chapter|section|clause|paragraph|verse|string))"
+    r"(?:/@?(?:[\w.-]+:)?(?i:value|val|v|n))?$"
+)
 
 _SCALARS: dict[str, pa.DataType] = {
     "string": pa.large_string(),
@@ -139,6 +145,15 @@ def _full_path(start: str, path: str) -> str:
         return f"{start}/({path})" if start else path
     path = path.replace("[1]/", "/")
     return path if not start or path.startswith("/") else f"{start}/{path}".removesuffix("/.")
+
+
+def is_numbering(path: str) -> bool:
+    """Whether a path names versions, sections or texts, in which 2.1 and 2.10 differ.
+
+    >>> [is_numbering(path) for path in ("a/@appVer", "version/@value", "dict/string", "turnover", "cross_section")]
+    [True, True, True, False, False]
+    """
+    return _NUMBERING.search(path) is not None
 
 
 def as_list(texts: str | Sequence[str]) -> list[str]:

@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+import re
 from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
+from fnmatch import fnmatchcase
 from functools import reduce
 from typing import Any, Protocol
 
@@ -46,6 +48,7 @@ class FieldTally:
         """`options` says where the user binds prefixes."""
         self._columns = [column for column in fields._columns if not column.is_rescued]
         self._rescued = next((column.name for column in fields._columns if column.is_rescued), None)
+        self._unrescued = list(_unrescued_paths(fields._columns)) if self._rescued else ["*"]
         self.unseen = list(each_field(self._columns))
         """The fields and members that have had no value, no error and no warning so far."""
         self._options, self._documents, self._has_values = options, 0, False
@@ -129,9 +132,10 @@ class FieldTally:
         where = "no document" if is_complete else "no document of a batch"
         paths = {each.names: each.path for each in each_field(self._columns)}
         messages = []
-        # A wrong path leaves its values to the rescued column, which has a warning of its own.
-        for names, each in () if self._rescued is not None and self._has_values else unseen.items():
-            if names[:-1] not in unseen:  # that a struct is missing explains its members
+        for names, each in unseen.items():
+            # A wrong path usually leaves its values to the rescued column, which has a warning of its own.
+            is_optional = self._has_values and not any(fnmatchcase(each.full_path, path) for path in self._unrescued)
+            if not is_optional and names[:-1] not in unseen:  # that a struct is missing explains its members
                 start = f"which starts from {paths[names[:-1]]}, " if len(names) > 1 else ""
                 messages.append(f"field {each.full_name!r} is in {where}; check its path, {start}and {self._options}")
         if (more := len(messages) - _NAMED_FIELDS) > 1:
@@ -141,6 +145,19 @@ class FieldTally:
             count = f"{self._blank:,} documents have" if self._blank > 1 else "1 document has"
             messages.append(f"{count} none of the fields, as documents of another format would")
         return messages
+
+
+def _unrescued_paths(columns: Sequence[Field]) -> Iterator[str]:
+    """Glob patterns for the paths in which a mistake may leave nothing to rescue. Drafts have no such paths.
+
+    These lead into ignored elements, into a whole text or document that another field reads, or have a condition.
+    """
+    yield "*=*"
+    for field in each_field(columns):
+        is_document = field.content == "xml" and field.full_path.count("/") <= 1
+        if field.is_rescued or is_document or field.content == "all":
+            paths = re.sub(r"\[.*?]|\s|^\.$", "", field.full_path).replace("//", "*/")
+            yield from (f"{path.rstrip('/')}{'*' if path.endswith('*') else '/*'}" for path in paths.split("|"))
 
 
 def _path_counts(rescued: Any) -> Counter[str]:

@@ -55,7 +55,7 @@ class Drafter:
         if samples < 1:
             raise SettingsError(f"samples is {samples}; it must be at least 1")
         self._is_exact = naming.style == "path"
-        self._dump = find_dump(source.heads(), reader, naming.explode, ignores_order=self._is_exact)
+        self._dump = find_dump(source.heads(), reader, naming.explode, is_stable=self._is_exact)
         if self._dump is not None:
             reader = replace(reader, record=self._dump.record, is_whole=WholeFiles(self._dump.record, True))
             naming = replace(naming, dump=self._dump)
@@ -81,7 +81,7 @@ class Drafter:
     def converter(self, arrival: datetime, *, names_flags: bool = False) -> Converter:
         """The converter for the current `columns`. It explodes nothing while these lack the array."""
         fields, explode = self.columns.fields(), self.columns.explode if self.columns.can_explode else None
-        layout = LinkedTables(fields) if self._naming.linked else OneTable(fields, explode)
+        layout = LinkedTables(fields, fields._record) if self._naming.linked else OneTable(fields, explode)
         return Converter(fields, layout, self._reader, arrival, names_flags)
 
     def surveying_fields(self, fields: Fields) -> Fields:
@@ -133,11 +133,14 @@ class Drafter:
             )
         if (roots := len(self._draft.roots)) > MOST_KINDS:
             yield f"the records have {roots:,} different names, too many for kinds of their own, so they share columns"
-        if self._is_exact and len(self.columns.kinds) > 1 and not (self._naming.linked or self._naming.explode):
+        if len(self._facts) >= _MOST_PATHS:
+            yield f"the input has over {_MOST_PATHS:,} paths, and the draft was not extended for the later ones"
+        if self._dump is not None and self._naming.linked and len(self.columns.kinds) > 1:
             yield (
-                f"the input has {len(self.columns.kinds)} kinds of records, so each kind is a struct; --linked gives a "
-                "table for each, and --record NAME reads only one"
+                "the input is split as a dump, so its header and each kind of record have a table, and join on "
+                f"file_id; to get these tables for small files too, give --record '{self.columns.outline.record}'"
             )
+        yield from self.columns.advice()
 
     def _drafted_columns(self) -> Columns:
         record = self._reader.record if self._dump is None else with_roots(self._dump.record, self._draft.roots)

@@ -26,6 +26,7 @@ _DOCUMENT_ID = pa.field("document_id", pa.string())
 OWN_COLUMNS = pa.schema([_DOCUMENT_ID, ("subscription_ids", pa.list_(pa.string()))])
 """The columns that the table of `sardonyx match --output` has before the fields. Drafts avoid these names."""
 
+_FILE_ID_POSITION = 2
 _NAME_BYTES = 120
 """The name of a table is a part of a file's name, which has at most 255 bytes."""
 _ID_BYTES = 16 * 1024 * 1024
@@ -66,12 +67,20 @@ class LinkedTables:
     The key of a row is its parent's key and its own position in the array, so it does not depend on other documents.
     """
 
-    def __init__(self, fields: Fields) -> None:
-        """Raises `SettingsError` if a column would be called `document_id`."""
+    def __init__(self, fields: Fields, record: str | None = None) -> None:
+        """If the pattern `record` splits dumps, the table of each kind of record also gets the column `file_id`.
+
+        Raises `SettingsError` if a column would be called `document_id`.
+        """
         self.schemas: dict[str, pa.Schema] = {}
         self._taken_columns = {field.name.lower() for field in each_field(fields._columns)}
         self._taken_tables = {DOCUMENTS, DEAD_LETTERS}
         self._root = self._link(DOCUMENTS, [_DOCUMENT_ID], list(fields.schema), fields._columns)
+        self._kinds = {
+            self._root.children[route].name for route, array in _arrays(fields._columns) if _is_kind(array, record)
+        }
+        file_id = pa.field(_free_name(["file_id"], self._taken_columns), pa.string())
+        self.schemas |= {name: self.schemas[name].insert(_FILE_ID_POSITION, file_id) for name in self._kinds}
 
     def _link(self, name: str, keys: list[pa.Field], columns: list[pa.Field], fields: Sequence[Field]) -> _Linked:
         """Plan a table and its child tables. `fields` declare the `columns`, if these can hold arrays."""
@@ -96,10 +105,27 @@ class LinkedTables:
         """The rows for a table that has the id and the fields of each document; parents come before their children."""
         for batch in documents.to_batches():
             ids, *columns = batch.columns
-            yield from _linked_rows(self._root, ids.cast(_DOCUMENT_ID.type), [numbers(0, len(ids))], columns)
+            for name, rows in _linked_rows(self._root, ids.cast(_DOCUMENT_ID.type), [numbers(0, len(ids))], columns):
+                yield name, _with_file_ids(rows, self.schemas[name]) if name in self._kinds else rows
 
 
 Layout: TypeAlias = OneTable | LinkedTables
+
+
+def _is_kind(array: Field, record: str | None) -> bool:
+    """Whether an array holds the record itself, as the arrays do that a draft makes for the kinds of a dump."""
+    if record is None:
+        return False
+    from sardonyx.fields.drafts.dumps import records_with_ancestors  # most programs start without drafts
+
+    records = records_with_ancestors(record) or re.compile("^/[^/]+$")
+    return records.search(array.full_path) is not None
+
+
+def _with_file_ids(rows: pa.Table, schema: pa.Schema) -> pa.Table:
+    """Add the key that joins a record to the header of its file: the record's id without its offset."""
+    file_ids = pc.replace_substring_regex(rows[_DOCUMENT_ID.name], "@[0-9]+$", "")
+    return rows.add_column(_FILE_ID_POSITION, schema.field(_FILE_ID_POSITION), file_ids)
 
 
 def _linked_rows(table: _Linked, ids: pa.Array, keys: list[pa.Array], columns: list[pa.Array]) -> Iterator[NamedRows]:

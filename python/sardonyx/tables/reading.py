@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import glob
 import os
-import tempfile
 import warnings
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import replace
@@ -88,11 +87,11 @@ def read_tables(
     reader = replace(reader, by_offset=True, needs_records=True, needs_all_values=rescues)
     files = Source(source, _warn)
     if typed is not None:
-        if record is not None and record == typed._record and reader.has_ancestors and rescues:
+        if record is not None and record == typed._record and rescues:
             from sardonyx.fields.drafts.dumps import WholeFiles  # most programs start without drafts
 
             reader = replace(reader, is_whole=WholeFiles(record, includes_unknown_roots=False))
-        layout = LinkedTables(typed) if linked else OneTable(typed, explode)
+        layout = LinkedTables(typed, record if rescues else None) if linked else OneTable(typed, explode)
         return Tables(files, Converter(typed, layout, reader, datetime.now(UTC)), settings, None)
     from sardonyx.fields.drafts import Naming
     from sardonyx.tables.drafting import Drafter
@@ -241,30 +240,6 @@ class Tables(Mapping[str, pa.Table]):
         if not (file.is_file() and file.stat().st_size == len(draft) and file.read_bytes() == draft):
             check_new([file], self._passes.source.names, overwrite)
             durable.write_bytes(file, draft)
-
-    def _write_for_command(
-        self,
-        target: str,
-        format_name: Literal["parquet", "csv", "jsonl"] | None,
-        overwrite: bool,
-        on_progress: Callable[[int], None],
-        draft_path: Path | None,
-    ) -> dict[str, Path]:
-        """`write`, and `save_fields` once that pass has completed the draft. Both targets are checked first."""
-        self._passes.converter = replace(self._passes.converter, names_flags=True)
-        if draft_path is not None:
-            check_new(table_paths(target, self.schemas, format_name).values(), (), overwrite)
-            check_new([draft_path], self._passes.source.names, overwrite=True)
-            draft_path.parent.mkdir(parents=True, exist_ok=True)
-            tempfile.TemporaryFile(dir=draft_path.parent).close()
-            if self._passes.drafter is None or (draft_path.exists() and not overwrite):
-                self.save_fields(draft_path)
-            else:
-                self._passes.drafter.is_saved = True
-        paths = self.write(target, format=format_name, overwrite=overwrite, on_progress=on_progress)
-        if draft_path is not None:
-            self.save_fields(draft_path, overwrite=overwrite)
-        return paths
 
     def _check_name(self, name: str) -> None:
         if name not in self:

@@ -16,9 +16,9 @@ from typing import Literal
 
 from sardonyx.errors import SettingsError
 from sardonyx.fields import Fields, FieldSpec
-from sardonyx.fields.drafts.dumps import FoundDump, names_its_records, records_with_ancestors
+from sardonyx.fields.drafts.dumps import FoundDump, names_its_records, records_with_ancestors, selects_any_child
 from sardonyx.fields.drafts.naming import DraftedField, Role, Steps, assign_names, drops_steps, flattened, snake_case
-from sardonyx.fields.drafts.outline import MOST_KINDS, Node, Outline, ValueType
+from sardonyx.fields.drafts.outline import MOST_KINDS, Node, Outline, ValueType, first_few
 from sardonyx.fields.drafts.path_names import PathNames
 from sardonyx.fields.drafts.yaml_text import RESCUED, yaml_text
 
@@ -52,9 +52,12 @@ class Columns:
         self._are_shared = names_its_records(outline.record) and not naming.linked
         self._roots = [outline.root] if self._are_shared else outline.kinds or [outline.root]
         records = records_with_ancestors(outline.record)
+        self._has_any_kind = selects_any_child(outline.record) and self._roots[0].step != "*"
+        self._are_records_roots = self._has_any_kind and records is None
         self.kinds = [kind for root in self._roots for kind in [*_records(root, (), records)] or [(root.step,)]]
         if len(self.kinds) > MOST_KINDS:
             self.kinds = [(root.step,) for root in self._roots]
+        self._renamed: list[str] = []
         self._columns = self._named(())
         self.explode = naming.explode
         """The full name of the array that the user means; otherwise the name as it was given."""
@@ -92,6 +95,24 @@ class Columns:
         """Whether a name may mean another path in a draft from other documents."""
         return self._naming.style == "short" and drops_steps(self._columns)
 
+    def advice(self) -> Iterator[str]:
+        """Messages on the types and names that may not mean what the user expects."""
+        fields = _with_full_names(self._columns)
+        if changed := [f"{name!r} {each.lost_spelling}" for name, each in fields if each.lost_spelling]:
+            yield f"{first_few(changed)}; to keep the spelling, save the draft and make such a field a string"
+        if self._naming.style != "path":
+            return
+        if self._renamed:
+            yield (
+                "some paths differ only in case or namespace, so their names end in a hash, which they lack in a "
+                f"conversion with only one of these paths: {first_few(self._renamed)}"
+            )
+        if versions := [" and ".join(sorted(uris)) for uris in self.outline.namespaces.values() if len(uris) > 1]:
+            yield f"the versions of a namespace share their columns: {first_few(versions)}"
+        if len(self._roots) > 1 and not self._are_records_roots:
+            roots = first_few([f"<{_local(root.step)}>" for root in self._roots])
+            yield f"the input has several roots ({roots}), so names begin with the root; --record NAME reads one"
+
     def _arrays(self) -> Iterator[tuple[str, DraftedField]]:
         return ((name, each) for name, each in _with_full_names(self._columns) if each.is_array)
 
@@ -123,16 +144,19 @@ class Columns:
 
     def _named(self, exploded: Steps) -> list[DraftedField]:
         naming, reserved = self._naming, {*self._naming.reserved, RESCUED}
-        by_path, has_kinds = naming.style == "path", len(self.kinds) > 1
-        rows = dict.fromkeys(self.kinds if has_kinds and (naming.linked or by_path) else (), naming.linked)
-        columns = _Builder(rows | {exploded: True}, exploded, has_parallel_positions=not by_path).columns(self._roots)
+        by_path = naming.style == "path"
+        # Under a pattern such as `/export/*`, the next input may have further kinds, which must not move these columns.
+        has_kinds = len(self.kinds) > 1 or (by_path and self._has_any_kind)
+        arrays = {exploded, *(self.kinds if has_kinds and naming.linked else ())}
+        columns = _Builder(arrays, has_parallel_positions=not by_path).columns(self._roots)
         if by_path:
             row = self.kinds[0]
             if has_kinds or exploded == row[: len(exploded)] != ():
                 row = row[:1] if len(self._roots) == 1 and len(row) > 1 and len(exploded) != 1 else ()
             roots = [kind.step for kind in self.outline.kinds]
             names = PathNames(self.outline.namespaces, roots, exploded, linked=naming.linked)
-            names.assign(columns, self.kinds, row, reserved)
+            names.assign(columns, row, reserved)
+            self._renamed = names.renamed
             return columns
         released = self._released_names(reserved)
         for names_of, key_of in ((naming.known, self._key), (released, _key_below_root)):
@@ -161,7 +185,7 @@ class Columns:
             root, repeated = copy.deepcopy(root), {path[1:] for path in dump.repeated}
             for steps, node in _elements(root, ()):
                 node.is_repeated |= tuple(map(_local, steps[1:])) in repeated
-        columns = _without_additions(_Builder({}, (), True).columns([root]))
+        columns = _without_additions(_Builder((), True).columns([root]))
         assign_names(columns, set(reserved))
         return {_key_below_root(each): each.name for each in flattened(columns)}
 
@@ -170,9 +194,8 @@ class Columns:
 class _Builder:
     """Makes fields without names."""
 
-    rows: Mapping[Steps, bool]
-    """The elements that get a struct although they do not repeat, and whether that struct is in an array."""
-    exploded: Steps
+    arrays: Collection[Steps]
+    """The elements that become arrays even if they do not repeat, for a linked table or an explosion."""
     has_parallel_positions: bool
     """Whether an array of plain values stays so, with its positions in a second array."""
 
@@ -183,16 +206,17 @@ class _Builder:
 
     def _fields(self, node: Node, path: str, steps: Steps) -> Iterator[DraftedField]:
         """The fields that a node adds to the struct around it."""
-        if not node.is_repeated and steps not in self.rows:
+        if not node.is_repeated and steps not in self.arrays:
             # If the element repeats after all, arrays would merge the contents of all its occurrences.
             yield from self._contents(node, f"{path}[1]" if len(steps) > 1 and _has_only_arrays(node) else path, steps)
             return
-        is_array = node.is_repeated or self.rows[steps]
-        if node.children or not is_array or (node.alternates and not self.has_parallel_positions):
+        if node.children or (node.alternates and not self.has_parallel_positions):
             members = list(self._contents(node, ".", steps))
-            yield DraftedField(path, steps, "node" if node.is_repeated else "rows", members=members, is_array=is_array)
+            yield DraftedField(path, steps, "node" if node.is_repeated else "rows", members=members, is_array=True)
             return
         yield _value_field(node, path, steps, "node" if len(steps) > 1 else "rows", is_array=True)
+        if node.is_empty and not _shows_empty_text(node):
+            yield _exists(path, steps, "exists")
         if node.alternates:
             yield DraftedField(
                 path, steps, "positions", members=[_position(".", steps)], is_array=True, is_addition=True
@@ -201,23 +225,28 @@ class _Builder:
     def _contents(self, node: Node, path: str, steps: Steps) -> Iterator[DraftedField]:
         """The fields for the value of one node, and for all that is inside it."""
         role: Role = "value" if node.is_repeated else "node"
-        # A row or a struct shows by itself that its element exists, unless an explosion also keeps rows without one.
-        is_shown = (path == "." and steps != self.exploded) or len(steps) == 1
-        exists = DraftedField(
-            f"boolean({_through_first(path)})", steps, role, {"type": "boolean"}, "whether the element exists"
-        )
-        if node.value is None and not node.children:
-            yield exists if node.is_empty else _value_field(node, path, steps, role)
-        elif node.value is None:
-            yield from [replace(exists, is_addition=True)] * (node.is_empty and not is_shown)
-        else:
+        is_leaf = node.value is None and not node.children
+        is_row = len(steps) == 1 and path != "."
+        if is_leaf and node.is_empty:
+            yield replace(_exists(path, steps, role), is_addition=False)
+        elif is_leaf or node.value is not None:
             yield _value_field(node, path, steps, role)
-            if node.is_empty and not is_shown and node.value.name not in ("string", "xml"):
-                yield replace(exists, role="exists", is_addition=True)
+        if node.is_empty and not (is_row or _shows_empty_text(node)):
+            yield _exists(path, steps, role if node.value is None and path != "." else "exists")
         if node.alternates:
             yield _position(path, steps)
         for child in node.children:
             yield from self._fields(child, child.step if path == "." else f"{path}/{child.step}", (*steps, child.step))
+
+
+def _shows_empty_text(node: Node) -> bool:
+    """Whether the field for the node's own value tells an empty element from a missing one."""
+    return node.value.name in ("string", "xml") if node.value else not node.children
+
+
+def _exists(path: str, steps: Steps, role: Role) -> DraftedField:
+    expression, remark = f"boolean({_through_first(path)})", "whether the element exists"
+    return DraftedField(expression, steps, role, {"type": "boolean"}, remark, is_addition=True)
 
 
 def _has_only_arrays(node: Node) -> bool:
@@ -229,6 +258,7 @@ def _has_only_arrays(node: Node) -> bool:
 def _value_field(node: Node, path: str, steps: Steps, role: Role, *, is_array: bool = False) -> DraftedField:
     value = node.value or ValueType(is_tentative=True)
     drafted = DraftedField(path, steps, role, remark=value.remark, is_array=is_array, is_tentative=value.is_tentative)
+    drafted.lost_spelling = value.lost_spelling
     if is_array or value.name != "string":
         drafted.options["type"] = f"array<{value.name}>" if is_array else value.name
     if value.formats:

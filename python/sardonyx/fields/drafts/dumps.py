@@ -27,7 +27,15 @@ from sardonyx.inputs.json_records import begins_like_json
 from sardonyx.inputs.streams import Stream, chunks
 from sardonyx.settings import Limits
 
-__all__ = ["FoundDump", "WholeFiles", "find_dump", "names_its_records", "records_with_ancestors", "with_roots"]
+__all__ = [
+    "FoundDump",
+    "WholeFiles",
+    "find_dump",
+    "names_its_records",
+    "records_with_ancestors",
+    "selects_any_child",
+    "with_roots",
+]
 
 _Source: TypeAlias = str | os.PathLike[str] | bytes
 
@@ -134,13 +142,13 @@ class _Head(NamedTuple):
 
 
 def find_dump(
-    sources: Sequence[_Source], reader: FileReader, explode: str | None = None, *, ignores_order: bool = False
+    sources: Sequence[_Source], reader: FileReader, explode: str | None = None, *, is_stable: bool = False
 ) -> FoundDump | None:
     """How to split the files of each root element for which some file is a dump. Unreadable files are passed over.
 
-    It looks at the largest files of each root, and unless it `ignores_order`, at the first files. Small files stay
-    whole if `explode` names their records. Gives None if `reader` already splits files or extracts from them.
-    Thread-safe.
+    It looks at the largest files of each root, and at the first files. A pattern that `is_stable` depends only on the
+    former, and always keeps the ancestors. Small files stay whole if `explode` names their records. Gives None if
+    `reader` already splits files or extracts from them. Thread-safe.
 
     >>> find_dump([b"<posts><post id='1'/><post id='2'/></posts>", b"<note/>"], FileReader())[:2]
     ('post', '/posts/*|/note with ancestors')
@@ -150,7 +158,7 @@ def find_dump(
     prober = _Prober(reader.limits)
     probed = list(islice((head for source in sources for head in prober.first_heads(source)), _MOST_FILES))
     first = [head for head in probed if head is not None]
-    heads = [*([] if ignores_order else first), *prober.largest_heads(sources)]
+    heads = [*([] if is_stable else first), *prober.largest_heads(sources)]
     dumps = [head for head in heads if head.is_dump and not head.is_exploded_by(explode)]
     large_roots = {head.root for head in dumps if head.is_large}
     if not (dumps := [head for head in dumps if head.is_large or head.root not in large_roots]):
@@ -160,7 +168,7 @@ def find_dump(
     paths = [*(f"/{'/'.join(names)}/*" for names in sorted(containers)), *(f"/{root}" for root in sorted(whole_roots))]
     # Files that were not probed may have attributes around their records, and so may the rest of a nested dump.
     is_unsure = len(probed) == _MOST_FILES or len(first) < len(probed) or len(paths) > 1
-    has_ancestors = is_unsure or any(head.path[0].has_attributes for head in first)
+    has_ancestors = is_stable or is_unsure or any(head.path[0].has_attributes for head in first)
     is_first_dump = len({head.root for head in first}) == 1 and any(head.is_dump for head in first)
     element = max(dumps, key=lambda head: head.is_large).path[-1].name
     repeated = frozenset(path for head in dumps for path in head.repeated_paths())
@@ -180,14 +188,19 @@ class WholeFiles:
         """Whether the file is one document. It only peeks at the content."""
         if (root := _root_name(content)) is None:
             return False
-        paths = _paths(self.record)
+        paths, has_ancestors = _paths(self.record), self.record.endswith(WITH_ANCESTORS)
         if f"/{root}/*" not in paths:
-            return self.includes_unknown_roots or (f"/{root}" in paths and any(path.endswith("/*") for path in paths))
-        if not self.record.endswith(WITH_ANCESTORS) or len(start := content.peek(HEAD_BYTES)) == HEAD_BYTES:
+            is_named = has_ancestors and f"/{root}" in paths and selects_any_child(self.record)
+            return self.includes_unknown_roots or is_named
+        if len(start := content.peek(HEAD_BYTES)) == HEAD_BYTES:
             return False
-        tags = (markup for markup in _MARKUP.finditer(_decoded(start)) if markup["name"] and not markup["end"])
-        root_tag, *children = islice(tags, 2)
-        return not children and _has_values(root_tag["rest"])  # no record would show its attributes
+        text = _decoded(start)
+        root_tag, *children = islice((tag for tag in _MARKUP.finditer(text) if tag["name"] and not tag["end"]), 2)
+        if children:
+            return False
+        # No record would show the attributes or the text of this root.
+        has_text = "<![CDATA[" in text or bool(_MARKUP.sub("", text[root_tag.end() :]).strip())
+        return has_text or (has_ancestors and _has_values(root_tag["rest"]))
 
 
 def with_roots(record: str, roots: Iterable[str]) -> str:
@@ -208,6 +221,11 @@ def names_its_records(record: str | None) -> bool:
     if record is None or record.rstrip().endswith(WITH_ANCESTORS):
         return False
     return not any(path.endswith("*") for path in _paths(record))
+
+
+def selects_any_child(record: str | None) -> bool:
+    """Whether a pattern is like `/export/*`, which leaves the kinds of records to the input."""
+    return record is not None and any(path.lstrip("/").endswith("/*") for path in _paths(record))
 
 
 def records_with_ancestors(record: str | None) -> re.Pattern[str] | None:

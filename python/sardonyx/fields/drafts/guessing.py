@@ -7,6 +7,8 @@ from contextlib import suppress
 from dataclasses import replace
 from datetime import date, datetime
 
+from sardonyx.fields.declarations import is_numbering
+from sardonyx.fields.drafts.naming import snake_case
 from sardonyx.fields.drafts.outline import ValueType
 from sardonyx.model import parse_time
 
@@ -23,6 +25,8 @@ _ISO_TIME = re.compile(
     r"[0-9]{4}-[0-9]{2}-[0-9]{2}[T ][0-9]{2}:[0-9]{2}(?::[0-9]{2}(?:\.[0-9]{1,6}0*)?)?(Z|[+-][0-9:]+)?"
 )
 _MAIL_TIME = re.compile(r"[A-Z][a-z]{2}, [0-9]{1,2} [A-Z][a-z]{2} [0-9]{4} [0-9:]{5,8} (?:[+-][0-9]{4}|GMT|UTC?|Z)")
+_OFFSET = re.compile(r"[+-](?![0:]+$)[0-9:]+$")
+_TENTH = re.compile(r"([0-9]{1,2}\.[1-9])0?")
 _CODE = re.compile(
     r"(?:^|_)(?:id|uid|identifier|code|cd|number|nb|no|nr|ref|reference|key|zip|zone|postcode|postalcode|zipcode|phone"
     r"|telephone|fax|iban|isbn|issn|ean|gtin|sku|release|revision|format|name)$|(?<!con)version$"
@@ -64,12 +68,16 @@ class TypeGuess:
     (None, 'string')
     """
 
-    def __init__(self, name: str, commas: set[str] | None = None, *, is_exact: bool = False) -> None:
-        """`name` is in snake case. The guesses for the same samples share `commas`: the names with a decimal comma.
+    def __init__(self, path: str, commas: set[str] | None = None, *, is_exact: bool = False) -> None:
+        """The guesses for the same samples share `commas`: the names with a decimal comma.
 
         Unless the guess `is_exact`, the first values alone decide whether digits of one width are years.
         """
-        self._is_exact = is_exact
+        name = snake_case(path.rpartition("/")[2])
+        self._is_exact, self._is_numbering = is_exact, is_numbering(path)
+        self._tenths: dict[str, str] = {}
+        """The first spelling of each number such as 2.1."""
+        self._lost_spelling = ""
         self._name, self._commas = name, set() if commas is None else commas
         self._has_decimal_point = False
         """Whether some value has a point that cannot separate thousands."""
@@ -117,9 +125,14 @@ class TypeGuess:
                 return "date"
             if time := _ISO_TIME.fullmatch(text) or _MAIL_TIME.fullmatch(text):
                 parse_time(text)
+                if not self._lost_spelling and (offset := _OFFSET.search(text)):
+                    self._lost_spelling = f"has its times in UTC, without offsets such as {offset[0]}"
                 return "timestamp_ntz" if time.re is _ISO_TIME and time[1] is None else "timestamp"
-        if self._is_code or (number := _NUMBER.fullmatch(text)) is None:
+        if self._is_code or (number := _NUMBER.fullmatch(text)) is None or (self._is_numbering and number[2]):
             return "string"
+        if (tenth := _TENTH.fullmatch(text)) and self._tenths.setdefault(tenth[1], text) != text:
+            is_amount = _FRACTIONAL.search(self._name) or _QUANTITY.search(self._name)
+            self._lost_spelling = "" if is_amount else f"has one number for {tenth[1]} and {tenth[1]}0"
         self._digits, self._scale = max(self._digits, len(number[1])), max(self._scale, len(number[2] or ""))
         self._has_decimal_point |= bool(number[2]) and not _MAY_BE_GROUPED.fullmatch(text)
         return "number" if not number[3] else "power" if _POWER.fullmatch(text) else "double"
@@ -161,7 +174,8 @@ class TypeGuess:
 
     def type(self) -> ValueType:
         """The type of a field for these values, with an example as its remark."""
-        guessed = self._type()
+        if (guessed := self._type()).name != "string":
+            guessed = replace(guessed, lost_spelling=self._lost_spelling)
         return replace(guessed, is_tentative=self._is_tentative(guessed.name), digits=self._written_digits)
 
     def _type(self) -> ValueType:

@@ -26,7 +26,7 @@ class DraftedField:
 
     `steps` and `role` identify it in every draft. The role `node` is for the value or the array of a node. `value` is
     the text inside an array of structs. `exists`, `position` and `positions` stand beside the node's other fields.
-    `rows` is a struct or array for an element that does not repeat, and `root` is the name of the root element.
+    `rows` is an array for an element that does not repeat, and `root` is the name of the root element.
     """
 
     path: str
@@ -38,6 +38,7 @@ class DraftedField:
     members: list[DraftedField] = field(default_factory=list)
     is_array: bool = False
     is_tentative: bool = False
+    lost_spelling: str = ""
     is_addition: bool = False
     """Whether it describes structure, for which release 0.5.0 had no field. It must not take the name of another."""
     name: str = ""

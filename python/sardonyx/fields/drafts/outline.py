@@ -5,12 +5,18 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 from typing import Literal
 
-__all__ = ["MOST_KINDS", "MOST_NODES", "Node", "Outline", "ValueType"]
+__all__ = ["MOST_KINDS", "MOST_NODES", "NAMED_PATHS", "Node", "Outline", "ValueType", "first_few"]
 
 MOST_NODES = 2000
 """The maximum number of nodes below one root of an outline."""
 MOST_KINDS = 50
 """With more names of records, the names are data, such as `item17`, and the records are of one kind."""
+NAMED_PATHS = 3
+
+
+def first_few(names: list[str]) -> str:
+    """The start of a list, for a message."""
+    return ", ".join(names[:NAMED_PATHS]) + " and more" * (len(names) > NAMED_PATHS)
 
 
 @dataclass(frozen=True)
@@ -27,6 +33,8 @@ class ValueType:
     """Whether further values might lead to another type, even if they fit this type."""
     digits: tuple[int, int] | None = None
     """The most digits that the samples have before and after a decimal point."""
+    lost_spelling: str = ""
+    """A phrase for the user, if the type keeps each value but drops something that the samples spell out."""
 
 
 @dataclass
@@ -43,7 +51,7 @@ class Node:
     text: Literal["own"] | None = None
     """Set if the value is only the direct text, without the text of child elements."""
     is_empty: bool = False
-    """Whether some element has no text, no attribute and no child."""
+    """Whether some element has no text, no child, and no attribute that a column shows."""
     alternates: bool = False
     """Whether some element stands among siblings whose names alternate, so that its position carries meaning."""
 

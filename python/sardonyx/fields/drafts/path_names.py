@@ -64,43 +64,44 @@ class PathNames:
         """`roots` are the steps that a root `*` stands for. `exploded` leads to the array whose members are columns."""
         self._prefixes = {prefix: stable_prefix(uris[0]) for prefix, uris in namespaces.items()}
         self._roots, self._exploded, self._linked = roots, exploded, linked
+        self.renamed: list[str] = []
+        """The names that got a hash only because another field of this draft has the same name."""
 
-    def assign(
-        self, columns: list[DraftedField], records: Sequence[Steps], row: Steps, reserved: Collection[str]
-    ) -> None:
-        """Name the columns by their paths below `row`. Those outside all `records` belong to the ancestors."""
-        self._assign(columns, records, row, row, reserved)
+    def assign(self, columns: list[DraftedField], row: Steps, reserved: Collection[str]) -> None:
+        """Name the columns by their paths below `row`. The other columns belong to its ancestors."""
+        self._assign(columns, row, row, reserved)
 
-    def _assign(
-        self, fields: list[DraftedField], records: Sequence[Steps], top: Steps, row: Steps, reserved: Collection[str]
-    ) -> None:
+    def _assign(self, fields: list[DraftedField], top: Steps, row: Steps, reserved: Collection[str]) -> None:
         for each in fields:
             if each.role == "root":
                 each.name = "root_"
-            elif any(each.steps[: len(record)] == record for record in records):
+            elif each.steps[: len(top)] == top:
                 # A linked table has the name of its array, which must therefore be distinct in the whole document.
                 each.name = self._name(each, len(top if each.is_array and self._linked else row))
             else:
                 each.name = f"{self._name(each, 0).removesuffix('_')}_above_"
             is_exploded = each.steps == self._exploded[: len(each.steps)]
-            self._assign(each.members, records, top, row if is_exploded else each.steps, reserved)
+            self._assign(each.members, top, row if is_exploded else each.steps, reserved)
         # SQL ignores the case of letters, so of `id` and `ID` only the first can keep its name.
         spellings = Counter(each.name for each in fields)
         claims = Counter(name.lower() for name in (*spellings.elements(), *reserved))
         for each in fields:
             keeps_name = each.name.islower() and spellings[each.name] == 1 and each.name not in reserved
             if claims[each.name.lower()] > 1 and not keeps_name:
+                is_reserved = each.name.lower() in reserved
                 each.name = self._with_hash(each.name, each, len(row))
+                self.renamed += [each.name] * (not is_reserved)
         fields.sort(key=lambda each: (each.role != "root", each.name.lower()))
 
     def _name(self, field: DraftedField, start: int) -> str:
         roots = self._roots if field.steps[0] == "*" else field.steps[:1]
         omitted = {"", *_OMITTED_PREFIXES, *(self._split(root)[0] for root in roots)}
         parts, is_usual = [], True
-        for step in field.steps[start:]:
+        for depth, step in enumerate(field.steps[start:], start):
             prefix, local = self._split(step)
             is_usual &= _USUAL_STEP.fullmatch(local) is not None
-            has_prefix = bool(prefix) if step.startswith("@") else prefix not in omitted
+            has_namesake = depth == 0 and sum(self._split(root)[1] == local for root in self._roots) > 1
+            has_prefix = bool(prefix) if step.startswith("@") or has_namesake else prefix not in omitted
             parts.append("_" * step.startswith("@") + f"{prefix}:" * has_prefix + local.replace(".", "_"))
         name = "__".join(parts)
         if field.role not in ("node", "rows") or not name:

@@ -8,7 +8,7 @@ from collections import Counter, defaultdict
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field
 from enum import Enum, auto
-from itertools import groupby, islice
+from itertools import dropwhile, groupby, islice
 from typing import NamedTuple
 from xml.etree import ElementTree
 
@@ -17,7 +17,7 @@ from sardonyx.errors import DocumentError, MissingPayloadError
 from sardonyx.fields.declarations import MOST_LEVELS
 from sardonyx.fields.drafts.guessing import TypeGuess, shortened
 from sardonyx.fields.drafts.naming import snake_case
-from sardonyx.fields.drafts.outline import MOST_KINDS, MOST_NODES, Node, Outline, ValueType
+from sardonyx.fields.drafts.outline import MOST_KINDS, MOST_NODES, NAMED_PATHS, Node, Outline, ValueType, first_few
 from sardonyx.inputs.repair import Repairer
 from sardonyx.model import DeadLetter, Document
 from sardonyx.settings import Limits
@@ -39,7 +39,6 @@ _FORMATTING = re.compile(
 """Names of elements that only style text, in HTML, JATS, DocBook and TEI."""
 _STRAY_WORDS, _STRAY_PUNCTUATION = 0.1, 0.5
 """Text beside child elements is stray if at most this share of the elements has any."""
-_NAMED_PATHS = 3
 _TOO_MANY = "paths, because these are too many or too long (--record reads parts); their values will be rescued"
 _STRAY = "rare text between elements, which will be rescued"
 _STYLES = "formatting elements, which stay in the XML of the field around them"
@@ -78,7 +77,8 @@ class _Seen:
     tree: _Size = field(default_factory=_Size)
     children: dict[str, _Seen] = field(default_factory=dict)
     is_repeated: bool = False
-    is_empty: bool = False
+    blank_attributes: set[frozenset[str]] = field(default_factory=set)
+    """For each element without any value, the steps of its attributes, which are all blank."""
     alternates: bool = False
     keeps_rare_text: bool = False
     """Whether any text beside child elements counts as content, rather than as stray."""
@@ -256,20 +256,25 @@ class Draft:
         if step not in parent.children:
             path, tree = parent.path_of(step), parent.tree
             if tree.nodes < MOST_NODES and (depth <= MOST_LEVELS or step.startswith("@")):
-                values = TypeGuess(snake_case(step), self._commas, is_exact=self._is_exact)
+                values = TypeGuess(path, self._commas, is_exact=self._is_exact)
                 parent.children[step] = _Seen(step, path, values, tree, keeps_rare_text=self._is_exact)
                 tree.nodes += 1
-            elif len(tree.cut_paths) <= _NAMED_PATHS and path not in tree.cut_paths:
+            elif len(tree.cut_paths) <= NAMED_PATHS and path not in tree.cut_paths:
                 tree.cut_paths.append(path)
         return parent.children.get(step)
 
     def _add(self, seen: _Seen, element: ElementTree.Element, depth: int, is_json: bool) -> None:
-        for name, value in () if is_json else element.attrib.items():  # JSON has attributes only as markers
-            if name not in _PARSER_HINTS and (attribute := self._child(seen, f"@{self._step(name)}", depth)):
+        written = {} if is_json else element.attrib  # JSON has attributes only as markers
+        attributes = {f"@{self._step(name)}": value for name, value in written.items() if name not in _PARSER_HINTS}
+        for step, value in attributes.items():
+            if attribute := self._child(seen, step, depth):
                 attribute.add_text(_unmasked(value))
         if not len(element):
-            seen.add_text(_unmasked(element.text or ""))
-            seen.is_empty = seen.is_empty or _is_empty(element, is_json)
+            seen.add_text(_unmasked(text := element.text or ""))
+            if not any(value.strip(" \t\r\n") for value in (text, *attributes.values())) and not _is_nil(
+                element, is_json
+            ):
+                seen.blank_attributes.add(frozenset(attributes))
             return
         if seen.keeps_shape and seen.with_text and not seen.with_elements:
             return
@@ -305,7 +310,9 @@ class Draft:
         outline = Outline(_tree(self._root, defaultdict(list) if self._kinds else left_out), record=record)
         if self._kinds:
             outline.kinds = [_tree(self._kinds[step], left_out) for step, _ in self._root_steps.most_common()]
-        outline.notes = [_note(what, paths) for what, paths in left_out.items() if paths]
+        outline.notes = [
+            f"the draft leaves out {what}: {first_few(paths)}" for what, paths in left_out.items() if paths
+        ]
         if self.has_cut_document:
             outline.notes.append(f"the draft knows only the first {_SAMPLE_BYTES >> 20} MiB of a larger document")
         if _XSD in self._used and f"{self._prefixes[_XSD]}:schema" in self._root_steps:
@@ -333,25 +340,21 @@ def _has_words(text: str) -> bool:
     return any(map(str.isalnum, text))
 
 
-def _is_empty(leaf: ElementTree.Element, is_json: bool) -> bool:
-    """Whether an element without children has no text and no attribute, and is not nil."""
-    if (leaf.text or "").strip(" \t\r\n") or leaf.get(f"{{{_XSI}}}nil", "").strip() in ("true", "1"):
-        return False
-    return "null" not in leaf.attrib if is_json else leaf.attrib.keys() <= _PARSER_HINTS
+def _is_nil(element: ElementTree.Element, is_json: bool) -> bool:
+    return "null" in element.attrib if is_json else element.get(f"{{{_XSI}}}nil", "").strip() in ("true", "1")
 
 
 def _alternating(steps: list[str]) -> set[str]:
-    """The siblings from the first one whose name returns after another name, to the one after the last such name.
+    """The siblings from the first one whose name returns after another name.
 
     The core has the same rule, and rescues the order unless all these siblings have a field for their position.
 
-    >>> sorted(_alternating(["title", "key", "true", "key", "false", "note"])), _alternating(["a", "a", "b"])
+    >>> sorted(_alternating(["title", "key", "true", "key", "false"])), _alternating(["a", "a", "b"])
     (['false', 'key', 'true'], set())
     """
     runs = [step for step, _ in groupby(steps)]
     counts = Counter(runs)
-    returning = [number for number, step in enumerate(runs) if counts[step] > 1]
-    return set(runs[returning[0] : returning[-1] + 2]) if returning else set()
+    return set(dropwhile(lambda step: counts[step] == 1, runs))
 
 
 def _tree(root: _Seen, left_out: dict[str, list[str]]) -> Node:
@@ -368,7 +371,8 @@ def _node(seen: _Seen, left_out: dict[str, list[str]]) -> Node:
     children = {child.step: _node(child, left_out) for child in seen.drafted_children()}
     left_out[_STYLES] += [child.path for step, child in seen.children.items() if step not in children]
     node = Node(seen.step, children=list(children.values()), is_repeated=seen.is_repeated)
-    node.is_empty, node.alternates = seen.is_empty, seen.alternates
+    strings = {step for step, child in children.items() if child.value is None or child.value.name == "string"}
+    node.is_empty, node.alternates = any(map(strings.isdisjoint, seen.blank_attributes)), seen.alternates
     example = shortened(seen.whole_text or seen.values.example or "")
     match seen.content():
         case _Content.TEXT if seen.with_text:
@@ -382,11 +386,6 @@ def _node(seen: _Seen, left_out: dict[str, list[str]]) -> Node:
         case _Content.MIXED:
             node.value, node.text = seen.values.type(), "own"
     return node
-
-
-def _note(what: str, paths: list[str]) -> str:
-    named = ", ".join(paths[:_NAMED_PATHS])
-    return f"the draft leaves out {what}: {named}{' and more' if len(paths) > _NAMED_PATHS else ''}"
 
 
 def _values(seen: _Seen, repeated: str) -> Iterator[Value]:

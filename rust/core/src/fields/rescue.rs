@@ -71,12 +71,18 @@ impl ReadNodes {
             placed.sort_unstable();
             parents.sort_unstable();
             parents.dedup();
-            unread.extend(parents.into_iter().filter(|parent| {
-                // If no field reads the children, the rescued column has them in their order.
+            // Children that no field reads are in the rescued column in their order, unless they are nil.
+            let is_rescued = |child: &NodeId| {
+                let first_value = unread.get(unread.partition_point(|value| value < child));
+                first_value.is_some_and(|value| *value <= document.node(*child).last)
+                    && !self.has_marks(document, *child)
+            };
+            parents.retain(|parent| {
                 let alternation = siblings.scan(document, *parent, |_| {});
                 alternation.iter().any(|child| placed.binary_search(child).is_err())
-                    && alternation.iter().any(|child| self.has_marks(document, *child))
-            }));
+                    && !alternation.iter().all(is_rescued)
+            });
+            unread.append(&mut parents);
             unread.sort_unstable();
         }
         unread

@@ -38,29 +38,28 @@ impl Siblings {
 
     /// Visits the children that repeat a name, and returns the children that alternate. An element is scanned only once.
     ///
-    /// The alternation begins with the first element whose name returns after another name. It ends with the element
-    /// after the last one of such a name, as a property list ends with the value of its last key.
+    /// The alternation begins with the first element whose name returns after another name. All later children are part
+    /// of it, since they may belong to the last group, as `fax` does in `name phone name email fax`.
     pub(super) fn scan(&mut self, document: &Document, id: NodeId, mut visit: impl FnMut(NodeId)) -> Vec<NodeId> {
         self.first_children.resize(document.names().len(), (0, 0));
-        let (mut previous_name, mut start, mut end, mut is_in_run) = (None, NodeId::MAX, 0, false);
+        let (mut previous_name, mut start) = (None, NodeId::MAX);
         for child in child_elements(document, id) {
             let name = document.node(child).name;
             let (parent, first) = &mut self.first_children[name as usize];
-            end = if is_in_run { child } else { end };
             if *parent != id {
-                (*parent, *first, is_in_run) = (id, child, false);
+                (*parent, *first) = (id, child);
             } else {
                 visit(child);
                 if previous_name != Some(name) {
-                    (start, end, is_in_run) = (start.min(*first), child, true);
+                    start = start.min(*first);
                 }
             }
             previous_name = Some(name);
         }
-        if end == 0 {
+        if start == NodeId::MAX {
             return Vec::new();
         }
-        child_elements(document, id).filter(|child| (start..=end).contains(child)).collect()
+        child_elements(document, id).filter(|child| *child >= start).collect()
     }
 
     /// The position of an element among the child elements of its parent, from 1.

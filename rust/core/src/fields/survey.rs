@@ -4,6 +4,7 @@
 //! of some shape. The reader reports the first document of a batch that has each feature. It looks for features only
 //! where reading has already left the usual way, so documents that fit the draft cost nothing.
 
+use super::nodes;
 use super::siblings::{Siblings, child_elements};
 use sardonyx_document::{Document, NodeId, NodeKind};
 
@@ -16,7 +17,7 @@ pub enum Survey {
     /// Those with rescued values.
     Rescued,
     /// Also those that the fields hold, but that might have led to other fields: with an unusual spelling of a number or
-    /// time, a value of a tentative type, mixed content, or an unread node without a value.
+    /// time, a value of a tentative type, mixed content, an empty struct, or an unread node without a value.
     Exact,
 }
 
@@ -111,6 +112,7 @@ fn content(document: &Document, id: NodeId) -> u64 {
     let worded = texts().filter(|text| document.string_value(*text).contains(char::is_alphanumeric)).take(2).count();
     let facts = [
         document.attributes(id).next().is_some(),
+        nodes::is_empty(document, id),
         texts().any(has_text),
         child_elements(document, id).next().is_some(),
         child_elements(document, id).any(has_text),

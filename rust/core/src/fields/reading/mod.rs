@@ -84,8 +84,8 @@ struct Reading<'d> {
     features: &'d mut HashSet<(usize, Feature)>,
     /// How many values are in their columns, but stay unread because the type has changed their meaning.
     changed_values: usize,
-    /// Whether a field has read an element with children as XML, or its own text.
-    has_mixed_content: bool,
+    /// Whether a field has read mixed content, or a struct from an empty element. Only an exact survey needs it.
+    has_unusual_content: bool,
     limits: Limits,
     /// By field; empty until a member needs it.
     kept: Vec<Kept<'d>>,
@@ -121,7 +121,7 @@ pub(super) fn append_row(
         misreadings: &mut table.misreadings,
         features: &mut table.features,
         changed_values: 0,
-        has_mixed_content: false,
+        has_unusual_content: false,
         limits,
         kept: Vec::new(),
         cost: 0,
@@ -249,7 +249,7 @@ impl<'d> Reading<'d> {
     /// Reports the features of the document, if the survey asks for them. `number` is that of the rescued column.
     fn survey(&mut self, number: usize, has_unread_values: bool) {
         let Some(survey) = self.fields.survey else { return };
-        let is_unusual = || self.has_mixed_content || self.scratch.read.has_unread_blanks(self.document);
+        let is_unusual = || self.has_unusual_content || self.scratch.read.has_unread_blanks(self.document);
         if has_unread_values || !self.scratch.misfits.is_empty() || (survey == Survey::Exact && is_unusual()) {
             let mut misfits = self.scratch.misfits.clone();
             misfits.sort_unstable();
@@ -455,6 +455,9 @@ impl<'d> Reading<'d> {
     ) -> Result<(), Stop> {
         // Each item is stored once, so any placeholder will do.
         let item = std::mem::replace(&mut self.scratch.items[item], Selected::NotANumber);
+        // A struct, or a place in an array, shows that an element exists even if it is empty. But once an array is
+        // exploded, an only element without values looks like no element.
+        let is_only_element = size == 1 && self.fields.fields[number].is_array;
         let outcome = match (&self.fields.fields[number].kind, item.node()) {
             (Kind::Scalar(..), Some(node))
                 if self.fields.plans[number]
@@ -466,7 +469,12 @@ impl<'d> Reading<'d> {
             (Kind::Scalar(scalar, notation), _) => self.scalar(number, (*scalar, notation), &item, column, row),
             (Kind::Struct(_), Some(node)) if nodes::is_null_struct(self.document, node) => Err(Unstored::Null),
             (Kind::Struct(members), Some(node)) => {
-                self.mark_element(node);
+                let matters = is_only_element || self.fields.survey == Some(Survey::Exact);
+                let is_empty = matters && nodes::is_empty(self.document, node);
+                self.has_unusual_content |= is_empty;
+                if !(is_empty && is_only_element) {
+                    self.mark_element(node);
+                }
                 return self.members(members.clone(), Context { node, position, size }, column, row);
             }
             _ => refused("is a computed value, but the path of a struct must select nodes"),
@@ -474,9 +482,7 @@ impl<'d> Reading<'d> {
         match outcome {
             Ok(()) => Ok(()),
             Err(Unstored::Null) => {
-                // A null in an array shows that the element is there. A single null stands only for a nil element.
-                let (document, is_array) = (self.document, self.fields.fields[number].is_array);
-                if let Some(node) = item.node().filter(|node| is_array || nodes::is_null(document, *node)) {
+                if let Some(node) = item.node().filter(|node| size > 1 || nodes::is_null(self.document, *node)) {
                     self.mark_element(node);
                 }
                 Ok(())

@@ -87,7 +87,11 @@ impl<'d> Reading<'d> {
         let Some(node) = item.node() else { return Ok(()) };
         let loses_zeros = scalar.is_number() && usual::has_leading_zero(text.trim_ascii_start().as_bytes());
         match (self.fields.rescued, loses_zeros) {
-            (Some(_), false) if scalar.changes_meaning(text.trim_ascii(), notation) => self.changed_values += 1,
+            (Some(_), false) if scalar.changes_meaning(text.trim_ascii(), notation) => {
+                for_each_source(self.document, node, notation.content, |id| {
+                    self.changed_values += usize::from(nodes::is_value(self.document, id));
+                });
+            }
             (Some(_), false) => self.mark_content(node, notation.content),
             (None, true) => _ = self.misreadings.insert((number, Misreading::LeadingZeros)),
             _ => {}
@@ -111,7 +115,7 @@ impl<'d> Reading<'d> {
         if matches!(content, Content::Xml | Content::All) {
             self.scratch.placed.extend(node + 1..=document.node(node).last);
         }
-        self.has_mixed_content |= content == Content::Xml || child_elements(document, node).next().is_some();
+        self.has_unusual_content |= content == Content::Xml || child_elements(document, node).next().is_some();
     }
 
     fn text_of(
