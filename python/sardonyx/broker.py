@@ -655,7 +655,10 @@ class Broker(BrokerInternals):
         ...     Broker.load(pathlib.Path(folder) / "one.sdx").match("<a/>")
         ['1']
         """
-        return self._index.save(os.fspath(self._saved_file(path, "the index file", "save")))
+        file = self._saved_file(path, "the index file", "save")
+        if self._joins.has_joined and self._index.joins:
+            self._losses.mistake("unsaved_state")
+        return self._index.save(os.fspath(file))
 
     def _saved_file(self, path: str | os.PathLike[str], what: str, method: str) -> Path:
         file = local_path(path, what)
@@ -669,6 +672,7 @@ class Broker(BrokerInternals):
         `restore_state` loads it into a broker that has the same subscriptions. Raises `OSError` if writing fails, and
         `SubscriptionFileError` as `save` does.
         """
+        self._losses.rule_out("unsaved_state")
         durable.write_bytes(self._saved_file(path, "the state file", "save_state"), self._joins.save())
 
     def restore_state(self, path: str | os.PathLike[str]) -> None:

@@ -56,6 +56,15 @@ _MISTAKES = {
         "the subscription %r, %r, is a filter, which tells only whether a document matches. For the text as the result "
         'of its notifications, give language="xquery"'
     ),
+    "no_braces": "the subscription %r copies %r into its result as plain text. For its value, put it in braces",
+    "glued_texts": (
+        "the subscription %r selects several texts, which its one result joins without a separator: %r. Wrap each in "
+        "an element, or use string-join(..., ', ')"
+    ),
+    "unsaved_state": (
+        "Broker.save writes only the subscriptions, without the open deadlines and the other state of joins. To keep "
+        "that state, call save_state first, and restore_state after loading"
+    ),
     "likely_cause": "the subscription %r misses a document, perhaps by mistake: %s. See Broker.explain",
     "no_stream": (
         "a document has no stream, so the subscriptions that read a named stream, such as %r, do not see it. Give the "
@@ -65,7 +74,7 @@ _MISTAKES = {
     "on_instance": "Broker.%s returns a new broker, and does not change this one. Write: broker = Broker.%s(...)",
     "index_suffix": (
         "%r is now a binary file, although its name is that of a file of subscriptions. Broker.%s writes no YAML, JSON "
-        "or CSV"
+        "or CSV; for these, write out [dataclasses.asdict(broker[name]) for name in broker]"
     ),
 }
 _SETTINGS = {
@@ -87,6 +96,10 @@ class LossLog:
     def wants(self, kind: str) -> bool:
         """Whether a warning of this kind would still be logged."""
         return kind in self._untold
+
+    def rule_out(self, kind: str) -> None:
+        """Note that the program does not make this mistake."""
+        self._untold.pop(kind, None)
 
     def mistake(self, kind: str, *values: object) -> None:
         """Log one of `_MISTAKES`, with the values of its message."""

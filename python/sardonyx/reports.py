@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
 from datetime import timedelta
-from typing import Any
+from typing import Any, overload
 
 import pyarrow as pa
 import pyarrow.compute as pc
@@ -233,8 +233,8 @@ class MatchReport(Displayed, OldDuration):
 
 
 @dataclass(frozen=True, slots=True)
-class PublishReport(Displayed):
-    """What `publish` and `publish_many` found. Iterating gives the notifications."""
+class PublishReport(Displayed, Sequence[Notification]):
+    """What `publish` and `publish_many` found. It is a sequence of the notifications."""
 
     notifications: tuple[Notification, ...]
     """One for each document and subscription that it satisfies, in the order of the documents; then those of joins."""
@@ -250,6 +250,14 @@ class PublishReport(Displayed):
     def __iter__(self) -> Iterator[Notification]:
         """The notifications."""
         return iter(self.notifications)
+
+    @overload
+    def __getitem__(self, position: int) -> Notification: ...
+    @overload
+    def __getitem__(self, position: slice) -> Sequence[Notification]: ...
+    def __getitem__(self, position: int | slice) -> Notification | Sequence[Notification]:
+        """The notification at a position, or those of a slice."""
+        return self.notifications[position]
 
     def __len__(self) -> int:
         """How many notifications there are."""

@@ -192,3 +192,11 @@ def test_mistakes(options: list[str], message: str) -> None:
     assert result.exit_code == codes.FAILED
     assert message in result.stderr
     assert sorted(path.name for path in Path().iterdir()) == ["in", "q.txt"]
+
+
+def test_the_command_says_how_its_table_differs_from_the_notifications() -> None:
+    Path("x.xml").write_text("<x>1</x>")
+    assert match("-q", "/x", "-o", "all.csv", "x.xml").stderr == ""
+    said = match("-q", "/x", "--language", "xquery", "-o", "some.csv", "x.xml", "in/a.xml").stderr
+    assert "some.csv also has 1 row without a match" in said
+    assert "some.csv lacks the results" in said

@@ -286,3 +286,38 @@ def test_a_column_that_is_ignored_because_of_its_name_is_logged(caplog):
     broker.register_many(pa.table({"id": ["a"], "query": ["/a"], "Stream": ["shop"]}))
     of_documents, of_subscriptions = caplog.messages
     assert "'Timestamp'" in of_documents and "did you mean stream?" in of_subscriptions
+
+
+@pytest.mark.parametrize(
+    ("publishes", "saves_state", "messages"), [(True, False, 1), (True, True, 0), (False, False, 0)]
+)
+def test_save_says_that_it_omits_the_state_of_joins(tmp_path, caplog, publishes, saves_state, messages):
+    broker = alarming()
+    if publishes:
+        broker.publish(ORDER)
+    if saves_state:
+        broker.save_state(tmp_path / "joins.state")
+    for _ in range(2):
+        broker.save(tmp_path / "index.sdx")
+    assert ["save_state" in message for message in caplog.messages] == [True] * messages
+
+
+@pytest.mark.parametrize("in_bulk", [False, True])
+@pytest.mark.parametrize(
+    ("result", "message"),
+    [
+        ("<n>Dear $o/i</n>", "copies '$o/i'"),
+        ("<n id='$o/@id'/>", "copies '$o/@id'"),
+        ("<n>count(//i)</n>", "copies 'count(//i)'"),
+        ("<n>{$o/i/text()}</n>", "without a separator: '12'"),
+        ("for $i in $o/i return $i/text()", "without a separator: '12'"),
+        ("for $i in $o/i return <n>{$i/text()}</n>", None),
+        ("<n id='{$o/@id}'>$5 or ${$o/i[1]/text()}, see https://example.org</n>", None),
+        ("string-join($o/i/text(), ', ')", None),
+    ],
+)
+def test_a_transformation_whose_result_is_probably_not_meant(caplog, in_bulk, result, message):
+    broker, subscription = Broker(), Subscription("t", f"for $o in /order return {result}", "xquery")
+    broker.register_many([Subscription("f", "/order"), subscription]) if in_bulk else broker.register(subscription)
+    assert broker.transform("<order id='7'><i>1</i><i>2</i></order>")
+    assert [message in logged for logged in caplog.messages] == [True] * bool(message)

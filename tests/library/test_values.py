@@ -357,3 +357,10 @@ def test_a_quoted_text_matches_only_itself(language, query):
 def test_a_quoted_search_may_have_a_phrase_and_an_apostrophe():
     words = literal('"Miller\'s Bay" flood', "xpath3")
     assert Broker.open([("a", f"/a[sx:search(., {words})]", "xpath3")]).match("<a>Flood at Miller's Bay</a>") == ["a"]
+
+
+@pytest.mark.parametrize("library", ["pandas", "polars"])
+def test_a_publish_report_is_a_sequence_of_notifications(library):
+    report = Broker.open({"a": "/a", "b": "/b"}).publish_many(["<a/>", "<b/>"])
+    assert (report[-1].subscription_id, report[:1]) == ("b", report.notifications[:1])
+    assert list(pytest.importorskip(library).DataFrame(report)["subscription_id"]) == ["a", "b"]

@@ -213,13 +213,14 @@ def match(
         matching = BatchMatcher(population.broker, reader, fields, nodes, now, profile)
         unreadable, tally = matching.unreadable, matching.tally
         streams, causes = StreamTally("--stream"), LikelyCauses()
-        done = found = letters = parsed = 0
+        done = found = letters = parsed = unmatched = 0
 
         def report(matched: Matched) -> None:
-            nonlocal found, letters, parsed
+            nonlocal found, letters, parsed, unmatched
             output.add(matched)
             if write is not None:
-                write(matched.table())
+                write(rows := matched.table())
+                unmatched += len(rows) - len(matched.report.matches["document"].unique())
             found += matched.report.matches.num_rows
             letters += sum(map(len, matched.letters.values())) + sum(map(len, matched.field_errors.values()))
             parsed += len(matched.batch) - len(matched.failed)
@@ -264,6 +265,8 @@ def match(
         output.end(done, len(population.broker))
         for warning in () if joiner is None else filter(None, (joiner.made_up_times(), joiner.still_open())):
             common.warn(warning)
+        if table_path is not None and found and not as_json:
+            _describe_table(table_path, unmatched, has_results=has_results)
         _warn_of(unreadable)
         explained = {name for each in unreadable.found for name in each.subscription_ids}
         for hint in () if found else causes.hints(population.broker, now, explained):
@@ -282,6 +285,17 @@ def _table_file(path: Path, layout: OneTable) -> Iterator[Callable[[pa.Table], N
     """A function that adds the rows of documents to the file of `--output`."""
     with common.interruptible(), table_files(dict.fromkeys(layout.schemas, path), layout.schemas, common.warn) as write:
         yield lambda rows: write(layout.tables(rows))
+
+
+def _describe_table(path: Path, unmatched: int, *, has_results: bool) -> None:
+    """Say where the file of `--output` differs from a list of the notifications."""
+    if unmatched:
+        rows = common.counted(unmatched, "row")
+        click.echo(printable(f"hint: {path} also has {rows} without a match, with empty subscription_ids"), err=True)
+    if has_results:
+        common.warn(
+            f"{path} lacks the results of transformations and joins; --json prints them, and --field adds columns"
+        )
 
 
 def _warn_of(unreadable: UnreadableTally) -> None:

@@ -1,4 +1,4 @@
-"""Warns of a new subscription that misses one of the next documents for a reason which looks like a mistake.
+"""Warns of a new subscription whose answer for one of the next documents looks like a mistake.
 
 A forgotten namespace, the root of JSON, missing quotes or a number with commas all look like "no match". The core
 finds these causes for `explain`, which is too slow for every document. So a `Broker` asks it about a small sample.
@@ -12,7 +12,7 @@ import time
 from collections.abc import Iterable, Iterator
 from contextlib import suppress
 from dataclasses import replace
-from itertools import islice
+from itertools import chain, islice, pairwise
 from typing import TypeVar, cast
 
 import pyarrow as pa
@@ -32,6 +32,7 @@ _Payload = TypeVar("_Payload", bound=bytes | str | None)
 _SUBSCRIPTIONS = 10
 _DOCUMENTS = 5
 """How many documents are examined after a registration."""
+_SEARCHED_PAIRS = 10
 _DOCUMENT_BYTES = 1 << 20
 _LIFETIME_DOCUMENTS, _LIFETIME_SECONDS = 100, 2.0
 """A broker stops examining after so many documents or so much CPU time, since it may register before each document."""
@@ -99,7 +100,23 @@ class FirstDocuments:
                 with suppress(SardonyxError):  # matching reports an unreadable document and a costly query
                     for cause in self._causes(name, payload, stream):
                         self._losses.mistake("likely_cause", name, cause)
+                    if self._losses.wants("glued_texts") and (glued := self._glued_texts(name, payload, stream)):
+                        self._losses.mistake("glued_texts", name, glued[:200])
                 self._seconds_left -= time.thread_time() - started
+
+    def _glued_texts(self, name: str, payload: bytes | str, stream: str | None) -> str | None:
+        """The part of a transformation's result in which the texts of one path follow each other directly."""
+        known = self._index.get(name)
+        if known is None or known["language"] != "xquery" or "/text()" not in known["query"]:
+            return None
+        index = _core.Index(self._limits.for_core(), self._limits.cost_limit)
+        index.register(tabular.table_of([Subscription(name, **known)]))
+        result = dict(index.transform(payload, stream, None)).get(name, "")
+        groups = dict(index.transformation_groups(payload, stream, None)[0]).get(name, [])
+        by_path = (chain.from_iterable(path) for path in zip(*groups, strict=False))
+        pairs = (pair for texts in by_path for pair in islice(pairwise(texts), _SEARCHED_PAIRS))
+        glued = (first + second for first, second in pairs if first[-1:].isalnum() and second[:1].isalnum())
+        return next((text for text in glued if text in result), None)
 
     def _causes(self, name: str, payload: bytes | str, stream: str | None) -> Iterator[str]:
         known, index = self._index.get(name), self._index

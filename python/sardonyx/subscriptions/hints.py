@@ -17,10 +17,16 @@ __all__ = ["add_hints", "log_mistake", "log_mistakes"]
 
 _LIKE_QUERY = r"^\s*\.?/|\w\[.+\]"
 _MOST_SUSPECTS = 1000
+_SEARCHED_CHARACTERS = 2000
 _FOREIGN_SYNTAX = {
     r"==|&&|\|\|": "XPath writes `=`, `and` and `or`",
     r"(^|[/\[@])\{[^{}]*:[^{}]*\}\w": "for lxml's {uri}name, write prefix:name and bind the prefix in `namespaces`",
 }
+_WITHOUT_BRACES = (
+    r"<\w[^<>{}]*(?:>[^<>{}$]*(\$[a-z_][^<>{}]*)</"  # <n>$o/name</n>
+    r"|>\s*((?:[\w-]+\(/|//)[^<>{}]+)</"  # <n>count(//item)</n>
+    r"""|=["'](\$[a-z_][^"']*))"""  # <n id="$o/@id"/>
+)
 _LIKE_ID = re.compile(r"[\w .:@-]+")
 _LIKE_XQUERY = re.compile(r"\s*(<[^\W\d]|(for|let)\s+\$|declare\s+\w|xquery\s+version\b)")
 
@@ -54,7 +60,7 @@ def _has_binding(query: str) -> bool:
 
 
 def log_mistake(subscription_id: str, query: str, language: str | None, losses: LossLog) -> None:
-    """Warn of a valid subscription whose id and query look swapped, or whose filter looks like another language."""
+    """Warn of a valid subscription whose id and query look swapped, or whose query probably means something else."""
     if _are_swapped(subscription_id, query):
         losses.mistake("swapped", subscription_id, query)
     elif (language or "xpath") in FILTER_LANGUAGES:
@@ -62,17 +68,20 @@ def log_mistake(subscription_id: str, query: str, language: str | None, losses: 
             losses.mistake("binding", subscription_id, query[:200])
         elif query.endswith("/text()"):
             losses.mistake("no_result", subscription_id, query[:200])
+    elif found := re.search(_WITHOUT_BRACES, query[:_SEARCHED_CHARACTERS]):
+        losses.mistake("no_braces", subscription_id, "".join(found.groups(""))[:200])
 
 
 def log_mistakes(ids: pa.ChunkedArray, table: pa.Table, skipped: frozenset[int], losses: LossLog) -> None:
     """`log_mistake` for the first suspects in a table of subscriptions with these `ids`, except the `skipped` rows."""
-    if not any(map(losses.wants, ("swapped", "binding", "no_result"))):
+    if not any(map(losses.wants, ("swapped", "binding", "no_result", "no_braces"))):
         return
     queries = table["query"]
     is_unusual = pc.or_(pc.invert(pc.starts_with(queries, "/")), pc.match_substring_regex(queries, "->"))
     is_unusual = pc.or_(is_unusual, pc.ends_with(queries, "/text()"))
-    if "language" in table.column_names:
-        is_unusual = pc.and_(is_unusual, pc.is_in(table["language"].fill_null("xpath"), pa.array(FILTER_LANGUAGES)))
+    languages = table["language"].fill_null("xpath") if "language" in table.column_names else None
+    if languages is not None and not pc.all(is_filter := pc.is_in(languages, pa.array(FILTER_LANGUAGES))).as_py():
+        is_unusual = pc.if_else(is_filter, is_unusual, pc.match_substring_regex(queries, _WITHOUT_BRACES))
     for row in pc.indices_nonzero(is_unusual)[:_MOST_SUSPECTS].to_pylist():
         if row not in skipped:
-            log_mistake(ids[row].as_py(), queries[row].as_py(), None, losses)
+            log_mistake(ids[row].as_py(), queries[row].as_py(), languages and languages[row].as_py(), losses)
