@@ -48,7 +48,7 @@ def row_of(document: str, outline: Outline | None = None) -> dict[str, Any]:
     [
         ("<n>Dr <given>Bo</given><family>Ek</family></n>", {"n": "Dr", "given": "Bo", "family": "Ek"}),
         ("<t>Word<ref to='#p'/></t>", {"t": "Word", "to": "#p"}),
-        ("<t>one<br/>two</t>", {"t": "one two", "br": True}),
+        ("<t>one<br/>two</t>", {"t": "one two", "br": "", "br_exists": True}),
         ("<t>H<sub>2</sub>O is <b><i>wet</i></b></t>", {"t": "<t>H<sub>2</sub>O is <b><i>wet</i></b></t>"}),
         ("<t><b>x</b><i>y</i></t>", {"b": "x", "i": "y"}),
         ('<p>Cash <f of="C">52</f> up</p>', {"p": '<p>Cash <f of="C">52</f> up</p>', "f": 52, "of": "C"}),
@@ -127,15 +127,15 @@ def test_a_date_without_a_day_keeps_its_text(name: str, texts: str, dates: list[
 @pytest.mark.parametrize(
     ("other", "content", "row"),
     [
-        ("<a/>", "<a/>", {"a": True}),
-        ("<a/>", "", {"a": False}),
-        ("<a why='x'/>", "<a/>", {"a": True}),
-        ("<a><b>x</b></a>", "<a> </a>", {"a": True}),
+        ("<a/>", "<a/>", {"a": "", "a_exists": True}),
+        ("<a/>", "", {"a_exists": False}),
+        ("<a why='x'/>", "<a/>", {"a_exists": True}),
+        ("<a><b>x</b></a>", "<a> </a>", {"a_exists": True}),
         ("<a>1</a>", "<a/>", {"a_exists": True}),
         ("<a>x</a>", "<a/>", {"a": ""}),
         ("<a>1</a><a>2</a>", "<a/>", {"a": [None], "a_exists": True}),
         ("<a k='x'/><a k='y'/>", "<a/>", {"a": [{"a_exists": True, "k": None}]}),
-        ("<a k='1'/>", "<a k=''/>", {"a": True}),
+        ("<a k='1'/>", "<a k=''/>", {"a_exists": True}),
         ("<a k='x'/>", "<a k=''/>", {"k": ""}),
     ],
 )
@@ -148,7 +148,10 @@ def test_alternating_siblings_get_their_positions() -> None:
     document = "<d><id>7</id><key>Paid</key><true/><key>Note</key><string>x</string><end>y</end></d>"
     positions = {"key_positions": [{"key_position": 2}, {"key_position": 4}], "true_position": 3, "string_position": 5}
     positions["end_position"] = 6
-    assert row_of(document) == {"id": "7", "key": ["Paid", "Note"], "true": True, "string": "x", "end": "y"} | positions
+    assert (
+        row_of(document)
+        == {"id": "7", "key": ["Paid", "Note"], "true": "", "true_exists": True, "string": "x", "end": "y"} | positions
+    )
     assert row_of(document, outline_of(document.replace("<true/>", "").replace("<end>", "<true/><end>")))[
         "rescued"
     ] == ["id key true key string end"]
@@ -165,7 +168,7 @@ def test_versions_stay_apart(content: str) -> None:
 @pytest.mark.parametrize(
     ("name", "texts", "message"),
     [
-        ("firmware", ["2.1", "2.10"], "'firmware' has one number for 2.1 and 2.10"),
+        ("firmware", ["3.9", "3.10"], "'firmware' takes 3.9 and 3.10 for numbers, not versions or codes"),
         ("price", ["2.1", "2.10"], None),
         ("firmware", ["2.1", "2.10", "2.1.1"], None),
         ("at", ["2026-05-04T01:00:00+09:00"], "'at' has its times in UTC, without offsets such as +09:00"),

@@ -203,6 +203,7 @@ def test_a_changed_value_in_several_text_nodes_is_not_unread() -> None:
         ({"rest": {"type": "rescued", "ignore": ["/r/*"]}}, True),
         ({"raw": ("/*", "xml")}, True),
         ({"raw": ("/", "xml")}, True),
+        ({"r": ("/r", "xml")}, False),
         ({"party": {"path": "/r/party", "text": "all"}}, True),
         ({"name": "/r/party[name = 'bo']/name"}, True),
     ],

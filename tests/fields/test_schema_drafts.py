@@ -202,7 +202,7 @@ def test_a_decimal_grows_with_late_values_as_far_as_the_schema_allows():
 def test_each_root_has_the_types_of_its_own_declaration():
     write(parent("x", leaf("n", "xs:int"), parent("flag", options=OPTIONAL)) + parent("y", leaf("n", "xs:date")))
     table = read_tables(b"<x><n>1</n></x><y><n>2026-05-04</n></y>", record="*", xsd="main.xsd")["documents"]
-    assert [str(table[name].type) for name in ("n", "y_n", "flag")] == ["int32", "date32[day]", "bool"]
+    assert [str(table[name].type) for name in ("n", "y_n", "flag_exists")] == ["int32", "date32[day]", "bool"]
 
 
 def test_roots_and_records():

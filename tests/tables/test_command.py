@@ -71,7 +71,7 @@ def test_parquet_has_the_paths_and_the_calendar():
     Path("in.xml").write_text("<r id='7'><all><l><n>1</n></l><l><n>2</n><x/></l></all></r>")
     run("convert in.xml -o out.parquet")
     metadata = pq.read_metadata("out.parquet").metadata
-    paths = {"id": "/r/@id", "l": "/r/all/l", "l.n": "/r/all/l/n", "l.x": "/r/all/l/x"}
+    paths = {"id": "/r/@id", "l": "/r/all/l", "l.n": "/r/all/l/n", "l.x": "/r/all/l/x", "l.x_exists": "/r/all/l/x"}
     assert (json.loads(metadata[b"sardonyx.paths"]), metadata[b"org.apache.spark.version"]) == (paths, b"3.5.0")
     run("convert in.xml --linked -o linked")
     run("convert in.xml --explode l -o exploded.parquet")

@@ -70,6 +70,7 @@ def test_an_extended_draft_keeps_the_names_and_strings_of_the_sample():
         ("<a k=''>x</a>", "<a k='1'>x</a>"),
         ("<a>x</a>", "<a k=''>x</a>"),
         ("<a>1</a>", "<a/>"),
+        ("<ver>1e-3</ver>", "<ver>2.10</ver>"),
         ("<a>1</a><a>2</a>", "<a/><a/>"),
         ("<a k='1'/><a k='2'/>", "<a/><a/>"),
         ("<a k='1'/>", "<a k=''/>"),
@@ -97,6 +98,11 @@ def test_a_stream_and_a_pipe_keep_their_draft_and_name_the_remedy(is_pipe):
     if not is_pipe:
         with pytest.warns(UserWarning, match="--samples"):
             assert tables["documents"] == table
+
+
+def test_each_set_of_blank_attributes_extends_the_draft():
+    tables = read_tables(dump("<x k='1' j='w'/>", "<x k='' j=''/>", "<x k=''/>"), names="path", samples=1)
+    assert (tables["documents"]["row__x_exists_"].to_pylist(), tables.report.rescued_values) == ([True] * 3, 0)
 
 
 def test_late_tables_and_arrays_can_be_asked_for():

@@ -3,11 +3,13 @@
 import zipfile
 from pathlib import Path
 
+import duckdb
 import pytest
 
 from sardonyx import Limits, read_tables
 
 NAMES = pytest.mark.parametrize("names", ["short", "path"])
+SMALL = Limits(document_bytes=300)
 EXPORT = f"<export><trailer><amount>500</amount></trailer>{'<sale><amount>1</amount></sale>' * 500}</export>".encode()
 
 
@@ -15,6 +17,11 @@ def files(*contents):
     for number, content in enumerate(contents):
         Path(f"{number}.xml").write_text(content)
     return [f"{number}.xml" for number in range(len(contents))]
+
+
+def statements(accounts, entries=20):
+    groups = (f"<head><iban>{iban}</iban></head>" + f"<tx><payee>{iban}</payee></tx>" * entries for iban in accounts)
+    return "<bank>" + "".join(f"<stmt>{group}</stmt>" for group in groups) + "</bank>"
 
 
 def catalog(books):
@@ -67,7 +74,7 @@ def test_linked_kinds_have_a_table_each(names):
     tables = read_tables(files(posts, users), names=names, linked=True)
     for root in ("posts", "users"):
         table = tables[f"{root}_row" if names == "short" else f"{root}__row"]
-        assert table.columns[-1].to_pylist() == [root] * 30
+        assert table[next(column.name for column in table.schema if column.metadata)].to_pylist() == [root] * 30
     assert tables["documents"].num_columns == 2
 
 
@@ -96,7 +103,7 @@ def test_names_by_path_do_not_depend_on_the_other_kinds(record, kinds):
 @pytest.mark.parametrize("sales", [2, 600])
 def test_linked_tables_have_the_same_names_whether_or_not_the_file_is_split(sales):
     export = f"<export shop='x'>{'<sale id=%a%><tax>1</tax><tax>2</tax></sale>' * sales}</export>".replace("%", "'")
-    tables = read_tables(export.encode(), names="path", linked=True)
+    tables = read_tables(export.encode(), names="path", linked=True, limits=SMALL)
     columns = {name: [column.name for column in table.schema if column.metadata] for name, table in tables.items()}
     assert (tables.record is None) == (sales == 2)
     assert columns == {
@@ -109,25 +116,28 @@ def test_linked_tables_have_the_same_names_whether_or_not_the_file_is_split(sale
 
 
 @NAMES
-def test_a_record_joins_the_header_of_its_file(names, caplog):
-    paths = files(
-        *(f"<sales><head><shop>{shop}</shop></head>{f'<sale><of>{shop}</of></sale>' * 3}</sales>" for shop in "xy")
-    )
-    tables = read_tables(paths, names=names, linked=True)
-    joined = tables["sale"].join(tables["head"].select(["file_id", "shop"]), "file_id").sort_by("document_id")
-    assert joined["of"].to_pylist() == joined["shop"].to_pylist() == list("xxxyyy")
-    assert "join on file_id" in caplog.text
+def test_a_record_joins_the_last_header_before_it(names, caplog):
+    paths = files(statements("xy"), statements("z", 50))
+    tables = read_tables(paths, names=names, linked=True, limits=SMALL)
+    database = duckdb.connect()
+    for kind in ("tx", "head"):
+        database.register(kind, tables[kind if names == "short" else f"stmt__{kind}"])
+    joined = "SELECT iban, payee, count(*) FROM tx ASOF JOIN head USING (file_id, file_offset) GROUP BY ALL ORDER BY 1"
+    assert database.sql(joined).fetchall() == [("x", "x", 20), ("y", "y", 20), ("z", "z", 50)]
+    assert "Their order is in file_id and file_offset" in caplog.text
     tables.save_fields("draft.yaml")
     assert dict(read_tables(paths, "draft.yaml", linked=True)) == dict(tables)
 
 
 @NAMES
+@pytest.mark.filterwarnings("ignore:1 value is in the column")
 def test_a_root_with_only_text_beside_a_dump_is_a_row(names):
     tables = read_tables(
         paths := files("<posts><post n='1'/><post n='2'/></posts>", "<posts>none</posts>"), names=names
     )
-    assert (tables.report.rows, tables.report.rescued_values) == ({"documents": 3, "dead_letters": 0}, 0)
-    assert "none" in tables["documents"].to_pylist()[-1].values()
+    assert (tables.report.rows, tables.report.rescued_values) == ({"documents": 3, "dead_letters": 0}, names == "short")
+    assert "'none'" in str(tables["documents"].to_pylist()[-1])
+    assert "root" not in tables.fields.names
     tables.save_fields("draft.yaml")
     assert dict(read_tables(paths, "draft.yaml")) == dict(tables)
 
@@ -151,6 +161,33 @@ def test_a_root_beyond_ascii_is_split_or_read_whole(encoding):
         Path(name).write_text(declaration + content.replace("%", "'"), encoding)
     tables = read_tables(["a.xml", "b.xml"])
     assert (tables.record, tables.report.rows["documents"]) == ("/Bücher/*|/Maß with ancestors", 31)
+
+
+def test_the_record_that_was_found_gives_the_same_tables():
+    paths = files("<sales><sale n='1'/><sale n='2'/></sales>", "<sales day='x'/>", "<note/>")
+    found = read_tables(paths, names="path")
+    assert dict(found) == dict(read_tables(paths, names="path", record=found.record))
+
+
+def test_an_array_with_the_name_of_its_record_is_no_kind():
+    tables = read_tables(b"<l><item><item a='1'/><item a='2'/></item></l>", record="item with ancestors", linked=True)
+    assert tables["item"].column_names == ["document_id", "item_index", "a"]
+
+
+def test_linked_tables_split_only_large_files():
+    tables = read_tables(files(statements("x", 600), statements("yz")), names="path", linked=True)
+    joined = tables["stmt__tx"].join(tables["stmt"], ["document_id", "stmt_index"])
+    assert (joined["payee"], len(joined)) == (joined["head__iban"], 640)
+
+
+@NAMES
+@pytest.mark.parametrize("limits", [None, SMALL])
+def test_exploded_records_have_their_header_or_a_warning(names, limits, caplog):
+    row = read_tables(statements("x", 600).encode(), names=names, explode="tx", limits=limits)["documents"].to_pylist()[
+        -1
+    ]
+    has_header = row["iban" if names == "short" else "stmt__head__iban"] == "x"
+    assert (has_header, "a header is a row of its own" in caplog.text) == (limits is None, limits is not None)
 
 
 def test_a_kind_with_only_text_has_a_table_of_its_name():

@@ -51,10 +51,22 @@ def test_the_row_of_a_linked_table_is_its_element():
     assert columns(content, explode="line.tax") == ["id", "line__id", "line__tax___k", "line__tax_value_", "tax"]
 
 
-def test_a_record_has_the_same_names_with_its_ancestors():
+def test_a_record_with_its_ancestors_has_the_names_of_the_whole_file():
     content = "<row id='1'><n>1</n></row>"
     assert columns(content, record="row") == ["_id", "n"]
-    assert columns(content, attributes="id='9'", record="row with ancestors") == ["_id", "n", "r___id_above_"]
+    assert columns(content, attributes="id='9'", record="row with ancestors") == ["_id", "row___id", "row__n"]
+    assert columns(f"<drop>{content}</drop>", record="row with ancestors") == ["drop__row___id", "drop__row__n"]
+
+
+@pytest.mark.parametrize("names", ["short", "path"])
+def test_a_name_does_not_turn_from_presence_into_a_value(names):
+    blank, filled = (read_tables(b"<c><consent>%s</consent></c>" % text, names=names) for text in (b"", b"false"))
+    assert [tables["documents"]["consent"].to_pylist() for tables in (blank, filled)] == [[""], [False]]
+
+
+def test_linked_tables_advise_a_saved_draft(caplog):
+    assert "sale" not in dict(read_tables(b"<r><sale n='1'/></r>", names="path", linked=True))
+    assert "only if this input repeats it" in caplog.text
 
 
 def test_positions_pair_the_siblings():
@@ -89,8 +101,8 @@ def test_explode_refuses_a_name_that_may_mean_two_elements():
 @pytest.mark.parametrize(
     ("content", "message"),
     [
-        ("<r><id>1</id><ID>2</ID></r>", "differ only in case or namespace"),
-        ("<r xmlns='urn:r'><a>1</a><a xmlns=''>2</a></r>", "differ only in case or namespace"),
+        ("<r><id>1</id><ID>2</ID></r>", "differ only in case, punctuation or namespace"),
+        ("<r xmlns='urn:r'><a>1</a><a xmlns=''>2</a></r>", "differ only in case, punctuation or namespace"),
         ("<r><a xmlns='urn:a/1'>1</a><a xmlns='urn:a/2'>2</a></r>", "share their columns: urn:a/1 and urn:a/2"),
         ("<r a='1'/><s a='2'/>", "several roots (<r>, <s>)"),
     ],
@@ -108,3 +120,27 @@ def test_roots_that_differ_only_in_their_namespace_keep_readable_names():
         "feed__id",
         "rescued",
     )
+
+
+@pytest.mark.parametrize("content", ["<a><x>1</x></a>", "<a><x>1</x></a><b><x>2</x></b>"])
+def test_named_records_keep_their_place_when_another_one_occurs(content):
+    assert columns(content, record="a|b") == ["root_", "x"]
+    assert "a__x" in columns(content, record="a|b with ancestors")
+    assert columns(content, "a", record="a|b", linked=True) == ["x"]
+
+
+@pytest.mark.parametrize(
+    ("content", "record", "message"),
+    [
+        ("<x xmlns='urn:a' v='1'/><x xmlns='urn:b' v='2'/>", "/r/*", "their names are longer"),
+        ("<a-b v='1'/><a_b v='2'/>", "/r/*", "their names are longer"),
+        pytest.param("".join(f"<a{n} v='1'/>" for n in range(51)), "/r/* with ancestors", "over 50 kinds", id="many"),
+    ],
+)
+def test_a_table_that_depends_on_the_other_records_is_reported(content, record, message, caplog):
+    assert read_tables(f"<r>{content}</r>".encode(), names="path", record=record, linked=True).report.documents
+    assert message in caplog.text
+
+
+def test_a_table_keeps_its_name_beside_one_that_differs_in_punctuation():
+    assert columns("<a-b v='1'/><a_b w='2'/>", "a_b", record="/r/*", linked=True) == ["_w"]

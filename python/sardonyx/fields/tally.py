@@ -154,7 +154,9 @@ def _unrescued_paths(columns: Sequence[Field]) -> Iterator[str]:
     """
     yield "*=*"
     for field in each_field(columns):
-        is_document = field.content == "xml" and field.full_path.count("/") <= 1
+        # A draft reads a root with prose as XML too, and names that field after the root, or `value_`.
+        is_prose = field.name == "value_" or field.full_path.lower().endswith(field.name.rpartition("_")[2].lower())
+        is_document = field.content == "xml" and field.full_path.count("/") <= 1 and not is_prose
         if field.is_rescued or is_document or field.content == "all":
             paths = re.sub(r"\[.*?]|\s|^\.$", "", field.full_path).replace("//", "*/")
             yield from (f"{path.rstrip('/')}{'*' if path.endswith('*') else '/*'}" for path in paths.split("|"))

@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
+import re
 from collections import defaultdict
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import replace
 from datetime import datetime
 
@@ -12,7 +13,7 @@ import pyarrow as pa
 from sardonyx.errors import SettingsError
 from sardonyx.fields import Fields
 from sardonyx.fields.drafts import Columns, Draft, Naming, find_dump
-from sardonyx.fields.drafts.dumps import WholeFiles, with_roots
+from sardonyx.fields.drafts.dumps import WholeFiles, selects_any_child, with_roots
 from sardonyx.fields.drafts.outline import MOST_KINDS
 from sardonyx.fields.drafts.path_names import stable_prefix
 from sardonyx.fields.drafts.schemas import Schemas
@@ -21,13 +22,15 @@ from sardonyx.inputs.file_batches import Batch
 from sardonyx.inputs.files import with_hints
 from sardonyx.inputs.items import each_document
 from sardonyx.inputs.repair import Repairer
+from sardonyx.model import DeadLetter, Document
 from sardonyx.settings import Limits
 from sardonyx.tables.converter import Converter
-from sardonyx.tables.layouts import LinkedTables, OneTable
+from sardonyx.tables.layouts import Layout, LinkedTables, OneTable
 from sardonyx.tables.sources import Source
 
 __all__ = ["Drafter", "new_draft"]
 
+_OFFSET = re.compile("@[0-9]+$")
 _MOST_PATHS, _MOST_FACTS = 20_000, 400
 """How many paths, and facts about each, lead to a look at a document. Names that are data would have no end."""
 
@@ -55,12 +58,14 @@ class Drafter:
         if samples < 1:
             raise SettingsError(f"samples is {samples}; it must be at least 1")
         self._is_exact = naming.style == "path"
-        self._dump = find_dump(source.heads(), reader, naming.explode, is_stable=self._is_exact)
+        self._dump = find_dump(source.heads(), reader, naming.explode, is_stable=self._is_exact, linked=naming.linked)
         if self._dump is not None:
             reader = replace(reader, record=self._dump.record, is_whole=WholeFiles(self._dump.record, True))
             naming = replace(naming, dump=self._dump)
+        elif self._is_exact and reader.record is not None and reader.has_ancestors:
+            reader = replace(reader, is_whole=WholeFiles(reader.record, False))
         self._reader, self._naming, self._draft = reader, naming, new_draft(reader.limits, naming)
-        documents = Repairer(reader.limits).documents(each_document(source.sample(reader)))
+        documents = self._to_learn(each_document(source.sample(reader)))
         letters = self._draft.sample(documents, samples)
         while not (self._draft.documents or source.is_pipe) and (later := next(documents, None)) is not None:
             self._draft.sample(iter([later]))
@@ -101,7 +106,7 @@ class Drafter:
                     rows.add(row)
         if not rows:
             return False
-        for document in Repairer(self._reader.limits).documents(map(batch.__getitem__, sorted(rows))):
+        for document in self._to_learn(map(batch.__getitem__, sorted(rows))):
             self._draft.sample(iter([document]), bounds_bytes=False)
         self._draft.has_cut_document = False
         earlier, self._naming = (
@@ -123,7 +128,7 @@ class Drafter:
             "stream is read only once: raise --samples, or convert files to files, which extends the draft"
         )
 
-    def advice(self) -> Iterator[str]:
+    def advice(self, layout: Layout) -> Iterator[str]:
         """The messages for the end of a pass."""
         yield from (note for note in self.columns.outline.notes if note not in self._first_notes)
         if self.columns.drops_steps and not self.is_saved:
@@ -135,12 +140,36 @@ class Drafter:
             yield f"the records have {roots:,} different names, too many for kinds of their own, so they share columns"
         if len(self._facts) >= _MOST_PATHS:
             yield f"the input has over {_MOST_PATHS:,} paths, and the draft was not extended for the later ones"
-        if self._dump is not None and self._naming.linked and len(self.columns.kinds) > 1:
+        if self._separates_records():
+            keys = " and ".join(layout.file_keys.names) if isinstance(layout, LinkedTables) else "the offset in the ids"
             yield (
-                "the input is split as a dump, so its header and each kind of record have a table, and join on "
-                f"file_id; to get these tables for small files too, give --record '{self.columns.outline.record}'"
+                "the files are split, so a header is a row of its own, and a record has neither its values nor a key "
+                f"of its group. Their order is in {keys}: if a file has several headers, join a record to the last one "
+                "before it. --record '/*' keeps files whole, within the limits of one document"
+            )
+        if self._is_exact and self._naming.linked and not (self.is_saved or self._schemas):
+            yield (
+                "an element has a table only if this input repeats it; for the same tables from every delivery, use "
+                "--save-fields and later --fields"
             )
         yield from self.columns.advice()
+
+    def _separates_records(self) -> bool:
+        """Whether splitting parts records from their headers or groups, although the user may not expect that."""
+        if self._dump is None and not (self._naming.explode and selects_any_child(self._reader.record)):
+            return False
+        parents = [kind[:-1] for kind in self.columns.kinds if len(kind) > 1 or not self._reader.has_ancestors]
+        return len(set(parents)) < len(parents) or any(len(parent) > 1 for parent in parents)
+
+    def _to_learn(self, documents: Iterable[Document | DeadLetter]) -> Iterator[Document | DeadLetter]:
+        """The repaired documents that may shape the draft.
+
+        Beside records without ancestors, a whole file such as `<posts>none</posts>` would become a second kind, and
+        move their columns. Its text is rescued instead.
+        """
+        if self._dump is not None and not self._reader.has_ancestors:
+            documents = (item for item in documents if isinstance(item, DeadLetter) or _OFFSET.search(item.document_id))
+        return Repairer(self._reader.limits).documents(documents)
 
     def _drafted_columns(self) -> Columns:
         record = self._reader.record if self._dump is None else with_roots(self._dump.record, self._draft.roots)

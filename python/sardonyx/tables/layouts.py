@@ -23,10 +23,10 @@ DOCUMENTS, DEAD_LETTERS = "documents", "dead_letters"
 """The names of the tables that every conversion has."""
 
 _DOCUMENT_ID = pa.field("document_id", pa.string())
+_FILE_KEYS = pa.field("file_id", pa.string()), pa.field("file_offset", pa.int64())
 OWN_COLUMNS = pa.schema([_DOCUMENT_ID, ("subscription_ids", pa.list_(pa.string()))])
 """The columns that the table of `sardonyx match --output` has before the fields. Drafts avoid these names."""
 
-_FILE_ID_POSITION = 2
 _NAME_BYTES = 120
 """The name of a table is a part of a file's name, which has at most 255 bytes."""
 _ID_BYTES = 16 * 1024 * 1024
@@ -68,7 +68,7 @@ class LinkedTables:
     """
 
     def __init__(self, fields: Fields, record: str | None = None) -> None:
-        """If the pattern `record` splits dumps, the table of each kind of record also gets the column `file_id`.
+        """If `record` is a pattern such as `/export/*`, the table of each kind of record ends in the `file_keys`.
 
         Raises `SettingsError` if a column would be called `document_id`.
         """
@@ -79,8 +79,8 @@ class LinkedTables:
         self._kinds = {
             self._root.children[route].name for route, array in _arrays(fields._columns) if _is_kind(array, record)
         }
-        file_id = pa.field(_free_name(["file_id"], self._taken_columns), pa.string())
-        self.schemas |= {name: self.schemas[name].insert(_FILE_ID_POSITION, file_id) for name in self._kinds}
+        self.file_keys = pa.schema([key.with_name(_free_name([key.name], self._taken_columns)) for key in _FILE_KEYS])
+        self.schemas |= {name: pa.schema([*self.schemas[name], *self.file_keys]) for name in self._kinds}
 
     def _link(self, name: str, keys: list[pa.Field], columns: list[pa.Field], fields: Sequence[Field]) -> _Linked:
         """Plan a table and its child tables. `fields` declare the `columns`, if these can hold arrays."""
@@ -106,7 +106,7 @@ class LinkedTables:
         for batch in documents.to_batches():
             ids, *columns = batch.columns
             for name, rows in _linked_rows(self._root, ids.cast(_DOCUMENT_ID.type), [numbers(0, len(ids))], columns):
-                yield name, _with_file_ids(rows, self.schemas[name]) if name in self._kinds else rows
+                yield name, _with_file_keys(rows, self.schemas[name]) if name in self._kinds else rows
 
 
 Layout: TypeAlias = OneTable | LinkedTables
@@ -114,7 +114,7 @@ Layout: TypeAlias = OneTable | LinkedTables
 
 def _is_kind(array: Field, record: str | None) -> bool:
     """Whether an array holds the record itself, as the arrays do that a draft makes for the kinds of a dump."""
-    if record is None:
+    if record is None or not re.match(r"/[^/|]+/\*", record):
         return False
     from sardonyx.fields.drafts.dumps import records_with_ancestors  # most programs start without drafts
 
@@ -122,10 +122,11 @@ def _is_kind(array: Field, record: str | None) -> bool:
     return records.search(array.full_path) is not None
 
 
-def _with_file_ids(rows: pa.Table, schema: pa.Schema) -> pa.Table:
-    """Add the key that joins a record to the header of its file: the record's id without its offset."""
-    file_ids = pc.replace_substring_regex(rows[_DOCUMENT_ID.name], "@[0-9]+$", "")
-    return rows.add_column(_FILE_ID_POSITION, schema.field(_FILE_ID_POSITION), file_ids)
+def _with_file_keys(rows: pa.Table, schema: pa.Schema) -> pa.Table:
+    """Add the two parts of each record's id, which join it to its header. A whole file has no offset."""
+    ids = rows[_DOCUMENT_ID.name]
+    files, offsets = pc.extract_regex(ids, "(?s)^(?P<file>.*)@(?P<offset>[0-9]{1,18})$").flatten()
+    return _table([*rows.columns, pc.coalesce(files, ids), offsets], schema)
 
 
 def _linked_rows(table: _Linked, ids: pa.Array, keys: list[pa.Array], columns: list[pa.Array]) -> Iterator[NamedRows]:

@@ -90,7 +90,7 @@ class Passes:
         remedy = DRAFT_AGAIN if drafter is None else drafter.remedy(summary.documents)
         for message in summary.warnings(remedy):
             self.source.warn(message)
-        for message in (*summary.log_messages(remedy), *(drafter.advice() if drafter else ())):
+        for message in (*summary.log_messages(remedy), *(drafter.advice(converter.layout) if drafter else ())):
             _logger.warning("%s", message)
 
     def _converted(self, broker: Broker, on_progress: OnProgress, *, warns: bool) -> Generator[Converted, None, None]:

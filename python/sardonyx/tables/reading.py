@@ -91,7 +91,11 @@ def read_tables(
             from sardonyx.fields.drafts.dumps import WholeFiles  # most programs start without drafts
 
             reader = replace(reader, is_whole=WholeFiles(record, includes_unknown_roots=False))
-        layout = LinkedTables(typed, record if rescues else None) if linked else OneTable(typed, explode)
+        layout = (
+            LinkedTables(typed, record if rescues and record == typed._record else None)
+            if linked
+            else OneTable(typed, explode)
+        )
         return Tables(files, Converter(typed, layout, reader, datetime.now(UTC)), settings, None)
     from sardonyx.fields.drafts import Naming
     from sardonyx.tables.drafting import Drafter

@@ -52,10 +52,15 @@ class Columns:
         self._are_shared = names_its_records(outline.record) and not naming.linked
         self._roots = [outline.root] if self._are_shared else outline.kinds or [outline.root]
         records = records_with_ancestors(outline.record)
-        self._has_any_kind = selects_any_child(outline.record) and self._roots[0].step != "*"
-        self._are_records_roots = self._has_any_kind and records is None
+        self._has_alternatives = "|" in (outline.record or "")
+        # The next input may have further kinds, which must not move the columns that are named by their paths.
+        self._expects_kinds = self._roots[0].step != "*" and (
+            records is not None or selects_any_child(outline.record) or (self._has_alternatives and naming.linked)
+        )
+        self._has_several_roots = len(self._roots) > 1 and records is not None
         self.kinds = [kind for root in self._roots for kind in [*_records(root, (), records)] or [(root.step,)]]
-        if len(self.kinds) > MOST_KINDS:
+        self._has_too_many_kinds = len(self.kinds) > MOST_KINDS
+        if self._has_too_many_kinds:
             self.kinds = [(root.step,) for root in self._roots]
         self._renamed: list[str] = []
         self._columns = self._named(())
@@ -97,21 +102,27 @@ class Columns:
 
     def advice(self) -> Iterator[str]:
         """Messages on the types and names that may not mean what the user expects."""
-        fields = _with_full_names(self._columns)
-        if changed := [f"{name!r} {each.lost_spelling}" for name, each in fields if each.lost_spelling]:
+        if changed := [
+            f"{each.name!r} {each.lost_spelling}" for each in flattened(self._columns) if each.lost_spelling
+        ]:
             yield f"{first_few(changed)}; to keep the spelling, save the draft and make such a field a string"
+        if self._has_too_many_kinds and self._naming.linked:
+            yield f"the input has over {MOST_KINDS} kinds of records, too many for tables of their own"
         if self._naming.style != "path":
             return
         if self._renamed:
             yield (
-                "some paths differ only in case or namespace, so their names end in a hash, which they lack in a "
+                "some paths differ only in case, punctuation or namespace, so their names are longer than in a "
                 f"conversion with only one of these paths: {first_few(self._renamed)}"
             )
         if versions := [" and ".join(sorted(uris)) for uris in self.outline.namespaces.values() if len(uris) > 1]:
             yield f"the versions of a namespace share their columns: {first_few(versions)}"
-        if len(self._roots) > 1 and not self._are_records_roots:
+        if self._has_several_roots or (len(self.kinds) > 1 and not self._expects_kinds):
             roots = first_few([f"<{_local(root.step)}>" for root in self._roots])
-            yield f"the input has several roots ({roots}), so names begin with the root; --record NAME reads one"
+            yield (
+                f"the input has several roots ({roots}), so names begin with the root, unlike in a conversion "
+                "with one root; --record NAME reads only one"
+            )
 
     def _arrays(self) -> Iterator[tuple[str, DraftedField]]:
         return ((name, each) for name, each in _with_full_names(self._columns) if each.is_array)
@@ -145,10 +156,11 @@ class Columns:
     def _named(self, exploded: Steps) -> list[DraftedField]:
         naming, reserved = self._naming, {*self._naming.reserved, RESCUED}
         by_path = naming.style == "path"
-        # Under a pattern such as `/export/*`, the next input may have further kinds, which must not move these columns.
-        has_kinds = len(self.kinds) > 1 or (by_path and self._has_any_kind)
+        has_kinds = len(self.kinds) > 1 or (by_path and self._expects_kinds)
         arrays = {exploded, *(self.kinds if has_kinds and naming.linked else ())}
-        columns = _Builder(arrays, has_parallel_positions=not by_path).columns(self._roots)
+        columns = _Builder(arrays, has_parallel_positions=not by_path).columns(
+            self._roots, names_root=by_path and self._are_shared and self._has_alternatives
+        )
         if by_path:
             row = self.kinds[0]
             if has_kinds or exploded == row[: len(exploded)] != ():
@@ -199,8 +211,8 @@ class _Builder:
     has_parallel_positions: bool
     """Whether an array of plain values stays so, with its positions in a second array."""
 
-    def columns(self, roots: list[Node]) -> list[DraftedField]:
-        has_root_names = len(roots) > 1 or roots[0].step == "*"
+    def columns(self, roots: list[Node], *, names_root: bool = False) -> list[DraftedField]:
+        has_root_names = names_root or len(roots) > 1 or roots[0].step == "*"
         columns = [DraftedField("local-name(/*)", ("*",), "root")] if has_root_names else []
         return columns + [each for root in roots for each in self._fields(root, f"/{root.step}", (root.step,))]
 
@@ -215,8 +227,8 @@ class _Builder:
             yield DraftedField(path, steps, "node" if node.is_repeated else "rows", members=members, is_array=True)
             return
         yield _value_field(node, path, steps, "node" if len(steps) > 1 else "rows", is_array=True)
-        if node.is_empty and not _shows_empty_text(node):
-            yield _exists(path, steps, "exists")
+        if node.is_empty and node.value is not None and not _is_text(node.value):
+            yield _exists(path, steps)
         if node.alternates:
             yield DraftedField(
                 path, steps, "positions", members=[_position(".", steps)], is_array=True, is_addition=True
@@ -225,28 +237,25 @@ class _Builder:
     def _contents(self, node: Node, path: str, steps: Steps) -> Iterator[DraftedField]:
         """The fields for the value of one node, and for all that is inside it."""
         role: Role = "value" if node.is_repeated else "node"
-        is_leaf = node.value is None and not node.children
-        is_row = len(steps) == 1 and path != "."
-        if is_leaf and node.is_empty:
-            yield replace(_exists(path, steps, role), is_addition=False)
-        elif is_leaf or node.value is not None:
+        if node.value is not None or not node.children:
             yield _value_field(node, path, steps, role)
-        if node.is_empty and not (is_row or _shows_empty_text(node)):
-            yield _exists(path, steps, role if node.value is None and path != "." else "exists")
+        is_row = len(steps) == 1 and path != "."
+        if node.is_empty and not (is_row or _is_text(node.value)):
+            yield _exists(path, steps)
         if node.alternates:
             yield _position(path, steps)
         for child in node.children:
             yield from self._fields(child, child.step if path == "." else f"{path}/{child.step}", (*steps, child.step))
 
 
-def _shows_empty_text(node: Node) -> bool:
-    """Whether the field for the node's own value tells an empty element from a missing one."""
-    return node.value.name in ("string", "xml") if node.value else not node.children
+def _is_text(value: ValueType | None) -> bool:
+    return value is not None and value.name in ("string", "xml")
 
 
-def _exists(path: str, steps: Steps, role: Role) -> DraftedField:
+def _exists(path: str, steps: Steps) -> DraftedField:
+    """A boolean with a name of its own, since the element may have a value in the next input."""
     expression, remark = f"boolean({_through_first(path)})", "whether the element exists"
-    return DraftedField(expression, steps, role, {"type": "boolean"}, remark, is_addition=True)
+    return DraftedField(expression, steps, "exists", {"type": "boolean"}, remark, is_addition=True)
 
 
 def _has_only_arrays(node: Node) -> bool:
@@ -322,7 +331,7 @@ def _with_full_names(fields: list[DraftedField], around: str = "") -> Iterator[t
 
 def _specs(fields: list[DraftedField]) -> dict[str, FieldSpec]:
     return {
-        drafted.name: {"each" if drafted.is_array else "path": drafted.path, "fields": _specs(drafted.members)}
+        drafted.name: {"each": drafted.path, "fields": _specs(drafted.members)}
         if drafted.members
         else {"path": drafted.path, **drafted.options}
         for drafted in fields

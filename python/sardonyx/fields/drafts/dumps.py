@@ -142,13 +142,19 @@ class _Head(NamedTuple):
 
 
 def find_dump(
-    sources: Sequence[_Source], reader: FileReader, explode: str | None = None, *, is_stable: bool = False
+    sources: Sequence[_Source],
+    reader: FileReader,
+    explode: str | None = None,
+    *,
+    is_stable: bool = False,
+    linked: bool = False,
 ) -> FoundDump | None:
     """How to split the files of each root element for which some file is a dump. Unreadable files are passed over.
 
     It looks at the largest files of each root, and at the first files. A pattern that `is_stable` depends only on the
-    former, and always keeps the ancestors. Small files stay whole if `explode` names their records. Gives None if
-    `reader` already splits files or extracts from them. Thread-safe.
+    former, and always keeps the ancestors. Small files stay whole if `explode` names their records. With a stable
+    pattern they do so for any `explode` and for `linked` tables, since only a whole file links a record to its headers.
+    Gives None if `reader` already splits files or extracts from them. Thread-safe.
 
     >>> find_dump([b"<posts><post id='1'/><post id='2'/></posts>", b"<note/>"], FileReader())[:2]
     ('post', '/posts/*|/note with ancestors')
@@ -160,6 +166,8 @@ def find_dump(
     first = [head for head in probed if head is not None]
     heads = [*([] if is_stable else first), *prober.largest_heads(sources)]
     dumps = [head for head in heads if head.is_dump and not head.is_exploded_by(explode)]
+    if is_stable and (linked or explode):
+        dumps = [head for head in dumps if head.is_large]
     large_roots = {head.root for head in dumps if head.is_large}
     if not (dumps := [head for head in dumps if head.is_large or head.root not in large_roots]):
         return None

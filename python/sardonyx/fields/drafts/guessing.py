@@ -26,7 +26,7 @@ _ISO_TIME = re.compile(
 )
 _MAIL_TIME = re.compile(r"[A-Z][a-z]{2}, [0-9]{1,2} [A-Z][a-z]{2} [0-9]{4} [0-9:]{5,8} (?:[+-][0-9]{4}|GMT|UTC?|Z)")
 _OFFSET = re.compile(r"[+-](?![0:]+$)[0-9:]+$")
-_TENTH = re.compile(r"([0-9]{1,2}\.[1-9])0?")
+_TENTH = re.compile(r"[0-9]+\.[1-9](0?)")
 _CODE = re.compile(
     r"(?:^|_)(?:id|uid|identifier|code|cd|number|nb|no|nr|ref|reference|key|zip|zone|postcode|postalcode|zipcode|phone"
     r"|telephone|fax|iban|isbn|issn|ean|gtin|sku|release|revision|format|name)$|(?<!con)version$"
@@ -76,7 +76,7 @@ class TypeGuess:
         name = snake_case(path.rpartition("/")[2])
         self._is_exact, self._is_numbering = is_exact, is_numbering(path)
         self._tenths: dict[str, str] = {}
-        """The first spelling of each number such as 2.1."""
+        """The first value such as 3.9, and the first such as 3.10, by their trailing zero."""
         self._lost_spelling = ""
         self._name, self._commas = name, set() if commas is None else commas
         self._has_decimal_point = False
@@ -128,11 +128,16 @@ class TypeGuess:
                 if not self._lost_spelling and (offset := _OFFSET.search(text)):
                     self._lost_spelling = f"has its times in UTC, without offsets such as {offset[0]}"
                 return "timestamp_ntz" if time.re is _ISO_TIME and time[1] is None else "timestamp"
-        if self._is_code or (number := _NUMBER.fullmatch(text)) is None or (self._is_numbering and number[2]):
+        if (
+            self._is_code
+            or (number := _NUMBER.fullmatch(text)) is None
+            or (self._is_numbering and (number[2] or number[3]))
+        ):
             return "string"
-        if (tenth := _TENTH.fullmatch(text)) and self._tenths.setdefault(tenth[1], text) != text:
-            is_amount = _FRACTIONAL.search(self._name) or _QUANTITY.search(self._name)
-            self._lost_spelling = "" if is_amount else f"has one number for {tenth[1]} and {tenth[1]}0"
+        if (tenth := _TENTH.fullmatch(text)) and tenth[1] not in self._tenths:
+            self._tenths[tenth[1]] = text
+            if len(self._tenths) > 1 and not (_FRACTIONAL.search(self._name) or _QUANTITY.search(self._name)):
+                self._lost_spelling = f"takes {' and '.join(self._tenths.values())} for numbers, not versions or codes"
         self._digits, self._scale = max(self._digits, len(number[1])), max(self._scale, len(number[2] or ""))
         self._has_decimal_point |= bool(number[2]) and not _MAY_BE_GROUPED.fullmatch(text)
         return "number" if not number[3] else "power" if _POWER.fullmatch(text) else "double"

@@ -65,33 +65,33 @@ class PathNames:
         self._prefixes = {prefix: stable_prefix(uris[0]) for prefix, uris in namespaces.items()}
         self._roots, self._exploded, self._linked = roots, exploded, linked
         self.renamed: list[str] = []
-        """The names that got a hash only because another field of this draft has the same name."""
+        """The names that got a hash or a prefix only because another field of this draft has the same name."""
 
     def assign(self, columns: list[DraftedField], row: Steps, reserved: Collection[str]) -> None:
-        """Name the columns by their paths below `row`. The other columns belong to its ancestors."""
+        """Name the columns by their paths below `row`."""
         self._assign(columns, row, row, reserved)
 
     def _assign(self, fields: list[DraftedField], top: Steps, row: Steps, reserved: Collection[str]) -> None:
         for each in fields:
-            if each.role == "root":
-                each.name = "root_"
-            elif each.steps[: len(top)] == top:
-                # A linked table has the name of its array, which must therefore be distinct in the whole document.
-                each.name = self._name(each, len(top if each.is_array and self._linked else row))
-            else:
-                each.name = f"{self._name(each, 0).removesuffix('_')}_above_"
+            # A linked table has the name of its array, which must therefore be distinct in the whole document.
+            start = len(top if each.is_array and self._linked else row)
+            each.name = "root_" if each.role == "root" else self._name(each, start)
             is_exploded = each.steps == self._exploded[: len(each.steps)]
             self._assign(each.members, top, row if is_exploded else each.steps, reserved)
         # SQL ignores the case of letters, so of `id` and `ID` only the first can keep its name.
         spellings = Counter(each.name for each in fields)
-        claims = Counter(name.lower() for name in (*spellings.elements(), *reserved))
+        claims = Counter([*map(self._sql_name, fields), *reserved])
         for each in fields:
-            keeps_name = each.name.islower() and spellings[each.name] == 1 and each.name not in reserved
-            if claims[each.name.lower()] > 1 and not keeps_name:
+            keeps_name = each.name == self._sql_name(each) and spellings[each.name] == 1 and each.name not in reserved
+            if claims[self._sql_name(each)] > 1 and not keeps_name:
                 is_reserved = each.name.lower() in reserved
                 each.name = self._with_hash(each.name, each, len(row))
                 self.renamed += [each.name] * (not is_reserved)
         fields.sort(key=lambda each: (each.role != "root", each.name.lower()))
+
+    def _sql_name(self, field: DraftedField) -> str:
+        """The name as SQL compares it. The name of a linked table also loses its punctuation."""
+        return (re.sub(r"\W+", "_", field.name) if field.is_array and self._linked else field.name).lower()
 
     def _name(self, field: DraftedField, start: int) -> str:
         roots = self._roots if field.steps[0] == "*" else field.steps[:1]
@@ -101,6 +101,8 @@ class PathNames:
             prefix, local = self._split(step)
             is_usual &= _USUAL_STEP.fullmatch(local) is not None
             has_namesake = depth == 0 and sum(self._split(root)[1] == local for root in self._roots) > 1
+            if has_namesake and prefix and f"{prefix}:{local}" not in self.renamed:
+                self.renamed.append(f"{prefix}:{local}")
             has_prefix = bool(prefix) if step.startswith("@") or has_namesake else prefix not in omitted
             parts.append("_" * step.startswith("@") + f"{prefix}:" * has_prefix + local.replace(".", "_"))
         name = "__".join(parts)

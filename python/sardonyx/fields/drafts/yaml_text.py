@@ -35,7 +35,7 @@ def _lines(fields: list[DraftedField], indent: str) -> Iterator[str]:
     for drafted in fields:
         start, path = f"{indent}{_key(drafted.name)}:", _quoted(drafted.path)
         if drafted.members:
-            yield from (start, f"{indent}  {'each' if drafted.is_array else 'path'}: {path}", f"{indent}  fields:")
+            yield from (start, f"{indent}  each: {path}", f"{indent}  fields:")
             yield from _lines(drafted.members, f"{indent}    ")
         else:
             options = "".join(f", {key}: {_quoted(value)}" for key, value in drafted.options.items())

@@ -81,6 +81,7 @@ pub(super) fn tentative_shape(text: &str) -> u64 {
 pub(super) fn features(document: &Document, misfits: &[NodeId], mut visit: impl FnMut(Feature)) {
     const REPEATED: u64 = 3;
     const ALTERNATING: u64 = 4;
+    const EMPTY: u64 = 5;
     let names: Vec<u64> = document.names().iter().map(|name| mix_text(mix_text(0, &name.uri), &name.local)).collect();
     let (mut paths, mut siblings) = (vec![0; document.len()], Siblings::default());
     let path_below = |parent: u64, id: NodeId| {
@@ -97,6 +98,10 @@ pub(super) fn features(document: &Document, misfits: &[NodeId], mut visit: impl 
             }
             NodeKind::Element => {
                 visit((path, content(document, id)));
+                if nodes::is_empty(document, id) {
+                    // The types of its blank attributes decide whether it needs a column of its own.
+                    visit((path, document.attributes(id).fold(EMPTY, path_below)));
+                }
                 let alternation = siblings.scan(document, id, |child| visit((path_below(path, child), REPEATED)));
                 alternation.into_iter().for_each(|child| visit((path_below(path, child), ALTERNATING)));
             }
@@ -112,7 +117,6 @@ fn content(document: &Document, id: NodeId) -> u64 {
     let worded = texts().filter(|text| document.string_value(*text).contains(char::is_alphanumeric)).take(2).count();
     let facts = [
         document.attributes(id).next().is_some(),
-        nodes::is_empty(document, id),
         texts().any(has_text),
         child_elements(document, id).next().is_some(),
         child_elements(document, id).any(has_text),
