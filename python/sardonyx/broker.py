@@ -601,13 +601,13 @@ class Broker(BrokerInternals):
         BY`, or members of a total. Only the given documents are judged, but the result also lists the deadlines that
         are open in this broker; for those alone, give a join no document.
 
-        Raises `UnknownSubscriptionError`, `DocumentError`, and for a draft `SubscriptionError`.
+        Raises `UnknownSubscriptionError`, `DocumentError`, and for an unregistered one `SubscriptionError`.
 
         >>> broker = Broker()
         >>> broker.register("big", "/order[@total > 100]")
         >>> broker.explain("big", "<order total='20'/>").matched
         False
-        >>> broker.explain(Subscription("draft", "/order/item"), "<order><item/></order>").matched
+        >>> broker.explain(Subscription("trial", "/order/item"), "<order><item/></order>").matched
         True
         """
         if isinstance(subscription, Subscription):
@@ -644,8 +644,9 @@ class Broker(BrokerInternals):
     def save(self, path: str | os.PathLike[str]) -> str:
         """Write the compiled subscriptions to one binary file, atomically, for `load`; returns the hash of its content.
 
-        Open deadlines and the other state of joins need `save_state`. Raises `SubscriptionFileError` if the file would
-        replace a file of subscriptions, such as a YAML file.
+        Open deadlines and the other state of joins need `save_state`; unless that was called before, a broker with such
+        state logs a warning. Raises `SubscriptionFileError` if the file would replace
+        a file of subscriptions, such as a YAML file.
 
         >>> import tempfile, pathlib
         >>> broker = Broker()

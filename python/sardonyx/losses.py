@@ -63,7 +63,7 @@ _MISTAKES = {
     ),
     "unsaved_state": (
         "Broker.save writes only the subscriptions, without the open deadlines and the other state of joins. To keep "
-        "that state, call save_state first, and restore_state after loading"
+        "that state, use save_state and restore_state too; after save_state, save does not log this"
     ),
     "likely_cause": "the subscription %r misses a document, perhaps by mistake: %s. See Broker.explain",
     "no_stream": (
@@ -74,7 +74,7 @@ _MISTAKES = {
     "on_instance": "Broker.%s returns a new broker, and does not change this one. Write: broker = Broker.%s(...)",
     "index_suffix": (
         "%r is now a binary file, although its name is that of a file of subscriptions. Broker.%s writes no YAML, JSON "
-        "or CSV; for these, write out [dataclasses.asdict(broker[name]) for name in broker]"
+        "or CSV; for YAML or JSON, dump [dataclasses.asdict(broker[name]) for name in broker]"
     ),
 }
 _SETTINGS = {
@@ -170,9 +170,11 @@ NO_LOG = LossLog(is_on=False)
 
 
 def library_hint(error: DocumentError | DeadLetter) -> str:
-    """The remedy in Python for an unreadable document, to append to the message that all runners share; or empty."""
+    """The remedy in Python for a document's error, to append to the message that all runners share; or empty."""
     if error.offset == 0 and error.message.startswith("text found outside"):
         return "; a string is the text of a document, so give a file as a pathlib.Path"
+    if "SENR0001" in error.message:
+        return "; for the value of an attribute, write string(@name)"
     return next((f"; in Python, write {code}" for name, code in _SETTINGS.items() if name in error.message), "")
 
 

@@ -309,15 +309,19 @@ def test_save_says_that_it_omits_the_state_of_joins(tmp_path, caplog, publishes,
         ("<n>Dear $o/i</n>", "copies '$o/i'"),
         ("<n id='$o/@id'/>", "copies '$o/@id'"),
         ("<n>count(//i)</n>", "copies 'count(//i)'"),
+        ("$o/@id", "write string(@name)"),
         ("<n>{$o/i/text()}</n>", "without a separator: '12'"),
         ("for $i in $o/i return $i/text()", "without a separator: '12'"),
         ("for $i in $o/i return <n>{$i/text()}</n>", None),
         ("<n id='{$o/@id}'>$5 or ${$o/i[1]/text()}, see https://example.org</n>", None),
+        ("for $i in $o/i return <n><i>{$i/text()}</i><sum>{$o/sum/text()}</sum></n>", None),
+        ("<n>{$o//text()}</n>", None),
+        ("(: <n>$o/i</n> :) <n unit='$usd'>{$o/i}<u>//cdn.example/x</u><m>in $m</m></n>", None),
         ("string-join($o/i/text(), ', ')", None),
     ],
 )
 def test_a_transformation_whose_result_is_probably_not_meant(caplog, in_bulk, result, message):
     broker, subscription = Broker(), Subscription("t", f"for $o in /order return {result}", "xquery")
     broker.register_many([Subscription("f", "/order"), subscription]) if in_bulk else broker.register(subscription)
-    assert broker.transform("<order id='7'><i>1</i><i>2</i></order>")
+    broker.publish("<order id='7'><i>1</i><i>2</i><sum>12.50</sum></order>")
     assert [message in logged for logged in caplog.messages] == [True] * bool(message)

@@ -266,7 +266,7 @@ def match(
         for warning in () if joiner is None else filter(None, (joiner.made_up_times(), joiner.still_open())):
             common.warn(warning)
         if table_path is not None and found and not as_json:
-            _describe_table(table_path, unmatched, has_results=has_results)
+            _describe_table(table_path, 0 if joiner else unmatched, has_results=has_results)
         _warn_of(unreadable)
         explained = {name for each in unreadable.found for name in each.subscription_ids}
         for hint in () if found else causes.hints(population.broker, now, explained):

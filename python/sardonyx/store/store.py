@@ -275,9 +275,9 @@ class Store(Database):
     def explain(
         self, subscription: Subscription | str, document: Document | bytes | str, settings: BrokerSettings | None = None
     ) -> Explanation:
-        """As `Broker.explain` for one document, of a stored subscription or a draft; it shows looked-up values.
+        """As `Broker.explain` for one document, of a stored or unregistered subscription; it shows looked-up values.
 
-        Raises `UnknownSubscriptionError`, `DocumentError`, and `SubscriptionError` for an invalid draft.
+        Raises `UnknownSubscriptionError`, `DocumentError`, and `SubscriptionError` for an invalid query.
         """
         if isinstance(subscription, str):
             known = tables.subscription.c

@@ -107,7 +107,7 @@ class FirstDocuments:
     def _glued_texts(self, name: str, payload: bytes | str, stream: str | None) -> str | None:
         """The part of a transformation's result in which the texts of one path follow each other directly."""
         known = self._index.get(name)
-        if known is None or known["language"] != "xquery" or "/text()" not in known["query"]:
+        if known is None or known["language"] != "xquery" or not re.search(r"[^/]/text\(\)", known["query"]):
             return None
         index = _core.Index(self._limits.for_core(), self._limits.cost_limit)
         index.register(tabular.table_of([Subscription(name, **known)]))
@@ -116,7 +116,8 @@ class FirstDocuments:
         by_path = (chain.from_iterable(path) for path in zip(*groups, strict=False))
         pairs = (pair for texts in by_path for pair in islice(pairwise(texts), _SEARCHED_PAIRS))
         glued = (first + second for first, second in pairs if first[-1:].isalnum() and second[:1].isalnum())
-        return next((text for text in glued if text in result), None)
+        apart = " ".join([known["query"], *(text for group in groups for path in group for text in path)])
+        return next((text for text in glued if text in result and text not in apart), None)
 
     def _causes(self, name: str, payload: bytes | str, stream: str | None) -> Iterator[str]:
         known, index = self._index.get(name), self._index

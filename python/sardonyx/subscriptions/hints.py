@@ -23,9 +23,9 @@ _FOREIGN_SYNTAX = {
     r"(^|[/\[@])\{[^{}]*:[^{}]*\}\w": "for lxml's {uri}name, write prefix:name and bind the prefix in `namespaces`",
 }
 _WITHOUT_BRACES = (
-    r"<\w[^<>{}]*(?:>[^<>{}$]*(\$[a-z_][^<>{}]*)</"  # <n>$o/name</n>
-    r"|>\s*((?:[\w-]+\(/|//)[^<>{}]+)</"  # <n>count(//item)</n>
-    r"""|=["'](\$[a-z_][^"']*))"""  # <n id="$o/@id"/>
+    r"<[A-Za-z_][^<>{}$]*(?:>[^<>{}$]*(\$[A-Za-z_][^<>{}]*)</"  # <n>$o/name</n>
+    r"|>\s*((?:[\w-]+\(/|//)[^<>{}.]+)</"  # <n>count(//item)</n>
+    r"""|=["'](\$[A-Za-z_][^"']*))"""  # <n id="$o/@id"/>
 )
 _LIKE_ID = re.compile(r"[\w .:@-]+")
 _LIKE_XQUERY = re.compile(r"\s*(<[^\W\d]|(for|let)\s+\$|declare\s+\w|xquery\s+version\b)")
@@ -59,6 +59,15 @@ def _has_binding(query: str) -> bool:
     return query.count("->") > sum(written.count("->") for written, _ in query_summary(query)["strings"])
 
 
+def _copied_expression(query: str) -> str | None:
+    """A path, or a variable of the query, that stands in a constructor without braces."""
+    for found in re.finditer(_WITHOUT_BRACES, re.sub(r"(?s)\(:.*?:\)", "", query)):
+        variable = re.match(r"\$(\w+)", text := "".join(found.groups("")))
+        if variable is None or re.search(rf"\${variable[1]}(\s+(in|at|as)\b|\s*:=)|->\s*{variable[1]}\b", query):
+            return text
+    return None
+
+
 def log_mistake(subscription_id: str, query: str, language: str | None, losses: LossLog) -> None:
     """Warn of a valid subscription whose id and query look swapped, or whose query probably means something else."""
     if _are_swapped(subscription_id, query):
@@ -68,8 +77,8 @@ def log_mistake(subscription_id: str, query: str, language: str | None, losses: 
             losses.mistake("binding", subscription_id, query[:200])
         elif query.endswith("/text()"):
             losses.mistake("no_result", subscription_id, query[:200])
-    elif found := re.search(_WITHOUT_BRACES, query[:_SEARCHED_CHARACTERS]):
-        losses.mistake("no_braces", subscription_id, "".join(found.groups(""))[:200])
+    elif expression := _copied_expression(query[:_SEARCHED_CHARACTERS]):
+        losses.mistake("no_braces", subscription_id, expression[:200])
 
 
 def log_mistakes(ids: pa.ChunkedArray, table: pa.Table, skipped: frozenset[int], losses: LossLog) -> None:

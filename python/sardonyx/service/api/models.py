@@ -510,7 +510,7 @@ class TimedExplanationState(ExplanationState):
 
 
 class Test(Model):
-    """A draft, and how many stored documents to try it on."""
+    """An unregistered subscription, and how many stored documents to try it on."""
 
     draft: Draft = Field(description="The subscription.")
     area: dict[str, Any] | None = Field(default=None, description="Its area, as GeoJSON.")
@@ -526,7 +526,7 @@ class DayState(Model):
 
 
 class UnreadableValueState(Model):
-    """One value that a draft could not read."""
+    """One value that the query could not read."""
 
     value: str = Field(description="Its first 80 characters.")
     path: str = Field(description="The node that it is the value of, or that it was computed at.")
@@ -535,7 +535,7 @@ class UnreadableValueState(Model):
 
 
 class UnreadableState(Model):
-    """The values that a draft could not read at nodes of one name, for one reason."""
+    """The values that the query could not read at nodes of one name, for one reason."""
 
     name: str = Field(description="The name of the nodes.", examples=["@value"])
     problem: str = Field(description="What is wrong with each value.", examples=["is not a number in XPath 1.0"])
@@ -555,16 +555,16 @@ class BlockState(Model):
 
 
 class BacktestState(Model):
-    """What a draft would have matched."""
+    """What an unregistered subscription would have matched."""
 
     tried: Number = Field(description="How many documents it was evaluated on.")
     matched: Number = Field(description="How many matched.")
     documents: list[DocumentState] = Field(description="The newest 100 of these.")
     per_day: list[DayState] = Field(description="The counts per day.")
     cut_short: str | None = Field(default=None, description="The setting whose limit ended the backtest early, if any.")
-    undecided: Number = Field(default=0, description="Documents on which the draft could not be evaluated, if any.")
+    undecided: Number = Field(default=0, description="Documents on which the query could not be evaluated, if any.")
     undecided_reason: str | None = Field(default=None, description="The error on the newest of these.")
-    unreadable: list[UnreadableState] = Field(default=[], description="Values that the draft could not read, if any.")
+    unreadable: list[UnreadableState] = Field(default=[], description="Values that the query could not read, if any.")
     unsearched: Number = Field(
         default=0, description="Documents in which the search for unreadable values reached its limit, if any."
     )

@@ -65,7 +65,7 @@ def router() -> APIRouter:
         "/backtest", response_model=BacktestState, response_model_exclude_defaults=True, responses=documented()
     )
     def backtest(account: Caller, test: Test) -> Any:
-        """Which of the newest stored documents a draft would have matched. Nothing changes."""
+        """Which of the newest stored documents an unregistered subscription would have matched. Nothing changes."""
         draft = test.draft.subscription("draft")
         found = account.backtest(draft, documents=test.documents, area=_text(test.area), payloads=False)
         days = [{"day": day, "tried": tried, "matched": matched} for day, (tried, matched) in found.per_day.items()]
