@@ -71,13 +71,22 @@ def test_topics_made_by_hand(cluster: Cluster, tmp_path: Path, caplog) -> None:
         sites.register("a", ("lost", "/*"))
 
 
-def test_lesser_risks_are_warnings(cluster: Cluster, tmp_path: Path, caplog) -> None:
+def test_lesser_risks_are_warnings(cluster: Cluster, tmp_path: Path, caplog, monkeypatch) -> None:
     sites = Sites(tmp_path, cluster[0], [("a", "b")], only="a")
     link = sites.settings["a"].topic(f"link.{sites.prefix}b")
     sites.admin.configure(link, {"cleanup.policy": "compact", "max.message.bytes": "5000"})
     require_topics(sites.settings["a"])
     assert f"{link}: compaction may drop" in caplog.text
     assert f"{link} may refuse large records" in caplog.text
+    (unreplicated,) = (message for message in caplog.messages if "only one replica" in message)
+    assert link in unreplicated and "KAFKA-20734" in unreplicated
+    assert sites.settings["a"].topic("documents") not in unreplicated, "only publishers write to it"
+
+    caplog.clear()
+    replicated = {kind: [3] for kind in sites.settings["a"].topic_kinds()}
+    monkeypatch.setattr("sardonyx.routing.kafka.topics._replica_counts", lambda _: replicated)
+    require_topics(sites.settings["a"])
+    assert "replica" not in caplog.text
 
 
 def test_the_acls_for_routing_are_enough(cluster: Cluster, tmp_path: Path, caplog) -> None:

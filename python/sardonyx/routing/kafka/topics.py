@@ -113,7 +113,8 @@ def require_registrations(settings: SiteSettings) -> None:
 
 def topic_problems(settings: SiteSettings) -> Iterator[str]:
     """Why a site cannot run on its topics; lesser risks are logged as warnings. Raises `KafkaException`."""
-    there = _partition_counts(settings)
+    replicas = _replica_counts(settings)
+    there = {kind: len(counts) for kind, counts in replicas.items()}
     optional = {"routes"} if settings.shards else {"routes", "shard.0"}
     if missing := [settings.topic(kind) for kind in settings.topic_kinds() if kind not in {*there, *optional}]:
         yield (
@@ -139,6 +140,12 @@ def topic_problems(settings: SiteSettings) -> Iterator[str]:
     if len({there[kind] for kind in _queues(settings) if kind in there}) > 1:
         LOG.warning(
             "the topics of all shards need the same number of partitions, or repartitioning may reorder notifications"
+        )
+    if single := [settings.topic(kind) for kind, counts in replicas.items() if 1 in counts and kind != "documents"]:
+        LOG.warning(
+            "these topics have only one replica: %s. Kafka 4.3 and 4.4 can lose committed records while a partition "
+            "has no leader, even in a graceful restart (KAFKA-20734). In production, give each topic three replicas",
+            ", ".join(single),
         )
     for risk in _risks(settings, there, configs):
         LOG.warning("%s", risk)
@@ -253,9 +260,15 @@ def _queues(settings: SiteSettings) -> list[str]:
 
 def _partition_counts(settings: SiteSettings) -> dict[str, int]:
     """Of each of the site's topics that exists, by its name without the `topics` pattern."""
+    return {kind: len(counts) for kind, counts in _replica_counts(settings).items()}
+
+
+def _replica_counts(settings: SiteSettings) -> dict[str, list[int]]:
+    """The number of replicas of each partition, for the topics of `_partition_counts`."""
     there = clients.admin(settings.cluster()).list_topics(timeout=clients.WAIT_S).topics
     names = {kind: settings.topic(kind) for kind in settings.topic_kinds()}
-    return {kind: len(there[topic].partitions) for kind, topic in names.items() if topic in there}
+    found = {kind: there[topic].partitions.values() for kind, topic in names.items() if topic in there}
+    return {kind: [len(partition.replicas) for partition in partitions] for kind, partitions in found.items()}
 
 
 def _refuse(problems: list[str]) -> None:
