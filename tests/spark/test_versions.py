@@ -14,7 +14,7 @@ VERSIONS = {
     # With the oldest libraries that pyproject.toml allows.
     "3.5": ["pyspark==3.5.*", "pandas==1.5.3", "numpy==1.23.5", "pyarrow==18.0.0"],
     "4.0": ["pyspark==4.0.*"],
-    "newest": ["pyspark<5"],
+    "newest": ["pyspark<5", "pyarrow"],  # the lock has an older PyArrow, which works beside NumPy 1
 }
 
 SELECTION = [

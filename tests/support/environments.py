@@ -42,11 +42,16 @@ class Environment:
     def __init__(self, folder: Path, *requirements: str) -> None:
         self.folder, programs = folder, folder / "venv" / "bin"
         _tool("venv", "--without-pip", programs.parent)
-        _tool(
-            "uv", "pip", "install", "--quiet", "--python", programs / "python", "-c", "constraints.txt", *requirements
-        )
+        if requirements:
+            install = ("uv", "pip", "install", "--quiet", "--python", programs / "python")
+            _tool(*install, "-c", "constraints.txt", *requirements)
         self._variables = {name: value for name, value in os.environ.items() if "SPARK" not in name}
         self._variables |= {"PATH": f"{programs}{os.pathsep}{os.environ['PATH']}", "SPARK_LOCAL_IP": "127.0.0.1"}
+
+    def pip_install(self, *requirements: str) -> None:
+        """Install as a user does: with the versions that pip chooses, not the locked ones."""
+        python = self.folder / "venv" / "bin" / "python"
+        _tool("pip", "--python", python, "install", "--quiet", "--no-compile", *requirements)
 
     def run(self, *command: str | Path) -> str:
         """The output of a command, which must succeed."""
