@@ -132,6 +132,7 @@ def test_every_new_session_gets_small_batches_unless_the_user_chose_a_size(monke
 
 PROGRAM = """
 import os
+from sardonyx.cli.run import spark_failures
 from sardonyx.spark import local_session
 
 before = dict(os.environ)
@@ -139,6 +140,8 @@ spark = local_session(settings={"spark.sql.shuffle.partitions": "5", "spark.sql.
 names = ("session.timeZone", "shuffle.partitions", "caseSensitive")
 changed = [name for name in os.environ if name not in before and name.startswith(("PYSPARK", "LC_"))]
 print(spark.sparkContext.master, *(spark.conf.get(f"spark.sql.{name}") for name in names), changed)
+with spark_failures():
+    spark._jvm.java.util.ArrayList(2**30)
 """
 
 
@@ -157,3 +160,5 @@ def test_the_submitted_master_and_configuration_apply(tmp_path, launcher):
     )
     assert "local[1] Asia/Tokyo 400 true []\n" in done.stdout, done.stderr[-3000:]
     assert "not applied: spark.sql.shuffle.partitions\n" in done.stdout + done.stderr
+    for cause in ("Terminating due to java.lang.OutOfMemoryError", "Spark's JVM ran out of memory"):
+        assert (cause in done.stderr) == (launcher == "python"), "only a JVM that we start exits without memory"

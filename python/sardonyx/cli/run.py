@@ -57,11 +57,19 @@ def spark_failures() -> Iterator[None]:
     """Errors of Spark end a command with their message."""
     from pyspark.errors import PySparkException
 
+    from sardonyx.spark.jvm.sessions import ran_out_of_memory
     from sardonyx.spark.portability import Py4JError
 
     try:
         yield
-    except (PySparkException, Py4JError) as error:
+    except (PySparkException, Py4JError, ConnectionError, EOFError) as error:
+        if not isinstance(error, PySparkException) and ran_out_of_memory():
+            raise click.ClickException(
+                "Spark's JVM ran out of memory. Give it more, for example with "
+                "PYSPARK_SUBMIT_ARGS='--driver-memory 4g pyspark-shell'"
+            ) from error
+        if isinstance(error, ConnectionError | EOFError):
+            raise
         # What Spark has no error of its own for comes with the call that failed, and then the reason.
         reason = getattr(error, "java_exception", None)
         text = str(error if reason is None else reason.getMessage())

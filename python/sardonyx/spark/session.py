@@ -72,6 +72,10 @@ _LATE_COMPILING = (
 """Forty times the JVM's defaults, with which its optimising compiler takes a third of the CPU time of a short run, for
 code that only starts Spark. Code that runs for each row still gets there at once."""
 
+_EXIT_WITHOUT_MEMORY = "-XX:+ExitOnOutOfMemoryError -XX:+DisplayVMOutputToStderr"
+"""Spark waits forever for a result whose thread has run out of memory. These options go into `SPARK_SUBMIT_OPTS`, so
+that the user's `spark.driver.extraJavaOptions` do not replace them, but can override them."""
+
 _FLAGS = {
     "--master": "spark.master",
     "--name": "spark.app.name",
@@ -100,6 +104,7 @@ def local_session(
     Otherwise the session is local: `cores` is the number of parallel tasks, `driver_memory` the memory of the
     whole JVM, and `settings` override `SETTINGS`. The workers use this Python interpreter, and the loopback address.
     Every session that it starts reads Parquet and ORC in small batches, unless you have set their sizes.
+    A JVM that it starts exits if it runs out of memory, unless you have set `SPARK_SUBMIT_OPTS`.
     Not thread-safe: environment variables are set while the JVM starts.
     """
     settings = dict(settings or {})
@@ -157,7 +162,7 @@ def _launch(cores: int, defaults: dict[str, str], settings: dict[str, str]) -> S
             interpreter = given.get("spark.pyspark.python") or os.environ.get("PYSPARK_PYTHON") or sys.executable
             if sys.platform == "linux" and interpreter == sys.executable:  # macOS's libraries do not survive a fork
                 defaults["spark.python.daemon.module"] = "sardonyx.spark.jvm.daemon"
-        with _environment({"PYSPARK_PYTHON": sys.executable}):
+        with _environment({"PYSPARK_PYTHON": sys.executable, "SPARK_SUBMIT_OPTS": _EXIT_WITHOUT_MEMORY}):
             return _start(defaults | given)
 
 

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from contextlib import suppress
+from subprocess import TimeoutExpired
 from typing import TYPE_CHECKING, Any
 
 import pyspark
@@ -13,7 +15,15 @@ from sardonyx.spark.portability import Py4JError
 if TYPE_CHECKING:
     from pyspark import SparkContext
 
-__all__ = ["cloned", "is_stopped", "launched_settings", "set_worker_python", "start_callback_server", "worker_python"]
+__all__ = [
+    "cloned",
+    "is_stopped",
+    "launched_settings",
+    "ran_out_of_memory",
+    "set_worker_python",
+    "start_callback_server",
+    "worker_python",
+]
 
 
 @private("a pipeline's copy of the session")
@@ -31,6 +41,14 @@ def is_stopped(context: SparkContext) -> bool:
         return False
     except (Py4JError, OSError):  # the JVM has ended
         return True
+
+
+def ran_out_of_memory() -> bool:
+    """After an error: whether the JVM that PySpark started has exited with the code of `ExitOnOutOfMemoryError`."""
+    with suppress(MissingMemberError, TimeoutExpired), private("the JVM's exit code"):
+        gateway: Any = pyspark.SparkContext._gateway
+        return bool(gateway.proc.wait(1) == 3)  # its sockets close a moment before it ends
+    return False
 
 
 @private("`local_session`")
