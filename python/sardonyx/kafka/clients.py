@@ -79,6 +79,7 @@ __all__ = [
     "topic_configs",
     "topic_id",
     "transaction",
+    "transaction_timeout_ms",
     "unique_id",
 ]
 
@@ -248,20 +249,27 @@ def producer(cluster: Mapping[str, Any], transactional_id: str, timeout_ms: int 
 
     `timeout_ms` is the default of `transaction.timeout.ms`.
     """
-    # librdkafka refuses a transaction timeout below any of these.
-    others = (str(cluster.get(f"{name}.timeout.ms")) for name in ("socket", "message", "delivery"))
     defaults = {
         **COMPRESSION,
         # The broker would create a deleted topic with its default settings.
         "allow.auto.create.topics": False,
         "linger.ms": 0,
         "retry.backoff.ms": 5,
-        "transaction.timeout.ms": max([timeout_ms, *map(int, filter(str.isdecimal, others))]),
+        "transaction.timeout.ms": transaction_timeout_ms(cluster, timeout_ms),
     }
     settings = defaults | _for(cluster, _CONSUMERS_ONLY) | {"transactional.id": transactional_id} | _dotted(own)
     made = Producer(settings, logger=LOG)
     insist(lambda: made.init_transactions(WAIT_S))
     return made
+
+
+def transaction_timeout_ms(cluster: Mapping[str, Any], default_ms: int = 30_000) -> int:
+    """The `transaction.timeout.ms` of a `producer`."""
+    if (given := str(cluster.get("transaction.timeout.ms"))).isdecimal():
+        return int(given)
+    # librdkafka refuses a transaction timeout below any of these.
+    others = (str(cluster.get(f"{name}.timeout.ms")) for name in ("socket", "message", "delivery"))
+    return max([default_ms, *map(int, filter(str.isdecimal, others))])
 
 
 def plain_producer(cluster: Mapping[str, Any]) -> Producer:

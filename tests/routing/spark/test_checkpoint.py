@@ -67,3 +67,12 @@ def test_the_next_query_begins_after_the_last_committed_batch(tmp_path: Path) ->
     SiteCheckpoint(tmp_path, SITE).begin(13, {})
     assert not folder.exists()
     assert (tmp_path / "sardonyx-query-1" / "notes.txt").exists()
+
+
+def test_what_a_detached_query_commits_does_not_count(tmp_path: Path) -> None:
+    checkpoint = SiteCheckpoint(tmp_path, SITE)
+    folder = checkpoint.begin(7, {"here x": {0: 1}}).path
+    write(folder, {"offsets/0": log({"documents": {0: 900}})})
+    checkpoint.detach(*checkpoint.position({}, {}))
+    write(folder, {"commits/0": "v1"})
+    assert SiteCheckpoint(tmp_path, SITE).position({}, {checkpoint_id(tmp_path): 6}) == (7, {"here x": {0: 1}})

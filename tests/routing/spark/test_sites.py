@@ -129,8 +129,14 @@ def survives(
 
 @pytest.mark.usefixtures("spark_with_kafka")
 @pytest.mark.parametrize("deaths", [1, pytest.param(2, marks=pytest.mark.soak)])
-def test_from_kafka_to_notifications(cluster: tuple[str, kafka.Line], tmp_path: Path, deaths: int) -> None:
+def test_from_kafka_to_notifications(
+    cluster: tuple[str, kafka.Line], tmp_path: Path, deaths: int, monkeypatch: pytest.MonkeyPatch, caplog
+) -> None:
+    """The last run meets a batch that is too large, and leaves it unfinished for a query with smaller batches."""
+    monkeypatch.setattr("sardonyx.spark.sites.runner.AT_ONCE_BYTES", 3_000)
     survives(cluster, tmp_path, [True] * deaths, ends_in_shared_session=True)
+    assert "batches now take" in caplog.text
+    assert len(list(tmp_path.glob("state/sardonyx-query-*"))) <= 1
 
 
 @pytest.mark.spark

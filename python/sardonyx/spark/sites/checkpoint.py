@@ -78,15 +78,19 @@ class SiteCheckpoint:
     def begin(self, first_batch: int, starts: Mapping[str, Mapping[int, int]]) -> Folder:
         """Record a new query with the starting offsets of its sources, and return the folder for Spark."""
         former = self._folder()
+        self.detach(first_batch, starts)
+        if former is not self._home:
+            with suppress(OSError):
+                former.delete_tree()
+        return self._folder()
+
+    def detach(self, first_batch: int, starts: Mapping[str, Mapping[int, int]]) -> None:
+        """Make this the `position`, whatever the current query still commits. The caller deletes its folder."""
         number = 1 if self._state is None else self._state["query"] + 1
         while f"sardonyx-query-{number}" in self._home.plain_names():
             number += 1
         self._state = {"site": self._site, "query": number, "first_batch": first_batch, "sources": [*starts.items()]}
         self._home.write_json(_STATE, self._state)
-        if former is not self._home:
-            with suppress(OSError):
-                former.delete_tree()
-        return self._folder()
 
     def _is_usable(self, documents: str) -> bool:
         """Whether a folder without our state file is unused, or was written for this site by version 0.1."""

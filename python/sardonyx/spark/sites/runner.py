@@ -1,6 +1,6 @@
 """`SparkRunner`: a site whose documents Spark routes, with the same results as `sardonyx.routing.kafka.worker`.
 
-It reads and commits what the workers read and commit, in one transaction a batch. So a batch that Spark repeats after a
+It reads and commits what the workers read and commit, with the offsets in each transaction. So a batch repeated after a
 crash is recognised by what was read, a lost checkpoint loses and doubles nothing, and a site can change between both.
 With the setting `shards` it is the routing stage, and runs the joins. Without, a `SecondStage` matches beside the
 stream while the site has transformations.
@@ -13,6 +13,7 @@ import threading
 import time
 from collections import Counter
 from collections.abc import Mapping
+from contextlib import suppress
 from datetime import UTC
 from functools import partial
 from pathlib import Path
@@ -56,6 +57,7 @@ from sardonyx.spark.jvm.sessions import start_callback_server
 from sardonyx.spark.portability import SCALA, Py4JError, require_classic, to_arrow
 from sardonyx.spark.session import local_session
 from sardonyx.spark.sinks.kafka import checkpoint_id
+from sardonyx.spark.sites.batch_limits import BatchLimits
 from sardonyx.spark.sites.checkpoint import SiteCheckpoint
 from sardonyx.spark.sites.indexes import LatestHistory, LatestIndex
 from sardonyx.spark.sites.offsets import GroupOffsets
@@ -73,9 +75,9 @@ __all__ = ["SparkRunner"]
 
 AT_ONCE = 20_000
 """Most documents of a batch and source."""
-AT_ONCE_BYTES = 256 * 1024 * 1024
-"""About so many bytes come of the documents of one transaction, at most: they pass the driver. A batch that leads to
-more takes several transactions."""
+AT_ONCE_BYTES = 64 * 1024 * 1024
+"""About the most bytes of one transaction, and of the documents that are joined at once. They pass the driver, whose
+JVM holds some five copies. `BatchLimits` lowers both limits as needed."""
 POLL_S = 0.2
 """How often to look whether it is to stop."""
 REFRESH_S = 60.0
@@ -92,6 +94,8 @@ CONNECTOR = {
     "spark.driver.maxResultSize": "0",
     # Results are documents: larger ones than this take a way round through Spark's store of blocks.
     "spark.task.maxDirectResultSize": "100m",
+    # Writing a batch to disk would otherwise keep its last hundred blocks of 4 MB on the heap, in each task.
+    "spark.serializer.objectStreamReset": "4",
     # Python works on documents while Spark reads the next ones, and they fit into the processor's cache.
     "spark.sql.execution.arrow.maxRecordsPerBatch": "1000",
 }
@@ -173,6 +177,8 @@ class SparkRunner:
         """Route documents until `stop` is called. Raises `SettingsError`, `KafkaException` and Spark's errors."""
         require_topics(self.settings)
         self._wait_until_alone()
+        timeout_s = clients.transaction_timeout_ms(self.settings.cluster()) / 1000
+        self._limits = BatchLimits(AT_ONCE, AT_ONCE_BYTES, timeout_s)
         self._reader = clients.consumer(self.settings.cluster(), self.settings.group)
         try:
             self._open_spark_sockets()
@@ -214,12 +220,14 @@ class SparkRunner:
         watches += [TopicWatch(self._catalog, [one.topic], one.neighbour) for one in self._inputs[1:]]
         first_batch, starts = self._resume()
         folder = self._checkpoint.begin(first_batch, {one.name: offsets for one, offsets in starts.items()})
-        ended = threading.Event()
+        ended, resized, size = threading.Event(), threading.Event(), self._limits.documents
         self._idle = IdleTime(Ticks(self._spark, SparkLogs(folder)), self._home, self._join_settings)
-        writer = self._idle.ticks.beside(read_stream(self._spark, self.settings, starts, AT_ONCE)).writeStream
-        writer = writer.foreachBatch(partial(self._on_batch, first_batch, ended))
+        writer = self._idle.ticks.beside(read_stream(self._spark, self.settings, starts, size)).writeStream
+        writer = writer.foreachBatch(partial(self._on_batch, first_batch, ended, resized))
         writer = writer.option("checkpointLocation", folder.uri)
-        self._query = writer.trigger(processingTime=f"{round(self._trigger_s * 1000)} milliseconds").start()
+        # Smaller batches come more often, so that a long trigger does not lower the throughput.
+        trigger_s = max(self._trigger_s * size / AT_ONCE, min(self._trigger_s, 1.0))
+        self._query = writer.trigger(processingTime=f"{round(trigger_s * 1000)} milliseconds").start()
         clients.LOG.info("%s: routing documents on Spark", self.settings.site)
         try:
             while not self._stop.is_set() and not self._query.awaitTermination(POLL_S):
@@ -227,6 +235,8 @@ class SparkRunner:
                 self._dispatcher.check()
                 if topics := [topic for watch in watches for topic in watch.recreated()]:
                     return f"the topic {', '.join(topics)} was deleted and re-created"
+                if resized.is_set():
+                    return f"batches now take {self._limits.documents:,} documents, to suit their size and Kafka's rate"
                 if not self._tend():
                     return self._recoverable()
         except PySparkException:
@@ -239,6 +249,9 @@ class SparkRunner:
             self._query.stop()
             with self._handling:
                 self._failure = None
+            if resized.is_set():
+                with suppress(OSError):
+                    folder.delete_tree()
         self.stop()  # also if the owner of the session has stopped the query
         return None
 
@@ -318,8 +331,12 @@ class SparkRunner:
     def _has_joins(self) -> bool:
         return bool(self._control.joins) or oldest_batch(self._home) is not None
 
-    def _on_batch(self, first_batch: int, ended: threading.Event, batch: DataFrame, number: int) -> None:
+    def _on_batch(
+        self, first_batch: int, ended: threading.Event, resized: threading.Event, batch: DataFrame, number: int
+    ) -> None:
         with self._handling:
+            if resized.is_set():
+                return
             if ended.is_set() or self._failure is not None:
                 raise InterruptedError("the query is being stopped")  # returning would let Spark commit the batch
             try:
@@ -328,9 +345,12 @@ class SparkRunner:
                 if has_joins := self._has_joins():
                     # The reports of neighbours cover the transactions on their links.
                     hidden = self._inputs[:1] if may_hide_documents(self._spark) else ()
-                    timing = timing._replace(progress=self._input_progress.report(starts, ends, AT_ONCE, hidden))
-                moved = ends if number == 0 or ends != starts else None
-                self._handle(batch, first_batch + number, timing if has_joins else None, moved)
+                    progress = self._input_progress.report(starts, ends, self._limits.documents, hidden)
+                    timing = timing._replace(progress=progress)
+                if self._handle(batch, first_batch + number, number, timing if has_joins else None, starts, ends):
+                    # Failing the batch would do too, but Spark would log it as an error.
+                    self._checkpoint.detach(*self._position())
+                    resized.set()
             except (SettingsError, KafkaException) as error:
                 self._failure = error
                 raise
@@ -346,37 +366,57 @@ class SparkRunner:
             if str(found.result().topic_id) != one.topic_id:
                 raise recreated_error([one.topic])
 
-    def _handle(self, batch: DataFrame, batch_id: int, timing: Timing | None, ends: Offsets | None) -> None:
+    def _handle(
+        self, batch: DataFrame, batch_id: int, number: int, timing: Timing | None, starts: Offsets, ends: Offsets
+    ) -> bool:
         """Route a batch and commit all that comes of it, unless that was done before.
 
-        `timing` is None without joins, and `ends` for a batch that has only ticks.
+        `number` is the batch's number in its query, and `timing` is None without joins. Returns whether batches need
+        another size; the batch may then be unfinished.
         """
         self._dispatcher.tend()
-        has_joins = timing is not None
+        has_joins, moved = timing is not None, ends if number == 0 or ends != starts else None
+        taken = [sum(ends[one].values()) - sum(starts[one].values()) for one in ends]
+        unrouted, routed_bytes = sum(self._unrouted(ends)), 0
         if has_joins:
-            batch = batch.persist()
+            batch = batch.persist(pyspark.StorageLevel.DISK_ONLY)
         try:
-            is_whole = False
-            while not is_whole:
-                task = self._task(has_joins=has_joins)
+            while True:
+                task = self._task(ends, has_joins=has_joins)
                 route = logging_on_driver(task.records, self._spark) if task.limits.repair else task.records
-                routed, *earliest = to_arrow(batch.mapInArrow(for_workers(route), ROUTED)).columns
+                routed, sizes, *earliest = to_arrow(batch.mapInArrow(for_workers(route), ROUTED)).columns
                 self._confirm_inputs()
                 streams, times_us = (pc.list_flatten(each).to_pylist() for each in earliest)
                 self._input_progress.note_documents(zip(streams, times_us, strict=True))
-                is_whole, joined = routed.null_count == 0, list[Record]()
+                input_bytes, joined = sum(sizes.to_pylist()), list[Record]()
+                is_whole = routed.null_count == 0 and self._limits.may_join(input_bytes)
                 if timing is not None and is_whole:
                     progress = [*timing.progress, *self._input_progress.replays()]
                     joined = self._joined(batch, batch_id, task, timing._replace(progress=progress))
-                last_id, last_ends = (batch_id, ends) if is_whole else (None, None)
-                self._commit(routed.drop_null(), joined, last_id, task.handover, last_ends)
-            # Only now: a batch that Kafka has not committed is not repeated, so its deadlines must tick again.
-            self._idle.note(self._joins.times if has_joins else None)
+                last_id, last_ends = (batch_id, moved) if is_whole else (None, None)
+                joined_bytes = sum(len(record.value) for record in joined)
+                with self._limits.transaction(routed.nbytes + joined_bytes):
+                    self._commit(routed.drop_null(), joined, last_id, task.handover, last_ends)
+                if is_whole:
+                    # Only now: a batch that Kafka has not committed is not repeated, so its deadlines must tick again.
+                    self._idle.note(self._joins.times if has_joins else None)
+                routed_bytes += routed.nbytes
+                done = unrouted - sum(self._unrouted(ends))
+                output_bytes = joined_bytes + (routed_bytes * sum(taken) // done if done else 0)
+                # The first batches of a query may seem light, because the former query has routed their documents.
+                is_resized = self._limits.resize(max(taken), input_bytes, output_bytes, may_grow=number >= 2)
+                if is_whole or is_resized:
+                    return is_resized
         finally:
             if has_joins:
                 batch.unpersist()
 
-    def _task(self, *, has_joins: bool) -> RouteTask:
+    def _unrouted(self, ends: Offsets) -> list[int]:
+        """How many offsets of each partition are still to be routed before these ends."""
+        return [max(0, end - self._offsets[one.site].get(part, 0)) for one in ends for part, end in ends[one].items()]
+
+    def _task(self, ends: Offsets, *, has_joins: bool) -> RouteTask:
+        busy_partitions = sum(count > 1 for count in self._unrouted(ends))  # the last offset may be a commit marker
         handover = self._dispatcher.handover()
         stale = self._control.liveness.stale()  # first: the index must have what the heartbeats vouch for
         watermarks = self._control.liveness.watermarks()
@@ -387,7 +427,7 @@ class SparkRunner:
             wanted=self._indexes["wanted"].shipped().reference(),
             limits=self.settings.limits,
             notification_ids=self._population.notification_ids.rule,
-            room=max(1, AT_ONCE_BYTES // sum(one.partitions for one in self._inputs)),
+            room=max(1, self._limits.transaction_bytes // max(1, busy_partitions)),
             sources=dict(self._control.sources),
             needs=dict(self._router.needs),
             positions={site: dict(offsets) for site, offsets in self._offsets.items()},

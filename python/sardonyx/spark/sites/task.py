@@ -35,7 +35,7 @@ if TYPE_CHECKING:
 
 __all__ = ["DOCUMENT_COLUMNS", "ROUTED", "RouteTask", "match_saved"]
 
-ROUTED = "routed binary, streams array<string>, earliest_us array<long>"
+ROUTED = "routed binary, input_bytes long, streams array<string>, earliest_us array<long>"
 """The columns of `RouteTask.records`."""
 DOCUMENT_COLUMNS = "document_id string, stream string, timestamp timestamp, payload binary"
 
@@ -88,12 +88,14 @@ class RouteTask:
 
         A row is a pickle of the records, and of what was read: by site and partition the next offset, and how many
         documents there were. Records of one document share its payload, which so travels once. For joins, the row
-        also has the streams of the documents, each with its earliest timestamp.
+        also has the streams of the documents, each with its earliest timestamp, and a further row has the bytes of
+        all documents, routed or not.
         """
         reduce_task_overhead()
-        room, most, is_full = self.room, 1, False
+        room, most, is_full, input_bytes = self.room, 1, False, 0
         repairer = Repairer(self.limits)
         for batch in batches:
+            input_bytes += batch["value"].nbytes
             # Spark sends all documents, whether they are wanted or not.
             documents = [] if is_full else [one for one in _received(batch) if self._is_new(one)]
             while documents and not is_full:
@@ -110,6 +112,8 @@ class RouteTask:
                 room -= len(row)
                 is_full = room <= 0
         Findings(repairer.tally).log()
+        if self.joins is not None and input_bytes:
+            yield _row(pickle.dumps(([], {})), {}, input_bytes)
         if is_full:
             yield _row(None, {})
 
@@ -213,9 +217,10 @@ def _received(batch: pa.RecordBatch) -> list[Received]:
     return list(map(Received, keys, values, said, *columns, times.to_pylist(), sites))
 
 
-def _row(pickled: bytes | None, earliest: Mapping[str | None, int]) -> pa.RecordBatch:
+def _row(pickled: bytes | None, earliest: Mapping[str | None, int], input_bytes: int = 0) -> pa.RecordBatch:
     columns = {
         "routed": pa.array([pickled], pa.binary()),
+        "input_bytes": pa.array([input_bytes], pa.int64()),
         "streams": pa.array([list(earliest)], pa.list_(pa.string())),
         "earliest_us": pa.array([list(earliest.values())], pa.list_(pa.int64())),
     }
