@@ -81,8 +81,9 @@ def test_json_at_a_site():
     assert NAMED in letter.value.decode()
 
 
-def test_in_the_tasks_of_spark(monkeypatch):
+def test_in_the_tasks_of_spark():
     pytest.importorskip("pyspark")
+    from sardonyx.inputs.documents import FileReader
     from sardonyx.spark.column.compressed import unpacked
     from sardonyx.spark.sources import records
 
@@ -90,8 +91,7 @@ def test_in_the_tasks_of_spark(monkeypatch):
     assert batch["payload"].to_pylist() == [None, JSON, None, b"<a/>"]
     assert NAMED in errors[2].message
 
-    monkeypatch.setattr(records, "reduce_task_overhead", lambda: None)
-    messages = pa.record_batch({"name": ["0", "1"], "value": [prefixed(b"<all><r/></all>"), AVRO]})
-    (split,) = records.SplitTask("r", "name", {}, content="value")([messages])
+    messages = pa.record_batch({"document_id": ["0", "1"], "payload": [prefixed(b"<all><r/></all>"), AVRO]})
+    (split,) = records._of_payloads(FileReader("r"), [messages])
     assert split["payload"].to_pylist() == [b"<r/>", None]
     assert NAMED in split["error"][1]["message"].as_py()

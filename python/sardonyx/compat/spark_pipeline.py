@@ -22,10 +22,12 @@ from sardonyx.compat.spark_frames import DEAD_LETTERS, NOTIFICATIONS, selected
 from sardonyx.compat.spark_progress import JOIN_COUNTS, BatchCounts, Progress, Summary, Totals
 from sardonyx.compat.spark_sources import empty_documents, read_documents, stream_documents
 from sardonyx.errors import SardonyxError, SettingsError
-from sardonyx.spark.pipeline.runner import BatchReport, Hooks, run_documents
+from sardonyx.spark.pipeline.jobs import BatchReport, Hooks
+from sardonyx.spark.pipeline.runner import run_documents
 from sardonyx.spark.portability import Py4JError, require_classic
 from sardonyx.spark.session import local_session
 from sardonyx.spark.sinks.results import read_results
+from sardonyx.spark.sources.documents import PipelineSource
 from sardonyx.spark.streams.each_batch import EachBatch
 
 
@@ -86,7 +88,7 @@ class _Run(Hooks):
         former = signal.signal(signal.SIGTERM, signal.default_int_handler) if in_main else None
         try:
             documents = _columns(read(self._spark, source, config.limits, tuple(config.joins.timestamps or ())))
-            run_documents(documents, config.settings(), self._written, self)
+            run_documents(PipelineSource(documents), config.settings(), self._written, self)
         except KeyboardInterrupt:
             interrupted = True
         except (PySparkException, Py4JError) as error:

@@ -1,4 +1,4 @@
-"""From a file to its documents. Every runner reads files through `FileReader`, so that all give the same ids."""
+"""From a file to its documents. Every runner reads files through `FileReader`, so that all find the same ones."""
 
 from __future__ import annotations
 
@@ -107,6 +107,11 @@ class FileReader:
     def has_ancestors(self) -> bool:
         """Whether records stay inside the tags of their ancestors."""
         return self.record is not None and self.record.rstrip().endswith(WITH_ANCESTORS)
+
+    @property
+    def keeps_payloads(self) -> bool:
+        """Whether a plain document is read as it is: there is no `record`, `extract` or DTD."""
+        return self.record is None and self.extract is None and self.entities is None
 
     def documents(
         self, source: Source, name: str, stream: str | None = None, on_skip: Callable[[str], None] | None = None

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import io
+import logging
 import os
 import re
 import stat
@@ -30,6 +31,7 @@ __all__ = [
     "has_pipes",
     "path_list",
     "read_runs",
+    "reported",
     "with_hints",
     "without_repeats",
 ]
@@ -42,6 +44,7 @@ Run: TypeAlias = Document | DeadLetter | Dump | rows.Rows
 _SMALL_FILE_BYTES = 256 * 1024
 """A file up to this size is read in one piece."""
 _RUN_BYTES = 2 * 1024 * 1024
+_LOG = logging.getLogger("sardonyx")
 
 
 class _RegularFile(str):
@@ -88,14 +91,14 @@ def find_files(names: Iterable[str], warn: Warn) -> list[str | DeadLetter]:
         elif name == "-" or (os.path.lexists(name) and not os.path.isdir(name)):
             found.append(name)
         else:
-            inside = _in_folder(name, warn) if os.path.isdir(name) else _matching(name)
+            inside = reported(name, folders.below(name), warn) if os.path.isdir(name) else _matching(name)
             found += map(_RegularFile, inside.files)
             found += [_unreadable(fault.filename, fault) for fault in inside.faults]
     return found
 
 
-def _in_folder(folder: str, warn: Warn) -> folders.Found:
-    inside = folders.below(folder)
+def reported(folder: str, inside: folders.Found, warn: Warn) -> folders.Found:
+    """The listing of a folder, after a warning if it has hidden documents or no files."""
     if inside.files or inside.faults:
         _warn_of_hidden(folder, inside.hidden, warn)
     else:
@@ -154,7 +157,7 @@ def read_runs(
     Once `stop` is set, reading ends soon, also where it finds no document.
     """
     small_files = SmallFiles(stream, min(_SMALL_FILE_BYTES, reader.limits.document_bytes))
-    are_unchanged = reader.record is None and reader.extract is None and reader.entities is None
+    are_unchanged, has_warned = reader.keeps_payloads, False
     for name in names:
         if stop is not None and stop.is_set():
             return
@@ -167,6 +170,11 @@ def read_runs(
         if isinstance(name, DeadLetter):
             yield name
         elif has_rows:
+            if not (are_unchanged or has_warned or reader.is_whole):
+                _LOG.warning(
+                    "each row of %s is one document: record, extract and dtd do not apply to tables here", name
+                )
+                has_warned = True
             yield from rows.read_runs(name, stream)
         else:
             yield from file_runs(name, stream, reader, warn, stop)

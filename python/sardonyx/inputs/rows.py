@@ -6,16 +6,17 @@ import codecs
 import errno
 import gzip
 import json
+import logging
 import os
 import zlib
-from collections.abc import Iterable, Iterator
+from collections.abc import Collection, Iterable, Iterator
 from contextlib import nullcontext
 from itertools import chain
 from typing import IO, Any, NamedTuple
 
 import pyarrow as pa
 
-from sardonyx.errors import EncodingError, MissingPayloadError
+from sardonyx.errors import EncodingError, MissingPayloadError, SettingsError
 from sardonyx.inputs.documents import FileReader
 from sardonyx.inputs.items import each_document
 from sardonyx.model import DeadLetter, Document, parse_time
@@ -31,6 +32,9 @@ _BUFFER_BYTES = 64 * 1024
 _RUN_BYTES = 2 * 1024 * 1024
 _RUN_ROWS = 8192
 _TEXT = (pa.string(), pa.large_string())
+_SHOWN_KEYS = 100
+"""How many keys of JSON lines are remembered for a message."""
+_LOG = logging.getLogger("sardonyx")
 
 
 class RowName(str):
@@ -44,17 +48,38 @@ class DocumentColumns(NamedTuple):
 
     payload: str = "payload"
     document_id: str = "document_id"
+    optional: tuple[str, ...] = ("stream", "timestamp")
+    """The other attributes of `Document` that are read from a column of their name, if there is one."""
+    is_strict: bool = False
+    """Whether a file without the needed columns raises `SettingsError`, instead of giving dead letters."""
+    reported: tuple[str, ...] = ()
+    """The columns that are ignored with a warning."""
+
+    @property
+    def are_named(self) -> bool:
+        """Whether a column was named in place of a default."""
+        return (self.payload, self.document_id) != ("payload", "document_id")
 
     def among(self, names: Iterable[str]) -> dict[str, str]:
         """For each attribute of `Document` that a table has, the name of its column.
 
         Raises `ValueError` if the table lacks a column that was named in place of a default.
         """
-        present = list(names)
-        if missing := [name for default, name in self._asdict().items() if name != default and name not in present]:
+        present, named = list(names), {"payload": self.payload, "document_id": self.document_id}
+        if missing := [name for default, name in named.items() if name != default and name not in present]:
             raise ValueError(f"there is no column {missing[0]!r}, only {', '.join(present)}")
-        wanted = {name: name for name in Document.__slots__ if name not in self} | self._asdict()
+        wanted = {name: name for name in self.optional if name not in named.values()} | named
         return {attribute: name for attribute, name in wanted.items() if name in present}
+
+    def check(self, file: str, present: Collection[str]) -> None:
+        """Apply `is_strict` and `reported` to the columns of a file. JSON lines need only the named columns."""
+        for argument, name in {"payload": self.payload, "document_id": self.document_id}.items():
+            is_needed = name != argument or (argument == "payload" and is_parquet(file))
+            if self.is_strict and is_needed and name not in present:
+                raise SettingsError(f"{file} has no column {name!r}, only {', '.join(present)}; check {argument}")
+        if ignored := " and ".join(name for name in self.reported if name in present):
+            message = "the rows of %s do not keep their %s: to read such columns, use the table's own source.format"
+            _LOG.warning(message, file, ignored, extra={"sardonyx_topic": message})
 
 
 DEFAULT_COLUMNS = DocumentColumns()
@@ -137,8 +162,15 @@ def read_runs(
                 yield from _checked(Rows(name, stream, first, batch))
                 first += len(batch)
         else:
+            keys: dict[str, None] = {}
             for number, row in _json_lines(name, file):
+                if columns is not DEFAULT_COLUMNS and isinstance(row, dict):
+                    keys.update((key, None) for key in row if len(keys) < _SHOWN_KEYS or key in columns)
                 yield _document(_renamed(row, columns), f"{name}:{number}", stream, _LINES_ADVICE)
+            if keys:
+                columns.check(name, keys)
+    except SettingsError:
+        raise
     except (OSError, EOFError, ValueError, zlib.error, pa.ArrowException) as error:
         if file is not None and isinstance(error, OSError) and error.errno not in (None, errno.EINVAL):
             raise
@@ -260,13 +292,13 @@ def _parquet(
             raw, coerce_int96_timestamp_unit="us", buffer_size=_BUFFER_BYTES, pre_buffer=False
         ) as file,
     ):
+        columns.check(name, file.schema_arrow.names)
         names = columns.among(file.schema_arrow.names)
         for number in range(file.num_row_groups) if part is None else part.groups:
             count = _rows_at_once(file.metadata.row_group(number))
             for batch in file.iter_batches(count, [number], list(names.values()), use_threads=False):
-                is_renamed = columns != DEFAULT_COLUMNS
                 yield _in_microseconds(
-                    batch.select([*names.values()]).rename_columns(list(names)) if is_renamed else batch
+                    batch.select([*names.values()]).rename_columns(list(names)) if columns.are_named else batch
                 )
 
 

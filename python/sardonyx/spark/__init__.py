@@ -29,13 +29,13 @@ if TYPE_CHECKING:
     from sardonyx.spark.joins.batch import join
     from sardonyx.spark.pipeline.runner import BatchReport, run_pipeline
     from sardonyx.spark.publishing.each_batch import publish_each_batch
-    from sardonyx.spark.reading.api import read
+    from sardonyx.spark.reading import read
     from sardonyx.spark.settings import PipelineSettings, SinkSettings, SourceSettings
     from sardonyx.spark.sinks.kafka import KafkaWriter
     from sardonyx.spark.sinks.results import read_results
     from sardonyx.spark.sources.records import record_rows
+    from sardonyx.spark.sources.skipped.own_readers import skipped_files
     from sardonyx.spark.streams.each_batch import match_each_batch
-    from sardonyx.spark.streams.own_readers import skipped_files
 
 _PLACES = {
     "BatchReport": "pipeline.runner",
@@ -56,11 +56,11 @@ _PLACES = {
     "notification_rows": "column.functions",
     "prepare": "column.population",
     "publish_each_batch": "publishing.each_batch",
-    "read": "reading.api",
+    "read": "reading",
     "read_results": "sinks.results",
     "record_rows": "sources.records",
     "run_pipeline": "pipeline.runner",
-    "skipped_files": "streams.own_readers",
+    "skipped_files": "sources.skipped.own_readers",
 }
 
 __all__ = [

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import posixpath
+import re
 import uuid
 from collections.abc import Mapping
 
@@ -11,8 +12,9 @@ from pyspark.sql import SparkSession
 from sardonyx.spark.jvm.hadoop import HadoopFileSystem
 from sardonyx.system.storage.remote import child
 
-__all__ = ["HadoopPath", "escaped", "is_glob"]
+__all__ = ["HadoopPath", "escaped", "is_glob", "without_authority"]
 
+_AUTHORITY = re.compile(r"[A-Za-z][A-Za-z0-9+.-]*:(?://[^/]*)?")
 _GLOB_SIGNS = "\\*?[]{}"
 
 
@@ -68,10 +70,18 @@ class HadoopPath:
         """Delete a file or subdirectory, if it exists."""
         self._files.delete(child(self._uri, name), recursive=True)
 
-    def replace(self, source: str, target: str) -> None:
-        """Rename the file or subdirectory `source` to `target`, which is deleted first. Not atomic."""
-        self.delete(target)
+    def move(self, source: str, target: str) -> None:
+        """Give a file or subdirectory a name that is free. Not atomic on an object store."""
         self._files.rename(child(self._uri, source), child(self._uri, target))
+
+
+def without_authority(uri: str) -> str:
+    """A path of Hadoop without its scheme and authority.
+
+    >>> without_authority("s3a://bucket/in/a b.xml"), without_authority("file:/in/a.xml")
+    ('/in/a b.xml', '/in/a.xml')
+    """
+    return uri[found.end() :] if (found := _AUTHORITY.match(uri)) else uri
 
 
 def is_glob(path: str) -> bool:

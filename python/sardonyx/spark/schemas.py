@@ -10,6 +10,7 @@ from sardonyx.fields import Fields
 
 __all__ = [
     "FIELD_ERRORS",
+    "FILE_PATH",
     "JOINED",
     "JOINED_IN_FULL",
     "JOINED_WITH_KIND",
@@ -82,6 +83,9 @@ def read_type(fields: Fields) -> StructType:
     """The type of a `FieldReader`'s column."""
     return _struct(("fields", field_types(fields.schema)), ("error", REASON), ("field_errors", FIELD_ERRORS))
 
+
+FILE_PATH = "sardonyx_path"
+"""The temporary column with the path of a document's file, for `FileColumns`."""
 
 POSITION_ID = "concat_ws('-', topic, partition, offset)"
 """The id of a Kafka record whose publisher gave it none, as an SQL expression."""

@@ -12,6 +12,7 @@ import pytest
 
 pytest.importorskip("pyspark")
 from sardonyx import Broker, Limits
+from sardonyx.inputs.documents import FileReader
 from sardonyx.spark import (
     PipelineSettings,
     dead_letter_rows,
@@ -21,7 +22,10 @@ from sardonyx.spark import (
     record_rows,
     run_pipeline,
 )
-from sardonyx.spark.sources.records import SplitTask
+from sardonyx.spark.sources.files import FileSource
+from sardonyx.spark.sources.reader import SplitReader
+from sardonyx.spark.sources.records import _of_files
+from sardonyx.spark.sources.storage import LocalStorage
 from tests.spark.spark_support import drop
 from tests.support.containers import DTD, DUMP_IDS, DUMPS, FILE_IDS, FILES, QUERY, SHIP
 from tests.support.storage import mount
@@ -74,7 +78,11 @@ def test_records_say_why_they_cannot_be_read(tmp_path):
     path = tmp_path / "x.xml"
     path.write_bytes(b"<all><r>a</r><r>" + b"x" * 500 + b"</r><r>b</r></all>")
     os.utime(path, (0, 0))
-    task = SplitTask("r", "path", Limits(document_bytes=100).for_core())
+    reader = SplitReader(LocalStorage(("/",)), FileReader("r", limits=Limits(document_bytes=100)), waits=True)
+
+    def task(listing):
+        return _of_files(reader, "path", FileSource(reader).splits(listing))
+
     found = [row for batch in task([pa.record_batch({"path": [f"file:{path}"]})]) for row in batch.to_pylist()]
     assert [row["payload"] for row in found] == [b"<r>a</r>", None, b"<r>b</r>"]
     assert [row["error"] and row["error"]["kind"] for row in found] == [None, "limit", None]

@@ -17,8 +17,7 @@ from sardonyx.spark import PipelineSettings, match_each_batch, read_results, run
 from sardonyx.spark.pipeline.advice import lossy_options
 from sardonyx.spark.settings import SourceSettings
 from sardonyx.spark.sources.options import source_files
-from sardonyx.spark.sources.skipped import checks
-from sardonyx.spark.streams import own_readers
+from sardonyx.spark.sources.skipped import checks, own_readers
 from tests.spark.spark_support import configured, drop, wait_until
 from tests.support.storage import mount
 

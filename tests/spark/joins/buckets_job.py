@@ -16,7 +16,7 @@ from sardonyx import Broker
 from sardonyx.generations import publish_generation
 from sardonyx.spark import join, match_each_batch
 from sardonyx.spark.joins.buckets.stream import STATE_STORE
-from sardonyx.spark.pipeline.runner import result_rows
+from sardonyx.spark.sinks.rows import result_rows
 from tests.support.generators.mixed_joins import SETTINGS, mixed_stream
 
 SCHEMA = "payload string, document_id string, stream string, timestamp long"

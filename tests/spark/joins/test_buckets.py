@@ -23,7 +23,7 @@ from sardonyx.generations import pin, publish_generation
 from sardonyx.spark import PipelineSettings, join, match_each_batch, read_results, run_pipeline
 from sardonyx.spark.joins.buckets.stream import STATE_STORE
 from sardonyx.spark.joins.buckets.task import labels
-from sardonyx.spark.pipeline.runner import Hooks
+from sardonyx.spark.pipeline.jobs import Hooks
 from sardonyx.spark.portability import SPARK
 from tests.spark.spark_support import configured, drop
 from tests.support.drivers.join_buckets import Oracle, counted, table_of

@@ -12,7 +12,7 @@ from pyspark import TaskContext
 
 from sardonyx.spark import PipelineSettings, local_session, run_pipeline
 from sardonyx.spark.hadoop import HadoopPath
-from sardonyx.spark.pipeline import runner, tables
+from sardonyx.spark.pipeline import jobs, tables
 from sardonyx.spark.sinks.parquet import ParquetOutput
 from tests.spark.pipeline.invoices import FIELDS
 
@@ -51,7 +51,7 @@ def disturb(fault):
                 time.sleep(0.1)  # a speculative copy must not end the job before the fault
             return files
 
-    tables.ParquetOutput = runner.ParquetOutput = Disturbed
+    tables.ParquetOutput = jobs.ParquetOutput = Disturbed
 
 
 def run(root, sink, **more):

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import gzip
 import json
+import threading
 from collections import Counter
 from datetime import UTC, datetime
 from decimal import Decimal
@@ -29,8 +30,9 @@ from sardonyx.spark.schemas import field_types
 from sardonyx.spark.sinks import parquet
 from sardonyx.spark.sinks.run_files import RunFiles
 from sardonyx.spark.sinks.writing import open_sink
-from sardonyx.spark.sources.documents import source_rows
-from sardonyx.spark.sources.splits import Split
+from sardonyx.spark.sources.documents import open_documents
+from sardonyx.spark.sources.files import TaskInput
+from sardonyx.spark.sources.reader import Split
 from sardonyx.spark.sources.storage import LocalStorage
 from sardonyx.spark.streams.checkpoint import Checkpoint
 from sardonyx.spark.tasks.results import TableTask, runs_of
@@ -50,7 +52,7 @@ def test_a_task_parses_once_for_all_tables_and_bounds_its_files(tmp_path, monkey
     task, counts, before = TableTask(converter, SimpleNamespace(add=len)), Counter(), _core.parse_count()
     monkeypatch.setattr(parquet, "_FILE_BYTES", 1000)
     output = parquet.ParquetOutput(LocalStorage(), str(tmp_path), converter.schemas)
-    files = output.write(task(runs_of([batch, batch.slice(0, 100)]), counts))
+    files = output.write(task(TaskInput(runs_of([batch, batch.slice(0, 100)])), counts))
     assert _core.parse_count() - before == 201
     assert counts == {"documents": 203, "rows": 201 + 401 + 802, "dead_letters": 2, "field_errors": 1}
     assert sum(pq.read_metadata(tmp_path / file).num_rows for file in files) == counts["rows"] + 3
@@ -66,7 +68,7 @@ def test_rows_wait_for_sparks_writer_in_bounded_messages(monkeypatch):
 
 
 def test_a_dump_whose_subfolder_has_vanished_is_a_dead_letter(spark, tmp_path):
-    _, files = source_rows(spark, PipelineSettings(source=str(tmp_path), record="invoice", fields=FIELDS), None)
+    files = open_documents(spark, PipelineSettings(source=str(tmp_path), record="invoice", fields=FIELDS)).files
     (letter,) = files.reader.runs([Split(f"file:{tmp_path}/gone/a.xml", "gone/a.xml")])
     assert letter.kind == "source"
 
@@ -149,6 +151,27 @@ def test_only_the_named_files_of_the_latest_run_become_visible(spark, tmp_path):
     assert {path.name for path in tmp_path.glob("[!.]*")} == {"part-won", "_SARDONYX_FILES", "_SUCCESS"}
 
 
+def test_a_commit_moves_its_files_at_once_and_without_the_marker_of_success(spark, tmp_path, monkeypatch):
+    together, move, was_marked = threading.Barrier(3, timeout=120), HadoopPath.move, []
+
+    def move_with_the_others(*arguments):
+        together.wait()
+        move(*arguments)
+        was_marked.append(any(tmp_path.rglob("_SUCCESS")))
+
+    monkeypatch.setattr(HadoopPath, "move", move_with_the_others)
+    for run in ("first", "second"):
+        files = RunFiles(HadoopPath(spark, str(tmp_path)), overwrite=True)
+        staging = tmp_path / files.stage().removeprefix("file:")
+        for table in "abc":
+            drop(staging / table, run, "")
+        files.commit([f"{table}/{run}" for table in "abc"], list)
+        files.discard()
+        assert [path.name for path in tmp_path.glob("[abc]/*")] == [run] * 3
+        assert (tmp_path / "_SUCCESS").exists()
+    assert was_marked == [False] * 6
+
+
 def test_an_interrupted_commit_is_reported_until_a_rerun_replaces_it(spark, tmp_path, monkeypatch):
     sink, schema = HadoopPath(spark, str(tmp_path)), field_types(pa.schema({"document_id": pa.string()})).json()
 
@@ -161,7 +184,7 @@ def test_an_interrupted_commit_is_reported_until_a_rerun_replaces_it(spark, tmp_
     commit("notes")
     drop(tmp_path / "notes", "_theirs", "")
     with monkeypatch.context() as patched:
-        patched.setattr(HadoopPath, "replace", lambda *_: 1 / 0)
+        patched.setattr(HadoopPath, "move", lambda *_: 1 / 0)
         with pytest.raises(ZeroDivisionError):
             commit("lines")
     for path in (tmp_path, tmp_path / "lines"):

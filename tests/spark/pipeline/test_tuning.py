@@ -13,7 +13,7 @@ from sardonyx.errors import SettingsError
 from sardonyx.spark import PipelineSettings, run_pipeline
 from sardonyx.spark.portability import SPARK
 from sardonyx.spark.settings.tuning import tuning
-from sardonyx.spark.sources.direct import ListedFiles
+from sardonyx.spark.sources.files import FileSource
 from tests.spark.spark_support import configured, drop, orders
 
 ARROW_BYTES = "spark.sql.execution.arrow.maxBytesPerBatch"
@@ -26,7 +26,7 @@ def test_many_small_files_take_one_job_and_give_few_files(spark, tmp_path, monke
     drop(tmp_path, "s.txt", "/order\n")
     places = {"source": "in", "subscriptions": "s.txt", "sink": "out", **({"checkpoint": "state"} if is_stream else {})}
     settings = PipelineSettings(**{setting: str(tmp_path / name) for setting, name in places.items()})
-    scheduler, seen, read = spark.sparkContext._jsc.sc().dagScheduler(), [], ListedFiles.map
+    scheduler, seen, read = spark.sparkContext._jsc.sc().dagScheduler(), [], FileSource.map
 
     def all_settings():
         return sorted(spark._jsparkSession.conf().getAll().mkString("\0").split("\0"))  # Spark 3.5 has no conf.getAll
@@ -35,7 +35,7 @@ def test_many_small_files_take_one_job_and_give_few_files(spark, tmp_path, monke
         seen.append((listing.sparkSession.conf.get(ARROW_BYTES), all_settings()))
         return read(files, listing, *more)
 
-    monkeypatch.setattr(ListedFiles, "map", watched)
+    monkeypatch.setattr(FileSource, "map", watched)
     with configured(spark, {ARROW_BYTES: "1m"}):
         spark.conf.unset(ARROW_BYTES)  # as in a session of the user's
         before, jobs, reports = all_settings(), scheduler.numTotalJobs(), []

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import pickle
 from pathlib import Path
 
 import pytest
@@ -10,8 +11,9 @@ from pyarrow import fs
 
 pytest.importorskip("pyspark")
 from sardonyx.errors import SettingsError
-from sardonyx.spark.sources.access import s3_arguments
+from sardonyx.spark.sources.access import _s3, s3_arguments
 from sardonyx.spark.sources.listing import find_splits, located
+from sardonyx.spark.sources.options import idle_options
 from sardonyx.spark.sources.skipped.checks import _REASONS
 from sardonyx.spark.sources.skipped.connect import StorageCheck, report_skipped_files
 from sardonyx.spark.sources.storage import ArrowStorage, LocalStorage
@@ -39,7 +41,8 @@ def test_folders_and_patterns(names):
     create("in/.hidden.xml", "in/_SUCCESS", "in/_temporary/0/a.xml", "in/a.xml._COPYING_", "in/e_$folder$")
     warnings = []
     assert names("in", warn=warnings.append) == names("in/") == names("in/*") == names("in", "in/e") == files
-    assert [".hidden.xml" in warning for warning in warnings] == [True]
+    assert [".hidden.xml" in warning for warning in warnings] == [True, False]
+    assert "unfinished files of writers are left out: 2," in warnings[1]
     assert names("in/**/*.xml") == files[::2]
     assert names("in/*.{txt,xml}") == files[:2]
     assert names("in/d [1]") == names("in/d [1]/*.xml") == names("in/[a-d]*/?.xml") == files[2:3]
@@ -83,7 +86,12 @@ def test_s3_is_opened_directly_only_with_settings_that_pyarrow_has():
         "endpoint_override": "127.0.0.1:1",
         "scheme": "http",
         "force_virtual_addressing": False,
+        "request_timeout": 200,
+        "connect_timeout": 30,
+        "attempts": 21,
     }
+    patient = {"connection.timeout": "5m", "connection.establish.timeout": "7000", "retry.throttle.limit": "50"}
+    assert list(s3_arguments(given | patient, "lake").values())[-3:] == [300, 7, 51]
     others = ("proxy.host", "encryption.algorithm", "aws.credentials.provider", "bucket.lake.assumed.role.arn")
     for settings in ({}, keys, given | {"secret.key": ""}, *(given | {name: "x"} for name in others)):
         assert s3_arguments(settings, "lake") is None
@@ -106,6 +114,22 @@ def test_skipped_files_are_named_without_a_jvm(tmp_path, monkeypatch, storage, p
     assert found() == hidden | {"deep/empty.xml": "empty"}
     create("a.xml", "a.txt", "new.xml", "deep/empty.xml", text="<b/>")
     assert found() == hidden | {"a.xml": "rewritten", "deep/empty.xml": "rewritten"}
+
+
+def test_a_worker_keeps_the_retries_for_s3(monkeypatch):
+    monkeypatch.setenv("AWS_EC2_METADATA_DISABLED", "true")
+    attempts, strategy = [], fs.AwsStandardS3RetryStrategy
+    shipped = pickle.dumps(_s3(s3_arguments({"access.key": "a", "secret.key": "s", "endpoint": "127.0.0.1:1"}, "lake")))
+    monkeypatch.setattr(fs, "AwsStandardS3RetryStrategy", lambda count: attempts.append(count) or strategy(count))
+    assert isinstance(pickle.loads(shipped), fs.S3FileSystem)
+    assert attempts == [21]
+
+
+def test_options_without_effect_are_named():
+    options = dict.fromkeys(["rowTag", "pathGlob", "maxFilesPerTrigger", "PATHGLOBFILTER", "fs.s3a.endpoint"], "1")
+    assert list(idle_options(options, streaming=False)) == ["rowTag", "pathGlob", "maxFilesPerTrigger"]
+    assert list(idle := idle_options(options, streaming=True)) == ["rowTag", "pathGlob"]
+    assert idle["rowTag"] == "the option rowTag has no effect: use record"
 
 
 def test_a_session_that_cannot_list_a_storage_says_so(caplog):

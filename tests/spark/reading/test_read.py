@@ -5,10 +5,12 @@ from __future__ import annotations
 import os
 import time
 
+import pyarrow as pa
+import pyarrow.parquet as pq
 import pytest
 
 pytest.importorskip("pyspark")
-from sardonyx import Fields
+from sardonyx import Fields, Subscription
 from sardonyx.errors import SettingsError
 from sardonyx.spark import read
 from tests.spark.reading.orders import FIELDS, SUBSCRIPTIONS, counted, expected, write_dump, write_inbox
@@ -35,6 +37,41 @@ def test_the_current_time_is_that_of_the_call(spark, tmp_path, options):
     rows = read(tmp_path, Fields({"now": ("current-dateTime()", "timestamp")}, language="xpath3"), options=options)
     after = time.time_ns() // 10**6
     assert before <= rows.selectExpr("unix_millis(now)").collect()[0][0] <= after
+
+
+@pytest.mark.parametrize("options", [None, {"pathGlobFilter": "*.xml"}])
+def test_a_join_broadcasts_the_smaller_side(spark, tmp_path, options):
+    with open(tmp_path / "dump.xml", "wb") as file:
+        file.truncate(size := 400_000_000)  # it is never read
+    rows = read(tmp_path, {"id": ("/order/@n", "long")}, options=options)
+    try:
+        for use in (lambda: rows, rows.cache):
+            assert (
+                size / 2
+                < int(str(use().select("*")._jdf.queryExecution().optimizedPlan().stats().sizeInBytes()))
+                < 8 * size
+            )
+            joined = rows.select("id").join(spark.range(1000), "id")
+            assert "BuildRight" in joined._jdf.queryExecution().sparkPlan().toString()
+    finally:
+        rows.unpersist()
+
+
+def test_arguments_outrank_columns_and_faults_of_the_job_raise(spark, tmp_path, caplog):
+    table = pa.table({"body": ["<all><order/><order/></all>"], "stream": ["stdout"], "timestamp": [True]})
+    pq.write_table(table, file := tmp_path / "_a.parquet")
+    arguments = {"subscriptions": [Subscription("all", "/order", stream="shop")], "stream": "shop", "record": "order"}
+    rows = read(tmp_path, **arguments, payload="body", options={"rowTag": "order"})
+    assert [row.subscription_id for row in rows.collect()] == ["all", "all"]
+    assert "rowTag has no effect" in caplog.text
+    with pytest.raises(Exception, match="has no column 'payload', only body"):
+        read(tmp_path, FIELDS).collect()
+    with configured(spark, {"spark.sql.files.ignoreMissingFiles": "true"}):
+        tolerant = read(tmp_path, FIELDS)
+    file.unlink()
+    assert [row.error.kind for row in tolerant.collect()] == ["missing_payload"]
+    with pytest.raises(Exception, match="No such file"):
+        rows.collect()
 
 
 def test_storage_that_only_hadoop_knows(spark, tmp_path):

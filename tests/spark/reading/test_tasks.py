@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 import io
+import json
 import pickle
 import random
 import shutil
 from contextlib import nullcontext
 from dataclasses import replace
+from typing import NamedTuple
 
 import pyarrow as pa
 import pyarrow.parquet as pq
@@ -21,12 +23,12 @@ from sardonyx.inputs.documents import FileReader
 from sardonyx.inputs.rows import DocumentColumns
 from sardonyx.spark import prepare, read
 from sardonyx.spark.column.task import MatchTask
-from sardonyx.spark.reading.spark_listing import ListedTask
+from sardonyx.spark.sources.files import FileSource
 from sardonyx.spark.sources.listing import find_splits, located
+from sardonyx.spark.sources.locations import FileNames
 from sardonyx.spark.sources.planning import Cluster, plan_tasks
-from sardonyx.spark.sources.reader import SplitReader
-from sardonyx.spark.sources.records import SplitTask
-from sardonyx.spark.sources.splits import Split
+from sardonyx.spark.sources.reader import Split, SplitReader
+from sardonyx.spark.sources.records import _of_payloads
 from sardonyx.spark.sources.storage import ArrowStorage, LocalStorage
 from sardonyx.spark.tasks.flat_rows import FlatRows
 from sardonyx.spark.tasks.read import ReadTask
@@ -42,13 +44,24 @@ class LocalIndex(IndexReference):
         return nullcontext(self.file)
 
 
+class Task(NamedTuple):
+    source: SplitReader
+    work: ReadTask
+
+
 def read_task(storage=LOCAL, fields=FIELDS, *, explode=None, record=None, subscriptions=None, **options):
     index, typed = LocalIndex.of(Limits()), fields and Fields(fields)
     if subscriptions:
         generation = prepare(subscriptions).generation
         index = LocalIndex.of(Limits(), str(generation.path), generation.content_hash)
-    source = SplitReader(storage, FileReader(record, by_offset=True, needs_records=True), **options)
-    return ReadTask(source, MatchTask(index, fields=typed), FlatRows(typed, explode, bool(subscriptions), "error"))
+    reader = options.pop("reader", FileReader(record, by_offset=True, needs_records=True))
+    source = SplitReader(storage, reader, **{"columns": DocumentColumns()} | options)
+    layout = FlatRows(typed, explode, bool(subscriptions), "error")
+    return Task(source, ReadTask(reader, MatchTask(index, fields=typed), layout, 0))
+
+
+def with_work(task, **changes):
+    return task._replace(work=replace(task.work, **changes))
 
 
 def planned(task, path, task_bytes=1 << 27):
@@ -56,7 +69,12 @@ def planned(task, path, task_bytes=1 << 27):
 
 
 def rows_of(task, tasks):
-    return [row for splits in tasks for batch in task(splits, 0) for row in batch.to_pylist()]
+    return [
+        row
+        for splits in tasks
+        for batch in FileSource(task.source).run(task.work, iter(splits))
+        for row in batch.to_pylist()
+    ]
 
 
 @pytest.fixture(scope="module")
@@ -69,7 +87,7 @@ def inbox(tmp_path_factory):
 @pytest.mark.parametrize("subscriptions", [None, SUBSCRIPTIONS])
 def test_rows_equal_those_of_convert_and_broker(inbox, storage, explode, subscriptions):
     task = read_task(storage, explode=explode, subscriptions=subscriptions)
-    task = replace(task, match=replace(task.match, output_bytes=10_000))
+    task = with_work(task, match=replace(task.work.match, output_bytes=10_000))
     task, tasks = pickle.loads(pickle.dumps((task, planned(task, inbox))))
     assert counted(rows_of(task, tasks)) == expected(inbox, explode=explode, subscriptions=subscriptions)
 
@@ -92,13 +110,14 @@ def test_files_that_spark_lists_have_the_same_rows(inbox, monkeypatch, transport
     monkeypatch.chdir(inbox)
     files = [{"path": f"file:{path}", "now_us": 0, "content": path.read_bytes()} for path in inbox.rglob("*.*")]
     for path in (".", "**/*.xml"):
-        batches = ListedTask(read_task(), [located(LOCAL, path)], transport)([pa.RecordBatch.from_pylist(files)])
+        source = FileSource((task := read_task()).source, transport, rename=FileNames([located(LOCAL, path)]))
+        batches = source.run(task.work, source.splits([pa.RecordBatch.from_pylist(files)]))
         assert counted(row for batch in batches for row in batch.to_pylist()) == expected(path)
 
 
 def test_records_that_pass_through_the_jvm_have_the_same_offsets():
-    task = SplitTask("r", "path", {}, suffix="suffix", content="content", by_offset=True, needs_records=True)
-    (rows,) = task([pa.record_batch({"path": ["a", "b"], "content": ["<a><r/><r/></a>", "<b>1</b>"]})])
+    messages = pa.record_batch({"document_id": ["a", "b"], "payload": ["<a><r/><r/></a>", "<b>1</b>"]})
+    (rows,) = _of_payloads(FileReader("r", by_offset=True, needs_records=True), [messages])
     assert rows["suffix"].to_pylist() == ["@3", "@7", ""]
 
 
@@ -112,7 +131,7 @@ def test_json_lines_with_a_byte_order_mark(tmp_path, codec):
 
 def test_warnings_are_rows_for_spark_connect(tmp_path):
     (tmp_path / "a.xml").write_text("<order n='1'/>stray<order n='2'/>")
-    task = replace(read_task(fields={"n": "/order/@n"}, record="order"), warns_in_rows=True)
+    task = with_work(read_task(fields={"n": "/order/@n"}, record="order"), warns_in_rows=True)
     *rows, warning = rows_of(task, planned(task, tmp_path))
     assert ([row["n"] for row in rows], warning["error"]["kind"]) == (["1", "2"], "warning")
     assert "a.xml', what is not XML between the records is skipped" in warning["error"]["message"]
@@ -120,7 +139,7 @@ def test_warnings_are_rows_for_spark_connect(tmp_path):
 
 def test_null_fields_and_rescued_values_add_no_rows_for_spark_connect(tmp_path, caplog):
     (tmp_path / "a.xml").write_text("<order n='1'/>")
-    task = replace(read_task(fields={"note": "/order/note", "rest": {"type": "rescued"}}), warns_in_rows=True)
+    task = with_work(read_task(fields={"note": "/order/note", "rest": {"type": "rescued"}}), warns_in_rows=True)
     assert [row["error"] for row in rows_of(task, planned(task, tmp_path))] == [None]
     assert len(caplog.messages) == 2
 
@@ -141,12 +160,15 @@ def test_a_small_file_is_read_whole_whatever_size_was_listed(tmp_path, listed_by
     assert document.payload == payload
 
 
-def test_a_vanished_file_is_a_row_but_a_missing_mount_fails_the_task(tmp_path):
+def test_a_vanished_file_may_be_a_row_but_a_missing_mount_fails_the_task(tmp_path):
     (folder := tmp_path / "mount" / "day").mkdir(parents=True)
     (folder / "a.xml").write_text("<order/>")
     task = read_task(LocalStorage((str(folder.parent),)))
     tasks = planned(task, folder.parent)
     shutil.rmtree(folder)
+    for storage in (task.source.storage, ARROW):
+        with pytest.raises(FileNotFoundError, match="was listed"):
+            rows_of(read_task(storage, needs_files=True), tasks)
     for (row,) in (rows_of(task, tasks), rows_of(read_task(ARROW), tasks)):
         assert (row["document_id"], row["error"]["kind"]) == (f"{folder}/a.xml", "missing_payload")
         assert "No such file" in row["error"]["message"]
@@ -183,6 +205,49 @@ def test_named_columns_streams_and_failing_subscriptions(tmp_path):
     assert rows[None]["error"]["message"] == "there is no column 'key', only xml"
 
 
+def write_rows(path, rows):
+    if path.suffix == ".parquet":
+        pq.write_table(pa.Table.from_pylist(rows), path)
+    else:
+        path.write_text("\n".join(map(json.dumps, rows)))
+
+
+@pytest.mark.parametrize("name", ["a.parquet", "a.jsonl"])
+@pytest.mark.parametrize("columns", [("bdoy", "id"), ("body", "di")])
+def test_a_missing_column_fails_the_task(tmp_path, name, columns):
+    write_rows(tmp_path / name, [{"id": 1, "body": "<order/>"}])
+    task = read_task(columns=DocumentColumns(*columns, is_strict=True))
+    with pytest.raises(SettingsError, match=r"has no column '(bdoy|di)', only id, body"):
+        rows_of(task, planned(task, tmp_path))
+
+
+@pytest.mark.parametrize("name", ["a.parquet", "a.jsonl"])
+@pytest.mark.parametrize(
+    ("arguments", "body", "found"),
+    [
+        ({"record": "r"}, "<a><r>1</r><r>2</r></a>", {"7@3": "1", "7@11": "2"}),
+        ({"record": "r"}, "<a><r>1</r></a>", {"7@3": "1"}),
+        ({"record": "r"}, "<?xml version='1.0' encoding='latin1'?><!-- <a> --><r>é</r>", {"7": "é"}),
+        ({"record": "other"}, "<r>1</r>", {"7": "source"}),
+        ({"record": "/a/*", "is_drafted": True}, "<r>1</r>", {"7": "1"}),
+        ({"extract": "/xml"}, '{"xml": "<r>1</r>"}', {"7": "1"}),
+        ({"dtd": '<!ENTITY e "1">'}, "<r>&e;</r>", {"7": "1"}),
+    ],
+)
+def test_the_payload_of_a_row_is_read_like_a_file(tmp_path, name, arguments, body, found):
+    write_rows(tmp_path / name, [{"id": 7, "body": body, "timestamp": "unrelated"}])
+    reader = replace(FileReader.of(*map(arguments.get, ("record", "dtd", "limits", "extract"))), by_offset=True)
+    options = {"columns": DocumentColumns("body", "id", ()), "rows_need_records": "is_drafted" not in arguments}
+    rows = rows_of(task := read_task(fields={"r": "/r"}, reader=reader, **options), planned(task, tmp_path))
+    assert {row["document_id"]: row["r"] or row["error"]["kind"] for row in rows} == found
+
+
+def test_a_task_counts_its_error_rows(inbox, caplog):
+    task = read_task()
+    errors = sum(row["error"] is not None for row in rows_of(task, planned(task, inbox)))
+    assert f"rows with an error in a task: {errors}, such as" in caplog.text
+
+
 def test_a_string_that_is_not_utf8_costs_only_its_row(tmp_path):
     ids, payloads = [b"d%d" % number for number in range(300)], [b"<order n='1'/>"] * 300
     payloads[100] = ids[200] = b"<\xff/>"
@@ -204,9 +269,10 @@ def test_rescued_values_do_not_depend_on_the_cuts(tmp_path, record, outside, err
     (path := tmp_path / "a.xml").write_text(
         f"<!DOCTYPE all [<!ENTITY shop 'S'>]><all xmlns:p='u' day='1'>{orders}{outside}{orders}</all>"
     )
-    fields = Fields({"number": ("//order/@n", "int"), "rest": {"type": "rescued"}})
-    source = SplitReader(LOCAL, FileReader(record, by_offset=True, needs_records=True, needs_all_values=True))
-    task = ReadTask(source, MatchTask(LocalIndex.of(Limits()), fields=fields), FlatRows(fields, None, False, "error"))
+    fields = {"number": ("//order/@n", "int"), "rest": {"type": "rescued"}}
+    task = read_task(
+        fields=fields, reader=FileReader(record, by_offset=True, needs_records=True, needs_all_values=True)
+    )
     rows = rows_of(task, tasks := planned(task, path, 1000))
     tables = read_tables(path, fields, record=record)
     assert (len(tasks), len(tables["dead_letters"])) == (6, errors)

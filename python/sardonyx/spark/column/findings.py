@@ -9,10 +9,10 @@ from dataclasses import dataclass
 from sardonyx.fields import FieldTally
 from sardonyx.inputs.repair import RepairTally
 
-__all__ = ["Findings", "is_summary"]
+__all__ = ["SUMMARY", "Findings", "is_summary"]
 
 _LOG = logging.getLogger("sardonyx")
-_SUMMARY = {"sardonyx_is_summary": True}
+SUMMARY = {"sardonyx_is_summary": True}
 _TELLING_PATHS = 3
 """The driver logs a task's rescued paths unless an earlier task has had the same most frequent paths."""
 
@@ -31,14 +31,14 @@ class Findings:
             topic = warning if self.repairs.example else uuid.uuid4().hex
             _LOG.warning("%s", warning, extra={"sardonyx_topic": topic})
         for warning in self.fields.missing() if self.fields else ():
-            _LOG.warning("%s", warning, extra=_SUMMARY)
+            _LOG.warning("%s", warning, extra=SUMMARY)
         for warning in self.fields.warnings() if self.fields else ():
             _LOG.warning("%s", warning)
         if self.fields and (summary := self.fields.rescued_summary()):
             paths = sorted(path for path, _ in self.fields.rescued_paths(_TELLING_PATHS))
-            _LOG.warning("%s (counted%s)", summary, scope, extra={"sardonyx_topic": " ".join(paths), **_SUMMARY})
+            _LOG.warning("%s (counted%s)", summary, scope, extra={"sardonyx_topic": " ".join(paths), **SUMMARY})
 
 
 def is_summary(record: logging.LogRecord) -> bool:
-    """Whether a warning only counts null fields or rescued values, which are visible in the rows."""
+    """Whether a warning only counts errors, null fields or rescued values, which are visible in the rows."""
     return hasattr(record, "sardonyx_is_summary")

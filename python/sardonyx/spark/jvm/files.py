@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import zipfile
-from collections.abc import Callable, Mapping
+from collections.abc import Mapping
 from functools import cache
 from pathlib import Path
 from threading import Lock
@@ -16,7 +16,7 @@ from sardonyx.spark.jvm.access import compiled, compiler_of, java_class, private
 from sardonyx.spark.jvm.hadoop import HadoopFileSystem, configuration
 from sardonyx.system.storage.copies import TemporaryPath
 
-__all__ = ["duration_ms", "glob_filter", "read_chunks", "write_listing"]
+__all__ = ["all_files_options", "duration_ms", "read_chunks", "write_listing"]
 
 _COMPILING = Lock()
 
@@ -26,38 +26,43 @@ def read_chunks(files: DataFrame, schema: StructType, options: Mapping[str, str]
     """The rows that `FileChunks.java` makes of `files`; `options` are Hadoop settings. Thread-safe."""
     spark = files.sparkSession
     with _COMPILING:
-        function = _file_chunks(spark.sparkContext)[0].newInstance()
+        function = _shipped(spark.sparkContext, "FileChunks")[0].newInstance()
     settings = java_class(spark, "org.apache.spark.util.SerializableConfiguration")(configuration(spark, options))
     function.configure(spark.sparkContext._jsc.broadcast(settings))
     encoder = java_class(spark, "org.apache.spark.sql.Encoders").row(spark._jsparkSession.parseDataType(schema.json()))
     return DataFrame(files._jdf.mapPartitions(function, encoder), spark)
 
 
+@private("all_files")
+def all_files_options(spark: SparkSession, scheme: str, options: Mapping[str, str]) -> dict[str, str]:
+    """The options with which a reader lists a file system through `AllFiles.java`. Thread-safe."""
+    with _COMPILING:
+        shared = spark.sparkContext._jsc.hadoopConfiguration()
+        if shared.getClassByNameOrNull("sardonyx.AllFiles") is None:  # Hadoop on the driver does not see added jars
+            _shipped(spark.sparkContext, "AllFiles")
+            classes = compiler_of(spark.sparkContext, "AllFiles").getBytecodes()
+            loader = java_class(spark, "org.codehaus.commons.compiler.util.reflect.ByteArrayClassLoader")
+            shared.setClassLoader(loader(classes, shared.getClassLoader()))
+    view = {f"fs.{scheme}.impl": "sardonyx.AllFiles", f"fs.{scheme}.impl.disable.cache": "true"}
+    original = configuration(spark, options)
+    return view | {f"sardonyx.{name}": value for name in view if (value := original.get(name))}
+
+
 @cache
-def _file_chunks(context: Any) -> tuple[Any, TemporaryPath]:
-    """The JVM's class `FileChunks`, and the jar from which the executors of a `SparkContext` load it."""
-    compiler, jar = compiler_of(context, "FileChunks"), TemporaryPath.named("sardonyx-file-chunks.jar")
+def _shipped(context: Any, source: str) -> tuple[Any, TemporaryPath]:
+    """The class of a Java file here, and the jar from which the executors of a `SparkContext` load it."""
+    compiler, jar = compiler_of(context, source), TemporaryPath.named(f"sardonyx-{source}.jar")
     with zipfile.ZipFile(jar, "w") as archive:
         for name, code in compiler.getBytecodes().items():
             archive.writestr(zipfile.ZipInfo(f"{name.replace('.', '/')}.class"), bytes(code))
     context._jsc.addJar(Path(jar).as_uri())
-    return compiler.getClassLoader().loadClass("sardonyx.FileChunks"), jar
+    return compiler.getClassLoader().loadClass(f"sardonyx.{source}"), jar
 
 
 @private("listing the files of a source")
-def write_listing(spark: SparkSession, source: str, options: Mapping[str, str], target: str, *, is_glob: bool) -> None:
-    """Let `FileListing.java` write the entries of a source into a local file."""
-    files = HadoopFileSystem(spark, source, options)
-    compiled(spark.sparkContext, "FileListing").write(
-        files.java, files.java.makeQualified(files.path(source)), is_glob, target
-    )
-
-
-@private("applying pathGlobFilter")
-def glob_filter(spark: SparkSession, pattern: str) -> Callable[[str], bool]:
-    """Whether a name matches a glob pattern of Hadoop."""
-    matches: Callable[[str], bool] = java_class(spark, "org.apache.hadoop.fs.GlobPattern")(pattern).matches
-    return matches
+def write_listing(spark: SparkSession, files: HadoopFileSystem, path: str, target: str, *, is_glob: bool) -> None:
+    """Let `FileListing.java` write the entries of a folder, or the matches of a pattern, into a local file."""
+    compiled(spark.sparkContext, "FileListing").write(files.java, path, is_glob, target)
 
 
 @private("reading maxFileAge")

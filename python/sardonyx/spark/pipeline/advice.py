@@ -18,7 +18,7 @@ from sardonyx.spark.column.findings import Findings
 from sardonyx.spark.column.streams import input_streams
 from sardonyx.spark.settings import FILE_FORMATS, PipelineSettings
 from sardonyx.spark.sources.hadoop_listing import FILE_SOURCES
-from sardonyx.spark.sources.options import is_read_by
+from sardonyx.spark.sources.options import idle_options, is_read_by
 from sardonyx.subscriptions.streams import StreamTally
 
 __all__ = ["SHARED_TIMES", "DocumentAdvice", "JoinAdvice", "StreamAdvice", "lossy_options"]
@@ -53,6 +53,8 @@ def lossy_options(spark: SparkSession, settings: PipelineSettings, *, is_new_str
             given = str(spark.conf.get(f"spark.sql.files.{name}")).lower()
         if given == value:
             yield f"{where} is {value}, so Spark may skip {lost}, without a dead letter"
+    if source.format == "binaryFile":
+        yield from idle_options(source.options, streaming=settings.checkpoint is not None).values()
     if is_new_stream and source.format == "kafka" and not options.keys() & _KAFKA_STARTS:
         yield (
             "this new stream starts at the end of its topics, and skips the records that they hold now. Set the source "
@@ -130,8 +132,9 @@ class StreamAdvice:
         names = sf.from_json(sf.lit(json.dumps(list(self._read))), "array<string>")
         return [sf.to_json(sf.array_intersect(sf.collect_set("stream"), names)).alias(_STREAMS)]
 
-    def of_one_stream(self, stream: str | None) -> dict[str, Any]:
-        """The values of the last `metrics` for documents that all have this stream."""
+    def of_one_stream(self, generation: Generation, stream: str | None) -> dict[str, Any]:
+        """The values of the `metrics` for documents that all have this stream."""
+        self._read = input_streams(generation)
         return {_STREAMS: json.dumps([stream] if stream in self._read else [])}
 
     def check(self, counts: dict[str, Any]) -> None:

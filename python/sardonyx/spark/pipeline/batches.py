@@ -5,8 +5,9 @@ from __future__ import annotations
 import logging
 from collections.abc import Callable
 from datetime import datetime
+from typing import TYPE_CHECKING, Any
 
-from pyspark.sql import DataFrame, SparkSession
+from pyspark.sql import Column, DataFrame, SparkSession
 from pyspark.sql import functions as sf
 from pyspark.sql.types import StructType
 
@@ -16,15 +17,20 @@ from sardonyx.generations import Generation
 from sardonyx.model import from_microseconds, to_microseconds
 from sardonyx.settings import BrokerSettings
 from sardonyx.spark.column.functions import Matcher
+from sardonyx.spark.schemas import FILE_PATH
 from sardonyx.spark.settings import PipelineSettings
-from sardonyx.spark.sources.direct import ListedFiles
+from sardonyx.spark.sources.documents import PipelineSource
+from sardonyx.spark.sources.files import FileSource
 from sardonyx.spark.streams.checkpoint import Checkpoint
 from sardonyx.spark.streams.each_batch import EachBatch
 from sardonyx.spark.subscriptions import Built, Source
 from sardonyx.spark.tasks.results import ResultTask
 from sardonyx.subscriptions.tabular import Defaults
 
-__all__ = ["PipelineBatch", "TableBatch", "keep_purpose", "matched_files"]
+if TYPE_CHECKING:
+    from sardonyx.spark.pipeline.prefilter.stage import Prefilter
+
+__all__ = ["PipelineBatch", "PrefilterBatch", "TableBatch", "keep_purpose", "matched_files"]
 
 _PURPOSE = "sardonyx-prefilter.json"
 """Marks a checkpoint whose pinned generations are those of a `prefilter`, or are empty because it writes `tables`."""
@@ -47,9 +53,10 @@ def keep_purpose(checkpoint: Checkpoint, settings: PipelineSettings) -> None:
     raise SettingsError(f"the stream of {checkpoint.folder} began {began}: use a new checkpoint")
 
 
-def matched_files(files: ListedFiles, listing: DataFrame, task: ResultTask) -> DataFrame:
+def matched_files(files: FileSource, listing: DataFrame, task: ResultTask) -> DataFrame:
     """The `document_id`, `matches` and `stream` of each document in the listed files."""
-    matched = files.map(listing, task.matches, StructType().add("document_id", "string").add("matches", task.task.kind))
+    schema = StructType().add("document_id", "string").add("matches", task.task.kind)
+    matched = files.map(listing, task.matches, schema.add(FILE_PATH, "string") if files.has_paths else schema)
     return matched.withColumn("stream", sf.lit(files.reader.stream).cast("string"))
 
 
@@ -58,22 +65,21 @@ class PipelineBatch(EachBatch):
 
     sink_grows = False
     """Whether the sink takes further columns while the stream runs."""
-    files: ListedFiles | None = None
-    """The reader of the batches, if they are listings of files and not documents."""
+    source: PipelineSource
 
     def __call__(self, batch: DataFrame, batch_id: int) -> None:
         """Process a batch. The documents of a listing enter the JVM only for joins, and to check a replay."""
         self._source_rows = batch
-        super().__call__(batch if self.files is None else self.files.documents(batch), batch_id)
+        super().__call__(self.source.documents(batch), batch_id)
 
     def _arrival_us(self, pinned_us: int) -> int:
         return to_microseconds(self._arrival) if isinstance(self._arrival, datetime) else pinned_us
 
     def _matched(self, documents: DataFrame, matcher: Matcher, arrival_us: int) -> DataFrame:
-        if self.files is None or documents.is_cached:  # joins have read the files already
+        if self.source.files is None or documents.is_cached:  # joins have read the files already
             return super()._matched(documents, matcher, arrival_us)
         task = matcher._task(SparkSession.active(), self._profile, self._fields, self._findings, tallies_streams=False)
-        return matched_files(self.files, self._source_rows, ResultTask(task, self._arrival_us(arrival_us)))
+        return matched_files(self.source.files, self._source_rows, ResultTask(task, self._arrival_us(arrival_us)))
 
     def _has_kind(self, generation: Generation) -> bool:
         return self._has_deadlines(generation) if self.sink_grows else super()._has_kind(generation)
@@ -92,6 +98,19 @@ class PipelineBatch(EachBatch):
         return False
 
 
+class PrefilterBatch(EachBatch):
+    """Decides which documents the service may need, with the store's current subscriptions."""
+
+    prefilter: Prefilter
+
+    def _process(self, batch: DataFrame, batch_id: int) -> None:
+        self.prefilter.await_store(self._followed.refresh)
+        super()._process(batch, batch_id)
+
+    def _matches(self, matcher: Matcher) -> Column:
+        return self.prefilter.column(matcher)
+
+
 class _NoSubscriptions(Source):
     name = "no subscriptions"
     is_store = True  # so that being empty is no fault
@@ -106,23 +125,10 @@ class _NoSubscriptions(Source):
 class TableBatch(PipelineBatch):
     """Loads tables. It pins an empty generation, which gives a replay the same time and the same checks."""
 
-    def __init__(
-        self,
-        spark: SparkSession,
-        settings: PipelineSettings,
-        checkpoint: str,
-        load: Callable[[DataFrame, int, datetime], None],
-    ) -> None:
-        """`load` gets the source's rows, the number and the arrival time of each batch."""
-        options = (None, settings.limits, None, settings.allow_state_loss)
-        super().__init__(
-            _NoSubscriptions(), checkpoint, self._write, (), *options, spark=spark, arrival=settings.arrival
-        )
-        self._load = load
+    def __init__(self, checkpoint: str, load: Callable[[DataFrame, Any, int], None], **options: Any) -> None:
+        """`load` is the `handle` of `EachBatch`. It gets the source's rows, and finds their time in `batch_arrival`."""
+        super().__init__(_NoSubscriptions(), checkpoint, load, (), None, **options)
 
     def _matched(self, documents: DataFrame, matcher: Matcher, arrival_us: int) -> DataFrame:  # noqa: ARG002
-        self._batch_arrival = from_microseconds(self._arrival_us(arrival_us))
+        self.batch_arrival = from_microseconds(self._arrival_us(arrival_us))
         return self._source_rows
-
-    def _write(self, rows: DataFrame, _joined: DataFrame | None, batch_id: int) -> None:
-        self._load(rows, batch_id, self._batch_arrival)

@@ -17,14 +17,14 @@ POLL_S = 0.2
 """How often the caller's thread looks for the end and for Ctrl-C."""
 
 
-def cancellable(spark: SparkSession, work: Callable[[], Any], poll: Callable[[], None]) -> None:
+def cancellable(spark: SparkSession, work: Callable[[], Any], poll: Callable[[], None]) -> Any:
     """Work whose Spark jobs Ctrl-C cancels."""
     tag, ended = f"sardonyx-{uuid.uuid4().hex}", threading.Event()
 
-    def tagged() -> None:
+    def tagged() -> Any:
         try:
             spark.sparkContext.addJobTag(tag)  # of this thread only
-            work()
+            return work()
         finally:
             ended.set()
 
@@ -33,7 +33,7 @@ def cancellable(spark: SparkSession, work: Callable[[], Any], poll: Callable[[],
             spark.sparkContext.cancelJobsWithTag(tag)
             ended.wait(POLL_S)
 
-    interruptible(tagged, cancel, poll)
+    return interruptible(tagged, cancel, poll)
 
 
 def to_the_end(work: Callable[[], Any]) -> None:
@@ -41,7 +41,7 @@ def to_the_end(work: Callable[[], Any]) -> None:
     interruptible(work, lambda: None, lambda: None)
 
 
-def interruptible(work: Callable[[], Any], stop: Callable[[], Any], poll: Callable[[], None]) -> None:
+def interruptible(work: Callable[[], Any], stop: Callable[[], Any], poll: Callable[[], None]) -> Any:
     """Work in a thread, so that Ctrl-C finds this one outside of a call to the JVM, whose connection it would break."""
     in_main = threading.current_thread() is threading.main_thread()
     # PySpark's own handler would cancel a batch in flight.
@@ -55,4 +55,4 @@ def interruptible(work: Callable[[], Any], stop: Callable[[], Any], poll: Callab
             stop()
             if in_main:
                 signal.signal(signal.SIGINT, former)
-        job.result()
+        return job.result()

@@ -16,19 +16,19 @@ from pyspark.sql import functions as sf
 from pyspark.sql.types import StructType
 
 from sardonyx.errors import SettingsError
-from sardonyx.inputs.files import Run
 from sardonyx.spark.hadoop import HadoopPath
 from sardonyx.spark.pipeline.advice import DocumentAdvice
 from sardonyx.spark.portability import SPARK
-from sardonyx.spark.schemas import arrow_type, field_types
+from sardonyx.spark.schemas import FILE_PATH, arrow_type, field_types
 from sardonyx.spark.settings import FILE_FORMATS, PipelineSettings
 from sardonyx.spark.sinks.changes import definitions
 from sardonyx.spark.sinks.parquet import MapDocuments, ParquetOutput, RowTask, storage_for_workers
 from sardonyx.spark.sinks.results import FIELDS_FILE, store_fields
-from sardonyx.spark.sinks.run_files import RunFiles
+from sardonyx.spark.sinks.run_files import RunFiles, in_parallel
 from sardonyx.spark.sinks.writing import TABLE_ENTRY, Sink, check_not_source, open_table, writer_options
-from sardonyx.spark.sources.direct import DirectSource, Work
 from sardonyx.spark.sources.documents import check_payload, file_reader
+from sardonyx.spark.sources.file_columns import FileColumns
+from sardonyx.spark.sources.files import FileSource, TaskInput, Work
 from sardonyx.spark.sources.frames import map_in_workers
 from sardonyx.spark.streams.checkpoint import Checkpoint
 from sardonyx.spark.tasks.results import TABLE_COUNTS, TableTask, runs_of
@@ -54,7 +54,7 @@ class TableLoader:
         spark: SparkSession,
         settings: PipelineSettings,
         checkpoint: Checkpoint | None,
-        direct: DirectSource | None,
+        direct: FileSource | None,
         findings: DocumentAdvice,
     ) -> None:
         """Writes nothing; raises the errors of `open_sink`."""
@@ -63,7 +63,11 @@ class TableLoader:
         self._sink, self._direct, self._findings = sink, direct, findings
         self._converter = partial(Converter, fields, settings._layout(fields), file_reader(settings, spark))
         self._schemas = self._converter(datetime.now(UTC)).schemas
-        self._types = {name: field_types(schema) for name, schema in self._schemas.items()}
+        self._file_columns = FileColumns(settings.source.path_column, settings.source.partition_columns)
+        self._paths = [pa.field(FILE_PATH, pa.string())] * settings.source._has_paths
+        self._types = {
+            name: self._file_columns.schema(spark, field_types(kind)) for name, kind in self._schemas.items()
+        }
         self._directory = None if sink.location is None else HadoopPath(spark, sink.location, sink.options)
         self._files: RunFiles | None = None
         """The files of a single run. Otherwise each table has one of the `_sinks`."""
@@ -103,7 +107,7 @@ class TableLoader:
         counts = Counter(dict.fromkeys(TABLE_COUNTS, 0))
         if self._files is None:
             self._write_with_spark(over_documents, task, counts, partial(self._append, batch_id))
-        elif (storage := storage_for_workers(rows.sparkSession, self._sink)) is not None:
+        elif not self._paths and (storage := storage_for_workers(rows.sparkSession, self._sink)) is not None:
             self._staged = ParquetOutput(storage, self._files.stage(), self._schemas).run(over_documents, task, counts)
         else:
             self._write_with_spark(over_documents, task, counts, partial(self._stage, self._files, self._files.stage()))
@@ -115,7 +119,8 @@ class TableLoader:
         self, over_documents: MapDocuments, task: RowTask, counts: Counter[str], save: Callable[[str, DataFrame], None]
     ) -> None:
         """Spark writes one table in each job, so the rows of all tables wait on the executors' disks."""
-        schemas = {name: pa.schema(arrow_type(columns)) for name, columns in self._types.items()}
+        types = {name: field_types(pa.schema([*schema, *self._paths])) for name, schema in self._schemas.items()}
+        schemas = {name: pa.schema(arrow_type(columns)) for name, columns in types.items()}
         packed = over_documents(partial(_pack, task, schemas), _PACKED).persist(StorageLevel.DISK_ONLY)
         try:
             filled: set[str] = set()
@@ -124,11 +129,11 @@ class TableLoader:
                 filled.update(tables)
                 counts.update(task_counts)
             # Children are stored before their parents, so that a crash leaves no invoice without its lines or errors.
-            for name, columns in self._types.items() if self._directory is None else reversed(self._types.items()):
+            for name, columns in types.items() if self._directory is None else reversed(types.items()):
                 # The first batch of a run creates the tables, and only that batch can replace an earlier attempt.
                 if name in filled or not self._has_written:
                     messages = packed.where(sf.col("name") == name)
-                    table = map_in_workers(messages, partial(_unpack, schemas[name]), columns)
+                    table = self._file_columns.add(map_in_workers(messages, partial(_unpack, schemas[name]), columns))
                     save(name, table if name in filled else table.limit(0))
         finally:
             packed.unpersist()
@@ -148,8 +153,7 @@ class TableLoader:
 
     def _store_schemas(self, directory: HadoopPath) -> None:
         store_fields(directory, StructType())  # the tables may replace results that had fields
-        for name, columns in self._types.items():
-            directory.write(f"{name}/{FIELDS_FILE}", columns.json())
+        in_parallel(lambda name: directory.write(f"{name}/{FIELDS_FILE}", self._types[name].json()), self._types)
 
     def close(self) -> None:
         """Delete the temporary files of a single run, also after a failure."""
@@ -158,13 +162,20 @@ class TableLoader:
 
 
 def _map_documents(documents: DataFrame, work: Work, schema: StructType) -> DataFrame:
-    """`DirectSource.map` for the rows of `source_documents`."""
+    """`FileSource.map` for the rows of `source_documents`."""
     check_payload(documents)
-    columns = ["document_id", "payload", "string(NULL) AS stream", *{"error"}.intersection(documents.columns)]
-    return map_in_workers(documents.selectExpr(*columns), lambda batches: work(runs_of(batches)), schema)
+    columns = [
+        "document_id",
+        "payload",
+        "string(NULL) AS stream",
+        *{"error", FILE_PATH}.intersection(documents.columns),
+    ]
+    paths = list[str]() if FILE_PATH in columns else None  # each task gets its own copy
+    rows = documents.selectExpr(*columns)
+    return map_in_workers(rows, lambda batches: work(TaskInput(runs_of(batches, paths), paths)), schema)
 
 
-def _pack(task: RowTask, schemas: Mapping[str, pa.Schema], documents: Iterator[Run]) -> Iterator[pa.RecordBatch]:
+def _pack(task: RowTask, schemas: Mapping[str, pa.Schema], documents: TaskInput) -> Iterator[pa.RecordBatch]:
     counts: Counter[str] = Counter()
     tables, schema = set(), pa.schema(arrow_type(_PACKED))
     for name, rows in task(documents, counts):

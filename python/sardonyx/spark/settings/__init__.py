@@ -76,11 +76,6 @@ def _trigger(given: Any) -> Any:
     raise PydanticCustomError("trigger", "Input should be available_now, or the seconds between batches")
 
 
-Trigger = Annotated[
-    Literal["available_now"] | float, PlainValidator(_trigger, json_schema_input_type=Literal["available_now"] | float)
-]
-
-
 _Option = Annotated[str, BeforeValidator(lambda given: str(given).lower() if isinstance(given, int) else given)]
 """A value for Spark; YAML's integers and booleans need no quotes."""
 
@@ -108,6 +103,15 @@ class SourceSettings(Settings, frozen=True):
         description="Whether a record's id ends in `#` and its number, or in `@` and its byte offset. With offsets, "
         "many tasks can read one uncompressed dump.",
     )
+    all_files: bool = Field(
+        default=False,
+        description="Read a folder as `sardonyx match` does: also empty files and names that start with `_`, and the "
+        "rows of `.parquet` and `.jsonl` files as documents.",
+    )
+    partition_columns: dict[str, str] = Field(
+        default={}, description="Columns for folders such as `day=2026-05-01`, with their SQL types: `{day: date}`."
+    )
+    path_column: str | None = Field(default=None, description="The name of a column for the path of each row's file.")
     extract: Annotated[str, AfterValidator(check_extract)] | None = Field(
         default=None, description="For JSON messages that hold their documents: that field, such as `/data/xml`."
     )
@@ -146,6 +150,18 @@ class SourceSettings(Settings, frozen=True):
             return given
         known = _COLUMNS.get(given.get("format") or "binaryFile", {})
         return {**known, **{name: value for name, value in given.items() if value is not None}}
+
+    @model_validator(mode="after")
+    def _suits_its_files(self) -> SourceSettings:
+        if self.all_files and not (self.format == "binaryFile" and self.is_read_by_tasks):
+            raise SettingsError("source.all_files is for the format binaryFile, without an expression as payload")
+        if taken := _RESULT_COLUMNS.intersection(map(str.lower, [*self.partition_columns, self.path_column or ""])):
+            raise SettingsError(f"the path or partition column {min(taken)!r} has the name of a column of results")
+        return self
+
+    @property
+    def _has_paths(self) -> bool:
+        return bool(self.path_column or self.partition_columns)
 
     @property
     def is_read_by_tasks(self) -> bool:
@@ -463,6 +479,7 @@ class PipelineSettings(Settings, frozen=True):
             "no with_uncertainty, since the service joins": not self.with_uncertainty,
             "numbered records, as the service has them": self.source.record_ids == "number",
             "no fields, since it writes whole documents": not self.fields,
+            "no path or partition columns": not self.source._has_paths,
         }
         if self.prefilter and (missing := [what for what, is_given in needs.items() if not is_given]):
             raise PydanticCustomError("prefilter", "prefilter needs {what}", {"what": "; ".join(missing)})

@@ -26,19 +26,18 @@ from pyarrow import fs
 from pyspark.sql import DataFrame, SparkSession
 from pyspark.sql.types import StructType
 
-from sardonyx.inputs.files import Run
 from sardonyx.spark.hadoop import HadoopPath
 from sardonyx.spark.jvm.hadoop import given_settings
 from sardonyx.spark.settings import SinkSettings
 from sardonyx.spark.sources.access import direct_storage
-from sardonyx.spark.sources.direct import Work
+from sardonyx.spark.sources.files import TaskInput, Work
 from sardonyx.spark.sources.storage import LocalStorage, Storage
 from sardonyx.tables.layouts import NamedRows
 from sardonyx.tables.writing import table_files
 
 __all__ = ["MapDocuments", "ParquetOutput", "RowTask", "storage_for_workers"]
 
-RowTask: TypeAlias = Callable[[Iterator[Run], Counter[str]], Iterator[NamedRows]]
+RowTask: TypeAlias = Callable[[TaskInput, Counter[str]], Iterator[NamedRows]]
 """Makes rows of a task's documents, and adds to the task's counts."""
 MapDocuments: TypeAlias = Callable[[Work, StructType], DataFrame]
 """Applies a function to the documents of each task."""
@@ -87,7 +86,7 @@ class ParquetOutput:
         empty = {name: schema for name, schema in self.schemas.items() if name not in filled}
         return files + replace(self, schemas=empty).write((name, empty[name].empty_table()) for name in empty)
 
-    def _attempt(self, task: RowTask, documents: Iterator[Run]) -> Iterator[pa.RecordBatch]:
+    def _attempt(self, task: RowTask, documents: TaskInput) -> Iterator[pa.RecordBatch]:
         counts: Counter[str] = Counter()
         files = self.write(task(documents, counts))
         yield pa.record_batch({"result": [json.dumps([files, counts])]})

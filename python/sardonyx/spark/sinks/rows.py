@@ -15,7 +15,7 @@ from sardonyx.fields import Fields
 from sardonyx.fields.declarations import Field, each_field
 from sardonyx.fields.exploding import Explosion
 from sardonyx.spark.column.functions import quoted
-from sardonyx.spark.schemas import JOINED, REASON
+from sardonyx.spark.schemas import FILE_PATH, JOINED, REASON
 
 __all__ = ["EXACT_TIMES", "exploded", "result_rows"]
 
@@ -52,24 +52,25 @@ def result_rows(
         f"array_repeat({failed}, int(matches.error IS NOT NULL))",
     ]
     uncertainty = ["string(NULL) AS uncertainty"] * with_uncertainty
+    path = [FILE_PATH] * (FILE_PATH in matched.columns)
     unread = f"transform(matches.field_errors, f -> {_row(error='struct(f.kind, f.message, NULL, NULL)')})"
     if fields is None or not any(each.is_array for each in each_field(fields._columns)):
-        more, typed = ([], []) if fields is None else ([unread], ["matches.fields.*"])
+        more, typed = ([], path) if fields is None else ([unread], ["matches.fields.*", *path])
         results = matched.selectExpr("document_id", f"inline(concat({', '.join(arrays + more)}))", *uncertainty, *typed)
     else:
         # In two steps, because Spark copies the columns beside `inline` for each row, even if it then discards them.
         whole = f"struct(concat({', '.join(arrays)}, slice({unread}, 1, 1)) AS results, matches.fields AS fields)"
         further = f"slice({unread}, 2, greatest(size(matches.field_errors), 0))"
         brief = f"struct({further} AS results, {_without_arrays('matches.fields', fields._columns)} AS fields)"
-        parts = matched.selectExpr("document_id", f"inline(array({whole}, {brief}))")
-        results = parts.selectExpr("document_id", "inline(results)", *uncertainty, "fields.*")
+        parts = matched.selectExpr("document_id", f"inline(array({whole}, {brief}))", *path)
+        results = parts.selectExpr("document_id", "inline(results)", *uncertainty, "fields.*", *path)
     if joined is None:
         return results
     if "due" in joined.columns:
         kind_and_due = ("if(error IS NULL, 'match', NULL) AS kind", "timestamp_micros(NULL) AS due")
         own = map(quoted, results.columns[len(JOINED) :])
         results = results.selectExpr(*JOINED.names, *kind_and_due, *own)
-    return results.unionByName(joined, allowMissingColumns=fields is not None)
+    return results.unionByName(joined, allowMissingColumns=fields is not None or bool(path))
 
 
 def exploded(results: DataFrame, explosion: Explosion) -> DataFrame:

@@ -13,6 +13,8 @@ import posixpath
 import re
 import uuid
 from collections.abc import Callable, Iterable, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from typing import Any
 
 from pyspark.errors import AnalysisException
 
@@ -20,13 +22,20 @@ from sardonyx.errors import SettingsError
 from sardonyx.spark.hadoop import HadoopPath
 from sardonyx.spark.sinks.results import INCOMPLETE, SCHEMA_FOLDER, incomplete_message
 
-__all__ = ["STAGING", "RunFiles", "exists_error", "refuse_foreign"]
+__all__ = ["STAGING", "RunFiles", "exists_error", "in_parallel", "refuse_foreign"]
 
 STAGING = "_sardonyx-staging"
 _LIST, _SUCCESS = "_SARDONYX_FILES", "_SUCCESS"
 _FOREIGN = re.compile(r"[^._].*|_.*=.*|_delta_log|_spark_metadata|_SARDONYX|_sardonyx\.json")
 """Entries that a reader takes for data, or that mark another kind of table."""
+_THREADS = 16
 _LOG = logging.getLogger("sardonyx")
+
+
+def in_parallel(request: Callable[[str], Any], names: Iterable[str]) -> list[Any]:
+    """The results of a request for each name. An object store takes long for each, but answers many at once."""
+    with ThreadPoolExecutor(_THREADS, "sardonyx-commit") as threads:
+        return list(threads.map(request, names))
 
 
 def refuse_foreign(directory: HadoopPath, names: Iterable[str]) -> None:
@@ -93,25 +102,24 @@ class RunFiles:
         directory = self._directory
         if not directory.exists(self._claim):
             raise SettingsError(f"another run has taken over the sink {directory}: give each pipeline its own sink")
-        if missing := next((name for name in names if not directory.exists(f"{self._staging}/{name}")), None):
+        staged = in_parallel(self.staged, {posixpath.dirname(name) for name in names})
+        if missing := min(set(names).difference(*staged), default=None):
             raise OSError(f"the driver cannot find a task's file {missing}: all hosts must share the sink {directory}")
         earlier = self._earlier_files()
         dropped_tables = _tables(self._recorded()).intersection(directory.names()) - _tables(names)
         self._record([*earlier, *names])
         directory.delete(_SUCCESS)
-        markers = [posixpath.join(folder, INCOMPLETE) for folder in ("", *dropped_tables, *_tables(names))]
-        for marker in markers:
-            directory.touch(marker)
-        for name in earlier:
-            directory.delete(name)
+        directory.touch(INCOMPLETE)
+        markers = [f"{table}/{INCOMPLETE}" for table in (*dropped_tables, *_tables(names))]
+        in_parallel(directory.touch, markers)
+        in_parallel(directory.delete, earlier)
         for table in dropped_tables:
             is_own = set(directory.names(table)) <= {SCHEMA_FOLDER, INCOMPLETE}
             directory.delete(table if is_own else f"{table}/{SCHEMA_FOLDER}")
         store_schemas()
-        for name in names:
-            directory.replace(f"{self._staging}/{name}", name)
-        for marker in reversed(markers):
-            directory.delete(marker)
+        in_parallel(lambda name: directory.move(f"{self._staging}/{name}", name), names)
+        in_parallel(directory.delete, markers)
+        directory.delete(INCOMPLETE)
         directory.touch(_SUCCESS)
 
     def adopt(self) -> None:

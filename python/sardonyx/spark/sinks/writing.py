@@ -22,6 +22,7 @@ from sardonyx.spark.sinks.messages import as_messages, kafka_record_bytes
 from sardonyx.spark.sinks.results import SCHEMA_FOLDER, Owner, outcome_rows, store_fields, stored_fields
 from sardonyx.spark.sinks.rows import EXACT_TIMES
 from sardonyx.spark.sinks.run_files import STAGING, RunFiles, exists_error, refuse_foreign
+from sardonyx.spark.sources.file_columns import FileColumns
 from sardonyx.spark.sources.hadoop_listing import FILE_SOURCES
 from sardonyx.spark.sources.options import resolved, source_files
 from sardonyx.spark.streams.checkpoint import Checkpoint
@@ -50,7 +51,8 @@ def open_sink(spark: SparkSession, settings: PipelineSettings, checkpoint: Check
     Raises `SettingsError` if it holds results that this run neither continues nor may replace, and `AnalysisException`
     if a single run finds results without `sink.overwrite`.
     """
-    fields = field_types(settings.explosion().schema)
+    file_columns = FileColumns(settings.source.path_column, settings.source.partition_columns)
+    fields = file_columns.schema(spark, field_types(settings.explosion().schema))
     if settings.with_uncertainty:
         fields = StructType([*UNCERTAINTY, *fields])
     return open_table(spark, settings, checkpoint, fields, definitions(settings, settings.typed_fields())[DOCUMENTS])
@@ -424,6 +426,7 @@ class _BatchDirectories(Sink):
             self._directory.write(refused, "".join(f"{json.dumps(row)}\n" for row in rows))
         manifest = {"batch_id": batch_id, **generation, "counts": counts}
         self._directory.write(f"{STAGING}/_manifest.json", json.dumps(manifest))
-        self._directory.replace(STAGING, f"batch_id={batch_id}")
+        self._directory.delete(f"batch_id={batch_id}")
+        self._directory.move(STAGING, f"batch_id={batch_id}")
         if self._checkpoint is None:
             store_fields(self._directory, self._fields)

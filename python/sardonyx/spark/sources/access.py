@@ -27,6 +27,9 @@ _TUNING = (
     *("fast.upload", "impl.disable.cache", "multipart.", "readahead.", "retry.", "threads.", "vectored."),
 )
 """Prefixes of settings that change neither the server, nor the identity, nor the bytes of an object."""
+_RETRIES = {"attempts.maximum": 5, "retry.limit": 7, "retry.throttle.limit": 20}
+"""Hadoop's defaults. PyArrow has one limit for all kinds of failure, which becomes the largest of these."""
+_SECONDS = {"ns": 1e-9, "us": 1e-6, "ms": 1e-3, "s": 1, "m": 60, "h": 3600, "d": 86_400}
 _PACKAGE = "org.apache.hadoop.fs.s3a."
 _SIMPLE, _TEMPORARY = f"{_PACKAGE}SimpleAWSCredentialsProvider", f"{_PACKAGE}TemporaryAWSCredentialsProvider"
 _LOG = logging.getLogger("sardonyx")
@@ -41,16 +44,25 @@ def direct_storage(spark: SparkSession, uri: str, options: Mapping[str, str]) ->
     if (arguments := s3_arguments(given_settings(spark, options, "fs.s3a."), urlsplit(uri).netloc)) is None:
         return None
     try:
-        storage = ArrowStorage(fs.S3FileSystem(**arguments))
-        storage.entry(uri.rstrip("/"))  # the JVM may have a certificate or a proxy that Python lacks
+        # With few attempts: the JVM may have a certificate or a proxy that Python lacks.
+        ArrowStorage(_s3(arguments | {"attempts": 3})).entry(uri.rstrip("/"))
     except (ImportError, OSError) as error:
         _LOG.warning("%s is opened through Hadoop, which is slower, because PyArrow cannot open it: %s", uri, error)
         return None
-    return storage
+    return ArrowStorage(_s3(arguments))
+
+
+def _s3(arguments: dict[str, Any]) -> fs.FileSystem:
+    class Retrying(fs.S3FileSystem):  # type: ignore[misc]  # some builds of PyArrow lack the base class
+        def __reduce__(self) -> tuple[Any, ...]:  # PyArrow does not pickle the strategy
+            return _s3, (arguments,)
+
+    others = {name: value for name, value in arguments.items() if name != "attempts"}
+    return Retrying(**others, retry_strategy=fs.AwsStandardS3RetryStrategy(arguments["attempts"]))
 
 
 def s3_arguments(settings: Mapping[str, str], bucket: str) -> dict[str, Any] | None:
-    """The arguments of `S3FileSystem` for the settings below `fs.s3a.`, or None unless they mean exactly the same.
+    """The arguments of `S3FileSystem` and its `attempts` for the settings below `fs.s3a.`; None if it lacks some.
 
     Keys and a region or endpoint must be explicit, because PyArrow and Hadoop search different places for defaults.
     """
@@ -74,4 +86,13 @@ def s3_arguments(settings: Mapping[str, str], bucket: str) -> dict[str, Any] | N
         "endpoint_override": host or None,
         "scheme": scheme or ("http" if given.get("connection.ssl.enabled", "").lower() == "false" else "https"),
         "force_virtual_addressing": given.get("path.style.access", "").lower() != "true",
+        "request_timeout": _seconds(given.get("connection.timeout") or "200s"),
+        "connect_timeout": _seconds(given.get("connection.establish.timeout") or "30s"),
+        "attempts": 1 + max(int(given.get(name) or default) for name, default in _RETRIES.items()),
     }
+
+
+def _seconds(duration: str) -> float:
+    """A timeout of Hadoop, such as `200s` or `200000`. Zero means no limit, for which PyArrow gets a day."""
+    number = duration.lower().rstrip("nusmhd")
+    return int(number) * _SECONDS[duration.lower().removeprefix(number) or "ms"] or _SECONDS["d"]

@@ -10,7 +10,7 @@ from __future__ import annotations
 import io
 from collections.abc import Iterable, Iterator, Mapping
 from itertools import groupby, pairwise
-from typing import IO, Any, NamedTuple
+from typing import Any, NamedTuple
 
 import pyarrow as pa
 import pyarrow.compute as pc
@@ -19,22 +19,11 @@ from pyspark.sql import functions as sf
 from pyspark.sql.types import StructField, StructType
 
 from sardonyx.spark.jvm.files import read_chunks
+from sardonyx.spark.sources.reader import Split
 
-__all__ = ["ListedFile", "chunk_rows", "reassembled"]
+__all__ = ["chunk_rows", "reassembled"]
 
 _REMOTE = r"^(?!(?i)file:)[A-Za-z][A-Za-z0-9+.-]+:/"
-
-
-class ListedFile(NamedTuple):
-    """A file in a worker."""
-
-    files: pa.RecordBatch
-    row: int
-    """Its row in `files`."""
-    content: IO[bytes] | None = None
-    """Of a remote file; valid until the next file."""
-    error: str | None = None
-    """Why a remote file cannot be opened."""
 
 
 def chunk_rows(files: DataFrame, path: str, options: Mapping[str, str]) -> DataFrame:
@@ -47,9 +36,9 @@ def chunk_rows(files: DataFrame, path: str, options: Mapping[str, str]) -> DataF
     return read_chunks(given, schema, options)
 
 
-def reassembled(batches: Iterable[pa.RecordBatch]) -> Iterator[ListedFile]:
-    """The files of a task's `chunk_rows`, in order."""
-    for _, runs in groupby(_runs(batches), key=lambda run: run.number):
+def reassembled(batches: Iterable[pa.RecordBatch], path: str, name: str) -> Iterator[Split]:
+    """The files of a task's `chunk_rows`, in order. `path` and `name` are columns of the files."""
+    for _, runs in groupby(_runs(batches, path, name), key=lambda run: run.number):
         first = next(runs)
         assert first.file is not None
         content = io.BufferedReader(_Content(first.chunks, runs)) if first.chunks[0].is_valid else None  # noqa: B031
@@ -62,11 +51,11 @@ class _Run(NamedTuple):
     """The rows of one file within one batch."""
 
     number: int
-    file: ListedFile | None
+    file: Split | None
     chunks: pa.Array
 
 
-def _runs(batches: Iterable[pa.RecordBatch]) -> Iterator[_Run]:
+def _runs(batches: Iterable[pa.RecordBatch], path: str, name: str) -> Iterator[_Run]:
     number = 0
     for batch in batches:
         starts = pc.indices_nonzero(batch["file"].is_valid())
@@ -76,7 +65,8 @@ def _runs(batches: Iterable[pa.RecordBatch]) -> Iterator[_Run]:
             yield _Run(number, None, chunks[: bounds[0]])
         for row, (start, end) in enumerate(pairwise(bounds)):
             number += 1
-            yield _Run(number, ListedFile(files, row, error=errors[row].as_py()), chunks[start:end])
+            file = Split(files[path][row].as_py(), files[name][row].as_py(), listing=files, row=row)
+            yield _Run(number, file._replace(error=errors[row].as_py()), chunks[start:end])
 
 
 class _Content(io.RawIOBase):

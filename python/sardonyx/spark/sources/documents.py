@@ -2,40 +2,36 @@
 
 from __future__ import annotations
 
-import posixpath
 import re
+from collections.abc import Callable
 from dataclasses import replace
 from functools import partial
-from typing import Any
+from typing import Any, NamedTuple
+from urllib.parse import unquote
 
+import pyarrow as pa
 from pyspark.sql import Column, DataFrame, SparkSession
 from pyspark.sql import functions as sf
-from pyspark.sql.types import BinaryType, IntegralType, StringType
+from pyspark.sql.types import BinaryType, IntegralType, StringType, StructType
 
 from sardonyx.errors import SettingsError
 from sardonyx.inputs.documents import FileReader
 from sardonyx.inputs.messages import CONTENT_HEADERS
-from sardonyx.inputs.rows import DocumentColumns
+from sardonyx.inputs.rows import DocumentColumns, is_parquet
 from sardonyx.profiles import Profile
+from sardonyx.spark.accumulators import collector
 from sardonyx.spark.column.population import local_dtd
-from sardonyx.spark.hadoop import HadoopPath
+from sardonyx.spark.hadoop import HadoopPath, without_authority
 from sardonyx.spark.jvm.plans import in_session
-from sardonyx.spark.portability import try_timestamp
-from sardonyx.spark.settings import PipelineSettings
+from sardonyx.spark.portability import from_arrow, try_timestamp
+from sardonyx.spark.schemas import FILE_PATH
+from sardonyx.spark.settings import PipelineSettings, SourceSettings
 from sardonyx.spark.settings.tuning import private_session, tuning
 from sardonyx.spark.sources.access import direct_storage
-from sardonyx.spark.sources.chunks import chunk_rows
-from sardonyx.spark.sources.direct import (
-    DirectSource,
-    ListedFileReader,
-    ListedFiles,
-    ParquetFiles,
-    cut_dumps,
-    note_opened,
-    plain_parquet,
-)
 from sardonyx.spark.sources.envelopes import unwrapped, unwrapped_runs
-from sardonyx.spark.sources.hadoop_listing import SourceFiles, without_authority
+from sardonyx.spark.sources.files import FileSource
+from sardonyx.spark.sources.frames import run_lookups
+from sardonyx.spark.sources.hadoop_listing import FILE_SOURCES, SourceFiles
 from sardonyx.spark.sources.kafka_frames import (
     PARTITION_COLUMNS,
     STATED,
@@ -45,13 +41,14 @@ from sardonyx.spark.sources.kafka_frames import (
     transport_time,
 )
 from sardonyx.spark.sources.messages import headers_named
-from sardonyx.spark.sources.options import source_files
+from sardonyx.spark.sources.options import is_on, source_files, without_marks
 from sardonyx.spark.sources.reader import SplitReader
-from sardonyx.spark.sources.records import document_rows
+from sardonyx.spark.sources.records import document_rows, payload_rows
 from sardonyx.spark.sources.skipped.checks import OpenedFiles
 from sardonyx.spark.sources.storage import LocalStorage, Storage
+from sardonyx.spark.sources.table_logs import refuse_tables
 
-__all__ = ["check_payload", "file_reader", "source_documents", "source_rows"]
+__all__ = ["PipelineSource", "check_payload", "file_reader", "open_documents", "source_documents"]
 
 _SQL_SETTINGS = {
     "spark.sql.session.timeZone": "UTC",
@@ -65,93 +62,129 @@ _SQL_SETTINGS = {
 }
 """How the source and its SQL expressions are interpreted, unless `PipelineSettings.spark` says otherwise."""
 
-_STATED_TIME = "sardonyx_stated_time"
+_STATED_TIME, _NAME = "sardonyx_stated_time", "sardonyx_name"
+_LISTING_OPTIONS = ("fs.", "pathglobfilter", "recursivefilelookup", "modifiedbefore", "modifiedafter")
 
 
-def source_documents(spark: SparkSession, settings: PipelineSettings, opened: OpenedFiles | None = None) -> DataFrame:
+class PipelineSource(NamedTuple):
+    """The input of a pipeline."""
+
+    rows: DataFrame
+    """The documents, or with `files` a listing, so that no payload needs to pass through the JVM."""
+    files: FileSource | None = None
+    documents: Callable[[DataFrame], DataFrame] = lambda rows: rows
+    """Turns some of the `rows` into those of `source_documents`, which joins need."""
+    opened: OpenedFiles | None = None
+
+
+def source_documents(spark: SparkSession, settings: PipelineSettings) -> DataFrame:
     """`document_id`, `payload`, `stream` and `timestamp` of each document; a stream if there is a checkpoint.
 
-    Files, records and extracted documents also have `error`, the reason for a missing payload. The tasks of files
-    report to `opened`. For a prefilter, messages keep their `original` payload or get the `suffix` of their part, and
+    Files, records and extracted documents also have `error`, the reason for a missing payload.
+    For a prefilter, messages keep their `original` payload or get the `suffix` of their part, and
     Kafka's records keep `key` and `headers`. Otherwise a stream from Kafka keeps `topic` and `partition`. Raises
     `SettingsError`, and Spark's errors.
     """
-    found, files = _load(spark, settings)
-    return in_session(spark, _documents(found, settings, files, opened))
+    source = open_documents(spark, settings)
+    return source.documents(source.rows)
 
 
-def source_rows(
-    spark: SparkSession, settings: PipelineSettings, opened: OpenedFiles | None
-) -> tuple[DataFrame, DirectSource | None]:
-    """If the workers can read the files themselves, a `DirectSource` after its rows. Otherwise `source_documents`."""
-    (found, files), source = _load(spark, settings), settings.source
-    if (
-        files.root is not None
-        and _is_plain(settings)
-        and (storage := _storage_for_workers(spark, settings, files)) is not None
-    ):
-        reader = file_reader(settings, spark)
-        if source.format == "binaryFile":
-            on_open = None if opened is None else partial(note_opened, opened.accumulator)
-            splits = ListedFileReader(storage, reader, source.stream, None, _waits(settings), on_open)
-            profile, unwrap = _profile_with_envelopes(settings), None
-            if profile is not None:
-                unwrap = partial(unwrapped_runs, profile.model_dump(), settings.limits, source.stream)
+def open_documents(spark: SparkSession, settings: PipelineSettings) -> PipelineSource:
+    """The source of a pipeline, as a listing if its documents need no SQL. Raises as `source_documents` does."""
+    (found, place), source = _load(spark, settings), settings.source
+    is_files = source.format == "binaryFile" and source.is_read_by_tasks
+    opened = OpenedFiles() if is_files and settings.checkpoint is not None else None
+    files = _file_source(spark, settings, place, opened)
+    profile = None if source.profile is None else Profile.load(source.profile)
+    has_defaults = source.is_of_transport("document_id") and source.is_of_transport("timestamp")
+    needs_sql = not has_defaults or source.payload != "content" or source.stream_column or settings.prefilter
+    if is_files and files.transport == "direct" and not needs_sql:
+        if profile is not None and profile.envelopes:
+            files = replace(files, unwrap=partial(unwrapped_runs, profile.model_dump(), settings.limits, source.stream))
 
-            def unpack(listing: DataFrame) -> DataFrame:
-                documents = _listed_documents(settings, reader, files, opened, listing)
-                return documents if profile is None else unwrapped(documents, profile, settings.limits)
+        def documents(listing: DataFrame) -> DataFrame:
+            rows = _listed_documents(listing, files)
+            return rows if profile is None else unwrapped(rows, profile, settings.limits)
 
-            return in_session(spark, _listing(found, settings, files.root)), ListedFiles(splits, unpack, unwrap)
-        if (uris := plain_parquet(found, source)) is not None:
-            root, columns = f"{without_authority(files.root)}/", DocumentColumns(source.payload, source.document_id)
-            names = {uri: uri.partition(root)[2] or posixpath.basename(uri) for uri in uris}
-            return in_session(spark, found), ParquetFiles(SplitReader(storage, reader, None, columns), names)
-    return in_session(spark, _documents(found, settings, files, opened)), None
-
-
-def _is_plain(settings: PipelineSettings) -> bool:
-    """Whether the documents need neither SQL expressions nor a separate Spark step before matching."""
-    source = settings.source
-    if source.format == "binaryFile":
-        has_defaults = source.is_of_transport("document_id") and source.is_of_transport("timestamp")
-        return has_defaults and source.payload == "content" and source.stream_column is None and not settings.prefilter
+        listing = _listing(found, _columns(found, settings, place), place)
+        listing = listing.withColumn("timestamp", transport_time(settings.joins))
+        return PipelineSource(in_session(spark, listing), replace(files, cuts=_has_offsets(source)), documents, opened)
     is_loaded_once = settings.subscriptions is None and settings.checkpoint is None
-    return source.format == "parquet" and is_loaded_once and _profile_with_envelopes(settings) is None
+    is_plain_table = source.format == "parquet" and is_loaded_once and not (profile and profile.envelopes)
+    if is_plain_table and (table := _parquet_source(spark, found, source, place, files)):
+        return table
+    return PipelineSource(in_session(spark, _documents(found, settings, place, files)), opened=opened)
 
 
-def _profile_with_envelopes(settings: PipelineSettings) -> Profile | None:
-    profile = None if settings.source.profile is None else Profile.load(settings.source.profile)
-    return profile if profile is not None and profile.envelopes else None
+def _has_offsets(source: SourceSettings) -> bool:
+    return source.record is not None and source.record_ids == "offset"
 
 
-def _storage_for_workers(spark: SparkSession, settings: PipelineSettings, files: SourceFiles) -> Storage | None:
-    """None if only Hadoop can open the files."""
-    source = settings.source
-    if files.root is None:
-        return None
-    if files.is_local and source.record is not None:  # a dump whose subfolder has vanished is a dead letter
-        return LocalStorage((without_authority(files.root),))
-    ignores_errors = files.option("ignoreCorruptFiles") or str(spark.conf.get("spark.sql.files.ignoreCorruptFiles"))
-    if ignores_errors.lower() == "true" and not files.is_local:  # only the JVM's readers obey it
-        return None
-    return direct_storage(spark, str(HadoopPath(spark, files.root or "/", source.options)), source.options)
-
-
-def _listing(found: DataFrame, settings: PipelineSettings, root: str) -> DataFrame:
-    """The rows for `ListedFiles`, with the columns that the documents of each file share."""
-    shared = {"document_id": _below("path", root), "stream": sf.lit(settings.source.stream).cast("string")}
-    listing = _select(
-        found, **shared, timestamp=sf.col("modificationTime"), path=sf.col("path"), length=sf.col("length")
+def _file_source(
+    spark: SparkSession, settings: PipelineSettings, place: SourceFiles, opened: OpenedFiles | None
+) -> FileSource:
+    """Ids are relative to the source's folder, and a file that has vanished is a dead letter."""
+    source, is_stream = settings.source, settings.checkpoint is not None
+    storage = _direct_storage(spark, source, place) if source.format == "binaryFile" else None
+    if source.all_files and place.root:
+        refuse_tables([place.root], lambda path: HadoopPath(spark, path, source.options).exists())
+    reports = None if opened is None else collector(spark.sparkContext, opened)
+    reader = SplitReader(
+        storage or LocalStorage(("/",)),
+        file_reader(settings, spark),
+        source.stream,
+        DocumentColumns(optional=(), reported=("stream", "timestamp")) if source.all_files else None,
+        waits=is_stream or source.record is not None,
+        on_open=None if reports is None else lambda path, times: reports.add([(path, times)]),
+        warns_of_tables=not source.all_files,
     )
-    return listing.withColumn("timestamp", transport_time(settings.joins)) if settings.joins.timestamps else listing
+    files = FileSource(
+        reader, "direct" if storage else "chunks", source.options, name=_NAME, has_paths=source._has_paths
+    )
+    return replace(files, cuts=_has_offsets(source) and not is_stream)  # a stream's plan has no place to verify cuts
 
 
-def _listed_documents(
-    settings: PipelineSettings, reader: FileReader, files: SourceFiles, opened: OpenedFiles | None, listing: DataFrame
-) -> DataFrame:
-    found = _unpacked(listing, settings, reader, files, opened)
-    return found.selectExpr("concat(document_id, suffix) AS document_id", "payload", "stream", "`timestamp`", "error")
+def _direct_storage(spark: SparkSession, source: SourceSettings, place: SourceFiles) -> Storage | None:
+    """None if only Hadoop can open the files."""
+    if place.is_local:  # a dump whose subfolder has vanished is a dead letter
+        return LocalStorage(() if source.record is None else (without_authority(place.root or "/"),))
+    if place.root is None or is_on(spark, source.options, "ignoreCorruptFiles"):  # only the JVM's readers obey it
+        return None
+    return direct_storage(spark, str(HadoopPath(spark, place.root or "/", source.options)), source.options)
+
+
+def _parquet_source(
+    spark: SparkSession, table: DataFrame, source: SourceSettings, place: SourceFiles, files: FileSource
+) -> PipelineSource | None:
+    """The listing of a Parquet table, or None if only Spark can compute its payloads and ids."""
+    types, uris = {field.name: field.dataType for field in table.schema}, list(map(unquote, table.inputFiles()))
+    if not (
+        isinstance(types.get(source.payload), BinaryType | StringType)
+        and isinstance(types.get(source.document_id), IntegralType | StringType)
+        and (source.record, source.extract, source.columns) == (None, None, None)
+        and all(name.lower().startswith(_LISTING_OPTIONS) for name in source.options)
+        and all(is_parquet(uri) and f"/{source.document_id}=" not in uri for uri in uris)
+        and (storage := _direct_storage(spark, source, place))
+    ):
+        return None
+    sizes = [size for size, _ in run_lookups(spark, [partial(storage.version, uri) for uri in uris])]
+    schema = StructType().add("path", "string").add("length", "long")
+    listing = _listing(from_arrow(spark, pa.table([uris, sizes], schema.names), schema), {}, place)
+    reader = SplitReader(storage, FileReader(), None, DocumentColumns(source.payload, source.document_id, ()))
+    return PipelineSource(listing, replace(files, reader=reader, transport="direct", cuts=True))
+
+
+def _listing(found: DataFrame, columns: dict[str, Column], place: SourceFiles) -> DataFrame:
+    """The rows for a `FileSource`, with the columns that the documents of each file share."""
+    shared = {name: column for name, column in columns.items() if name != "payload"}
+    shared |= {name: sf.col(name) for name in ("path", "length") if name in found.columns}
+    return _select(found, **shared, **{_NAME: sf.col("path") if place.root is None else _below("path", place.root)})
+
+
+def _listed_documents(listing: DataFrame, files: FileSource) -> DataFrame:
+    columns = ["payload", "stream", "`timestamp`", "error", *[FILE_PATH] * files.has_paths]
+    document_id = "if(is_row, suffix, concat(document_id, suffix)) AS document_id"
+    return document_rows(listing, files).selectExpr(document_id, *columns)
 
 
 def _load(spark: SparkSession, settings: PipelineSettings) -> tuple[DataFrame, SourceFiles]:
@@ -164,15 +197,13 @@ def _load(spark: SparkSession, settings: PipelineSettings) -> tuple[DataFrame, S
     reader: Any = (private.read if settings.checkpoint is None else private.readStream).format(source.format)
     if source.columns is not None:
         reader = reader.schema(source.columns)
-    return reader.options(**files.options).load(*([] if files.path is None else [files.path])), files
+    found = reader.options(**files.options).load(*([] if files.path is None else [files.path]))
+    return without_marks(found) if source.all_files else found, files
 
 
-def _documents(
-    found: DataFrame, settings: PipelineSettings, files: SourceFiles, opened: OpenedFiles | None
-) -> DataFrame:
-    source, streaming = settings.source, settings.checkpoint is not None
-    spark, root = found.sparkSession, files.root
-    is_files = source.format == "binaryFile"
+def _columns(found: DataFrame, settings: PipelineSettings, place: SourceFiles) -> dict[str, Column]:
+    """The columns of the documents, as the settings name them."""
+    source, root, is_files = settings.source, place.root, settings.source.format == "binaryFile"
     for name in ("payload", "document_id"):
         column = getattr(source, name)
         if column == name and column not in found.columns and not is_files:
@@ -187,6 +218,16 @@ def _documents(
         "stream": sf.coalesce(sf.expr(source.stream_column or "null").cast("string"), sf.lit(source.stream)),
         "timestamp": sf.expr(source.timestamp or "null"),
     }
+    if source._has_paths:
+        if source.format.lower() not in (*FILE_SOURCES, "delta"):
+            raise SettingsError(f"path and partition columns need a source of files, not {source.format}")
+        columns[FILE_PATH] = sf.expr("path" if is_files else "url_decode(replace(_metadata.file_path, '+', '%2B'))")
+    return columns
+
+
+def _documents(found: DataFrame, settings: PipelineSettings, place: SourceFiles, files: FileSource) -> DataFrame:
+    source, streaming = settings.source, settings.checkpoint is not None
+    columns, is_files = _columns(found, settings, place), source.format == "binaryFile"
     if source.format == "kafka" and streaming and not settings.prefilter:
         columns |= {name: sf.col(name) for name in PARTITION_COLUMNS}
     is_split = source.record is not None or source.extract is not None
@@ -197,19 +238,20 @@ def _documents(
         found, columns = _with_headers(found, columns, settings, is_binary)
     has_paths = is_files or (source.extract is None and {"path", "modificationTime"} <= set(found.columns))
     if source.record is not None and has_paths:
-        listing = found.select("path", "modificationTime", *["length"] * _cuts_dumps(settings))
-        found = _unpacked(listing, settings, file_reader(settings, spark), files, opened)
-        columns["document_id"] = sf.concat(columns["document_id"], "suffix")
+        found = document_rows(_listing(found, {"modificationTime": sf.col("modificationTime")}, place), files)
+        in_file = sf.concat(columns["document_id"], "suffix")
+        columns["document_id"] = sf.when(sf.col("is_row"), sf.col("suffix")).otherwise(in_file)
         documents = _select(found, **columns | {"payload": sf.col("payload"), "error": sf.col("error")})
     elif is_files and source.is_read_by_tasks:
-        about = {name: column for name, column in columns.items() if name != "payload"}
-        listing = _select(found, **about, path=sf.col("path"))
-        documents = _listed_documents(settings, file_reader(settings, spark), files, opened, listing)
+        documents = _listed_documents(_listing(found, columns, place), files)
     else:
         documents = _select(found, **columns)
         if is_split:
-            documents = _decoded(documents, settings).select(*columns, "error", *["suffix"] * ("headers" in columns))
-            documents = documents.drop("content_type")
+            check_payload(documents)
+            parts = payload_rows(documents, files.reader.reader).withColumn(
+                "document_id", sf.concat("document_id", "suffix")
+            )
+            documents = parts.select(*columns, "error", *["suffix"] * ("headers" in columns)).drop("content_type")
     if source.profile is not None and not settings.prefilter:  # the service unwraps what it is handed
         documents = unwrapped(documents, Profile.load(source.profile), settings.limits)
     if source.timestamp and (
@@ -256,43 +298,11 @@ def _is_binary(frame: DataFrame, column: Column) -> bool:
     return isinstance(frame.select(column).schema[0].dataType, BinaryType)
 
 
-def _waits(settings: PipelineSettings) -> bool:
-    """Whether tasks wait for local files that are still being written."""
-    return settings.checkpoint is not None or settings.source.record is not None
-
-
-def _cuts_dumps(settings: PipelineSettings) -> bool:
-    """Whether dumps are cut although their records enter the JVM. A stream's plan has no place to verify cuts."""
-    source = settings.source
-    has_offsets = source.record is not None and source.record_ids == "offset"
-    return source.format == "binaryFile" and has_offsets and settings.checkpoint is None
-
-
-def _unpacked(
-    listing: DataFrame, settings: PipelineSettings, reader: FileReader, files: SourceFiles, opened: OpenedFiles | None
-) -> DataFrame:
-    """A row for each file, member or record. Files are streamed, so their size does not matter."""
-    if _cuts_dumps(settings) and (storage := _storage_for_workers(listing.sparkSession, settings, files)):
-        return cut_dumps(listing, SplitReader(storage, reader, columns=None))
-    chunks = None if files.is_local else chunk_rows(listing, "path", settings.source.options)
-    accumulator = None if opened is None else opened.accumulator
-    return document_rows(listing, reader, chunks=chunks, suffix="suffix", waits=_waits(settings), opened=accumulator)
-
-
 def check_payload(messages: DataFrame) -> None:
     """Raise `SettingsError` unless the column `payload` can hold documents."""
     kind = messages.schema["payload"].dataType
     if not isinstance(kind, BinaryType | StringType):
         raise SettingsError(f"source.payload must be binary or a string, but it is {kind.simpleString()}")
-
-
-def _decoded(messages: DataFrame, settings: PipelineSettings) -> DataFrame:
-    """A row for each document in the payloads of a table or a topic."""
-    check_payload(messages)
-    reader, named = file_reader(settings, messages.sparkSession), messages.withColumnRenamed("payload", "content")
-    label = "content_type" if "content_type" in named.columns else None
-    found = document_rows(named, reader, "document_id", content="content", content_type=label, suffix="suffix")
-    return found.withColumn("document_id", sf.concat("document_id", "suffix"))
 
 
 def file_reader(settings: PipelineSettings, spark: SparkSession) -> FileReader:

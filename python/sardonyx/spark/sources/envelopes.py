@@ -20,11 +20,9 @@ from sardonyx.inputs.rows import Rows
 from sardonyx.model import Document
 from sardonyx.profiles import Profile
 from sardonyx.settings import Limits
-from sardonyx.spark.accumulators import logging_on_driver
 from sardonyx.spark.column.compressed import unpacked
 from sardonyx.spark.column.findings import Findings
-from sardonyx.spark.interpreters import for_workers
-from sardonyx.spark.task_overhead import reduce_task_overhead
+from sardonyx.spark.sources.frames import map_in_workers
 
 __all__ = ["unwrapped", "unwrapped_runs"]
 
@@ -39,9 +37,7 @@ def unwrapped(documents: DataFrame, profile: Profile, limits: Limits) -> DataFra
     if not profile.envelopes:
         return documents
     # As plain data: executors need not have the profile's folder.
-    unwrap = partial(_unwrap, profile.model_dump(), limits.model_dump())
-    task = logging_on_driver(unwrap, documents.sparkSession) if limits.repair else unwrap
-    return documents.mapInArrow(for_workers(task), documents.schema)
+    return map_in_workers(documents, partial(_unwrap, profile.model_dump(), limits.model_dump()), documents.schema)
 
 
 def unwrapped_runs(
@@ -64,7 +60,6 @@ def unwrapped_runs(
 def _unwrap(
     profile_fields: dict[str, Any], limit_fields: dict[str, Any], batches: Iterable[pa.RecordBatch]
 ) -> Iterator[pa.RecordBatch]:
-    reduce_task_overhead()
     profile, limits = Profile(**profile_fields), Limits(**limit_fields)
     repairer = Repairer(limits)
     for batch in batches:

@@ -5,7 +5,6 @@ from __future__ import annotations
 import logging
 import pickle
 import re
-import time
 import zlib
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from functools import partial
@@ -20,33 +19,37 @@ from sardonyx.spark.accumulators import ArrowFunction, logging_on_driver
 from sardonyx.spark.interpreters import for_workers
 from sardonyx.spark.portability import is_connect
 from sardonyx.spark.sources.planning import Cluster, plan_tasks, run_here
-from sardonyx.spark.sources.reader import SplitReader
-from sardonyx.spark.sources.splits import Split
+from sardonyx.spark.sources.reader import Split, SplitReader
 from sardonyx.spark.task_overhead import reduce_task_overhead, reusing_batch_memory
 
-__all__ = ["map_in_workers", "over_splits", "plan", "run_lookups"]
+__all__ = ["SIZE_HINT", "SplitFunction", "map_in_workers", "over_splits", "run_lookups"]
 
-Work: TypeAlias = Callable[[list[Split], int], Iterator[pa.RecordBatch]]
+SplitFunction: TypeAlias = Callable[[Iterator[Split]], Iterator[pa.RecordBatch]]
 
 _DRIVER_LOOKUPS = 32
+SIZE_HINT = "binary(NULL) AS size_hint"
+"""An SQL column. Spark scales its estimate of a plan's size by the width of the rows, and counts 100 bytes for this."""
+_BYTES_PER_ROW = 32
+"""Gives an estimate of two to four times the input, which Spark reduces when a query selects some of the columns."""
 _BYTE_SIZE = re.compile(r"\s*([0-9]+)([kmgtp]?)")
 _LOG = logging.getLogger("sardonyx")
 
 
-def plan(spark: SparkSession, splits: Sequence[Split], reader: SplitReader) -> list[list[Split]]:
-    """`plan_tasks` with the session's cores and its settings for files. To cut large files, it runs a job."""
+def over_splits(
+    spark: SparkSession, files: Sequence[Split], reader: SplitReader, function: SplitFunction, schema: StructType
+) -> DataFrame:
+    """The rows that a function makes of each task of `plan_tasks`. To cut large files, this call runs a job."""
     size = _BYTE_SIZE.match(str(spark.conf.get("spark.sql.files.maxPartitionBytes")).lower())
     task_bytes = max(int(size[1]) << 10 * "bkmgtp".index(size[2]), 1) if size else 1 << 27
     cluster = Cluster(_slots(spark), task_bytes, partial(_run_tasks, spark), partial(run_lookups, spark))
-    return plan_tasks(splits, reader, cluster, _LOG.warning)
-
-
-def over_splits(spark: SparkSession, tasks: Sequence[Sequence[Split]], work: Work, schema: StructType) -> DataFrame:
-    """A DataFrame with a partition for each task. `work` gets its splits, and this call's time in microseconds."""
+    tasks = plan_tasks(files, reader, cluster, _LOG.warning)
     # Every worker gets the whole plan, which may have a million files, and unpacks only the splits of its task.
     packed = [_packed(list(zip(*splits, strict=True))) for splits in tasks]
-    numbers = spark.range(0, len(tasks), 1, max(len(tasks), 1))
-    return map_in_workers(numbers, partial(_work_on, packed, work, time.time_ns() // 1000), schema)
+    # Spark chooses joins by the size that it derives from this range, and assumes that the filter keeps all rows.
+    bits = (sum(file.size for file in files) // (_BYTES_PER_ROW * max(len(tasks), 1))).bit_length()
+    starts = spark.range(0, len(tasks) << bits, 1, max(len(tasks), 1)).where(f"(id & {(1 << bits) - 1}) = 0")
+    numbers = starts.selectExpr(f"shiftright(id, {bits}) AS id", SIZE_HINT)
+    return map_in_workers(numbers, partial(_work_on, packed, function), schema)
 
 
 def map_in_workers(frame: DataFrame, function: ArrowFunction, schema: StructType) -> DataFrame:
@@ -99,11 +102,10 @@ def _numbers(batches: Iterable[pa.RecordBatch]) -> Iterator[int]:
 
 
 def _work_on(
-    packed: Sequence[bytes], work: Work, now_us: int, batches: Iterable[pa.RecordBatch]
+    packed: Sequence[bytes], work: SplitFunction, batches: Iterable[pa.RecordBatch]
 ) -> Iterator[pa.RecordBatch]:
     for number in _numbers(batches):
-        columns = _unpacked(packed[number])
-        yield from work(list(map(Split, *columns)), now_us)
+        yield from work(map(Split, *_unpacked(packed[number])))
 
 
 def _call(functions: Sequence[bytes], batches: Iterable[pa.RecordBatch]) -> Iterator[pa.RecordBatch]:

@@ -1,22 +1,25 @@
 """Listing a source of files with the entries that Spark's own listing leaves out.
 
-The driver's JVM walks the folders (`jvm/FileListing.java`), because asking it for each file would take minutes.
+The driver's JVM lists each folder (`jvm/FileListing.java`), because asking it for each file would take minutes.
 """
 
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
+from contextlib import suppress
 from typing import NamedTuple
 from urllib.parse import unquote
 
 from pyspark.sql import SparkSession
 
-from sardonyx.spark.hadoop import is_glob
+from sardonyx.spark.hadoop import is_glob, without_authority
 from sardonyx.spark.jvm.files import write_listing
+from sardonyx.spark.jvm.hadoop import HadoopFileSystem
+from sardonyx.spark.sources.storage import Entry
 from sardonyx.system.storage.copies import TemporaryPath
 
-__all__ = ["ANY_FILE_AGE", "FILE_SOURCES", "WITHOUT_CHECKSUMS", "Listed", "SourceFiles", "listing", "without_authority"]
+__all__ = ["ANY_FILE_AGE", "BOOKKEEPING", "FILE_SOURCES", "MARK", "Listed", "SourceFiles", "listing", "walk"]
 
 FILE_SOURCES = ("avro", "binaryfile", "csv", "json", "orc", "parquet", "text", "xml")
 """The formats, in lower case, whose files Spark finds by listing folders."""
@@ -28,10 +31,14 @@ Spark's log in the checkpoint keeps every file whatever its age, and a restart l
 repeats nothing under this option, and takes up the files that it has ignored.
 """
 
-WITHOUT_CHECKSUMS = {"fs.file.impl": "org.apache.hadoop.fs.RawLocalFileSystem", "fs.file.impl.disable.cache": "true"}
-"""Hadoop fails on a local file with a colon in its name when it looks for that file's checksum."""
+BOOKKEEPING = re.compile(
+    r"_SUCCESS|_temporary|_spark_metadata|_delta_log|_(common_)?metadata|_(started|committed)_\w+"
+    r"|\..*\.crc|\.spark-staging-.*|\.DS_Store|\.(git)?keep"
+)
+"""Names that Spark skips and that hold no finished documents."""
 
-_AUTHORITY = re.compile(r"[A-Za-z][A-Za-z0-9+.-]*:(?://[^/]*)?")
+MARK = "=sardonyx="
+"""What `jvm/AllFiles.java` inserts into names. Checkpoints store it, so it must not change."""
 
 
 class SourceFiles(NamedTuple):
@@ -65,18 +72,29 @@ class Listed(NamedTuple):
 
 def listing(spark: SparkSession, source: str, options: Mapping[str, str]) -> Iterator[Listed]:
     """The entries of a file, folder or glob pattern. Needs classic Spark; raises `OSError` and the JVM's errors."""
-    lines = TemporaryPath.named("listing")
-    write_listing(spark, source, options, str(lines), is_glob=is_glob(source))
-    with open(lines, encoding="utf-8", newline="\n") as file:
-        for line in file:
-            kind, depth, size, modified_ms, encoded = line[:-1].split(" ", 4)
-            yield Listed(kind, int(depth), int(size), int(modified_ms), unquote(encoded))
+    files, lines = HadoopFileSystem(spark, source, options), TemporaryPath.named("listing")
+
+    def entries(path: str, *, is_glob: bool = False) -> list[Entry]:
+        write_listing(spark, files, path, str(lines), is_glob=is_glob)
+        with open(lines, encoding="utf-8", newline="\n") as file:
+            return [
+                Entry(unquote(name), int(size), kind == "folder", kind * (kind == "unreadable"), int(time_ms) * 10**6)
+                for kind, size, time_ms, name in (line[:-1].split(" ", 3) for line in file)
+            ]
+
+    return walk(entries(source, is_glob=True) if is_glob(source) else [Entry(source, is_folder=True)], entries)
 
 
-def without_authority(uri: str) -> str:
-    """A path of Hadoop in the form of `Listed.path`.
-
-    >>> without_authority("s3a://bucket/in/a b.xml"), without_authority("file:/in/a.xml")
-    ('/in/a b.xml', '/in/a.xml')
-    """
-    return uri[found.end() :] if (found := _AUTHORITY.match(uri)) else uri
+def walk(entries: Iterable[Entry], children: Callable[[str], list[Entry]], depth: int = -1) -> Iterator[Listed]:
+    """The matches of a source and what is below them, by Spark's rules for names."""
+    for entry in entries:
+        name, path = entry.path.rpartition("/")[2], without_authority(entry.path).replace(MARK, "")
+        is_hidden = name.startswith(".") or name.endswith("._COPYING_") or (name.startswith("_") and "=" not in name)
+        if not entry.is_folder:
+            kind = "hidden" if is_hidden else "unreadable" if entry.error else "file"
+            yield Listed(kind, max(depth, 0), entry.size, entry.modified_ns // 10**6, path)
+        elif is_hidden and depth >= 0:
+            yield Listed("hidden_folder", depth, 0, 0, path)
+        else:
+            with suppress(FileNotFoundError):  # removed since its parent was listed
+                yield from walk(children(entry.path), children, depth + 1)

@@ -9,7 +9,7 @@ from functools import cache
 
 from sardonyx.inputs.files import Warn
 from sardonyx.spark.sources.locations import Location, locate, step_matches
-from sardonyx.spark.sources.splits import Split
+from sardonyx.spark.sources.reader import Split
 from sardonyx.spark.sources.storage import Entry, LocalStorage, Storage
 from sardonyx.spark.sources.table_logs import committed
 from sardonyx.system.locations import local_path
@@ -46,14 +46,21 @@ def find_splits(storage: Storage, paths: Iterable[str | Location], warn: Warn) -
     locations = [located(storage, path) if isinstance(path, str) else path for path in paths]
     real_folder = cache(os.path.realpath) if isinstance(storage, LocalStorage) else str
     splits: dict[str, Split] = {}
+    unfinished = []
     for location in locations:
         start, selects_all = len(location.root.rstrip("/")) + 1, "**" not in location.pattern
         for path, size, _, error, _ in committed(storage, location.root, _entries(storage, location, warn)):
             relative = path[start:]
-            if not _BOOKKEEPING.search(relative) and (selects_all or error or location.selects(relative)):
+            if not (selects_all or error or location.selects(relative)):
+                continue
+            if (marker := _BOOKKEEPING.search(relative)) is None:
                 folder, _, file = path.rpartition("/")
                 split = Split(path, location.name_of(relative), size, None, None, error)
                 splits.setdefault(f"{real_folder(folder)}/{file}", split)
+            elif marker[0] in ("_temporary/", "_COPYING_"):
+                unfinished.append(path)
+    if unfinished:
+        warn(f"the unfinished files of writers are left out: {len(unfinished):,}, such as {unfinished[0]}")
     return list(splits.values())
 
 

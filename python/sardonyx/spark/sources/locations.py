@@ -9,9 +9,9 @@ from dataclasses import dataclass
 from fnmatch import fnmatchcase
 from functools import lru_cache
 
-from sardonyx.spark.sources.hadoop_listing import without_authority
+from sardonyx.spark.hadoop import without_authority
 
-__all__ = ["Location", "locate", "name_matches", "step_matches"]
+__all__ = ["FileNames", "Location", "locate", "name_matches", "step_matches"]
 
 _WILDCARD = re.compile(r"[*?\[{]")
 _ALTERNATIVES = re.compile(r"\{([^{}]*)\}")
@@ -49,6 +49,28 @@ class Location:
     def selects_path(self, path: str) -> bool:
         """The same for a `Listed.path` that the `leading_steps` have selected."""
         return "**" not in self.pattern or self.selects(path.removeprefix(without_authority(self.root)).lstrip("/"))
+
+
+class FileNames:
+    """Gives the files that Spark lists the names that `find_splits` would give them."""
+
+    def __init__(self, locations: Sequence[Location]) -> None:
+        self._by_root: dict[str, list[tuple[int, Location]]] = {}
+        for position, location in enumerate(locations):
+            root = posixpath.normpath(without_authority(location.root) or "/").rstrip("/")
+            self._by_root.setdefault(root, []).append((position, location))
+
+    def __call__(self, uri: str) -> str | None:
+        """None for a file that no pattern selects, since Spark applies only the steps before `**`."""
+        path = without_authority(uri)
+        end, candidates = len(path), []
+        while end >= 0:
+            candidates += [(*numbered, path[end + 1 :]) for numbered in self._by_root.get(path[:end], ())]
+            end = path.rfind("/", 0, end)
+        for _, location, relative in sorted(candidates):
+            if location.selects(relative):
+                return location.name_of(relative)
+        return None if candidates else uri  # a checkpoint or the log of a sink may name any file
 
 
 def locate(path: str, absolute: Callable[[str], str], exists: Callable[[str], bool]) -> Location:

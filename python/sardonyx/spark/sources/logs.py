@@ -14,11 +14,12 @@ from urllib.parse import unquote
 
 from pyspark.sql import SparkSession
 
+from sardonyx.spark.hadoop import without_authority
+from sardonyx.spark.sources.hadoop_listing import MARK
 from sardonyx.system.storage import Folder, LocalFolder, open_folder
 
 __all__ = ["LoggedFile", "SparkLogs", "unshared"]
 
-_AUTHORITY = re.compile(r"^[^:/]+:(?://[^/]*)?")
 _FILE_LOG = re.compile(r"([0-9]+)(\.compact)?")
 
 
@@ -90,7 +91,8 @@ class SparkLogs:
             with _opened(log, name) as lines:
                 for line in islice(lines, 1, None):
                     entry = json.loads(line.decode())
-                    yield LoggedFile(unquote(_AUTHORITY.sub("", entry["path"])), entry["timestamp"], entry["batchId"])
+                    path = unquote(without_authority(entry["path"])).replace(MARK, "")
+                    yield LoggedFile(path, entry["timestamp"], entry["batchId"])
 
     def _last(self, log: str) -> int:
         return max((int(name) for name in (self.folder / log).plain_names() if name.isdecimal()), default=-1)

@@ -1,46 +1,102 @@
-"""Where Spark looks for a pipeline's files, and the options with which it reads them."""
+"""Where Spark looks for files, and the options with which it reads them."""
 
 from __future__ import annotations
 
 import os
+import re
+from collections.abc import Mapping
 
-from pyspark.sql import SparkSession
+from pyspark.sql import DataFrame, SparkSession
+from pyspark.sql import functions as sf
 
-from sardonyx.spark.hadoop import HadoopPath, escaped, is_glob
+from sardonyx.spark.hadoop import HadoopPath, escaped, is_glob, without_authority
+from sardonyx.spark.jvm.files import all_files_options
+from sardonyx.spark.portability import require_classic
 from sardonyx.spark.settings import SourceSettings
-from sardonyx.spark.sources.hadoop_listing import (
-    ANY_FILE_AGE,
-    FILE_SOURCES,
-    WITHOUT_CHECKSUMS,
-    SourceFiles,
-    without_authority,
-)
-from sardonyx.system.locations import uri_scheme
+from sardonyx.spark.sources.hadoop_listing import ANY_FILE_AGE, BOOKKEEPING, FILE_SOURCES, MARK, SourceFiles
+from sardonyx.system.locations import is_remote, uri_scheme
 
-__all__ = ["is_read_by", "resolved", "source_files"]
+__all__ = ["idle_options", "is_on", "is_read_by", "listing_options", "resolved", "source_files", "without_marks"]
+
+_WITHOUT_CHECKSUMS = {"fs.file.impl": "org.apache.hadoop.fs.RawLocalFileSystem", "fs.file.impl.disable.cache": "true"}
+"""Hadoop fails on a local file with a colon in its name when it looks for that file's checksum."""
+_FOR_LISTING = re.compile(
+    r"(?i).*\..*|(base)?path|pathGlobFilter|recursiveFileLookup|modified(Before|After)|timeZone|ignore(Corrupt|Missing)Files"
+)
+_FOR_STREAMS = re.compile(
+    r"(?i)max(Files|Bytes)PerTrigger|latestFirst|fileNameOnly|maxFileAge|cleanSource|sourceArchiveDir|maxCachedFiles"
+    r"|discardCachedInputRatio"
+)
+_REMEDIES = {
+    "rowtag": "use record",
+    "mode": "a bad document is always a row with an error",
+    "columnnameofcorruptrecord": "errors have their own column, which `read` names by error_column",
+    "ignorenamespace": "use ignore_namespaces of the fields",
+    "dateformat": "use the format of a field",
+    "timestampformat": "use the format of a field",
+}
+
+
+def idle_options(options: Mapping[str, str], *, streaming: bool) -> dict[str, str]:
+    """A warning for each option that has no effect on a listing, by the option's name."""
+    remedies = {}
+    for name in options:
+        if not (_FOR_LISTING.fullmatch(name) or _FOR_STREAMS.fullmatch(name)):
+            remedies[name] = _REMEDIES.get(name.lower(), "options only select files, and fields say how to read values")
+        elif _FOR_STREAMS.fullmatch(name) and not streaming:
+            remedies[name] = "it is for streams"
+    return {name: f"the option {name} has no effect: {remedy}" for name, remedy in remedies.items()}
+
+
+def is_on(spark: SparkSession, options: Mapping[str, str], name: str) -> bool:
+    """Whether an option such as `ignoreMissingFiles` is true, or else the session's setting of that name."""
+    given = {key.lower(): value for key, value in options.items()}.get(name.lower())
+    return str(given or spark.conf.get(f"spark.sql.files.{name}")).lower() == "true"
+
+
+def listing_options(spark: SparkSession, uri: str, options: Mapping[str, str], *, all_files: bool) -> dict[str, str]:
+    """The options of `binaryFile` for a qualified URI. With `all_files`, the listing needs `without_marks`."""
+    defaults = {"recursiveFileLookup": "true", **ANY_FILE_AGE, **({} if is_remote(uri) else _WITHOUT_CHECKSUMS)}
+    given = {name.lower(): name for name in options}
+    chosen = {name: value for name, value in defaults.items() if name.lower() not in given} | dict(options)
+    if not all_files:
+        return chosen
+    require_classic("all_files", spark)
+    if glob := given.get("pathglobfilter"):
+        chosen[glob] = re.sub(r"(?<![^{,])[_?]", rf"\g<0>{{{MARK},}}", chosen[glob])
+    rules = {"sardonyx.mark": MARK, "sardonyx.bookkeeping": BOOKKEEPING.pattern}
+    return chosen | rules | all_files_options(spark, uri_scheme(uri) or "file", chosen)
+
+
+def without_marks(listing: DataFrame) -> DataFrame:
+    """A listing of `all_files` with the real paths."""
+    return listing.withColumn("path", sf.expr(f"replace(path, '{MARK}', '')"))
 
 
 def source_files(spark: SparkSession, source: SourceSettings) -> SourceFiles:
     """The path and the options for Spark's reader, with defaults that lose no documents; raises `OSError`."""
     path = source.path if source.path is None or uri_scheme(source.path) else os.path.abspath(source.path)
     location, is_binary = path or source.options.get("path"), source.format == "binaryFile"
-    is_local = is_binary and (location is None or HadoopPath(spark, location, source.options).is_local)
+    uri = str(HadoopPath(spark, location, source.options)) if is_binary and location else "file:"
+    is_local = is_binary and uri.startswith("file:")
     defaults = dict(ANY_FILE_AGE) if source.format.lower() in FILE_SOURCES else {}
-    if is_binary:
-        defaults |= {"recursiveFileLookup": "true", **(WITHOUT_CHECKSUMS if is_local else {})}
     if source.format == "kafka":  # Spark's default includes aborted records
         defaults["kafka.isolation.level"] = "read_committed"
         if "includeheaders" not in map(str.lower, source.options):
             defaults["includeHeaders"] = "true"
+    options = defaults | source.options
+    if is_binary:
+        options = listing_options(spark, uri, source.options, all_files=source.all_files)
     if path is None:
-        return SourceFiles(None, None, defaults | source.options, is_local)
+        return SourceFiles(None, None, options, is_local)
     steps, literal = path.rstrip("/").split("/"), 0
-    if source.format.lower() in FILE_SOURCES:
-        literal = _literal_steps(spark, steps, defaults | source.options)
+    for count, step in enumerate(steps, 1) if source.format.lower() in FILE_SOURCES else ():
+        if is_glob(step) and HadoopPath(spark, "/".join(steps[:count]), options).exists():
+            literal = count  # an existing name such as `in [2024]` is no pattern
     if literal:
         path = "/".join([escaped("/".join(steps[:literal])), *steps[literal:]])
-    fixed = next((at for at in range(literal, len(steps)) if _has_wildcard(steps[at])), len(steps))
-    return SourceFiles(path, "/".join(steps[:fixed]), defaults | source.options, is_local)
+    fixed = next((at for at in range(literal, len(steps)) if re.search(r"(?<!\\)[*?\[{]", steps[at])), len(steps))
+    return SourceFiles(path, "/".join(steps[:fixed]), options, is_local)
 
 
 def resolved(path: HadoopPath) -> str:
@@ -59,16 +115,6 @@ def is_read_by(spark: SparkSession, source: SourceSettings, folder: str) -> bool
         return False
     root, inner = (f"{resolved(HadoopPath(spark, each, source.options))}/" for each in (files.root, folder))
     steps = inner.removeprefix(root).split("/")
-    return inner.startswith(root) and not any(step.startswith(("_", ".")) for step in steps)
-
-
-def _literal_steps(spark: SparkSession, steps: list[str], options: dict[str, str]) -> int:
-    """How many steps of a path end in an existing name such as `in [2024]`, which Spark would take for a pattern."""
-    for count in range(len(steps), 0, -1):
-        if is_glob(steps[count - 1]) and HadoopPath(spark, "/".join(steps[:count]), options).exists():
-            return count
-    return 0
-
-
-def _has_wildcard(step: str) -> bool:
-    return any(sign in "*?[{" and step[at - 1 : at] != "\\" for at, sign in enumerate(step))
+    return inner.startswith(root) and not any(
+        step.startswith("." if source.all_files else ("_", ".")) for step in steps
+    )

@@ -13,8 +13,7 @@ import pyarrow as pa
 from sardonyx.inputs.files import Warn
 from sardonyx.inputs.ranges import DumpFile, plan_ranges
 from sardonyx.inputs.rows import RowGroups, is_parquet
-from sardonyx.spark.sources.reader import SplitReader
-from sardonyx.spark.sources.splits import Split
+from sardonyx.spark.sources.reader import Split, SplitReader
 from sardonyx.spark.sources.storage import LocalStorage, Storage
 
 __all__ = ["Cluster", "RunTasks", "plan_tasks", "run_here"]

@@ -1,4 +1,4 @@
-"""From the splits of a task to batches of documents."""
+"""From the splits of a task to their documents. Every job on Spark opens its files here."""
 
 from __future__ import annotations
 
@@ -10,127 +10,154 @@ import tempfile
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import suppress
 from dataclasses import dataclass
-from typing import IO, TypeVar
+from typing import IO, NamedTuple, TypeAlias
+
+import pyarrow as pa
 
 from sardonyx.errors import MissingPayloadError
 from sardonyx.inputs import rows
+from sardonyx.inputs.cells import split_rows
 from sardonyx.inputs.documents import FileReader
-from sardonyx.inputs.file_batches import Batch, batches
 from sardonyx.inputs.files import Run
 from sardonyx.inputs.items import Dump, Item, Records
 from sardonyx.inputs.ranges import ByteRange
 from sardonyx.inputs.small_files import SmallFiles
 from sardonyx.inputs.streams import unreadable
-from sardonyx.model import DeadLetter
-from sardonyx.spark.sources.local_files import settled_times, without_scheme
-from sardonyx.spark.sources.splits import Split
-from sardonyx.spark.sources.storage import REQUEST_BYTES, LocalStorage, Storage, Version
+from sardonyx.spark.sources.storage import REQUEST_BYTES, LocalStorage, Storage, Version, without_scheme
+from sardonyx.system.growing import wait_for_writer
 
-__all__ = ["SplitReader"]
+__all__ = ["OnOpen", "Split", "SplitReader"]
+
+OnOpen: TypeAlias = Callable[[str, tuple[int, int] | None], None]
+"""Gets the path of each file, and after waiting for its writer, its `st_mtime` in milliseconds and `st_ctime_ns`."""
 
 _SMALL_FILE_BYTES = 256 * 1024
 _RUN_BYTES = 4 * 1024 * 1024
-_T = TypeVar("_T")
 _LOG = logging.getLogger("sardonyx")
+
+
+class Split(NamedTuple):
+    """A file, or a part of a file."""
+
+    path: str
+    """An absolute path, or a URI without percent-encoding."""
+    name: str
+    """The start of the ids of its documents."""
+    size: int = 0
+    """The bytes to read, for balancing the tasks."""
+    version: Version | None = None
+    """The version of the file in which `part` was found."""
+    part: rows.RowGroups | ByteRange | None = None
+    error: str | None = None
+    """Why the path cannot be read, if the listing or the JVM has shown that."""
+    content: IO[bytes] | None = None
+    """The file, if the JVM has opened it. It is valid until the task takes its next split."""
+    listing: pa.RecordBatch | None = None
+    """The rows of Spark's listing, of which `row` describes this file."""
+    row: int = 0
 
 
 @dataclass(frozen=True, slots=True)
 class SplitReader:
     """Reads splits as `sardonyx convert` reads files. Thread-safe and picklable.
 
-    A missing or corrupt file is a dead letter. Methods raise `OSError` where another attempt may succeed, as after an
-    outage, and where the rows might come from two versions of a file.
+    A corrupt file is a dead letter. Methods raise `OSError` where another attempt may succeed, as after an outage, and
+    where the rows might come from two versions of a file.
     """
 
     storage: Storage
     reader: FileReader
     stream: str | None = None
-    columns: rows.DocumentColumns | None = rows.DEFAULT_COLUMNS
+    columns: rows.DocumentColumns | None = None
     """The columns of Parquet and JSON Lines files. With None, no file is taken for a table of documents."""
     waits: bool = False
     """Whether to wait for local files that are still being written."""
-    on_open: Callable[[str, tuple[int, int] | None], None] | None = None
-    """Gets the path of each file, and after waiting for the file, its local path and its `settled_times`."""
+    on_open: OnOpen | None = None
+    needs_files: bool = False
+    """Whether a listed file that cannot be opened fails the task, instead of being a dead letter."""
+    rows_need_records: bool = True
+    """False for the `record` of a draft, whose fields also suit a row that is a single document."""
+    warns_of_tables: bool = False
 
     def is_table(self, split: Split) -> bool:
-        """Whether each row of the file is a document."""
-        return self.columns is not None and rows.holds_many(split.name, self.reader)
-
-    def batches(self, splits: Iterable[Split]) -> Iterator[Batch]:
-        """The documents of the splits, in their order."""
-        return batches(self.runs(splits))
+        """Whether the documents are in the rows of the file."""
+        return self.columns is not None and rows.holds_many(split.name, None if self.columns.are_named else self.reader)
 
     def runs(self, splits: Iterable[Split]) -> Iterator[Run]:
-        """The same documents, before they are gathered into batches."""
-        reader, is_local = self.reader, isinstance(self.storage, LocalStorage)
-        small_files = SmallFiles(self.stream, min(_SMALL_FILE_BYTES, reader.limits.document_bytes))
-        are_plain = is_local and reader.record is None and reader.extract is None and reader.entities is None
+        """The documents of the splits, in their order."""
+        small_files = SmallFiles(self.stream, min(_SMALL_FILE_BYTES, self.reader.limits.document_bytes))
+        are_plain = isinstance(self.storage, LocalStorage) and self.reader.keeps_payloads
         for split in splits:
-            if self.on_open is not None:
-                self.on_open(split.path, None)
-            if self.waits and is_local:
-                self._wait(without_scheme(split.path))
-            may_be_small = are_plain and split.size <= _SMALL_FILE_BYTES and not (split.error or self.is_table(split))
+            self._begin(split)
+            is_plain = are_plain and not (split.error or split.content or self.is_table(split))
+            may_be_small = is_plain and split.size <= _SMALL_FILE_BYTES
             if not (may_be_small and small_files.add(split.name, without_scheme(split.path), split.size)):
                 yield from small_files.take()
-                yield from self._read(split, self.file_runs, self.unreadable)
+                yield from (self._named(split.name, part) for part in self._read(split))
             elif small_files.is_full:
                 yield from small_files.take()
         yield from small_files.take()
 
-    def file_runs(self, split: Split, file: IO[bytes]) -> Iterator[Run]:
-        """The documents of a split whose file is open. For a whole file, it need not be seekable."""
-        if isinstance(split.part, ByteRange) or self.columns is None or not self.is_table(split):
-            yield from self._named(split.name, self._file_items(split, file))
-        elif file.seekable() or not rows.is_parquet(split.name):
-            yield from rows.read_runs(split.name, self.stream, file, self.columns, split.part)
+    def parts(self, split: Split) -> Iterator[Item | Records | Run]:
+        """The documents of one split. Outside tables, they have their members and numbers instead of ids."""
+        self._begin(split)
+        return self._read(split)
+
+    def _named(self, name: str, part: Item | Records | Run) -> Run:
+        if isinstance(part, Records):
+            return Dump(name, self.stream, part)
+        return part.document(name, self.stream) if isinstance(part, Item) else part
+
+    def _begin(self, split: Split) -> None:
+        times = None
+        if self.waits and isinstance(self.storage, LocalStorage):
+            with suppress(OSError, ValueError):  # opening the file reports it
+                status = wait_for_writer(without_scheme(split.path))
+                times = status.st_mtime_ns // 10**6, status.st_ctime_ns
+        if self.on_open is not None:
+            self.on_open(split.path, times)
+        if self.warns_of_tables and rows.holds_many(split.name, self.reader):
+            message = "files such as %r are not read as tables of documents, unless you set source.all_files"
+            _LOG.warning(message, split.name, extra={"sardonyx_topic": message})
+
+    def _read(self, split: Split) -> Iterator[Item | Records | Run]:
+        if split.content is not None:
+            yield from self._parts(split, split.content)
+        elif not isinstance(file := self._open(split), str):
+            with file:
+                version = split.version or self._version_to_keep(split, file)
+                self._check(split, version)
+                yield from self._parts(split, file)
+                self._check(split, version)
+        elif self.columns is None:
+            yield self.reader.failure(unreadable(file))
         else:
+            yield Item("", None, MissingPayloadError(file))
+
+    def _open(self, split: Split) -> IO[bytes] | str:
+        """The file, or the message of its dead letter."""
+        if split.error is not None and split.listing is not None and self.needs_files:
+            raise FileNotFoundError(f"{split.path} was listed, but cannot be opened: {split.error}")
+        try:
+            return split.error or self.storage.open(split.path)
+        except (OSError, ValueError) as error:  # the user's column of paths may hold any text
+            if self.needs_files or (isinstance(error, OSError) and not self.storage.is_about_file(error, split.path)):
+                error.add_note(f"{split.path} was listed, so it must stay, and every executor must be able to open it")
+                raise
+            return str(error)
+
+    def _parts(self, split: Split, file: IO[bytes]) -> Iterator[Item | Records | Run]:
+        if isinstance(split.part, ByteRange):
+            yield from split.part.runs(file, split.name, self.reader, _LOG.warning, _RUN_BYTES)
+        elif self.columns is None or not self.is_table(split):
+            yield from self.reader.runs(file, split.name, run_bytes=_RUN_BYTES)
+        elif rows.is_parquet(split.name) and not file.seekable():
             with tempfile.SpooledTemporaryFile(_RUN_BYTES) as copy:
                 shutil.copyfileobj(file, copy)
-                yield from rows.read_runs(split.name, self.stream, copy, self.columns)
-
-    def items(self, split: Split) -> Iterator[Item | Records]:
-        """The documents of a split that is no table, with their numbers and offsets instead of ids."""
-        return self._read(split, self._file_items, lambda _, reason: self.reader.failure(unreadable(reason)))
-
-    def unreadable(self, split: Split, reason: str) -> Run:
-        """The dead letter of a file that cannot be opened."""
-        return DeadLetter.of(MissingPayloadError(reason, document_id=split.name))
-
-    def _file_items(self, split: Split, file: IO[bytes]) -> Iterator[Item | Records]:
-        if isinstance(split.part, ByteRange):
-            return split.part.runs(file, split.name, self.reader, _LOG.warning, _RUN_BYTES)
-        return self.reader.runs(file, split.name, run_bytes=_RUN_BYTES)
-
-    def _named(self, name: str, runs: Iterable[Item | Records]) -> Iterator[Run]:
-        for run in runs:
-            yield run.document(name, self.stream) if isinstance(run, Item) else Dump(name, self.stream, run)
-
-    def _wait(self, path: str) -> None:
-        with suppress(OSError):  # opening the file reports it
-            times = settled_times(path)
-            if self.on_open is not None:
-                self.on_open(path, times)
-
-    def _read(
-        self, split: Split, read: Callable[[Split, IO[bytes]], Iterator[_T]], failure: Callable[[Split, str], _T]
-    ) -> Iterator[_T]:
-        if split.error is not None:
-            yield failure(split, split.error)
-            return
-        try:
-            file = self.storage.open(split.path)
-        except OSError as error:
-            if not self.storage.is_about_file(error, split.path):
-                error.add_note(f"every executor must be able to open {split.path}")
-                raise
-            yield failure(split, str(error))
-            return
-        with file:
-            version = split.version or self._version_to_keep(split, file)
-            self._check(split, version)
-            yield from read(split, file)
-            self._check(split, version)
+                yield from self._parts(split, copy)
+        else:
+            table = rows.read_runs(split.name, self.stream, file, self.columns, split.part)
+            yield from split_rows(self.reader, table, needs_records=self.rows_need_records)
 
     def _version_to_keep(self, split: Split, file: IO[bytes]) -> Version | None:
         """An object that takes several requests may be replaced between them, unlike an open local file."""

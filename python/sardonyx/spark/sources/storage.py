@@ -8,14 +8,15 @@ import os
 import stat
 from dataclasses import dataclass, field
 from typing import IO, Any, NamedTuple, TypeAlias
+from urllib.parse import urlsplit
 
 from pyarrow import fs
 
-from sardonyx.inputs.files import Warn, find_files
-from sardonyx.spark.sources.local_files import is_about_file, without_scheme
+from sardonyx.inputs.files import Warn, find_files, reported
+from sardonyx.system.folders import Found
 from sardonyx.system.locations import uri_scheme
 
-__all__ = ["REQUEST_BYTES", "ArrowStorage", "Entry", "LocalStorage", "Storage", "Version"]
+__all__ = ["REQUEST_BYTES", "ArrowStorage", "Entry", "LocalStorage", "Storage", "Version", "without_scheme"]
 
 REQUEST_BYTES = 4 * 1024 * 1024
 """The bytes that one request to an object store asks for."""
@@ -48,7 +49,10 @@ class LocalStorage:
 
     def is_about_file(self, error: OSError, path: str) -> bool:
         """Whether an error of `open` is a dead letter. Otherwise another attempt of the task may succeed."""
-        return is_about_file(error, without_scheme(path), self.roots)
+        path = os.path.abspath(without_scheme(path))
+        folders = [os.path.dirname(path), *(root for root in self.roots if path.startswith(os.path.join(root, "")))]
+        is_lasting = isinstance(error, FileNotFoundError | PermissionError | IsADirectoryError | NotADirectoryError)
+        return is_lasting and any(os.access(folder, os.X_OK) for folder in folders)
 
     def version(self, path: str) -> Version:
         """The current version of a file."""
@@ -73,6 +77,18 @@ class LocalStorage:
     def arrow(self, path: str) -> tuple[fs.FileSystem, str]:
         """PyArrow's file system, and the path in it."""
         return fs.LocalFileSystem(), without_scheme(path)
+
+
+def without_scheme(path: str) -> str:
+    """A path or a `file:` URI of Spark, which is not percent-encoded, as a path. Raises `ValueError` for other URIs."""
+    if path[:1] == "/":
+        return path
+    if path.startswith("file:/") and not path.startswith("file://"):  # parsing costs as much as reading
+        return path.removeprefix("file:")
+    parts = urlsplit(path)
+    if parts.scheme not in ("", "file") or (parts.scheme and parts.netloc):
+        raise ValueError(f"{path}: this session reads local or mounted files only; other URIs need classic Spark")
+    return path.removeprefix("file:")
 
 
 def _local_entry(path: str) -> Entry:
@@ -119,17 +135,10 @@ class ArrowStorage:
 
     def below(self, folder: str, warn: Warn) -> list[Entry]:
         """The files at any depth, without names that start with a dot."""
-        visible, hidden = [], []
-        for entry in self._listed(folder, recursive=True):
-            if not entry.is_folder and "/." not in f"/{entry.path[len(folder) :]}":
-                visible.append(entry)
-            elif not entry.is_folder and entry.path.lower().endswith((".xml", ".json")):
-                hidden.append(entry.path)
-        if hidden:
-            warn(f"{folder}: hidden files are left out unless you name them: {len(hidden):,}, such as {hidden[0]}")
-        if not visible:
-            warn(f"{folder}: the folder holds no document (hidden ones do not count)")
-        return visible
+        files = {entry.path: entry for entry in self._listed(folder, recursive=True) if not entry.is_folder}
+        hidden = [files.pop(path).path for path in list(files) if "/." in f"/{path[len(folder) :]}"]
+        reported(folder, Found(list(files), hidden=hidden), warn)
+        return list(files.values())
 
     def arrow(self, path: str) -> tuple[fs.FileSystem, str]:
         """PyArrow's file system, and the path in it."""

@@ -11,7 +11,7 @@ from sardonyx.errors import SettingsError
 from sardonyx.inputs.rows import is_parquet
 from sardonyx.spark.sources.storage import Entry, Storage
 
-__all__ = ["committed", "refuse_tables", "table_folder"]
+__all__ = ["committed", "refuse_tables"]
 
 _TABLE_LOGS = {"_delta_log": "Delta Lake", ".hoodie": "Hudi"}
 _ICEBERG_LOG = re.compile(r"(.*)/metadata/[^/]*\.metadata\.json")
@@ -30,8 +30,8 @@ def table_folder(folder: str) -> str:
 
 
 def refuse_tables(folders: Iterable[str], exists: Callable[[str], bool]) -> None:
-    """Raise `SettingsError` if a folder is a table with a transaction log."""
-    for folder in folders:
+    """Raise `SettingsError` if a folder is a table, or a partition of one, with a transaction log."""
+    for folder in sorted(set(map(table_folder, folders))):
         for log, table_format in _TABLE_LOGS.items():
             if exists(f"{folder}/{log}"):
                 raise _refusal(folder, table_format)
@@ -51,7 +51,7 @@ def committed(storage: Storage, root: str, files: list[Entry]) -> list[Entry]:
             raise _refusal(file.path.partition("/_delta_log/")[0], _TABLE_LOGS["_delta_log"])
         if found := _ICEBERG_LOG.fullmatch(file.path):
             raise _refusal(found[1], "Iceberg")
-    refuse_tables(sorted({*folders, table_folder(root)}), lambda path: storage.entry(path) is not None)
+    refuse_tables([*folders, root], lambda path: storage.entry(path) is not None)
     for folder in folders:
         if storage.entry(log := f"{folder}/{_SINK_LOG}") is not None:
             names, inside = _logged_names(storage, log), f"{folder}/"

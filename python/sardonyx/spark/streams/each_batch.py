@@ -36,11 +36,12 @@ from sardonyx.spark.joins.timing import Timing
 from sardonyx.spark.jvm.queries import runs_until_stopped
 from sardonyx.spark.portability import is_connect, uses_connect
 from sardonyx.spark.sources.kafka_frames import STATED, check_records, read_documents, takes_records, warn_of_options
+from sardonyx.spark.sources.skipped.checks import SourceState
+from sardonyx.spark.sources.skipped.own_readers import OwnReaders
 from sardonyx.spark.streams.backlog import Backlog
 from sardonyx.spark.streams.checkpoint import Checkpoint
 from sardonyx.spark.streams.followed import OWN_DIRECTORY, FollowedSubscriptions
 from sardonyx.spark.streams.idle import IdleTime
-from sardonyx.spark.streams.own_readers import OwnReaders
 from sardonyx.spark.streams.state_advice import StateAdvice
 from sardonyx.spark.streams.ticks import Ticks
 from sardonyx.subscriptions.tabular import Defaults
@@ -192,7 +193,7 @@ class EachBatch:
         self._followed = FollowedSubscriptions(
             subscriptions, self._home / OWN_DIRECTORY, limits, dtd, defaults, spark, allow_empty_subscriptions
         )
-        self._readers = OwnReaders(self.checkpoint) if has_own_reader else None
+        self._readers = OwnReaders(SourceState(self._home, self.checkpoint.logs)) if has_own_reader else None
         self._handle = handle
         self._columns = columns
         self._record_columns = columns[2:] if has_own_reader and takes_records(*columns[:2]) else None

@@ -1,4 +1,4 @@
-"""The flat rows of `read`, from the nested values of the matcher's column."""
+"""The flat rows of `read` and of pipelines, from the nested values of the matcher's column."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from sardonyx.errors import SettingsError
 from sardonyx.fields import Fields
 from sardonyx.fields.exploding import Explosion, beside_parents
 from sardonyx.inputs.file_batches import escaped
-from sardonyx.spark.schemas import REASON, arrow_type, field_types
+from sardonyx.spark.schemas import FILE_PATH, REASON, arrow_type, field_types
 from sardonyx.spark.worker import as_type, structs
 
 __all__ = ["FlatRows"]
@@ -25,12 +25,19 @@ class FlatRows:
     Immutable and picklable.
     """
 
-    def __init__(self, fields: Fields | None, explode: str | None, has_subscriptions: bool, error_column: str) -> None:
+    def __init__(
+        self,
+        fields: Fields | None,
+        explode: str | None,
+        has_subscriptions: bool,
+        error_column: str,
+        has_paths: bool = False,
+    ) -> None:
         """Raises `SettingsError` for a wrong `explode`, and if two columns would have one name."""
-        keys = ["document_id", *(_NOTIFICATION if has_subscriptions else ())]
+        keys = ["document_id", *[FILE_PATH] * has_paths, *(_NOTIFICATION if has_subscriptions else ())]
         self._explosion = Explosion(() if fields is None else fields._columns, explode, keys, "the rows have")
         self._field_names = [] if fields is None else fields.schema.names
-        self._has_subscriptions, self._error_column = has_subscriptions, error_column
+        self._has_subscriptions, self.error_column = has_subscriptions, error_column
         if error_column.lower() in map(str.lower, [*keys, *self._explosion.schema.names]):
             raise SettingsError(f"the rows have a column {error_column!r} already; choose another error_column")
         columns = [*((key, pa.string()) for key in keys), *self._explosion.schema, (error_column, _ERROR)]
@@ -40,37 +47,38 @@ class FlatRows:
 
     def __call__(self, documents: pa.RecordBatch) -> Iterator[pa.RecordBatch]:
         """The rows for a result of `matched`, in parts of bounded size."""
-        ids, matches = documents.columns
+        keys, matches = pa.table(documents).drop_columns("matches"), documents["matches"]
         errors = matches.field("error")
         if errors.null_count < len(errors):
-            yield self._error_rows(ids.filter(errors.is_valid()), errors.drop_null())
-            ids, matches = documents.filter(errors.is_null()).columns
-        for table in self._results(ids, matches) if len(ids) else ():
+            yield self._error_rows(keys.filter(errors.is_valid()), errors.drop_null())
+            keys, matches = keys.filter(errors.is_null()), matches.filter(errors.is_null())
+        for table in self._results(keys, matches) if len(keys) else ():
             for part in self._explosion(table):
                 for rows in part.to_batches():
                     yield self._rows(dict(zip(rows.schema.names, rows.columns, strict=True)))
         for member in ("undecided", "field_errors") if self._field_names else ("undecided",):
-            for parents, reasons in _with_elements(pa.table([ids], ["document_id"]), matches.field(member)):
-                yield self._error_rows(parents.column(0).combine_chunks(), reasons)
+            for parents, reasons in _with_elements(keys, matches.field(member)):
+                yield self._error_rows(parents, reasons)
 
     def warning_rows(self, messages: Sequence[str]) -> pa.RecordBatch:
         """For each message, a row without a document, with an error of the kind `warning`."""
         errors = pa.array([{"kind": "warning", "message": escaped(message)} for message in messages], _ERROR)
-        return self._error_rows(pa.nulls(len(messages), pa.string()), errors)
+        return self._error_rows(pa.table({"document_id": pa.nulls(len(messages), pa.string())}), errors)
 
-    def _results(self, ids: pa.Array, matches: pa.StructArray) -> Iterator[pa.Table]:
+    def _results(self, keys: pa.Table, matches: pa.StructArray) -> Iterator[pa.Table]:
         values = matches.field("fields").flatten() if self._field_names else []
-        table = pa.table([ids, *values], ["document_id", *self._field_names])
+        table = pa.table([*keys.columns, *values], [*keys.column_names, *self._field_names])
         if not self._has_subscriptions:
             yield table
             return
         for rows, notifications in _with_elements(table, matches.field("notifications")):
             yield pa.table([*rows.columns, *notifications.flatten()], [*rows.column_names, *_NOTIFICATION])
 
-    def _error_rows(self, ids: pa.Array, errors: pa.StructArray) -> pa.RecordBatch:
+    def _error_rows(self, keys: pa.Table, errors: pa.StructArray) -> pa.RecordBatch:
         # In PyArrow 18, `from_struct_array` ignores the length of a slice.
         reasons = pa.record_batch(errors.flatten(), schema=pa.schema(errors.type))
-        columns = {"document_id": ids, self._error_column: structs(reasons, _ERROR)}
+        columns = {name: keys[name].combine_chunks() for name in keys.column_names}
+        columns[self.error_column] = structs(reasons, _ERROR)
         if "subscription_id" in reasons.schema.names:
             columns["subscription_id"] = reasons["subscription_id"]
         return self._rows(columns)

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterator
 from typing import NamedTuple
 
 import pyarrow as pa
@@ -11,11 +11,14 @@ import pyarrow.compute as pc
 
 from sardonyx.inputs import payloads
 from sardonyx.inputs.documents import FileReader
-from sardonyx.inputs.file_batches import Batch, escaped
+from sardonyx.inputs.file_batches import batches, escaped
 from sardonyx.inputs.files import with_hints
 from sardonyx.inputs.items import numbers
 from sardonyx.model import DeadLetter
-from sardonyx.spark.column.task import ColumnTask
+from sardonyx.spark.column.task import ColumnTask, MatchTask
+from sardonyx.spark.schemas import FILE_PATH
+from sardonyx.spark.sources.files import TaskInput
+from sardonyx.tables.converter import bounded_batches
 
 __all__ = ["matched"]
 
@@ -28,16 +31,16 @@ class _Waiting(NamedTuple):
 
 
 def matched(
-    task: ColumnTask, batches: Iterable[Batch], arrival_us: int, reader: FileReader | None = None
+    task: ColumnTask, documents: TaskInput, arrival_us: int, reader: FileReader | None = None
 ) -> Iterator[pa.RecordBatch]:
-    """The columns `document_id` and `matches` for all documents, from the task of a `Matcher`.
+    """The columns `document_id`, `matches` and perhaps `FILE_PATH` for all documents, from the task of a `Matcher`.
 
     The `error` of a document that could not be read says why. With a `reader`, errors have hints about its options.
     """
     waiting: deque[_Waiting] = deque()
 
     def arguments() -> Iterator[tuple[pa.Array, ...]]:
-        for batch in filter(len, batches):
+        for batch in bounded_batches(batches(documents.runs), task.fields if isinstance(task, MatchTask) else None):
             given, ids = payloads.many(*batch.for_matching()), batch.ids().cast(pa.string())
             unread = {
                 row: error if isinstance(error, DeadLetter) else DeadLetter.of(error)
@@ -54,7 +57,8 @@ def matched(
         batch = waiting[0]
         has_errors = values.field("error").null_count < len(values)
         column = _with_reasons(values, batch, start, reader) if has_errors else values
-        yield pa.record_batch([batch.ids.slice(start, len(values)), column], ["document_id", "matches"])
+        rows = pa.record_batch([batch.ids.slice(start, len(values)), column], ["document_id", "matches"])
+        yield rows if documents.paths is None else rows.append_column(FILE_PATH, documents.take_paths(len(rows)))
         start += len(values)
         if start == len(batch.ids):
             waiting.popleft()

@@ -2,50 +2,55 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+import logging
+from collections.abc import Iterator
 from dataclasses import dataclass
 
 import pyarrow as pa
 
-from sardonyx.inputs.file_batches import Batch
+from sardonyx.inputs.documents import FileReader
 from sardonyx.spark.accumulators import task_log
-from sardonyx.spark.column.findings import is_summary
+from sardonyx.spark.column.findings import SUMMARY, is_summary
 from sardonyx.spark.column.task import MatchTask
-from sardonyx.spark.sources.reader import SplitReader
-from sardonyx.spark.sources.splits import Split
+from sardonyx.spark.sources.files import TaskInput
 from sardonyx.spark.tasks.flat_rows import FlatRows
 from sardonyx.spark.tasks.matching import matched
-from sardonyx.tables.converter import bounded_batches
 
 __all__ = ["ReadTask"]
+
+_LOG = logging.getLogger("sardonyx")
 
 
 @dataclass(frozen=True, slots=True)
 class ReadTask:
-    """Reads, matches and casts, with one parse of each document. Thread-safe and picklable."""
+    """Matches and casts, with one parse of each document. Thread-safe and picklable."""
 
-    source: SplitReader
+    reader: FileReader
     match: MatchTask
     layout: FlatRows
+    now_us: int
+    """The value of `current-dateTime()` outside a stream."""
     warns_in_rows: bool = False
     """Whether the task's warnings become rows, which are all that reaches a client of Spark Connect."""
 
-    def __call__(self, splits: Iterable[Split], now_us: int) -> Iterator[pa.RecordBatch]:
-        """The rows of some splits. `now_us` is the value of `current-dateTime()`."""
-        return self.rows(self.source.batches(splits), now_us)
-
-    def rows(self, batches: Iterable[Batch], now_us: int) -> Iterator[pa.RecordBatch]:
-        """The rows of documents that have been read."""
+    def __call__(self, documents: TaskInput) -> Iterator[pa.RecordBatch]:
+        """The rows of one task."""
         if not self.warns_in_rows:
-            yield from self._rows(batches, now_us)
+            yield from self._rows(documents)
             return
         with task_log() as log:
             # Otherwise sound documents would add error rows to every task and micro-batch.
             log.addFilter(lambda record: not is_summary(record))
-            yield from self._rows(batches, now_us)
+            yield from self._rows(documents)
         if log.messages:
             yield self.layout.warning_rows(log.messages)
 
-    def _rows(self, batches: Iterable[Batch], now_us: int) -> Iterator[pa.RecordBatch]:
-        for documents in matched(self.match, bounded_batches(batches, self.match.fields), now_us, self.source.reader):
-            yield from self.layout(documents)
+    def _rows(self, documents: TaskInput) -> Iterator[pa.RecordBatch]:
+        errors, example = 0, None
+        for batch in matched(self.match, documents, documents.now_us or self.now_us, self.reader):
+            for rows in self.layout(batch):
+                if failed := len(rows) - rows[self.layout.error_column].null_count:  # a part has only errors, or none
+                    errors, example = errors + failed, example or rows["document_id"][0].as_py()
+                yield rows
+        if errors:
+            _LOG.warning("rows with an error in a task: %s, such as that of %r", f"{errors:,}", example, extra=SUMMARY)

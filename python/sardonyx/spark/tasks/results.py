@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
+from itertools import pairwise
 from typing import Any
 
 import pyarrow as pa
@@ -13,7 +14,7 @@ from pyspark import Accumulator, TaskContext
 
 from sardonyx.broker import QuietBroker
 from sardonyx.fields import FieldTally
-from sardonyx.inputs.file_batches import batches
+from sardonyx.inputs.file_batches import Batch, batches
 from sardonyx.inputs.files import Run
 from sardonyx.inputs.rows import Rows
 from sardonyx.model import DeadLetter
@@ -22,9 +23,11 @@ from sardonyx.spark.column.answers import _not_utf8, _unreadable
 from sardonyx.spark.column.compressed import unpacked
 from sardonyx.spark.column.findings import Findings
 from sardonyx.spark.column.task import ColumnTask
-from sardonyx.spark.schemas import JOINED, REASON, arrow_type
+from sardonyx.spark.schemas import FILE_PATH, JOINED, arrow_type
+from sardonyx.spark.sources.files import TaskInput
+from sardonyx.spark.tasks.flat_rows import FlatRows
 from sardonyx.spark.tasks.matching import matched
-from sardonyx.spark.worker import OUTPUT_BYTES, structs
+from sardonyx.spark.worker import structs
 from sardonyx.tables.converter import Converter
 from sardonyx.tables.layouts import DEAD_LETTERS, NamedRows
 
@@ -45,35 +48,19 @@ class ResultTask:
     task: ColumnTask
     arrival_us: int
 
-    def matches(self, documents: Iterator[Run]) -> Iterator[pa.RecordBatch]:
+    def matches(self, documents: TaskInput) -> Iterator[pa.RecordBatch]:
         """The columns `document_id` and `matches`."""
-        return matched(self.task, batches(documents), self.arrival_us)
+        return matched(self.task, documents, self.arrival_us)
 
-    def __call__(self, documents: Iterator[Run], counts: Counter[str]) -> Iterator[NamedRows]:
+    def __call__(self, documents: TaskInput, counts: Counter[str]) -> Iterator[NamedRows]:
         """The rows of `result_rows` without fields, and the `MATCH_COUNTS`."""
+        layout = FlatRows(None, None, has_subscriptions=True, error_column="error")
         for batch in self.matches(documents):
-            ids, (notifications, errors, undecided) = batch["document_id"], batch["matches"].flatten()
-            pairs = _elements(undecided)
-            pairs = pairs.append_column("error", structs(pairs, arrow_type(REASON)))
+            notifications, errors, undecided = batch["matches"].flatten()
             notified = notifications.value_parent_indices()
-            outcomes = {
-                "notifications": (notified, _elements(notifications)),
-                "undecided_pairs": (undecided.value_parent_indices(), pairs),
-                "dead_letters": (pc.indices_nonzero(errors.is_valid()), pa.record_batch({"error": errors.drop_null()})),
-            }
-            counts.update(documents=len(ids), matched_documents=len(notified.unique()))
-            # In slices, because each row takes a copy of its document's id.
-            step = max(OUTPUT_BYTES // (pc.max(pc.binary_length(ids)).as_py() or 1), 1)
-            for name, (parents, rows) in outcomes.items():
-                counts[name] += len(rows)
-                for start in range(0, len(rows), step):
-                    part = rows.slice(start, step).append_column("document_id", ids.take(parents.slice(start, step)))
-                    yield "", pa.Table.from_struct_array(structs(part, _RESULT))
-
-
-def _elements(lists: pa.ListArray) -> pa.RecordBatch:
-    """The structs in lists, as rows. In PyArrow 18, `from_struct_array` ignores the length of a slice."""
-    return pa.record_batch(lists.flatten().flatten(), schema=pa.schema(lists.type.value_type))
+            counts.update(documents=len(batch), matched_documents=len(notified.unique()), notifications=len(notified))
+            counts.update(dead_letters=len(errors) - errors.null_count, undecided_pairs=len(undecided.flatten()))
+            yield from (("", pa.Table.from_struct_array(structs(rows, _RESULT))) for rows in layout(batch))
 
 
 @dataclass(frozen=True, slots=True)
@@ -84,25 +71,40 @@ class TableTask:
     findings: Accumulator[Any]
     """The collector of `DocumentAdvice`."""
 
-    def __call__(self, documents: Iterator[Run], counts: Counter[str]) -> Iterator[NamedRows]:
+    def __call__(self, documents: TaskInput, counts: Counter[str]) -> Iterator[NamedRows]:
         """The rows, and the `TABLE_COUNTS`."""
         limits, tally = self.converter.reader.limits, FieldTally(self.converter.fields)
         broker = QuietBroker(BrokerSettings(limits=limits, threads=1))
         broker._repairer.logs = False
-        for report, tables, _features in self.converter.convert(batches(_decompressed(documents, limits)), broker):
-            tally.add(report.fields, report.errors, report.field_errors)
-            counts.update(documents=report.documents, dead_letters=len(report.errors))
-            counts.update(field_errors=len(report.field_errors or ()))
-            for name, rows in tables:
-                counts["rows"] += 0 if name == DEAD_LETTERS else len(rows)
-                yield name, rows
+        for batch, paths in _with_paths(batches(_decompressed(documents.runs, limits)), documents):
+            for report, tables, _features in self.converter.convert([batch], broker):
+                tally.add(report.fields, report.errors, report.field_errors)
+                counts.update(documents=report.documents, dead_letters=len(report.errors))
+                counts.update(field_errors=len(report.field_errors or ()))
+                for name, rows in tables:
+                    counts["rows"] += 0 if name == DEAD_LETTERS else len(rows)
+                    files = None if paths is None else paths.take(pc.index_in(rows["document_id"], batch.ids()))
+                    yield name, rows if files is None else rows.append_column(FILE_PATH, files)
         context = TaskContext.get()
         self.findings.add([(context and context.partitionId(), Findings(broker._repairer.tally, tally))])
 
 
-def runs_of(documents: Iterable[pa.RecordBatch]) -> Iterator[Run]:
+def _with_paths(given: Iterable[Batch], documents: TaskInput) -> Iterator[tuple[Batch, pa.Array | None]]:
+    """Batches with the paths of their documents. Rows find their paths by id, so files with equal ids are parted."""
+    for batch in given:
+        paths = None if documents.paths is None else documents.take_paths(len(batch))
+        if paths is None or len(batch.ids().unique()) == len(batch):
+            yield batch, paths
+        else:
+            for start, end in pairwise([0, *pc.run_end_encode(paths).run_ends.to_pylist()]):
+                yield batch.slice(start, end - start), paths[start:end]
+
+
+def runs_of(documents: Iterable[pa.RecordBatch], paths: list[str] | None = None) -> Iterator[Run]:
     """The documents in the columns `document_id`, `payload`, `stream` and perhaps `error` of `source_documents`."""
     for batch in documents:
+        if paths is not None:
+            paths += batch[FILE_PATH].to_pylist()
         invalid = _not_utf8(batch, "payload") | _unreadable(batch)
         reasons = {row: {"kind": kind, "message": message} for row, (kind, message) in invalid.items()}
         if "error" in batch.schema.names:

@@ -74,7 +74,8 @@ class Prefilter:
         """The column `matches` for `hand_over`, of a matcher with the `filters`."""
         envelopes = tuple(dict.fromkeys(each for profile in self._profiles for each in profile.envelopes))
         room, _ = kafka_record_bytes(self._settings.sink.options)
-        of_alerts = tuple(each for each in self._profiles if each.document.references)
+        # Copies, because a profile that this process has used holds brokers, which cannot be pickled.
+        of_alerts = tuple(Profile(**each.model_dump()) for each in self._profiles if each.document.references)
         index, limits = matcher.index.reference(), self._settings.limits
         task = WantedTask(index, envelopes, limits, room - _HEADERS_BYTES, of_alerts, self.filters.key_paths)
         function = column_function(task)

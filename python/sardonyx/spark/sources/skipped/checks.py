@@ -9,25 +9,16 @@ import re
 import time
 from collections import defaultdict, deque
 from collections.abc import Callable, Iterator
-from functools import cached_property
-from typing import Any, NamedTuple
+from typing import NamedTuple
 
-from pyspark import Accumulator
 from pyspark.errors import PySparkException
 from pyspark.sql import SparkSession
 
-from sardonyx.spark.accumulators import collector
-from sardonyx.spark.hadoop import HadoopPath, is_glob
-from sardonyx.spark.jvm.files import duration_ms, glob_filter
+from sardonyx.spark.hadoop import HadoopPath, is_glob, without_authority
+from sardonyx.spark.jvm.files import duration_ms
 from sardonyx.spark.portability import Py4JError
-from sardonyx.spark.sources.hadoop_listing import (
-    ANY_FILE_AGE,
-    FILE_SOURCES,
-    Listed,
-    SourceFiles,
-    listing,
-    without_authority,
-)
+from sardonyx.spark.sources.hadoop_listing import ANY_FILE_AGE, BOOKKEEPING, FILE_SOURCES, Listed, SourceFiles, listing
+from sardonyx.spark.sources.locations import name_matches
 from sardonyx.spark.sources.logs import SparkLogs, unshared
 from sardonyx.system.storage import Folder
 
@@ -51,14 +42,11 @@ _SIZES = "sardonyx-sizes.json"
 _Opened = tuple[int, int] | None
 """The modification time in milliseconds and the `st_ctime_ns` of a file, if its task waited for its writer."""
 
-_BOOKKEEPING = re.compile(
-    r"_SUCCESS|_temporary|_spark_metadata|_delta_log|_(common_)?metadata|_(started|committed)_\w+"
-    r"|\..*\.crc|\.spark-staging-.*|\.DS_Store|\.(git)?keep"
-)
-"""Names that Spark skips and that never hold documents."""
+OpenedFiles = deque[tuple[str, _Opened]]
+"""The reports of the tasks of a stream about the files that they have opened."""
 
 _REASONS = {
-    "hidden": "their names start with '_' or '.', or end with '._COPYING_'; rename them",
+    "hidden": "their names start with '_' or '.', or end with '._COPYING_'; rename them, or for '_' set all_files",
     "unreadable": "they are links to nothing, or their names are not valid in the JVM's locale",
     "empty": "they are empty; write a file under a name that starts with '.', and then rename it",
     "nested": "they are not in the folders of the table; set the source option recursiveFileLookup",
@@ -80,28 +68,6 @@ class SourceState(NamedTuple):
 
     folder: Folder
     logs: SparkLogs
-
-
-class OpenedFiles:
-    """The files that the tasks of a stream have opened."""
-
-    def __init__(self, spark: SparkSession) -> None:
-        self._reported: deque[tuple[str, _Opened]] = deque()
-        self._spark = spark
-
-    @cached_property
-    def accumulator(self) -> Accumulator[Any]:
-        """For `SplitTask.opened`."""
-        return collector(self._spark.sparkContext, self._reported)
-
-    def add(self, path: str, times: _Opened) -> None:
-        """Note a report that has reached the driver in another way. Thread-safe."""
-        self._reported.append((path, times))
-
-    def take(self) -> dict[str, _Opened]:
-        """The paths since the last call, each with its times then."""
-        reported = (self._reported.popleft() for _ in range(len(self._reported)))
-        return {without_authority(path): times for path, times in reported}
 
 
 class _Replacements:
@@ -227,33 +193,33 @@ class SkippedFiles:
         unlisted, files = self._classify(entries)
         yield from unlisted
         if self._checkpoint is not None:
-            present, is_wanted = {entry.path for entry in entries}, self._name_filter()
+            present = {entry.path for entry in entries}
             for reason, file in self._skipped_by_stream(self._checkpoint, path, offset, files, present):
-                if self._selects(file.path) and (reason != "old" or is_wanted(posixpath.basename(file.path))):
+                if self._selects(file.path) and (reason != "old" or self._is_wanted(file.path)):
                     yield reason, file
 
     def _classify(self, entries: list[Listed]) -> tuple[list[tuple[str, Listed]], dict[str, Listed]]:
         """The wanted entries that Spark does not read, with the reasons, and by path the files that it can read."""
-        is_wanted, misplaced, unlisted, files = self._name_filter(), self._placement(entries), [], {}
+        misplaced, unlisted, files = self._placement(entries), [], {}
         for entry in entries:
             name = posixpath.basename(entry.path)
             if entry.kind == "file":
                 reason = "empty" if self._reports_empty and not entry.size else misplaced(entry)
             else:
-                reason = None if _BOOKKEEPING.fullmatch(name) else entry.kind.removesuffix("_folder")
+                is_marker = BOOKKEEPING.fullmatch(name) and name != "_temporary"
+                reason = None if is_marker else entry.kind.removesuffix("_folder")
             if reason is None and entry.kind == "file":
                 files[entry.path] = entry
             elif reason is not None:
                 final = entry.path.removesuffix("._COPYING_")
-                if entry.kind == "hidden_folder" or (is_wanted(posixpath.basename(final)) and self._selects(final)):
+                if entry.kind == "hidden_folder" or (self._is_wanted(final) and self._selects(final)):
                     unlisted.append((reason, entry))
         return unlisted, files
 
-    def _name_filter(self) -> Callable[[str], bool]:
-        """Whether a name passes the option `pathGlobFilter`, by which the user leaves files out on purpose."""
-        if (glob := self._files.option("pathGlobFilter")) is None:
-            return lambda _: True
-        return glob_filter(self._spark, glob)
+    def _is_wanted(self, path: str) -> bool:
+        """Whether a file passes the option `pathGlobFilter`, by which the user leaves files out on purpose."""
+        glob = re.sub(r"\\(.)", r"[\1]", self._files.option("pathGlobFilter") or "*")
+        return name_matches(glob, posixpath.basename(path))
 
     def _placement(self, entries: list[Listed]) -> Callable[[Listed], str | None]:
         """The reason, if any, why Spark does not look for a file where it lies."""
@@ -273,8 +239,9 @@ class SkippedFiles:
         self, checkpoint: SourceState, path: str, offset: int, files: dict[str, Listed], present: set[str]
     ) -> Iterator[tuple[str, Listed]]:
         """Compare the files that Spark can read, which this consumes, with Spark's log of the files that it took."""
-        if self._opened is not None:
-            self._unmatched |= self._opened.take()
+        while self._opened:
+            uri, times = self._opened.popleft()
+            self._unmatched[without_authority(uri)] = times
         folder = unshared(checkpoint.folder, self._spark)
         stored = folder.read_json(_OPENED) or {}
         read_later, newest_ms = {}, 0

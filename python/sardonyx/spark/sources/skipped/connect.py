@@ -6,21 +6,21 @@ A worker lists the files. No public interface shows a query's checkpoint, so cha
 from __future__ import annotations
 
 import logging
-import posixpath
 import threading
 import time
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from functools import partial
 
 from pyspark.errors import PySparkException
 from pyspark.sql import SparkSession
 
+from sardonyx.spark.hadoop import without_authority
 from sardonyx.spark.sources.frames import run_lookups
-from sardonyx.spark.sources.hadoop_listing import Listed, SourceFiles, without_authority
+from sardonyx.spark.sources.hadoop_listing import Listed, SourceFiles, walk
 from sardonyx.spark.sources.listing import leading_matches
-from sardonyx.spark.sources.locations import Location, name_matches
+from sardonyx.spark.sources.locations import Location
 from sardonyx.spark.sources.skipped import checks
-from sardonyx.spark.sources.storage import Entry, Storage
+from sardonyx.spark.sources.storage import Storage
 from sardonyx.system.growing import SETTLED_S
 
 __all__ = ["StorageCheck", "report_skipped_files"]
@@ -77,15 +77,12 @@ class StorageCheck(checks.SkippedFiles):
         yield from unlisted
         # Spark also logs an empty file as read. A task waits for a file that is still being written.
         files |= {file.path: file for reason, file in unlisted if reason == "empty"}
-        is_wanted, before, self._first_seen = self._name_filter(), self._first_seen, {}
+        before, self._first_seen = self._first_seen, {}
         for file in files.values():
             if file.path in before or file.modified_ms < settled_ms:
                 self._first_seen[file.path] = first = before.get(file.path, file)
-                if first != file and is_wanted(posixpath.basename(file.path)):
+                if first != file and self._is_wanted(file.path):
                     yield "rewritten", file
-
-    def _name_filter(self) -> Callable[[str], bool]:
-        return partial(name_matches, self._files.option("pathGlobFilter") or "*")
 
 
 def _follow(spark: SparkSession, checker: StorageCheck, location: Location) -> None:
@@ -112,31 +109,10 @@ def _is_read(spark: SparkSession, location: Location) -> bool:
 
 
 def _entries(storage: Storage, locations: Iterable[Location]) -> list[Listed]:
-    """The entries that `jvm/FileListing.java` would give, as far as the locations select them."""
+    """The entries that `hadoop_listing.listing` would give, as far as the locations select them."""
     return [
         entry
         for location in locations
-        for match in leading_matches(storage, location)
-        for entry in _walk(storage, _children(storage, match) if match.is_folder else [match], 0)
+        for entry in walk(leading_matches(storage, location), storage.children)
         if entry.kind == "hidden_folder" or location.selects_path(entry.path)
     ]
-
-
-def _walk(storage: Storage, entries: Iterable[Entry], depth: int) -> Iterator[Listed]:
-    for entry in entries:
-        name, path = posixpath.basename(entry.path), without_authority(entry.path)
-        is_hidden = name.startswith(".") or name.endswith("._COPYING_") or (name.startswith("_") and "=" not in name)
-        if not entry.is_folder:
-            kind = "hidden" if is_hidden else "unreadable" if entry.error else "file"
-            yield Listed(kind, depth, entry.size, entry.modified_ns // 10**6, path)
-        elif is_hidden:
-            yield Listed("hidden_folder", depth, 0, 0, path)
-        else:
-            yield from _walk(storage, _children(storage, entry), depth + 1)
-
-
-def _children(storage: Storage, folder: Entry) -> list[Entry]:
-    try:
-        return storage.children(folder.path)
-    except FileNotFoundError:  # removed since its parent was listed
-        return []

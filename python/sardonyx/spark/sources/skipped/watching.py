@@ -9,7 +9,7 @@ from __future__ import annotations
 import atexit
 import logging
 import threading
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Iterable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass, field
 from functools import partial
@@ -22,13 +22,15 @@ from pyspark.sql import DataFrame, SparkSession
 
 from sardonyx.errors import SettingsError
 from sardonyx.spark.accumulators import collector
+from sardonyx.spark.hadoop import without_authority
 from sardonyx.spark.jvm.plans import FileReading, file_readings
 from sardonyx.spark.jvm.queries import Execution, listen_to_queries
 from sardonyx.spark.jvm.sessions import is_stopped
 from sardonyx.spark.portability import Py4JError
-from sardonyx.spark.sources.hadoop_listing import SourceFiles, without_authority
+from sardonyx.spark.sources.hadoop_listing import SourceFiles
 from sardonyx.spark.sources.locations import Location
 from sardonyx.spark.sources.logs import SparkLogs
+from sardonyx.spark.sources.reader import OnOpen
 from sardonyx.spark.sources.skipped import checks
 from sardonyx.system.locations import is_remote
 from sardonyx.system.storage import LocalFolder, open_folder
@@ -40,7 +42,7 @@ _LOCK = threading.Lock()
 _LOG = logging.getLogger("sardonyx")
 
 
-def watch_skipped_files(files: DataFrame, location: Location) -> Callable[[str, tuple[int, int] | None], None] | None:
+def watch_skipped_files(files: DataFrame, location: Location) -> OnOpen | None:
     """Log the files that any query skips in the file stream of a location. Thread-safe.
 
     Returns the `SplitReader.on_open` for the stream's tasks, or None, with a warning, if this Spark hides its queries.
@@ -111,7 +113,7 @@ class _Watcher:
         listen_to_queries(spark, self._start, self._end)
         atexit.register(self._end_all)
 
-    def add(self, reading: FileReading, location: Location) -> Callable[[str, tuple[int, int] | None], None]:
+    def add(self, reading: FileReading, location: Location) -> OnOpen:
         source = self._sources.setdefault(_key(reading), _Source(len(self._sources)))
         source.locations |= {location}
         return partial(_note_opened, self._opened, source.number)
@@ -123,7 +125,7 @@ class _Watcher:
             for run in (run for run in runs if query_id in (run.query_id, None)):
                 for number, opened in run.opened:
                     if number == source_number:
-                        opened.add(path, times)
+                        opened.append((path, times))
 
     def _start(self, query_id: str) -> None:
         # The event of an earlier run's end may be late, and this run needs the state from that run's last check.
@@ -141,7 +143,7 @@ class _Watcher:
             folder = open_folder(location, "checkpoint", self._spark)
             run = _Run(self._spark, query_id, SparkLogs(folder), execution.is_available_now())
             for reading, position, name in streams:
-                source, opened = self._sources[_key(reading)], checks.OpenedFiles(self._spark)
+                source, opened = self._sources[_key(reading)], checks.OpenedFiles()
                 files = SourceFiles(reading.pattern, None, reading.options, is_local=False)
                 state = checks.SourceState(folder / f"sardonyx-source-{name}", SparkLogs(folder, position, name))
                 checker = checks.SkippedFiles(self._spark, reading.format, files, state, opened, selects=source.selects)

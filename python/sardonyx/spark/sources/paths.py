@@ -12,34 +12,36 @@ from typing import Any
 
 from pyspark.errors import AnalysisException
 from pyspark.sql import DataFrame, SparkSession
+from pyspark.sql.types import StructType
 
 from sardonyx.errors import SettingsError
 from sardonyx.spark.hadoop import HadoopPath, escaped
 from sardonyx.spark.jvm.hadoop import default_file_system
 from sardonyx.spark.portability import Py4JError, is_connect
-from sardonyx.spark.reading.spark_listing import ListedTask, Transport, listed_files, listed_rows
 from sardonyx.spark.sources.access import direct_storage
-from sardonyx.spark.sources.frames import over_splits, plan, run_lookups
+from sardonyx.spark.sources.files import FileSource, Work
+from sardonyx.spark.sources.frames import over_splits, run_lookups
 from sardonyx.spark.sources.listing import find_splits, located
-from sardonyx.spark.sources.locations import Location, locate
+from sardonyx.spark.sources.locations import FileNames, Location, locate
+from sardonyx.spark.sources.options import idle_options, listing_options, without_marks
+from sardonyx.spark.sources.reader import Split
 from sardonyx.spark.sources.skipped.connect import report_skipped_files
+from sardonyx.spark.sources.skipped.own_readers import skipped_files
 from sardonyx.spark.sources.skipped.watching import watch_skipped_files
-from sardonyx.spark.sources.splits import Split
 from sardonyx.spark.sources.storage import ArrowStorage, LocalStorage, Storage
-from sardonyx.spark.sources.table_logs import refuse_tables, table_folder
-from sardonyx.spark.streams.own_readers import skipped_files
-from sardonyx.spark.tasks.read import ReadTask
+from sardonyx.spark.sources.table_logs import refuse_tables
 from sardonyx.system.locations import is_remote, redacted, uri_scheme
 
-__all__ = ["FileSource"]
+__all__ = ["GivenPaths"]
 
 _FILE_SYSTEM = re.compile(r"[^/]*(?://[^/]*)?")
 _PASSWORD = re.compile(r"[^/]*://[^/@]*:(?![0-9]*/)[^@]*@")
 _SECRET_OPTION = re.compile(r"secret|password|token$|\.sas\.|\.key\b", re.IGNORECASE)
+_BINARY_FILE = "path string, modificationTime timestamp, length long, content binary"
 _LOG = logging.getLogger("sardonyx")
 
 
-class FileSource:
+class GivenPaths:
     """The paths of one call of `read`, on the driver."""
 
     def __init__(
@@ -60,17 +62,21 @@ class FileSource:
         self._spark, self._paths, self._options, self._streaming = spark, paths, options, streaming
         self._default = _default_file_system(spark, options)
         self._has_jvm = self._default is not None
-        self._is_listed_by_spark = streaming or not all(name.startswith("fs.") for name in options)
+        idle = idle_options(options, streaming=streaming)
+        for warning in idle.values():
+            _LOG.warning("%s", warning)
+        self._is_listed_by_spark = streaming or not all(name.startswith("fs.") or name in idle for name in options)
         if filesystem is not None and self._is_listed_by_spark and not all(map(uri_scheme, paths)):
             raise SettingsError("Spark lists the files for a stream or for options, so give the path as a URI")
         self._storage = self._direct_storage() if filesystem is None else ArrowStorage(filesystem)
 
-    def rows(self, task: ReadTask) -> DataFrame:
-        """The rows that a task makes of the files. Raises `FileNotFoundError`, `SettingsError` and `OSError`."""
+    def map(self, source: FileSource, work: Work, schema: StructType, *, all_files: bool) -> DataFrame:
+        """`FileSource.map` of the files. Raises `FileNotFoundError`, `SettingsError` and `OSError`."""
         if (storage := self._storage) is None:
             locations = [locate(path, self._qualified, self._exists) for path in self._paths]
-            refuse_tables(_table_folders(locations), self._exists)
-            return self._listed_rows(task, locations, "chunks" if self._has_jvm else "content")
+            refuse_tables((location.root for location in locations), self._exists)
+            source = replace(source, transport="chunks" if self._has_jvm else "content", options=self._options)
+            return self._map_listed(source, work, schema, locations, all_files)
         lookup = partial(_look_up, storage, self._paths, os.getcwd(), lists=not self._is_listed_by_spark)
         ((locations, splits, warnings),) = run_lookups(self._spark, [lookup])
         for warning in warnings:
@@ -78,14 +84,22 @@ class FileSource:
         if isinstance(storage, LocalStorage):
             files = {split.path for split in splits} if len(locations) > 1 else set()
             storage = LocalStorage(tuple(location.root for location in locations if location.root not in files))
-        task = replace(task, source=replace(task.source, storage=storage, waits=self._streaming))
+        source = replace(source, reader=replace(source.reader, storage=storage, waits=self._streaming))
         if self._is_listed_by_spark:
-            return self._listed_rows(task, locations, "direct")
-        return over_splits(self._spark, plan(self._spark, splits, task.source), task, task.layout.schema)
+            return self._map_listed(source, work, schema, locations, all_files)
+        return over_splits(self._spark, splits, source.reader, partial(source.run, work), schema)
 
-    def _listed_rows(self, task: ReadTask, locations: Sequence[Location], transport: Transport) -> DataFrame:
+    def _map_listed(
+        self, source: FileSource, work: Work, schema: StructType, locations: Sequence[Location], all_files: bool
+    ) -> DataFrame:
+        patterns = [
+            "/".join([escaped(place.root if uri_scheme(place.root) else f"file:{place.root}"), *place.leading_steps])
+            for place in locations
+        ]
+        reader: Any = self._spark.readStream if self._streaming else self._spark.read
+        reader = reader.options(**listing_options(self._spark, locations[0].root, self._options, all_files=all_files))
         try:
-            files = listed_files(self._spark, locations, self._options, streaming=self._streaming)
+            files = reader.load(patterns[0] if self._streaming else patterns, "binaryFile", _BINARY_FILE)
             _ = files.schema  # Spark Connect resolves the paths only now
         except AnalysisException as error:
             if _is_missing_path(error):
@@ -94,10 +108,10 @@ class FileSource:
         if not self._has_jvm:
             report_skipped_files(self._spark, self._storage, locations, self._options, streaming=self._streaming)
         elif self._streaming:
-            task = replace(task, source=replace(task.source, on_open=watch_skipped_files(files, locations[0])))
+            source = replace(source, reader=replace(source.reader, on_open=watch_skipped_files(files, locations[0])))
         else:
             skipped_files(files)
-        return listed_rows(files, ListedTask(task, locations, transport), self._options)
+        return replace(source, rename=FileNames(locations)).map(without_marks(files), work, schema)
 
     def _direct_storage(self) -> Storage | None:
         uris = [self._qualified(path) for path in self._paths]
@@ -137,10 +151,6 @@ def _is_missing_path(error: AnalysisException) -> bool:
     return "[PATH_NOT_FOUND]" in str(error)
 
 
-def _table_folders(locations: Sequence[Location]) -> list[str]:
-    return sorted({table_folder(location.root) for location in locations})
-
-
 def _look_up(
     storage: Storage, paths: Sequence[str], directory: str, *, lists: bool
 ) -> tuple[list[Location], list[Split], list[str]]:
@@ -148,5 +158,5 @@ def _look_up(
     locations, warnings = [located(storage, path, directory) for path in paths], list[str]()
     if lists:
         return locations, find_splits(storage, locations, warnings.append), warnings
-    refuse_tables(_table_folders(locations), lambda path: storage.entry(path) is not None)
+    refuse_tables((location.root for location in locations), lambda path: storage.entry(path) is not None)
     return locations, [], warnings

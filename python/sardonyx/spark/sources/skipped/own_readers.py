@@ -13,7 +13,6 @@ from sardonyx.spark.jvm.queries import Execution
 from sardonyx.spark.portability import Py4JError, is_connect, require_classic
 from sardonyx.spark.sources.hadoop_listing import FILE_SOURCES, SourceFiles
 from sardonyx.spark.sources.skipped.checks import SkippedFiles, SourceState
-from sardonyx.spark.streams.checkpoint import Checkpoint
 from sardonyx.system.locations import redacted
 
 __all__ = ["OwnReaders", "skipped_files"]
@@ -40,7 +39,7 @@ def skipped_files(documents: DataFrame) -> dict[str, str]:
 class OwnReaders:
     """Watches the sources of files of the stream in whose `foreachBatch` it is called. Not thread-safe."""
 
-    def __init__(self, checkpoint: Checkpoint) -> None:
+    def __init__(self, checkpoint: SourceState) -> None:
         self._checkpoint = checkpoint
         self._watched: list[SkippedFiles] | None = None
 
@@ -60,17 +59,15 @@ class OwnReaders:
                 'the option maxFileAge="36500d", and avoid names that begin with "_" or "."'
             )
             return
-        if (query_id := spark.sparkContext.getLocalProperty("sql.streaming.queryId")) is None:
-            return
         try:
-            execution = Execution.with_id(spark, query_id)
+            if (execution := Execution.current(spark)) is None:
+                return
             sources, is_alone = _sources(execution.file_readings()), execution.source_count() == 1 + has_ticks
         except (Py4JError, KeyError) as error:
             _LOG.warning("cannot check which files the stream's reader skips: %s", str(error).partition("\n")[0])
             return
         # Spark's log of the files that it took is read only for a query's first source.
-        has_log = is_alone and self._checkpoint.logs.query_id() == query_id
-        state = SourceState(self._checkpoint.folder, self._checkpoint.logs) if has_log else None
+        has_log = is_alone and self._checkpoint.logs.query_id() == execution.query_id()
         for kind, files in sources[:-1] if has_ticks else sources:
             if files.option("maxFileAge") is None:
                 _LOG.warning(
@@ -78,7 +75,7 @@ class OwnReaders:
                     'files: give the reader the option maxFileAge="36500d", or "7d" to confirm the limit',
                     redacted(str(files.path)),
                 )
-            yield SkippedFiles(spark, kind, files, state)
+            yield SkippedFiles(spark, kind, files, self._checkpoint if has_log else None)
 
 
 def _sources(readings: Iterable[FileReading]) -> list[tuple[str, SourceFiles]]:

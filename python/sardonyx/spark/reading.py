@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import sys
+import time
 import warnings
 from collections.abc import Iterable, Mapping
 from dataclasses import replace
@@ -18,15 +19,16 @@ from sardonyx.inputs.documents import FileReader
 from sardonyx.inputs.files import path_list
 from sardonyx.inputs.rows import DocumentColumns
 from sardonyx.model import check_stream
-from sardonyx.notification_ids import IdRule, NotificationIds
+from sardonyx.notification_ids import IdRule
 from sardonyx.settings import BrokerSettings, Limits
 from sardonyx.spark.column.functions import Matcher
 from sardonyx.spark.column.population import given_limits, local_dtd, prepare
-from sardonyx.spark.column.shipping import ShippedIndex
-from sardonyx.spark.column.streams import input_streams
 from sardonyx.spark.column.task import MatchTask
 from sardonyx.spark.portability import is_connect
-from sardonyx.spark.reading.sources import FileSource
+from sardonyx.spark.sources.file_columns import FileColumns
+from sardonyx.spark.sources.files import FileSource
+from sardonyx.spark.sources.options import is_on
+from sardonyx.spark.sources.paths import GivenPaths
 from sardonyx.spark.sources.reader import SplitReader
 from sardonyx.spark.sources.storage import LocalStorage
 from sardonyx.spark.tasks.flat_rows import FlatRows
@@ -54,6 +56,9 @@ def read(
     notification_ids: IdRule | None = None,
     filesystem: FileSystem | None = None,
     options: Mapping[str, str] | None = None,
+    all_files: bool = False,
+    partition_columns: Mapping[str, str] | None = None,
+    path_column: str | None = None,
     spark: SparkSession | None = None,
 ) -> DataFrame:
     """Read XML files, archives, dumps or a Parquet column as a DataFrame of fields, notifications or both.
@@ -66,16 +71,19 @@ def read(
     `*.jsonl`, each row is a document, in the columns that `payload` and `document_id` name. `fields` is a `Fields`, its
     mapping or its local YAML file. `subscriptions` and `notification_ids` are as for `matcher`, and `record`, `stream`,
     `dtd`, `extract` and `limits` as for `sardonyx.read_documents`. `spark` is the active session by default.
+    The payload of a row is split like a file. A table's column `stream` counts only without that argument.
 
     **Rows.** There is a row for each document, with its `document_id` and its fields. With `subscriptions`, there is a
     row for each notification instead, which adds `subscription_id`, `notification_id` and `result`. `explode` repeats
     a row for each element of an array. As in `sardonyx convert`, an id is the path as you gave it, then `!/` and the
-    member of an archive, then `@` and the byte offset of a record.
+    member of an archive, then `@` and the byte offset of a record. `path_column` names a column for the file's path.
+    `partition_columns` adds the values of folders such as `day=2026-05-01`, by name and SQL type: `{"day": "date"}`.
 
     **Errors.** Each error of a file, document, subscription or value is an extra row without fields. Its `error_column`
     has `kind`, `message`, `line`, `column`, `field` and `value`, and is null in all other rows. Warnings, such as that
     of a skipped member of an archive, go to the logger `sardonyx`. On Spark Connect, the warnings of tasks are such
     rows instead, with the kind `warning` and no `document_id`; null fields and rescued values give no such row.
+    The query fails for a missing column or partition, and for a vanished file unless `ignoreMissingFiles` is set.
 
     **Tasks.** This call lists the files, and divides them by the cores and `spark.sql.files.maxPartitionBytes`. It
     cuts large Parquet files and uncompressed dumps, and runs a job that verifies the cuts of dumps. If a file changes
@@ -89,7 +97,8 @@ def read(
     **Streams.** With `streaming`, the result is a stream of the new files in one folder or pattern, which continues
     from its query's checkpoint. `options` are those of Spark's file sources, such as `maxFilesPerTrigger`. For streams,
     such options and Hadoop, Spark lists the files. Then no file is cut, and Spark skips empty files and names that
-    start with `_`. A stream reads each name once, so it also skips later changes. A warning names all these files.
+    start with `_`, unless you set `all_files`, which needs classic Spark. A stream reads each name once, so it also
+    skips later changes. A warning names all these files, and each option without effect.
     For that, a stream adds a listener to the session, and folders `sardonyx-source-*` to its checkpoint. On Spark
     Connect, URIs need a `filesystem` for these warnings, and changes are noticed only while the client runs.
 
@@ -108,26 +117,30 @@ def read(
         check_stream(stream)
     if not isinstance(filesystem, FileSystem | None):
         raise SettingsError("filesystem must be one of pyarrow.fs; for fsspec, use PyFileSystem(FSSpecHandler(...))")
-    layout = FlatRows(typed, explode, subscriptions is not None, error_column)
+    file_columns, has_paths = FileColumns(path_column, partition_columns or {}), bool(path_column or partition_columns)
+    layout = FlatRows(typed, explode, subscriptions is not None, error_column, has_paths)
     spark, limits = spark or SparkSession.active(), given_limits(limits)
-    source = FileSource(
-        spark, paths, {name: str(value) for name, value in (options or {}).items()}, filesystem, streaming
-    )
+    options = {name: str(value) for name, value in (options or {}).items()}
+    files = GivenPaths(spark, paths, options, filesystem, streaming)
 
+    has_record = record is not None
     if record is None and typed is not None:
         record = typed._record
     reader = FileReader.of(record, local_dtd(dtd or BrokerSettings.from_environment().dtd, spark), limits, extract)
     rescues = typed is not None and typed.rescued is not None
     reader = replace(reader, by_offset=True, needs_records=True, needs_all_values=rescues)
-    documents = SplitReader(LocalStorage(), reader, stream, DocumentColumns(payload, document_id))
+    optional = ("stream",) if stream is None and subscriptions is not None else ()
+    columns = DocumentColumns(payload, document_id, optional, is_strict=True)
+    needs_files = not any(is_on(spark, options, name) for name in ("ignoreMissingFiles", "ignoreCorruptFiles"))
+    splits = SplitReader(LocalStorage(), reader, stream, columns, needs_files=needs_files, rows_need_records=has_record)
 
-    match = MatchTask(IndexReference.of(limits), ids=NotificationIds(notification_ids), fields=typed)
     if subscriptions is None:  # the task bounds its batches for fields, as `sardonyx convert` does
-        match = replace(match, first_documents=sys.maxsize)
+        match = MatchTask(IndexReference.of(limits), fields=typed, first_documents=sys.maxsize)
     else:
         population = prepare(subscriptions, limits=limits, spark=spark)
         for warning in () if population is subscriptions else population.problems(with_joins=True):
             warnings.warn(warning, stacklevel=2)
-        index = ShippedIndex(population.generation, limits).reference(spark)
-        match = replace(match, index=index, streams=input_streams(population.generation), areas=population.areas)
-    return source.rows(ReadTask(documents, match, layout, warns_in_rows=is_connect(spark)))
+        match = Matcher(population, limits, notification_ids)._task(spark, None, typed, None, tallies_streams=True)
+    task = ReadTask(reader, match, layout, time.time_ns() // 1000, warns_in_rows=is_connect(spark))
+    source = FileSource(splits, has_paths=has_paths)
+    return file_columns.add(files.map(source, task, layout.schema, all_files=all_files))

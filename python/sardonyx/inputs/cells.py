@@ -1,0 +1,62 @@
+"""Reading the payload in a table's row like a file, with `record`, `extract` and a DTD."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterable, Iterator
+from dataclasses import replace
+from itertools import chain, islice
+
+from sardonyx.errors import DocumentError, MissingPayloadError, NotWellFormedError
+from sardonyx.inputs.documents import FileReader
+from sardonyx.inputs.encoding import as_bytes
+from sardonyx.inputs.files import Run
+from sardonyx.inputs.items import Item, Records, each_document, each_item
+from sardonyx.inputs.schema_registry import without_prefix
+from sardonyx.model import DeadLetter, Document
+
+__all__ = ["cell_runs", "split_rows"]
+
+_PROLOG = re.compile(rb"(?>[^<]|<!--.*?-->|<[?!])*", re.DOTALL)
+
+
+def cell_runs(
+    reader: FileReader, payload: bytes | str | None, name: str, content_type: str | None = None
+) -> Iterator[Item | Records]:
+    """`FileReader.runs` for the payload of a row or a message."""
+    if payload is None:
+        yield Item("", None, MissingPayloadError("the payload is null"))
+    elif isinstance(body := without_prefix(as_bytes(payload)), DocumentError):
+        yield reader.failure(body)
+    else:
+        yield from reader.runs(body, name, content_type=content_type)
+
+
+def split_rows(reader: FileReader, table: Iterable[Run], *, needs_records: bool) -> Iterator[Run]:
+    """The documents in the rows of a table. A row whose root element is the record keeps its id.
+
+    Unless it `needs_records`, a row without any record is one document.
+    """
+    if reader.keeps_payloads:
+        yield from table
+        return
+    for row in each_document(table):
+        yield from _row_documents(reader, row, needs_records) if isinstance(row, Document) else [row]
+
+
+def _row_documents(reader: FileReader, row: Document, needs_records: bool) -> Iterator[Document | DeadLetter]:
+    items = each_item(cell_runs(replace(reader, by_offset=True, needs_records=True), row.payload, row.document_id))
+    first = list(islice(items, 2))
+    if len(first) == 1 and reader.extract is None and not first[0].member:
+        _, _, content, offset = first[0]
+        is_malformed = isinstance(content, NotWellFormedError) and not reader.limits.repair
+        if row.payload is None or is_malformed:  # matching reports it
+            yield row
+            return
+        payload = as_bytes(row.payload)
+        if isinstance(content, DocumentError) and content.kind == "source" and not needs_records:
+            first = [Item("", None, reader.declared(payload))]
+        elif offset is not None and _PROLOG.fullmatch(payload, 0, offset):
+            first = [Item("", None, content)]
+    for item in chain(first, items):
+        yield (item if reader.by_offset else item._replace(offset=None)).document(row.document_id, row.stream)

@@ -1,0 +1,90 @@
+package sardonyx;
+
+import java.io.IOException;
+import java.net.URI;
+import org.apache.hadoop.conf.Configuration;
+import org.apache.hadoop.fs.*;
+import org.apache.hadoop.fs.permission.FsPermission;
+import org.apache.hadoop.util.Progressable;
+
+/**
+ * A view of a file system in which Spark's listing finds empty files, and names that start with an underscore.
+ *
+ * <p>Spark accepts such a name if it contains "=", so the view inserts a mark after the underscore. All other paths stay
+ * the same, so an existing checkpoint repeats no file. Compiled at run time by Janino; files.py has the settings.
+ */
+public class AllFiles extends FileSystem {
+    private FileSystem files;
+    private String mark;
+
+    public void initialize(URI uri, Configuration settings) throws IOException {
+        setConf(settings);
+        mark = settings.get("sardonyx.mark");
+        Configuration original = new Configuration(settings);
+        String key = "fs." + uri.getScheme() + ".impl";
+        for (String name : new String[] {key, key + ".disable.cache"}) {
+            original.unset(name);
+            if (settings.get("sardonyx." + name) != null) {
+                original.set(name, settings.get("sardonyx." + name));
+            }
+        }
+        files = FileSystem.get(uri, original);
+    }
+
+    public FileStatus getFileStatus(Path path) throws IOException {
+        FileStatus status = files.getFileStatus(real(path));
+        return status.isDirectory() ? shown(status, makeQualified(path)) : child(path.getParent(), status);
+    }
+
+    public FileStatus[] listStatus(Path path) throws IOException {
+        FileStatus[] found = files.listStatus(real(path));
+        FileStatus[] listed = new FileStatus[found.length]; // the other array may be of a subclass
+        for (int i = 0; i < found.length; i++) {
+            boolean isItself = found[i].getPath().depth() == makeQualified(path).depth();
+            listed[i] = child(isItself ? path.getParent() : path, found[i]);
+        }
+        return listed;
+    }
+
+    public FileStatus[] globStatus(Path pattern) throws IOException {
+        FileStatus[] found = files.globStatus(pattern);
+        for (int i = 0; found != null && i < found.length; i++) {
+            found[i] = found[i].isDirectory() ? found[i] : child(found[i].getPath().getParent(), found[i]);
+        }
+        return found;
+    }
+
+    private FileStatus child(Path folder, FileStatus status) {
+        String name = status.getPath().getName();
+        if (name.startsWith("_") && !name.contains("=") && !name.matches(getConf().get("sardonyx.bookkeeping"))) {
+            name = "_" + mark + name.substring(1);
+        }
+        return shown(status, new Path(makeQualified(folder), new Path(null, null, name)));
+    }
+
+    /** Spark compares paths as text, so a path without a mark keeps its spelling, such as file:///a or file:/a. */
+    private FileStatus shown(FileStatus status, Path marked) {
+        Path path = marked.toString().contains(mark) ? marked : status.getPath();
+        long length = Math.max(status.getLen(), 1L);
+        return new FileStatus(length, status.isDirectory(), 1, 0L, status.getModificationTime(), path);
+    }
+
+    private Path real(Path path) {
+        return new Path(path.toString().replace(mark, ""));
+    }
+
+    public URI getUri() { return files.getUri(); }
+    public Path makeQualified(Path path) { return files.makeQualified(path); }
+    public Path getWorkingDirectory() { return files.getWorkingDirectory(); }
+    public void setWorkingDirectory(Path path) { throw new UnsupportedOperationException(); }
+    public FSDataInputStream open(Path path, int buffer) throws IOException { return files.open(real(path), buffer); }
+    public boolean rename(Path from, Path to) throws IOException { return files.rename(real(from), real(to)); }
+    public boolean delete(Path path, boolean all) throws IOException { return files.delete(real(path), all); }
+    public boolean mkdirs(Path path, FsPermission mode) throws IOException { return files.mkdirs(real(path), mode); }
+    public FSDataOutputStream append(Path path, int buffer, Progressable progress) { throw new UnsupportedOperationException(); }
+
+    public FSDataOutputStream create(
+            Path path, FsPermission mode, boolean overwrite, int buffer, short copies, long block, Progressable progress) {
+        throw new UnsupportedOperationException();
+    }
+}

@@ -1,0 +1,321 @@
+"""The three kinds of pipeline. Each connects a task to a sink, for a single run or for the batches of a stream."""
+
+from __future__ import annotations
+
+import os
+import threading
+import time
+import warnings
+from abc import ABC, abstractmethod
+from collections import Counter
+from collections.abc import Callable
+from dataclasses import dataclass
+from datetime import datetime
+from functools import partial
+from typing import TYPE_CHECKING, Any
+
+from pyspark.sql import DataFrame, Observation, SparkSession
+from pyspark.sql import functions as sf
+
+from sardonyx.inputs.entities import Entities
+from sardonyx.model import to_microseconds
+from sardonyx.profiles import Profile
+from sardonyx.spark import subscriptions
+from sardonyx.spark.column.functions import Matcher, match_counts
+from sardonyx.spark.column.population import local_dtd, prepare
+from sardonyx.spark.joins.batch import join, only_of_joins
+from sardonyx.spark.joins.deadlines import OPEN_DEADLINES
+from sardonyx.spark.pipeline.advice import SHARED_TIMES, DocumentAdvice, JoinAdvice, StreamAdvice
+from sardonyx.spark.pipeline.batches import PipelineBatch, PrefilterBatch, TableBatch, matched_files
+from sardonyx.spark.pipeline.interrupts import cancellable, to_the_end
+from sardonyx.spark.pipeline.tables import TableLoader
+from sardonyx.spark.settings import FILE_FORMATS, PipelineSettings
+from sardonyx.spark.sinks.parquet import ParquetOutput, storage_for_workers
+from sardonyx.spark.sinks.rows import exploded, result_rows
+from sardonyx.spark.sinks.writing import RunDirectory, Sink, open_sink
+from sardonyx.spark.sources.documents import PipelineSource
+from sardonyx.spark.sources.file_columns import FileColumns
+from sardonyx.spark.sources.files import FileSource
+from sardonyx.spark.streams.checkpoint import Checkpoint
+from sardonyx.spark.streams.each_batch import EachBatch
+from sardonyx.spark.tasks.results import MATCH_COUNTS, RESULT_SCHEMAS, ResultTask
+from sardonyx.system.storage import Folder
+
+if TYPE_CHECKING:
+    from sardonyx.spark.pipeline.prefilter.stage import Prefilter
+
+__all__ = ["BatchReport", "Hooks", "Job", "job_kind"]
+
+OBSERVATION_WAIT_S = 2.0
+"""How long Spark's listeners may take to deliver the counts of a written batch, before it is counted separately."""
+
+_COLUMNS = ("payload", "document_id", "stream", "timestamp")
+_GROWING_FORMATS = (*FILE_FORMATS, "console", "delta", "kafka", "noop")
+"""Sinks that take further columns while a stream runs."""
+
+
+@dataclass(frozen=True, slots=True)
+class BatchReport:
+    """The outcome of a batch of documents."""
+
+    batch_id: int
+    """The number of the micro-batch; 0 without a checkpoint."""
+    generation: int
+    """The generation of the subscriptions."""
+    counts: dict[str, int]
+    """Those of `match_counts` (`field_errors` only with `fields`), `joined` (notifications of joins) and, if there are
+    any, `repaired_documents`, `rescued_values`, `join_dead_letters` and `oversized_records`
+    (counted results that were too large for Kafka, and were written as dead letters). A single run with deadlines has
+    `open_deadlines`. With `prefilter`: `documents`, `handed_over`, `dead_letters` and, if there are any, `outlines`
+    (unwanted alerts of which only id and area were forwarded). Without subscriptions: `documents`, `rows` (of all
+    tables but the dead letters), `dead_letters`, `field_errors`, and any repairs and rescued values."""
+    refused_subscriptions: int
+    """Subscriptions that could not be registered, and so match nothing."""
+    duration_s: float
+    """From the start of the batch until its results were written."""
+    joins: dict[str, Any]
+    """Join state statistics, see `EachBatch.join_stats`; empty without joins."""
+
+
+class Hooks:
+    """Where `sardonyx.compat` extends a run; these do nothing extra."""
+
+    metrics: tuple[str, ...] = ()
+    """SQL aggregates over the documents, for `BatchReport.counts`."""
+    reads_empty_files = False
+    """Whether the documents include empty files, which Spark skips."""
+
+    def batch(self, each: EachBatch, documents: DataFrame, batch_id: int) -> None:
+        """Process a micro-batch."""
+        each(documents, batch_id)
+
+    def count(self, report: BatchReport, joined: DataFrame | None) -> None:
+        """Add to the counts of a batch before they are stored."""
+
+    def poll(self) -> None:
+        """Called regularly in the caller's thread."""
+
+
+class Job(ABC):
+    """One run of a pipeline. Not thread-safe."""
+
+    sink: Sink | TableLoader | None = None
+    prefilter: Prefilter | None = None
+
+    def __init__(
+        self, source: PipelineSource, settings: PipelineSettings, hooks: Hooks, on_batch: Callable[[BatchReport], None]
+    ) -> None:
+        self.source, self.settings, self.hooks, self._on_batch = source, settings, hooks, on_batch
+        self.spark, self.fields = source.rows.sparkSession, settings.typed_fields()
+        self.findings = DocumentAdvice(self.fields, self.spark)
+        self.started = time.monotonic()
+        """The start of the current batch."""
+
+    @abstractmethod
+    def run_once(self, arrival: datetime, /) -> None:
+        """Process the whole source, after `open_sink`."""
+
+    @abstractmethod
+    def stream(self, checkpoint: str) -> EachBatch:
+        """The function for the micro-batches, which may be called after `open_sink`."""
+
+    def open_sink(self, checkpoint: Checkpoint | None) -> None:  # noqa: B027
+        """Set `sink`, if the job has one that keeps a state."""
+
+    def _report(self, batch_id: int, generation: int, counts: dict[str, int]) -> BatchReport:
+        return BatchReport(batch_id, generation, counts, 0, time.monotonic() - self.started, {})
+
+    def _end_batch(self, report: BatchReport, checkpoint: Checkpoint | None = None) -> None:
+        source, is_single_run = self.settings.source, self.settings.checkpoint is None
+        self.findings.warn(is_complete=is_single_run)
+        if checkpoint is not None:
+            checkpoint.record_written(report.batch_id, report.counts["documents"])
+        if is_single_run and not report.counts["documents"]:
+            what = "document" if source.record is None else f"element {source.record!r}"
+            warnings.warn(f"there is no {what} in {source.path or source.format}", stacklevel=3)
+        self._on_batch(report)
+
+
+class TableJob(Job):
+    """Writes the fields of all documents as tables."""
+
+    sink: TableLoader
+
+    def open_sink(self, checkpoint: Checkpoint | None) -> None:
+        self.sink = TableLoader(self.spark, self.settings, checkpoint, self.source.files, self.findings)
+
+    def run_once(self, arrival: datetime) -> None:
+        counts = cancellable(self.spark, lambda: self.sink.write(self.source.rows, 0, arrival), self.hooks.poll)
+        to_the_end(self.sink.commit)
+        self._end_batch(self._report(0, 0, counts))
+
+    def stream(self, checkpoint: str) -> EachBatch:
+        def load(rows: DataFrame, _joined: DataFrame | None, batch_id: int) -> None:
+            counts = self.sink.write(rows, batch_id, each.batch_arrival)
+            self._end_batch(self._report(batch_id, 0, counts), each.checkpoint)
+
+        options = {name: getattr(self.settings, name) for name in ("limits", "allow_state_loss", "arrival")}
+        each = TableBatch(checkpoint, load, spark=self.spark, **options)
+        each.source = self.source
+        return each
+
+
+class PrefilterJob(Job):
+    """Hands the wanted documents to the service. A replay writes them again, and the service drops duplicates."""
+
+    prefilter: Prefilter
+
+    def __init__(self, *arguments: Any) -> None:
+        from sardonyx.spark.pipeline.prefilter.stage import Prefilter  # needs the extra `store`
+
+        super().__init__(*arguments)
+        self.prefilter = Prefilter(self.settings)
+
+    def run_once(self, _arrival: datetime) -> None:
+        limits = self.settings.limits
+        population = prepare(self.prefilter.filters, limits=limits, dtd=self.settings.dtd, spark=self.spark)
+        decided = self.source.rows.select("*", self.prefilter.column(Matcher(population, limits)))
+        counts = cancellable(self.spark, lambda: self.prefilter.hand_over(decided), self.hooks.poll)
+        self._end_batch(self._report(0, population.generation.number, counts))
+
+    def stream(self, checkpoint: str) -> EachBatch:
+        def hand_over(decided: DataFrame, _joined: DataFrame | None, batch_id: int) -> None:
+            assert each.matcher is not None
+            self._end_batch(self._report(batch_id, each.matcher.generation.number, self.prefilter.hand_over(decided)))
+
+        options = (None, self.settings.limits, self.settings.dtd, self.settings.allow_state_loss)
+        each = PrefilterBatch(self.prefilter.filters, checkpoint, hand_over, (), *options, spark=self.spark)
+        each.prefilter = self.prefilter
+        return each
+
+
+class MatchJob(Job):
+    """Writes a row of `schemas.JOINED` and the typed `fields` for each notification and for each fault."""
+
+    sink: Sink
+
+    def __init__(self, *arguments: Any) -> None:
+        super().__init__(*arguments)
+        settings, source = self.settings, self.settings.source
+        profile = None if source.profile is None else Profile.load(source.profile)
+        self._profile = None if profile is None else profile.model_dump()
+        self._advice, self._streams = JoinAdvice(settings), StreamAdvice(settings)
+        self._metrics = [*match_counts(fields=bool(settings.fields)), *map(sf.expr, self.hooks.metrics)]
+        self._file_columns = FileColumns(source.path_column, source.partition_columns)
+        self._for_index: dict[str, Any] = {"dtd": _index_dtd(settings, self.spark), "spark": self.spark}
+        self._for_index["defaults"] = None if profile is None else profile.defaults()
+        names = ("joins", "limits", "notification_ids", "joins_on", "arrival", "with_uncertainty")
+        self._for_joins = {name: getattr(settings, name) for name in names}
+
+    def open_sink(self, checkpoint: Checkpoint | None) -> None:
+        self.sink = open_sink(self.spark, self.settings, checkpoint)
+
+    def run_once(self, arrival: datetime) -> None:
+        settings, rows, files, joined = self.settings, self.source.rows, self.source.files, None
+        population = prepare(settings.subscriptions, limits=settings.limits, **self._for_index)
+        for problem in population.problems():
+            warnings.warn(problem, stacklevel=2)
+        matcher = Matcher(population, settings.limits, settings.notification_ids)
+        if population.generation.joins:
+            rows, files = self.source.documents(rows), None
+            options: dict[str, Any] = {name: name for name in _COLUMNS} | self._for_joins
+            options |= {"joins_on": settings.joins_on or "executors", "until": settings.until}
+            joined = only_of_joins(join(rows, population, **options))
+        given = (self._profile, self.fields, self.findings.collector)
+        if files is None:
+            column = matcher._column("payload", "document_id", "stream", settings.arrival, *given).alias("matches")
+            write = partial(self._write, rows.select("*", column), joined, 0, matcher)
+        else:
+            task = matcher._task(SparkSession.active(), *given, tallies_streams=False)
+            write = partial(self._write_files, files, ResultTask(task, to_microseconds(arrival)), matcher)
+        to_the_end(self.sink.claim)
+        counts = cancellable(self.spark, write, self.hooks.poll)
+        if joined is not None and "due" in joined.columns:
+            counts[OPEN_DEADLINES] = joined.schema["due"].metadata[OPEN_DEADLINES]
+            self._advice.check_single_run()
+        report = self._counted(0, matcher, counts, joined, {})
+        to_the_end(lambda: self.sink.finish(0, matcher, report.counts))
+        self._end_batch(report)
+
+    def stream(self, checkpoint: str) -> EachBatch:
+        def handle(matched: DataFrame, joined: DataFrame | None, batch_id: int) -> None:
+            assert each.matcher is not None
+            counts = self._write(matched, joined, batch_id, each.matcher)
+            report = self._counted(batch_id, each.matcher, counts, joined, dict(each.join_stats))
+            self.sink.finish(batch_id, each.matcher, report.counts)
+            self._end_batch(report, each.checkpoint)
+
+        settings, options = self.settings, self._for_joins | self._for_index
+        options |= settings.model_dump(include={"allow_state_loss", "allow_empty_subscriptions"})
+        each = PipelineBatch(settings.subscriptions, checkpoint, handle, _COLUMNS, fields=self.fields, **options)
+        if each.checkpoint.joins_on == "executors":  # their operator is in the stream's plan
+            self.source = PipelineSource(self.source.documents(self.source.rows), opened=self.source.opened)
+        each._findings, each._profile = self.findings.collector, self._profile
+        each.source, each.sink_grows = self.source, settings.sink.format in _GROWING_FORMATS
+        return each
+
+    def _write(self, matched: DataFrame, joined: DataFrame | None, batch_id: int, matcher: Matcher) -> dict[str, Any]:
+        """Write the results of a batch with Spark's writer, and return the counts."""
+        settings, counts = self.settings, Observation()
+        metrics = [*self._metrics, *self._streams.metrics(matcher.generation)]
+        observed = matched.observe(counts, *metrics, *([] if joined is None else self._advice.metrics()))
+        results = result_rows(observed, joined, self.fields, settings.with_uncertainty)
+        results = results if settings.explode is None else exploded(results, settings.explosion())
+        self.sink.write(self._file_columns.add(results), batch_id, matcher)
+        if settings.checkpoint is not None or settings.sink.format not in FILE_FORMATS:
+            _ensure_observed(results, counts)  # a connector such as Kafka's may deliver no `Observation`
+        return dict(counts.get)
+
+    def _write_files(self, files: FileSource, task: ResultTask, matcher: Matcher) -> dict[str, Any]:
+        """The same for a single run over a listing, whose results the workers write if they can.
+
+        Typed columns need Spark's writer, because their readers rely on how Spark stores timestamps and decimals.
+        """
+        settings, listing, sink = self.settings, self.source.rows, self.sink
+        is_typed = settings.fields or settings.with_uncertainty or files.has_paths
+        storage = None if is_typed else storage_for_workers(self.spark, settings.sink)
+        if storage is None or not isinstance(sink, RunDirectory):
+            return self._write(matched_files(files, listing, task), None, 0, matcher)
+        counts, over_documents = Counter(dict.fromkeys(MATCH_COUNTS, 0)), partial(files.map, listing)
+        sink.write_with(lambda folder: ParquetOutput(storage, folder, RESULT_SCHEMAS).run(over_documents, task, counts))
+        return dict(counts) | self._streams.of_one_stream(matcher.generation, settings.source.stream)
+
+    def _counted(
+        self, batch_id: int, matcher: Matcher, counts: dict[str, Any], joined: DataFrame | None, joins: dict[str, Any]
+    ) -> BatchReport:
+        counts["joined"] = 0
+        counts |= {"oversized_records": self.sink.oversized_records} if self.sink.oversized_records else {}
+        if joined is not None:
+            totals = ("count_if(error IS NULL)", "count(error)", "count_if(error.kind = 'late_document')")
+            counts["joined"], failed, late = joined.selectExpr(*totals).collect()[0]
+            self._advice.check(batch_id, counts.pop(SHARED_TIMES, False), late)
+            counts |= {"join_dead_letters": failed} if failed else {}
+        self._streams.check(counts)
+        self.findings.end_batch(counts)
+        duration_s = time.monotonic() - self.started
+        report = BatchReport(batch_id, matcher.generation.number, counts, len(matcher.refused), duration_s, joins)
+        self.hooks.count(report, joined)
+        return report
+
+
+def job_kind(settings: PipelineSettings) -> type[Job]:
+    """The kind of job that the settings describe."""
+    return PrefilterJob if settings.prefilter else TableJob if settings.subscriptions is None else MatchJob
+
+
+def _index_dtd(settings: PipelineSettings, spark: SparkSession) -> str | os.PathLike[str] | None:
+    """The DTD to build the index with. Beside a finished index, one with entities serves for these alone."""
+    if (dtd := local_dtd(settings.dtd, spark)) is None:
+        return None
+    source = subscriptions.open_source(settings.subscriptions, spark)
+    is_saved = settings.checkpoint is None and isinstance(source, subscriptions.FileSource) and source.is_index()
+    return None if (is_saved or isinstance(source, Folder)) and Entities.read(dtd).texts else dtd
+
+
+def _ensure_observed(results: DataFrame, counts: Observation) -> None:
+    """Evaluate the results if the sink did not: Delta skips a replayed batch, and `counts.get` would block forever."""
+    waiting = threading.Thread(target=lambda: counts.get, daemon=True)
+    waiting.start()
+    waiting.join(OBSERVATION_WAIT_S)
+    if waiting.is_alive():
+        results.write.save(format="noop", mode="append")

@@ -1,0 +1,51 @@
+"""Columns from the path of a document's file: the path itself, and partitions such as `day=2026-05-01`."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Mapping
+
+from pyspark.sql import DataFrame, SparkSession
+from pyspark.sql.types import StructType
+
+from sardonyx.errors import SettingsError
+from sardonyx.spark.schemas import FILE_PATH
+
+__all__ = ["FileColumns"]
+
+
+class FileColumns:
+    """Replaces the column `FILE_PATH` by the columns that the user has asked for. Immutable."""
+
+    def __init__(self, path_column: str | None, partition_columns: Mapping[str, str]) -> None:
+        """`partition_columns` has the SQL type of each name. Raises `SettingsError`."""
+        if not isinstance(partition_columns, Mapping):
+            raise SettingsError('partition_columns must give a type for each name, as in {"day": "date"}')
+        self._columns = [(name, _partition(name, kind)) for name, kind in partition_columns.items()]
+        if path_column is not None:
+            self._columns.append((path_column, f"regexp_replace({FILE_PATH}, '^file:/+', '/')"))
+
+    def add(self, rows: DataFrame) -> DataFrame:
+        """The rows with the columns at their end. Raises `SettingsError` for a wrong name, and Spark's errors."""
+        for name, value in self._columns:
+            if not re.fullmatch(r"[\w -]+", name) or name.lower() in map(str.lower, rows.columns):
+                raise SettingsError(
+                    f"the path or partition column {name!r} needs a plain name that no other column has"
+                )
+            rows = rows.selectExpr("*", f"{value} AS `{name}`")
+        return rows.drop(FILE_PATH) if self._columns else rows
+
+    def schema(self, spark: SparkSession, others: StructType) -> StructType:
+        """The type that `add` gives to rows with some other columns."""
+        if not self._columns:
+            return others
+        return self.add(spark.createDataFrame([], StructType([*others]).add(FILE_PATH, "string"))).schema
+
+
+def _partition(name: str, kind: str) -> str:
+    """SQL for the value in the innermost folder `name=...`. A missing or unreadable value fails the job."""
+    escaped = f"nullif(regexp_extract({FILE_PATH}, '(?is)^(?:.*/)?{name}=([^/]*)/', 1), '')"
+    text = f"url_decode(replace(regexp_replace({escaped}, '%(?![0-9A-Fa-f]{{2}})', '%25'), '+', '%2B'))"
+    failure = f"raise_error(concat({FILE_PATH}, ' is in no folder {name}=VALUE with a value of the type {kind}'))"
+    is_null = f"{FILE_PATH} IS NULL OR {escaped} = '__HIVE_DEFAULT_PARTITION__'"
+    return f"if({is_null}, NULL, coalesce(try_cast({text} AS {kind}), {failure}))"

@@ -1,0 +1,132 @@
+"""The one source of files, for `read`, `record_rows` and pipelines, in batch jobs and streams.
+
+Its input is a *listing*: a DataFrame with a row for each file, such as Spark's format `binaryFile` gives. Spark's log
+of that listing is the checkpoint of a stream. A batch job may instead give splits that Python has listed.
+"""
+
+from __future__ import annotations
+
+import io
+from collections.abc import Callable, Iterable, Iterator, Mapping
+from contextlib import suppress
+from dataclasses import dataclass, field
+from functools import partial
+from itertools import chain, repeat
+from typing import Literal, NamedTuple, TypeAlias
+
+import pyarrow as pa
+from pyspark.sql import DataFrame
+from pyspark.sql.types import StructType
+
+from sardonyx.inputs.file_batches import escaped
+from sardonyx.inputs.files import Run
+from sardonyx.inputs.items import Dump
+from sardonyx.inputs.rows import Rows
+from sardonyx.spark.portability import to_arrow
+from sardonyx.spark.sources.chunks import chunk_rows, reassembled
+from sardonyx.spark.sources.frames import SIZE_HINT, SplitFunction, map_in_workers, over_splits
+from sardonyx.spark.sources.reader import Split, SplitReader
+from sardonyx.spark.sources.storage import without_scheme
+from sardonyx.system.growing import wait_for_writer
+
+__all__ = ["FileSource", "TaskInput", "Work"]
+
+
+class TaskInput(NamedTuple):
+    """The documents of one task."""
+
+    runs: Iterable[Run]
+    paths: list[str] | None = None
+    """If they are needed, the path of each document's file. Reading a run appends its paths."""
+    now_us: int | None = None
+    """In a stream's plan, the time of the micro-batch, which a replay keeps."""
+
+    def take_paths(self, count: int) -> pa.Array:
+        """Remove the paths of the next documents."""
+        assert self.paths is not None
+        taken = pa.array(self.paths[:count], pa.string())
+        del self.paths[:count]
+        return taken
+
+
+Work: TypeAlias = Callable[[TaskInput], Iterator[pa.RecordBatch]]
+
+
+@dataclass(frozen=True, slots=True)
+class FileSource:
+    """Divides files among tasks, and gives each task its documents. Thread-safe and picklable."""
+
+    reader: SplitReader
+    transport: Literal["direct", "chunks", "content"] = "direct"
+    """How a worker gets a file: it opens it, or the JVM sends its `chunk_rows`, or its whole content in one row."""
+    options: Mapping[str, str] = field(default_factory=dict, repr=False)
+    """Hadoop's settings for `chunk_rows`."""
+    path: str = "path"
+    name: str = "path"
+    """The listing's column with which the ids of a file's documents begin."""
+    rename: Callable[[str], str | None] = str
+    """Is applied to these names. None leaves a file out."""
+    cuts: bool = False
+    """Whether the driver collects the listing to cut large files. Otherwise Spark packs whole files into tasks."""
+    has_paths: bool = False
+    unwrap: Callable[[Iterator[Run]], Iterator[Run]] = iter
+    """Takes documents out of their envelopes."""
+
+    def map(self, listing: DataFrame, work: Work, schema: StructType) -> DataFrame:
+        """The rows that `work` makes of the documents of each task."""
+        columns = [*sorted({self.path, self.name, "length"}), "content" if self.transport == "content" else SIZE_HINT]
+        if listing.isStreaming:
+            columns.append("unix_micros(current_timestamp()) AS now_us")
+        return self.map_splits(listing.selectExpr(*columns), partial(self.run, work), schema)
+
+    def map_splits(self, listing: DataFrame, function: SplitFunction, schema: StructType) -> DataFrame:
+        """The rows that a function makes of the splits of each task. If the source `cuts`, this call runs jobs."""
+        if self.transport == "chunks":
+            listing = chunk_rows(listing, self.path, self.options)
+        elif self.cuts and (files := to_arrow(listing).sort_by(self.path).combine_chunks().to_batches()):
+            splits = [split._replace(listing=None) for split in self.splits(files)]
+            for split in splits if self.reader.waits else ():
+                with suppress(OSError, ValueError):  # the file is remote, or its task reports it
+                    wait_for_writer(without_scheme(split.path))
+            with_listing = partial(_in_listing, files[0], function)
+            return over_splits(listing.sparkSession, splits, self.reader, with_listing, schema)
+        return map_in_workers(listing, lambda batches: function(self.splits(batches)), schema)
+
+    def splits(self, listing: Iterable[pa.RecordBatch]) -> Iterator[Split]:
+        """The whole files in a task's part of the listing."""
+        found = reassembled(listing, self.path, self.name) if self.transport == "chunks" else self._listed(listing)
+        for split in found:
+            if (name := self.rename(split.name)) is not None:
+                yield split._replace(name=name)
+
+    def _listed(self, listing: Iterable[pa.RecordBatch]) -> Iterator[Split]:
+        for files in listing:
+            sizes = files["length"].to_pylist() if "length" in files.schema.names else [0] * len(files)
+            columns = zip(files[self.path].to_pylist(), files[self.name].to_pylist(), sizes, strict=True)
+            for row, (path, name, size) in enumerate(columns):
+                content = io.BytesIO(files["content"][row].as_py()) if self.transport == "content" else None
+                yield Split(path, name, size, content=content, listing=files, row=row)
+
+    def run(self, work: Work, splits: Iterator[Split]) -> Iterator[pa.RecordBatch]:
+        """The rows of one task."""
+        if (first := next(splits, None)) is None:
+            return
+        splits, paths = chain([first], splits), list[str]() if self.has_paths else None
+        runs = self.unwrap(self.reader.runs(splits)) if paths is None else self._runs_by_file(splits, paths)
+        now_us = None
+        if first.listing is not None and "now_us" in first.listing.schema.names:
+            now_us = first.listing["now_us"][0].as_py()
+        yield from work(TaskInput(runs, paths, now_us))
+
+    def _runs_by_file(self, splits: Iterable[Split], paths: list[str]) -> Iterator[Run]:
+        for split in splits:
+            for run in self.unwrap(self.reader.runs([split])):
+                rows = (
+                    run.records.payloads if isinstance(run, Dump) else run.columns if isinstance(run, Rows) else [run]
+                )
+                paths.extend(repeat(escaped(split.path), len(rows)))
+                yield run
+
+
+def _in_listing(listing: pa.RecordBatch, function: SplitFunction, splits: Iterator[Split]) -> Iterator[pa.RecordBatch]:
+    return function(split._replace(listing=listing) for split in splits)

@@ -1,0 +1,72 @@
+"""The path of a file and its partitions as columns, in `read` and in pipelines."""
+
+from __future__ import annotations
+
+from datetime import date
+
+import pyarrow as pa
+import pyarrow.parquet as pq
+import pytest
+
+pytest.importorskip("pyspark")
+from sardonyx.errors import SettingsError
+from sardonyx.spark import PipelineSettings, read, read_results, run_pipeline
+from sardonyx.spark.schemas import FILE_PATH
+from sardonyx.spark.sources.file_columns import FileColumns
+
+FIELDS = {"n": {"path": "/order/@n", "type": "int"}, "lines": {"each": "/order/line", "fields": {"text": "."}}}
+COLUMNS = {"partition_columns": {"day": "date"}, "path_column": "file"}
+
+
+@pytest.fixture
+def expected(tmp_path):
+    """Writes two partitions whose documents have equal ids. Returns the `n`, `day` and `file` of each document."""
+    rows = []
+    for day in (1, 2):
+        (file := tmp_path / "in %41+" / f"day=2026-05-0{day}" / "a.parquet").parent.mkdir(parents=True)
+        pq.write_table(
+            pa.table({"document_id": ["a", "b"], "payload": [f"<order n='{day}'><line/></order>", "<"]}), file
+        )
+        rows += [(number, date(2026, 5, day), str(file)) for number in (day, None)]
+    return set(rows)
+
+
+def found(rows) -> set[tuple]:
+    return set(map(tuple, rows.select("n", "day", "file").collect()))
+
+
+def test_values_are_unescaped_and_must_exist(spark):
+    def values(kind, *paths):
+        rows = spark.sql(f"SELECT * FROM VALUES {', '.join(map(repr, paths))} AS paths({FILE_PATH})")
+        return [value for (value,) in FileColumns(None, {"c": kind}).add(rows).collect()]
+
+    paths = ("/c=x/C=a%3Ab+ 5%/abc=1/c=2", "/c=__HIVE_DEFAULT_PARTITION__/a")
+    assert values("string", *paths) == ["a:b+ 5%", None]
+    for path in ("/d=1/a", "/c=x/a"):
+        with pytest.raises(Exception, match=f"{path} is in no folder c=VALUE with a value of the type int"):
+            values("int", path)
+
+
+def test_read(spark, tmp_path, expected):
+    assert found(read(tmp_path, FIELDS, explode="lines", subscriptions=[("all", "/*")], **COLUMNS)) == expected
+    with pytest.raises(SettingsError, match="no other column has"):
+        read(tmp_path, FIELDS, path_column="N")
+
+
+@pytest.mark.parametrize(("source", "is_stream"), [({"all_files": True}, False), ({"format": "parquet"}, True)])
+@pytest.mark.parametrize("has_subscriptions", [False, True])
+def test_a_pipeline(spark, tmp_path, expected, source, is_stream, has_subscriptions):
+    (tmp_path / "s.txt").write_text("/order\n")
+    settings = PipelineSettings(
+        source={"path": f"{tmp_path}/in %41+", **source, **COLUMNS},
+        fields=FIELDS,
+        explode="lines",
+        subscriptions=f"{tmp_path}/s.txt" if has_subscriptions else None,
+        sink=f"{tmp_path}/out",
+        checkpoint=f"{tmp_path}/state" if is_stream else None,
+    )
+    run_pipeline(settings, spark=spark)
+    rows = read_results(spark, tmp_path / "out" / ("" if has_subscriptions else "documents"))
+    if not has_subscriptions:
+        rows = rows.unionByName(read_results(spark, tmp_path / "out" / "dead_letters"), allowMissingColumns=True)
+    assert found(rows) == expected

@@ -1,0 +1,77 @@
+"""Every way of reading a folder finds the same documents."""
+
+from __future__ import annotations
+
+import json
+
+import pytest
+from click.testing import CliRunner
+
+pytest.importorskip("pyspark")
+from sardonyx import read_tables
+from sardonyx.cli import main
+from sardonyx.spark import PipelineSettings, read, read_results, run_pipeline
+from tests.support.cases.files import DOCUMENTS, write_files
+from tests.support.storage import mount
+
+FIELDS = {"root": "name(/*)"}
+
+
+@pytest.fixture
+def inbox(tmp_path):
+    (tmp_path / "s.txt").write_text("/order\n")
+    return write_files(tmp_path / "_in")
+
+
+def documents(rows) -> list[str]:
+    return sorted("error in " * bool(row["error"]) + row["document_id"].rpartition("/_in/")[2] for row in rows)
+
+
+def run(spark, folder, source, **more) -> list[str]:
+    settings = PipelineSettings(source=source, subscriptions=f"{folder}/s.txt", sink=f"{folder}/out", **more)
+    run_pipeline(settings, spark=spark)
+    return documents(read_results(spark, folder / "out").collect())
+
+
+def test_match(inbox, tmp_path):
+    result = CliRunner().invoke(main, ["match", "-s", f"{tmp_path}/s.txt", "--json", str(inbox)])
+    assert documents({"error": None} | json.loads(line) for line in result.stdout.splitlines()) == DOCUMENTS
+
+
+@pytest.mark.filterwarnings("ignore::UserWarning")
+def test_read_tables(inbox, caplog):
+    tables = read_tables(inbox, FIELDS)
+    rows = (row | {"error": row.get("kind")} for table in tables.values() for row in table.to_pylist())
+    assert documents(rows) == DOCUMENTS
+    assert read_tables(inbox, FIELDS, record="order")["documents"]
+    assert caplog.text.count("record, extract and dtd do not apply to tables") == 1
+
+
+def test_read(spark, inbox):
+    assert documents(read(inbox, FIELDS).collect()) == DOCUMENTS
+    filtered = read(f"{inbox}/_*", FIELDS, options={"pathGlobFilter": "{_late,_a}*"}, all_files=True)
+    assert documents(filtered.collect()) == ["_late.xml", "_old/_a %41.xml"]
+
+
+def test_a_stream_of_read_takes_up_the_files_that_it_has_skipped(spark, inbox, tmp_path, caplog):
+    found = []
+    for all_files in (False, True):
+        rows = read(inbox, FIELDS, streaming=True, all_files=all_files)
+        writer = rows.writeStream.foreachBatch(lambda batch, _: found.extend(batch.collect()))
+        writer.trigger(availableNow=True).start(checkpointLocation=f"{tmp_path}/state").awaitTermination()
+    assert all(name in caplog.text for name in ("_late.xml", "_old", "empty.xml", "set all_files"))
+    assert sorted([*documents(found), "error in empty.xml"]) == DOCUMENTS  # Spark has logged that file as read
+
+
+@pytest.mark.parametrize(("is_stream", "is_remote"), [(False, False), (True, False), (True, True)])
+def test_a_pipeline(spark, inbox, tmp_path, caplog, is_stream, is_remote):
+    root, options = mount(tmp_path) if is_remote else (tmp_path, {})
+    (inbox / "_SUCCESS").touch()
+    source = {"path": f"{root}/_in", "options": options, "all_files": True}
+    assert run(spark, tmp_path, source, checkpoint=f"{tmp_path}/state" if is_stream else None) == DOCUMENTS
+    assert [message.partition(" in ")[0] for message in caplog.messages] == ["Spark skips '.hidden.xml'"]
+
+
+def test_a_pipeline_names_the_option_for_what_it_does_not_read(spark, inbox, tmp_path, caplog):
+    assert "error in rows.jsonl" in run(spark, tmp_path, str(inbox))
+    assert "are not read as tables of documents, unless you set source.all_files" in caplog.text
