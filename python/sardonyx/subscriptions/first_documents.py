@@ -45,6 +45,8 @@ class FirstDocuments:
     def __init__(self, index: _core.Index, limits: Limits, losses: LossLog) -> None:
         self._index, self._limits, self._losses = index, limits, losses
         self._ids: list[str] = []
+        self._filters: _core.Index | None = None
+        """For the transformations and joins among these ids, the filter that a document must satisfy to matter."""
         self._examining = threading.Lock()
         self._documents_left, self._examined, self._seconds_left = 0, 0, _LIFETIME_SECONDS
 
@@ -56,7 +58,8 @@ class FirstDocuments:
     def expect(self, ids: Iterable[str]) -> None:
         """Note the ids of new subscriptions."""
         if self._examined < _LIFETIME_DOCUMENTS and self._losses.wants("likely_cause"):
-            self._ids = [*self._ids, *islice(ids, _SUBSCRIPTIONS)][-_SUBSCRIPTIONS:]
+            unexamined = self._ids if self.is_waiting else []
+            self._ids, self._filters = [*unexamined, *islice(ids, _SUBSCRIPTIONS)][-_SUBSCRIPTIONS:], None
             self._documents_left = _DOCUMENTS
 
     def see_columns(
@@ -119,17 +122,22 @@ class FirstDocuments:
         apart = " ".join([known["query"], *(text for group in groups for path in group for text in path)])
         return next((text for text in glued if text in result and text not in apart), None)
 
+    def _necessary_filters(self) -> _core.Index:
+        if (index := self._filters) is None:
+            known = (Subscription(name, **row) for name in self._ids if (row := self._index.get(name)))
+            others = tabular.table_of([each for each in known if each.language not in FILTER_LANGUAGES])
+            filters = pa.table(_core.conditions(others)).select(["query", "namespaces", "ignore_namespaces"])
+            filters = filters.append_column("id", others["subscription_id"]).filter(filters["query"].is_valid())
+            index = self._filters = _core.Index(self._limits.for_core(), self._limits.cost_limit)
+            index.register(tabular.from_table(filters).table)
+        return index
+
     def _causes(self, name: str, payload: bytes | str, stream: str | None) -> Iterator[str]:
         known, index = self._index.get(name), self._index
         if known is None or known["stream"] not in (None, stream):
             return
-        if known["language"] not in FILTER_LANGUAGES:
-            # The filter that a document must satisfy to matter to a transformation or a join.
-            (necessary,) = _core.conditions(tabular.table_of([Subscription(name, **known)])).to_pylist()
-            row = {field: [necessary[field]] for field in ("query", "namespaces", "ignore_namespaces")}
-            index = _core.Index(self._limits.for_core(), self._limits.cost_limit)
-            if necessary["query"] is None or index.register(tabular.from_table(pa.table({"id": [name], **row})).table):
-                return
+        if known["language"] not in FILTER_LANGUAGES and name not in (index := self._necessary_filters()):
+            return
         said = index.explain(name, payload, stream, None)
         if not said["matched"]:
             yield from said["causes"]
