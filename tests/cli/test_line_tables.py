@@ -231,9 +231,14 @@ def test_a_draft_has_namespaces_arrays_and_distinct_names() -> None:
     second = (
         "<c:k xmlns:c='urn:1' xml:lang='de'><documentId xmlns='urn:2'>2</documentId><n xmlns=''>a</n><n>b</n></c:k>"
     )
+    exists = {"path": "boolean(.)", "type": "boolean"}
     taxes = {
         "each": "ns:t",
-        "fields": {"t_value": {"path": ".", "type": "bigint"}, "c": {"path": "@c", "type": "bigint"}},
+        "fields": {
+            "t_value": {"path": ".", "type": "bigint"},
+            "t_exists": exists,
+            "c": {"path": "@c", "type": "bigint"},
+        },
     }
     assert draft(first, second, warning="/ns:o/ns:p/ns:b") == {
         "field_options": {"namespaces": {"ns": ["urn:1", "urn:2"]}},
@@ -241,7 +246,7 @@ def test_a_draft_has_namespaces_arrays_and_distinct_names() -> None:
             "root": "local-name(/*)",
             "no": "/ns:o/@no",
             "id": "/ns:o/ns:id",
-            "l": {"each": "/ns:o/ns:l", "fields": {"l_id": "ns:id", "t": taxes}},
+            "l": {"each": "/ns:o/ns:l", "fields": {"l_exists": exists, "l_id": "ns:id", "t": taxes}},
             "p": {"path": "/ns:o/ns:p", "type": "xml"},
             "lang": "/ns:k/@xml:lang",
             "root_document_id": "/ns:k/ns:documentId",
