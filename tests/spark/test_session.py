@@ -155,6 +155,7 @@ def test_the_submitted_master_and_configuration_apply(tmp_path, launcher):
     command = [str(home / "bin" / "spark-submit"), *arguments.split(), "--conf", "spark.ui.enabled=false"]
     if launcher == "python":
         command, environment = [sys.executable], {"PYSPARK_SUBMIT_ARGS": f"{arguments} pyspark-shell"}
+        environment["SPARK_SUBMIT_OPTS"] = "-Dusers.own=option"
     done = subprocess.run(
         [*command, "job.py"], cwd=tmp_path, env=os.environ | environment, capture_output=True, text=True, timeout=280
     )

@@ -132,6 +132,7 @@ MOVED = {
     "spark.route_task": "spark.sites.task",
     "spark.routing": "spark.sites.runner",
     "spark.shipping": "spark.column.shipping",
+    "spark.streams.own_readers": "spark.sources.skipped.own_readers",
     "store.bulk": "store.db.bulk",
     "store.schema": "store.db.schema",
     "tabular": "subscriptions.tabular",

@@ -32,19 +32,16 @@ def cell_runs(
         yield from reader.runs(body, name, content_type=content_type)
 
 
-def split_rows(reader: FileReader, table: Iterable[Run], *, needs_records: bool) -> Iterator[Run]:
-    """The documents in the rows of a table. A row whose root element is the record keeps its id.
-
-    Unless it `needs_records`, a row without any record is one document.
-    """
+def split_rows(reader: FileReader, table: Iterable[Run]) -> Iterator[Run]:
+    """The documents in the rows of a table. A row whose root element is the record keeps its id."""
     if reader.keeps_payloads:
         yield from table
         return
     for row in each_document(table):
-        yield from _row_documents(reader, row, needs_records) if isinstance(row, Document) else [row]
+        yield from _row_documents(reader, row) if isinstance(row, Document) else [row]
 
 
-def _row_documents(reader: FileReader, row: Document, needs_records: bool) -> Iterator[Document | DeadLetter]:
+def _row_documents(reader: FileReader, row: Document) -> Iterator[Document | DeadLetter]:
     items = each_item(cell_runs(replace(reader, by_offset=True, needs_records=True), row.payload, row.document_id))
     first = list(islice(items, 2))
     if len(first) == 1 and reader.extract is None and not first[0].member:
@@ -53,10 +50,7 @@ def _row_documents(reader: FileReader, row: Document, needs_records: bool) -> It
         if row.payload is None or is_malformed:  # matching reports it
             yield row
             return
-        payload = as_bytes(row.payload)
-        if isinstance(content, DocumentError) and content.kind == "source" and not needs_records:
-            first = [Item("", None, reader.declared(payload))]
-        elif offset is not None and _PROLOG.fullmatch(payload, 0, offset):
+        if offset is not None and _PROLOG.fullmatch(as_bytes(row.payload), 0, offset):
             first = [Item("", None, content)]
     for item in chain(first, items):
         yield (item if reader.by_offset else item._replace(offset=None)).document(row.document_id, row.stream)

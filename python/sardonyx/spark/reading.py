@@ -15,6 +15,7 @@ from pyspark.sql import DataFrame, SparkSession
 
 from sardonyx.errors import SettingsError
 from sardonyx.fields import Fields, FieldSpec, given_fields
+from sardonyx.fields.drafts.dumps import WholeFiles
 from sardonyx.inputs.documents import FileReader
 from sardonyx.inputs.files import path_list
 from sardonyx.inputs.rows import DocumentColumns
@@ -71,7 +72,7 @@ def read(
     `*.jsonl`, each row is a document, in the columns that `payload` and `document_id` name. `fields` is a `Fields`, its
     mapping or its local YAML file. `subscriptions` and `notification_ids` are as for `matcher`, and `record`, `stream`,
     `dtd`, `extract` and `limits` as for `sardonyx.read_documents`. `spark` is the active session by default.
-    The payload of a row is split like a file. A table's column `stream` counts only without that argument.
+    Your `record` splits a row like a file. A table's column `stream` counts only without that argument.
 
     **Rows.** There is a row for each document, with its `document_id` and its fields. With `subscriptions`, there is a
     row for each notification instead, which adds `subscription_id`, `notification_id` and `result`. `explode` repeats
@@ -129,10 +130,12 @@ def read(
     reader = FileReader.of(record, local_dtd(dtd or BrokerSettings.from_environment().dtd, spark), limits, extract)
     rescues = typed is not None and typed.rescued is not None
     reader = replace(reader, by_offset=True, needs_records=True, needs_all_values=rescues)
+    if record is not None and rescues and not has_record:
+        reader = replace(reader, is_whole=WholeFiles(record, includes_unknown_roots=False))
     optional = ("stream",) if stream is None and subscriptions is not None else ()
     columns = DocumentColumns(payload, document_id, optional, is_strict=True)
     needs_files = not any(is_on(spark, options, name) for name in ("ignoreMissingFiles", "ignoreCorruptFiles"))
-    splits = SplitReader(LocalStorage(), reader, stream, columns, needs_files=needs_files, rows_need_records=has_record)
+    splits = SplitReader(LocalStorage(), reader, stream, columns, needs_files=needs_files, splits_rows=has_record)
 
     if subscriptions is None:  # the task bounds its batches for fields, as `sardonyx convert` does
         match = MatchTask(IndexReference.of(limits), fields=typed, first_documents=sys.maxsize)
@@ -143,4 +146,6 @@ def read(
         match = Matcher(population, limits, notification_ids)._task(spark, None, typed, None, tallies_streams=True)
     task = ReadTask(reader, match, layout, time.time_ns() // 1000, warns_in_rows=is_connect(spark))
     source = FileSource(splits, has_paths=has_paths)
-    return file_columns.add(files.map(source, task, layout.schema, all_files=all_files))
+    return file_columns.add(
+        files.map(source, task, layout.schema, all_files=all_files), f"`{error_column.replace('`', '``')}` IS NOT NULL"
+    )

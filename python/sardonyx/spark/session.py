@@ -104,7 +104,7 @@ def local_session(
     Otherwise the session is local: `cores` is the number of parallel tasks, `driver_memory` the memory of the
     whole JVM, and `settings` override `SETTINGS`. The workers use this Python interpreter, and the loopback address.
     Every session that it starts reads Parquet and ORC in small batches, unless you have set their sizes.
-    A JVM that it starts exits if it runs out of memory, unless you have set `SPARK_SUBMIT_OPTS`.
+    A JVM that it starts exits if it runs out of memory.
     Not thread-safe: environment variables are set while the JVM starts.
     """
     settings = dict(settings or {})
@@ -162,7 +162,8 @@ def _launch(cores: int, defaults: dict[str, str], settings: dict[str, str]) -> S
             interpreter = given.get("spark.pyspark.python") or os.environ.get("PYSPARK_PYTHON") or sys.executable
             if sys.platform == "linux" and interpreter == sys.executable:  # macOS's libraries do not survive a fork
                 defaults["spark.python.daemon.module"] = "sardonyx.spark.jvm.daemon"
-        with _environment({"PYSPARK_PYTHON": sys.executable, "SPARK_SUBMIT_OPTS": _EXIT_WITHOUT_MEMORY}):
+        java_options = f"{_EXIT_WITHOUT_MEMORY} {os.environ.get('SPARK_SUBMIT_OPTS', '')}"
+        with _environment({"PYSPARK_PYTHON": sys.executable}, SPARK_SUBMIT_OPTS=java_options):
             return _start(defaults | given)
 
 
@@ -187,10 +188,11 @@ def _start(configuration: Mapping[str, str]) -> SparkSession:
 
 
 @contextmanager
-def _environment(defaults: Mapping[str, str]) -> Iterator[None]:
-    """Set those environment variables that have no value, and restore them afterwards."""
-    before = {name: os.environ.get(name) for name in defaults if not os.environ.get(name)}
-    os.environ.update({name: defaults[name] for name in before})
+def _environment(defaults: Mapping[str, str], **overrides: str) -> Iterator[None]:
+    """Set the `overrides`, and the `defaults` of variables that have no value. Restore them afterwards."""
+    changes = {name: value for name, value in defaults.items() if not os.environ.get(name)} | overrides
+    before = {name: os.environ.get(name) for name in changes}
+    os.environ.update(changes)
     try:
         yield
     finally:

@@ -47,6 +47,20 @@ def test_values_are_unescaped_and_must_exist(spark):
             values("int", path)
 
 
+@pytest.mark.parametrize("has_subscriptions", [False, True])
+def test_a_stray_file_outside_the_partitions_is_a_dead_letter(spark, tmp_path, has_subscriptions):
+    (tmp_path / "in").mkdir()
+    (tmp_path / "in" / "README.txt").write_text("/order\n")
+    source = {"path": f"{tmp_path}/in", **COLUMNS}
+    subscriptions = f"{tmp_path}/in/README.txt" if has_subscriptions else None
+    run_pipeline(
+        PipelineSettings(source=source, fields=FIELDS, subscriptions=subscriptions, sink=f"{tmp_path}/out"), spark=spark
+    )
+    letters = read_results(spark, tmp_path / "out" / ("" if has_subscriptions else "dead_letters"))
+    for rows in (letters, read(tmp_path / "in", FIELDS, **COLUMNS)):
+        assert [(row.day, row.file) for row in rows.collect()] == [(None, f"{tmp_path}/in/README.txt")]
+
+
 def test_read(spark, tmp_path, expected):
     assert found(read(tmp_path, FIELDS, explode="lines", subscriptions=[("all", "/*")], **COLUMNS)) == expected
     with pytest.raises(SettingsError, match="no other column has"):

@@ -10,6 +10,7 @@ from click.testing import CliRunner
 pytest.importorskip("pyspark")
 from sardonyx import read_tables
 from sardonyx.cli import main
+from sardonyx.errors import SettingsError
 from sardonyx.spark import PipelineSettings, read, read_results, run_pipeline
 from tests.support.cases.files import DOCUMENTS, write_files
 from tests.support.storage import mount
@@ -51,6 +52,38 @@ def test_read(spark, inbox):
     assert documents(read(inbox, FIELDS).collect()) == DOCUMENTS
     filtered = read(f"{inbox}/_*", FIELDS, options={"pathGlobFilter": "{_late,_a}*"}, all_files=True)
     assert documents(filtered.collect()) == ["_late.xml", "_old/_a %41.xml"]
+
+
+@pytest.mark.parametrize(("glob", "found"), [("*_late.xml", ["_late.xml"]), ("*=*", []), ("sub_*", [])])
+def test_a_glob_filter_sees_the_real_names(spark, inbox, glob, found):
+    (inbox / "sub_$folder$").touch()
+    assert documents(read(inbox, FIELDS, options={"pathGlobFilter": glob}, all_files=True).collect()) == found
+
+
+def test_a_saved_draft_keeps_the_same_files_whole(spark, tmp_path):
+    contents = {"a.xml": "<posts><post n='1'/><post n='2'/></posts>", "b.xml": "<note/>", "c.xml": "<posts n='0'/>"}
+    for name, content in contents.items():
+        (tmp_path / name).write_text(content)
+    (tables := read_tables(f"{tmp_path}/*.xml")).save_fields(tmp_path / "draft.yaml")
+    rows = read(f"{tmp_path}/*.xml", tmp_path / "draft.yaml").collect()
+    assert documents(rows) == sorted(tables["documents"]["document_id"].to_pylist())
+
+
+def test_all_files_reads_neither_its_own_checkpoint_nor_a_table_with_a_log(spark, inbox, tmp_path):
+    source = {"path": str(inbox), "all_files": True}
+    with pytest.raises(SettingsError, match="would read its own files"):
+        run(spark, tmp_path, source, checkpoint=f"{inbox}/_state")
+    (inbox / "table" / "_delta_log").mkdir(parents=True)
+    with pytest.raises(Exception, match="table is a table whose files may hold deleted rows"):
+        run(spark, tmp_path, source)
+
+
+def test_a_batch_that_is_repeated_without_all_files_names_what_it_loses(spark, inbox, tmp_path, caplog):
+    run(spark, tmp_path, {"path": str(inbox), "all_files": True}, checkpoint=f"{tmp_path}/state")
+    for commit in tmp_path.glob("state/**/commits/*0*"):
+        commit.unlink()
+    run(spark, tmp_path, str(inbox), checkpoint=f"{tmp_path}/state")
+    assert "'_late.xml' in the source: all_files was turned off" in caplog.text
 
 
 def test_a_stream_of_read_takes_up_the_files_that_it_has_skipped(spark, inbox, tmp_path, caplog):

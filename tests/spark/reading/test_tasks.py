@@ -230,6 +230,7 @@ def test_a_missing_column_fails_the_task(tmp_path, name, columns):
         ({"record": "r"}, "<?xml version='1.0' encoding='latin1'?><!-- <a> --><r>é</r>", {"7": "é"}),
         ({"record": "other"}, "<r>1</r>", {"7": "source"}),
         ({"record": "/a/*", "is_drafted": True}, "<r>1</r>", {"7": "1"}),
+        ({"record": "o", "is_drafted": True}, "<r><o>1</o><o>2</o></r>", {"7": "12"}),
         ({"extract": "/xml"}, '{"xml": "<r>1</r>"}', {"7": "1"}),
         ({"dtd": '<!ENTITY e "1">'}, "<r>&e;</r>", {"7": "1"}),
     ],
@@ -237,7 +238,7 @@ def test_a_missing_column_fails_the_task(tmp_path, name, columns):
 def test_the_payload_of_a_row_is_read_like_a_file(tmp_path, name, arguments, body, found):
     write_rows(tmp_path / name, [{"id": 7, "body": body, "timestamp": "unrelated"}])
     reader = replace(FileReader.of(*map(arguments.get, ("record", "dtd", "limits", "extract"))), by_offset=True)
-    options = {"columns": DocumentColumns("body", "id", ()), "rows_need_records": "is_drafted" not in arguments}
+    options = {"columns": DocumentColumns("body", "id", ()), "splits_rows": "is_drafted" not in arguments}
     rows = rows_of(task := read_task(fields={"r": "/r"}, reader=reader, **options), planned(task, tmp_path))
     assert {row["document_id"]: row["r"] or row["error"]["kind"] for row in rows} == found
 

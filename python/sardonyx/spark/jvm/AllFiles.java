@@ -16,10 +16,12 @@ import org.apache.hadoop.util.Progressable;
 public class AllFiles extends FileSystem {
     private FileSystem files;
     private String mark;
+    private GlobPattern wanted;
 
     public void initialize(URI uri, Configuration settings) throws IOException {
         setConf(settings);
         mark = settings.get("sardonyx.mark");
+        wanted = new GlobPattern(settings.get("sardonyx.glob", "*"));
         Configuration original = new Configuration(settings);
         String key = "fs." + uri.getScheme() + ".impl";
         for (String name : new String[] {key, key + ".disable.cache"}) {
@@ -54,9 +56,18 @@ public class AllFiles extends FileSystem {
         return found;
     }
 
-    private FileStatus child(Path folder, FileStatus status) {
+    private boolean isBookkeeping(Path path) {
+        return path.getName().matches(getConf().get("sardonyx.bookkeeping"));
+    }
+
+    /** The glob filter that Spark gets accepts every name with a mark, so only the wanted files get one. */
+    private FileStatus child(Path folder, FileStatus status) throws IOException {
         String name = status.getPath().getName();
-        if (name.startsWith("_") && !name.contains("=") && !name.matches(getConf().get("sardonyx.bookkeeping"))) {
+        if (name.matches("_delta_log|[.]hoodie") && wanted.matches("part-0.parquet")) {
+            throw new IOException(real(folder) + " is a table whose files may hold deleted rows; load it by its format");
+        }
+        boolean isWanted = (status.isDirectory() || wanted.matches(name)) && !isBookkeeping(status.getPath());
+        if (name.startsWith("_") && !name.contains("=") && isWanted) {
             name = "_" + mark + name.substring(1);
         }
         return shown(status, new Path(makeQualified(folder), new Path(null, null, name)));
@@ -65,7 +76,7 @@ public class AllFiles extends FileSystem {
     /** Spark compares paths as text, so a path without a mark keeps its spelling, such as file:///a or file:/a. */
     private FileStatus shown(FileStatus status, Path marked) {
         Path path = marked.toString().contains(mark) ? marked : status.getPath();
-        long length = Math.max(status.getLen(), 1L);
+        long length = status.getLen() == 0 && !isBookkeeping(path) ? 1L : status.getLen();
         return new FileStatus(length, status.isDirectory(), 1, 0L, status.getModificationTime(), path);
     }
 

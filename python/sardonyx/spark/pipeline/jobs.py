@@ -261,7 +261,7 @@ class MatchJob(Job):
         observed = matched.observe(counts, *metrics, *([] if joined is None else self._advice.metrics()))
         results = result_rows(observed, joined, self.fields, settings.with_uncertainty)
         results = results if settings.explode is None else exploded(results, settings.explosion())
-        self.sink.write(self._file_columns.add(results), batch_id, matcher)
+        self.sink.write(self._file_columns.add(results, "error IS NOT NULL"), batch_id, matcher)
         if settings.checkpoint is not None or settings.sink.format not in FILE_FORMATS:
             _ensure_observed(results, counts)  # a connector such as Kafka's may deliver no `Observation`
         return dict(counts.get)

@@ -33,6 +33,7 @@ from sardonyx.spark.sources.frames import map_in_workers
 from sardonyx.spark.streams.checkpoint import Checkpoint
 from sardonyx.spark.tasks.results import TABLE_COUNTS, TableTask, runs_of
 from sardonyx.tables.converter import Converter
+from sardonyx.tables.layouts import DEAD_LETTERS
 
 __all__ = ["TableLoader"]
 
@@ -133,7 +134,8 @@ class TableLoader:
                 # The first batch of a run creates the tables, and only that batch can replace an earlier attempt.
                 if name in filled or not self._has_written:
                     messages = packed.where(sf.col("name") == name)
-                    table = self._file_columns.add(map_in_workers(messages, partial(_unpack, schemas[name]), columns))
+                    table = map_in_workers(messages, partial(_unpack, schemas[name]), columns)
+                    table = self._file_columns.add(table, str(name == DEAD_LETTERS))
                     save(name, table if name in filled else table.limit(0))
         finally:
             packed.unpersist()

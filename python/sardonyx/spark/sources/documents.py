@@ -41,7 +41,7 @@ from sardonyx.spark.sources.kafka_frames import (
     transport_time,
 )
 from sardonyx.spark.sources.messages import headers_named
-from sardonyx.spark.sources.options import is_on, source_files, without_marks
+from sardonyx.spark.sources.options import is_on, is_read_by, source_files, without_marks
 from sardonyx.spark.sources.reader import SplitReader
 from sardonyx.spark.sources.records import document_rows, payload_rows
 from sardonyx.spark.sources.skipped.checks import OpenedFiles
@@ -126,6 +126,11 @@ def _file_source(
     """Ids are relative to the source's folder, and a file that has vanished is a dead letter."""
     source, is_stream = settings.source, settings.checkpoint is not None
     storage = _direct_storage(spark, source, place) if source.format == "binaryFile" else None
+    for folder in filter(None, [settings.checkpoint, settings.sink.location] if source.all_files else []):
+        if is_read_by(spark, source, folder):
+            raise SettingsError(
+                f"with source.all_files, the run would read its own files in {folder}; move that folder"
+            )
     if source.all_files and place.root:
         refuse_tables([place.root], lambda path: HadoopPath(spark, path, source.options).exists())
     reports = None if opened is None else collector(spark.sparkContext, opened)
@@ -239,6 +244,7 @@ def _documents(found: DataFrame, settings: PipelineSettings, place: SourceFiles,
     has_paths = is_files or (source.extract is None and {"path", "modificationTime"} <= set(found.columns))
     if source.record is not None and has_paths:
         found = document_rows(_listing(found, {"modificationTime": sf.col("modificationTime")}, place), files)
+        columns |= {FILE_PATH: sf.col("path")} if source._has_paths else {}
         in_file = sf.concat(columns["document_id"], "suffix")
         columns["document_id"] = sf.when(sf.col("is_row"), sf.col("suffix")).otherwise(in_file)
         documents = _select(found, **columns | {"payload": sf.col("payload"), "error": sf.col("error")})

@@ -21,31 +21,35 @@ class FileColumns:
         """`partition_columns` has the SQL type of each name. Raises `SettingsError`."""
         if not isinstance(partition_columns, Mapping):
             raise SettingsError('partition_columns must give a type for each name, as in {"day": "date"}')
-        self._columns = [(name, _partition(name, kind)) for name, kind in partition_columns.items()]
-        if path_column is not None:
-            self._columns.append((path_column, f"regexp_replace({FILE_PATH}, '^file:/+', '/')"))
+        self._path_column, self._partitions = path_column, dict(partition_columns)
 
-    def add(self, rows: DataFrame) -> DataFrame:
-        """The rows with the columns at their end. Raises `SettingsError` for a wrong name, and Spark's errors."""
-        for name, value in self._columns:
+    def add(self, rows: DataFrame, is_error: str = "false") -> DataFrame:
+        """The rows with the columns at their end. Raises `SettingsError` for a wrong name, and Spark's errors.
+
+        The rows that satisfy the SQL condition `is_error` need no partition, so that a stray file stops no stream.
+        """
+        columns = [(name, _partition(name, kind, is_error)) for name, kind in self._partitions.items()]
+        if self._path_column is not None:
+            columns.append((self._path_column, f"regexp_replace({FILE_PATH}, '^file:/+', '/')"))
+        for name, value in columns:
             if not re.fullmatch(r"[\w -]+", name) or name.lower() in map(str.lower, rows.columns):
                 raise SettingsError(
                     f"the path or partition column {name!r} needs a plain name that no other column has"
                 )
             rows = rows.selectExpr("*", f"{value} AS `{name}`")
-        return rows.drop(FILE_PATH) if self._columns else rows
+        return rows.drop(FILE_PATH) if columns else rows
 
     def schema(self, spark: SparkSession, others: StructType) -> StructType:
         """The type that `add` gives to rows with some other columns."""
-        if not self._columns:
+        if self._path_column is None and not self._partitions:
             return others
         return self.add(spark.createDataFrame([], StructType([*others]).add(FILE_PATH, "string"))).schema
 
 
-def _partition(name: str, kind: str) -> str:
+def _partition(name: str, kind: str, is_error: str) -> str:
     """SQL for the value in the innermost folder `name=...`. A missing or unreadable value fails the job."""
     escaped = f"nullif(regexp_extract({FILE_PATH}, '(?is)^(?:.*/)?{name}=([^/]*)/', 1), '')"
     text = f"url_decode(replace(regexp_replace({escaped}, '%(?![0-9A-Fa-f]{{2}})', '%25'), '+', '%2B'))"
     failure = f"raise_error(concat({FILE_PATH}, ' is in no folder {name}=VALUE with a value of the type {kind}'))"
     is_null = f"{FILE_PATH} IS NULL OR {escaped} = '__HIVE_DEFAULT_PARTITION__'"
-    return f"if({is_null}, NULL, coalesce(try_cast({text} AS {kind}), {failure}))"
+    return f"if({is_null}, NULL, coalesce(try_cast({text} AS {kind}), if({is_error}, NULL, {failure})))"

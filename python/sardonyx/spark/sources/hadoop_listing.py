@@ -1,6 +1,6 @@
 """Listing a source of files with the entries that Spark's own listing leaves out.
 
-The driver's JVM lists each folder (`jvm/FileListing.java`), because asking it for each file would take minutes.
+The driver's JVM lists the tree (`jvm/FileListing.java`), because asking it for each file would take minutes.
 """
 
 from __future__ import annotations
@@ -33,7 +33,7 @@ repeats nothing under this option, and takes up the files that it has ignored.
 
 BOOKKEEPING = re.compile(
     r"_SUCCESS|_temporary|_spark_metadata|_delta_log|_(common_)?metadata|_(started|committed)_\w+"
-    r"|\..*\.crc|\.spark-staging-.*|\.DS_Store|\.(git)?keep"
+    r"|\..*\.crc|\.spark-staging-.*|\.DS_Store|\.(git)?keep|.*_\$folder\$"
 )
 """Names that Spark skips and that hold no finished documents."""
 
@@ -73,14 +73,20 @@ class Listed(NamedTuple):
 def listing(spark: SparkSession, source: str, options: Mapping[str, str]) -> Iterator[Listed]:
     """The entries of a file, folder or glob pattern. Needs classic Spark; raises `OSError` and the JVM's errors."""
     files, lines = HadoopFileSystem(spark, source, options), TemporaryPath.named("listing")
+    folders: dict[str, list[Entry]] = {}
 
     def entries(path: str, *, is_glob: bool = False) -> list[Entry]:
-        write_listing(spark, files, path, str(lines), is_glob=is_glob)
-        with open(lines, encoding="utf-8", newline="\n") as file:
-            return [
-                Entry(unquote(name), int(size), kind == "folder", kind * (kind == "unreadable"), int(time_ms) * 10**6)
-                for kind, size, time_ms, name in (line[:-1].split(" ", 3) for line in file)
-            ]
+        if path not in folders:
+            write_listing(spark, files, path, str(lines), is_glob=is_glob)
+            folder = folders[path] = []
+            with open(lines, encoding="utf-8", newline="\n") as file:
+                for kind, size, time_ms, name in (line[:-1].split(" ", 3) for line in file):
+                    if kind == "in":
+                        folder = folders[unquote(name)] = []
+                    else:
+                        error = kind * (kind == "unreadable")
+                        folder.append(Entry(unquote(name), int(size), kind == "folder", error, int(time_ms) * 10**6))
+        return folders.pop(path)
 
     return walk(entries(source, is_glob=True) if is_glob(source) else [Entry(source, is_folder=True)], entries)
 

@@ -63,7 +63,7 @@ def listing_options(spark: SparkSession, uri: str, options: Mapping[str, str], *
         return chosen
     require_classic("all_files", spark)
     if glob := given.get("pathglobfilter"):
-        chosen[glob] = re.sub(r"(?<![^{,])[_?]", rf"\g<0>{{{MARK},}}", chosen[glob])
+        chosen |= {"sardonyx.glob": chosen[glob], glob: f"{{{chosen[glob]},_{MARK}*}}"}
     rules = {"sardonyx.mark": MARK, "sardonyx.bookkeeping": BOOKKEEPING.pattern}
     return chosen | rules | all_files_options(spark, uri_scheme(uri) or "file", chosen)
 

@@ -9,7 +9,7 @@ import shutil
 import tempfile
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import IO, NamedTuple, TypeAlias
 
 import pyarrow as pa
@@ -75,8 +75,8 @@ class SplitReader:
     on_open: OnOpen | None = None
     needs_files: bool = False
     """Whether a listed file that cannot be opened fails the task, instead of being a dead letter."""
-    rows_need_records: bool = True
-    """False for the `record` of a draft, whose fields also suit a row that is a single document."""
+    splits_rows: bool = True
+    """False for the `record` of a draft, which is for files: as in `read_tables`, each row stays one document."""
     warns_of_tables: bool = False
 
     def is_table(self, split: Split) -> bool:
@@ -157,7 +157,7 @@ class SplitReader:
                 yield from self._parts(split, copy)
         else:
             table = rows.read_runs(split.name, self.stream, file, self.columns, split.part)
-            yield from split_rows(self.reader, table, needs_records=self.rows_need_records)
+            yield from split_rows(self.reader if self.splits_rows else replace(self.reader, record=None), table)
 
     def _version_to_keep(self, split: Split, file: IO[bytes]) -> Version | None:
         """An object that takes several requests may be replaced between them, unlike an open local file."""

@@ -57,8 +57,9 @@ _REASONS = {
     "taken them, and it reads each name once; give new content a new name",
     "rewritten": "they changed while the stream ran; unless it had yet to read them, give them new names",
     "gone": "they were deleted or empty when their batch ran",
+    "unlisted": "all_files was turned off before their batch was complete; give them new names",
 }
-_FOUND_ONCE = ("gone", "replaced")
+_FOUND_ONCE = ("gone", "replaced", "unlisted")
 """Reasons that only one check finds."""
 _LOG = logging.getLogger("sardonyx")
 
@@ -218,8 +219,8 @@ class SkippedFiles:
 
     def _is_wanted(self, path: str) -> bool:
         """Whether a file passes the option `pathGlobFilter`, by which the user leaves files out on purpose."""
-        glob = re.sub(r"\\(.)", r"[\1]", self._files.option("pathGlobFilter") or "*")
-        return name_matches(glob, posixpath.basename(path))
+        glob = self._files.option("sardonyx.glob") or self._files.option("pathGlobFilter") or "*"
+        return name_matches(re.sub(r"\\(.)", r"[\1]", glob), posixpath.basename(path))
 
     def _placement(self, entries: list[Listed]) -> Callable[[Listed], str | None]:
         """The reason, if any, why Spark does not look for a file where it lies."""
@@ -259,6 +260,8 @@ class SkippedFiles:
             is_new, was_opened = logged.offset > self._checked_offset, logged.path in self._unmatched
             if self._opened is not None and is_new and not was_opened and logged.path not in present:
                 yield "gone", Listed("file", 0, 0, 0, logged.path)
+            elif is_new and file is None and logged.path in present and posixpath.basename(logged.path)[0] == "_":
+                yield "unlisted", Listed("file", 0, 0, 0, logged.path)
             self._unmatched.pop(logged.path, None)
             read_ms = opened_ms or stored.get(logged.path, logged.modified_ms)
             if file is not None and read_ms != logged.modified_ms:
