@@ -73,7 +73,7 @@ class PipelineSource(NamedTuple):
     """The documents, or with `files` a listing, so that no payload needs to pass through the JVM."""
     files: FileSource | None = None
     documents: Callable[[DataFrame], DataFrame] = lambda rows: rows
-    """Turns some of the `rows` into those of `source_documents`, which joins need."""
+    """Turns some of the `rows` into documents with the columns of `source_documents`, which joins need."""
     opened: OpenedFiles | None = None
 
 

@@ -38,7 +38,7 @@ BOOKKEEPING = re.compile(
 """Names that Spark skips and that hold no finished documents."""
 
 MARK = "=sardonyx="
-"""What `jvm/AllFiles.java` inserts into names. Checkpoints store it, so it must not change."""
+"""The text that `jvm/AllFiles.java` inserts into file names. Checkpoints store it, so it must not change."""
 
 
 class SourceFiles(NamedTuple):
@@ -92,7 +92,7 @@ def listing(spark: SparkSession, source: str, options: Mapping[str, str]) -> Ite
 
 
 def walk(entries: Iterable[Entry], children: Callable[[str], list[Entry]], depth: int = -1) -> Iterator[Listed]:
-    """The matches of a source and what is below them, by Spark's rules for names."""
+    """The given entries and all files below them, each marked as hidden if Spark skips its name."""
     for entry in entries:
         name, path = entry.path.rpartition("/")[2], without_authority(entry.path).replace(MARK, "")
         is_hidden = name.startswith(".") or name.endswith("._COPYING_") or (name.startswith("_") and "=" not in name)
