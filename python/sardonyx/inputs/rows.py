@@ -72,11 +72,11 @@ class DocumentColumns(NamedTuple):
         return {attribute: name for attribute, name in wanted.items() if name in present}
 
     def check(self, file: str, present: Collection[str]) -> None:
-        """Apply `is_strict` and `reported` to the columns of a file. JSON lines need only the named columns."""
+        """Apply `is_strict` and `reported` to the columns of a file. In JSON Lines, these are the keys of all lines."""
         for argument, name in {"payload": self.payload, "document_id": self.document_id}.items():
-            is_needed = name != argument or (argument == "payload" and is_parquet(file))
-            if self.is_strict and is_needed and name not in present:
-                raise SettingsError(f"{file} has no column {name!r}, only {', '.join(present)}; check {argument}")
+            if self.is_strict and name != "document_id" and name not in present:
+                advice = argument if is_parquet(file) or self.are_named else argument + _LINES_ADVICE
+                raise SettingsError(f"{file} has no column {name!r}, only {', '.join(present)}; check {advice}")
         if ignored := " and ".join(name for name in self.reported if name in present):
             message = "the rows of %s do not keep their %s: to read such columns, use the table's own source.format"
             _LOG.warning(message, file, ignored, extra={"sardonyx_topic": message})

@@ -51,6 +51,7 @@ __all__ = [
     "TopicPartition",
     "admin",
     "borrowed_reader",
+    "check_replicas",
     "commit_with",
     "committed",
     "concurrently",
@@ -81,6 +82,7 @@ __all__ = [
     "transaction",
     "transaction_timeout_ms",
     "unique_id",
+    "warn_of_one_replica",
 ]
 
 
@@ -434,6 +436,26 @@ def partitions(client: Consumer, topic: str, wait_s: float = WAIT_S) -> range:
     if found.error.code() == KafkaError.UNKNOWN_TOPIC_OR_PART:
         text = f"there is no topic {topic}; `sardonyx route topics FILE --create` creates missing topics"
     raise KafkaException(KafkaError(found.error.code(), text))
+
+
+def warn_of_one_replica(topics: Iterable[str]) -> None:
+    """Log the risk of writing transactions to these topics, if there are any."""
+    if names := ", ".join(topics):
+        LOG.warning(
+            "these topics have only one replica: %s. Kafka 4.3 and 4.4 can lose committed records while a partition "
+            "has no leader, even in a graceful restart (KAFKA-20734). In production, give each topic three replicas",
+            names,
+        )
+
+
+def check_replicas(client: Producer, topic: str) -> None:
+    """Warn if a partition of a topic has one replica, or if Kafka does not tell. Raises nothing."""
+    try:
+        found = client.list_topics(topic, WAIT_S).topics[topic].partitions.values()
+    except KafkaException as failure:
+        LOG.warning("cannot check the replicas of the topic %s: %s", topic, failure.args[0].str())
+    else:
+        warn_of_one_replica({topic for partition in found if len(partition.replicas) == 1})
 
 
 def offset_ranges(client: Consumer, topic: str) -> dict[int, tuple[int, int]]:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import logging
 import os
 import sys
 import time
@@ -15,17 +16,17 @@ from pyspark.sql import DataFrame, SparkSession
 
 from sardonyx.errors import SettingsError
 from sardonyx.fields import Fields, FieldSpec, given_fields
-from sardonyx.fields.drafts.dumps import WholeFiles
 from sardonyx.inputs.documents import FileReader
 from sardonyx.inputs.files import path_list
 from sardonyx.inputs.rows import DocumentColumns
 from sardonyx.model import check_stream
 from sardonyx.notification_ids import IdRule
 from sardonyx.settings import BrokerSettings, Limits
-from sardonyx.spark.column.functions import Matcher
+from sardonyx.spark.column.functions import Matcher, quoted
 from sardonyx.spark.column.population import given_limits, local_dtd, prepare
 from sardonyx.spark.column.task import MatchTask
 from sardonyx.spark.portability import is_connect
+from sardonyx.spark.sources.documents import for_fields
 from sardonyx.spark.sources.file_columns import FileColumns
 from sardonyx.spark.sources.files import FileSource
 from sardonyx.spark.sources.options import is_on
@@ -124,14 +125,10 @@ def read(
     options = {name: str(value) for name, value in (options or {}).items()}
     files = GivenPaths(spark, paths, options, filesystem, streaming)
 
-    has_record = record is not None
-    if record is None and typed is not None:
-        record = typed._record
-    reader = FileReader.of(record, local_dtd(dtd or BrokerSettings.from_environment().dtd, spark), limits, extract)
-    rescues = typed is not None and typed.rescued is not None
-    reader = replace(reader, by_offset=True, needs_records=True, needs_all_values=rescues)
-    if record is not None and rescues and not has_record:
-        reader = replace(reader, is_whole=WholeFiles(record, includes_unknown_roots=False))
+    has_record, record_of_fields = record is not None, None if typed is None else typed._record
+    dtd = local_dtd(dtd or BrokerSettings.from_environment().dtd, spark)
+    reader = FileReader.of(record if has_record else record_of_fields, dtd, limits, extract)
+    reader = replace(for_fields(reader, typed, record_of_fields), by_offset=True, needs_records=True)
     optional = ("stream",) if stream is None and subscriptions is not None else ()
     columns = DocumentColumns(payload, document_id, optional, is_strict=True)
     needs_files = not any(is_on(spark, options, name) for name in ("ignoreMissingFiles", "ignoreCorruptFiles"))
@@ -145,7 +142,8 @@ def read(
             warnings.warn(warning, stacklevel=2)
         match = Matcher(population, limits, notification_ids)._task(spark, None, typed, None, tallies_streams=True)
     task = ReadTask(reader, match, layout, time.time_ns() // 1000, warns_in_rows=is_connect(spark))
-    source = FileSource(splits, has_paths=has_paths)
-    return file_columns.add(
-        files.map(source, task, layout.schema, all_files=all_files), f"`{error_column.replace('`', '``')}` IS NOT NULL"
-    )
+    if task.warns_in_rows:
+        message = "Spark Connect brings no warnings of tasks to this log: check the rows in which %r is not null"
+        logging.getLogger("sardonyx").warning(message, error_column)
+    rows = files.map(FileSource(splits, has_paths=has_paths), task, layout.schema, all_files=all_files)
+    return file_columns.add(rows, f"{quoted(error_column)} IS NOT NULL")

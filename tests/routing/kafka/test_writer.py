@@ -42,6 +42,7 @@ def test_batches(cluster: tuple[str, kafka.Line], tmp_path: Path, monkeypatch: p
         writer.write(Rows(lambda: clients.producer(admin.cluster, f"sardonyx-{checkpoint_id(tmp_path)}")), 1)
     writer.write(Rows(), 1)
     assert "is skipped" not in caplog.text
+    assert caplog.text.count("only one replica: batches.") == 1
     writer.write(Rows(), 1)
     assert "batch 1 is skipped" in caplog.text
     writer.write(Rows(), 0)

@@ -8,6 +8,8 @@ import pyarrow as pa
 import pyarrow.parquet as pq
 import pytest
 
+from tests.spark.spark_support import configured, drop
+
 pytest.importorskip("pyspark")
 from sardonyx.errors import SettingsError
 from sardonyx.spark import PipelineSettings, read, read_results, run_pipeline
@@ -84,3 +86,15 @@ def test_a_pipeline(spark, tmp_path, expected, source, is_stream, has_subscripti
     if not has_subscriptions:
         rows = rows.unionByName(read_results(spark, tmp_path / "out" / "dead_letters"), allowMissingColumns=True)
     assert found(rows) == expected
+
+
+@pytest.mark.parametrize(("zone", "table", "hour"), [(None, "documents", 0), ("America/New_York", "", 5)])
+def test_a_time_has_the_zone_of_the_pipeline_and_in_read_that_of_the_session(spark, tmp_path, zone, table, hour):
+    drop(tmp_path / "at=1970-01-01", "a.xml", "<order n='1'/>")
+    drop(tmp_path, "s.txt", "/order\n")
+    source = {"path": f"{tmp_path}/at=*", "partition_columns": {"at": "timestamp"}}
+    more = {"subscriptions": f"{tmp_path}/s.txt", "spark": {"spark.sql.session.timeZone": zone}} if zone else {}
+    with configured(spark, {"spark.sql.session.timeZone": "Asia/Tokyo"}):
+        run_pipeline(PipelineSettings(source=source, fields=FIELDS, sink=f"{tmp_path}/out", **more), spark=spark)
+        frames = read_results(spark, tmp_path / "out" / table), read(**source, fields=FIELDS)
+        assert [rows.selectExpr("unix_seconds(at) / 3600").first()[0] for rows in frames] == [hour, -9]

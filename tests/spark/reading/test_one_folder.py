@@ -67,6 +67,25 @@ def test_a_saved_draft_keeps_the_same_files_whole(spark, tmp_path):
     (tables := read_tables(f"{tmp_path}/*.xml")).save_fields(tmp_path / "draft.yaml")
     rows = read(f"{tmp_path}/*.xml", tmp_path / "draft.yaml").collect()
     assert documents(rows) == sorted(tables["documents"]["document_id"].to_pylist())
+    source = {"path": f"{tmp_path}/*.xml", "record_ids": "offset"}
+    run_pipeline(PipelineSettings(source=source, fields=tmp_path / "draft.yaml", sink=f"{tmp_path}/out"), spark=spark)
+    written = read_results(spark, tmp_path / "out" / "documents").collect()
+    assert sorted(f"{tmp_path}/{row.document_id}" for row in written) == documents(rows)
+
+
+@pytest.mark.parametrize("record_ids", ["offset", "number"])
+def test_the_linked_tables_of_a_dump_have_file_keys_or_a_warning(spark, tmp_path, caplog, record_ids):
+    (dump := tmp_path / "a.xml").write_text("<sales><header shop='x'/><sale n='1'/><sale n='2'/></sales>")
+    (tables := read_tables(dump, record="/sales/*", linked=True)).save_fields(draft := tmp_path / "draft.yaml")
+    places = {"sink": f"{tmp_path}/out", "checkpoint": f"{tmp_path}/state"}
+    source = {"path": f"{tmp_path}/*.xml", "record_ids": record_ids}
+    run_pipeline(PipelineSettings(source=source, fields=draft, linked=True, **places), spark=spark)
+    sales = read_results(spark, tmp_path / "out" / "sale")
+    assert ("lack file_id and file_offset" in caplog.text) == (record_ids == "number")
+    if record_ids == "offset":
+        assert sales.select("file_id", "file_offset").collect() == [("a.xml", 25), ("a.xml", 38)]
+    else:
+        assert [*sales.columns, "file_id", "file_offset"] == tables["sale"].column_names
 
 
 def test_all_files_reads_neither_its_own_checkpoint_nor_a_table_with_a_log(spark, inbox, tmp_path):

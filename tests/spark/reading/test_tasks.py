@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import gzip
 import io
 import json
 import pickle
@@ -213,11 +214,11 @@ def write_rows(path, rows):
 
 
 @pytest.mark.parametrize("name", ["a.parquet", "a.jsonl"])
-@pytest.mark.parametrize("columns", [("bdoy", "id"), ("body", "di")])
+@pytest.mark.parametrize("columns", [("bdoy", "id"), ("body", "di"), ("payload", "document_id")])
 def test_a_missing_column_fails_the_task(tmp_path, name, columns):
     write_rows(tmp_path / name, [{"id": 1, "body": "<order/>"}])
     task = read_task(columns=DocumentColumns(*columns, is_strict=True))
-    with pytest.raises(SettingsError, match=r"has no column '(bdoy|di)', only id, body"):
+    with pytest.raises(SettingsError, match=r"has no column '(bdoy|di|payload)', only id, body"):
         rows_of(task, planned(task, tmp_path))
 
 
@@ -241,6 +242,21 @@ def test_the_payload_of_a_row_is_read_like_a_file(tmp_path, name, arguments, bod
     options = {"columns": DocumentColumns("body", "id", ()), "splits_rows": "is_drafted" not in arguments}
     rows = rows_of(task := read_task(fields={"r": "/r"}, reader=reader, **options), planned(task, tmp_path))
     assert {row["document_id"]: row["r"] or row["error"]["kind"] for row in rows} == found
+
+
+@pytest.mark.parametrize("prolog", ["", "<!DOCTYPE r [<!ENTITY e '<b/>'>]>", "<?note <a>?>"])
+@pytest.mark.parametrize(
+    "encode", [str.encode, lambda text: text.encode("utf-16"), lambda text: gzip.compress(text.encode())]
+)
+def test_only_a_row_that_is_the_record_keeps_its_id(tmp_path, prolog, encode):
+    prolog = f"<?xml version='1.0'?>{prolog}"
+    bodies = {"whole": "<r>1</r>", "part": "<a><r>1</r></a>"}
+    write_rows(
+        tmp_path / "a.parquet",
+        [{"document_id": name, "payload": encode(prolog + body)} for name, body in bodies.items()],
+    )
+    rows = rows_of(task := read_task(fields={"r": "/r"}, record="r"), planned(task, tmp_path))
+    assert {row["document_id"]: row["r"] for row in rows} == {"whole": "1", f"part@{len(prolog) + 3}": "1"}
 
 
 def test_a_task_counts_its_error_rows(inbox, caplog):

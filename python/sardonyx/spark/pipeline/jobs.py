@@ -201,7 +201,7 @@ class MatchJob(Job):
         self._profile = None if profile is None else profile.model_dump()
         self._advice, self._streams = JoinAdvice(settings), StreamAdvice(settings)
         self._metrics = [*match_counts(fields=bool(settings.fields)), *map(sf.expr, self.hooks.metrics)]
-        self._file_columns = FileColumns(source.path_column, source.partition_columns)
+        self._file_columns = FileColumns.of(self.spark, settings)
         self._for_index: dict[str, Any] = {"dtd": _index_dtd(settings, self.spark), "spark": self.spark}
         self._for_index["defaults"] = None if profile is None else profile.defaults()
         names = ("joins", "limits", "notification_ids", "joins_on", "arrival", "with_uncertainty")

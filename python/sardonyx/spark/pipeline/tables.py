@@ -64,7 +64,7 @@ class TableLoader:
         self._sink, self._direct, self._findings = sink, direct, findings
         self._converter = partial(Converter, fields, settings._layout(fields), file_reader(settings, spark))
         self._schemas = self._converter(datetime.now(UTC)).schemas
-        self._file_columns = FileColumns(settings.source.path_column, settings.source.partition_columns)
+        self._file_columns = FileColumns.of(spark, settings)
         self._paths = [pa.field(FILE_PATH, pa.string())] * settings.source._has_paths
         self._types = {
             name: self._file_columns.schema(spark, field_types(kind)) for name, kind in self._schemas.items()

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import logging
 import math
 import os
 import warnings
@@ -59,6 +60,7 @@ FILE_FORMATS = ("avro", "json", "orc", "parquet", "xml")
 
 _RESULT_COLUMNS = {*JOINED_WITH_KIND.names, *REASON.names, "batch_id", "generation", "offset", "outcome"}
 """The columns of the results in all layouts. A field with such a name is renamed."""
+_LOG = logging.getLogger("sardonyx")
 
 
 def _path(given: Any) -> Any:
@@ -364,6 +366,8 @@ class PipelineSettings(Settings, frozen=True):
 
     _files: dict[Path, bytes] = PrivateAttr(default_factory=dict)
     """The fingerprints of the files that these settings were read from."""
+    _record_of_fields: str | None = PrivateAttr(default=None)
+    """The `record` that came with the `fields`, as in the draft of a dump."""
 
     def typed_fields(self, *, warns: bool = False) -> Fields | None:
         """The compiled `fields`, if there are any; raises `SettingsError`, which names the field.
@@ -396,7 +400,14 @@ class PipelineSettings(Settings, frozen=True):
 
     def _layout(self, fields: Fields) -> Layout:
         """The tables that the `typed_fields` become without subscriptions."""
-        return LinkedTables(fields) if self.linked else OneTable(fields, self._free_names().explode)
+        if not self.linked:
+            return OneTable(fields, self._free_names().explode)
+        is_drafted = fields.rescued is not None and self.source.record == self._record_of_fields
+        tables = LinkedTables(fields, self.source.record if is_drafted else None)
+        if self.source.record_ids == "number" and (without_keys := LinkedTables(fields)).schemas != tables.schemas:
+            _LOG.warning("the tables lack file_id and file_offset: set source.record_ids (--record-ids) to offset")
+            return without_keys
+        return tables
 
     def _free_names(self) -> FreeNames:
         if self.subscriptions is not None:
@@ -418,6 +429,8 @@ class PipelineSettings(Settings, frozen=True):
             files, given = fingerprint(file), _with_fields_file(given, file)
         settings = validate(_with_record_of_draft(given))
         settings._files.update(files)
+        if isinstance(given, dict):
+            settings._record_of_fields = given.get("record")
         return settings
 
     @field_validator("fields", mode="before")

@@ -11,7 +11,19 @@ from sardonyx.spark.portability import is_local
 from sardonyx.spark.session import BATCH_SIZES
 from sardonyx.spark.settings import PipelineSettings
 
-__all__ = ["private_session", "tuning"]
+__all__ = ["private_session", "source_session", "tuning"]
+
+_SQL_SETTINGS = {
+    "spark.sql.session.timeZone": "UTC",
+    "spark.sql.timestampType": "TIMESTAMP_LTZ",
+    "spark.sql.caseSensitive": "false",
+    # A value that an expression cannot convert becomes null. Otherwise its batch would fail on every retry.
+    "spark.sql.ansi.enabled": "false",
+    "spark.sql.legacy.sizeOfNull": "false",
+    "spark.sql.legacy.timeParserPolicy": "CORRECTED",
+    "spark.sql.streaming.schemaInference": "true",
+}
+"""How the source and its SQL expressions are interpreted, unless `PipelineSettings.spark` says otherwise."""
 
 _OPEN_COST = "spark.sql.files.openCostInBytes"
 _LOCAL_DOCUMENT_BYTES = 16 * 1024
@@ -52,3 +64,9 @@ def private_session(spark: SparkSession, settings: Mapping[str, str]) -> SparkSe
     for name, value in settings.items():
         private.conf.set(name, value)
     return private
+
+
+def source_session(spark: SparkSession, settings: PipelineSettings, *, has_local_documents: bool) -> SparkSession:
+    """The private session that analyses a pipeline's source and its expressions."""
+    interpreted = {name: settings.spark.get(name, value) for name, value in _SQL_SETTINGS.items()}
+    return private_session(spark, interpreted | tuning(spark, settings, has_local_documents=has_local_documents))

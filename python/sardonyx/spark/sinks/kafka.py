@@ -86,6 +86,8 @@ class KafkaWriter:
                 key_hashes += hash(repr(row[0]))
             spool.seek(0)
             self._send(producer, (pickle.load(spool) for _ in range(count)), batch_id)  # noqa: S301  written above
+        if self._last_sent is None:  # the first batch may have created the topic
+            clients.check_replicas(producer, self._topic)
         self._last_sent = batch_id, key_hashes
 
     def _next_batch_id(self) -> int:

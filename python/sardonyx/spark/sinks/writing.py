@@ -51,8 +51,7 @@ def open_sink(spark: SparkSession, settings: PipelineSettings, checkpoint: Check
     Raises `SettingsError` if it holds results that this run neither continues nor may replace, and `AnalysisException`
     if a single run finds results without `sink.overwrite`.
     """
-    file_columns = FileColumns(settings.source.path_column, settings.source.partition_columns)
-    fields = file_columns.schema(spark, field_types(settings.explosion().schema))
+    fields = FileColumns.of(spark, settings).schema(spark, field_types(settings.explosion().schema))
     if settings.with_uncertainty:
         fields = StructType([*UNCERTAINTY, *fields])
     return open_table(spark, settings, checkpoint, fields, definitions(settings, settings.typed_fields())[DOCUMENTS])

@@ -15,6 +15,8 @@ from pyspark.sql import functions as sf
 from pyspark.sql.types import BinaryType, IntegralType, StringType, StructType
 
 from sardonyx.errors import SettingsError
+from sardonyx.fields import Fields
+from sardonyx.fields.drafts.dumps import WholeFiles
 from sardonyx.inputs.documents import FileReader
 from sardonyx.inputs.messages import CONTENT_HEADERS
 from sardonyx.inputs.rows import DocumentColumns, is_parquet
@@ -26,7 +28,7 @@ from sardonyx.spark.jvm.plans import in_session
 from sardonyx.spark.portability import from_arrow, try_timestamp
 from sardonyx.spark.schemas import FILE_PATH
 from sardonyx.spark.settings import PipelineSettings, SourceSettings
-from sardonyx.spark.settings.tuning import private_session, tuning
+from sardonyx.spark.settings.tuning import source_session
 from sardonyx.spark.sources.access import direct_storage
 from sardonyx.spark.sources.envelopes import unwrapped, unwrapped_runs
 from sardonyx.spark.sources.files import FileSource
@@ -48,19 +50,7 @@ from sardonyx.spark.sources.skipped.checks import OpenedFiles
 from sardonyx.spark.sources.storage import LocalStorage, Storage
 from sardonyx.spark.sources.table_logs import refuse_tables
 
-__all__ = ["PipelineSource", "check_payload", "file_reader", "open_documents", "source_documents"]
-
-_SQL_SETTINGS = {
-    "spark.sql.session.timeZone": "UTC",
-    "spark.sql.timestampType": "TIMESTAMP_LTZ",
-    "spark.sql.caseSensitive": "false",
-    # A value that an expression cannot convert becomes null. Otherwise its batch would fail on every retry.
-    "spark.sql.ansi.enabled": "false",
-    "spark.sql.legacy.sizeOfNull": "false",
-    "spark.sql.legacy.timeParserPolicy": "CORRECTED",
-    "spark.sql.streaming.schemaInference": "true",
-}
-"""How the source and its SQL expressions are interpreted, unless `PipelineSettings.spark` says otherwise."""
+__all__ = ["PipelineSource", "check_payload", "file_reader", "for_fields", "open_documents", "source_documents"]
 
 _STATED_TIME, _NAME = "sardonyx_stated_time", "sardonyx_name"
 _LISTING_OPTIONS = ("fs.", "pathglobfilter", "recursivefilelookup", "modifiedbefore", "modifiedafter")
@@ -141,6 +131,7 @@ def _file_source(
         DocumentColumns(optional=(), reported=("stream", "timestamp")) if source.all_files else None,
         waits=is_stream or source.record is not None,
         on_open=None if reports is None else lambda path, times: reports.add([(path, times)]),
+        splits_rows=source.record != settings._record_of_fields,
         warns_of_tables=not source.all_files,
     )
     files = FileSource(
@@ -197,8 +188,7 @@ def _load(spark: SparkSession, settings: PipelineSettings) -> tuple[DataFrame, S
     # Spark binds these settings when it analyses a plan, and packs files as the reader's session says. So a private
     # copy of the session reads, and the caller's, unchanged, gets the plan: a query is then among its `streams`.
     source, files = settings.source, source_files(spark, settings.source)
-    interpreted = {name: settings.spark.get(name, value) for name, value in _SQL_SETTINGS.items()}
-    private = private_session(spark, interpreted | tuning(spark, settings, has_local_documents=files.is_local))
+    private = source_session(spark, settings, has_local_documents=files.is_local)
     reader: Any = (private.read if settings.checkpoint is None else private.readStream).format(source.format)
     if source.columns is not None:
         reader = reader.schema(source.columns)
@@ -315,10 +305,18 @@ def file_reader(settings: PipelineSettings, spark: SparkSession) -> FileReader:
     """How the pipeline unpacks and splits files; raises `SettingsError`."""
     source = settings.source
     reader = FileReader.of(source.record, local_dtd(settings.dtd, spark), settings.limits, source.extract)
-    fields = settings.typed_fields()
-    rescues = fields is not None and fields.rescued is not None
-    reader = replace(reader, needs_records=rescues or settings.subscriptions is None, needs_all_values=rescues)
+    reader = for_fields(reader, settings.typed_fields(), settings._record_of_fields)
+    reader = replace(reader, needs_records=reader.needs_all_values or settings.subscriptions is None)
     return replace(reader, trims=not settings.prefilter, by_offset=source.record_ids == "offset")
+
+
+def for_fields(reader: FileReader, fields: Fields | None, record_of_fields: str | None) -> FileReader:
+    """With a rescued column, no value may be lost, and a draft's own record leaves some files whole."""
+    if fields is None or fields.rescued is None:
+        return reader
+    if reader.record is not None and reader.record == record_of_fields:
+        reader = replace(reader, is_whole=WholeFiles(reader.record, includes_unknown_roots=False))
+    return replace(reader, needs_all_values=True)
 
 
 def _in_session_zone(documents: DataFrame) -> DataFrame:

@@ -9,7 +9,10 @@ from pyspark.sql import DataFrame, SparkSession
 from pyspark.sql.types import StructType
 
 from sardonyx.errors import SettingsError
+from sardonyx.spark.jvm.plans import in_session
 from sardonyx.spark.schemas import FILE_PATH
+from sardonyx.spark.settings import PipelineSettings
+from sardonyx.spark.settings.tuning import source_session
 
 __all__ = ["FileColumns"]
 
@@ -17,11 +20,21 @@ __all__ = ["FileColumns"]
 class FileColumns:
     """Replaces the column `FILE_PATH` by the columns that the user has asked for. Immutable."""
 
-    def __init__(self, path_column: str | None, partition_columns: Mapping[str, str]) -> None:
-        """`partition_columns` has the SQL type of each name. Raises `SettingsError`."""
+    def __init__(
+        self, path_column: str | None, partition_columns: Mapping[str, str], session: SparkSession | None = None
+    ) -> None:
+        """`partition_columns` has the SQL type of each name, and `session` casts the values. Raises `SettingsError`."""
         if not isinstance(partition_columns, Mapping):
             raise SettingsError('partition_columns must give a type for each name, as in {"day": "date"}')
         self._path_column, self._partitions = path_column, dict(partition_columns)
+        self._session = session
+
+    @classmethod
+    def of(cls, spark: SparkSession, settings: PipelineSettings) -> FileColumns:
+        """The columns of a pipeline, whose times have the zone of its source, whatever the caller's session says."""
+        source = settings.source
+        session = source_session(spark, settings, has_local_documents=False) if source.partition_columns else None
+        return cls(source.path_column, source.partition_columns, session)
 
     def add(self, rows: DataFrame, is_error: str = "false") -> DataFrame:
         """The rows with the columns at their end. Raises `SettingsError` for a wrong name, and Spark's errors.
@@ -36,7 +49,8 @@ class FileColumns:
                 raise SettingsError(
                     f"the path or partition column {name!r} needs a plain name that no other column has"
                 )
-            rows = rows.selectExpr("*", f"{value} AS `{name}`")
+            added = (in_session(self._session, rows) if self._session else rows).selectExpr("*", f"{value} AS `{name}`")
+            rows = in_session(rows.sparkSession, added) if self._session else added
         return rows.drop(FILE_PATH) if columns else rows
 
     def schema(self, spark: SparkSession, others: StructType) -> StructType:
