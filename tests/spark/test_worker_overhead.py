@@ -33,7 +33,7 @@ def in_worker(code: str, given: object = None) -> str:
 def test_a_task_imports_no_pandas_and_later_imports_are_not_collected_again(tmp_path):
     broker = Broker()
     broker.register("all", "/a")
-    index = IndexReference(str(tmp_path / "i.sdx"), broker.save(tmp_path / "i.sdx"), Limits().for_core(), 1000)
+    index = IndexReference(Limits(), str(tmp_path / "i.sdx"), broker.save(tmp_path / "i.sdx"))
     columns = pa.array([b"<a>1</a>"]), pa.array(["d"]), pa.nulls(1, pa.string()), pa.array([0])
     code = """
 task, columns = pickle.load(sys.stdin.buffer)

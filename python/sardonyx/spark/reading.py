@@ -135,7 +135,7 @@ def read(
     splits = SplitReader(LocalStorage(), reader, stream, columns, needs_files=needs_files, splits_rows=has_record)
 
     if subscriptions is None:  # the task bounds its batches for fields, as `sardonyx convert` does
-        match = MatchTask(IndexReference.of(limits), fields=typed, first_documents=sys.maxsize)
+        match = MatchTask(IndexReference(limits), fields=typed, first_documents=sys.maxsize)
     else:
         population = prepare(subscriptions, limits=limits, spark=spark)
         for warning in () if population is subscriptions else population.problems(with_joins=True):

@@ -8,11 +8,9 @@ replaced when idle: loading has to be cheap).
 from __future__ import annotations
 
 import dataclasses
-import json
-import threading
-from collections import OrderedDict
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator
 from contextlib import AbstractContextManager, nullcontext
+from functools import lru_cache
 from typing import TYPE_CHECKING, Any
 
 import numpy as np
@@ -37,41 +35,24 @@ OUTPUT_BYTES = 16 * 1024 * 1024
 ROW_BYTES = 256
 """What a notification weighs beside its text: ids and constants. A popular document can have a million of them."""
 
-_CACHE: OrderedDict[str, _core.Index] = OrderedDict()
-_LOCK = threading.Lock()
-
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class IndexReference:
     """Which index a task matches against."""
 
-    file: str
+    limits: Limits
+    file: str = ""
     """The name under which Spark brings the saved index to each executor (`SparkSession.addArtifacts`).
     Empty for an index without subscriptions."""
-    content_hash: str
+    content_hash: str = ""
     """What `Index.save` said of it."""
-    limits: Mapping[str, int | str]
-    """`Limits.for_core`."""
-    cost_limit: int
-    """`Limits.cost_limit`."""
-    unpacking: Mapping[str, int] = dataclasses.field(default_factory=dict)
-    """The other `Limits`: `repair`, and the limits for compressed payloads."""
     broadcast: Broadcast[Any] | None = dataclasses.field(default=None, compare=False)
     """The `FileBroadcast` that brings the index instead."""
-
-    @classmethod
-    def of(cls, limits: Limits, file: str = "", content_hash: str = "") -> IndexReference:
-        """A saved index, or by default an empty one."""
-        core = limits.for_core()
-        return cls(file, content_hash, core, limits.cost_limit, limits.model_dump(exclude={"cost_limit", *core}))
-
-    def __hash__(self) -> int:
-        return hash(self.content_hash)
 
     @property
     def repairs(self) -> bool:
         """`Limits.repair`."""
-        return bool(self.unpacking.get("repair"))
+        return self.limits.repair
 
     def path(self) -> AbstractContextManager[str]:
         """The saved index on this host, to be mapped within the block."""
@@ -87,20 +68,14 @@ class IndexReference:
     def index(self) -> _core.Index:
         """The index of this process, loaded by memory map on first use; raises `IndexFormatError`."""
         reduce_task_overhead()
-        if not self.file:
-            return _core.Index(self.limits, self.cost_limit)
-        key = json.dumps([self.content_hash, dict(self.limits), self.cost_limit], sort_keys=True)
-        with _LOCK:
-            index = _CACHE.get(key)
-            if index is None:
-                with self.path() as path:
-                    # The driver has verified the file.
-                    index = _core.Index.load(path, verify=False, cost_limit=self.cost_limit, limits=self.limits)
-                _CACHE[key] = index
-            _CACHE.move_to_end(key)
-            while len(_CACHE) > CACHED_GENERATIONS:
-                _CACHE.popitem(last=False)
-            return index
+        return _loaded(self) if self.file else _core.Index(self.limits.for_core(), self.limits.cost_limit)
+
+
+@lru_cache(CACHED_GENERATIONS)
+def _loaded(reference: IndexReference) -> _core.Index:
+    limits = reference.limits
+    with reference.path() as path:  # the driver has verified the file
+        return _core.Index.load(path, verify=False, cost_limit=limits.cost_limit, limits=limits.for_core())
 
 
 def spans(offsets: Any, wanted_bytes: int) -> Iterator[tuple[int, int]]:

@@ -160,7 +160,7 @@ class Driver:
         if not generation.joins and oldest_batch(self.checkpoint) is None:
             self.told.rows[number] = pa.schema(list(arrow_type(JOINED))).empty_table()
             return
-        index = IndexReference(generation.path, generation.content_hash, LIMITS.for_core(), LIMITS.cost_limit)
+        index = IndexReference(LIMITS, generation.path, generation.content_hash)
         task = WitnessTask(index, {"cost_limit": LIMITS.cost_limit, **self.settings.for_core()}, self.now_us)
         columns = [documents[name] for name in ("payload", "document_id", "stream", "timestamp")]
         columns.append(pa.nulls(documents.num_rows, pa.string()))

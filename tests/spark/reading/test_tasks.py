@@ -51,10 +51,10 @@ class Task(NamedTuple):
 
 
 def read_task(storage=LOCAL, fields=FIELDS, *, explode=None, record=None, subscriptions=None, **options):
-    index, typed = LocalIndex.of(Limits()), fields and Fields(fields)
+    index, typed = LocalIndex(Limits()), fields and Fields(fields)
     if subscriptions:
         generation = prepare(subscriptions).generation
-        index = LocalIndex.of(Limits(), str(generation.path), generation.content_hash)
+        index = LocalIndex(Limits(), str(generation.path), generation.content_hash)
     reader = options.pop("reader", FileReader(record, by_offset=True, needs_records=True))
     source = SplitReader(storage, reader, **{"columns": DocumentColumns()} | options)
     layout = FlatRows(typed, explode, bool(subscriptions), "error")

@@ -50,7 +50,7 @@ def store(tmp_path):
 def outcomes(store, payloads):
     """For each payload, the notified subscriptions and, after `!`, the undecided ones."""
     population = prepare(store)
-    index = IndexReference.of(Limits(), population.generation.path, population.generation.content_hash)
+    index = IndexReference(Limits(), population.generation.path, population.generation.content_hash)
     with patch("pyspark.SparkFiles.get", str):
         parts = list(MatchTask(index, areas=population.areas)([(pa.array(payloads), pa.array(payloads))]))
     for row in pa.concat_arrays(parts).to_pylist():

@@ -51,7 +51,7 @@ def answers(
         if (kind := batch.column("payload").type) not in (pa.binary(), pa.large_binary(), *_TEXT):
             name = getattr(kind, "type_name", kind)
             raise SettingsError(f"the payload is a column of {name}; it has to be binary or string")
-        for documents, failed in unpacked(_with_times(batch), {**index.limits, **index.unpacking}):
+        for documents, failed in unpacked(_with_times(batch), index.limits):
             reasons = {row: (error.kind, error.message) for row, error in failed.items()} | _unreadable(documents)
             start = 0
             while start < documents.num_rows:

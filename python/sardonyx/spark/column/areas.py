@@ -21,7 +21,7 @@ from sardonyx.broker import Broker, QuietBroker
 from sardonyx.errors import MissingExtraError
 from sardonyx.model import Document, from_microseconds
 from sardonyx.profiles import Profile
-from sardonyx.settings import BrokerSettings, Limits
+from sardonyx.settings import BrokerSettings
 from sardonyx.spark.column.answers import with_errors
 from sardonyx.spark.interpreters import for_workers
 from sardonyx.spark.subscriptions.areas import SubscriptionAreas
@@ -112,7 +112,6 @@ def _loaded(areas: SubscriptionAreas) -> StandaloneAreas | None:
 
 def _broker(index: IndexReference) -> Broker:
     """A broker around the index that the worker has loaded already."""
-    limits: dict[str, Any] = {**index.limits, **index.unpacking, "cost_limit": index.cost_limit}
     broker = QuietBroker.__new__(QuietBroker)
-    broker._adopt(index.index(), BrokerSettings(limits=Limits(**limits)), None)
+    broker._adopt(index.index(), BrokerSettings(limits=index.limits), None)
     return broker

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator
 from itertools import islice
 from typing import Any
 
@@ -27,16 +27,14 @@ _PADDING = np.isin(np.arange(256), list(b" \t\r\n\xef\xbb\xbf"))
 _PADDING_BYTES = 16
 
 
-def unpacked(
-    documents: pa.RecordBatch, limits: Mapping[str, Any]
-) -> Iterator[tuple[pa.RecordBatch, dict[int, DocumentError]]]:
+def unpacked(documents: pa.RecordBatch, limits: Limits) -> Iterator[tuple[pa.RecordBatch, dict[int, DocumentError]]]:
     """The same rows with `payload` unpacked. Each batch comes with the errors of its rows that cannot be."""
     payloads = documents.column("payload")
     packed = _packed_rows(payloads)
     if not packed:
         yield documents, {}
         return
-    reader, position = FileReader(limits=Limits(**limits)), documents.schema.get_field_index("payload")
+    reader, position = FileReader(limits=limits), documents.schema.get_field_index("payload")
     values: list[bytes | None] = []
     failed: dict[int, DocumentError] = {}
     size = 0

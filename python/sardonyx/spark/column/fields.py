@@ -57,7 +57,7 @@ class FieldReader:
                     f"field {each.full_name!r}: {call[1]}() is not deterministic. Read the document's value, and "
                     "compare that column with Spark's current_timestamp()"
                 )
-        self._task = FieldTask(IndexReference.of(limits), fields)
+        self._task = FieldTask(IndexReference(limits), fields)
         # Spark merges the calls in one `select` only if they have the same function.
         self._functions: WeakKeyDictionary[SparkSession, Callable[[Column], Any]] = WeakKeyDictionary()
 

@@ -63,7 +63,7 @@ class ShippedIndex:
             os.link(generation.path, self._file)
         except OSError:
             shutil.copyfile(generation.path, self._file)
-        self._reference = IndexReference.of(limits, name, generation.content_hash)
+        self._reference = IndexReference(limits, name, generation.content_hash)
         self._broadcast: FileBroadcast | None = None
 
     def reference(self, spark: SparkSession | None = None) -> IndexReference:

@@ -20,7 +20,6 @@ from sardonyx.inputs.repair import Repairer
 from sardonyx.joins.extraction import Extractor
 from sardonyx.joins.undated import are_undated
 from sardonyx.notification_ids import NotificationIds
-from sardonyx.settings import Limits
 from sardonyx.spark.column import nested
 from sardonyx.spark.column.answers import FIRST_DOCUMENTS, Tables, answers, with_errors
 from sardonyx.spark.column.findings import Findings
@@ -110,7 +109,7 @@ class MatchTask:
             in_area = AreaFilter(self.areas, self.index, self.profile)
 
         reader, members = None if self.fields is None else self.fields._reader, list(arrow_type(self.kind))
-        tally, repairer = None if self.fields is None else FieldTally(self.fields), _repairer(self.index)
+        tally, repairer = None if self.fields is None else FieldTally(self.fields), Repairer(self.index.limits)
         seen = StreamTally("the argument stream", "of a task")
 
         def ask(documents: pa.RecordBatch) -> Tables:
@@ -130,7 +129,7 @@ class MatchTask:
                 tally.add(values, errors, field_errors)
             return matches, errors, _records(values, members[-2].type), field_errors
 
-        budget = min(max(ROW_RESULT_BYTES, int(self.index.limits["output_bytes"])), MAX_ROW_RESULT_BYTES)
+        budget = min(max(ROW_RESULT_BYTES, self.index.limits.output_bytes), MAX_ROW_RESULT_BYTES)
         now_us, names = time.time_ns() // 1000, [*_ARGUMENTS, "arrival"]
         if self.has_arrival_texts:
             names.append("undated")
@@ -198,7 +197,7 @@ class FieldTask:
     def __call__(self, columns: Iterable[tuple[pa.Array, ...]]) -> Iterator[pa.Array]:
         """Read all batches of one task."""
         index, tally, members = self.index.index(), FieldTally(self.fields), list(arrow_type(self.kind))
-        repairer, read = _repairer(self.index), partial(index.match_batch, fields=self.fields._reader)
+        repairer, read = Repairer(self.index.limits), partial(index.match_batch, fields=self.fields._reader)
 
         def ask(documents: pa.RecordBatch) -> Tables:
             (_, errors, values, field_errors), _, repairs = repairer.answer(documents.column("payload"), read)
@@ -241,7 +240,7 @@ class WitnessTask:
 
     def portions(self, columns: Iterable[tuple[pa.Array, ...]]) -> Iterator[tuple[pa.RecordBatch, ...]]:
         """Portions of the documents, each with the core's tables of witnesses and errors."""
-        index, extractor, repairer = self.index.index(), Extractor(self.state), _repairer(self.index)
+        index, extractor, repairer = self.index.index(), Extractor(self.state), Repairer(self.index.limits)
 
         def ask(documents: pa.RecordBatch) -> tuple[pa.RecordBatch, pa.RecordBatch]:
             payloads, ids, streams = (documents.column(name) for name in ("payload", "document_id", "stream"))
@@ -283,12 +282,6 @@ def notification_columns(
         hashes.append(ids.make_array(names, subscriptions.slice(start, step), own_streams))
     columns["notification_id"] = hashes[0] if len(hashes) == 1 else pa.concat_arrays(hashes)
     return columns
-
-
-def _repairer(index: IndexReference) -> Repairer:
-    """The driver has validated the limits, which would be slow in a new worker."""
-    limits: dict[str, Any] = {**index.limits, **index.unpacking}
-    return Repairer(Limits.model_construct(**limits))
 
 
 def _records(values: pa.RecordBatch, kind: pa.StructType) -> pa.RecordBatch:

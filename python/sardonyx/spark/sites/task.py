@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import json
 import pickle
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
@@ -141,14 +140,7 @@ class RouteTask:
             yield pa.record_batch(columns, schema=_DOCUMENTS)
 
     def _router(self) -> Router:
-        router = _router(
-            self.site,
-            self.links,
-            self.here,
-            self.wanted,
-            self.limits.model_dump_json(),
-            self.notification_ids,
-        )
+        router = _router(self.site, self.links, self.here, self.wanted, self.limits, self.notification_ids)
         router.needs, router.stale = dict(self.needs), self.stale
         router.watermarks, router.table.withdrawn_at = self.watermarks, dict(self.withdrawn_at)
         router.versions = Versions(None if self.history is None else self.history.value)
@@ -166,7 +158,7 @@ def match_saved(
 ) -> list[Record]:
     """What the saved subscriptions of a site make of documents that were handed over to its second stage."""
     reduce_task_overhead()
-    router = _router(site, links, here, None, limits.model_dump_json(), rule)
+    router = _router(site, links, here, None, limits, rule)
     router.versions = Versions(None if history is None else history.value)
     return match_handed(partial(routed, router), site, handed)
 
@@ -177,11 +169,11 @@ def _router(
     links: tuple[tuple[str, str], ...],
     here: IndexReference | None,
     wanted: IndexReference | None,
-    limits: str,
+    limits: Limits,
     rule: IdRule | None,
 ) -> Router:
     """A router over saved indexes, which are mapped into memory; kept for the next batch."""
-    settings = BrokerSettings(limits=Limits(**json.loads(limits)), threads=1, notification_ids=rule)
+    settings = BrokerSettings(limits=limits, threads=1, notification_ids=rule)
     return Router(site, Sites([*links, (site, site)]), _load(here, settings), _load(wanted, settings))
 
 

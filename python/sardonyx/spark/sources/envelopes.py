@@ -37,7 +37,7 @@ def unwrapped(documents: DataFrame, profile: Profile, limits: Limits) -> DataFra
     if not profile.envelopes:
         return documents
     # As plain data: executors need not have the profile's folder.
-    return map_in_workers(documents, partial(_unwrap, profile.model_dump(), limits.model_dump()), documents.schema)
+    return map_in_workers(documents, partial(_unwrap, profile.model_dump(), limits), documents.schema)
 
 
 def unwrapped_runs(
@@ -58,10 +58,9 @@ def unwrapped_runs(
 
 
 def _unwrap(
-    profile_fields: dict[str, Any], limit_fields: dict[str, Any], batches: Iterable[pa.RecordBatch]
+    profile_fields: dict[str, Any], limits: Limits, batches: Iterable[pa.RecordBatch]
 ) -> Iterator[pa.RecordBatch]:
-    profile, limits = Profile(**profile_fields), Limits(**limit_fields)
-    repairer = Repairer(limits)
+    profile, repairer = Profile(**profile_fields), Repairer(limits)
     for batch in batches:
         yield from _unwrap_batch(batch, profile, limits, repairer)
     Findings(repairer.tally).log(_SCOPE)
@@ -71,7 +70,7 @@ def _unwrap_batch(
     batch: pa.RecordBatch, profile: Profile, limits: Limits, repairer: Repairer
 ) -> Iterator[pa.RecordBatch]:
     start = 0
-    for part, failed in unpacked(batch, limits.model_dump()):
+    for part, failed in unpacked(batch, limits):
         given, start = batch.slice(start, part.num_rows), start + part.num_rows
         payloads = part["payload"].cast(given["payload"].type)
         if failed:  # they stay packed, so that matching reports them

@@ -115,13 +115,12 @@ def runs_of(documents: Iterable[pa.RecordBatch], paths: list[str] | None = None)
 
 def _decompressed(runs: Iterable[Run], limits: Limits) -> Iterator[Run]:
     """The payloads of tables and topics may be compressed, as for the matching column."""
-    limit_fields = limits.model_dump()
     for run in runs:
         if not (isinstance(run, Rows) and {"document_id", "payload"} <= {*run.columns.schema.names}):
             yield run
             continue
         first = run.first
-        for part, failed in unpacked(run.columns.select(["document_id", "payload"]), limit_fields):
+        for part, failed in unpacked(run.columns.select(["document_id", "payload"]), limits):
             reasons = {row: {"kind": error.kind, "message": error.message} for row, error in failed.items()}
             yield from _with_letters(run._replace(first=first, columns=part), reasons)
             first += len(part)
