@@ -140,10 +140,8 @@ def single(document: Document | bytes | str) -> tuple[bytes | str, str | None, s
     if type(payload) is bytes or isinstance(payload, PARSED):
         return payload, stream, name, arrival
     if isinstance(payload, str):
-        try:
-            payload.encode()
-        except UnicodeEncodeError as error:
-            raise _not_unicode(error, name) from None
+        if not payload.isascii() and (errors := unreadable_texts([payload], name)):
+            raise errors[0]
         return payload, stream, name, arrival
     _kind(payload)
     if payload is None:
@@ -151,14 +149,7 @@ def single(document: Document | bytes | str) -> tuple[bytes | str, str | None, s
     return bytes(payload), stream, name, arrival
 
 
-def _not_unicode(error: UnicodeEncodeError, document_id: str | None = None) -> EncodingError:
-    return EncodingError(
-        f"character {error.start} of the text is a lone surrogate, which no XML document can hold",
-        document_id=document_id,
-    )
-
-
-def unreadable_texts(payloads: Iterable[object]) -> dict[int, EncodingError]:
+def unreadable_texts(payloads: Iterable[object], document_id: str | None = None) -> dict[int, EncodingError]:
     """By row, the errors of those payloads that are text with lone surrogates."""
     found = {}
     for row, text in enumerate(payloads):
@@ -166,7 +157,8 @@ def unreadable_texts(payloads: Iterable[object]) -> dict[int, EncodingError]:
             try:
                 text.encode()
             except UnicodeEncodeError as error:
-                found[row] = _not_unicode(error)
+                message = f"character {error.start} of the text is a lone surrogate, which no XML document can hold"
+                found[row] = EncodingError(message, document_id=document_id)
     return found
 
 

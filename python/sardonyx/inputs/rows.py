@@ -11,12 +11,12 @@ import os
 import zlib
 from collections.abc import Collection, Iterable, Iterator
 from contextlib import nullcontext
-from itertools import chain
+from itertools import chain, pairwise
 from typing import IO, Any, NamedTuple
 
 import pyarrow as pa
 
-from sardonyx.errors import EncodingError, MissingPayloadError, SettingsError
+from sardonyx.errors import MissingPayloadError, SettingsError
 from sardonyx.inputs.documents import FileReader
 from sardonyx.inputs.items import each_document
 from sardonyx.model import DeadLetter, Document, parse_time
@@ -112,6 +112,14 @@ class Rows(NamedTuple):
         """At most `length` of the rows, without a copy."""
         return self._replace(first=self.first + start, columns=self.columns.slice(start, length))
 
+    def with_letters(self, letters: dict[int, DeadLetter]) -> Iterator[Rows | DeadLetter]:
+        """The rows, with dead letters in the place of some. Their keys count from 0."""
+        for previous, row in pairwise([-1, *sorted(letters), len(self.columns)]):
+            if between := row - previous - 1:
+                yield self.slice(previous + 1, between)
+            if row in letters:
+                yield letters[row]
+
     def are_documents(self) -> bool:
         """Whether the types of the columns show that no row is a dead letter."""
         fits = {
@@ -185,27 +193,23 @@ def is_parquet(name: str) -> bool:
 
 def _checked(rows: Rows) -> Iterator[Rows | DeadLetter]:
     """The rows, with a dead letter in place of each row whose text is not UTF-8, which Spark's writer allows."""
-    start, count = 0, len(rows.columns)
-    suspects = [name for name in rows.columns.schema.names if not _is_valid(rows.columns[name])]
-    for row in range(count) if suspects else ():
-        if invalid := [name for name in suspects if not _is_valid(rows.columns[name].slice(row, 1))]:
-            if start < row:
-                yield rows.slice(start, row - start)
-            has_id = "document_id" in rows.columns.schema.names and "document_id" not in invalid
-            given = rows.columns["document_id"][row].as_py() if has_id else None
-            name = f"{rows.name}:{rows.first + row}" if given is None else str(given)
-            yield DeadLetter.of(EncodingError(f"the string in column {invalid[0]} is not UTF-8", document_id=name))
-            start = row + 1
-    if start < count:
-        yield rows.slice(start, count - start)
+    invalid = {row: name for name in reversed(rows.columns.schema.names) for row in not_utf8(rows.columns[name])}
+    letters = {}
+    for row, column in invalid.items():
+        has_id = "document_id" in rows.columns.schema.names and not not_utf8(rows.columns["document_id"].slice(row, 1))
+        given = rows.columns["document_id"][row].as_py() if has_id else None
+        name = f"{rows.name}:{rows.first + row}" if given is None else str(given)
+        letters[row] = DeadLetter("encoding", f"the string in column {column} is not UTF-8", name)
+    return rows.with_letters(letters)
 
 
-def _is_valid(column: pa.Array) -> bool:
+def not_utf8(column: pa.Array) -> list[int]:
+    """The rows whose string is not UTF-8."""
     try:
         column.validate(full=True)
     except pa.ArrowInvalid:
-        return False
-    return True
+        return [row for row in range(len(column)) if len(column) == 1 or not_utf8(column.slice(row, 1))]
+    return []
 
 
 def _renamed(row: Any, columns: DocumentColumns) -> Any:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterator
 from typing import Any
 
 import pandas as pd
@@ -11,11 +11,10 @@ from pyspark.sql import Column
 from pyspark.sql import functions as sf
 from pyspark.sql.types import StructType
 
+from sardonyx.spark.accumulators import ArrowFunction
 from sardonyx.spark.interpreters import for_workers
 
 __all__ = ["lossless_udf", "plain_udf"]
-
-ArrowFunction = Callable[[Iterable[tuple[pa.Array, ...]]], Iterator[pa.Array]]
 
 _PARSED = {"bigint": pa.int64(), "int": pa.int32(), "boolean": pa.bool_()}
 

@@ -8,6 +8,7 @@ import numpy as np
 import pyarrow as pa
 
 from sardonyx.errors import SettingsError
+from sardonyx.inputs.rows import not_utf8
 from sardonyx.model import parse_time, to_microseconds
 from sardonyx.spark.column.compressed import unpacked
 from sardonyx.spark.task_overhead import reusing_batch_memory
@@ -137,18 +138,4 @@ def _unreadable(documents: pa.RecordBatch) -> _Reasons:
 
 def _not_utf8(documents: pa.RecordBatch, name: str) -> _Reasons:
     """The rows whose string in a column is not UTF-8, which Spark does not check."""
-    try:
-        documents.column(name).validate(full=True)
-    except pa.ArrowInvalid:
-        values = documents.column(name).cast(pa.large_binary()).to_pylist()
-        rows = [row for row, value in enumerate(values) if value is not None and not _is_utf8(value)]
-        return dict.fromkeys(rows, ("encoding", f"the string in column {name} is not UTF-8"))
-    return {}
-
-
-def _is_utf8(value: bytes) -> bool:
-    try:
-        value.decode("utf-8")
-    except UnicodeDecodeError:
-        return False
-    return True
+    return dict.fromkeys(not_utf8(documents.column(name)), ("encoding", f"the string in column {name} is not UTF-8"))

@@ -18,6 +18,7 @@ from pyspark.sql import DataFrame
 from pyspark.sql import functions as sf
 from pyspark.sql.types import StructField, StructType
 
+from sardonyx.inputs.items import joined_bytes
 from sardonyx.spark.jvm.files import read_chunks
 from sardonyx.spark.sources.reader import Split
 
@@ -73,7 +74,7 @@ class _Content(io.RawIOBase):
     """The chunks of one file."""
 
     def __init__(self, first: pa.Array, rest: Iterator[_Run]) -> None:
-        self._unread, self._rest = _concatenated(first), rest
+        self._unread, self._rest = joined_bytes(first), rest
         self._failure: Exception | None = None
 
     def readable(self) -> bool:
@@ -82,23 +83,15 @@ class _Content(io.RawIOBase):
     def readinto(self, target: Any) -> int:
         try:
             while not self._unread and (run := next(self._rest, None)) is not None:
-                self._unread = _concatenated(run.chunks)
+                self._unread = joined_bytes(run.chunks)
         except Exception as error:
             self._failure = error
             raise
         size = min(len(target), len(self._unread))
-        target[:size], self._unread = self._unread[:size], self._unread[size:]
+        target[:size], self._unread = memoryview(self._unread).cast("B")[:size], self._unread[size:]
         return size
 
     def check(self) -> None:
         """Raise a failure of the task's input again, since a decompressor takes it for corrupt data."""
         if self._failure is not None:
             raise self._failure
-
-
-def _concatenated(chunks: pa.Array) -> memoryview:
-    """The values of a binary array, without copying them."""
-    _, offsets, data = chunks.buffers()
-    width = pa.int64() if pa.types.is_large_binary(chunks.type) else pa.int32()
-    bounds = pa.Array.from_buffers(width, len(chunks) + 1, [None, offsets], offset=chunks.offset)
-    return memoryview(data or b"").cast("B")[bounds[0].as_py() : bounds[-1].as_py()]

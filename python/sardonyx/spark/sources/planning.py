@@ -6,20 +6,17 @@ from collections.abc import Callable, Sequence
 from functools import partial
 from itertools import chain
 from math import ceil
-from typing import Any, NamedTuple, TypeAlias
+from typing import Any, NamedTuple
 
 import pyarrow as pa
 
 from sardonyx.inputs.files import Warn
-from sardonyx.inputs.ranges import DumpFile, plan_ranges
+from sardonyx.inputs.ranges import DumpFile, RunTasks, plan_ranges
 from sardonyx.inputs.rows import RowGroups, is_parquet
 from sardonyx.spark.sources.reader import Split, SplitReader
 from sardonyx.spark.sources.storage import LocalStorage, Storage
 
-__all__ = ["Cluster", "RunTasks", "plan_tasks", "run_here"]
-
-RunTasks: TypeAlias = Callable[[Sequence[Callable[[], Any]]], Sequence[Any]]
-"""Calls picklable functions, and returns their results in order."""
+__all__ = ["Cluster", "plan_tasks", "run_here"]
 
 _LOCAL_OPEN_BYTES, _REMOTE_OPEN_BYTES = 4 * 1024, 256 * 1024
 """The cost of opening a file, as the number of bytes that could be read in that time."""

@@ -15,13 +15,13 @@ import pyarrow.compute as pc
 from pyspark.sql import DataFrame
 from pyspark.sql.types import StructField, StructType
 
-from sardonyx.errors import DocumentError, MissingPayloadError
+from sardonyx.errors import MissingPayloadError
 from sardonyx.inputs.cells import cell_runs
 from sardonyx.inputs.documents import FileReader
 from sardonyx.inputs.encoding import as_bytes
 from sardonyx.inputs.files import Run
 from sardonyx.inputs.items import Item, Records, each_document
-from sardonyx.model import Document
+from sardonyx.model import DeadLetter, Document
 from sardonyx.settings import Limits
 from sardonyx.spark.column.population import local_dtd
 from sardonyx.spark.portability import Py4JError, is_connect
@@ -177,13 +177,14 @@ def _bounded(runs: Iterable[Item | Records | Run]) -> Iterator[Item | Records]:
 def _item_columns(rows: Sequence[int], items: Sequence[Item]) -> list[pa.Array]:
     """The file's row, the member, the record, the offset, the payload, the error and `is_row` of each item."""
     members, records, payloads, offsets = zip(*items, strict=True)
+    errors = [None if isinstance(each, bytes) else DeadLetter.of(each).error() for each in payloads]
     return [
         pa.array(rows, pa.int64()),
         pa.array(members, pa.string()),
         pa.array(records, pa.int64()),
         pa.array(offsets, pa.int64()),
         pa.array([each if isinstance(each, bytes) else None for each in payloads], pa.binary()),
-        pa.array([None if isinstance(each, bytes) else _reason(each) for each in payloads], arrow_type(REASON)),
+        pa.array(errors, arrow_type(REASON)),
         pa.array([isinstance(item, _TableRow) for item in items]),
     ]
 
@@ -194,7 +195,3 @@ def _record_columns(row: int, run: Records) -> list[pa.Array]:
     same = [pa.repeat(pa.scalar(row, pa.int64()), count), pa.repeat(pa.scalar(run.member, pa.string()), count)]
     offsets = pa.nulls(count, pa.int64()) if run.offsets is None else run.offsets.cast(pa.int64())
     return [*same, run.numbers(), offsets, run.payloads, pa.nulls(count, arrow_type(REASON)), pa.repeat(False, count)]
-
-
-def _reason(error: DocumentError) -> dict[str, Any]:
-    return {"kind": error.kind, "message": error.message, "line": error.line, "column": error.column}

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterator, Sequence
 
 import pyarrow as pa
 
@@ -11,7 +11,7 @@ from sardonyx.fields import Fields
 from sardonyx.fields.exploding import Explosion, beside_parents
 from sardonyx.inputs.file_batches import escaped
 from sardonyx.spark.schemas import FILE_PATH, REASON, arrow_type, field_types
-from sardonyx.spark.worker import as_type, structs
+from sardonyx.spark.worker import structs
 
 __all__ = ["FlatRows"]
 
@@ -43,7 +43,7 @@ class FlatRows:
         columns = [*((key, pa.string()) for key in keys), *self._explosion.schema, (error_column, _ERROR)]
         self.schema = field_types(pa.schema(columns))
         """Spark's type of the rows."""
-        self._arrow_schema = pa.schema(arrow_type(self.schema))
+        self._type = arrow_type(self.schema)
 
     def __call__(self, documents: pa.RecordBatch) -> Iterator[pa.RecordBatch]:
         """The rows for a result of `matched`, in parts of bounded size."""
@@ -54,8 +54,7 @@ class FlatRows:
             keys, matches = keys.filter(errors.is_null()), matches.filter(errors.is_null())
         for table in self._results(keys, matches) if len(keys) else ():
             for part in self._explosion(table):
-                for rows in part.to_batches():
-                    yield self._rows(dict(zip(rows.schema.names, rows.columns, strict=True)))
+                yield from map(self._rows, part.to_batches())
         for member in ("undecided", "field_errors") if self._field_names else ("undecided",):
             for parents, reasons in _with_elements(keys, matches.field(member)):
                 yield self._error_rows(parents, reasons)
@@ -81,16 +80,11 @@ class FlatRows:
         columns[self.error_column] = structs(reasons, _ERROR)
         if "subscription_id" in reasons.schema.names:
             columns["subscription_id"] = reasons["subscription_id"]
-        return self._rows(columns)
+        return self._rows(pa.record_batch(columns))
 
-    def _rows(self, columns: Mapping[str, pa.Array]) -> pa.RecordBatch:
+    def _rows(self, rows: pa.RecordBatch) -> pa.RecordBatch:
         """Rows of the schema, with nulls for the columns that are not given."""
-        count = len(columns["document_id"])
-        arrays = [
-            as_type(columns[field.name], field.type) if field.name in columns else pa.nulls(count, field.type)
-            for field in self._arrow_schema
-        ]
-        return pa.RecordBatch.from_arrays(arrays, schema=self._arrow_schema)
+        return pa.RecordBatch.from_struct_array(structs(rows, self._type))
 
 
 def _with_elements(table: pa.Table, lists: pa.ListArray) -> Iterator[tuple[pa.Table, pa.Array]]:

@@ -101,7 +101,7 @@ def _with_paths(given: Iterable[Batch], documents: TaskInput) -> Iterator[tuple[
 
 
 def runs_of(documents: Iterable[pa.RecordBatch], paths: list[str] | None = None) -> Iterator[Run]:
-    """The documents in the columns `document_id`, `payload`, `stream` and perhaps `error` of `source_documents`."""
+    """The documents in the columns `document_id`, `payload`, `stream` and perhaps `error` of a `PipelineSource`."""
     for batch in documents:
         if paths is not None:
             paths += batch[FILE_PATH].to_pylist()
@@ -128,12 +128,10 @@ def _decompressed(runs: Iterable[Run], limits: Limits) -> Iterator[Run]:
 
 def _with_letters(rows: Rows, reasons: dict[int, dict[str, Any]]) -> Iterator[Run]:
     """The rows, with a dead letter in the place of each row that has a reason."""
-    start = 0
-    for row in sorted(reasons):
-        if row > start:
-            yield rows.slice(start, row - start)
+    letters = {}
+    for row, reason in reasons.items():
         name = rows.columns["document_id"].slice(row, 1).cast(pa.large_string()).cast(pa.large_binary())[0].as_py()
-        yield DeadLetter(document_id=None if name is None else name.decode(errors="backslashreplace"), **reasons[row])
-        start = row + 1
-    if start < len(rows.columns):
-        yield rows.slice(start, len(rows.columns) - start)
+        letters[row] = DeadLetter(
+            document_id=None if name is None else name.decode(errors="backslashreplace"), **reason
+        )
+    return rows.with_letters(letters)
