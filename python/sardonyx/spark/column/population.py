@@ -19,7 +19,7 @@ from sardonyx.errors import SettingsError
 from sardonyx.generations import Generation, current, is_published, publish_generation
 from sardonyx.model import DeadLetter
 from sardonyx.settings import BrokerSettings, JoinSettings, Limits
-from sardonyx.spark.subscriptions import FileSource, Source, is_external, open_source
+from sardonyx.spark.subscriptions import Built, FileSource, Source, is_external, open_source
 from sardonyx.spark.subscriptions.areas import SubscriptionAreas
 from sardonyx.spark.subscriptions.tables import registered
 from sardonyx.subscriptions import is_index
@@ -28,7 +28,7 @@ from sardonyx.system.locations import is_remote, local_path, uri_scheme
 from sardonyx.system.storage import Folder, hadoop
 from sardonyx.system.storage.mirror import copy_dtd
 
-__all__ = ["Population", "build_index", "prepare", "temporary_directory"]
+__all__ = ["Population", "prepare", "temporary_directory"]
 
 
 @dataclass(frozen=True, slots=True)
@@ -118,10 +118,12 @@ def prepare(
         raise SettingsError("dtd: the subscriptions are an index already; give the DTD when the index is made")
     if built is not None:
         return built
-    index, refused, left_out, areas = build_index(subscriptions, limits, dtd, defaults)
-    for warning in left_out:
+    if isinstance(subscriptions, _core.Index | Broker):
+        return Population(publish_generation(subscriptions, temporary_directory()))
+    made = _build(subscriptions, BrokerSettings(limits=limits, dtd=dtd), defaults)
+    for warning in made.warnings:
         warnings.warn(warning, stacklevel=compat.caller_level())
-    return Population(publish_generation(index, temporary_directory()), refused, left_out, areas)
+    return Population(publish_generation(made.broker, temporary_directory()), made.refused, made.warnings, made.areas)
 
 
 def _is_index(subscriptions: Any) -> bool:
@@ -145,25 +147,14 @@ def _built(subscriptions: Any) -> Population | None:
     return None
 
 
-def build_index(
-    subscriptions: Any,
-    limits: Limits | None = None,
-    dtd: str | os.PathLike[str] | None = None,
-    defaults: Defaults | None = None,
-) -> tuple[Broker | _core.Index, tuple[DeadLetter, ...], tuple[str, ...], SubscriptionAreas | None]:
-    """An index in memory of anything that is not saved yet, the refused subscriptions, warnings and areas."""
-    if isinstance(subscriptions, _core.Index | Broker):
-        return subscriptions, (), (), None
-    settings = BrokerSettings(limits=given_limits(limits), dtd=dtd)
-    if isinstance(subscriptions, str | Path):
+def _build(subscriptions: Any, settings: BrokerSettings, defaults: Defaults | None) -> Built:
+    if isinstance(subscriptions, Path):
         broker, report = open_broker(subscriptions, settings, defaults=defaults, kind=QuietBroker)
-        return broker, report.refused, report.warnings, None
+        return Built(None, broker, report.refused, report.warnings)
     if isinstance(subscriptions, Source):
         subscriptions.poll()
-        built = subscriptions.build(settings, defaults)
-    else:
-        built = registered(None, subscriptions, settings, defaults)
-    return built.broker, built.refused, built.warnings, built.areas
+        return subscriptions.build(settings, defaults)
+    return registered(None, subscriptions, settings, defaults)
 
 
 def _open_saved(path: Path) -> Generation:

@@ -11,11 +11,9 @@ from pyspark.sql import Column, DataFrame, SparkSession
 from pyspark.sql import functions as sf
 from pyspark.sql.types import StructType
 
-from sardonyx.broker import QuietBroker
 from sardonyx.errors import SettingsError
 from sardonyx.generations import Generation
 from sardonyx.model import from_microseconds, to_microseconds
-from sardonyx.settings import BrokerSettings
 from sardonyx.spark.column.functions import Matcher
 from sardonyx.spark.schemas import FILE_PATH
 from sardonyx.spark.settings import PipelineSettings
@@ -23,9 +21,7 @@ from sardonyx.spark.sources.documents import PipelineSource
 from sardonyx.spark.sources.files import FileSource
 from sardonyx.spark.streams.checkpoint import Checkpoint
 from sardonyx.spark.streams.each_batch import EachBatch
-from sardonyx.spark.subscriptions import Built, Source
 from sardonyx.spark.tasks.results import ResultTask
-from sardonyx.subscriptions.tabular import Defaults
 
 if TYPE_CHECKING:
     from sardonyx.spark.pipeline.prefilter.stage import Prefilter
@@ -111,23 +107,12 @@ class PrefilterBatch(EachBatch):
         return self.prefilter.column(matcher)
 
 
-class _NoSubscriptions(Source):
-    name = "no subscriptions"
-    is_store = True  # so that being empty is no fault
-
-    def poll(self) -> object:
-        return 0
-
-    def build(self, settings: BrokerSettings, defaults: Defaults | None) -> Built:  # noqa: ARG002
-        return Built(0, QuietBroker(settings))
-
-
 class TableBatch(PipelineBatch):
     """Loads tables. It pins an empty generation, which gives a replay the same time and the same checks."""
 
     def __init__(self, checkpoint: str, load: Callable[[DataFrame, Any, int], None], **options: Any) -> None:
         """`load` is the `handle` of `EachBatch`. It gets the source's rows, and finds their time in `batch_arrival`."""
-        super().__init__(_NoSubscriptions(), checkpoint, load, (), None, **options)
+        super().__init__(lambda: (0, ()), checkpoint, load, (), None, **options)
 
     def _matched(self, documents: DataFrame, matcher: Matcher, arrival_us: int) -> DataFrame:  # noqa: ARG002
         self.batch_arrival = from_microseconds(self._arrival_us(arrival_us))

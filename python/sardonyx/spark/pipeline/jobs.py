@@ -12,7 +12,7 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from datetime import datetime
 from functools import partial
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from pyspark.sql import DataFrame, Observation, SparkSession
 from pyspark.sql import functions as sf
@@ -40,9 +40,6 @@ from sardonyx.spark.streams.checkpoint import Checkpoint
 from sardonyx.spark.streams.each_batch import EachBatch
 from sardonyx.spark.tasks.results import MATCH_COUNTS, RESULT_SCHEMAS, ResultTask
 from sardonyx.system.storage import Folder
-
-if TYPE_CHECKING:
-    from sardonyx.spark.pipeline.prefilter.stage import Prefilter
 
 __all__ = ["BatchReport", "Hooks", "Job", "job_kind"]
 
@@ -100,7 +97,6 @@ class Job(ABC):
     """One run of a pipeline. Not thread-safe."""
 
     sink: Sink | TableLoader | None = None
-    prefilter: Prefilter | None = None
 
     def __init__(
         self, source: PipelineSource, settings: PipelineSettings, hooks: Hooks, on_batch: Callable[[BatchReport], None]
@@ -162,8 +158,6 @@ class TableJob(Job):
 
 class PrefilterJob(Job):
     """Hands the wanted documents to the service. A replay writes them again, and the service drops duplicates."""
-
-    prefilter: Prefilter
 
     def __init__(self, *arguments: Any) -> None:
         from sardonyx.spark.pipeline.prefilter.stage import Prefilter  # needs the extra `store`

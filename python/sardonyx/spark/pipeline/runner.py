@@ -21,6 +21,7 @@ from sardonyx.spark.pipeline.advice import lossy_options
 from sardonyx.spark.pipeline.batches import keep_purpose
 from sardonyx.spark.pipeline.interrupts import interruptible
 from sardonyx.spark.pipeline.jobs import BatchReport, Hooks, Job, job_kind
+from sardonyx.spark.pipeline.prefilter.progress import ProgressReporter
 from sardonyx.spark.portability import require_classic
 from sardonyx.spark.session import local_session
 from sardonyx.spark.settings import PipelineSettings
@@ -137,7 +138,9 @@ def _run_stream(job: Job, checkpoint: str) -> None:
         finally:
             query.stop()
 
-    with job.prefilter.reporting(spark, logs) if job.prefilter else nullcontext() as reporter:
+    with closing(ProgressReporter(spark, settings, logs)) if settings.prefilter else nullcontext() as reporter:
+        if reporter is not None:
+            reporter.announce()
         for attempts_left in reversed(range(START_ATTEMPTS)):
             untuned = tuning(spark, settings)
             with nullcontext() if reporter is None else reporter.starting():

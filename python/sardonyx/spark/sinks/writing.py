@@ -7,6 +7,7 @@ import logging
 import re
 from collections.abc import Callable, Mapping
 from dataclasses import asdict, replace
+from functools import partial
 
 from pyspark.sql import DataFrame, SparkSession
 from pyspark.sql.types import StructType
@@ -86,11 +87,23 @@ def open_table(
             has_rows = any(map(TABLE_ENTRY.fullmatch, directory.names())) if table is None else table.has_rows()
         _check_new_stream(settings, checkpoint, has_rows)
     if table is None or directory is None:
-        return _ConnectorStream(settings, checkpoint, definition)
+        return _connector_stream(settings, checkpoint, definition)
     table.check_version(checkpoint, settings.allow_state_loss)
-    if table.exists():
+    if table.exists():  # Delta Lake itself decides which changes of type it accepts
         definition = _continued(settings, directory, definition, table.column_names)
-    return _DeltaStream(sink, checkpoint, directory, definition)
+    return Sink(sink, checkpoint, partial(_store_definition, directory, definition) if definition.columns else None)
+
+
+def _connector_stream(settings: PipelineSettings, checkpoint: Checkpoint, definition: Definition) -> Sink:
+    """A stream into a sink such as Kafka or JDBC, which has no place for the definition, so the checkpoint keeps it."""
+    if checkpoint.last_batch >= 0:
+        if (content := checkpoint.folder.read(_CHECKPOINT_DEFINITION)) is None:
+            definition = replace(definition, is_enforced=False)
+        else:
+            stored = Definition.from_json(content, f"{checkpoint.folder}/{_CHECKPOINT_DEFINITION}")
+            definition = _confirmed(settings, f"the {settings.sink.format} sink", stored, definition)
+    store = partial(checkpoint.folder.write, _CHECKPOINT_DEFINITION, definition.to_json().encode())
+    return Sink(settings.sink, checkpoint, store if definition.columns else None)
 
 
 def _continued(
@@ -168,22 +181,23 @@ def writer_options(sink: SinkSettings) -> dict[str, str]:
 class Sink:
     """Any format of Spark: a stream appends to it, and a single run creates it."""
 
-    _gains_columns = False
-    """Whether a Delta table takes added fields."""
-
-    def __init__(self, settings: SinkSettings, checkpoint: Checkpoint | None) -> None:
+    def __init__(
+        self, settings: SinkSettings, checkpoint: Checkpoint | None, store_definition: Callable[[], None] | None = None
+    ) -> None:
+        """A stream with fields has `store_definition`, and its Delta table takes added fields."""
+        self._store_definition, self._claimed = store_definition, False
         self._settings = settings
         self._checkpoint = checkpoint
         self.oversized_records = 0
         """How many rows of the last batch were too large for Kafka, and became dead letters."""
-
-    @property
-    def repeats_replays(self) -> bool:
+        self.repeats_replays = settings.format not in ("console", "delta", "noop")
         """Whether a batch that is written again is in the sink twice."""
-        return self._settings.format not in ("console", "delta", "noop")
 
     def claim(self) -> None:
         """Make sure that the sink is this run's, before a batch is pinned."""
+        if self._store_definition is not None and not self._claimed:
+            self._store_definition()
+            self._claimed = True
 
     def write(self, results: DataFrame, batch_id: int, matcher: Matcher | None) -> None:  # noqa: ARG002
         """Write the rows of a batch, with the columns of `schemas.JOINED`, perhaps the optional ones, and fields."""
@@ -213,7 +227,7 @@ class Sink:
             writer = writer.mode("append")
             if sink.format == "delta":
                 writer = writer.options(txnAppId=self._checkpoint.stream_id, txnVersion=str(batch_id))
-                if self._gains_columns or {"due", "uncertainty"} & {*rows.columns}:  # these may come in any batch
+                if self._store_definition or {"due", "uncertainty"} & {*rows.columns}:  # these may come in any batch
                     writer = writer.options(mergeSchema="true")
         writer.format(sink.format).options(**writer_options(sink)).save(sink.path)
 
@@ -222,44 +236,6 @@ class Sink:
 
     def close(self) -> None:
         """Delete the temporary files of a single run, also after a failure."""
-
-
-class _ConnectorStream(Sink):
-    """A stream into a sink such as Kafka or JDBC, which has no place for the definition, so the checkpoint keeps it."""
-
-    def __init__(self, settings: PipelineSettings, checkpoint: Checkpoint, definition: Definition) -> None:
-        super().__init__(settings.sink, checkpoint)
-        self._folder, self._definition, self._claimed = checkpoint.folder, definition, False
-        if checkpoint.last_batch < 0:
-            return
-        if (content := self._folder.read(_CHECKPOINT_DEFINITION)) is None:
-            self._definition = replace(definition, is_enforced=False)
-        else:
-            stored = Definition.from_json(content, f"{self._folder}/{_CHECKPOINT_DEFINITION}")
-            self._definition = _confirmed(settings, f"the {settings.sink.format} sink", stored, definition)
-
-    def claim(self) -> None:
-        """Store the definition on the first call."""
-        if self._definition.columns and not self._claimed:
-            self._folder.write(_CHECKPOINT_DEFINITION, self._definition.to_json().encode())
-            self._claimed = True
-
-
-class _DeltaStream(Sink):
-    """The Delta table of a stream. Delta Lake itself decides which changes of type it accepts."""
-
-    def __init__(
-        self, settings: SinkSettings, checkpoint: Checkpoint, directory: HadoopPath, definition: Definition
-    ) -> None:
-        super().__init__(settings, checkpoint)
-        self._directory, self._definition, self._claimed = directory, definition, False
-        self._gains_columns = bool(definition.columns)
-
-    def claim(self) -> None:
-        """Store the definition on the first call. Delta's `VACUUM` skips its folder."""
-        if not self._claimed:
-            _store_definition(self._directory, self._definition)
-            self._claimed = True
 
 
 class _DeltaRun(Sink):
@@ -336,7 +312,7 @@ class _BatchDirectories(Sink):
     ) -> None:
         super().__init__(settings.sink, checkpoint)
         self._directory = directory
-        self._claimed = False
+        self.repeats_replays = False  # a replay replaces the directory of its batch
         self._owner = self._checked_owner()
         self._fields, self._definition = fields, definition
         if checkpoint is not None and directory.has("batch_id=*"):
@@ -348,11 +324,6 @@ class _BatchDirectories(Sink):
                     "the type of %s differs between the files in %s: read them with read_results, or with a schema "
                     "that has the wider type, since mergeSchema fails", ", ".join(map(repr, merger.retyped)), directory,
                 )  # fmt: skip
-
-    @property
-    def repeats_replays(self) -> bool:
-        """A replay replaces the directory of its batch."""
-        return False
 
     def _checked_owner(self) -> Owner:
         """This run as the owner; raises `SettingsError` unless every batch in the directory is its own."""

@@ -4,11 +4,10 @@ from __future__ import annotations
 
 import logging
 import time
-from collections.abc import Callable, Iterator
-from contextlib import closing, contextmanager
+from collections.abc import Callable
 from typing import Any
 
-from pyspark.sql import Column, DataFrame, SparkSession, Window
+from pyspark.sql import Column, DataFrame, Window
 from pyspark.sql import functions as sf
 
 from sardonyx.errors import SubscriptionFileError
@@ -16,12 +15,10 @@ from sardonyx.profiles import Profile
 from sardonyx.spark.column.functions import Matcher
 from sardonyx.spark.column.udf import column_function
 from sardonyx.spark.pipeline.prefilter.filters import FilterSource
-from sardonyx.spark.pipeline.prefilter.progress import ProgressReporter
 from sardonyx.spark.pipeline.prefilter.records import forwarded_records
 from sardonyx.spark.pipeline.prefilter.task import WantedTask
 from sardonyx.spark.settings import PipelineSettings
 from sardonyx.spark.sinks.messages import kafka_record_bytes
-from sardonyx.spark.sources.logs import SparkLogs
 
 __all__ = ["Prefilter"]
 
@@ -62,13 +59,6 @@ class Prefilter:
             if problem != logged:
                 _LOG.warning("the batch waits: %s", logged := problem)
             time.sleep(_RETRY_S)
-
-    @contextmanager
-    def reporting(self, spark: SparkSession, logs: SparkLogs) -> Iterator[ProgressReporter]:
-        """The reporter for one run of a stream, which starts inside."""
-        with closing(ProgressReporter(spark, self._settings, logs)) as reporter:
-            reporter.announce()
-            yield reporter
 
     def column(self, matcher: Matcher) -> Column:
         """The column `matches` for `hand_over`, of a matcher with the `filters`."""
