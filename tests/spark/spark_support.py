@@ -94,3 +94,11 @@ def configured(spark: Any, settings: Mapping[str, str]) -> Iterator[None]:
 def contents(folder: Path) -> dict[Path, bytes]:
     """Every file below a folder."""
     return {file.relative_to(folder): file.read_bytes() for file in folder.rglob("*") if file.is_file()}
+
+
+def source_documents(spark, settings):
+    """The documents that the joins of a pipeline get."""
+    from sardonyx.spark.sources.documents import open_documents
+
+    source = open_documents(spark, settings)
+    return source.documents(source.rows)

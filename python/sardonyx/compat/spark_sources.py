@@ -16,7 +16,7 @@ from pyspark.sql import functions as sf
 from sardonyx.compat.spark_config import SourceConfig
 from sardonyx.spark.column.population import given_limits
 from sardonyx.spark.settings import PipelineSettings
-from sardonyx.spark.sources.documents import _below, source_documents
+from sardonyx.spark.sources.documents import _below, open_documents
 from sardonyx.spark.sources.hadoop_listing import ANY_FILE_AGE
 from sardonyx.spark.sources.logs import SparkLogs
 from sardonyx.spark.sources.options import source_files
@@ -88,7 +88,8 @@ def _documents(spark: SparkSession, source: SourceConfig, limits: Any, dated: Co
         today = today.model_copy(update={"timestamp": "timestamp(null)"} if source.stream in dated else {})
         checkpoint = "unused" if streaming else None
         settings = PipelineSettings(source=today, subscriptions="", checkpoint=checkpoint, limits=given_limits(limits))
-        files = source_documents(spark, settings)
+        opened = open_documents(spark, settings)
+        files = opened.documents(opened.rows)
         error = sf.expr("to_json(error)" if "error" in files.columns else "string(null)")
         name = _relative(sf.col("document_id"), source)
         return files.withColumns({"document_id": name, "source_error": error}).drop("error")

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import os
 from collections.abc import Iterable, Iterator
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 import pyarrow as pa
 import pyspark
-from pyspark.errors import PySparkRuntimeError
+from pyspark.errors import AnalysisException, PySparkRuntimeError
 from pyspark.sql import Column, DataFrame, SparkSession
 from pyspark.sql import functions as sf
 from pyspark.sql.types import StructType, TimestampType
@@ -35,6 +35,7 @@ __all__ = [
     "SPARK",
     "Py4JError",
     "add_file",
+    "binary_files",
     "from_arrow",
     "is_connect",
     "is_local",
@@ -92,6 +93,18 @@ def add_file(spark: SparkSession, path: str) -> None:
         spark.addArtifacts(path, file=True)
     elif not os.path.exists(pyspark.SparkFiles.get(os.path.basename(path))):
         spark.sparkContext.addFile(path)
+
+
+def binary_files(reader: Any, patterns: str | list[str], schema: str | None = None) -> DataFrame:
+    """The files that a reader of a batch or stream lists. Raises `FileNotFoundError` if a pattern matches nothing."""
+    try:
+        files: DataFrame = reader.load(patterns, "binaryFile", schema)
+        _ = files.schema  # Spark Connect looks for the files only now
+    except AnalysisException as error:
+        if "PATH_NOT_FOUND" in str(error):
+            raise FileNotFoundError(str(error).partition("\n")[0]) from None
+        raise
+    return files
 
 
 def to_arrow(frame: DataFrame) -> pa.Table:

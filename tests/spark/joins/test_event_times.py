@@ -10,8 +10,7 @@ import pytest
 pytest.importorskip("pyspark")
 from sardonyx.spark import PipelineSettings, read_results, run_pipeline
 from sardonyx.spark.pipeline.advice import JoinAdvice
-from sardonyx.spark.sources.documents import source_documents
-from tests.spark.spark_support import drop
+from tests.spark.spark_support import drop, source_documents
 
 JOIN = {"id": "j", "language": "xscl", "query": "//order->o[sku->a] FOLLOWED BY{a = b, 1 h} //ship->s[sku->b]"}
 ORDER = "<order at='2014-04-01T08:00:00Z'><sku>K</sku></order>"

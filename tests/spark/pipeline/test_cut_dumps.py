@@ -8,9 +8,8 @@ import pytest
 
 pytest.importorskip("pyspark")
 from sardonyx.spark import PipelineSettings, read_results, run_pipeline
-from sardonyx.spark.sources.documents import source_documents
 from tests.spark.pipeline.invoices import dump
-from tests.spark.spark_support import configured, drop
+from tests.spark.spark_support import configured, drop, source_documents
 from tests.support.formats import alert, edxl
 from tests.support.storage import mount
 

@@ -9,7 +9,7 @@ from typing import Any
 from pyspark.sql import SparkSession
 
 from sardonyx.spark.jvm.access import java_class, private
-from sardonyx.spark.jvm.sources import Partition, kafka_offsets
+from sardonyx.spark.jvm.sources import Partition, StreamSource
 from sardonyx.spark.portability import Py4JError
 
 __all__ = ["KafkaSource"]
@@ -21,11 +21,11 @@ _PLAIN_PRODUCER = "coordinatorEpoch=OptionalInt.empty, currentTransactionStartOf
 the JVM for all producers of a partition. If the text changes, every producer counts as transactional, which is safe."""
 
 
-class KafkaSource:
+class KafkaSource(StreamSource):
     """A `KafkaMicroBatchStream`. For one thread; methods raise the JVM's errors."""
 
     def __init__(self, spark: SparkSession, execution: Any, source: Any) -> None:
-        self._spark, self._execution, self._source = spark, execution, source
+        super().__init__(spark, execution, source)
         self._java_partitions: dict[Partition, Any] = {}
         self._request: Any = None
 
@@ -34,16 +34,6 @@ class KafkaSource:
         """Whether its latest offsets are the last stable offsets. With Spark's default they are the high watermarks."""
         level = self._source.kafkaOffsetReader().driverKafkaParams().get("isolation.level")
         return str(level).lower() == "read_committed"
-
-    @private(_PURPOSE)
-    def batch_offsets(self) -> tuple[dict[Partition, int], dict[Partition, int]]:
-        """During a batch: the offsets at which it ends, and the latest offsets that Spark has seen."""
-        available = self._execution.availableOffsets().get(self._source)
-        ends = kafka_offsets(available.get()) if available.isDefined() else {}
-        try:
-            return ends, kafka_offsets(self._source.reportLatestOffset()) or ends
-        except Py4JError:  # Spark has not asked Kafka for a replayed batch
-            return ends, ends
 
     @private(_PURPOSE)
     def hidden_ends(self, latest: Mapping[Partition, int]) -> dict[Partition, int]:

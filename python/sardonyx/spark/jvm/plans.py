@@ -51,17 +51,17 @@ def is_random(frame: DataFrame) -> bool:
 @private("finding the files that a DataFrame reads")
 def file_readings(frame: DataFrame) -> list[FileReading]:
     """The sources of files of a DataFrame or stream."""
-    return readings_in(_analysed(frame), only_streams=False)
+    return readings_in(_analysed(frame))
 
 
-def readings_in(plan: Any, *, only_streams: bool) -> list[FileReading]:
+def readings_in(plan: Any) -> list[FileReading]:
     """The sources of files in a `LogicalPlan`."""
     found = []
     for leaf in items(plan.collectLeaves()):
         if leaf.nodeName() == "StreamingRelation" and (name := str(leaf.sourceName())).startswith(_FILE_SOURCE):
             pattern = name.removeprefix(_FILE_SOURCE).removesuffix("]")
             found.append(FileReading(leaf.dataSource().className(), options_of(leaf.dataSource()), pattern, []))
-        elif not only_streams and leaf.nodeName() == "LogicalRelation" and _is_listed(relation := leaf.relation()):
+        elif leaf.nodeName() == "LogicalRelation" and _is_listed(relation := leaf.relation()):
             options = options_of(relation)
             roots = [] if "path" in options else [root.toString() for root in items(relation.location().rootPaths())]
             found.append(FileReading(relation.fileFormat().shortName(), options, options.get("path"), roots))

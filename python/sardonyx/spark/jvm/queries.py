@@ -13,7 +13,7 @@ from sardonyx.spark.jvm.access import compiled, items, java_class, private
 from sardonyx.spark.jvm.kafka_source import KafkaSource
 from sardonyx.spark.jvm.plans import FileReading, options_of, readings_in
 from sardonyx.spark.jvm.sessions import start_callback_server
-from sardonyx.spark.jvm.sources import LimitedSource
+from sardonyx.spark.jvm.sources import StreamSource
 from sardonyx.spark.portability import Py4JError
 
 __all__ = ["Execution", "FileStream", "import_state_protocol", "listen_to_queries", "runs_until_stopped"]
@@ -93,11 +93,6 @@ class Execution:
         return float(max(idle_ms, self._java.trigger().intervalMs() if self.waits_for_data() else 0) / 1000)
 
     @private("inspecting the sources of a streaming query")
-    def source_count(self) -> int:
-        """How many sources it has."""
-        return int(self._java.sources().size())
-
-    @private("inspecting the sources of a streaming query")
     def source_options(self) -> list[tuple[str, str]]:
         """The names and values of the options of all its sources."""
         options: list[tuple[str, str]] = []
@@ -109,11 +104,6 @@ class Execution:
         return options
 
     @private("inspecting the sources of a streaming query")
-    def file_readings(self) -> list[FileReading]:
-        """Its streams of files."""
-        return readings_in(self._java.analyzedPlan(), only_streams=True)
-
-    @private("inspecting the sources of a streaming query")
     def file_streams(self) -> list[FileStream]:
         """Its streams of files. A source that occurs twice in the plan has two offsets, but one folder."""
         streams, distinct = list[FileStream](), list[Any]()
@@ -121,18 +111,18 @@ class Execution:
         for position, leaf in enumerate(leaves):
             if not any(map(leaf.equals, distinct)):
                 name = str(len(distinct))
-                streams += [FileStream(reading, position, name) for reading in readings_in(leaf, only_streams=True)]
+                streams += [FileStream(reading, position, name) for reading in readings_in(leaf)]
                 distinct.append(leaf)
         return streams
 
     @private("inspecting the sources of a streaming query")
-    def limited_sources(self, spark: SparkSession) -> list[LimitedSource]:
+    def limited_sources(self, spark: SparkSession) -> list[StreamSource]:
         """During a batch: the sources that limit their batches."""
         found, can_limit = [], java_class(spark, "java.lang.Class").forName(_ADMISSION_CONTROL)
         for source in filter(can_limit.isInstance, items(self._java.sources())):
             is_limited = source.getDefaultReadLimit().getClass().getSimpleName() != "ReadAllAvailable"
-            if is_limited and (end := self._java.availableOffsets().get(source)).isDefined():
-                found.append(LimitedSource(spark, source, end.get()))
+            if is_limited and self._java.availableOffsets().get(source).isDefined():
+                found.append(StreamSource(spark, self._java, source))
         return found
 
     @private("inspecting the sources of a streaming query")

@@ -10,17 +10,16 @@ from pyspark.sql import SparkSession
 from sardonyx.spark.jvm.access import compiled, private
 from sardonyx.spark.portability import Py4JError
 
-__all__ = ["LimitedSource", "Partition", "kafka_offsets"]
+__all__ = ["Partition", "StreamSource"]
 
 Partition = tuple[str, int]
 
 
-class LimitedSource:
-    """A source that limits its batches, during one batch."""
+class StreamSource:
+    """A source of a running query. Call its methods during a batch."""
 
-    def __init__(self, spark: SparkSession, source: Any, end: Any) -> None:
-        """`end` is the offset at which the batch ends."""
-        self._context, self._source, self._end = spark.sparkContext, source, end
+    def __init__(self, spark: SparkSession, execution: Any, source: Any) -> None:
+        self._spark, self._execution, self._source = spark, execution, source
         self.kind: str = source.getClass().getSimpleName()
         self.key: int = source.hashCode()
         """The same in every batch of a run."""
@@ -28,36 +27,37 @@ class LimitedSource:
     @private("finding the backlog in Kafka")
     def partitions_behind(self) -> list[Partition]:
         """Of a `KafkaMicroBatchStream`: the partitions that have records after this batch."""
-        ends, latest = self.offsets()
+        ends, latest = self.batch_offsets()
         return [partition for partition, offset in ends.items() if offset < latest.get(partition, offset + 1)]
 
     @private("finding the backlog in Kafka")
-    def offsets(self) -> tuple[dict[Partition, int], dict[Partition, int]]:
+    def batch_offsets(self) -> tuple[dict[Partition, int], dict[Partition, int]]:
         """Of a `KafkaMicroBatchStream`: the offsets at which this batch ends, and the latest ones if they are known."""
         try:
-            latest = kafka_offsets(self._source.reportLatestOffset())
+            latest = _kafka_offsets(self._source.reportLatestOffset())
         except Py4JError:  # a batch that is replayed after a restart has not asked Kafka, and Spark fails on a null
             latest = {}
-        return kafka_offsets(self._end), latest
+        end = self._execution.availableOffsets().get(self._source)
+        return _kafka_offsets(end.get()) if end.isDefined() else {}, latest
 
     @private("finding unread files")
     def last_file(self) -> object | None:
         """Of a `FileStreamSource`: the file of the current listing that it will read last; None if it has taken all."""
-        file: object | None = compiled(self._context, "UnreadFiles").last(self._source)
+        file: object | None = compiled(self._spark.sparkContext, "UnreadFiles").last(self._source)
         return file
 
     @private("finding unread files")
     def is_unread(self, file: object) -> bool:
         """Whether it has yet to read an earlier `last_file`."""
-        return bool(compiled(self._context, "UnreadFiles").isUnread(self._source, file))
+        return bool(compiled(self._spark.sparkContext, "UnreadFiles").isUnread(self._source, file))
 
     @private("finding unread files")
     def was_read(self, file: object) -> bool:
         """Whether it has taken an earlier `last_file`."""
-        return bool(compiled(self._context, "UnreadFiles").wasRead(self._source, file))
+        return bool(compiled(self._spark.sparkContext, "UnreadFiles").wasRead(self._source, file))
 
 
-def kafka_offsets(offset: Any) -> dict[Partition, int]:
+def _kafka_offsets(offset: Any) -> dict[Partition, int]:
     """From one of Spark's `KafkaSourceOffset`, which may be null."""
     topics = {} if offset is None else json.loads(offset.json())
     return {(topic, int(number)): end for topic, ends in topics.items() for number, end in ends.items()}

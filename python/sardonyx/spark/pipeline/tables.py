@@ -164,7 +164,7 @@ class TableLoader:
 
 
 def _map_documents(documents: DataFrame, work: Work, schema: StructType) -> DataFrame:
-    """`FileSource.map` for the rows of `source_documents`."""
+    """`FileSource.map` for the documents of a `PipelineSource`."""
     check_payload(documents)
     columns = [
         "document_id",

@@ -34,7 +34,6 @@ from collections.abc import Iterable
 from dataclasses import dataclass
 from urllib.parse import unquote
 
-from pyspark.errors import AnalysisException
 from pyspark.sql import DataFrame, SparkSession
 from pyspark.sql import functions as sf
 from pyspark.sql.types import LongType, StructField, StructType
@@ -42,7 +41,7 @@ from pyspark.sql.types import LongType, StructField, StructType
 from sardonyx.errors import SettingsError
 from sardonyx.spark.column.functions import quoted
 from sardonyx.spark.hadoop import HadoopPath, escaped
-from sardonyx.spark.portability import is_connect
+from sardonyx.spark.portability import binary_files, is_connect
 from sardonyx.spark.schemas import JOINED, REASON
 from sardonyx.spark.settings import FILE_FORMATS
 from sardonyx.system.storage.remote import child
@@ -232,13 +231,9 @@ class _Directory:
         reader = self.spark.read.option("recursiveFileLookup", "true")
         try:
             # Given one path that is a pattern or is missing, Spark logs a stack trace.
-            found = reader.load([child(escaped(self.path), pattern)] * 2, "binaryFile")
-            _ = found.schema  # Spark Connect looks for the files only now
-        except AnalysisException as error:
-            if "PATH_NOT_FOUND" not in str(error):
-                raise
+            return binary_files(reader, [child(escaped(self.path), pattern)] * 2)
+        except FileNotFoundError:
             return None
-        return found
 
 
 def _folder_name(file: str) -> str:

@@ -96,7 +96,8 @@ def may_hide_documents(spark: SparkSession) -> bool:
         if (execution := Execution.current(spark)) is None:
             return True
         documents = execution.kafka_sources()[0]
-        return bool(documents.hidden_ends(documents.batch_offsets()[1]))
+        ends, latest = documents.batch_offsets()
+        return bool(documents.hidden_ends(latest or ends))
     except (Py4JError, KeyError):
         return True  # the site then looks at the next records with its own client
 

@@ -50,7 +50,7 @@ from sardonyx.spark.sources.skipped.checks import OpenedFiles
 from sardonyx.spark.sources.storage import LocalStorage, Storage
 from sardonyx.spark.sources.table_logs import refuse_tables
 
-__all__ = ["PipelineSource", "check_payload", "file_reader", "for_fields", "open_documents", "source_documents"]
+__all__ = ["PipelineSource", "check_payload", "file_reader", "for_fields", "open_documents"]
 
 _STATED_TIME, _NAME = "sardonyx_stated_time", "sardonyx_name"
 _LISTING_OPTIONS = ("fs.", "pathglobfilter", "recursivefilelookup", "modifiedbefore", "modifiedafter")
@@ -63,24 +63,16 @@ class PipelineSource(NamedTuple):
     """The documents, or with `files` a listing, so that no payload needs to pass through the JVM."""
     files: FileSource | None = None
     documents: Callable[[DataFrame], DataFrame] = lambda rows: rows
-    """Turns some of the `rows` into documents with the columns of `source_documents`, which joins need."""
-    opened: OpenedFiles | None = None
-
-
-def source_documents(spark: SparkSession, settings: PipelineSettings) -> DataFrame:
-    """`document_id`, `payload`, `stream` and `timestamp` of each document; a stream if there is a checkpoint.
+    """Turns some of the `rows` into the `document_id`, `payload`, `stream` and `timestamp` of each document.
 
     Files, records and extracted documents also have `error`, the reason for a missing payload.
     For a prefilter, messages keep their `original` payload or get the `suffix` of their part, and
-    Kafka's records keep `key` and `headers`. Otherwise a stream from Kafka keeps `topic` and `partition`. Raises
-    `SettingsError`, and Spark's errors.
-    """
-    source = open_documents(spark, settings)
-    return source.documents(source.rows)
+    Kafka's records keep `key` and `headers`. Otherwise a stream from Kafka keeps `topic` and `partition`."""
+    opened: OpenedFiles | None = None
 
 
 def open_documents(spark: SparkSession, settings: PipelineSettings) -> PipelineSource:
-    """The source of a pipeline, as a listing if its documents need no SQL. Raises as `source_documents` does."""
+    """A pipeline's source, as a listing if its documents need no SQL. Raises `SettingsError` and Spark's errors."""
     (found, place), source = _load(spark, settings), settings.source
     is_files = source.format == "binaryFile" and source.is_read_by_tasks
     opened = OpenedFiles() if is_files and settings.checkpoint is not None else None

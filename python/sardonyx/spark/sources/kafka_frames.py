@@ -7,7 +7,6 @@ deadlines need.
 from __future__ import annotations
 
 import logging
-from collections.abc import Iterator
 from contextlib import suppress
 
 from pyspark.sql import Column, DataFrame
@@ -73,13 +72,8 @@ def has_record_times(frame: DataFrame) -> bool:
 
 def warn_of_options(batch: DataFrame) -> None:
     """In `foreachBatch`: log the options that `sardonyx run` sets, and that the user's reader of Kafka lacks."""
-    for problem in _missing_options(batch):
-        _LOG.warning("%s", problem)
-
-
-def _missing_options(batch: DataFrame) -> Iterator[str]:
     if "headers" not in batch.columns:
-        yield (
+        _LOG.warning(
             "the DataFrame lacks the column headers, so the ids, streams, times and charsets in the headers of Kafka's "
             'records are ignored. Give the reader the option includeHeaders="true"'
         )
@@ -87,7 +81,7 @@ def _missing_options(batch: DataFrame) -> Iterator[str]:
         query = None if is_connect(batch.sparkSession) else Execution.current(batch.sparkSession)
         names = [] if query is None else [name.lower() for name, _ in query.source_options()]
         if names.count("kafka.isolation.level") < names.count("kafka.bootstrap.servers"):
-            yield (
+            _LOG.warning(
                 "Spark also reads the records of aborted Kafka transactions. Give the reader the option "
                 'kafka.isolation.level="read_committed", or "read_uncommitted" to confirm that'
             )

@@ -10,14 +10,13 @@ from dataclasses import replace
 from functools import partial
 from typing import Any
 
-from pyspark.errors import AnalysisException
 from pyspark.sql import DataFrame, SparkSession
 from pyspark.sql.types import StructType
 
 from sardonyx.errors import SettingsError
 from sardonyx.spark.hadoop import HadoopPath, escaped
 from sardonyx.spark.jvm.hadoop import default_file_system
-from sardonyx.spark.portability import Py4JError, is_connect
+from sardonyx.spark.portability import Py4JError, binary_files, is_connect
 from sardonyx.spark.sources.access import direct_storage
 from sardonyx.spark.sources.files import FileSource, Work
 from sardonyx.spark.sources.frames import over_splits, run_lookups
@@ -98,13 +97,7 @@ class GivenPaths:
         ]
         reader: Any = self._spark.readStream if self._streaming else self._spark.read
         reader = reader.options(**listing_options(self._spark, locations[0].root, self._options, all_files=all_files))
-        try:
-            files = reader.load(patterns[0] if self._streaming else patterns, "binaryFile", _BINARY_FILE)
-            _ = files.schema  # Spark Connect resolves the paths only now
-        except AnalysisException as error:
-            if _is_missing_path(error):
-                raise FileNotFoundError(str(error).partition("\n")[0]) from None
-            raise
+        files = binary_files(reader, patterns[0] if self._streaming else patterns, _BINARY_FILE)
         if not self._has_jvm:
             report_skipped_files(self._spark, self._storage, locations, self._options, streaming=self._streaming)
         elif self._streaming:
@@ -132,11 +125,9 @@ class GivenPaths:
         if self._has_jvm:
             return HadoopPath(self._spark, uri, self._options).exists()
         try:
-            return bool(self._spark.read.format("binaryFile").options(**self._options).load(escaped(uri)).schema)
-        except AnalysisException as error:
-            if _is_missing_path(error):
-                return False
-            raise
+            return bool(binary_files(self._spark.read.options(**self._options), escaped(uri)).schema)
+        except FileNotFoundError:
+            return False
 
 
 def _default_file_system(spark: SparkSession, options: Mapping[str, str]) -> str | None:
@@ -145,10 +136,6 @@ def _default_file_system(spark: SparkSession, options: Mapping[str, str]) -> str
         return None if is_connect(spark) else default_file_system(spark, options)
     except Py4JError:
         return None
-
-
-def _is_missing_path(error: AnalysisException) -> bool:
-    return "[PATH_NOT_FOUND]" in str(error)
 
 
 def _look_up(

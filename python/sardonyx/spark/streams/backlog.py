@@ -31,7 +31,7 @@ from sardonyx.spark.joins.columns import witness_columns
 from sardonyx.spark.joins.settings import worker_settings
 from sardonyx.spark.joins.timing import JoinTimes
 from sardonyx.spark.jvm.queries import Execution
-from sardonyx.spark.jvm.sources import LimitedSource, Partition
+from sardonyx.spark.jvm.sources import Partition, StreamSource
 from sardonyx.spark.portability import Py4JError, is_connect
 from sardonyx.spark.sources.kafka_frames import PARTITION_COLUMNS
 from sardonyx.spark.streams.transactions import TransactionHolds
@@ -95,7 +95,7 @@ class Backlog:
         known = [each for each in held if each is not None]
         return [InputProgress(None, min(known) if len(known) == len(held) else None)] if held else []
 
-    def _progress_without_partitions(self, source: LimitedSource) -> int | None:
+    def _progress_without_partitions(self, source: StreamSource) -> int | None:
         """How far a Kafka source with a backlog has been read. None keeps the watermark where it is."""
         if not self._unplaced:
             _LOG.warning(
@@ -103,7 +103,7 @@ class Backlog:
                 "whole backlog. Keep these columns, or pass Kafka's DataFrame without payload and document_id"
             )
         ends, progress_us = self._unplaced.get(source.key, (HighWatermarks(), None))
-        offsets, latest = source.offsets()
+        offsets, latest = source.batch_offsets()
         if latest and self._clock_us is not None:
             ends.add(self._clock_us, latest)
         if (reached_us := ends.reached(offsets)) is not None:
@@ -111,7 +111,7 @@ class Backlog:
         self._unplaced[source.key] = ends, progress_us
         return progress_us
 
-    def _held_by_files(self, source: LimitedSource) -> list[int | None]:
+    def _held_by_files(self, source: StreamSource) -> list[int | None]:
         """How far the source has been read, if the batch leaves files unread. None keeps the watermark where it is."""
         if (former := self._last_files.get(source.key)) is not None and source.is_unread(former):
             return [None]

@@ -125,7 +125,7 @@ class TransactionHolds:
             offsets, latest = committed.source.batch_offsets()
             if (reached_us := committed.ends.reached(offsets)) is not None:
                 self._reached_us[committed] = reached_us
-            if hidden := committed.hidden_ends(latest):
+            if hidden := committed.hidden_ends(latest or offsets):
                 self._hidden[committed] = hidden
             else:
                 self._reached_us.pop(committed, None)

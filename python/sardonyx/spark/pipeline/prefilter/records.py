@@ -19,7 +19,7 @@ _HEADER_BYTES = 10
 
 
 def forwarded_records(documents: DataFrame, settings: PipelineSettings) -> DataFrame:
-    """A row for each of `source_documents` with the column `matches`; only nulls for a document that is not wanted.
+    """A row for each document with the column `matches`; only nulls for a document that is not wanted.
 
     The value is the original one if that fits. A document that cannot be forwarded has a `refusal`, and its record
     tells the service so. `has_unread_key` says whether the service, reading the source, would have used the key,

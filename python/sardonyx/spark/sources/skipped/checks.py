@@ -72,15 +72,22 @@ class SourceState(NamedTuple):
 
 
 class _Replacements:
-    """One check of local files by the time of their last status change, which no copy can preserve."""
+    """One check of local files by the time of their last status change, which no copy can preserve.
 
-    def __init__(self, checkpoint: Folder) -> None:
-        self._checkpoint = checkpoint
-        self._before: dict[str, int] = checkpoint.read_json(_CHECKED) or {"offset": -1, "ctime_ns": 0}
-        self._now = {**self._before, "offset": -1}
+    Hadoop does not tell that time, so remote files are checked by their sizes.
+    """
+
+    def __init__(self, checkpoint: Folder, is_local: bool) -> None:
+        self._checkpoint, self._is_local, self._name = checkpoint, is_local, _CHECKED if is_local else _SIZES
+        unchecked = {"offset": -1, "ctime_ns": 0} if is_local else {}
+        self._before: dict[str, int] = checkpoint.read_json(self._name) or unchecked
+        self._now = {**self._before, "offset": -1} if is_local else {}
 
     def is_touched(self, file: Listed, offset: int, opened_ns: int | None) -> bool:
         """Whether a file of Spark's log has changed since a task opened it, or else since the last check."""
+        if not self._is_local:
+            self._now[file.path] = file.size
+            return self._before.get(file.path, file.size) != file.size
         try:
             changed_ns = os.stat(file.path).st_ctime_ns
         except OSError:  # deleted since the listing
@@ -93,26 +100,7 @@ class _Replacements:
     def save(self) -> None:
         """Make this check the last one."""
         if self._now != self._before:
-            self._checkpoint.write_json(_CHECKED, self._now)
-
-
-class _Resizings:
-    """One check of remote files by their sizes: Hadoop tells no time of the last status change."""
-
-    def __init__(self, checkpoint: Folder) -> None:
-        self._checkpoint = checkpoint
-        self._before: dict[str, int] = checkpoint.read_json(_SIZES) or {}
-        self._now: dict[str, int] = {}
-
-    def is_touched(self, file: Listed, _offset: int, _opened_ns: int | None) -> bool:
-        """Whether a file of Spark's log has another size than at the last check."""
-        self._now[file.path] = file.size
-        return self._before.get(file.path, file.size) != file.size
-
-    def save(self) -> None:
-        """Make this check the last one."""
-        if self._now != self._before:
-            self._checkpoint.write_json(_SIZES, self._now)
+            self._checkpoint.write_json(self._name, self._now)
 
 
 class SkippedFiles:
@@ -247,8 +235,7 @@ class SkippedFiles:
         stored = folder.read_json(_OPENED) or {}
         read_later, newest_ms = {}, 0
         changed: dict[str, Listed] = {}
-        is_local = HadoopPath(self._spark, path, self._files.options).is_local
-        replacements = _Replacements(folder) if is_local else _Resizings(folder)
+        replacements = _Replacements(folder, HadoopPath(self._spark, path, self._files.options).is_local)
         for logged in checkpoint.logs.files():
             # Under a limit on the age of files, Spark forgets a name and can take it again.
             file = files.pop(logged.path, None) or changed.pop(logged.path, None)

@@ -62,20 +62,21 @@ class OwnReaders:
         try:
             if (execution := Execution.current(spark)) is None:
                 return
-            sources, is_alone = _sources(execution.file_readings()), execution.source_count() == 1 + has_ticks
+            streams = execution.file_streams()
         except (Py4JError, KeyError) as error:
             _LOG.warning("cannot check which files the stream's reader skips: %s", str(error).partition("\n")[0])
             return
         # Spark's log of the files that it took is read only for a query's first source.
-        has_log = is_alone and self._checkpoint.logs.query_id() == execution.query_id()
-        for kind, files in sources[:-1] if has_ticks else sources:
+        is_own = self._checkpoint.logs.query_id() == execution.query_id()
+        with_log = _sources(stream.reading for stream in streams if is_own and stream.position == 0)
+        for kind, files in _sources(stream.reading for stream in (streams[:-1] if has_ticks else streams)):
             if files.option("maxFileAge") is None:
                 _LOG.warning(
                     "Spark skips the files of %s that are seven days older than its newest one, such as backfilled "
                     'files: give the reader the option maxFileAge="36500d", or "7d" to confirm the limit',
                     redacted(str(files.path)),
                 )
-            yield SkippedFiles(spark, kind, files, self._checkpoint if has_log else None)
+            yield SkippedFiles(spark, kind, files, self._checkpoint if (kind, files) in with_log else None)
 
 
 def _sources(readings: Iterable[FileReading]) -> list[tuple[str, SourceFiles]]:
