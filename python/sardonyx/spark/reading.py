@@ -140,7 +140,7 @@ def read(
         population = prepare(subscriptions, limits=limits, spark=spark)
         for warning in () if population is subscriptions else population.problems(with_joins=True):
             warnings.warn(warning, stacklevel=2)
-        match = Matcher(population, limits, notification_ids)._task(spark, None, typed, None, tallies_streams=True)
+        match = Matcher(population, limits, notification_ids)._task(spark, None, typed, None)
     task = ReadTask(reader, match, layout, time.time_ns() // 1000, warns_in_rows=is_connect(spark))
     if task.warns_in_rows:
         message = "Spark Connect brings no warnings of tasks to this log: check the rows in which %r is not null"

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import logging
 import uuid
+from collections.abc import Collection
 from dataclasses import dataclass
 
 from sardonyx.fields import FieldTally
@@ -23,6 +24,8 @@ class Findings:
 
     repairs: RepairTally
     fields: FieldTally | None = None
+    streams: Collection[str | None] = ()
+    """For a pipeline: the streams of the documents, with None for all that no subscription reads."""
 
     def log(self, scope: str = " in a task") -> None:
         """Log the warnings, for `logging_on_driver`."""

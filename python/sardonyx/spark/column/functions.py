@@ -9,6 +9,7 @@ from __future__ import annotations
 import os
 import warnings
 from collections.abc import Mapping
+from dataclasses import replace
 from datetime import datetime
 from typing import Any
 
@@ -138,11 +139,11 @@ class Matcher:
         findings: Accumulator[Any] | None = None,
         default_arrival: Column | None = None,
     ) -> Column:
+        times = _arrival_columns(arrival, sf.current_timestamp() if default_arrival is None else default_arrival)
+        task = replace(self._task(SparkSession.active(), profile, fields, findings), has_arrival_texts=len(times) > 1)
         if stream is None:
             warn_without_stream(self.generation)
-        times = _arrival_columns(arrival, sf.current_timestamp() if default_arrival is None else default_arrival)
-        tallies = findings, findings is None and stream is not None
-        task = self._task(SparkSession.active(), profile, fields, *tallies, has_arrival_texts=len(times) > 1)
+            task = replace(task, streams={})
         arguments = (as_column(payload), as_text(document_id), as_text(stream), *times)
         column: Column = column_function(self._logging(task, SparkSession.active()))(*arguments)
         return column
@@ -153,26 +154,22 @@ class Matcher:
         profile: Mapping[str, Any] | None,
         fields: Fields | None,
         findings: Accumulator[Any] | None,
-        tallies_streams: bool,
-        has_arrival_texts: bool = False,
     ) -> MatchTask:
-        streams = input_streams(self.generation) if tallies_streams else {}
         return MatchTask(
             self.index.reference(spark),
             ids=self._ids,
             profile=profile,
             fields=fields,
             findings=findings,
-            streams=streams,
-            has_arrival_texts=has_arrival_texts,
+            streams=input_streams(self.generation),
             areas=self._population.areas,
         )
 
     @staticmethod
     def _logging(task: MatchTask, spark: SparkSession) -> ColumnTask:
         """The driver logs the documents that a profile does not recognise, unseen streams, and `Findings`."""
-        has_findings = task.findings is None and (task.fields is not None or task.index.repairs)
-        warns = task.profile is not None or has_findings or task.streams
+        has_findings = task.findings is None and (task.fields is not None or task.index.repairs or task.streams)
+        warns = task.profile is not None or has_findings
         return WrappedTask(logging_on_driver(task, spark), task.kind) if warns else task
 
     def register(self, name: str, spark: SparkSession | None = None, *, fields: GivenFields = None) -> None:
@@ -187,7 +184,7 @@ class Matcher:
             spark.sql("SELECT id, inline(m.notifications) FROM (SELECT id, matches(payload, id) AS m FROM orders)")
         """
         session = spark or SparkSession.active()
-        task = self._task(session, None, given_fields(fields), findings=None, tallies_streams=True)
+        task = self._task(session, None, given_fields(fields), findings=None)
         session.udf.register(name, sql_function(self._logging(task, session)))
 
 

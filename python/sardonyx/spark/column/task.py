@@ -110,12 +110,12 @@ class MatchTask:
 
         reader, members = None if self.fields is None else self.fields._reader, list(arrow_type(self.kind))
         tally, repairer = None if self.fields is None else FieldTally(self.fields), Repairer(self.index.limits)
-        seen = StreamTally("the argument stream", "of a task")
+        seen: set[str | None] = set()
 
         def ask(documents: pa.RecordBatch) -> Tables:
             payloads, streams, arrivals = map(documents.column, ("payload", "stream", "arrival"))
             if self.streams:
-                seen.add(name if name in self.streams else None for name in streams.unique().to_pylist())
+                seen.update(name if name in self.streams else None for name in streams.unique().to_pylist())
             routing = None if check is None else check.index
             match = partial(index.match_batch, streams=streams, routing=routing, arrivals_us=arrivals, fields=reader)
             (matches, errors, *others), payloads, repairs = repairer.answer(payloads, match)
@@ -147,15 +147,17 @@ class MatchTask:
                 start += len(values)
         if check is not None:
             check.warn()
-        for warning in seen.warnings(self.streams):
-            _LOG.warning("%s", warning)
-        self._report(Findings(repairer.tally, tally), first_id)
+        self._report(Findings(repairer.tally, tally, seen), first_id)
 
     def _report(self, findings: Findings, first_id: bytes | None) -> None:
         """The key tells a second evaluation from another partition, also if `coalesce` gives both one number."""
         if self.findings is None:
+            seen = StreamTally("the argument stream", "of a task")
+            seen.add(findings.streams)
+            for warning in seen.warnings(self.streams):
+                _LOG.warning("%s", warning)
             findings.log()
-        elif findings.fields or findings.repairs.documents:
+        elif findings.fields or findings.streams or findings.repairs.documents:
             from pyspark import TaskContext  # a client of Spark Connect may lack it
 
             context = TaskContext.get()

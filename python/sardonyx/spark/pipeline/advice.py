@@ -2,10 +2,9 @@
 
 from __future__ import annotations
 
-import json
 import logging
-from collections.abc import Hashable, Iterable, Iterator, Mapping
-from typing import Any
+from collections.abc import Hashable, Iterable, Iterator
+from functools import cache, partial
 
 from pyspark.sql import Column, SparkSession
 from pyspark.sql import functions as sf
@@ -21,13 +20,10 @@ from sardonyx.spark.sources.hadoop_listing import FILE_SOURCES
 from sardonyx.spark.sources.options import idle_options, is_read_by
 from sardonyx.subscriptions.streams import StreamTally
 
-__all__ = ["SHARED_TIMES", "DocumentAdvice", "JoinAdvice", "StreamAdvice", "lossy_options"]
+__all__ = ["SHARED_TIMES", "DocumentAdvice", "JoinAdvice", "lossy_options"]
 
 SHARED_TIMES = "sardonyx_shared_times"
 """The name of the metric of `JoinAdvice.metrics`."""
-
-_STREAMS = "sardonyx_streams"
-"""The name of the metric of `StreamAdvice.metrics`."""
 
 _LOSSY_OPTIONS = {
     ("ignoreCorruptFiles", "true"): "the rest of a file that cannot be read",
@@ -84,11 +80,13 @@ class DocumentAdvice:
         self._counted_values = self._logged_values = 0
         """The rescued values at the end of the last batch, and when their paths were last logged."""
         self._logged_paths: set[str] = set()
+        self._streams = StreamTally("source.stream (--stream) or source.stream_column")
         self.collector = collector(spark.sparkContext, self)
 
     def extend(self, tasks: Iterable[tuple[Hashable, Findings]]) -> None:
         """Merge the findings that tasks have added to the `collector`."""
         for key, findings in tasks:
+            self._streams.add(findings.streams)
             if key not in self._tasks:
                 self._tasks.add(key)
                 self._repairs.merge(findings.repairs)
@@ -103,6 +101,11 @@ class DocumentAdvice:
         Findings(self._repairs).log(" in this batch")
         self._repairs, self._tasks, self._counted_values = RepairTally(), set(), rescued
 
+    def warn_of_streams(self, generation: Generation, *, is_complete: bool) -> None:
+        """Name the streams that subscriptions read, but that no document of the run has had."""
+        for warning in self._streams.warnings(input_streams(generation), is_complete=is_complete):
+            _LOG.warning("%s", warning)
+
     def warn(self, *, is_complete: bool) -> None:
         """Log the warnings of fields. Before a run `is_complete`, rescued paths are logged only if one is new."""
         if (fields := self._fields) is None:
@@ -115,43 +118,12 @@ class DocumentAdvice:
             self._logged_paths, self._logged_values = paths, fields.rescued_values
 
 
-class StreamAdvice:
-    """Names the streams that subscriptions read, but that no document of a run has. Not thread-safe."""
-
-    def __init__(self, settings: PipelineSettings) -> None:
-        self._tally = StreamTally("source.stream (--stream) or source.stream_column")
-        self._is_complete = settings.checkpoint is None or settings.source.stream_column is None
-        self._read: Mapping[str, int] = {}
-
-    def metrics(self, generation: Generation) -> list[Column]:
-        """What to observe of the documents of the next batch, for `check`."""
-        self._read = input_streams(generation)
-        if not self._read:
-            return []
-        # One literal for all names, since each takes a call to the JVM.
-        names = sf.from_json(sf.lit(json.dumps(list(self._read))), "array<string>")
-        return [sf.to_json(sf.array_intersect(sf.collect_set("stream"), names)).alias(_STREAMS)]
-
-    def of_one_stream(self, generation: Generation, stream: str | None) -> dict[str, Any]:
-        """The values of the `metrics` for documents that all have this stream."""
-        self._read = input_streams(generation)
-        return {_STREAMS: json.dumps([stream] if stream in self._read else [])}
-
-    def check(self, counts: dict[str, Any]) -> None:
-        """Take the `metrics` out of the counts of a batch, and log the unseen streams."""
-        seen = json.loads(counts.pop(_STREAMS, "[]"))
-        if counts["documents"]:
-            self._tally.add([None, *seen])
-            for warning in self._tally.warnings(self._read, is_complete=self._is_complete):
-                _LOG.warning("%s", warning)
-
-
 class JoinAdvice:
     """Tells why the joins of a run miss pairs. Not thread-safe."""
 
     def __init__(self, settings: PipelineSettings) -> None:
         self._settings = settings
-        self._told: set[str] = set()
+        self._tell_once = cache(partial(_LOG.warning, "%s"))
 
     def metrics(self) -> list[Column]:
         """What to observe of the documents of a batch that has joins, for `check`."""
@@ -204,8 +176,3 @@ class JoinAdvice:
                 "may be false if a producer uses transactions. Set a checkpoint, or set until to a time before the "
                 "oldest open transaction"
             )
-
-    def _tell_once(self, message: str) -> None:
-        if message not in self._told:
-            self._told.add(message)
-            _LOG.warning("%s", message)

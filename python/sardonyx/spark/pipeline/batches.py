@@ -74,7 +74,7 @@ class PipelineBatch(EachBatch):
     def _matched(self, documents: DataFrame, matcher: Matcher, arrival_us: int) -> DataFrame:
         if self.source.files is None or documents.is_cached:  # joins have read the files already
             return super()._matched(documents, matcher, arrival_us)
-        task = matcher._task(SparkSession.active(), self._profile, self._fields, self._findings, tallies_streams=False)
+        task = matcher._task(SparkSession.active(), self._profile, self._fields, self._findings)
         return matched_files(self.source.files, self._source_rows, ResultTask(task, self._arrival_us(arrival_us)))
 
     def _has_kind(self, generation: Generation) -> bool:

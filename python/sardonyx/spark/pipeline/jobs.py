@@ -25,7 +25,7 @@ from sardonyx.spark.column.functions import Matcher, match_counts
 from sardonyx.spark.column.population import local_dtd, prepare
 from sardonyx.spark.joins.batch import join, only_of_joins
 from sardonyx.spark.joins.deadlines import OPEN_DEADLINES
-from sardonyx.spark.pipeline.advice import SHARED_TIMES, DocumentAdvice, JoinAdvice, StreamAdvice
+from sardonyx.spark.pipeline.advice import SHARED_TIMES, DocumentAdvice, JoinAdvice
 from sardonyx.spark.pipeline.batches import PipelineBatch, PrefilterBatch, TableBatch, matched_files
 from sardonyx.spark.pipeline.interrupts import cancellable, to_the_end
 from sardonyx.spark.pipeline.tables import TableLoader
@@ -193,7 +193,7 @@ class MatchJob(Job):
         settings, source = self.settings, self.settings.source
         profile = None if source.profile is None else Profile.load(source.profile)
         self._profile = None if profile is None else profile.model_dump()
-        self._advice, self._streams = JoinAdvice(settings), StreamAdvice(settings)
+        self._advice = JoinAdvice(settings)
         self._metrics = [*match_counts(fields=bool(settings.fields)), *map(sf.expr, self.hooks.metrics)]
         self._file_columns = FileColumns.of(self.spark, settings)
         self._for_index: dict[str, Any] = {"dtd": _index_dtd(settings, self.spark), "spark": self.spark}
@@ -220,7 +220,7 @@ class MatchJob(Job):
             column = matcher._column("payload", "document_id", "stream", settings.arrival, *given).alias("matches")
             write = partial(self._write, rows.select("*", column), joined, 0, matcher)
         else:
-            task = matcher._task(SparkSession.active(), *given, tallies_streams=False)
+            task = matcher._task(SparkSession.active(), *given)
             write = partial(self._write_files, files, ResultTask(task, to_microseconds(arrival)), matcher)
         to_the_end(self.sink.claim)
         counts = cancellable(self.spark, write, self.hooks.poll)
@@ -251,8 +251,7 @@ class MatchJob(Job):
     def _write(self, matched: DataFrame, joined: DataFrame | None, batch_id: int, matcher: Matcher) -> dict[str, Any]:
         """Write the results of a batch with Spark's writer, and return the counts."""
         settings, counts = self.settings, Observation()
-        metrics = [*self._metrics, *self._streams.metrics(matcher.generation)]
-        observed = matched.observe(counts, *metrics, *([] if joined is None else self._advice.metrics()))
+        observed = matched.observe(counts, *self._metrics, *([] if joined is None else self._advice.metrics()))
         results = result_rows(observed, joined, self.fields, settings.with_uncertainty)
         results = results if settings.explode is None else exploded(results, settings.explosion())
         self.sink.write(self._file_columns.add(results, "error IS NOT NULL"), batch_id, matcher)
@@ -272,7 +271,7 @@ class MatchJob(Job):
             return self._write(matched_files(files, listing, task), None, 0, matcher)
         counts, over_documents = Counter(dict.fromkeys(MATCH_COUNTS, 0)), partial(files.map, listing)
         sink.write_with(lambda folder: ParquetOutput(storage, folder, RESULT_SCHEMAS).run(over_documents, task, counts))
-        return dict(counts) | self._streams.of_one_stream(matcher.generation, settings.source.stream)
+        return dict(counts)
 
     def _counted(
         self, batch_id: int, matcher: Matcher, counts: dict[str, Any], joined: DataFrame | None, joins: dict[str, Any]
@@ -284,7 +283,9 @@ class MatchJob(Job):
             counts["joined"], failed, late = joined.selectExpr(*totals).collect()[0]
             self._advice.check(batch_id, counts.pop(SHARED_TIMES, False), late)
             counts |= {"join_dead_letters": failed} if failed else {}
-        self._streams.check(counts)
+        if counts["documents"]:
+            is_complete = self.settings.checkpoint is None or self.settings.source.stream_column is None
+            self.findings.warn_of_streams(matcher.generation, is_complete=is_complete)
         self.findings.end_batch(counts)
         duration_s = time.monotonic() - self.started
         report = BatchReport(batch_id, matcher.generation.number, counts, len(matcher.refused), duration_s, joins)
