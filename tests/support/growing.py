@@ -34,7 +34,7 @@ def on_event_loop(test: Callable[..., Coroutine[Any, Any, None]]) -> Callable[..
 
 
 class InProcess:
-    """The `Executors` of one Python worker."""
+    """Stands in for `SparkExecutors`, as one Python worker."""
 
     context = None
 

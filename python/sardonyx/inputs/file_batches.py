@@ -8,6 +8,7 @@ from collections.abc import Generator, Iterable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 from itertools import chain, pairwise
+from typing import Generic, Self, TypeVar
 
 import pyarrow as pa
 import pyarrow.compute as pc
@@ -22,6 +23,7 @@ __all__ = ["DOCUMENTS", "Batch", "DumpBatch", "ListBatch", "RowBatch", "batches"
 
 DOCUMENTS = 256
 """How many documents a batch of objects has."""
+_Run = TypeVar("_Run", Dump, Rows)
 _BATCH_BYTES = 32 * 1024 * 1024
 _FEW_RECORDS = 64
 """A shorter run of records shares a batch with its neighbours, because each batch has a fixed cost."""
@@ -80,114 +82,107 @@ class ListBatch:
 
 
 @dataclass(frozen=True, slots=True)
-class DumpBatch:
-    """Records of one dump, with the methods of `ListBatch`. Only `__getitem__` makes an object of a record."""
+class _ArrowBatch(Generic[_Run]):
+    """A run that stays in Arrow, with the methods of `ListBatch`. Only `__getitem__` makes an object of a row."""
 
-    dump: Dump
-
-    def __len__(self) -> int:
-        """How many rows it has."""
-        return len(self.dump.records.payloads)
+    run: _Run
 
     def __getitem__(self, row: int) -> Document | DeadLetter:
         """The document of a row."""
-        return next(self.slice(row, 1).dump.documents())
+        return next(self.run.slice(row, 1).documents())
+
+    def unread(self) -> dict[int, DeadLetter]:
+        """Nothing: all rows were read."""
+        return {}
+
+    def slice(self, start: int, length: int) -> Self:
+        """At most `length` of the rows."""
+        return type(self)(self.run.slice(start, length))
+
+
+class DumpBatch(_ArrowBatch[Dump]):
+    """Records of one dump."""
+
+    def __len__(self) -> int:
+        """How many rows it has."""
+        return len(self.run.records.payloads)
 
     @property
     def _prefix(self) -> str:
-        return f"{self.dump.name}{self.dump.records.member}{self.dump.records.mark}"
+        return f"{self.run.name}{self.run.records.member}{self.run.records.mark}"
 
     def name(self, row: int) -> str:
         """The id of a row."""
-        return f"{self._prefix}{self.dump.records.place(row)}"
+        return f"{self._prefix}{self.run.records.place(row)}"
 
     def ids(self) -> pa.Array:
         """The ids as text."""
-        return concatenated([escaped(self._prefix), self.dump.records.places().cast(pa.large_string())])
+        return concatenated([escaped(self._prefix), self.run.records.places().cast(pa.large_string())])
 
     def json_ids(self) -> pa.Array:
         """The ids as JSON strings."""
-        return concatenated([json.dumps(self._prefix)[:-1], self.dump.records.places().cast(pa.large_string()), '"'])
-
-    def unread(self) -> dict[int, DeadLetter]:
-        """Nothing: all records were read."""
-        return {}
+        return concatenated([json.dumps(self._prefix)[:-1], self.run.records.places().cast(pa.large_string()), '"'])
 
     def streams(self) -> set[str | None]:
         """The stream that its documents have."""
-        return {self.dump.stream}
+        return {self.run.stream}
 
     def for_matching(self) -> tuple[pa.Array, list[str] | None]:
         """The `documents` and `streams` of `Broker.match_batch`."""
-        return self.dump.records.payloads, None if self.dump.stream is None else [self.dump.stream] * len(self)
+        return self.run.records.payloads, None if self.run.stream is None else [self.run.stream] * len(self)
 
     def for_joins(self) -> pa.Table | None:
         """The records, unless their ids are not Unicode."""
-        streams = pa.repeat(pa.scalar(self.dump.stream, pa.string()), len(self))
-        columns = {"payload": self.dump.records.payloads, "document_id": self.ids(), "stream": streams}
+        streams = pa.repeat(pa.scalar(self.run.stream, pa.string()), len(self))
+        columns = {"payload": self.run.records.payloads, "document_id": self.ids(), "stream": streams}
         return pa.table(columns) if is_unicode(self._prefix) else None
 
-    def slice(self, start: int, length: int) -> DumpBatch:
-        """At most `length` of the rows."""
-        return DumpBatch(self.dump.slice(start, length))
 
-
-@dataclass(frozen=True, slots=True)
-class RowBatch:
-    """`Rows` that all are documents, with the methods of `ListBatch`."""
-
-    rows: Rows
+class RowBatch(_ArrowBatch[Rows]):
+    """`Rows` that all are documents."""
 
     def __len__(self) -> int:
         """How many rows it has."""
-        return len(self.rows.columns)
-
-    def __getitem__(self, row: int) -> Document | DeadLetter:
-        """The document of a row."""
-        return next(self.rows.slice(row, 1).documents())
+        return len(self.run.columns)
 
     def _texts(self, column: str) -> pa.Array:
-        columns = self.rows.columns
+        columns = self.run.columns
         is_given = column in columns.schema.names and columns[column].null_count < len(self)
         return columns[column].cast(pa.large_string()) if is_given else pa.nulls(len(self), pa.large_string())
 
     def _places(self, prefix: str, suffix: str = "") -> pa.Array:
-        return concatenated([prefix, numbers(self.rows.first, len(self)).cast(pa.large_string()), suffix])
+        return concatenated([prefix, numbers(self.run.first, len(self)).cast(pa.large_string()), suffix])
 
     def name(self, row: int) -> str:
         """The id of a row."""
         own = self.slice(row, 1)._texts("document_id")[0].as_py()
-        return f"{self.rows.name}:{self.rows.first + row}" if own is None else own
+        return f"{self.run.name}:{self.run.first + row}" if own is None else own
 
     def ids(self) -> pa.Array:
         """The ids as text."""
         given = self._texts("document_id")
-        return pc.coalesce(given, self._places(escaped(f"{self.rows.name}:"))) if given.null_count else given
+        return pc.coalesce(given, self._places(escaped(f"{self.run.name}:"))) if given.null_count else given
 
     def json_ids(self) -> pa.Array:
         """The ids as JSON strings."""
         given = self._texts("document_id")
         if not given.null_count:
             return json_texts(given)
-        return pc.if_else(given.is_valid(), json_texts(given), self._places(json.dumps(f"{self.rows.name}:")[:-1], '"'))
-
-    def unread(self) -> dict[int, DeadLetter]:
-        """Nothing: all rows were read."""
-        return {}
+        return pc.if_else(given.is_valid(), json_texts(given), self._places(json.dumps(f"{self.run.name}:")[:-1], '"'))
 
     def streams(self) -> set[str | None]:
         """The streams that its documents have."""
-        if "stream" not in self.rows.columns.schema.names:
-            return {self.rows.stream}
-        return {each or self.rows.stream for each in self._texts("stream").unique().to_pylist()}
+        if "stream" not in self.run.columns.schema.names:
+            return {self.run.stream}
+        return {each or self.run.stream for each in self._texts("stream").unique().to_pylist()}
 
     def for_matching(self) -> tuple[pa.Array, list[str | None] | None]:
         """The `documents` and `streams` of `Broker.match_batch`."""
         if self.streams() == {None}:
-            return self.rows.columns["payload"], None
+            return self.run.columns["payload"], None
         own = pc.dictionary_encode(self._texts("stream"), null_encoding="encode")
-        names = [each or self.rows.stream for each in own.dictionary.to_pylist()]
-        return self.rows.columns["payload"], list(map(names.__getitem__, own.indices.to_pylist()))
+        names = [each or self.run.stream for each in own.dictionary.to_pylist()]
+        return self.run.columns["payload"], list(map(names.__getitem__, own.indices.to_pylist()))
 
     def for_joins(self) -> pa.Table | None:
         """The rows, unless their ids may not be Unicode."""
@@ -195,13 +190,9 @@ class RowBatch:
         columns = {"payload": payloads, "document_id": self.ids()}
         if streams is not None:
             columns["stream"] = pa.array(streams, pa.string())
-        if "timestamp" in self.rows.columns.schema.names and self.rows.columns["timestamp"].null_count < len(self):
-            columns["timestamp"] = self.rows.columns["timestamp"]
-        return pa.table(columns) if is_unicode(self.rows.name) else None
-
-    def slice(self, start: int, length: int) -> RowBatch:
-        """At most `length` of the rows."""
-        return RowBatch(self.rows.slice(start, length))
+        if "timestamp" in self.run.columns.schema.names and self.run.columns["timestamp"].null_count < len(self):
+            columns["timestamp"] = self.run.columns["timestamp"]
+        return pa.table(columns) if is_unicode(self.run.name) else None
 
 
 Batch = ListBatch | DumpBatch | RowBatch

@@ -12,7 +12,7 @@ from sardonyx.inputs.rows import not_utf8
 from sardonyx.model import parse_time, to_microseconds
 from sardonyx.spark.column.compressed import unpacked
 from sardonyx.spark.task_overhead import reusing_batch_memory
-from sardonyx.spark.worker import OUTPUT_BYTES, IndexReference
+from sardonyx.spark.worker import OUTPUT_BYTES, IndexReference, structs
 
 __all__ = ["FIRST_DOCUMENTS", "answers", "with_errors"]
 
@@ -73,11 +73,8 @@ def _received(columns: Iterable[tuple[pa.Array, ...]]) -> Iterator[tuple[pa.Arra
 
 def with_errors(errors: pa.RecordBatch, more: pa.RecordBatch) -> pa.RecordBatch:
     """The core's errors and further ones, which may lack columns, in the order of documents."""
-    columns = []
-    for field in errors.schema:
-        added = more.column(field.name) if field.name in more.schema.names else pa.nulls(more.num_rows)
-        columns.append(pa.concat_arrays([errors.column(field.name), added.cast(field.type)]))
-    return pa.record_batch(columns, schema=errors.schema).sort_by("document")
+    rows = pa.concat_arrays([structs(each, pa.struct(errors.schema)) for each in (errors, more)])
+    return pa.record_batch(rows.flatten(), schema=errors.schema).sort_by("document")
 
 
 def _answer(documents: pa.RecordBatch, refused: _Reasons, ask: Ask) -> Tables:

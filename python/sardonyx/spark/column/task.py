@@ -236,9 +236,7 @@ class WitnessTask:
             places = pc.index_in(nested.row_numbers(len(part)), value_set=witnesses.column("document").cast(pa.int32()))
             parts = [witnesses.column(name).take(places) for name in ("timestamp_us", "witnesses")]
             parts.append(nested.lists(nested.starts(part.num_rows, errors), errors, _WITNESSES["errors"].type))
-            fields = list(_WITNESSES)
-            cast = [array.cast(each.type) for array, each in zip(parts, fields, strict=True)]
-            yield pa.StructArray.from_arrays(cast, fields=fields)
+            yield structs(pa.record_batch(parts, WITNESSES.names), _WITNESSES)
 
     def portions(self, columns: Iterable[tuple[pa.Array, ...]]) -> Iterator[tuple[pa.RecordBatch, ...]]:
         """Portions of the documents, each with the core's tables of witnesses and errors."""

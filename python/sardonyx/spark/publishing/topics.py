@@ -19,7 +19,7 @@ from concurrent.futures import FIRST_EXCEPTION, ThreadPoolExecutor, wait
 from contextlib import closing, suppress
 from dataclasses import replace
 from datetime import UTC, datetime
-from typing import TYPE_CHECKING, Any, NamedTuple, Protocol
+from typing import TYPE_CHECKING, Any, NamedTuple
 
 from sardonyx.errors import SettingsError
 from sardonyx.kafka.clients import KafkaException
@@ -38,7 +38,7 @@ from sardonyx.store.shared_settings import SettingsChangedError
 if TYPE_CHECKING:
     from pyspark import SparkContext
 
-__all__ = ["Executors", "SparkExecutors", "Topic", "TopicBatch", "publish_topics"]
+__all__ = ["SparkExecutors", "Topic", "TopicBatch", "publish_topics"]
 
 _POLL_S = 0.2
 _LONGEST_PAUSE_S = 10.0
@@ -67,48 +67,35 @@ class TopicBatch(NamedTuple):
     duration_s: float
 
 
-class Executors(Protocol):
-    """Runs tasks. Thread-safe."""
-
-    context: SparkContext | None
-
-    def run(self, task: TopicTask, shares: Sequence[Sequence[Range]]) -> list[Outcome]:
-        """Run a task for each share. Raises `PublishingError` if a later call may succeed."""
-
-    def cancel(self) -> None:
-        """End the running calls."""
-
-
 class SparkExecutors:
-    """The `Executors` of a Spark application, whose other jobs are left alone."""
+    """Runs tasks in a Spark application, whose other jobs are left alone. Thread-safe."""
 
     def __init__(self, context: SparkContext) -> None:
-        self.context: SparkContext | None = context
-        self._context, self._tag = context, f"sardonyx-{uuid.uuid4().hex}"
+        self.context, self._tag = context, f"sardonyx-{uuid.uuid4().hex}"
 
     def run(self, task: TopicTask, shares: Sequence[Sequence[Range]]) -> list[Outcome]:
-        """One job."""
+        """Run a task for each share, in one job. Raises `PublishingError` if a later call may succeed."""
         from py4j.protocol import Py4JJavaError
 
         from sardonyx.spark.interpreters import for_workers
         from sardonyx.spark.jvm.sessions import is_stopped
 
-        self._context.addJobTag(self._tag)  # of this thread only
-        self._context.setJobDescription(f"publishing {task.run.key}")
+        self.context.addJobTag(self._tag)  # of this thread only
+        self.context.setJobDescription(f"publishing {task.run.key}")
         try:
-            return self._context.parallelize(shares, len(shares)).map(for_workers(task)).collect()
+            return self.context.parallelize(shares, len(shares)).map(for_workers(task)).collect()
         except Py4JJavaError as error:
-            if is_stopped(self._context):
+            if is_stopped(self.context):
                 raise
             raise PublishingError(f"Spark: {reason(error)}") from None
 
     def cancel(self) -> None:
         """Cancel the jobs."""
-        self._context.cancelJobsWithTag(self._tag)
+        self.context.cancelJobsWithTag(self._tag)
 
 
 def publish_topics(
-    driver: Driver, topics: Sequence[Topic], executors: Executors, on_batch: Callable[[TopicBatch], None], *,
+    driver: Driver, topics: Sequence[Topic], executors: SparkExecutors, on_batch: Callable[[TopicBatch], None], *,
     trigger_s: float | None, connections: int = CONNECTIONS, stop: threading.Event | None = None,
 ) -> None:  # fmt: skip
     """Publish a batch of each topic every `trigger_s`, until `stop` is set or Ctrl-C comes; with None, one batch.
@@ -153,7 +140,7 @@ class _Loop:
     """The batches of one topic."""
 
     def __init__(
-        self, driver: Driver, topic: Topic, executors: Executors, on_batch: Callable[[TopicBatch], None],
+        self, driver: Driver, topic: Topic, executors: SparkExecutors, on_batch: Callable[[TopicBatch], None],
         trigger_s: float | None, connections: int, stop: threading.Event, takes_turns: bool,
     ) -> None:  # fmt: skip
         self._driver, self._store, self._topic, self._executors = driver, driver.store, topic, executors

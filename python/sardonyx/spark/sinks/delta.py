@@ -40,15 +40,7 @@ class DeltaTable:
 
     def has_rows(self) -> bool:
         """Whether the table exists and is not empty."""
-        return self.exists() and not self._rows().isEmpty()
-
-    def column_names(self) -> list[str]:
-        """The columns of the table, which must exist."""
-        return self._rows().columns
-
-    def has_columns(self, rows: DataFrame) -> bool:
-        """Whether the table, which must exist, has the names and types of some rows."""
-        return self._rows().dtypes == rows.dtypes
+        return self.exists() and not self.rows().isEmpty()
 
     def check_replaceable(self) -> None:
         """Raise `SettingsError` unless the last change of rows was a single run, which wrote all of them."""
@@ -82,5 +74,6 @@ class DeltaTable:
         _LOG.warning("%s; appending under a new txnAppId, as allow_state_loss asks", found)
         checkpoint.renew_id()
 
-    def _rows(self) -> DataFrame:
+    def rows(self) -> DataFrame:
+        """The table, which must exist."""
         return self._spark.read.options(**self._access).load(str(self._directory), "delta")

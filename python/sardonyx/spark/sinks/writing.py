@@ -90,7 +90,7 @@ def open_table(
         return _connector_stream(settings, checkpoint, definition)
     table.check_version(checkpoint, settings.allow_state_loss)
     if table.exists():  # Delta Lake itself decides which changes of type it accepts
-        definition = _continued(settings, directory, definition, table.column_names)
+        definition = _continued(settings, directory, definition, lambda: table.rows().columns)
     return Sink(sink, checkpoint, partial(_store_definition, directory, definition) if definition.columns else None)
 
 
@@ -256,7 +256,7 @@ class _DeltaRun(Sink):
         sink, writer = self._settings, results.write.options(userMetadata=SINGLE_RUN)
         if sink.overwrite:
             writer = writer.mode("overwrite").options(partitionOverwriteMode="static")
-            if self._table.exists() and not self._table.has_columns(results):
+            if self._table.exists() and self._table.rows().dtypes != results.dtypes:
                 _LOG.warning("the results have other columns than %s, whose schema is replaced", self._directory)
                 writer = writer.options(overwriteSchema="true")  # it also drops partitioning and comments
         writer.format("delta").options(**sink.options).save(sink.path)
