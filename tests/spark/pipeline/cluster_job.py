@@ -11,7 +11,7 @@ from pathlib import Path
 from pyspark import TaskContext
 
 from sardonyx.spark import PipelineSettings, local_session, run_pipeline
-from sardonyx.spark.hadoop import HadoopPath
+from sardonyx.spark.jvm.hadoop import HadoopPath
 from sardonyx.spark.pipeline import jobs, tables
 from sardonyx.spark.sinks.parquet import ParquetOutput
 from tests.spark.pipeline.invoices import FIELDS

@@ -9,7 +9,7 @@ from pyspark.errors import AnalysisException
 
 from sardonyx.errors import SettingsError
 from sardonyx.spark import PipelineSettings, read_results, run_pipeline
-from sardonyx.spark.hadoop import HadoopPath
+from sardonyx.spark.jvm.hadoop import HadoopPath
 from sardonyx.spark.sinks.writing import open_sink
 from tests.spark.spark_support import contents, drop, orders, pairs
 

@@ -24,7 +24,7 @@ from sardonyx.cli.places import check_sink
 from sardonyx.errors import SettingsError
 from sardonyx.inputs.documents import FileReader
 from sardonyx.spark import PipelineSettings, read_results, run_pipeline
-from sardonyx.spark.hadoop import HadoopPath
+from sardonyx.spark.jvm.hadoop import HadoopPath
 from sardonyx.spark.pipeline import tables
 from sardonyx.spark.schemas import field_types
 from sardonyx.spark.sinks import parquet

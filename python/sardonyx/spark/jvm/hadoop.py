@@ -1,7 +1,10 @@
-"""Hadoop's `FileSystem` in the driver's JVM, with the configuration and credentials of a Spark session."""
+"""Paths as Spark resolves them: through Hadoop's `FileSystem`, with the configuration and credentials of a session."""
 
 from __future__ import annotations
 
+import posixpath
+import re
+import uuid
 from collections.abc import Iterator, Mapping
 from contextlib import closing, contextmanager, suppress
 from pathlib import Path
@@ -13,10 +16,21 @@ from sardonyx.spark.jvm.access import java_class, private
 from sardonyx.spark.portability import Py4JError
 from sardonyx.system.locations import redacted
 from sardonyx.system.storage.copies import TemporaryPath
-from sardonyx.system.storage.remote import SMALL_BYTES, Entry, FileSystem
+from sardonyx.system.storage.remote import SMALL_BYTES, Entry, FileSystem, child
 
-__all__ = ["HadoopFileSystem", "configuration", "default_file_system", "given_settings"]
+__all__ = [
+    "HadoopFileSystem",
+    "HadoopPath",
+    "configuration",
+    "default_file_system",
+    "escaped",
+    "given_settings",
+    "is_glob",
+    "without_authority",
+]
 
+_AUTHORITY = re.compile(r"[A-Za-z][A-Za-z0-9+.-]*:(?://[^/]*)?")
+_GLOB_SIGNS = "\\*?[]{}"
 _BUFFER_BYTES = 1024 * 1024
 _PURPOSE = "using Hadoop's file systems"
 
@@ -97,36 +111,10 @@ class HadoopFileSystem(FileSystem):
                 with closing(self._class("java.io.FileInputStream")(str(content))) as source:
                     self._copy(source, target)
 
-    def touch(self, uri: str) -> None:
-        """Create an empty file, and its parents."""
-        if not uri.startswith("file:"):
-            self.create(uri, b"")
-            return
-        # Without its native library, Hadoop starts two processes of `chmod` for each local file.
-        with self._errors(uri):
-            path = self.path(uri)
-            self.java.mkdirs(path.getParent())
-            self._class("java.io.FileOutputStream")(path.toUri().getPath()).close()
-
     def delete(self, uri: str, *, recursive: bool = False) -> None:
         with self._errors(uri):
             if not self.java.delete(self.path(uri), recursive) and self.java.exists(self.path(uri)):
                 raise OSError(f"{redacted(uri)} cannot be deleted")
-
-    @private(_PURPOSE)
-    def qualified(self, path: str) -> str:
-        """The absolute path with its scheme."""
-        return str(self.java.makeQualified(self.path(path)).toString())
-
-    @private(_PURPOSE)
-    def is_present(self, uri: str) -> bool:
-        """Whether there is a file or directory of exactly this path."""
-        return bool(self.java.exists(self.path(uri)))
-
-    @private(_PURPOSE)
-    def has_match(self, pattern: str) -> bool:
-        """Whether anything matches a glob pattern."""
-        return bool(self.java.globStatus(self.path(pattern)))
 
     @private(_PURPOSE)
     def rename(self, source: str, target: str) -> None:
@@ -161,3 +149,91 @@ class HadoopFileSystem(FileSystem):
                 is_missing = self._class("java.io.FileNotFoundException")._java_lang_class.isInstance(cause)
                 reason = (str(error) if cause is None else cause.toString()).replace(uri, redacted(uri))
                 raise (FileNotFoundError if is_missing else OSError)(f"{redacted(uri)}: {reason}") from None
+
+
+class HadoopPath:
+    """A source or sink, whose files have plain names. Needs classic Spark; raises `OSError` and the JVM's errors."""
+
+    @private(_PURPOSE)
+    def __init__(self, spark: Any, path: str, options: Mapping[str, str] | None = None) -> None:
+        """`options` are those of a reader or writer, which may hold the file system's credentials."""
+        self._files = HadoopFileSystem(spark, path, options)
+        self._java, self._path = self._files.java, self._files.path
+        self._uri = str(self._java.makeQualified(self._path(path)).toString())
+
+    def __str__(self) -> str:
+        """The absolute path with its scheme."""
+        return self._uri
+
+    @property
+    def is_local(self) -> bool:
+        """Whether it is on the local file system, which includes mounts."""
+        return str(self).startswith("file:")
+
+    @private(_PURPOSE)
+    def exists(self, name: str | None = None) -> bool:
+        """Whether there is a file or directory of exactly this path, or of a name in this directory."""
+        return bool(self._java.exists(self._path(self._uri if name is None else child(self._uri, name))))
+
+    def names(self, below: str | None = None) -> list[str]:
+        """The entries of the directory, or of a subdirectory; none if it does not exist."""
+        return [entry.name for entry in self._files.entries(str(self) if below is None else child(str(self), below))]
+
+    @private(_PURPOSE)
+    def has(self, pattern: str) -> bool:
+        """Whether anything in the directory matches a glob pattern."""
+        return bool(self._java.globStatus(self._path(child(escaped(self._uri), pattern))))
+
+    def read(self, name: str) -> bytes | None:
+        """The content of a small file; `None` if there is none."""
+        try:  # asking first is cheaper than an exception of the JVM
+            return self._files.read(child(str(self), name)) if self.exists(name) else None
+        except FileNotFoundError:
+            return None
+
+    def write(self, name: str, content: str) -> None:
+        """Write or replace a small file. After a crash it is whole or absent."""
+        file = child(self._uri, name)
+        temporary = child(self._uri, posixpath.join(posixpath.dirname(name), f".sardonyx-{uuid.uuid4().hex}"))
+        self._files.create(temporary, content.encode())
+        self._files.delete(file)
+        self._files.rename(temporary, file)
+
+    def touch(self, name: str) -> None:
+        """Create an empty file, and the directories above it."""
+        uri = child(self._uri, name)
+        if not self.is_local:
+            self._files.create(uri, b"")
+            return
+        # Without its native library, Hadoop starts two processes of `chmod` for each local file.
+        with self._files._errors(uri):
+            path = self._path(uri)
+            self._java.mkdirs(path.getParent())
+            self._files._class("java.io.FileOutputStream")(path.toUri().getPath()).close()
+
+    def delete(self, name: str) -> None:
+        """Delete a file or subdirectory, if it exists."""
+        self._files.delete(child(self._uri, name), recursive=True)
+
+    def move(self, source: str, target: str) -> None:
+        """Give a file or subdirectory a name that is free. Not atomic on an object store."""
+        self._files.rename(child(self._uri, source), child(self._uri, target))
+
+
+def without_authority(uri: str) -> str:
+    """A path of Hadoop without its scheme and authority.
+
+    >>> without_authority("s3a://bucket/in/a b.xml"), without_authority("file:/in/a.xml")
+    ('/in/a b.xml', '/in/a.xml')
+    """
+    return uri[found.end() :] if (found := _AUTHORITY.match(uri)) else uri
+
+
+def is_glob(path: str) -> bool:
+    """Whether Spark takes a path for a glob pattern."""
+    return any(sign in _GLOB_SIGNS for sign in path)
+
+
+def escaped(path: str) -> str:
+    """A glob pattern that matches only this path."""
+    return "".join(f"\\{sign}" if sign in _GLOB_SIGNS else sign for sign in path)

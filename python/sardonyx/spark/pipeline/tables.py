@@ -16,7 +16,7 @@ from pyspark.sql import functions as sf
 from pyspark.sql.types import StructType
 
 from sardonyx.errors import SettingsError
-from sardonyx.spark.hadoop import HadoopPath
+from sardonyx.spark.jvm.hadoop import HadoopPath
 from sardonyx.spark.pipeline.advice import DocumentAdvice
 from sardonyx.spark.portability import SPARK
 from sardonyx.spark.schemas import FILE_PATH, arrow_type, field_types

@@ -8,8 +8,8 @@ from pyspark.sql import DataFrame, SparkSession
 from pyspark.sql import functions as sf
 
 from sardonyx.errors import SettingsError
-from sardonyx.spark.hadoop import HadoopPath
 from sardonyx.spark.jvm import delta
+from sardonyx.spark.jvm.hadoop import HadoopPath
 from sardonyx.spark.portability import Py4JError
 from sardonyx.spark.settings import SinkSettings
 from sardonyx.spark.streams.checkpoint import Checkpoint

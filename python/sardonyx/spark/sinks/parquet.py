@@ -26,8 +26,7 @@ from pyarrow import fs
 from pyspark.sql import DataFrame, SparkSession
 from pyspark.sql.types import StructType
 
-from sardonyx.spark.hadoop import HadoopPath
-from sardonyx.spark.jvm.hadoop import given_settings
+from sardonyx.spark.jvm.hadoop import HadoopPath, given_settings
 from sardonyx.spark.settings import SinkSettings
 from sardonyx.spark.sources.access import direct_storage
 from sardonyx.spark.sources.files import TaskInput, Work

@@ -40,7 +40,7 @@ from pyspark.sql.types import LongType, StructField, StructType
 
 from sardonyx.errors import SettingsError
 from sardonyx.spark.column.functions import quoted
-from sardonyx.spark.hadoop import HadoopPath, escaped
+from sardonyx.spark.jvm.hadoop import HadoopPath, escaped
 from sardonyx.spark.portability import binary_files, is_connect
 from sardonyx.spark.schemas import JOINED, REASON
 from sardonyx.spark.settings import FILE_FORMATS

@@ -19,7 +19,7 @@ from typing import Any
 from pyspark.errors import AnalysisException
 
 from sardonyx.errors import SettingsError
-from sardonyx.spark.hadoop import HadoopPath
+from sardonyx.spark.jvm.hadoop import HadoopPath
 from sardonyx.spark.sinks.results import INCOMPLETE, SCHEMA_FOLDER, incomplete_message
 
 __all__ = ["STAGING", "RunFiles", "exists_error", "in_parallel", "refuse_foreign"]

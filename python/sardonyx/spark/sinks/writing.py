@@ -14,7 +14,7 @@ from pyspark.sql.types import StructType
 
 from sardonyx.errors import SettingsError
 from sardonyx.spark.column.functions import Matcher
-from sardonyx.spark.hadoop import HadoopPath
+from sardonyx.spark.jvm.hadoop import HadoopPath
 from sardonyx.spark.schemas import JOINED_IN_FULL, KIND_AND_DUE, UNCERTAINTY, field_types
 from sardonyx.spark.settings import FILE_FORMATS, PipelineSettings, SinkSettings, SourceSettings
 from sardonyx.spark.sinks.changes import Definition, SchemaMerger, definitions

@@ -23,7 +23,7 @@ from sardonyx.inputs.rows import DocumentColumns, is_parquet
 from sardonyx.profiles import Profile
 from sardonyx.spark.accumulators import collector
 from sardonyx.spark.column.population import local_dtd
-from sardonyx.spark.hadoop import HadoopPath, without_authority
+from sardonyx.spark.jvm.hadoop import HadoopPath, without_authority
 from sardonyx.spark.jvm.plans import in_session
 from sardonyx.spark.portability import from_arrow, try_timestamp
 from sardonyx.spark.schemas import FILE_PATH

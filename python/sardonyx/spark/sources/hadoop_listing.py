@@ -13,9 +13,8 @@ from urllib.parse import unquote
 
 from pyspark.sql import SparkSession
 
-from sardonyx.spark.hadoop import is_glob, without_authority
 from sardonyx.spark.jvm.files import write_listing
-from sardonyx.spark.jvm.hadoop import HadoopFileSystem
+from sardonyx.spark.jvm.hadoop import HadoopFileSystem, is_glob, without_authority
 from sardonyx.spark.sources.storage import Entry
 from sardonyx.system.storage.copies import TemporaryPath
 

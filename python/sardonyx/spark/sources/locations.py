@@ -9,7 +9,7 @@ from dataclasses import dataclass
 from fnmatch import fnmatchcase
 from functools import lru_cache
 
-from sardonyx.spark.hadoop import without_authority
+from sardonyx.spark.jvm.hadoop import without_authority
 
 __all__ = ["FileNames", "Location", "locate", "name_matches", "step_matches"]
 

@@ -14,7 +14,7 @@ from urllib.parse import unquote
 
 from pyspark.sql import SparkSession
 
-from sardonyx.spark.hadoop import without_authority
+from sardonyx.spark.jvm.hadoop import without_authority
 from sardonyx.spark.sources.hadoop_listing import MARK
 from sardonyx.system.storage import Folder, LocalFolder, open_folder
 

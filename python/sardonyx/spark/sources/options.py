@@ -9,8 +9,8 @@ from collections.abc import Mapping
 from pyspark.sql import DataFrame, SparkSession
 from pyspark.sql import functions as sf
 
-from sardonyx.spark.hadoop import HadoopPath, escaped, is_glob, without_authority
 from sardonyx.spark.jvm.files import all_files_options
+from sardonyx.spark.jvm.hadoop import HadoopPath, escaped, is_glob, without_authority
 from sardonyx.spark.portability import require_classic
 from sardonyx.spark.settings import SourceSettings
 from sardonyx.spark.sources.hadoop_listing import ANY_FILE_AGE, BOOKKEEPING, FILE_SOURCES, MARK, SourceFiles

@@ -14,8 +14,7 @@ from pyspark.sql import DataFrame, SparkSession
 from pyspark.sql.types import StructType
 
 from sardonyx.errors import SettingsError
-from sardonyx.spark.hadoop import HadoopPath, escaped
-from sardonyx.spark.jvm.hadoop import default_file_system
+from sardonyx.spark.jvm.hadoop import HadoopPath, default_file_system, escaped
 from sardonyx.spark.portability import Py4JError, binary_files, is_connect
 from sardonyx.spark.sources.access import direct_storage
 from sardonyx.spark.sources.files import FileSource, Work

@@ -19,9 +19,9 @@ from pyspark.sql import SparkSession
 
 from sardonyx.errors import GenerationError, JoinStateError, SettingsError
 from sardonyx.generations import pinned, pinned_batches
-from sardonyx.spark.hadoop import HadoopPath
 from sardonyx.spark.joins import JoinsOn, check_joins_on
 from sardonyx.spark.joins.state import FOLDER, oldest_batch
+from sardonyx.spark.jvm.hadoop import HadoopPath
 from sardonyx.spark.jvm.queries import Execution
 from sardonyx.spark.sources.logs import SparkLogs
 from sardonyx.system.locations import is_remote, uri_scheme

@@ -16,8 +16,8 @@ import pyarrow as pa
 from pyspark.sql import DataFrame, SparkSession
 from pyspark.sql import functions as sf
 
-from sardonyx.spark.hadoop import escaped
 from sardonyx.spark.interpreters import for_workers
+from sardonyx.spark.jvm.hadoop import escaped
 from sardonyx.spark.sources.logs import SparkLogs, unshared
 
 __all__ = ["Ticks"]

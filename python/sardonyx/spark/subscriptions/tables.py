@@ -16,8 +16,8 @@ from pyspark.sql import functions as sf
 from sardonyx.broker import QuietBroker
 from sardonyx.errors import SardonyxError, SettingsError, SubscriptionFileError
 from sardonyx.settings import BrokerSettings
-from sardonyx.spark.hadoop import HadoopPath
 from sardonyx.spark.jvm.access import MissingMemberError
+from sardonyx.spark.jvm.hadoop import HadoopPath
 from sardonyx.spark.jvm.plans import relisted
 from sardonyx.spark.portability import Py4JError, is_connect, to_arrow
 from sardonyx.spark.subscriptions.source import Built, Source, writer_in

@@ -14,8 +14,8 @@ from typing import NamedTuple
 from pyspark.errors import PySparkException
 from pyspark.sql import SparkSession
 
-from sardonyx.spark.hadoop import HadoopPath, is_glob, without_authority
 from sardonyx.spark.jvm.files import duration_ms
+from sardonyx.spark.jvm.hadoop import HadoopPath, is_glob, without_authority
 from sardonyx.spark.portability import Py4JError
 from sardonyx.spark.sources.hadoop_listing import ANY_FILE_AGE, BOOKKEEPING, FILE_SOURCES, Listed, SourceFiles, listing
 from sardonyx.spark.sources.locations import name_matches

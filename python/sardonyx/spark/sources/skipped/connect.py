@@ -14,7 +14,7 @@ from functools import partial
 from pyspark.errors import PySparkException
 from pyspark.sql import SparkSession
 
-from sardonyx.spark.hadoop import without_authority
+from sardonyx.spark.jvm.hadoop import without_authority
 from sardonyx.spark.sources.frames import run_lookups
 from sardonyx.spark.sources.hadoop_listing import Listed, SourceFiles, walk
 from sardonyx.spark.sources.listing import leading_matches

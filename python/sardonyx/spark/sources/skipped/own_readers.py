@@ -7,7 +7,7 @@ from collections.abc import Iterable, Iterator
 
 from pyspark.sql import DataFrame, SparkSession
 
-from sardonyx.spark.hadoop import escaped
+from sardonyx.spark.jvm.hadoop import escaped
 from sardonyx.spark.jvm.plans import FileReading, file_readings
 from sardonyx.spark.jvm.queries import Execution
 from sardonyx.spark.portability import Py4JError, is_connect, require_classic

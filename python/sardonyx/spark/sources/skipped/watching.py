@@ -22,7 +22,7 @@ from pyspark.sql import DataFrame, SparkSession
 
 from sardonyx.errors import SettingsError
 from sardonyx.spark.accumulators import collector
-from sardonyx.spark.hadoop import without_authority
+from sardonyx.spark.jvm.hadoop import without_authority
 from sardonyx.spark.jvm.plans import FileReading, file_readings
 from sardonyx.spark.jvm.queries import Execution, listen_to_queries
 from sardonyx.spark.jvm.sessions import is_stopped
