@@ -10,7 +10,7 @@ from pyspark.sql import SparkSession
 from sardonyx.spark.jvm.access import compiled, private
 from sardonyx.spark.portability import Py4JError
 
-__all__ = ["Partition", "StreamSource"]
+__all__ = ["Partition", "StreamSource", "by_partition"]
 
 Partition = tuple[str, int]
 
@@ -34,11 +34,12 @@ class StreamSource:
     def batch_offsets(self) -> tuple[dict[Partition, int], dict[Partition, int]]:
         """Of a `KafkaMicroBatchStream`: the offsets at which this batch ends, and the latest ones if they are known."""
         try:
-            latest = _kafka_offsets(self._source.reportLatestOffset())
+            reported = self._source.reportLatestOffset()
+            latest = {} if reported is None else by_partition(json.loads(reported.json()))
         except Py4JError:  # a batch that is replayed after a restart has not asked Kafka, and Spark fails on a null
             latest = {}
         end = self._execution.availableOffsets().get(self._source)
-        return _kafka_offsets(end.get()) if end.isDefined() else {}, latest
+        return by_partition(json.loads(end.get().json())) if end.isDefined() else {}, latest
 
     @private("finding unread files")
     def last_file(self) -> object | None:
@@ -57,7 +58,6 @@ class StreamSource:
         return bool(compiled(self._spark.sparkContext, "UnreadFiles").wasRead(self._source, file))
 
 
-def _kafka_offsets(offset: Any) -> dict[Partition, int]:
-    """From one of Spark's `KafkaSourceOffset`, which may be null."""
-    topics = {} if offset is None else json.loads(offset.json())
-    return {(topic, int(number)): end for topic, ends in topics.items() for number, end in ends.items()}
+def by_partition(offsets: dict[str, dict[str, int]] | None) -> dict[Partition, int]:
+    """Kafka's offsets, which Spark's JSON has by topic and partition."""
+    return {(topic, int(number)): end for topic, ends in (offsets or {}).items() for number, end in ends.items()}

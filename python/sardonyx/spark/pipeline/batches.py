@@ -8,7 +8,6 @@ from datetime import datetime
 from typing import TYPE_CHECKING, Any
 
 from pyspark.sql import Column, DataFrame, SparkSession
-from pyspark.sql import functions as sf
 from pyspark.sql.types import StructType
 
 from sardonyx.errors import SettingsError
@@ -50,10 +49,9 @@ def keep_purpose(checkpoint: Checkpoint, settings: PipelineSettings) -> None:
 
 
 def matched_files(files: FileSource, listing: DataFrame, task: ResultTask) -> DataFrame:
-    """The `document_id`, `matches` and `stream` of each document in the listed files."""
+    """The `document_id` and `matches` of each document in the listed files."""
     schema = StructType().add("document_id", "string").add("matches", task.task.kind)
-    matched = files.map(listing, task.matches, schema.add(FILE_PATH, "string") if files.has_paths else schema)
-    return matched.withColumn("stream", sf.lit(files.reader.stream).cast("string"))
+    return files.map(listing, task.matches, schema.add(FILE_PATH, "string") if files.has_paths else schema)
 
 
 class PipelineBatch(EachBatch):

@@ -430,7 +430,7 @@ class PipelineSettings(Settings, frozen=True):
         settings = validate(_with_record_of_draft(given))
         settings._files.update(files)
         if isinstance(given, dict):
-            settings._record_of_fields = given.get("record")
+            settings._record_of_fields = given.get("record")  # type: ignore[misc]  # only fields are frozen
         return settings
 
     @field_validator("fields", mode="before")

@@ -14,15 +14,12 @@ from sardonyx.kafka.high_watermarks import HighWatermarks
 from sardonyx.model import from_microseconds, to_microseconds
 from sardonyx.spark.jvm.access import MissingMemberError
 from sardonyx.spark.jvm.queries import Execution
-from sardonyx.spark.jvm.sources import Partition
+from sardonyx.spark.jvm.sources import Partition, by_partition
 from sardonyx.spark.streams.transactions import CommittedSource, committed_sources
 
-__all__ = ["KafkaEnds", "has_reached", "is_replay", "last_progress", "shows_no_backlog"]
+__all__ = ["KafkaEnds", "is_replay", "last_progress", "shows_no_backlog"]
 
 _LOG = logging.getLogger("sardonyx")
-
-_Offsets = Mapping[str, Mapping[str, int]]
-"""By topic and partition."""
 
 
 class KafkaEnds:
@@ -42,7 +39,7 @@ class KafkaEnds:
 
         `moment` is the start of the batch, and `source` is the progress of the query's source with this `index`.
         """
-        latest, offsets = _by_partition(source["latestOffset"]), _by_partition(source["endOffset"])
+        latest, offsets = by_partition(source["latestOffset"]), by_partition(source["endOffset"])
         try:
             committed = self._committed_source(index)
             hidden = committed.hidden_ends(latest) if committed is not None and latest else {}
@@ -62,20 +59,6 @@ class KafkaEnds:
         if self._committed is None and self._query is not None:
             self._committed = committed_sources(Execution.of(self._query), "progress")
         return (self._committed or {}).get(index)
-
-
-def _by_partition(offsets: _Offsets | None) -> dict[Partition, int]:
-    return {(topic, int(number)): end for topic, ends in (offsets or {}).items() for number, end in ends.items()}
-
-
-def has_reached(end: _Offsets | None, latest: _Offsets) -> bool:
-    """Whether a batch ends at or after some offsets of Kafka. A topic that has been deleted does not count.
-
-    >>> [has_reached({"orders": {"0": 5}}, {"orders": {"0": offset}}) for offset in (5, 6)]
-    [True, False]
-    """
-    pairs = ((end.get(topic, own), own) for topic, own in latest.items()) if end is not None else None
-    return pairs is not None and all(read.get(number, 0) >= own[number] for read, own in pairs for number in own)
 
 
 def shows_no_backlog(source: Mapping[str, Any]) -> bool:

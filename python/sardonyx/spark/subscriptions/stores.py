@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
+from typing import Any
 
 from sardonyx.broker import QuietBroker
 from sardonyx.settings import BrokerSettings
@@ -13,10 +14,10 @@ from sardonyx.store.following import StoreReader
 from sardonyx.subscriptions.tabular import Defaults
 from sardonyx.system.storage.copies import TemporaryPath
 
-__all__ = ["StoreSource"]
+__all__ = ["FollowedStore", "StoreSource"]
 
 
-class StoreSource(Source):
+class FollowedStore(Source):
     """Its version is the store's identity and version."""
 
     is_store = True
@@ -25,9 +26,8 @@ class StoreSource(Source):
         self._reader = StoreReader(given)
         self.name = self._reader.name
         self._identity: str | None = None
-        self._index: SavedIndex | None = None
-        self._areas: dict[str, str] = {}
-        self._packed_areas: SubscriptionAreas | None = None
+        self._index: Any = None
+        """The index that `build` keeps up to date, with the `version` of the store that it has reached."""
 
     def poll(self) -> object:
         with self._reader.opened() as store:
@@ -36,6 +36,14 @@ class StoreSource(Source):
             self._index = None  # the store was replaced, or restored from a backup
         self._identity = identity
         return identity, version
+
+
+class StoreSource(FollowedStore):
+    """The subscriptions themselves, with their areas."""
+
+    _index: SavedIndex | None
+    _areas: dict[str, str]
+    _packed_areas: SubscriptionAreas | None
 
     def build(self, settings: BrokerSettings, defaults: Defaults | None) -> Built:  # noqa: ARG002  applied when stored
         with self._reader.opened() as store:

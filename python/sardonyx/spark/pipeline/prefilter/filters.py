@@ -9,8 +9,8 @@ from sardonyx.profiles import Profile
 from sardonyx.routing.necessary import IndexedFilters
 from sardonyx.settings import BrokerSettings
 from sardonyx.spark.pipeline.prefilter.task import ENVELOPE, OUTLINE, WANTED
-from sardonyx.spark.subscriptions.source import Built, Source
-from sardonyx.store.following import StoreReader
+from sardonyx.spark.subscriptions.source import Built
+from sardonyx.spark.subscriptions.stores import FollowedStore
 from sardonyx.store.interests import keeps_outlines
 from sardonyx.subscriptions.key_paths import KeyPath
 from sardonyx.subscriptions.tabular import Defaults
@@ -20,32 +20,19 @@ __all__ = ["FilterSource"]
 _OF_SUBSCRIPTION = f"{WANTED}subscription "
 
 
-class FilterSource(Source):
+class FilterSource(FollowedStore):
     """An index for `Index.route_batch`, with the targets `WANTED`, `OUTLINE` and `ENVELOPE`. Only changes are read."""
-
-    is_store = True
 
     def __init__(self, url: str, profiles: Sequence[Profile]) -> None:
         """`profiles` are those that the service may read the documents with."""
-        self._reader, self._profiles = StoreReader(url), profiles
-        self.name = self._reader.name
-        self._identity: str | None = None
-        self._filters: IndexedFilters | None = None
+        super().__init__(url)
+        self._profiles = profiles
         self.key_paths: Mapping[str | None, Collection[KeyPath]] = {}
         """As in `ActiveChanges`, at the last `build`."""
 
-    def poll(self) -> object:
-        """The store's identity and version."""
-        with self._reader.opened() as store:
-            identity, version = store.identity, store.version
-        if identity != self._identity or (self._filters is not None and version < self._filters.version):
-            self._filters = None  # the store was replaced, or restored from a backup
-        self._identity = identity
-        return identity, version
-
     def build(self, settings: BrokerSettings, defaults: Defaults | None) -> Built:  # noqa: ARG002  applied when stored
         """Apply what changed since the last call."""
-        filters = self._filters = self._filters or IndexedFilters(settings, _OF_SUBSCRIPTION)
+        filters = self._index = self._index or IndexedFilters(settings, _OF_SUBSCRIPTION)
         with self._reader.opened() as store:
             with store.reading() as connection:  # the service of an earlier release needs whole alerts
                 target = OUTLINE if keeps_outlines(store, connection) else WANTED

@@ -21,7 +21,7 @@ from sardonyx.spark.jvm.kafka import GroupOffsets
 from sardonyx.spark.portability import Py4JError
 from sardonyx.spark.settings import FILE_FORMATS, PipelineSettings
 from sardonyx.spark.sources.logs import SparkLogs
-from sardonyx.spark.streams.caught_up import KafkaEnds, has_reached, last_progress, shows_no_backlog
+from sardonyx.spark.streams.caught_up import KafkaEnds, last_progress, shows_no_backlog
 
 __all__ = ["CaughtUp", "ProgressReporter"]
 
@@ -43,9 +43,7 @@ class CaughtUp:
         """Call it before the stream starts."""
         self._format, self._logs, self._replayed = settings.source.format, logs, logs.last_planned()
         options = {name.lower(): value for name, value in settings.source.options.items()}
-        self._limits = {
-            name: it for name, it in options.items() if name in ("maxfilespertrigger", "maxbytespertrigger")
-        }
+        self._most_files, self._has_byte_limit = options.get("maxfilespertrigger"), "maxbytespertrigger" in options
         self._ends: KafkaEnds | None = None
 
     def at(self, progress: Mapping[str, Any], query: StreamingQuery | None = None) -> datetime | None:
@@ -67,13 +65,12 @@ class CaughtUp:
     def _took_all(self, source: Mapping[str, Any]) -> bool:
         if self._format not in (*FILE_FORMATS, "binaryFile", "csv", "text"):
             return shows_no_backlog(source)
-        if not self._limits or "maxbytespertrigger" in self._limits:
-            return not self._limits
+        if self._most_files is None or self._has_byte_limit:
+            return not self._has_byte_limit
         # After a full batch, Spark may take the rest of its last listing instead of listing again.
         last, log = source["endOffset"]["logOffset"], self._logs.folder / "sources" / "0"
         entries = (log.read_plain(str(number)) for number in range(max(last - 1, 0), last + 1))
-        most = int(self._limits["maxfilespertrigger"])
-        return all(each is not None and len(each.splitlines()) - 1 < most for each in entries)
+        return all(each is not None and len(each.splitlines()) - 1 < int(self._most_files) for each in entries)
 
 
 class ProgressReporter:
@@ -162,8 +159,7 @@ class ProgressReporter:
         if self._logs.last_planned() > self._logs.last_committed():
             return False
         if self._is_kafka:
-            ends = ((each["endOffset"], each["latestOffset"]) for each in progress["sources"])
-            return all(latest is not None and has_reached(end, latest) for end, latest in ends)
+            return all(KafkaEnds().reached(self._started_at, source) for source in progress["sources"])
         return self._caught_up.at(progress) is not None
 
     def close(self) -> None:
