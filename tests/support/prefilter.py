@@ -35,9 +35,9 @@ class Selection:
     def rows(self, *payloads: Any, stream: str = "s") -> list[dict[str, Any]]:
         self.prefilter.filters.poll()
         index = self.prefilter.filters.build(self.settings, None).broker.index
-        reference: Any = SimpleNamespace(index=lambda: index, limits=Limits().model_dump(), unpacking={})
+        reference: Any = SimpleNamespace(index=lambda: index, limits=Limits())
         envelopes = [each for name in Profile.names() for each in Profile.load(name).envelopes]
-        task = WantedTask(reference, envelopes, Limits(), 2000, [Profile.load("cap")], self.prefilter.filters.key_paths)
+        task = WantedTask(reference, envelopes, 2000, [Profile.load("cap")], self.prefilter.filters.key_paths)
         columns = pa.array(payloads), pa.array(["id"] * len(payloads)), pa.array([stream] * len(payloads))
         return [row for part in task([columns]) for row in part.to_pylist()]
 

@@ -53,25 +53,19 @@ def keywords(**renamed: str | tuple[str, Callable[[Any], Any]]) -> Callable[[F],
     An old keyword overrides the new one, since `dataclasses.replace` passes both.
     """
 
-    def decorate(target: Any) -> Any:
-        function = vars(target)["__init__"] if isinstance(target, type) else target
+    def translate(function: Any, /, *args: Any, **given: Any) -> Any:
+        for old, rule in renamed.items():
+            if old in given:
+                new, value = (rule, given.pop(old)) if isinstance(rule, str) else (rule[0], rule[1](given.pop(old)))
+                warn(f"{function.__qualname__.removesuffix('.__init__')}({old}=...)", new)
+                given[new] = value
+        return function(*args, **given)
 
-        @functools.wraps(function)
-        def call(*args: Any, **given: Any) -> Any:
-            for old, rule in renamed.items():
-                if old in given:
-                    new, value = (rule, given.pop(old)) if isinstance(rule, str) else (rule[0], rule[1](given.pop(old)))
-                    warn(f"{target.__qualname__}({old}=...)", new)
-                    given[new] = value
-            return function(*args, **given)
-
-        return _install(target, call, tuple(renamed))
-
-    return decorate
+    return adapter(translate, " ".join(renamed))
 
 
-def adapter(path: str, parameters: str) -> Callable[[F], F]:
-    """Route calls through the function at `path` (`module:name` in this package), which gets the original first.
+def adapter(route: str | Callable[..., Any], parameters: str) -> Callable[[F], F]:
+    """Route calls through a function, or one at `module:name` in this package, which gets the original first.
 
     For signatures that changed by more than a name; `parameters` are the old ones, in their order.
     """
@@ -81,7 +75,8 @@ def adapter(path: str, parameters: str) -> Callable[[F], F]:
 
         @functools.wraps(function)
         def call(*args: Any, **given: Any) -> Any:
-            return resolve_name(f"{__name__}.{path}")(function, *args, **given)
+            adapt = resolve_name(f"{__name__}.{route}") if isinstance(route, str) else route
+            return adapt(function, *args, **given)
 
         return _install(target, call, tuple(parameters.split()))
 

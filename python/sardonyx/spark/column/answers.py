@@ -47,28 +47,24 @@ def answers(
     `wanted_bytes` before. It at most doubles: a few documents without results do not admit many with large ones.
     """
     asked = first_documents
-    for arrays in _received(columns):
-        batch = pa.RecordBatch.from_arrays(list(arrays), names=list(names))
-        if (kind := batch.column("payload").type) not in (pa.binary(), pa.large_binary(), *_TEXT):
-            name = getattr(kind, "type_name", kind)
-            raise SettingsError(f"the payload is a column of {name}; it has to be binary or string")
-        for documents, failed in unpacked(_with_times(batch), index.limits):
-            reasons = {row: (error.kind, error.message) for row, error in failed.items()} | _unreadable(documents)
-            start = 0
-            while start < documents.num_rows:
-                part = documents.slice(start, asked)
-                rows = range(part.num_rows) if reasons else ()
-                tables = _answer(part, {row: reasons[start + row] for row in rows if start + row in reasons}, ask)
-                yield part, *tables
-                start += part.num_rows
-                given = sum(table.get_total_buffer_size() for table in tables)
-                fitting = part.num_rows * wanted_bytes // max(given, 1)
-                asked = max(1, min(fitting, max(asked, 2 * part.num_rows)))
-
-
-def _received(columns: Iterable[tuple[pa.Array, ...]]) -> Iterator[tuple[pa.Array, ...]]:
     with reusing_batch_memory():
-        yield from columns
+        for arrays in columns:
+            batch = pa.RecordBatch.from_arrays(list(arrays), names=list(names))
+            if (kind := batch.column("payload").type) not in (pa.binary(), pa.large_binary(), *_TEXT):
+                name = getattr(kind, "type_name", kind)
+                raise SettingsError(f"the payload is a column of {name}; it has to be binary or string")
+            for documents, failed in unpacked(_with_times(batch), index.limits):
+                reasons = {row: (error.kind, error.message) for row, error in failed.items()} | _unreadable(documents)
+                start = 0
+                while start < documents.num_rows:
+                    part = documents.slice(start, asked)
+                    rows = range(part.num_rows) if reasons else ()
+                    tables = _answer(part, {row: reasons[start + row] for row in rows if start + row in reasons}, ask)
+                    yield part, *tables
+                    start += part.num_rows
+                    given = sum(table.get_total_buffer_size() for table in tables)
+                    fitting = part.num_rows * wanted_bytes // max(given, 1)
+                    asked = max(1, min(fitting, max(asked, 2 * part.num_rows)))
 
 
 def with_errors(errors: pa.RecordBatch, more: pa.RecordBatch) -> pa.RecordBatch:

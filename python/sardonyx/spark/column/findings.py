@@ -10,10 +10,11 @@ from dataclasses import dataclass
 from sardonyx.fields import FieldTally
 from sardonyx.inputs.repair import RepairTally
 
-__all__ = ["SUMMARY", "Findings", "is_summary"]
+__all__ = ["SUMMARY", "Findings"]
 
 _LOG = logging.getLogger("sardonyx")
 SUMMARY = {"sardonyx_is_summary": True}
+"""Marks a warning that only counts errors, null fields or rescued values, which are visible in the rows."""
 _TELLING_PATHS = 3
 """The driver logs a task's rescued paths unless an earlier task has had the same most frequent paths."""
 
@@ -40,8 +41,3 @@ class Findings:
         if self.fields and (summary := self.fields.rescued_summary()):
             paths = sorted(path for path, _ in self.fields.rescued_paths(_TELLING_PATHS))
             _LOG.warning("%s (counted%s)", summary, scope, extra={"sardonyx_topic": " ".join(paths), **SUMMARY})
-
-
-def is_summary(record: logging.LogRecord) -> bool:
-    """Whether a warning only counts errors, null fields or rescued values, which are visible in the rows."""
-    return hasattr(record, "sardonyx_is_summary")

@@ -7,6 +7,7 @@ import re
 import uuid
 from collections.abc import Iterator, Mapping
 from contextlib import closing, contextmanager, suppress
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -19,6 +20,7 @@ from sardonyx.system.storage.copies import TemporaryPath
 from sardonyx.system.storage.remote import SMALL_BYTES, Entry, FileSystem, child
 
 __all__ = [
+    "AUTHORITY",
     "HadoopFileSystem",
     "HadoopPath",
     "configuration",
@@ -29,7 +31,7 @@ __all__ = [
     "without_authority",
 ]
 
-_AUTHORITY = re.compile(r"[A-Za-z][A-Za-z0-9+.-]*:(?://[^/]*)?")
+AUTHORITY = re.compile(r"[A-Za-z][A-Za-z0-9+.-]*:(?://[^/]*)?")
 _GLOB_SIGNS = "\\*?[]{}"
 _BUFFER_BYTES = 1024 * 1024
 _PURPOSE = "using Hadoop's file systems"
@@ -68,7 +70,7 @@ class HadoopFileSystem(FileSystem):
     @private(_PURPOSE)
     def __init__(self, spark: Any, location: str, options: Mapping[str, str] | None = None) -> None:
         """`options` are those of `configuration`. Raises `OSError`."""
-        self._spark = spark
+        self._class = partial(java_class, spark)
         self._has_etags = True
         self.path = self._class("org.apache.hadoop.fs.Path")
         """Hadoop's class `Path`."""
@@ -121,9 +123,6 @@ class HadoopFileSystem(FileSystem):
         """Give a file or directory a path that is free."""
         if not self.java.rename(self.path(source), self.path(target)):
             raise OSError(f"cannot rename {source} to {target}")
-
-    def _class(self, name: str) -> Any:
-        return java_class(self._spark, name)
 
     def _copy(self, source: Any, target: Any) -> None:
         self._class("org.apache.hadoop.io.IOUtils").copyBytes(source, target, _BUFFER_BYTES)
@@ -226,7 +225,7 @@ def without_authority(uri: str) -> str:
     >>> without_authority("s3a://bucket/in/a b.xml"), without_authority("file:/in/a.xml")
     ('/in/a b.xml', '/in/a.xml')
     """
-    return uri[found.end() :] if (found := _AUTHORITY.match(uri)) else uri
+    return uri[found.end() :] if (found := AUTHORITY.match(uri)) else uri
 
 
 def is_glob(path: str) -> bool:

@@ -24,7 +24,6 @@ class StreamSource:
         self.key: int = source.hashCode()
         """The same in every batch of a run."""
 
-    @private("finding the backlog in Kafka")
     def partitions_behind(self) -> list[Partition]:
         """Of a `KafkaMicroBatchStream`: the partitions that have records after this batch."""
         ends, latest = self.batch_offsets()

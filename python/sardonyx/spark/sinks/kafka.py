@@ -93,20 +93,19 @@ class KafkaWriter:
     def _next_batch_id(self) -> int:
         """The id after that of the last batch in the topic; negative if there is none."""
         from sardonyx.kafka import clients
-        from sardonyx.kafka.clients import KafkaError, KafkaException
 
         if self._group is None:
             self._group = clients.consumer(self._group_settings, self._name)
         try:
             return clients.committed(self._group, self._topic, [0])[0].offset
-        except KafkaException as failure:
+        except clients.KafkaException as failure:
             error = failure.args[0]
             text = (
                 f"{error.str()}. KafkaWriter cannot find out which batches the topic {self._topic} has. Nothing is "
                 "lost: when Kafka is accessible, start the stream again with the same checkpoint"
             )
-            explained = KafkaError(error.code(), text, fatal=error.fatal(), retriable=error.retriable())
-            raise KafkaException(explained) from failure
+            explained = clients.KafkaError(error.code(), text, fatal=error.fatal(), retriable=error.retriable())
+            raise clients.KafkaException(explained) from failure
 
     def _check_replay(self, rows: DataFrame, batch_id: int) -> None:
         """Refuse to skip new rows. Only keys are compared, because a replay's values may have the current time."""
@@ -121,15 +120,14 @@ class KafkaWriter:
 
     def _send(self, producer: Producer, rows: Iterable[tuple[Any, Any]], batch_id: int) -> None:
         from sardonyx.kafka import clients
-        from sardonyx.kafka.clients import KafkaError, KafkaException, TopicPartition
 
         assert self._group is not None
         try:
             with clients.transaction(producer):
                 for key, value in rows:
                     clients.send(producer, self._topic, value, key)
-                clients.commit_with(producer, self._group, [TopicPartition(self._topic, 0, batch_id + 1)])
-        except KafkaException as failure:
+                clients.commit_with(producer, self._group, [clients.TopicPartition(self._topic, 0, batch_id + 1)])
+        except clients.KafkaException as failure:
             error = failure.args[0]
             if error.code() not in clients.FENCED:
                 raise
@@ -137,7 +135,7 @@ class KafkaWriter:
                 f"{error.str()}. Either sending batch {batch_id} took longer than transaction.timeout.ms, which the "
                 "settings of KafkaWriter can raise, or another writer uses the same checkpoint at the same time"
             )
-            raise KafkaException(KafkaError(error.code(), text, fatal=error.fatal())) from failure
+            raise clients.KafkaException(clients.KafkaError(error.code(), text, fatal=error.fatal())) from failure
 
 
 def checkpoint_id(checkpoint: Location) -> str:

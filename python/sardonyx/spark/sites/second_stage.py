@@ -46,7 +46,7 @@ class SecondStage:
             return on_driver(handed)
         index = self._index.shipped().reference(self._spark)
         history = self._history.shipped()
-        task = partial(match_saved, settings.site, settings.links, index, settings.limits, self._rule, history=history)
+        task = partial(match_saved, settings.site, settings.links, index, self._rule, history=history)
         records: list[Record] = []
         for is_large, run in groupby(handed, lambda one: len(one.value or b"") > TASK_BYTES):
             documents = list(run)

@@ -151,14 +151,13 @@ def match_saved(
     site: str,
     links: tuple[tuple[str, str], ...],
     here: IndexReference,
-    limits: Limits,
     rule: IdRule | None,
     handed: list[Received],
     history: Broadcast[History] | None = None,
 ) -> list[Record]:
     """What the saved subscriptions of a site make of documents that were handed over to its second stage."""
     reduce_task_overhead()
-    router = _router(site, links, here, None, limits, rule)
+    router = _router(site, links, here, None, here.limits, rule)
     router.versions = Versions(None if history is None else history.value)
     return match_handed(partial(routed, router), site, handed)
 

@@ -23,7 +23,7 @@ from sardonyx.inputs.rows import DocumentColumns, is_parquet
 from sardonyx.profiles import Profile
 from sardonyx.spark.accumulators import collector
 from sardonyx.spark.column.population import local_dtd
-from sardonyx.spark.jvm.hadoop import HadoopPath, without_authority
+from sardonyx.spark.jvm.hadoop import AUTHORITY, HadoopPath, without_authority
 from sardonyx.spark.jvm.plans import in_session
 from sardonyx.spark.portability import from_arrow, try_timestamp
 from sardonyx.spark.schemas import FILE_PATH
@@ -326,6 +326,5 @@ def _select(frame: DataFrame, **columns: Column) -> DataFrame:
 
 def _below(path: str, root: str) -> Column:
     """The path of a file below `root`, or its name if it is that path."""
-    authority = r"^(?:[A-Za-z][A-Za-z0-9+.-]*:(?://[^/]*)?)?"
-    inner = sf.regexp_replace(path, f"{authority}{re.escape(without_authority(root))}(?:/+|$)", "")
+    inner = sf.regexp_replace(path, f"^(?:{AUTHORITY.pattern})?{re.escape(without_authority(root))}(?:/+|$)", "")
     return sf.when(inner == "", sf.element_at(sf.split(path, "/"), -1)).otherwise(inner)

@@ -30,13 +30,12 @@ from sardonyx.spark.sources.files import FileSource
 from sardonyx.spark.sources.frames import map_in_workers
 from sardonyx.spark.sources.reader import Split, SplitReader
 from sardonyx.spark.sources.storage import LocalStorage
+from sardonyx.spark.worker import ROW_BYTES
 
 __all__ = ["document_rows", "payload_rows", "record_rows"]
 
 BATCH_BYTES = 4 * 1024 * 1024
 """Bytes of records that a worker gathers before it hands them on."""
-_ROW_BYTES = 256
-"""What a row weighs beside its payload."""
 _RUN_ROWS = 1024
 _LOG = logging.getLogger("sardonyx")
 
@@ -126,9 +125,9 @@ def _rows(
             current = parents
             runs.append((row, run))
             if isinstance(run, Records):
-                size += _ROW_BYTES * len(run.payloads) + run.payloads.nbytes
+                size += ROW_BYTES * len(run.payloads) + run.payloads.nbytes
             else:
-                size += _ROW_BYTES + (len(run.payload) if isinstance(run.payload, bytes) else 0)
+                size += ROW_BYTES + (len(run.payload) if isinstance(run.payload, bytes) else 0)
     if runs:
         yield _batch(current, runs, member_column)
 

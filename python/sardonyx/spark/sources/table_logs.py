@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import re
 from collections.abc import Callable, Iterable
+from posixpath import basename
 from urllib.parse import unquote
 
 from sardonyx.errors import SettingsError
@@ -55,7 +56,7 @@ def committed(storage: Storage, root: str, files: list[Entry]) -> list[Entry]:
     for folder in folders:
         if storage.entry(log := f"{folder}/{_SINK_LOG}") is not None:
             names, inside = _logged_names(storage, log), f"{folder}/"
-            files = [file for file in files if not file.path.startswith(inside) or _file_name(file.path) in names]
+            files = [file for file in files if not file.path.startswith(inside) or basename(file.path) in names]
     return files
 
 
@@ -69,14 +70,10 @@ def _logged_names(storage: Storage, log: str) -> set[str]:
             try:
                 if file.readline().strip() != b"v1":
                     raise ValueError("its version is not v1")
-                names.update(_file_name(unquote(json.loads(line)["path"])) for line in file)
+                names.update(basename(unquote(json.loads(line)["path"])) for line in file)
             except (ValueError, KeyError) as error:
                 raise SettingsError(f"{path}: the log of this streaming sink cannot be read: {error}") from None
     return names
-
-
-def _file_name(path: str) -> str:
-    return path.rpartition("/")[2]
 
 
 def _refusal(folder: str, table_format: str) -> SettingsError:

@@ -10,7 +10,7 @@ import pyarrow as pa
 
 from sardonyx.inputs.documents import FileReader
 from sardonyx.spark.accumulators import task_log
-from sardonyx.spark.column.findings import SUMMARY, is_summary
+from sardonyx.spark.column.findings import SUMMARY
 from sardonyx.spark.column.task import MatchTask
 from sardonyx.spark.sources.files import TaskInput
 from sardonyx.spark.tasks.flat_rows import FlatRows
@@ -40,7 +40,7 @@ class ReadTask:
             return
         with task_log() as log:
             # Otherwise sound documents would add error rows to every task and micro-batch.
-            log.addFilter(lambda record: not is_summary(record))
+            log.addFilter(lambda record: SUMMARY.keys().isdisjoint(vars(record)))
             yield from self._rows(documents)
         if log.messages:
             yield self.layout.warning_rows(log.messages)

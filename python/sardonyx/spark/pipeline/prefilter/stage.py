@@ -66,8 +66,9 @@ class Prefilter:
         room, _ = kafka_record_bytes(self._settings.sink.options)
         # Copies, because a profile that this process has used holds brokers, which cannot be pickled.
         of_alerts = tuple(Profile(**each.model_dump()) for each in self._profiles if each.document.references)
-        index, limits = matcher.index.reference(), self._settings.limits
-        task = WantedTask(index, envelopes, limits, room - _HEADERS_BYTES, of_alerts, self.filters.key_paths)
+        task = WantedTask(
+            matcher.index.reference(), envelopes, room - _HEADERS_BYTES, of_alerts, self.filters.key_paths
+        )
         function = column_function(task)
         column: Column = function(sf.col("payload"), sf.col("document_id"), sf.col("stream"))
         return column.alias("matches")

@@ -19,7 +19,6 @@ from sardonyx.inputs.encoding import as_bytes
 from sardonyx.inputs.envelopes import Envelope, unwrap
 from sardonyx.inputs.parsed import trees_of, with_tree
 from sardonyx.profiles import Profile
-from sardonyx.settings import Limits
 from sardonyx.spark.column.answers import answers
 from sardonyx.spark.schemas import arrow_type
 from sardonyx.spark.worker import IndexReference
@@ -41,7 +40,6 @@ class WantedTask:
 
     index: IndexReference
     envelopes: Sequence[Envelope]
-    limits: Limits
     compress_above_bytes: int
     """A larger payload might not fit into a record."""
     profiles: Sequence[Profile] = ()
@@ -93,7 +91,7 @@ class WantedTask:
 
     def _target_of_contents(self, index: _core.Index, envelope: bytes | str, stream: str | None) -> str | None:
         try:
-            contents = [each for kind in self.envelopes for each in unwrap(envelope, [kind], self.limits)]
+            contents = [each for kind in self.envelopes for each in unwrap(envelope, [kind], self.index.limits)]
         except DocumentError:
             return WANTED
         payloads, streams = pa.array(contents, pa.binary()), pa.array([stream] * len(contents), pa.string())
@@ -105,7 +103,7 @@ class WantedTask:
         if (outlines := _outlines()) is None:
             return None
         paths = {*self.key_paths.get(stream, ()), *self.key_paths.get(None, ())}
-        bodies = {outlines.outline_body(each, payload, self.limits, paths) for each in self.profiles} - {None}
+        bodies = {outlines.outline_body(each, payload, self.index.limits, paths) for each in self.profiles} - {None}
         if len(bodies) != 1 or len(body := bodies.pop()) > self.compress_above_bytes:
             return None
         return body, outlines.OUTLINE_TYPE
