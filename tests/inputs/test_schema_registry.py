@@ -87,7 +87,7 @@ def test_in_the_tasks_of_spark():
     from sardonyx.spark.column.compressed import unpacked
     from sardonyx.spark.sources import records
 
-    ((batch, errors),) = unpacked(pa.record_batch({"payload": [None, prefixed(JSON), AVRO, b"<a/>"]}), {})
+    ((batch, errors),) = unpacked(pa.record_batch({"payload": [None, prefixed(JSON), AVRO, b"<a/>"]}), Limits())
     assert batch["payload"].to_pylist() == [None, JSON, None, b"<a/>"]
     assert NAMED in errors[2].message
 

@@ -332,7 +332,7 @@ def test_unpacked_batches_are_bounded(monkeypatch):
     monkeypatch.setattr(compressed, "BATCH_BYTES", 2000)
     texts = [b"<a>%993d</a>" % number for number in range(5)]
     payloads = [b"<sliced-off/>", *map(gzip.compress, texts), b"\x1f\x8b"]
-    parts = list(compressed.unpacked(pa.record_batch({"n": range(7), "payload": payloads}).slice(1), {}))
+    parts = list(compressed.unpacked(pa.record_batch({"n": range(7), "payload": payloads}).slice(1), Limits()))
     assert [(part["n"].to_pylist(), list(failed)) for part, failed in parts] == [
         ([1, 2], []),
         ([3, 4], []),

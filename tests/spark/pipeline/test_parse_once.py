@@ -30,7 +30,7 @@ def test_matching_finds_other_formats_in_the_same_parse(name, caplog):
     samples = [each.sample(sample) for each in map(Profile.load, Profile.names()) for sample in each.samples()]
     payloads = [*samples, *(each.encode() for each in ODD)]
     warnings = [f"{n}: {warning}" for n, each in enumerate(payloads) if (warning := profile.mismatch(each))]
-    reference = SimpleNamespace(index=lambda: broker.index, limits=Limits().model_dump(), unpacking={})
+    reference = SimpleNamespace(index=lambda: broker.index, limits=Limits())
     columns = pa.array(payloads), pa.array(map(str, range(len(payloads))))
     before = _core.parse_count()
     rows = [row for part in MatchTask(reference, profile=profile.model_dump())([columns]) for row in part.to_pylist()]
@@ -42,7 +42,7 @@ def test_matching_finds_other_formats_in_the_same_parse(name, caplog):
 def test_unwrapping_parses_no_bare_document():
     batch = pa.record_batch({"document_id": ["a", "b"], "payload": [alert("a").encode(), invoice().encode()]})
     before = _core.parse_count()
-    assert list(_unwrap(Profile.load("cap").model_dump(), Limits().model_dump(), [batch])) == [batch]
+    assert list(_unwrap(Profile.load("cap").model_dump(), Limits(), [batch])) == [batch]
     assert _core.parse_count() == before
 
 

@@ -88,7 +88,7 @@ def test_a_stream_without_the_columns_of_partitions_waits_and_is_warned_once(opt
 def test_such_a_stream_makes_progress_although_it_never_catches_up():
     backlog, source, found = Backlog(JoinSettings(), Limits()), Mock(), []
     for batch in range(5):
-        source.offsets.return_value = {("t", 0): batch}, {("t", 0): batch + 2}
+        source.batch_offsets.return_value = {("t", 0): batch}, {("t", 0): batch + 2}
         found.append(backlog._progress_without_partitions(source))
         backlog.note(Mock(), Mock(), (), {None: (100 + batch, None)})
     assert found == [None, None, None, 100, 101]

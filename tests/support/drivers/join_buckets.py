@@ -162,7 +162,7 @@ class Cluster:
         return self.publish([], advance_us=time_us)
 
     def publish(self, documents, as_table=False, advance_us=None, advances=()):
-        reference = SimpleNamespace(index=lambda: self.index, limits=self.limits.for_core(), unpacking={})
+        reference = SimpleNamespace(index=lambda: self.index, limits=self.limits)
         witnesses = WitnessTask(reference, self.settings, self.arrival_us or time.time_ns() // 1000)
         plan = () if as_table else (self.saved, SimpleNamespace(value=self.saved), self.was_dated)
         task, self.arrival_us = stages.BucketTask(witnesses, self.buckets, NotificationIds(), *plan), None
