@@ -667,7 +667,7 @@ class JoinPlan:
     ) -> tuple[int, list[bytes], list[tuple[bytes, int, bytes]], Any]:
         """Route the first rows of witnesses: how many, a parcel for each bucket and the serial one, clocks, refusals.
 
-        A clock has a key, a time and an entry. All parcels must get the entry with the largest time of each key.
+        A clock has a key, a rank and an entry. All parcels must get the entry with the largest rank of each key.
         """
     def bucket(
         self,

@@ -260,13 +260,14 @@ class Notification:
     key: tuple[str | None, ...] = field(default=(), compare=False, repr=False)
     """For an absence, the value that each equality compares; None in place of a value of more than 64 bytes. For a
     total, the value of each operand of `GROUP`. For a match, the keys of its `QUIET`, if it has one."""
-    uncertainty: Literal["unread_input", "tie", "unreadable_value"] | None = field(
+    uncertainty: Literal["unread_input", "tie", "unreadable_value", "before_start"] | None = field(
         default=None, compare=False, repr=False
     )
     """Why an absence, a total or a pair of `NEXT` may be wrong. `unread_input`: a document was unread, late or
     refused. `tie`: a reply came with its request or at most `JoinSettings.grace` before it, which a window such as
     `-10 s TO 1 h` admits; or several documents have the timestamp of the partner of `NEXT`. `unreadable_value`: a
-    possible partner has a value that cannot be cast, and a dead letter names it."""
+    possible partner has a value that cannot be cast, and a dead letter names it. `before_start`: the window of an
+    absence starts before the first document that the join has received since it was registered or edited."""
 
     @classmethod
     def of(cls, document_id: str, subscription_id: str, result: str | None = None, position: int = 0) -> Notification:

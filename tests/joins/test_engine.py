@@ -109,7 +109,7 @@ def test_a_hold_ends_before_the_state_is_full():
     assert {each.uncertainty for each in report} == {"unread_input"}
 
 
-def test_a_reply_that_an_ended_hold_has_made_late_marks_its_open_absence():
+def test_a_reply_that_an_ended_hold_has_made_late_ends_its_open_absence():
     broker = broker_of(UNSHIPPED, state_bytes=50_000)
     broker.joins.report_progress([behind("depot", None)])
     broker.publish_many(event("order", key, key) for key in range(1000))
@@ -118,7 +118,7 @@ def test_a_reply_that_an_ended_hold_has_made_late_marks_its_open_absence():
     broker.joins.report_progress([])
     assert [letter.kind for letter in broker.publish(event("ship", 995, 996)).dead_letters] == ["late_document"]
     marks = {absence.document_id: absence.uncertainty for absence in broker.advance(at(2000))}
-    assert marks == {f"order{key}": "unread_input" if key == 995 else None for key in range(989, 1000)}
+    assert marks == {f"order{key}": None for key in range(989, 1000) if key != 995}
 
 
 def test_a_repetition_with_other_content_gives_a_warning(caplog):

@@ -44,7 +44,9 @@ def test_both_spellings_see_earlier_documents_of_the_same_kind(query, expected, 
     documents = [payment(0), payment(1, country="FR"), payment(2), payment(62), payment(123)][::order]
     found = played(query, documents)
     assert sorted(" ".join(notification.documents) for notification in found) == expected
-    assert not any(notification.uncertainty for notification in found)
+    for each in found:
+        is_early = each.kind == "absence" and int(each.document_id) < 60
+        assert each.uncertainty == ("before_start" if is_early else None)
     assert played(query.replace("PRECEDED", "FOLLOWED").replace("1 h", "-1 h TO 0 s"), documents) == found
 
 
@@ -52,6 +54,31 @@ def test_documents_with_one_timestamp_do_not_precede_each_other():
     documents = [payment(0, "a"), payment(0, "b")]
     assert len(played(FIRST, documents)) == 1
     assert played(FIRST.replace("NOT ", ""), documents) == []
+
+
+@pytest.mark.parametrize("quiet", ["", " QUIET{a, 1 h}"])
+@pytest.mark.parametrize(
+    ("left", "where", "right", "is_warned"),
+    [
+        ("", "", "", True),
+        ("[@sum > 100]", "", "", True),
+        ("[@country->p]", "WHERE p != q", "[@country->q]", True),
+        ("[@country->p]", "WHERE p = q", "[@country->q]", False),
+        ("[@country = 'DE']", "", "[@country = 'FR']", False),
+    ],
+)
+def test_a_pair_that_only_equal_timestamps_prevent_gives_a_warning(left, where, right, quiet, is_warned):
+    broker = joining(f"/pay{left}[@card->a] PRECEDED BY{{a = b {where}, 1 h}} /pay{right}[@card->b]{quiet}")
+    broker.publish_many([payment(0, "a"), payment(0, "b", "FR")])
+    assert (("tie", "j") in broker.joins.for_owners) == is_warned
+
+
+@pytest.mark.parametrize("operator", ["PRECEDED BY", "NOT PRECEDED BY", "FOLLOWED BY"])
+@pytest.mark.parametrize(("key", "is_warned"), [("b = c", True), ("a = c", False), ("a = c AND b = c", False)])
+def test_a_window_that_does_not_start_at_the_compared_document_gives_a_warning(operator, key, is_warned):
+    query = f"/ship[@k->a] PRECEDED BY{{a = b, 1 h}} /pay[@k->b] {operator}{{{key}, 1 h}} /order[@k->c]"
+    warnings = Broker().register_many([("j", query, "xscl")]).warnings
+    assert ("the window of operator 2 is measured from the latest" in str(warnings)) == is_warned
 
 
 def test_a_predecessor_may_have_its_key_twice():

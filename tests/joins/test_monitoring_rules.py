@@ -307,13 +307,13 @@ def test_two_values_that_an_absence_compares_with_one_may_differ() -> None:
 
 
 @pytest.mark.parametrize("host", ["Z", "Z" * 100])
-def test_a_late_reply_makes_only_its_own_absence_uncertain(host: str) -> None:
+def test_a_late_reply_ends_only_its_own_absence(host: str) -> None:
     broker = broker_with("/t[@host->a][@to->c] NOT FOLLOWED BY{a = b, 1 h} /r[@host->b] QUIET{c, 1 h}")
     broker.joins.use_clock()
     broker.publish_many(Document(each, f'<t host="{each}" to="{each}"/>', timestamp=at(0)) for each in ("B", host))
     broker.publish_many([Document("ahead", "<e/>", timestamp=at(100)), reading(50, host=host)])
     found = {each.document_id: each.uncertainty for each in broker.advance(at(10_000))}
-    assert found == {"B": None, host: "unread_input"}
+    assert found == {"B": None}
 
 
 def marks_beside(others: list[str], late: Iterable[Document]) -> list[str | None]:
@@ -509,3 +509,19 @@ def test_skipped_departures_hide_no_crossing_of_a_long_window(seed: int, tmp_pat
             broker.save_state(tmp_path / "state")
             broker.restore_state(tmp_path / "state")
         assert found[0] == found[1] != []
+
+
+@pytest.mark.parametrize(
+    "having",
+    [
+        "max(v) > 5 * avg(v)",
+        "max(v) > avg(v)",
+        "count(v > 5) > 1",
+        "sum(v > 5) > 1",
+        "sum(v) div count() > 1",
+        "p95(v) > 9",
+    ],
+)
+def test_a_calculation_in_having_points_to_the_guide(having: str) -> None:
+    (refusal,) = Broker().register_many([("j", f"/r[@v->v] GROUP{{1 h}} HAVING {having}", "xscl")]).refused
+    assert "docs/guides/joins.md#watch-an-error-rate" in refusal.message

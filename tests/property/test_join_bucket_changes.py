@@ -61,10 +61,10 @@ def test_random_changes_and_replays(tmp_path):
     assert min(met.values()) > few_or(5, 20), met
 
 
-def test_a_new_join_ignores_a_replay_now_and_later(tmp_path):
+def test_only_a_new_join_gets_a_replay(tmp_path):
     both = documents("order", 0) + documents("ship", 1)
     later = [replace(one, document_id=f"new {one.document_id}") for one in documents("ship", 2)]
-    assert compared(tmp_path, (on("k"),), both, (on("k"), on("c")), both, later) == [30, 0, 30]
+    assert compared(tmp_path, (on("k"),), both, (on("k"), on("c")), both, later) == [30, 30, 60]
 
 
 def test_a_duplicate_with_other_key_values_changes_nothing(tmp_path):

@@ -56,10 +56,12 @@ class Rule(NamedTuple):
     def absences(self, events):
         """The name and uncertainty of each."""
         rights = [right for right in events if right.kind == self.awaited and right.size > self.size]
+        began = min(event.second for event in events)
         for left in (event for event in events if event.kind == "m"):
             values = [right.value for right in rights if right.key == left.key and self.is_in_time(left, right)]
             if not any(value.isdigit() and int(value) > self.value for value in values):
-                yield left.name, None if all(map(str.isdigit, values)) else "unreadable_value"
+                mark = "before_start" if self.looks_back and left.second - self.window < began else None
+                yield left.name, mark if all(map(str.isdigit, values)) else "unreadable_value"
 
 
 def scenario(random):

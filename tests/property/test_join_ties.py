@@ -39,13 +39,15 @@ def test_an_absence_is_uncertain_if_minus_grace_would_have_prevented_it(count):
             if last.window_us == 0 and not last.is_look_back:
                 # The wider window would be a look-back, which has other partners.
                 query = replace(query, operators=(*query.operators[:-1], last := replace(last, window_us=1)))
+            untied = {None, "before_start"} if (last.lower_us or 0) < 0 else {None}
             if last.is_look_back and Plan(query).is_reflexive(len(query.operators), subscription):
-                assert not any(found.uncertainty for found in notifications(made, subscription, query, grace_us))
+                marks = {found.uncertainty for found in notifications(made, subscription, query, grace_us)}
+                assert marks <= untied
                 continue
             wider = replace(last, lower_us=min(-grace_us, last.lower_us or 0))
             certain = notifications(made, subscription, replace(query, operators=(*query.operators[:-1], wider)))
             found = notifications(made, subscription, query, grace_us)
-            ids = {each.notification_id for each in found if each.uncertainty is None}
+            ids = {each.notification_id for each in found if each.uncertainty in untied}
             assert ids == {each.notification_id for each in certain}, (seed, to_text(query))
             met.update(each.uncertainty for each in found)
     assert met[None] > count < 10 * met["tie"], met

@@ -17,6 +17,11 @@ FORMATS = {"65502f1": b"SDXJOIN4", "be2618e": b"SDXJOIN5", "49b9b82": b"SDXJOIN6
 EXPECTED = {release: json.loads((FIXTURES / release / "deadlines/expected.json").read_text()) for release in FORMATS}
 # This total may lack a refused document. The release said so only in a dead letter, and now the total is marked too.
 EXPECTED["be2618e"]["undecided"][1][-1] = "unread_input"
+# The late shipment of order 5 now ends its deadlines, so the reader of the absences counts only two.
+for recorded in EXPECTED.values():
+    recorded["out of order"] = [
+        row for row in recorded["out of order"] if ["order 5 at 5"] not in row and row[1] != "reader"
+    ]
 SCENARIOS = deadlines.SCENARIOS | deadlines.SCENARIOS_SINCE_0_4
 
 each_scenario = pytest.mark.parametrize(

@@ -18,7 +18,7 @@ def test_mixes():
     check_mixes(EngineRunner(), range(20))
 
 
-def test_a_reply_that_a_full_state_has_made_late_marks_its_absence():
+def test_a_reply_that_a_full_state_has_made_late_leaves_no_false_absence_unmarked():
     check_together(EngineRunner(), mix(45, last="preceded_by"), 45, size=30)
 
 

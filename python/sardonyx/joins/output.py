@@ -79,10 +79,15 @@ _WARNINGS = {
     "tie": (
         "joins for which equal timestamps have prevented a pair, or decided a step of NEXT: %s, such as %r. A plain "
         "window needs a later partner; FOLLOWED BY admits an equal timestamp with a window such as 0 s TO 1 h, unless "
-        "both documents match the left block. This is logged once for each join"
+        "both documents match the left block. PRECEDED BY does not pair such documents either, but JOIN does. This is "
+        "logged once for each join"
     ),
     "unreadable_value": f"cases in which a join may have given a wrong answer: %s, such as in %r. {UNREADABLE_VALUE}",
     "uncertain_result": f"published results that are uncertain: %s, such as one of the join %r. {UNCERTAIN_RESULT}",
+    "uncertain_start": (
+        "absences that may be false, because their window starts before the first document that their join has "
+        "received: %s, such as %r. This ends once the join has run for as long as it looks back"
+    ),
     "uncertain_tie": (
         "notifications of joins that equal or nearly equal timestamps have decided: %s, such as %r. For a reply that "
         "may come with its request or just before, write a window such as -10 s TO 1 h"
@@ -96,10 +101,11 @@ _WARNINGS = {
         "could not be joined: %s, such as %r. Raise JoinSettings.state_bytes, or see the dead letters"
     ),
 }
-_WARNING_KINDS: dict[str, Literal["uncertain", "uncertain_tie", "uncertain_value"]] = {
+_WARNING_KINDS: dict[str, Literal["uncertain", "uncertain_start", "uncertain_tie", "uncertain_value"]] = {
     "unread_input": "uncertain",
     "tie": "uncertain_tie",
     "unreadable_value": "uncertain_value",
+    "before_start": "uncertain_start",
 }
 """For each `Notification.uncertainty`, the warning of an output that has no column for it."""
 _log = logging.getLogger("sardonyx")
@@ -119,6 +125,7 @@ class JoinWarning(NamedTuple):
         "tie",
         "uncertain",
         "uncertain_result",
+        "uncertain_start",
         "uncertain_tie",
         "uncertain_value",
         "unreadable_value",

@@ -236,7 +236,7 @@ impl JoinPlan {
             );
             let (Routed { parcels, clocks, refused }, mut errors) = (routed.map_err(malformed)?, ErrorTable::default());
             refused.iter().for_each(|(number, refusal)| errors.add(*number, None, &refusal.into()));
-            let clocks = clocks.into_iter().map(|clock| (clock.key, clock.time, clock.entry)).collect();
+            let clocks = clocks.into_iter().map(|clock| (clock.key, clock.rank, clock.entry)).collect();
             Ok((parcels, clocks, errors.finish().map_err(arrow_error)?))
         })?;
         Ok((taken, parcels, clocks, errors.to_pyarrow(py)?))

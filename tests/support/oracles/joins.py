@@ -83,7 +83,9 @@ class Definition:
         self.material = Material() if material is None else material
         self.most = most
         self.batch = 0
-        self.seen: set[tuple[str | None, str, int]] = set()
+        self.seen: dict[tuple[str | None, str, int], tuple[Message, int]] = {}
+        self.copies: dict[tuple[Message, int], int] = {}
+        """For a document that a batch has accepted again, the batch that accepted it before."""
         self.published: set[tuple[str | None, str, int]] = set()
         self.accepted: list[tuple[Message, int]] = []
         self.messages: list[tuple[Message, int]] = []
@@ -120,16 +122,25 @@ class Definition:
             if self.clocks.is_behind(message) and (True not in verdicts or message.key in self.published):
                 undecided.append(message.id)
             self.published.add(message.key)
+            is_remembered = message.timestamp_us >= self.clocks.remembered_from(message.stream)
+            earlier = self.seen.get(message.key) if is_remembered else None
             if verdicts == {True}:
                 late.append(message.id)
-            elif message.key in self.seen and message.timestamp_us >= self.clocks.remembered_from(message.stream):
+                self.accepted.append((message, self.batch))  # it may still be the reply of an absence
+            elif earlier and not self._is_new_to_some(message, *earlier):
                 repetitions += 1
             else:
                 late += [message.id] * (True in verdicts)
-                self.seen.add(message.key)
+                if earlier:
+                    self.copies[message, self.batch] = earlier[1]
+                self.seen[message.key] = message, self.batch
                 self.accepted.append((message, self.batch))
         self._end_batch(self.clocks.publish(messages))
         return Report(late, repetitions, undecided)
+
+    def _is_new_to_some(self, message: Message, original: Message, batch: int) -> bool:
+        """Whether a document equals its original, and a subscription was registered after the batch of that."""
+        return message == original and any(each.until is None and each.since > batch for each in self.registered)
 
     def _verdicts(self, message: Message, batch: int, watermarks: Mapping[StreamSet, int]) -> set[bool]:
         """For each operator that a document has a witness for, whether the document is late."""
@@ -148,7 +159,9 @@ class Definition:
         self._end_batch(self.clocks.advance(time_us))
 
     def _begin_batch(self) -> None:
-        self.seen = {key for key in self.seen if key[2] >= self.clocks.remembered_from(key[0])}
+        self.seen = {
+            key: earlier for key, earlier in self.seen.items() if key[2] >= self.clocks.remembered_from(key[0])
+        }
         self.clocks.follow([each.subscription for each in self.registered if each.until is None])
 
     def _end_batch(self, time: Time) -> None:
@@ -213,12 +226,14 @@ class Reading:
         self.quiet_keys = () if self.query.quiet is None else self.query.quiet.keys
         self.streams = self.stream_sets[0]
         """The stream set of the operator that is being read."""
+        replies = len(self.query.operators) if self.query.is_absence else None
         self.heard = [
             [
                 (batch, rows)
                 for message, batch in definition.messages
                 if registered.covers(batch) and self.plan.hears(block, registered.subscription, message)
-                if not self.is_late(message, batch, self.stream_sets[max(number - 1, 0)])
+                if definition.copies.get((message, batch), -1) < registered.since
+                if number == replies or not self.is_late(message, batch, self.stream_sets[max(number - 1, 0)])
                 if (rows := definition.material.rows(self.plan, number, message))
             ]
             for number, block in enumerate(self.query.blocks)
@@ -264,7 +279,7 @@ class Reading:
             step, self.streams = steps.get(operator.kind, self.pairs), self.stream_sets[number - 1]
             late = {
                 rows[0].message
-                for own in self.heard
+                for own in self.heard[:number]
                 for batch, rows in own
                 if self.is_late(rows[0].message, batch, self.streams)
             }

@@ -11,9 +11,10 @@ from lxml import etree
 from tests.support.oracles import join_reader
 from tests.support.oracles.join_queries import Message, Subscription
 from tests.support.oracles.join_results import canonical
+from tests.support.oracles.join_time import stream_sets
 from tests.support.oracles.join_witnesses import Material
 from tests.support.oracles.joins import Definition, Reading
-from tests.support.simulator.model import GRACE
+from tests.support.simulator.model import CLOCK_SKEW, GRACE
 
 _US = 1_000_000
 _FOREVER_US = 10**18
@@ -83,6 +84,16 @@ class Oracle:
             if registered.subscription.query.is_absence and registered.subscription.query.quiet is None:
                 found.update(self._joined(registered, None) - self._joined(registered, -GRACE))
         return found
+
+    def starts_before_first_event(self, answer):
+        """Whether the window of an absence reaches back beyond the first event that its join can have received."""
+        subscription = next(
+            each.subscription for each in self._definition.registered if each.subscription.id == answer.query
+        )
+        last, streams = subscription.query.operators[-1], stream_sets(subscription)[-1]
+        is_direct = streams <= CLOCK_SKEW.keys()
+        first = min(each.second for each in self._world.events if each.stream in streams or not is_direct)
+        return answer.due * _US - last.window_us + (last.lower_us or 0) < first * _US
 
     def _joined(self, registered, lower_bound):
         name = registered.subscription.id

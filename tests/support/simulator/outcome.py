@@ -16,7 +16,12 @@ class Notified:
     documents: tuple[str, ...]
     result: str | None
     due: datetime | None
-    is_uncertain: bool = False
+    uncertainty: str | None = None
+
+    @property
+    def is_uncertain(self):
+        """The mark of a young join does not count, so that it cannot stand in for a missing mark of another kind."""
+        return self.uncertainty not in (None, "before_start")
 
     @classmethod
     def from_json(cls, record):
@@ -28,7 +33,7 @@ class Notified:
             tuple(record.get("documents") or [record["document_id"]]),
             record.get("result"),
             record.get("due") and datetime.fromisoformat(record["due"]),
-            record.get("uncertainty") is not None,
+            record.get("uncertainty"),
         )
 
 

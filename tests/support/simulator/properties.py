@@ -124,6 +124,8 @@ def _admits_uncertainty(run):
             yield Violation("silent tie", str(answer))
         if not each.is_uncertain and answer not in run.expected and answer.query not in run.exact:
             yield Violation("certain past a failing input", str(answer))
+        if each.kind == "absence" and not each.uncertainty and run.oracle.starts_before_first_event(answer):
+            yield Violation("certain about the time before its join", str(answer))
     lost = run.expected - Counter(answer for _, answer in run.found)
     if run.hold_has_ended and not run.outcome.dead_letters:
         # A total notifies once for a key and a time. Past a failing input, it may have named fewer documents.

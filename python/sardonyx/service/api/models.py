@@ -285,8 +285,9 @@ class NotificationState(StoryNotificationState):
     uncertainty: str | None = Field(
         default=None,
         description="Why it may be false, besides `outages`: `unread_input` if a document was unread, late or "
-        "refused, `tie` if equal or nearly equal timestamps have decided it, or `unreadable_value` if a possible "
-        "partner has a value that cannot be cast.",
+        "refused, `tie` if equal or nearly equal timestamps have decided it, `unreadable_value` if a possible "
+        "partner has a value that cannot be cast, or `before_start` if the window starts before the first document "
+        "that the join has received.",
     )
     outages: list[OutageState] = Field(
         default=[], description="Up to three reasons why it may be false, such as outages in its window."

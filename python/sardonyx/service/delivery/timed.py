@@ -13,6 +13,7 @@ _UNCERTAINTIES = {
     "unread_input": "A document that could change it was not yet read, or could not be joined.",
     "tie": "Several documents have the timestamp of the partner, and any of them may have been the next.",
     "unreadable_value": "A possible partner came, but a value could not be read. A dead letter names that value.",
+    "before_start": "The subscription is new or was edited, so it cannot know whether a partner came before that.",
 }
 _TIED_ABSENCE = (
     "A reply came with the request or just before it. To count such a reply, give the window a lower bound, as in "

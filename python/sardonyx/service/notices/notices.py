@@ -42,7 +42,8 @@ Publish = Callable[[Sequence[Document], Mapping[str, Sequence[str]]], Awaitable[
 
 TIE = (
     "Equal timestamps have prevented a pair, or decided a step of NEXT: a plain window needs a later partner. "
-    "FOLLOWED BY admits an equal timestamp with a window such as 0 s TO 1 h."
+    "FOLLOWED BY admits an equal timestamp with a window such as 0 s TO 1 h. "
+    "PRECEDED BY needs an earlier partner if both documents match the left block; JOIN pairs such documents."
 )
 
 _SKIPPED_PER_DAY = 3

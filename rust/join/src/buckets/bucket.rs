@@ -130,6 +130,12 @@ impl Bucket {
                 clocks.push((engine.state.effective_times(time, arrival).1, stream));
             }
         }
+        for (clock, stream) in &clocks {
+            let slot = engine.state.watermarks.register_stream(*stream);
+            engine.state.watermarks.record_beginning(slot, *clock, plan.version);
+        }
+        engine.state.watermarks.beginnings.retain(plan.cohorts.iter().copied());
+        engine.state.seen.newest_since = Some((plan.version, plan.newest_since));
         let (after, shared_limit) = watermarks_after(&engine.state.watermarks, clocks, is_table);
         let shared_limit = shared_limit.filter(|_| !engine.state.settings.has_clock);
         advances
@@ -364,7 +370,7 @@ impl Bucket {
         shard_of(&mut self.engine.state.partition)
     }
 
-    /// Adds a document to the chunk, and joins it unless it is undated, late or a duplicate.
+    /// Adds a document to the chunk, and joins it unless it is undated or a duplicate.
     fn join(&mut self, entry: &ParcelEntry<'_>, chunk: &mut Chunk) -> Read<Outcome> {
         let (time, stream) = (self.engine.state.effective_times(entry.document.0, self.arrival).0, entry.document.1);
         let (number, id) = (chunk.ids.len() as u32, Arc::<str>::from(entry.document.2));
@@ -385,11 +391,6 @@ impl Bucket {
             .as_ref()
             .filter(|_| reports)
             .map(|late| RefusedDocument::new(number, Refusal::late(time, late, false)));
-        if lateness.as_ref().is_some_and(|late| late.is_for_all) {
-            self.summary.late += u64::from(reports);
-            outcome.refused.extend(late);
-            return Ok(outcome);
-        }
         let (stream, version, digest) = (stream.map(Arc::from), plan.version, entry.digest);
         let mut arrived = ArrivedDocument {
             stream,
@@ -402,22 +403,30 @@ impl Bucket {
             witnesses: Vec::new(),
             doubts: Vec::new(),
         };
+        if arrived.lateness.as_ref().is_some_and(|late| late.is_for_all) {
+            if population.has_deadlines() && entry.flags & REFUSED == 0 {
+                outcome = self.process(entry, &mut arrived, number)?;
+            }
+            self.summary.late += u64::from(reports);
+            outcome.refused.extend(late);
+            return Ok(outcome);
+        }
         if entry.flags & REFUSED != 0 {
             arrived.witnesses = decode_witnesses(population, entry.witnesses)?.0.tuples;
             self.engine.state.record_refused(population, &arrived);
             return Ok(outcome);
         }
         let is_remembered = time >= self.engine.state.watermarks.remembered_from(slot);
-        let stored = self.shard().seen_digest(&seen, None).filter(|_| is_remembered);
+        let stored = self.shard().sighting(&seen, None).filter(|_| is_remembered);
         if self.first_copy.0 != seen {
-            self.first_copy = (seen.clone(), stored.unwrap_or(digest));
+            self.first_copy = (seen.clone(), stored.map_or(digest, |stored| stored.digest));
         }
         let is_conflict = reports && digests_differ(self.first_copy.1, digest) && entry.sources().next().is_some();
         if self.void.binary_search(&mark).is_ok() {
             outcome.repetitions = 1;
-        } else if stored.is_some() {
+        } else if stored.is_some_and(|stored| self.engine.state.seen.is_duplicate(population, stored, &arrived)) {
             outcome.repetitions = 1;
-            if self.shard().seen_digest(&seen, Some(entry.route)).is_none() {
+            if self.shard().sighting(&seen, Some(entry.route)).is_none() {
                 self.summary.void.push(mark);
             }
         } else if self.last_joined.0 == seen && self.last_joined.1 != entry.content {
@@ -425,21 +434,13 @@ impl Bucket {
             outcome.repetitions = 1;
             self.summary.void.push(mark);
         } else {
+            if let Some(stored) = stored.filter(|_| self.last_joined.0 != seen) {
+                self.engine.state.seen.insert(slot, arrived.identity(), stored);
+            }
             self.last_joined = (seen, entry.content);
             self.shard().document_marks.admit(arrived.id.clone(), mark, entry.route, reports);
             self.shard().is_home = reports;
-            let (witnesses, _) = decode_witnesses(population, entry.witnesses)?;
-            self.summary.tuples += witnesses.tuples.len() as u64;
-            (arrived.witnesses, arrived.doubts) = (witnesses.tuples, witnesses.doubts);
-            let (now, unsearched) = (self.arrival, witnesses.unsearched);
-            outcome = process_document(population, &mut self.engine, number, &arrived, now, unsearched, self.output);
-            let members = &plan.key_plan(self.is_serial).members;
-            outcome.failures.retain(|failure| members.contains_key(&failure.subscription_id));
-            // Only the bucket that gets all copies of a document reports what is wrong with the document itself.
-            outcome
-                .refused
-                .retain(|refused| !matches!(refused.reason, Refusal::Late { scope: LateScope::SomeJoins, .. }));
-            outcome.warnings.retain(|warning| !matches!(warning, Warning::Conflict(_)));
+            outcome = self.process(entry, &mut arrived, number)?;
             if outcome.repetitions == 0 {
                 self.summary.late += u64::from(late.is_some());
                 outcome.refused.extend(late);
@@ -453,6 +454,29 @@ impl Bucket {
         }
         outcome.warnings.extend(is_conflict.then_some(Warning::Conflict(arrived.id)));
         self.summary.repetitions += outcome.repetitions * u64::from(reports);
+        Ok(outcome)
+    }
+
+    /// Gives a document the witnesses of its entry, and passes it to the engine.
+    fn process<'p>(
+        &mut self,
+        entry: &ParcelEntry<'p>,
+        arrived: &mut ArrivedDocument<'p>,
+        number: u32,
+    ) -> Read<Outcome> {
+        let population = self.plan.population_of(self.is_serial);
+        let (witnesses, _) = decode_witnesses(population, entry.witnesses)?;
+        self.summary.tuples += witnesses.tuples.len() as u64;
+        (arrived.witnesses, arrived.doubts) = (witnesses.tuples, witnesses.doubts);
+        let (now, unsearched) = (self.arrival, witnesses.unsearched);
+        let mut outcome = process_document(population, &mut self.engine, number, arrived, now, unsearched, self.output);
+        let members = &self.plan.key_plan(self.is_serial).members;
+        outcome.failures.retain(|failure| members.contains_key(&failure.subscription_id));
+        // Only the bucket that gets all copies of a document reports what is wrong with the document itself.
+        outcome.refused.retain(
+            |refused| !matches!(refused.reason, Refusal::Late { scope, .. } if scope != LateScope::DerivedStream),
+        );
+        outcome.warnings.retain(|warning| !matches!(warning, Warning::Conflict(_)));
         Ok(outcome)
     }
 

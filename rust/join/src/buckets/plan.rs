@@ -22,6 +22,7 @@ use crate::plan::population::Population;
 use crate::plan::streams::stream_sets::StreamSetId;
 use crate::plan::subscription::Subscription;
 use crate::state::results::reported_absence::AbsenceCodec;
+use crate::time::beginnings::{Cohort, cohort_of};
 use crate::time::watermarks::Watermarks;
 use sardonyx_index::bytes::{Malformed, Read, Reader, Writer};
 use std::collections::BTreeMap;
@@ -179,6 +180,10 @@ pub struct PartitionPlan {
     /// there.
     pub moved: Vec<Arc<str>>,
     pub(super) version: u64,
+    /// The version of the newest subscription in any bucket.
+    pub(super) newest_since: u64,
+    /// The cohorts whose beginnings all buckets keep.
+    pub(super) cohorts: Set<Cohort>,
     pub(super) names: PartNames,
     pub(super) quiet_names: QuietNames,
     pub(super) components: StreamComponents,
@@ -218,7 +223,7 @@ impl PartitionPlan {
         let streams = StreamUse::of(&population);
         let by_meaning: Map<u128, &PlanEntry> = former.values().map(|entry| (entry.meaning, entry)).collect();
         let (mut serial, mut moved, mut placed) = (Vec::new(), Vec::new(), Vec::new());
-        let mut quiet_members = Vec::new();
+        let (mut quiet_members, mut cohorts) = (Vec::new(), Set::default());
         for (number, subscription) in population.subscriptions().iter() {
             let identity = identity(subscription);
             let meaning = meaning_with(&mut names, &population, subscription);
@@ -277,6 +282,7 @@ impl PartitionPlan {
                 chain.filter(|_| !is_serial).unwrap_or_else(|| all.collect())
             };
             let since = since.unwrap_or(version);
+            cohorts.extend(cohort_of(&population, subscription).map(|(set, _)| (set, since)));
             key_plan.add(&population, subscription, since, &keys);
             entries.insert(identity, PlanEntry { since, is_serial, key, meaning, quiet_names: Vec::new() });
         }
@@ -291,6 +297,8 @@ impl PartitionPlan {
             serial,
             moved,
             version,
+            newest_since: entries.values().map(|entry| entry.since).max().unwrap_or(0),
+            cohorts,
             names: PartNames::new(population.parts(), &mut names),
             quiet_names,
             components: StreamComponents::new(&population),
@@ -313,7 +321,7 @@ impl PartitionPlan {
     /// # Errors
     /// If the bytes are malformed.
     pub fn watermarks(&self, lateness: i64, clock: Option<i64>, saved: Option<&[u8]>) -> Read<Watermarks> {
-        Watermarks::restore(lateness, clock, saved, self.population.stream_sets())
+        Watermarks::restore(lateness, clock, saved, self.population.stream_sets(), self.version)
     }
 
     /// Returns `None` if the population has no thresholds.

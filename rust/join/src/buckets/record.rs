@@ -16,7 +16,7 @@ use crate::plan::patterns::verbatim::VERBATIM_MARK;
 use crate::plan::population::Population;
 use crate::plan::streams::stream_sets::StreamSetId;
 use crate::state::State;
-use crate::state::admission::UNKNOWN_CONTENT;
+use crate::state::admission::{Sighting, UNKNOWN_CONTENT};
 use crate::state::tuples::documents::name_hash;
 use crate::state::tuples::tuple::{BlockRoot, NOT_POSTED, Tuple, TupleCell};
 use crate::state::tuples::values::key_text;
@@ -234,7 +234,7 @@ pub(super) fn read_identity<'a>(reader: &mut Reader<'a>) -> Read<IdentityRef<'a>
     Ok((reader.read_i64()?, reader.option(Reader::text)?, reader.text()?))
 }
 
-/// Returns the start of a document's `Seen` note. The digest follows, except in release 0.3.0 and earlier.
+/// Returns the start of a document's `Seen` note. [`write_sighting`] completes it.
 pub(super) fn seen(document: IdentityRef<'_>) -> Vec<u8> {
     note(NoteKind::Seen, document.0, |writer| write_identity(writer, document))
 }
@@ -243,9 +243,16 @@ pub(super) fn seen_stream(note: &[u8]) -> Read<Option<&str>> {
     read_identity(&mut Reader::new(content(note))).map(|(_, stream, _)| stream)
 }
 
-/// The digest in a note that begins with [`seen`] of a document; `None` for any other record.
-pub(super) fn seen_digest(record: &[u8], seen: &[u8]) -> Option<u64> {
-    record.strip_prefix(seen).map(|rest| if rest.is_empty() { UNKNOWN_CONTENT } else { word(rest, 0) })
+pub(super) fn write_sighting(seen: &mut Vec<u8>, sighting: Sighting) {
+    seen.extend([sighting.digest, sighting.version].into_iter().flat_map(u64::to_le_bytes));
+}
+
+/// Reads a note that begins with [`seen`] of a document; `None` for any other record. Releases up to 0.3.0 wrote no
+/// digest, and releases up to 0.5.0 no version.
+pub(super) fn sighting(record: &[u8], seen: &[u8]) -> Option<Sighting> {
+    let mut reader = Reader::new(record.strip_prefix(seen)?);
+    let digest = reader.read_u64().unwrap_or(UNKNOWN_CONTENT);
+    Some(Sighting { digest, version: reader.read_u64().unwrap_or(u64::MAX) })
 }
 
 /// Returns the stream set in an `Emitted`, `Floor` or `Absence` note, which follows a 16-byte id, a timestamp or
@@ -315,6 +322,12 @@ pub(super) fn tuple_hash(record: &[u8]) -> Read<u128> {
     }
     let bindings = reader.length()?;
     hash.update(reader.take(bindings * BINDING_BYTES)?);
+    // A late duplicate must not take the place of its original.
+    while !reader.is_empty() {
+        if let (LATE, _, sets) = (reader.read_u64()?, reader.read_u32()?, reader.block()?) {
+            hash.update(sets);
+        }
+    }
     Ok(hash.digest128())
 }
 
@@ -322,17 +335,16 @@ pub(super) fn tuple_hash(record: &[u8]) -> Read<u128> {
 pub(super) fn read_tuple(record: &[u8], names: &PartNames, population: &Population, state: &mut State) -> Read<Tuple> {
     let mut reader = Reader::new(record);
     let (_until, source, version) = (reader.read_i64()?, names.sources.ids[&reader.read_u64()?], reader.read_u64()?);
-    let (mut roots, mut latest) = (SmallVec::<[BlockRoot; 1]>::new(), i64::MIN);
+    let (mut stored_roots, mut latest) = (SmallVec::<[_; 1]>::new(), i64::MIN);
     for _ in 0..reader.read_u32()? {
-        let (time, stream, id) = read_identity(&mut reader)?;
-        let (root, text) = (reader.read_u32()?, reader.option(read_text)?);
-        roots.push(BlockRoot {
-            document: state.find_or_add_document(stream, id, time),
-            root,
-            text,
-            name_hash: name_hash(stream, id),
-        });
-        latest = latest.max(time);
+        let identity = read_identity(&mut reader)?;
+        stored_roots.push((
+            identity,
+            reader.read_u32()?,
+            reader.option(read_text)?,
+            SmallVec::<[StreamSetId; 2]>::new(),
+        ));
+        latest = latest.max(identity.0);
     }
     let bindings = reader.list(|reader| {
         let pattern_node = names.pattern_nodes.ids.get(&reader.read_u64()?).copied().unwrap_or(u32::MAX);
@@ -346,12 +358,18 @@ pub(super) fn read_tuple(record: &[u8], names: &PartNames, population: &Populati
         } else if name == UNCERTAIN {
             is_uncertain = true;
         } else if name == LATE {
-            let sets = key.as_chunks().0.iter().copied().map(u64::from_le_bytes).collect();
-            state.late_documents.extend(roots.get(binding as usize).map(|part: &BlockRoot| (part.document, sets)));
+            if let Some((.., late_sets)) = stored_roots.get_mut(binding as usize) {
+                late_sets.extend(key.as_chunks().0.iter().copied().map(u64::from_le_bytes));
+            }
         } else if let Some(&operand) = names.operands.ids.get(&name) {
             cells.push(TupleCell { operand, binding, value: state.values.acquire_key(key), posting: NOT_POSTED });
         }
     }
+    let roots = stored_roots.into_iter().map(|((time, stream, id), root, text, late_sets)| {
+        let document = state.find_or_add_document(stream, id, time, &late_sets);
+        BlockRoot { document, root, text, name_hash: name_hash(stream, id) }
+    });
+    let roots = roots.collect();
     let tuple = Tuple { since, ..state.restored_tuple(population, source, version, latest, roots, bindings, cells) };
     state.uncertain.extend(is_uncertain.then_some(tuple.serial));
     Ok(tuple)

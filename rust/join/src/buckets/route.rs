@@ -29,7 +29,7 @@ pub(super) const HOME: u8 = 2;
 pub(super) const COPIED: u8 = 4;
 /// Several buckets may find the same result from different tuples.
 pub(super) const REPEATS: u8 = 8;
-/// Not a document, only a timestamp for the watermarks: every bucket gets the largest of each stream.
+/// Not a document, only a timestamp for the watermarks: every bucket gets the smallest and the largest of each stream.
 pub(super) const CLOCK: u8 = 16;
 /// The document was refused for its size, and has only the roots of its tuples. Any bucket may lack it as a partner.
 pub(super) const REFUSED: u8 = 32;
@@ -79,12 +79,12 @@ impl<'p> ParcelEntry<'p> {
     }
 }
 
-/// The largest timestamp of one stream among the routed documents.
+/// The smallest or the largest timestamp of one stream among the routed documents.
 #[derive(Debug)]
 pub struct StreamClock {
-    /// Of the clocks with the same key, buckets need only the one with the largest time.
+    /// Of the clocks with the same key, buckets need only the one with the largest rank.
     pub key: Vec<u8>,
-    pub time: i64,
+    pub rank: i64,
     /// The entry to append to the parcels of all buckets.
     pub entry: Vec<u8>,
 }
@@ -116,7 +116,7 @@ pub fn route<'m>(
     let (mut refused, mut targets, mut scratch) = (Vec::new(), Vec::new(), Writer::default());
     let (mut spans, undated) = (Vec::new(), UNDATED * u8::from(undated));
     // A timestamp that equals the arrival gets a separate clock, because `effective_times` may still move it.
-    let (mut latest, mut sources) = (BTreeMap::<(Option<&str>, bool), i64>::new(), Writer::default());
+    let (mut extremes, mut sources) = (BTreeMap::<(Option<&str>, bool), (i64, i64)>::new(), Writer::default());
     let (mut total, mut largest) = (0, 0);
     for extracted in documents {
         let extracted = extracted?;
@@ -125,7 +125,8 @@ pub fn route<'m>(
             continue;
         }
         let ExtractedDocument { number, stream, id, time, arrival, digest, witnesses, .. } = extracted;
-        latest.entry((stream, time == arrival)).and_modify(|clock| *clock = time.max(*clock)).or_insert(time);
+        let (earliest, latest) = extremes.entry((stream, time == arrival)).or_insert((time, time));
+        (*earliest, *latest) = (time.min(*earliest), time.max(*latest));
         sources.bytes.clear();
         sources_of(plan.population(), &witnesses).for_each(|source| sources.bytes.extend(source.to_le_bytes()));
         let (document, sources) = ((time, stream, id), &sources.bytes[..]);
@@ -175,11 +176,13 @@ pub fn route<'m>(
             break;
         }
     }
-    let clocks = latest.into_iter().map(|((stream, is_arrival), time)| {
-        let (mut entry, mut key) = (Writer::default(), Writer::default());
-        ParcelEntry::without_content((time, stream, ""), CLOCK | undated).write(&mut entry);
-        ParcelEntry::without_content((is_arrival.into(), stream, ""), undated).write(&mut key);
-        StreamClock { key: key.bytes, time, entry: entry.bytes }
+    let clocks = extremes.into_iter().flat_map(|((stream, is_arrival), (earliest, latest))| {
+        [("earliest", earliest, -earliest), ("latest", latest, latest)].map(|(end, time, rank)| {
+            let (mut entry, mut key) = (Writer::default(), Writer::default());
+            ParcelEntry::without_content((time, stream, ""), CLOCK | undated).write(&mut entry);
+            ParcelEntry::without_content((is_arrival.into(), stream, end), undated).write(&mut key);
+            StreamClock { key: key.bytes, rank, entry: entry.bytes }
+        })
     });
     Ok(Routed { parcels: parcels.into_iter().map(|parcel| parcel.bytes).collect(), clocks: clocks.collect(), refused })
 }

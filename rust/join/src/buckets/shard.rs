@@ -24,6 +24,7 @@ use crate::ids::TupleId;
 use crate::plan::parts::SourceId;
 use crate::plan::population::Population;
 use crate::plan::streams::flows::last_stream;
+use crate::state::admission::{Sighting, UNKNOWN_CONTENT};
 use crate::state::partition::{FIRST_NEW_SERIAL, Partition};
 use crate::state::settings::Settings;
 use crate::state::tuples::tuple::Tuple;
@@ -117,8 +118,13 @@ pub fn copy_to_serial(
                 // A bucket with a tuple of a document must never admit a duplicate of that document.
                 for document in tuple.roots.iter().map(|root| &state.documents[root.document]) {
                     if document.time >= retention.seen_cutoff(document.stream.as_deref()) {
-                        let seen = record::seen((document.time, document.stream.as_deref(), &document.id));
-                        builder.add([xxh3_64(&seen)], &seen);
+                        let mut seen = record::seen((document.time, document.stream.as_deref(), &document.id));
+                        let key = xxh3_64(&seen);
+                        record::write_sighting(
+                            &mut seen,
+                            Sighting { digest: UNKNOWN_CONTENT, version: plan.version - 1 },
+                        );
+                        builder.add([key], &seen);
                     }
                 }
             }
@@ -350,15 +356,16 @@ impl Shard {
         Ok(loaded)
     }
 
-    /// Returns the digest of a document that an earlier batch has seen. `seen` comes from [`record::seen`]. With a
+    /// Returns what earlier batches have recorded of a document. `seen` comes from [`record::seen`]. With a
     /// `route`, the document must also have gone to the same buckets.
-    pub(super) fn seen_digest(&self, seen: &[u8], route: Option<u64>) -> Option<u64> {
+    pub(super) fn sighting(&self, seen: &[u8], route: Option<u64>) -> Option<Sighting> {
         let time = record::expiry(seen);
         let mut segments = self.segments.iter().filter(|segment| segment.latest_seen >= time).peekable();
         segments.peek()?;
         let key = route.map_or_else(|| xxh3_64(seen), |route| xxh3_64_with_seed(seen, route));
         let records = segments.flat_map(|segment| segment.find(key).map(|offset| segment.record(offset)));
-        records.filter_map(|record| record::seen_digest(record, seen)).max()
+        let sightings = records.filter_map(|record| record::sighting(record, seen));
+        sightings.reduce(|a, b| Sighting { digest: a.digest.max(b.digest), version: a.version.max(b.version) })
     }
 
     /// Writes the new tuples and seen documents that later batches need. A tuple is also listed under its marks
@@ -388,14 +395,14 @@ impl Shard {
                 builder.add(keys.into_iter().chain(marks).chain(tentative), &scratch.bytes);
             }
         }
-        for ((time, stream, id), digest) in state.seen() {
+        for ((time, stream, id), sighting) in state.seen() {
             if *time >= retention.seen_cutoff(stream.as_deref()) {
                 let mut record = record::seen((*time, stream.as_deref(), id));
                 let keys = [
                     self.document_marks.route(id).map(|route| xxh3_64_with_seed(&record, route)),
                     Some(xxh3_64(&record)),
                 ];
-                record.extend(digest.to_le_bytes());
+                record::write_sighting(&mut record, sighting);
                 builder.add(keys.into_iter().flatten(), &record);
             }
         }

@@ -314,7 +314,7 @@ impl Attempt<'_> {
         {
             // The watermark has moved on while the publishing deadline was held. Like an undated document, the result
             // takes the current time.
-            self.engine.absence_operator().store_late(population, &arrived, self.budget, false);
+            self.engine.absence_operator().store_late(population, &arrived, self.budget, false, false);
             (arrived.time, arrived.lateness) = (watermark, None);
         }
         let Some(uncertainty) = derived.uncertainty else {
@@ -332,7 +332,8 @@ impl Attempt<'_> {
     /// Joins one document, unless it is late or a duplicate. Returns whether any join has got the document.
     fn join_document(&mut self, arrived: &ArrivedDocument<'_>, is_derived: bool) -> bool {
         let (population, first_serial) = (self.population, self.engine.state.last_serial + 1);
-        let (is_joined, is_missed) = match self.engine.state.admit(arrived) {
+        let admission = self.engine.state.admit(population, arrived);
+        let (is_joined, is_missed) = match admission {
             Admission::Duplicate { is_conflict } => {
                 self.outcome.repetitions += 1;
                 self.outcome.warnings.extend(is_conflict.then(|| Warning::Conflict(arrived.id.clone())));
@@ -343,8 +344,8 @@ impl Attempt<'_> {
                 let late_use = self.engine.absence_operator().accept_late(population, arrived, self.budget, has_room);
                 (late_use != LateUse::Replies, late_use != LateUse::All)
             }
-            Admission::Fresh => {
-                match self.engine.join(population, arrived, self.budget, self.counts_only, self.may_defer) {
+            Admission::Fresh { since } => {
+                match self.engine.join(population, arrived, since, self.budget, self.counts_only, self.may_defer) {
                     Ok((output, rows)) => {
                         self.add_output(&output);
                         if !rows.is_empty() {
@@ -373,7 +374,8 @@ impl Attempt<'_> {
             }
         };
         if !arrived.doubts.is_empty() {
-            self.outcome.failures.extend(self.engine.state.record_doubts(population, arrived, self.number));
+            let since = if let Admission::Fresh { since } = admission { since } else { 0 };
+            self.outcome.failures.extend(self.engine.state.record_doubts(population, arrived, since, self.number));
         }
         if let Some(lateness) = arrived.lateness.as_ref().filter(|_| is_missed) {
             // Late documents are recorded only where a hold can end: by a timeout in a runner with a clock, or through

@@ -125,6 +125,13 @@ impl Engine {
         }
     }
 
+    /// Frees the tuples of a late document of the stream `slot` that have done their work, since no watermark moves.
+    pub(super) fn expire_late_tuples(&mut self, population: &Population, slot: StreamSlot) {
+        for slot in [slot, self.state.watermarks.slot(None)] {
+            self.expire_tuples(population, slot, self.state.watermarks.slowest_reader(slot).unwrap_or(i64::MIN));
+        }
+    }
+
     /// Frees the due tuples of a stream, except those that a deferred tuple or a watch still needs.
     fn expire_tuples(&mut self, population: &Population, slot: StreamSlot, watermark: i64) {
         while let Some((tuple, serial)) = self.state.expiry.pop(slot, watermark) {

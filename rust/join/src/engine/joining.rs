@@ -32,11 +32,13 @@ pub(super) enum NotJoined {
 
 impl Engine {
     /// Joins an admitted document, and stores its tuples. Returns the results, and the rows to add to totals on commit.
-    /// Work beyond the budget is skipped, which [`Budget::finish_attempt`] reports.
+    /// Work beyond the budget is skipped, which [`Budget::finish_attempt`] reports. Subscriptions from before
+    /// version `since` do not see the tuples.
     pub(super) fn join(
         &mut self,
         population: &Population,
         arrived: &ArrivedDocument<'_>,
+        since: u64,
         budget: &mut Budget,
         counts_only: bool,
         may_defer: bool,
@@ -54,7 +56,7 @@ impl Engine {
         let document = self.state.add_document(arrived);
         let mut run = self.begin_run(population, budget, counts_only);
         self.pairs.swap_work_lists(&mut run);
-        self.create_tuples(&mut run, arrived, document, &mut rows);
+        self.create_tuples(&mut run, arrived, since, document, &mut rows);
         let needed = needed + rows.max_bytes();
         let ready = if needed > limit {
             Err(NotJoined::Full(StateFull { needed, limit }))
@@ -78,6 +80,7 @@ impl Engine {
         &mut self,
         run: &mut JoinRun<'_>,
         arrived: &ArrivedDocument<'_>,
+        since: u64,
         document: DocumentId,
         rows: &mut DocumentRows,
     ) {
@@ -92,7 +95,9 @@ impl Engine {
                 continue;
             }
             let (value_count, budget) = (self.state.values.count(), &mut run.budget.cost);
-            let tuple = self.state.tuple_from_witness(population, arrived, witness, document, known.as_mut(), budget);
+            let mut tuple =
+                self.state.tuple_from_witness(population, arrived, witness, document, known.as_mut(), budget);
+            tuple.since = since;
             rows.add_tuple(population, &self.state, &tuple, run.budget);
             // A tuple with a new value keeps that value alive for `known`.
             if is_transient && self.state.values.count() == value_count {

@@ -12,7 +12,7 @@ use crate::plan::parts::QueryId;
 use crate::plan::query::SubscriptionId;
 use crate::plan::subscription::{ResultTemplate, Subscription};
 use crate::state::results::failure::Failure;
-use crate::state::results::notification::{Notification, hexadecimal};
+use crate::state::results::notification::{Notification, NotificationKind, hexadecimal};
 use crate::state::results::query_result::{QueryResult, Uncertainty, notification_id};
 use crate::state::uncertainty::missed::{KeyDigests, key_digests};
 use foldhash::fast::FixedState;
@@ -212,10 +212,13 @@ impl Attempt<'_> {
         keys: impl FnOnce() -> KeyDigests,
     ) {
         let (subscription, state) = (&self.population.subscriptions()[number], &self.engine.state);
-        if !state.missed.is_empty()
-            && state.has_missed(self.population, subscription, (&keys(), &notification.key), notification.time)
-        {
+        if !state.missed.is_empty() && state.has_missed(self.population, subscription, &keys(), notification.time) {
             notification.uncertainty = Some(Uncertainty::UnreadInput);
+        }
+        if notification.kind == NotificationKind::Absence
+            && self.engine.absences.looks_back_before_beginning(self.population, state, subscription, notification.time)
+        {
+            notification.uncertainty.get_or_insert(Uncertainty::BeforeStart);
         }
         if let (Some(stream), Some(text)) = (&subscription.publish, &notification.result) {
             let (payer, cost) =

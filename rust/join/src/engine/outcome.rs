@@ -35,7 +35,9 @@ pub enum LateScope {
 impl LateScope {
     fn consequence(self) -> &'static str {
         match self {
-            LateScope::AllJoins => "the document is late and joins nothing",
+            LateScope::AllJoins => {
+                "the document is late and joins nothing, except as the reply to a deadline that is still open"
+            }
             LateScope::SomeJoins => "the document is late for the joins that also read a stream which is further ahead",
             LateScope::DerivedStream => "a result of the document is late for the joins that read its derived stream",
         }

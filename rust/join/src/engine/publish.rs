@@ -52,6 +52,8 @@ pub(crate) fn publish(
     outcome: &mut Outcome,
 ) {
     engine.sync_with(population);
+    let stream_set_count = engine.state.watermarks.sets().len();
+    engine.state.watermarks.beginnings.prune(population, stream_set_count);
     if let Some(arrival) = batch.iter().map(|document| document.arrival).max() {
         engine.state.watermarks.clamp_to_present(arrival, engine.state.settings.ahead_us);
     }
@@ -80,7 +82,7 @@ pub(crate) fn publish(
             let moved = engine.state.watermarks.choose_targets();
             move_time(population, engine, moved, (i64::MIN, number, now), output, outcome);
         }
-        // With frontiers, a late reply still ends its absence.
+        // With frontiers, absences wait for their replies even after a hold has ended.
         if !engine.absences.waiting.frontiers.is_used && engine.state.watermarks.has_ended_hold() {
             engine.state.record_ended_hold(population, clock);
         }
@@ -93,14 +95,19 @@ pub(crate) fn publish(
         let (stream, id) = (stream.map(|name| engine.state.watermarks.shared_name(slot, name)), id.into());
         let arrived = ArrivedDocument { stream, id, time, version, digest, slot, lateness, witnesses: tuples, doubts };
         let next = batch.peek().map(|next| next.time);
-        // With deadlines, no tuple can be dropped early, because timers publish documents that are older than the
-        // clock.
-        if !population.has_deadlines() {
+        if population.has_deadlines() {
+            engine.state.watermarks.record_beginning(slot, clock, version);
+        } else {
+            // With deadlines, no tuple can be dropped early, because timers publish documents that are older than the
+            // clock.
             engine.state.horizon =
                 engine.state.watermarks.minus_lateness(next.map_or(clock, |next| next.min(clock)).min(hold));
         }
         outcome.add(process_document(population, engine, number, &arrived, now, unsearched, output));
         engine.state.horizon = i64::MIN;
+        if arrived.lateness.is_some() {
+            engine.expire_late_tuples(population, slot);
+        }
         engine.state.watermarks.observe(slot, clock);
         // Time passes as far as that makes no other document of the batch late, so that watches end early.
         if population.has_deadlines() && next.is_some_and(|next| clock < next) {

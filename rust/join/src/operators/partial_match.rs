@@ -34,7 +34,7 @@ impl MatchKey {
             documents: left.roots.iter().chain(&right.roots).map(|root| root.document).collect(),
             nodes: OutputNodes::from_slice(nodes),
             version: left.version.min(right.version),
-            since: left.since,
+            since: left.since.max(right.since),
             is_uncertain: state.is_uncertain(left),
         }
     }

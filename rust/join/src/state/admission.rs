@@ -2,7 +2,8 @@
 //!
 //! Lateness is decided for each stream set, so a document can be late for some joins and in time for others. Its tuples
 //! are then stored, and the joins for which it was late skip them. A duplicate has the timestamp, stream and id of an
-//! earlier document.
+//! earlier document. If a join was registered in between, the copy is joined after all, and its tuples are visible only
+//! to the subscriptions that did not get the original.
 
 use super::State;
 use super::tuples::tuple::Tuple;
@@ -27,6 +28,14 @@ pub(crate) fn digests_differ(first: u64, second: u64) -> bool {
     first != second && first != UNKNOWN_CONTENT && second != UNKNOWN_CONTENT
 }
 
+/// What is remembered of a joined document.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Sighting {
+    pub(crate) digest: u64,
+    /// The subscriptions that were registered up to this population version have got the document.
+    pub(crate) version: u64,
+}
+
 /// Describes a document that has witnesses for joins whose watermark has passed its timestamp.
 #[derive(Clone, Debug)]
 pub(crate) struct Lateness {
@@ -40,8 +49,8 @@ pub(crate) struct Lateness {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Admission {
-    /// The document is new, and not late for all of its joins.
-    Fresh,
+    /// The document is new to the subscriptions from version `since` on, and not late for all of its joins.
+    Fresh { since: u64 },
     Duplicate {
         /// Whether the earlier document had other content.
         is_conflict: bool,
@@ -55,16 +64,18 @@ pub(crate) enum Admission {
 #[derive(Debug, Default)]
 pub(crate) struct SeenDocuments {
     by_stream: Vec<SeenInStream>,
-    /// The documents of the current attempt, which `undo` removes.
-    recent: Vec<(StreamSlot, DocumentIdentity)>,
+    /// The documents of the current attempt, each with the earlier sighting that `undo` restores.
+    recent: Vec<(StreamSlot, DocumentIdentity, Option<Sighting>)>,
+    /// A population version, and the version of that population's newest subscription.
+    pub(crate) newest_since: Option<(u64, u64)>,
 }
 
 /// The seen documents of one stream. Each is in one of the two collections.
 #[derive(Debug, Default)]
 struct SeenInStream {
     /// The documents that have arrived in order, which need no search.
-    sorted: VecDeque<(DocumentIdentity, u64)>,
-    others: BTreeMap<DocumentIdentity, u64>,
+    sorted: VecDeque<(DocumentIdentity, Sighting)>,
+    others: BTreeMap<DocumentIdentity, Sighting>,
     /// An upper bound of the timestamps.
     latest: Option<i64>,
 }
@@ -74,24 +85,47 @@ impl SeenInStream {
         self.sorted.binary_search_by(|(known, _)| known.cmp(identity)).ok()
     }
 
-    fn get(&self, identity: &DocumentIdentity) -> Option<&u64> {
+    fn get(&self, identity: &DocumentIdentity) -> Option<&Sighting> {
         self.position(identity).map(|at| &self.sorted[at].1).or_else(|| self.others.get(identity))
     }
 }
 
 impl SeenDocuments {
-    pub(crate) fn insert(&mut self, slot: StreamSlot, identity: DocumentIdentity, digest: u64) {
+    /// Whether all joins ignore a document that was seen before. They do so if its content differs, because operators
+    /// rely on an older subscription knowing everything that a newer subscription knows.
+    pub(crate) fn is_duplicate(
+        &mut self,
+        population: &Population,
+        earlier: Sighting,
+        arrived: &ArrivedDocument<'_>,
+    ) -> bool {
+        if earlier.version >= arrived.version || digests_differ(earlier.digest, arrived.digest) {
+            return true;
+        }
+        self.newest_since.take_if(|(version, _)| *version != population.version());
+        let newest = || population.subscriptions().iter().map(|(_, subscription)| subscription.since).fold(0, u64::max);
+        self.newest_since.get_or_insert_with(|| (population.version(), newest())).1 <= earlier.version
+    }
+
+    /// Returns the sighting that is replaced.
+    pub(crate) fn insert(
+        &mut self,
+        slot: StreamSlot,
+        identity: DocumentIdentity,
+        sighting: Sighting,
+    ) -> Option<Sighting> {
         if self.by_stream.len() <= slot {
             self.by_stream.resize_with(slot + 1, SeenInStream::default);
         }
         let seen = &mut self.by_stream[slot];
         if seen.latest < Some(identity.0) {
             seen.latest = Some(identity.0);
-            seen.sorted.push_back((identity, digest));
+            seen.sorted.push_back((identity, sighting));
+            None
         } else if let Some(at) = seen.position(&identity) {
-            seen.sorted[at].1 = digest;
+            Some(std::mem::replace(&mut seen.sorted[at].1, sighting))
         } else {
-            seen.others.insert(identity, digest);
+            seen.others.insert(identity, sighting)
         }
     }
 
@@ -114,11 +148,12 @@ impl SeenDocuments {
     }
 
     pub(super) fn undo(&mut self) {
-        for (slot, identity) in self.recent.drain(..) {
+        while let Some((slot, identity, earlier)) = self.recent.pop() {
             let seen = &mut self.by_stream[slot];
-            match seen.position(&identity) {
-                Some(at) => _ = seen.sorted.remove(at),
-                None => _ = seen.others.remove(&identity),
+            match (earlier, seen.position(&identity)) {
+                (Some(earlier), _) => _ = self.insert(slot, identity, earlier),
+                (None, Some(at)) => _ = seen.sorted.remove(at),
+                (None, None) => _ = seen.others.remove(&identity),
             }
         }
     }
@@ -193,38 +228,42 @@ impl State {
     }
 
     /// Decides whether a document is joined, and counts late documents and repetitions.
-    pub(crate) fn admit(&mut self, arrived: &ArrivedDocument<'_>) -> Admission {
+    pub(crate) fn admit(&mut self, population: &Population, arrived: &ArrivedDocument<'_>) -> Admission {
         if arrived.lateness.as_ref().is_some_and(|late| late.is_for_all) {
             self.counters.late += 1;
             return Admission::Late;
         }
+        let mut since = 0;
         if let Some(seen) = self.seen.by_stream.get(arrived.slot)
             && seen.latest >= Some(arrived.time)
             && arrived.time >= self.watermarks.remembered_from(arrived.slot)
-            && let Some(digest) = seen.get(&arrived.identity())
+            && let Some(earlier) = seen.get(&arrived.identity()).copied()
         {
-            self.counters.repetitions += 1;
-            return Admission::Duplicate {
-                is_conflict: !arrived.witnesses.is_empty() && digests_differ(*digest, arrived.digest),
-            };
+            if self.seen.is_duplicate(population, earlier, arrived) {
+                self.counters.repetitions += 1;
+                let is_conflict = !arrived.witnesses.is_empty() && digests_differ(earlier.digest, arrived.digest);
+                return Admission::Duplicate { is_conflict };
+            }
+            since = earlier.version + 1;
         }
         self.counters.late += u64::from(arrived.lateness.is_some());
-        Admission::Fresh
+        Admission::Fresh { since }
     }
 
     pub(crate) fn record_seen(&mut self, arrived: &ArrivedDocument<'_>) {
         self.counters.documents += 1;
         self.seen.expire(arrived.slot, self.watermarks.remembered_from(arrived.slot));
-        self.seen.recent.push((arrived.slot, arrived.identity()));
-        self.seen.insert(arrived.slot, arrived.identity(), arrived.digest);
+        let sighting = Sighting { digest: arrived.digest, version: arrived.version };
+        let earlier = self.seen.insert(arrived.slot, arrived.identity(), sighting);
+        self.seen.recent.push((arrived.slot, arrived.identity(), earlier));
     }
 
-    /// The documents that would not be late if they came again, with their digests; sorted.
-    pub(crate) fn seen(&self) -> Vec<(&DocumentIdentity, u64)> {
+    /// The documents that would not be late if they came again, sorted.
+    pub(crate) fn seen(&self) -> Vec<(&DocumentIdentity, Sighting)> {
         let documents = self.seen.by_stream.iter().enumerate().flat_map(|(slot, seen)| {
             let from = self.watermarks.remembered_from(slot);
-            let all = seen.sorted.iter().map(|(identity, digest)| (identity, digest)).chain(&seen.others);
-            all.filter(move |((time, ..), _)| *time >= from).map(|(identity, digest)| (identity, *digest))
+            let all = seen.sorted.iter().map(|(identity, sighting)| (identity, sighting)).chain(&seen.others);
+            all.filter(move |((time, ..), _)| *time >= from).map(|(identity, sighting)| (identity, *sighting))
         });
         let mut documents: Vec<_> = documents.collect();
         documents.sort();
@@ -249,7 +288,7 @@ pub(crate) struct ArrivedDocument<'a> {
 }
 
 impl ArrivedDocument<'_> {
-    fn identity(&self) -> DocumentIdentity {
+    pub(crate) fn identity(&self) -> DocumentIdentity {
         (self.time, self.stream.clone(), self.id.clone())
     }
 }

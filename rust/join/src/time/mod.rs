@@ -49,6 +49,7 @@
 //!   instead of the number of distinct patterns.
 //! - A join with only a `WHERE` condition would have no key by which to index or partition its state.
 
+pub(crate) mod beginnings;
 pub(crate) mod frontiers;
 pub mod holds;
 pub mod pauses;

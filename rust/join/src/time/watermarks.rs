@@ -8,6 +8,7 @@
 //! Time moves in three steps. `observe` records the timestamps of documents, and `choose_targets` gives each stream set
 //! a *target*. After the engine has fired the timers before the targets, `commit` moves the watermarks.
 
+use super::beginnings::Beginnings;
 use super::holds::Progress;
 use crate::plan::streams::flows::StreamSelector;
 use crate::plan::streams::stream_sets::{StreamSetId, StreamSets};
@@ -105,6 +106,7 @@ pub struct Watermarks {
     restored: BTreeMap<StreamSetId, (i64, i64)>,
     /// The clock of a restored state from a release with a single watermark. All stream sets start there.
     legacy_clock: Option<i64>,
+    pub(crate) beginnings: Beginnings,
 }
 
 impl Watermarks {
@@ -124,6 +126,7 @@ impl Watermarks {
             moving,
             restored,
             legacy_clock,
+            beginnings: Beginnings::default(),
         }
     }
 
@@ -357,6 +360,16 @@ impl Watermarks {
         }
     }
 
+    /// Records that the joins registered up to `version` have received a document of the stream `slot`. A late
+    /// document counts as one at the watermark.
+    #[inline]
+    pub(crate) fn record_beginning(&mut self, slot: StreamSlot, clock: i64, version: u64) {
+        for position in self.streams[slot].followers.iter().chain(&self.streams[ALL_STREAMS].followers) {
+            let set = &self.sets[*position as usize];
+            self.beginnings.record((set.id, version), clock.max(set.time.saturating_sub(self.lateness)));
+        }
+    }
+
     /// Raises the clocks of all streams, for a runner that joins all documents in the order of their timestamps.
     pub(crate) fn observe_everywhere(&mut self, clock: i64) {
         (0..self.streams.len()).for_each(|slot| self.observe(slot, clock));
@@ -484,11 +497,13 @@ impl Watermarks {
             writer.write_i64(*time);
             writer.bytes.push(u8::from(*holds));
         }
+        self.beginnings.write(&mut writer);
         writer
     }
 
     /// Restores the overall `clock` and the bytes of [`Self::save`]. Without those bytes, all stream sets start at
-    /// `clock`.
+    /// `clock`. Release 0.5.0 and earlier saved no beginnings, so their joins, which have at most `version`, count as
+    /// having always run.
     ///
     /// # Errors
     /// If the bytes are malformed.
@@ -497,8 +512,9 @@ impl Watermarks {
         clock: Option<i64>,
         saved: Option<&[u8]>,
         stream_sets: &StreamSets,
+        version: u64,
     ) -> bytes::Read<Watermarks> {
-        let mut watermarks = Watermarks::new(lateness);
+        let (mut watermarks, mut lacks_beginnings) = (Watermarks::new(lateness), clock.is_some());
         watermarks.streams[ALL_STREAMS].clock = clock.unwrap_or(NEVER);
         match saved.filter(|saved| !saved.is_empty()).map(Reader::new) {
             None => watermarks.legacy_clock = clock,
@@ -513,9 +529,15 @@ impl Watermarks {
                     let stream = reader.option(Reader::text)?.map(Arc::from);
                     Ok(Progress { stream, time: reader.read_i64()?, holds: reader.take(1)?[0] != 0 })
                 })?;
+                if !reader.is_empty() {
+                    (watermarks.beginnings, lacks_beginnings) = (Beginnings::read(&mut reader)?, false);
+                }
             }
         }
         watermarks.sync_with(stream_sets);
+        if lacks_beginnings {
+            watermarks.sets.iter().for_each(|set| watermarks.beginnings.record((set.id, version), i64::MIN));
+        }
         Ok(watermarks)
     }
 }

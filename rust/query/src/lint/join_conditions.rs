@@ -1,4 +1,5 @@
-//! Checks of the `WHERE` of a join: its conversions of text, and comparisons that contradict the key.
+//! Checks of the `WHERE` of a join: its conversions of text, and comparisons that contradict the key. Also checks where
+//! the windows of a chain start.
 
 use super::conversions::{Conversion, Origin, find_conversions};
 use super::converter::Converter;
@@ -39,6 +40,27 @@ pub fn converted_operands(condition: &Condition) -> Vec<(String, Converter)> {
 /// The reference that a name in [`Condition::expression`] stands for.
 pub fn reference<'c>(name: &str, condition: &'c Condition) -> Option<&'c Reference> {
     condition.references.get(name.strip_prefix(Reference::PREFIX)?.parse::<usize>().ok()?)
+}
+
+/// The warning for an operator of a chain whose equalities name only documents that look-backs have found. Its window
+/// is measured from the latest document on its left, which is never one of those.
+pub(super) fn misplaced_window(operators: &[Operator]) -> Option<String> {
+    let is_predecessor = |operand: Operand| {
+        let finder = usize::from(operand.at.block).checked_sub(1).map(|position| &operators[position]);
+        operand.normal != Normal::Constant
+            && finder
+                .is_some_and(|finder| finder.window_us == Some(0) && finder.lower_us.is_some_and(|lower| lower < 0))
+    };
+    let position = operators
+        .iter()
+        .position(|operator| operator.equalities.iter().all(|equality| is_predecessor(equality.left)))?;
+    Some(format!(
+        "the window of operator {} is measured from the latest document on its left, and not from the earlier document \
+         in block {} that its equality names. To measure from that document, write the blocks in the order of time \
+         with FOLLOWED BY, or PUBLISH the earlier part as a join of its own (docs/reference/xscl.md#windows)",
+        position + 1,
+        operators[position].equalities[0].left.at.block + 1
+    ))
 }
 
 /// The warning for an operator whose `WHERE` requires two variables to differ that its key requires to be equal.

@@ -1,6 +1,6 @@
 //! The lints of transformations and joins: those of their cells, and the few that concern a transformation as a whole.
 
-use super::join_conditions::contradicted_key;
+use super::join_conditions::{contradicted_key, misplaced_window};
 use super::misleading::{Subject, Usage, pitfalls};
 use super::never::Judge;
 use super::plain::is_plain;
@@ -76,6 +76,7 @@ impl Linter {
             Select::Construct { module, .. } => self.module(module, written, prefixes),
             Select::Roots => None,
         });
+        let warning = warning.or_else(|| misplaced_window(&join.operators));
         Ok((join, warning))
     }
 

@@ -110,5 +110,5 @@ def _notified(each):
         documents,
         each.result,
         each.due,
-        each.uncertainty is not None,
+        each.uncertainty,
     )

@@ -99,6 +99,7 @@ class RealTimeHost(Host):
 
 def _notified(stored):
     details = stored.details
-    kind, due, doubt = ("match", None, False) if details is None else (details.kind, details.due, details.is_uncertain)
+    kind, due = ("match", None) if details is None else (details.kind, details.due)
+    doubt = details and ("outage" if details.outages else details.uncertainty)
     documents = (stored.document_id,)
     return Notified(stored.notification_id, stored.subscription_id, kind, documents, stored.result, due, doubt)

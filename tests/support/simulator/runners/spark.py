@@ -86,4 +86,4 @@ def outcome_of(rows):
 def _notified(row):
     documents, due = tuple(row.get("document_ids") or [row["document_id"]]), row.get("due")
     known = row["notification_id"], row["subscription_id"], row.get("kind") or "match", documents, row["result"]
-    return Notified(*known, due and due.astimezone(UTC), row.get("uncertainty") is not None)
+    return Notified(*known, due and due.astimezone(UTC), row.get("uncertainty"))

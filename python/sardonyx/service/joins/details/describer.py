@@ -362,14 +362,15 @@ class Describer:
         derived: dict[str, _JoinFacts] = {}
         for absence, join, arrival in absences:
             details = described[absence.notification_id]
-            if join.outline.reads_derived and not absence.uncertainty and (details.stream or "") not in dated:
+            is_explained = absence.uncertainty not in (None, "before_start")
+            if join.outline.reads_derived and not is_explained and (details.stream or "") not in dated:
                 derived[absence.subscription_id] = join
             if (details.stream or "") in dated or not arrival or not details.document:
                 continue
             if downtime := downtime_before(join.outages, arrival):
                 requests = suspects.setdefault((absence.subscription_id, downtime), {})
                 requests.setdefault(details.document, []).append(absence.notification_id)
-            elif not absence.uncertainty:
+            elif not is_explained:
                 others.setdefault(absence.subscription_id, []).append((absence, details.document, arrival))
         for name, join in derived.items():
             if join.outline.keys and self._reads_undated(join.owner):

@@ -103,7 +103,7 @@ class BucketTask:
         """Stage 1: from the columns of `WitnessTask` to packets."""
         plan, settings = self._plan(), Extractor(self.witnesses.state).compiled
         pending = {label: bytearray() for label in labels(self.buckets)}
-        latest: dict[bytes, tuple[int, bytes]] = {}
+        extremes: dict[bytes, tuple[int, bytes]] = {}
 
         def flush(least: int) -> Iterator[pa.RecordBatch]:
             if full := [(label, PARCEL, bytes(parcel)) for label, parcel in pending.items() if len(parcel) >= least]:
@@ -125,15 +125,15 @@ class BucketTask:
                     )
                     start += taken
                     failures.append(refused)
-                    for key, time_us, entry in clocks:
-                        latest[key] = max(latest.get(key, (time_us, entry)), (time_us, entry))
+                    for key, rank, entry in clocks:
+                        extremes[key] = max(extremes.get(key, (rank, entry)), (rank, entry))
                     for parcel, more in zip(pending.values(), parcels, strict=True):
                         parcel.extend(more)
                     yield from flush(1 if sum(map(len, pending.values())) > OUTPUT_BYTES else PACKET_BYTES)
             for content in _pack(_marked(error_rows(documents["document_id"], rows)) for rows in failures if rows):
                 yield _batch([(SERIAL, UNIQUE, content)])
         for parcel in pending.values():
-            parcel.extend(b"".join(entry for _, entry in latest.values()))
+            parcel.extend(b"".join(entry for _, entry in extremes.values()))
         yield from flush(1)
         if has_dated and not self.was_dated:
             yield _batch([(label, DATED, b"") for label in pending])

@@ -25,7 +25,7 @@ use crate::plan::population::Population;
 use crate::plan::subscription::Subscription;
 use crate::plan::tables::TablePlace;
 use crate::plan::tables::placement::Placement;
-use crate::state::admission::UNKNOWN_CONTENT;
+use crate::state::admission::{Sighting, UNKNOWN_CONTENT};
 use crate::state::tuples::documents::name_hash;
 use crate::state::tuples::lifecycle::WITHOUT_POSTINGS;
 use crate::state::tuples::tuple::{BlockRoot, NOT_POSTED, Tuple, TupleCell};
@@ -40,7 +40,9 @@ use smallvec::SmallVec;
 use std::sync::Arc;
 use xxhash_rust::xxh3::xxh3_128_with_seed;
 
-const MAGIC: &[u8; 8] = b"SDXJOIN6";
+const MAGIC: &[u8; 8] = b"SDXJOIN7";
+/// Format 6 is format 7 without the beginnings of joins, and without the versions of seen documents and possible losses.
+const MAGIC_WITHOUT_BEGINNINGS: &[u8; 8] = b"SDXJOIN6";
 /// Format 5 is format 6 without shared texts, places in pattern tables and step groups, and the section [`QUIET_LOG`].
 const MAGIC_UNSHARED: &[u8; 8] = b"SDXJOIN5";
 /// Format 4 has one watermark for all streams, no digests of documents, and at least one section.
@@ -52,7 +54,7 @@ const MAGIC_AS_WRITTEN: &[u8; 8] = b"SDXJOIN2";
 /// Format 1 is format 2 without the checksum.
 const MAGIC_UNCHECKED: &[u8; 8] = b"SDXJOIN1";
 /// Seeds the checksum, so that a damaged magic string does not pass for that of an earlier format.
-const SEED: u64 = 6;
+const SEED: u64 = 7;
 const CHECKSUM_BYTES: usize = 16;
 /// The tags of sections.
 const WATCHES: u32 = 1;
@@ -203,11 +205,12 @@ pub(crate) fn save(engine: &Engine, population: &Population) -> Vec<u8> {
     }
     let seen = engine.state.seen();
     out.length(seen.len());
-    for ((time, stream, id), digest) in seen {
+    for ((time, stream, id), sighting) in seen {
         out.write_i64(*time);
         out.option(stream.as_deref(), |writer, stream| writer.block(stream.as_bytes()));
         out.block(id.as_bytes());
-        out.write_u64(digest);
+        out.write_u64(sighting.digest);
+        out.write_u64(sighting.version);
     }
     let mut names = StableNames::new(population);
     let list = |out: &mut Writer, stable_names: Vec<StableName>| {
@@ -283,6 +286,7 @@ fn verify_header(bytes: &[u8]) -> Read<&[u8]> {
     }
     let formats = [
         (MAGIC, SEED),
+        (MAGIC_WITHOUT_BEGINNINGS, 6),
         (MAGIC_UNSHARED, 5),
         (MAGIC_SINGLE_WATERMARK, 3),
         (MAGIC_WITHOUT_SECTIONS, 3),
@@ -333,7 +337,7 @@ pub(crate) fn restore(
     let mut reader = Reader::new(verify_header(bytes).map_err(RestoreError::Header)?);
     let version = reader.read_u64()?;
     let clock = reader.option(Reader::read_i64)?;
-    let is_current = bytes.starts_with(MAGIC) || bytes.starts_with(MAGIC_UNSHARED);
+    let is_current = [MAGIC, MAGIC_WITHOUT_BEGINNINGS, MAGIC_UNSHARED].iter().any(|magic| bytes.starts_with(*magic));
     let watermarks = if is_current { Some(reader.block()?) } else { None };
     let mut step_places: HashMap<&str, Vec<StepPlace>, FixedState> = HashMap::default();
     let saved_subscriptions = reader.list(|reader| {
@@ -345,7 +349,9 @@ pub(crate) fn restore(
         let time = reader.read_i64()?;
         let stream = reader.option(Reader::text)?;
         let identity = (time, stream.map(Arc::<str>::from), Arc::from(reader.text()?));
-        Ok((identity, if is_current { reader.read_u64()? } else { UNKNOWN_CONTENT }))
+        let digest = if is_current { reader.read_u64()? } else { UNKNOWN_CONTENT };
+        let version = if bytes.starts_with(MAGIC) { reader.read_u64()? } else { version };
+        Ok((identity, Sighting { digest, version }))
     })?;
     let mut dropped = DroppedSubscriptions::default();
     let mut restored: HashMap<&str, (u64, Box<[TablePlace]>), FixedState> = HashMap::default();
@@ -403,9 +409,9 @@ pub(crate) fn restore(
         table.get(number as usize).copied().ok_or(Malformed("a number leads nowhere"))
     };
     engine.state.watermarks =
-        Watermarks::restore(engine.state.settings.lateness_us, clock, watermarks, population.stream_sets())?;
-    for (identity, digest) in seen {
-        engine.state.seen.insert(engine.state.watermarks.register_stream(identity.1.as_deref()), identity, digest);
+        Watermarks::restore(engine.state.settings.lateness_us, clock, watermarks, population.stream_sets(), version)?;
+    for (identity, sighting) in seen {
+        engine.state.seen.insert(engine.state.watermarks.register_stream(identity.1.as_deref()), identity, sighting);
     }
     let mut document_ids: Vec<Option<u32>> = vec![None; documents.len()];
     let mut tuples: Vec<Option<TupleId>> = Vec::new();

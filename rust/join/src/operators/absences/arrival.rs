@@ -90,7 +90,7 @@ impl AbsenceOperator<'_> {
         if self.waiting.frontiers.keeps_replies() {
             self.keep_reply(population, watch_plan, id);
         }
-        if self.waiting.frontiers.is_used && self.state.is_late(&self.state.tuples[id]) {
+        if self.state.partition.is_none() && self.state.is_late(&self.state.tuples[id]) {
             self.watch_late(population, watch_plan, id);
             if self.state.tuples[id].cells.iter().all(|cell| cell.posting == NOT_POSTED) {
                 // The tuple is late for all joins, so only watches need it.
@@ -201,8 +201,7 @@ impl AbsenceOperator<'_> {
         if let Some(id) = self.watches.find(left, awaited) {
             let (time, is_next) = (self.state.tuples[right].time, awaited.is_next);
             let watch = &self.watches.by_id[id];
-            let is_late = self.state.is_late_for(&self.state.tuples[right], watch.stream_set);
-            let may_matter = if is_late && (is_next || !self.waiting.frontiers.is_used) {
+            let may_matter = if is_next && self.state.is_late_for(&self.state.tuples[right], watch.stream_set) {
                 false
             } else if is_next && time == self.state.tuples[left].time {
                 self.probe_tied_next(population, id, right);
@@ -228,7 +227,7 @@ impl AbsenceOperator<'_> {
             .watch_plan(left.source)
             .and_then(|watch_plan| watch_plan.look_back(self.state.settings.grace_us));
         look_back.is_some_and(|look_back| earliest.saturating_sub(right.time) <= look_back)
-            && !left.shares_document(right)
+            && !self.state.shares_document(left, right)
     }
 
     /// Records a warning for the `NEXT` queries that a right tuple with the same timestamp would satisfy if it were
@@ -237,7 +236,7 @@ impl AbsenceOperator<'_> {
     fn probe_tied_next(&mut self, population: &Population, id: WatchId, right: TupleId) {
         let watch = &self.watches.by_id[id];
         let (left, mut queries) = (&self.state.tuples[watch.left], Vec::new());
-        if left.shares_document(&self.state.tuples[right]) || !self.state.ties.take_probe() {
+        if self.state.shares_document(left, &self.state.tuples[right]) || !self.state.ties.take_probe() {
             return;
         }
         let (shapes, later) = (

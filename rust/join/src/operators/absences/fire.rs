@@ -93,7 +93,8 @@ fn merge_versions(results: &mut Vec<DueResult>) {
     results.sort_unstable();
     results.dedup_by(|next, kept| is_same(next, kept) && (next.since == kept.since || kept.member.is_intermediate));
     results.dedup_by(|next, kept| {
-        let has_other_reasons = (next.is_tied, &next.unknown) != (kept.is_tied, &kept.unknown);
+        let has_other_reasons =
+            (next.is_tied, next.has_doubt, &next.unknown) != (kept.is_tied, kept.has_doubt, &kept.unknown);
         if is_same(next, kept) && has_other_reasons {
             kept.newest = next.since - 1;
         }
@@ -317,7 +318,7 @@ impl AbsenceOperator<'_> {
                         && self.has_late_partner(population, case, query, &times)
                 }
             };
-            let has_doubt = right.is_none() && self.state.has_doubt(population, case.shape, query, &key, times);
+            let has_doubt = right.is_none() && self.state.has_doubt(population, case.shape, query, &key, times, since);
             DueResult {
                 member,
                 right,
@@ -357,7 +358,9 @@ impl AbsenceOperator<'_> {
     pub(super) fn is_rival(&self, watch: &Watch, row_match: Option<&RowMatch<'_>>, candidate: &RowMatch<'_>) -> bool {
         let tuple = |candidate: &RowMatch<'_>| &self.state.tuples[watch.partners[candidate.partner].tuple];
         match row_match {
-            Some(row_match) => candidate.gap == row_match.gap && !tuple(candidate).shares_document(tuple(row_match)),
+            Some(row_match) => {
+                candidate.gap == row_match.gap && !self.state.shares_document(tuple(candidate), tuple(row_match))
+            }
             None => candidate.is_near_miss,
         }
     }
@@ -515,16 +518,18 @@ impl AbsenceOperator<'_> {
     ) {
         let DueResult { member, right, nodes, since, mut newest, key, is_tied, has_late_rival, unknown, has_doubt } =
             due_result;
-        let since = since.max(self.state.tuples[left].since);
         let query = &population.queries()[member.query];
         let sides = [Some(&self.state.tuples[left]), right.map(|right| &self.state.tuples[right])];
-        if newest < since {
+        let visible_since = sides.iter().flatten().map(|tuple| tuple.since).fold(0, u64::max);
+        let since = since.max(visible_since);
+        if sides.iter().flatten().map(|tuple| tuple.version).fold(newest, u64::min) < since {
             return;
         }
         // A timeline notifies only one of several equal results.
         if query.may_repeat && for_group.is_none() {
             let documents = sides.iter().flatten().flat_map(|tuple| &tuple.roots).map(|root| root.document).collect();
-            let reported = self.watches.reported.entry((member, documents, nodes.clone())).or_insert(u64::MAX);
+            let reported =
+                self.watches.reported.entry((member, documents, nodes.clone(), visible_since)).or_insert(u64::MAX);
             if *reported <= since {
                 return;
             }
@@ -535,7 +540,7 @@ impl AbsenceOperator<'_> {
                 let mut key = MatchKey::new(self.state, source, left, right, &nodes);
                 // If there is no older subscription to hide the pair from, steps of all versions can share it.
                 let is_for_all = query.key.step_group.is_some() && query.live_versions().next() >= Some((since, false));
-                (key.version, key.since) = (key.version.min(newest), if is_for_all { left.since } else { since });
+                (key.version, key.since) = (key.version.min(newest), if is_for_all { key.since } else { since });
                 key.is_uncertain |= has_late_rival;
                 let pair = self.state.partition.is_some().then(|| self.state.query_result(member.query, sides, nodes));
                 if self.state.partition.as_mut().zip(pair).is_none_or(|(partition, pair)| {

@@ -1,10 +1,11 @@
-//! Lets absences use late documents, if the runner reports frontiers (`time/frontiers.rs`). Other operators ignore such
-//! documents.
+//! Lets absences use late documents. Other operators ignore such documents.
 //!
-//! A late reply ends the absences that are still open. A late request opens its deadlines if the state still has all
-//! replies that may have followed it. The state keeps those replies while an input of requests is unread, and while
-//! publishers may be repeating what they could not send during downtime. A backlog thus keeps its absences even if
-//! other streams have moved the watermark.
+//! In every runner, a late reply counts for the absences that have not been reported yet.
+//!
+//! If the runner reports frontiers (`time/frontiers.rs`), a late request opens its deadlines, provided that the state
+//! still has all replies that may have followed it. The state keeps those replies while an input of requests is unread,
+//! and while publishers may be repeating what they could not send during downtime. A backlog thus keeps its absences
+//! even if other streams have moved the watermark.
 
 use super::AbsenceOperator;
 use super::watches::WatchId;
@@ -59,12 +60,11 @@ impl AbsenceOperator<'_> {
         budget: &mut Budget,
         has_room: bool,
     ) -> LateUse {
-        if !self.waiting.frontiers.is_used {
-            return LateUse::Replies;
-        }
         let opens = self.may_open_late(population, arrived) && has_room;
         let first = self.state.last_serial + 1;
-        self.store_late(population, arrived, budget, opens);
+        // A bucket derives its watches again in each batch, so it must store the reply in any case.
+        let is_posted = !opens && (has_room || self.state.partition.is_some());
+        self.store_late(population, arrived, budget, opens, is_posted);
         if opens {
             self.watches.late.opening = first..self.state.last_serial + 1;
         }
@@ -85,17 +85,18 @@ impl AbsenceOperator<'_> {
         arrived: &ArrivedDocument<'_>,
         first: u64,
     ) -> bool {
-        let opens = self.waiting.frontiers.is_used && self.may_open_late(population, arrived);
+        let opens = self.may_open_late(population, arrived);
         if opens {
             self.watches.late.opening = first..self.state.last_serial + 1;
         }
-        self.waiting.frontiers.is_used && self.serves_late(population, arrived, opens)
+        self.serves_late(population, arrived, opens)
     }
 
     /// Whether a late document has a request, and the state has all replies that may have followed it.
     fn may_open_late(&self, population: &Population, arrived: &ArrivedDocument<'_>) -> bool {
         let mut watch_plans = arrived.witnesses.iter().filter_map(|witness| population.watch_plan(witness.source));
-        watch_plans.any(WatchPlan::opens_absences)
+        self.waiting.frontiers.is_used
+            && watch_plans.any(WatchPlan::opens_absences)
             && self.waiting.frontiers.has_replies_after(arrived.stream.as_deref(), arrived.time)
     }
 
@@ -112,26 +113,32 @@ impl AbsenceOperator<'_> {
                         && (is_expected || watch_plan.request_streams.is_empty())
                 })
         };
-        !arrived.witnesses.is_empty() && arrived.witnesses.iter().all(|witness| is_served(witness.source))
+        self.waiting.frontiers.is_used
+            && !arrived.witnesses.is_empty()
+            && arrived.witnesses.iter().all(|witness| is_served(witness.source))
     }
 
-    /// Stores the replies of a late document without postings, and also its requests if it `opens` deadlines.
+    /// Stores the replies of a late document, and also its requests if it `opens` deadlines. If `is_posted`, the
+    /// requests that arrive later and look back find these replies too.
     pub(crate) fn store_late(
         &mut self,
         population: &Population,
         arrived: &ArrivedDocument<'_>,
         budget: &mut Budget,
         opens: bool,
+        is_posted: bool,
     ) {
         let document = self.state.add_document(arrived);
-        let is_needed = |watch_plan: &WatchPlan| {
+        let is_needed = |watch_plan: &&WatchPlan| {
             watch_plan.concerns_requests(arrived.witnesses.len()) || (opens && watch_plan.opens_absences())
         };
         for witness in &arrived.witnesses {
-            if population.watch_plan(witness.source).is_some_and(is_needed) {
+            if let Some(watch_plan) = population.watch_plan(witness.source).filter(is_needed) {
+                let look_back = watch_plan.look_back(self.state.expiry.grace(&self.state.settings)).unwrap_or(0);
+                let until = if is_posted { arrived.time.saturating_add(look_back) } else { WITHOUT_POSTINGS };
                 let tuple =
                     self.state.tuple_from_witness(population, arrived, witness, document, None, &mut budget.cost);
-                let (serial, id) = (tuple.serial, self.state.store_until(population, tuple, WITHOUT_POSTINGS));
+                let (serial, id) = (tuple.serial, self.state.store_until(population, tuple, until));
                 self.state.uncommitted.push((serial, id));
             }
         }

@@ -254,7 +254,7 @@ impl AbsenceOperator<'_> {
         let flat = self.watches.packed.remove(id, &bytes);
         let (time, FlatTuple { source, version, since, roots, bindings, cells }) = (flat.time(), flat);
         let roots = roots.into_iter().map(|FlatRoot { stream, id, time, root, text }| BlockRoot {
-            document: self.state.find_or_add_document(stream, id, time),
+            document: self.state.find_or_add_document(stream, id, time, &[]),
             root,
             text: text.map(|(xml, is_wrapped)| RootText { xml: xml.into(), is_wrapped, is_shared: false }),
             name_hash: name_hash(stream, id),

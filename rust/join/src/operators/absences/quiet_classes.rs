@@ -201,7 +201,7 @@ impl AbsenceOperator<'_> {
         let audiences = ClassAxes::new(population, class, case.shape).due_audiences(
             case,
             (elapsed, row_match.and_then(|row_match| row_match.satisfied.as_ref())),
-            left.since..=left.version,
+            right.map_or(0, |id| self.state.tuples[id].since).max(left.since)..=left.version,
             |candidate| self.is_rival(watch, row_match, candidate),
         );
         let Some(audiences) = audiences else { return Some(false) };
@@ -236,7 +236,7 @@ impl AbsenceOperator<'_> {
         let may_lack_reply = || {
             self.possible_loss_of(population, case, watch, None, watch.due).is_some()
                 || (case.shape.right.measure_count() > 0 && case.shape.right.pattern_nodes().any(finds_doubts))
-                || self.state.has_doubt(population, case.shape, query, key, times.clone())
+                || self.state.has_doubt(population, case.shape, query, key, times.clone(), 0)
         };
         population.run_operands(watch.awaited.source).is_some()
             || self.has_late_partner(population, case, query, &times)

@@ -3,11 +3,38 @@
 //! A timer is set as if no further pause came. If it then fires too early, it is set again, and its watch remembers the
 //! delay. So a pause may be announced late, and still no window is skipped or reported twice.
 
-use super::AbsenceOperator;
 use super::packed::FlatTuple;
 use super::watches::WatchId;
+use super::{AbsenceOperator, AbsenceState};
 use crate::plan::population::Population;
+use crate::plan::subscription::Subscription;
+use crate::state::State;
 use crate::state::tuples::tuple::Tuple;
+use crate::time::beginnings::cohort_of;
+
+impl AbsenceState {
+    /// Whether the window of an absence with this due time starts before its subscription began (`time/beginnings.rs`).
+    /// Due times are compared, because a notification that a quiet period has held no longer has its request.
+    pub(crate) fn looks_back_before_beginning(
+        &self,
+        population: &Population,
+        state: &State,
+        subscription: &Subscription,
+        due: i64,
+    ) -> bool {
+        let began =
+            cohort_of(population, subscription).map_or(i64::MIN, |cohort| state.watermarks.beginnings.of(cohort));
+        if began == i64::MIN {
+            return false;
+        }
+        let (query, pauses) = (&population.queries()[subscription.last_step()], &self.waiting.pauses);
+        let last_affected_request = began.saturating_sub(query.key.min_gap + 1);
+        if pauses.has_only_dated(&state.watermarks, query.stream_set) {
+            return due <= last_affected_request.saturating_add(query.key.window);
+        }
+        due <= pauses.of_source(population, query.key.right).end_after(last_affected_request, query.key.window, due)
+    }
+}
 
 impl AbsenceOperator<'_> {
     /// Returns the time from a left tuple to a later right tuple. For an absence with an undated reply, this excludes

@@ -71,6 +71,8 @@ pub(super) struct CandidateQuery {
 /// that admit a gap are a prefix. After a registration, the decision is updated from the change log on its next use.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Decision {
+    /// Whether any query has been a look-back (`PRECEDED BY`).
+    pub(super) has_look_backs: bool,
     /// The queries whose right tuple must be later.
     pub(super) forward: SmallVec<[CandidateQuery; 1]>,
     /// The queries whose right tuple may also be earlier or simultaneous, such as `JOIN`.
@@ -154,6 +156,7 @@ impl Decision {
             query.key.min_gap == STRICTLY_LATER && query.key.condition.is_none() && query.key.bounds.is_empty();
         self.is_countable &= !(population.publishes() && publishes());
         self.is_countable &= query.key.quiet.is_none();
+        self.has_look_backs |= query.key.is_look_back();
         (self.max_since, self.count) = (self.max_since.max(query.since), self.count + 1);
         CandidateQuery {
             window: query.key.max_distance(),

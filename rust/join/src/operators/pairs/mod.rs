@@ -125,8 +125,9 @@ pub(crate) struct JoinRun<'p> {
     single_block_queries: HashMap<SourceId, Arc<[QueryId]>, FixedState>,
     /// For each excluded quiet group with thresholds, the queries of its members that the budget has not excluded.
     member_queries: HashMap<QuietId, BoundIndex<QueryId>, FixedState>,
-    /// The results so far of the queries that may repeat results, each with whether subscriptions have got it.
-    emitted: HashMap<(QueryId, DocumentIds, OutputNodes), bool, FixedState>,
+    /// The results so far of the queries that may repeat results, each with whether subscriptions have got it. The key
+    /// ends with the first version that sees the result.
+    emitted: HashMap<(QueryId, DocumentIds, OutputNodes, u64), bool, FixedState>,
 }
 
 impl<'p> JoinRun<'p> {
@@ -357,7 +358,7 @@ impl PairOperator<'_> {
             }
             if self.shares_id(head.name_hash, other, tuple) {
                 if self.state.ties.same_id_probes_left > 0 {
-                    self.probe_same_id(run.population, (tuple, other, is_left));
+                    self.probe_same_id(run, (tuple, other, is_left));
                 }
                 continue;
             }
@@ -375,12 +376,12 @@ impl PairOperator<'_> {
             if tuple.time == head.time
                 && (probed.replace((key, head.version)) != Some((key, head.version)) || !decision.is_countable)
             {
-                self.probe_prevented_pair(run.population, decision, (tuple, other, is_left), Obstacle::Tie);
+                self.probe_prevented_pair(run, decision, (tuple, other, is_left), Obstacle::Tie);
             }
             self.check_decision(run, decision, tuple, other, is_left);
             for (class, of_class) in &decision.quiet {
                 if tuple.time == head.time {
-                    self.probe_prevented_pair(run.population, of_class, (tuple, other, is_left), Obstacle::Tie);
+                    self.probe_prevented_pair(run, of_class, (tuple, other, is_left), Obstacle::Tie);
                 }
                 let Some(query) = of_class.any_query().map(|id| &run.population.queries()[id]) else { continue };
                 let (class, partner) = (run.population.quiet_groups.class(*class), &self.state.tuples[other]);
@@ -638,6 +639,10 @@ impl PairOperator<'_> {
             Some((other, false)) => [self.state.tuples.get(other), Some(tuple)],
         };
         let tuples = || sides.into_iter().flatten();
+        let since = tuples().map(|tuple| tuple.since).fold(0, u64::max);
+        if tuples().any(|tuple| tuple.version < since) {
+            return;
+        }
         let blocks = tuples().map(|tuple| tuple.roots.len() as u64).sum::<u64>();
         let may_repeat = match query.key.step_group.and(sides[0]) {
             Some(left) => needs_deduplication(query, left),
@@ -659,7 +664,7 @@ impl PairOperator<'_> {
         reports &= self.decisions.scope != PairScope::Chains;
         if may_repeat {
             let documents = tuples().flat_map(|tuple| tuple.roots.iter().map(|root| root.document)).collect();
-            match run.emitted.entry((id, documents, nodes.clone())) {
+            match run.emitted.entry((id, documents, nodes.clone(), since)) {
                 Entry::Vacant(entry) => _ = entry.insert(reports),
                 Entry::Occupied(mut entry) => (found, reports) = (None, reports && !entry.insert(true)),
             }

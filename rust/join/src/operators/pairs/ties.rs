@@ -3,14 +3,13 @@
 //! Such a pair is evaluated as if the obstacle were absent, but produces no result. `state/uncertainty/ties.rs` collects
 //! the affected queries.
 
-use super::PairOperator;
 use super::condition_index::TuplePair;
 use super::decisions::{CandidateQuery, Decision};
+use super::{JoinRun, PairOperator};
 use crate::ids::TupleId;
-use crate::operators::proof::Proof;
+use crate::operators::proof::{Proof, ProofChecks, ProofGoal};
 use crate::plan::budget::{Payer, ResourceBudget};
 use crate::plan::patterns::bounds::Measures;
-use crate::plan::population::Population;
 use crate::plan::query::STRICTLY_LATER;
 use crate::state::tuples::tuple::Tuple;
 use crate::state::uncertainty::ties::Obstacle;
@@ -23,7 +22,7 @@ const MAX_COST_PER_TUPLE: u64 = 800_000;
 impl PairOperator<'_> {
     /// Records the queries that two tuples would satisfy if their documents had different ids.
     #[cold]
-    pub(super) fn probe_same_id(&mut self, population: &Population, pair: (&Tuple, TupleId, bool)) {
+    pub(super) fn probe_same_id(&mut self, run: &JoinRun<'_>, pair: (&Tuple, TupleId, bool)) {
         let (tuple, other, is_left) = pair;
         if self.state.has_equal_document(tuple, other) {
             return;
@@ -31,20 +30,21 @@ impl PairOperator<'_> {
         self.state.ties.same_id_probes_left -= 1;
         let (head, unpaid_work) = (self.state.heads[other as usize], self.decisions.unpaid_work);
         let (left, right) = if is_left { (tuple.class, head.class) } else { (head.class, tuple.class) };
-        let decision = self.decisions.decide(population, &self.state.classes, head.edges, left, right);
+        let decision = self.decisions.decide(run.population, &self.state.classes, head.edges, left, right);
         self.state.ties.cost[Obstacle::SameId as usize] +=
             std::mem::replace(&mut self.decisions.unpaid_work, unpaid_work) - unpaid_work;
         for each in std::iter::once(&*decision).chain(decision.quiet.iter().map(|(_, of_class)| of_class)) {
-            self.probe_prevented_pair(population, each, pair, Obstacle::SameId);
+            self.probe_prevented_pair(run, each, pair, Obstacle::SameId);
         }
     }
 
     /// Records the queries that two tuples would satisfy without the `obstacle`. For a tie, the right tuple counts as
-    /// one microsecond later, and only the forward queries of the decision, at index 0, are affected.
+    /// one microsecond later in the forward queries of the decision, at index 0. Of the other queries, a tie affects
+    /// only the look-backs whose partner also matches the left block (`twins.rs`).
     #[cold]
     pub(super) fn probe_prevented_pair(
         &mut self,
-        population: &Population,
+        run: &JoinRun<'_>,
         decision: &Decision,
         (tuple, other, is_left): (&Tuple, TupleId, bool),
         obstacle: Obstacle,
@@ -52,6 +52,7 @@ impl PairOperator<'_> {
         if self.state.ties.cost[obstacle as usize] >= MAX_COST_PER_TUPLE {
             return;
         }
+        let population = run.population;
         let (parts, stored, mut budget) =
             (population.parts(), &self.state.tuples[other], ResourceBudget::new(MAX_COST_PER_PAIR));
         let (left, right) = if is_left { (tuple, stored) } else { (stored, tuple) };
@@ -60,7 +61,9 @@ impl PairOperator<'_> {
         let (forward, two_way) = decision.counts_within(gap);
         let plain = [&decision.forward[..forward], &decision.two_way[..two_way]];
         let (mut candidates, mut conditioned) = (Vec::new(), Vec::new());
-        for direction in [(gap > 0).then_some(0), (!is_tie).then_some(1)].into_iter().flatten() {
+        for direction in
+            [(gap > 0).then_some(0), (!is_tie || decision.has_look_backs).then_some(1)].into_iter().flatten()
+        {
             candidates.extend_from_slice(plain[direction]);
             if decision.has_bounds() {
                 let measures = Measures::of(right, Some(left), parts, &self.state.values);
@@ -80,12 +83,24 @@ impl PairOperator<'_> {
             if self.state.ties.is_known(obstacle, id) || left.lacks_previous_step(&query.key, &self.state.values) {
                 continue;
             }
+            let is_twin = |twin: &Tuple| {
+                let (goal, values) =
+                    (ProofGoal { query, outputs: &[], checks: ProofChecks::Blocks }, &self.state.values);
+                Measures::of(right, Some(twin), parts, values).reach(&query.key.bounds)
+                    && Proof::solve(goal, parts, values, Some(twin), right, &mut budget, Payer::Query(id))
+                        .is_some_and(|choices| !choices.is_empty())
+            };
+            let is_prevented = if is_tie && query.key.is_look_back() {
+                let of_run = run.done.iter().chain(&run.waiting);
+                query.key.is_reflexive || self.twins_of(population, of_run, query, left, right).into_iter().any(is_twin)
+            } else {
+                !is_tie || query.key.min_gap == STRICTLY_LATER
+            };
             let mut is_proved = || {
                 let choices =
                     Proof::run(query, parts, &self.state.values, Some(left), right, &mut budget, Payer::Query(id));
                 choices.is_some_and(|choices| !choices.is_empty())
             };
-            let is_prevented = !is_tie || query.key.min_gap == STRICTLY_LATER;
             if is_prevented && since <= left.version.min(right.version) && (!needs_proof || is_proved()) {
                 self.state.ties.record(obstacle, id);
             }

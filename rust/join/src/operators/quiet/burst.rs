@@ -181,5 +181,10 @@ pub(crate) type NewQuietResult = (Burst, SmallVec<[Arc<str>; 2]>);
 
 /// The positions in these two arrays are part of the stored format.
 const KINDS: [NotificationKind; 3] = [NotificationKind::Match, NotificationKind::Absence, NotificationKind::Total];
-const UNCERTAINTIES: [Option<Uncertainty>; 4] =
-    [None, Some(Uncertainty::UnreadInput), Some(Uncertainty::Tie), Some(Uncertainty::UnreadableValue)];
+const UNCERTAINTIES: [Option<Uncertainty>; 5] = [
+    None,
+    Some(Uncertainty::UnreadInput),
+    Some(Uncertainty::Tie),
+    Some(Uncertainty::UnreadableValue),
+    Some(Uncertainty::BeforeStart),
+];

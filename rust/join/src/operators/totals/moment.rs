@@ -81,11 +81,15 @@ impl Moment {
         !self.is_appended && !self.is_past
     }
 
-    /// Sorts the rows by document, and keeps one for each node and column: nested roots can share the aggregated node.
+    /// Sorts the rows by document, and keeps one for each node and column: nested roots can share the aggregated node,
+    /// and a document can come again for newer subscriptions.
     pub(super) fn normalise(&mut self) {
         self.rows.sort_by(|a, b| (&a.origin, a.column).cmp(&(&b.origin, b.column)));
         self.rows.dedup_by(|next, kept| {
             let is_same = next.origin.is_some() && (&next.origin, next.column) == (&kept.origin, kept.column);
+            if is_same {
+                kept.version = kept.version.max(next.version);
+            }
             if is_same && let Some((kept, next)) = kept.measures.as_mut().zip(next.measures.as_ref()) {
                 kept.extend(next);
             }

@@ -48,6 +48,8 @@ type SeriesRows = SmallVec<[SeriesRow; 1]>;
 #[derive(Debug, Default)]
 pub(crate) struct DocumentRows {
     time: i64,
+    /// The document is new to the subscriptions of the versions `since..=version`.
+    since: u64,
     version: u64,
     /// The grouping and the verbatim key of a series, with consecutive rows for it.
     rows: Vec<(Arc<Grouping>, String, SeriesRows)>,
@@ -90,7 +92,7 @@ impl DocumentRows {
 
     pub(crate) fn add_tuple(&mut self, population: &Population, state: &State, tuple: &Tuple, budget: &mut Budget) {
         let Some(groupings) = Groupings::of_source(population, tuple.source) else { return };
-        (self.time, self.version) = (tuple.time, tuple.version);
+        (self.time, self.since, self.version) = (tuple.time, tuple.since, tuple.version);
         let operands = tuple.cells.chunk_by(|a, b| a.operand == b.operand).map(|cells| cells[0].operand);
         for grouping in operands.flat_map(|operand| groupings.listed_under(operand)) {
             let first = grouping.queries[0];
@@ -240,7 +242,7 @@ impl TotalOperator<'_> {
     /// Adds the rows of the document with `number` to their moments. Returns a failure for each subscription that would
     /// have counted an unreadable value. Rows behind the watermark count for later totals, but trigger none.
     pub(crate) fn add_rows(&mut self, population: &Population, rows: DocumentRows, number: u32) -> Vec<Failure> {
-        let DocumentRows { time, version, rows, unreadable, excluded, .. } = rows;
+        let DocumentRows { time, since, version, rows, unreadable, excluded, .. } = rows;
         self.totals.sync_with(population, &mut self.state.timers);
         for (grouping, key, series_rows) in rows {
             let watermark = self.state.watermarks.watermark(grouping.stream_set);
@@ -261,7 +263,9 @@ impl TotalOperator<'_> {
         unreadable.sort_by_cached_key(|((first, _), (_, error))| (*first, error.to_string()));
         for run in unreadable.chunk_by(|(a, _), (b, _)| a.0 == b.0) {
             let (_, (grouping, _)) = &run[0];
-            for subscription in grouping.subscriptions(population).filter(|subscription| subscription.since <= version)
+            for subscription in grouping
+                .subscriptions(population)
+                .filter(|subscription| (since..=version).contains(&subscription.since))
             {
                 let bounds = block_bounds(population, &population.queries()[subscription.last_step()]);
                 let error = run

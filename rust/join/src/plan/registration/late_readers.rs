@@ -20,8 +20,6 @@ use smallvec::SmallVec;
 pub(crate) struct LateReader {
     /// The operands for the keys that a tuple determines. If there are none, a late tuple affects all keys.
     pub(crate) keys: SmallVec<[OperandId; 2]>,
-    /// Whether `keys` are the values that an absence compares, and not the keys of a quiet period or total.
-    pub(crate) is_reply: bool,
     /// The stream set of the last step.
     pub(crate) set: StreamSetId,
     /// The steps of a chain may have different stream sets.
@@ -67,22 +65,14 @@ impl Population {
         let reading = |(block, source): (usize, SourceId)| {
             let operand_in_block =
                 |class: &Vec<BlockOperand>| class.iter().find(|term| term.block == block).map(|term| term.operand);
-            let mut keys: Vec<_> = classes
-                .iter()
-                .enumerate()
-                .filter_map(|(position, class)| Some((position, operand_in_block(class)?)))
-                .collect();
-            // A late reply makes only its own absence false, whatever the keys of the quiet period are.
-            let is_reply = block == steps.len() && keys.len() < subscription.key_positions.len();
-            if is_reply {
-                let edges = subscription.key_positions.iter().map(|position| last.key.edges[*position as usize]);
-                keys = edges.map(|edge| self.parts.edges[edge].right).enumerate().collect();
-            }
-            let (positions, keys) = keys.into_iter().unzip();
-            let reader = LateReader { keys, is_reply, set: last.stream_set, is_chain: steps.len() > 1, history };
+            let keys =
+                classes.iter().enumerate().filter_map(|(position, class)| Some((position, operand_in_block(class)?)));
+            let (positions, keys) = keys.unzip();
+            let reader = LateReader { keys, set: last.stream_set, is_chain: steps.len() > 1, history };
             LateReading { source, reader, positions }
         };
-        let right = (1..).zip(steps.iter().map(|step| step.right));
+        // An absence counts its late replies, so it misses none.
+        let right = (1..).zip(steps.iter().filter(|step| step.kind != OperatorKind::Absence).map(|step| step.right));
         steps[0].left.map(|left| (0, left)).into_iter().chain(right).map(reading).collect()
     }
 

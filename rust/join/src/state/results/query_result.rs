@@ -135,6 +135,8 @@ pub enum Uncertainty {
     Tie,
     /// A possible partner has a value that cannot be cast.
     UnreadableValue,
+    /// The window of an absence starts before the first document that its join has received.
+    BeforeStart,
 }
 
 impl Uncertainty {
@@ -144,6 +146,7 @@ impl Uncertainty {
             Uncertainty::UnreadInput => "unread_input",
             Uncertainty::Tie => "tie",
             Uncertainty::UnreadableValue => "unreadable_value",
+            Uncertainty::BeforeStart => "before_start",
         }
     }
 }

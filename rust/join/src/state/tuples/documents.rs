@@ -3,8 +3,9 @@
 //! An entry counts its stored tuples, and is removed with the last of them. A document's *name* is its stream and id.
 //! Entries are indexed by the hash of that name, so that unpacked or loaded tuples of one document share an entry.
 
-use super::tuple::{DocumentEntry, DocumentId, Tuple};
+use super::tuple::{BlockRoot, DocumentEntry, DocumentId, Tuple};
 use crate::ids::TupleId;
+use crate::plan::streams::stream_sets::StreamSetId;
 use crate::state::State;
 use crate::state::admission::ArrivedDocument;
 use foldhash::fast::FixedState;
@@ -45,6 +46,16 @@ impl State {
         })
     }
 
+    /// Whether two tuples have the same document, or duplicates of it.
+    pub(crate) fn shares_document(&self, tuple: &Tuple, other: &Tuple) -> bool {
+        let identity = |root: &BlockRoot| {
+            let entry = &self.documents[root.document];
+            (entry.time, &entry.stream, &entry.id)
+        };
+        let is_same = |a: &BlockRoot, b: &BlockRoot| a.name_hash == b.name_hash && identity(a) == identity(b);
+        tuple.roots.iter().any(|root| other.roots.iter().any(|other_root| is_same(root, other_root)))
+    }
+
     /// Whether `tuple` and a stored tuple share a document, or have two copies of it with the same id and content.
     pub(crate) fn has_equal_document(&self, tuple: &Tuple, stored: TupleId) -> bool {
         let is_equal = |one: &DocumentEntry, other: &DocumentEntry| {
@@ -68,11 +79,26 @@ impl State {
         document
     }
 
-    pub(crate) fn find_or_add_document(&mut self, stream: Option<&str>, id: &str, time: i64) -> DocumentId {
-        let is_same = |entry: &DocumentEntry| (entry.time, entry.stream.as_deref(), &*entry.id) == (time, stream, id);
-        let known =
-            self.documents_by_name.find(name_hash(stream, id), |other| is_same(&self.documents[*other])).copied();
-        known.unwrap_or_else(|| self.add_named_document(stream.map(Arc::from), id.into(), time))
+    /// `late_sets` are the stream sets for which the document was late. They tell a late duplicate from its original.
+    pub(crate) fn find_or_add_document(
+        &mut self,
+        stream: Option<&str>,
+        id: &str,
+        time: i64,
+        late_sets: &[StreamSetId],
+    ) -> DocumentId {
+        let is_same = |other: &DocumentId| {
+            let entry = &self.documents[*other];
+            (entry.time, entry.stream.as_deref(), &*entry.id) == (time, stream, id)
+                && self.late_documents.get(other).map_or(&[][..], |sets| sets) == late_sets
+        };
+        self.documents_by_name.find(name_hash(stream, id), is_same).copied().unwrap_or_else(|| {
+            let document = self.add_named_document(stream.map(Arc::from), id.into(), time);
+            if !late_sets.is_empty() {
+                self.late_documents.insert(document, late_sets.into());
+            }
+            document
+        })
     }
 
     pub(crate) fn add_named_document(&mut self, stream: Option<Arc<str>>, id: Arc<str>, time: i64) -> DocumentId {

@@ -83,7 +83,7 @@ pub(crate) struct Tuple {
     pub(crate) version: u64,
     /// Hides the tuple from subscriptions that were registered before this version. It is zero unless the tuple
     /// contains a `NEXT` pair, where older subscriptions may have had a nearer partner that newer subscriptions do not
-    /// see.
+    /// see, or a duplicate of a document that only the older subscriptions have got (`state/admission.rs`).
     pub(crate) since: u64,
     /// The latest timestamp of the tuple's documents.
     pub(crate) time: i64,
@@ -129,10 +129,6 @@ impl Tuple {
     /// Returns the value of an operand at a position in [`Tuple::bindings`].
     pub(crate) fn value(&self, operand: OperandId, binding: u32) -> Option<ValueId> {
         self.cells_of(operand).find(|cell| cell.binding == binding).map(|cell| cell.value)
-    }
-
-    pub(crate) fn shares_document(&self, other: &Tuple) -> bool {
-        self.roots.iter().any(|root| other.roots.iter().any(|other_root| other_root.document == root.document))
     }
 
     /// The size of the tuple and its head, without the shared values.

@@ -47,12 +47,13 @@ impl Doubt {
 
 impl State {
     /// Records the doubts of a document, which has `number` in its batch. Returns one failure for each affected
-    /// subscription.
+    /// subscription from version `since` on.
     #[cold]
     pub(crate) fn record_doubts(
         &mut self,
         population: &Population,
         arrived: &ArrivedDocument<'_>,
+        since: u64,
         number: u32,
     ) -> Vec<Failure> {
         let (mut names, mut errors) = (StableNames::new(population), BTreeMap::new());
@@ -77,7 +78,8 @@ impl State {
                 error.get_or_insert(&doubt.error);
             }
             let Some(error) = error else { continue };
-            errors.extend(query.subscriptions.iter().map(|id| (&population.subscriptions()[*id].id, error)));
+            let subscriptions = query.subscriptions.iter().map(|id| &population.subscriptions()[*id]);
+            errors.extend(subscriptions.filter(|each| each.since >= since).map(|each| (&each.id, error)));
         }
         for subject in subjects {
             self.record_possible_loss(population, subject, [arrived.time; 2], false);
@@ -89,7 +91,8 @@ impl State {
         failures.collect()
     }
 
-    /// Whether a doubt within `times` may have been a reply for this query and key.
+    /// Whether a doubt within `times` may have been a reply for this query and key, in a subscription of version
+    /// `since`.
     pub(crate) fn has_doubt(
         &self,
         population: &Population,
@@ -97,6 +100,7 @@ impl State {
         query: &QueryKey,
         key: &[ValueId],
         times: RangeInclusive<i64>,
+        since: u64,
     ) -> bool {
         let finds_doubts = |id| population.parts().pattern_nodes[id].has_doubt_filter;
         if self.possible_losses.is_empty() || !shape.right.pattern_nodes().any(finds_doubts) {
@@ -109,6 +113,9 @@ impl State {
         let bounds = bounds_hash(query.bounds_of(false), &mut StableNames::new(population));
         [(key, bounds), (key, ANY), (ANY, ANY)]
             .into_iter()
-            .any(|(key, bounds)| self.possible_losses.find(doubt_subject(block, key, bounds), times.clone()).is_some())
+            .flat_map(|(key, bounds)| {
+                self.possible_losses.overlapping(doubt_subject(block, key, bounds), times.clone())
+            })
+            .any(|doubt| doubt.version >= since)
     }
 }

@@ -24,7 +24,8 @@ const MAX_PRECISE_MARKS: usize = MAX_PRECISE_LOSSES / 8;
 /// A subject that is stored as long as any mark is, so that results usually need no look-up of their own.
 const ANY_MARK: u64 = 1;
 /// A result that inherits several uncertainties gets the first.
-const PRECEDENCE: [Uncertainty; 3] = [Uncertainty::UnreadInput, Uncertainty::UnreadableValue, Uncertainty::Tie];
+const PRECEDENCE: [Uncertainty; 4] =
+    [Uncertainty::UnreadInput, Uncertainty::UnreadableValue, Uncertainty::Tie, Uncertainty::BeforeStart];
 
 fn mark_subject(carrier: u64, uncertainty: Uncertainty) -> u64 {
     xxh3_64_with_seed(uncertainty.name().as_bytes(), carrier)
@@ -94,7 +95,7 @@ impl State {
         let Some(history) = self.reader_histories.longest(population, stream) else { return };
         let carrier = if self.possible_losses.len() < MAX_PRECISE_MARKS { carrier } else { stream_subject(stream) };
         let (subject, until) = (mark_subject(carrier, uncertainty), time.saturating_add(history));
-        let mark = PossibleLoss { subject, from: time, to: time, until, is_state_limit: false };
+        let mark = PossibleLoss { subject, from: time, to: time, until, is_state_limit: false, version: u64::MAX };
         self.possible_losses.insert_within(mark, MAX_PRECISE_MARKS);
         self.possible_losses.insert(PossibleLoss { subject: ANY_MARK, from: i64::MIN, ..mark });
     }

@@ -17,13 +17,11 @@ use crate::plan::streams::stream_sets::StreamSetId;
 use crate::plan::subscription::Subscription;
 use crate::state::State;
 use crate::state::admission::ArrivedDocument;
-use crate::state::tuples::values::stored_length;
 use crate::time::StreamSetQueues;
 use sardonyx_index::bytes::{Read, Reader, Writer};
 use smallvec::SmallVec;
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
 /// The size of a record in a B-tree whose nodes are half full.
@@ -50,11 +48,6 @@ pub(crate) fn key_digests(values: &str) -> KeyDigests {
     verbatim_texts(values).map(|text| xxh3_64(text.as_bytes())).collect()
 }
 
-/// Hashes a value that an absence compares. All long values give 0, since a notification lacks their text.
-fn compared_digest(text: Option<&str>) -> u64 {
-    text.filter(|text| stored_length(text) == text.len()).map_or(0, |text| xxh3_64(text.as_bytes()))
-}
-
 fn extend_subject(subject: u64, digest: u64) -> u64 {
     xxh3_64_with_seed(&digest.to_le_bytes(), subject)
 }
@@ -64,7 +57,6 @@ fn subjects(population: &Population, tuple: &Witness<'_>, reader: &LateReader) -
     reader.keys.iter().try_fold(vec![ALL_KEYS], |subjects, operand| {
         let digest = |value: &str| match population.parts().operands[*operand].reading {
             Reading::Verbatim(_) => xxh3_64(verbatim_texts(value).next().unwrap_or_default().as_bytes()),
-            _ if reader.is_reply => compared_digest(Some(value)),
             _ => xxh3_64(value.as_bytes()),
         };
         let values = tuple.values.iter().filter(|value| value.operand == *operand);
@@ -76,7 +68,7 @@ fn subjects(population: &Population, tuple: &Witness<'_>, reader: &LateReader) -
 }
 
 fn reader_name(names: &mut StableNames<'_>, source: SourceId, reader: &LateReader) -> ReaderName {
-    let kind = u64::from(reader.is_reply) + 2 * u64::from(reader.is_chain);
+    let kind = 2 * u64::from(reader.is_chain);
     let name = xxh3_64_with_seed(&names.source(source), extend_subject(kind, reader.history.cast_unsigned()));
     (reader.set, reader.keys.iter().fold(name, |name, operand| xxh3_64_with_seed(&names.operand(*operand), name)))
 }
@@ -172,7 +164,7 @@ impl State {
     /// Records the keys of a document, if it is late.
     pub(crate) fn record_missed(&mut self, population: &Population, arrived: &ArrivedDocument<'_>) {
         let Some(late) = &arrived.lateness else { return };
-        let (mut names, from) = (StableNames::new(population), arrived.time);
+        let (mut names, from, version) = (StableNames::new(population), arrived.time, arrived.version);
         let share = self.settings.state_bytes / STATE_DIVISOR / RECORD_BYTES;
         let limit = MAX_PRECISE_LOSSES.min(share / READER_DIVISOR).max(1);
         for run in arrived.witnesses.chunk_by(|a, b| a.source == b.source) {
@@ -192,7 +184,8 @@ impl State {
                     for subject in all {
                         let has_room = losses.len() < limit || losses.find(subject, i64::MIN..=i64::MAX).is_some();
                         let subject = if has_room { subject } else { ALL_KEYS };
-                        losses.insert_within(PossibleLoss { subject, from, to, until, is_state_limit: false }, limit);
+                        let loss = PossibleLoss { subject, from, to, until, is_state_limit: false, version };
+                        losses.insert_within(loss, limit);
                     }
                 });
             }
@@ -203,12 +196,12 @@ impl State {
     }
 
     /// Whether a late document may have prevented a notification at `time`. `keys` are the digests of the
-    /// notification's keys, and `compared` are the values of an absence's equalities.
+    /// notification's keys.
     pub(crate) fn has_missed(
         &self,
         population: &Population,
         subscription: &Subscription,
-        (keys, compared): (&[u64], &[Option<Arc<str>>]),
+        keys: &[u64],
         time: i64,
     ) -> bool {
         let mut names = StableNames::new(population);
@@ -216,16 +209,9 @@ impl State {
             let Some(records) = self.missed.readers.get(&reader_name(&mut names, *source, reader)) else {
                 return false;
             };
-            let digest = |position: &usize| {
-                if reader.is_reply {
-                    Some(compared_digest(compared.get(*position)?.as_deref()))
-                } else {
-                    keys.get(*position).copied()
-                }
-            };
             let subject = positions
                 .iter()
-                .try_fold(ALL_KEYS, |subject, position| Some(extend_subject(subject, digest(position)?)));
+                .try_fold(ALL_KEYS, |subject, position| Some(extend_subject(subject, *keys.get(*position)?)));
             let times = time.saturating_sub(population.history_of(subscription) - reader.history)..=time;
             let entry = population.entry_in(subscription, *source).map(|entry| entry.place.number);
             subject

@@ -32,6 +32,8 @@ pub(super) const MAX_PRECISE_LOSSES: usize = 65_536;
 
 /// The subject of the timestamps that a watermark may have passed because a hold had ended.
 const ENDED_HOLD: u64 = 0;
+/// A flag of a stored loss. Release 0.5.0 and earlier stored no version.
+const HAS_VERSION: u8 = 2;
 
 /// The subject for all matches of a pattern node, whatever their values.
 pub(crate) fn pattern_node_subject(pattern_node: &StableName) -> u64 {
@@ -71,6 +73,8 @@ pub(crate) struct PossibleLoss {
     pub(crate) until: i64,
     /// Whether the limit was `state_bytes`, and not the budget of a document.
     pub(super) is_state_limit: bool,
+    /// Subscriptions that were registered after this population version would not have got the document anyway.
+    pub(super) version: u64,
 }
 
 impl PossibleLoss {
@@ -88,6 +92,7 @@ impl PossibleLoss {
             from: self.from.min(other.from),
             to: self.to.max(other.to),
             until: self.until.max(other.until),
+            version: self.version.max(other.version),
             ..self
         }
     }
@@ -95,13 +100,16 @@ impl PossibleLoss {
     pub(crate) fn write(&self, writer: &mut Writer) {
         writer.write_u64(self.subject);
         [self.from, self.to, self.until].into_iter().for_each(|time| writer.write_i64(time));
-        writer.bytes.push(u8::from(self.is_state_limit));
+        writer.bytes.push(u8::from(self.is_state_limit) | HAS_VERSION);
+        writer.write_u64(self.version);
     }
 
     pub(crate) fn read(reader: &mut Reader<'_>) -> bytes::Read<PossibleLoss> {
         let (subject, from, to, until) =
             (reader.read_u64()?, reader.read_i64()?, reader.read_i64()?, reader.read_i64()?);
-        Ok(PossibleLoss { subject, from, to, until, is_state_limit: reader.take(1)?[0] != 0 })
+        let flags = reader.take(1)?[0];
+        let version = if flags & HAS_VERSION == 0 { u64::MAX } else { reader.read_u64()? };
+        Ok(PossibleLoss { subject, from, to, until, is_state_limit: flags & 1 != 0, version })
     }
 }
 
@@ -134,8 +142,12 @@ impl PossibleLosses {
 
     /// Returns a loss of `subject` that overlaps `times`.
     pub(crate) fn find(&self, subject: u64, times: RangeInclusive<i64>) -> Option<PossibleLoss> {
-        let (_, loss) = self.by_subject.range((subject, *times.start())..=(subject, i64::MAX)).next()?;
-        (!times.is_empty() && loss.from <= *times.end()).then_some(*loss)
+        self.overlapping(subject, times).next()
+    }
+
+    pub(super) fn overlapping(&self, subject: u64, times: RangeInclusive<i64>) -> impl Iterator<Item = PossibleLoss> {
+        let later = self.by_subject.range((subject, *times.start())..=(subject, i64::MAX)).map(|(_, loss)| *loss);
+        later.take_while(move |loss| !times.is_empty() && loss.from <= *times.end())
     }
 
     pub(crate) fn insert(&mut self, loss: PossibleLoss) {
@@ -182,13 +194,8 @@ impl State {
         is_state_limit: bool,
     ) {
         if let Some(window) = population.longest_deadline_window() {
-            self.possible_losses.insert(PossibleLoss {
-                subject,
-                from,
-                to,
-                until: to.saturating_add(window),
-                is_state_limit,
-            });
+            let (until, version) = (to.saturating_add(window), population.version());
+            self.possible_losses.insert(PossibleLoss { subject, from, to, until, is_state_limit, version });
         }
     }
 

@@ -1,12 +1,15 @@
 //! What follows `HAVING`: comparisons of aggregates with constants, joined by `and` and `or`.
 
 use super::ast::{Aggregate, Aggregated, Comparison, Formula, Having};
-use super::error::{Outcome, XsclErrorKind};
+use super::error::{Outcome, XsclError, XsclErrorKind};
 use super::lexer::Kind;
 use super::operators::{MadeNodes, OpenOperand};
 use super::parser::Parser;
 
 const AGGREGATES: &str = "count(), count(distinct v), sum(v), avg(v), min(v) or max(v)";
+/// Ends each refusal of something that `HAVING` cannot calculate.
+const OTHER_SPELLINGS: &str =
+    "For an error rate, a percentile or an outlier, see docs/guides/joins.md#watch-an-error-rate";
 /// The most comparisons in one `HAVING`.
 const MOST_COMPARISONS: usize = 32;
 
@@ -68,7 +71,7 @@ impl<'t> Parser<'t> {
     fn aggregate(&mut self) -> Outcome<(Aggregate, Option<OpenOperand<'t>>)> {
         let Some(function) = Aggregate::named(self.text()).filter(|_| self.kind_after() == Kind::Open) else {
             let small = Aggregate::named(&self.text().to_ascii_lowercase()).filter(|_| self.kind_after() == Kind::Open);
-            let Some(meant) = small else { return Err(self.unexpected(AGGREGATES)) };
+            let Some(meant) = small else { return Err(with_other_spellings(self.unexpected(AGGREGATES))) };
             let message = format!("functions have small letters: write {}, not {}", meant.name(), self.text());
             return Err(self.error(XsclErrorKind::Syntax, message, self.offset()));
         };
@@ -83,9 +86,9 @@ impl<'t> Parser<'t> {
         } else {
             let message = "count() counts the roots of the block, and count(distinct v) the different values of v; \
                            write one of the two";
-            return Err(self.error(XsclErrorKind::Syntax, message, self.offset()));
+            return Err(with_other_spellings(self.error(XsclErrorKind::Syntax, message, self.offset())));
         };
-        self.expect(Kind::Close, ")")?;
+        self.expect(Kind::Close, ")").map_err(with_other_spellings)?;
         Ok(aggregate)
     }
 
@@ -96,11 +99,7 @@ impl<'t> Parser<'t> {
                            count() <= 5 for exactly five";
             return Err(self.error(XsclErrorKind::Unsupported, message, self.offset()));
         }
-        if matches!(self.text(), "+" | "-" | "*" | "/" | "div") {
-            let message = "HAVING compares each aggregate with a number, and does not calculate: for values that are more \
-                           than 20 apart, pair the documents, as in FOLLOWED BY{a = b WHERE abs(p - q) > 20, 5 min}";
-            return Err(self.error(XsclErrorKind::Unsupported, message, self.offset()));
-        }
+        self.refuse_arithmetic()?;
         if !matches!(self.text(), "<" | ">") {
             return Err(self.unexpected("<, <=, > or >="));
         }
@@ -110,18 +109,33 @@ impl<'t> Parser<'t> {
         Ok((is_below, is_strict))
     }
 
+    fn refuse_arithmetic(&self) -> Outcome<()> {
+        if matches!(self.text(), "+" | "-" | "*" | "/" | "div") {
+            let message = "HAVING compares each aggregate with a number, and does not calculate: for values that are more \
+                           than 20 apart, pair the documents, as in FOLLOWED BY{a = b WHERE abs(p - q) > 20, 5 min}";
+            return Err(with_other_spellings(self.error(XsclErrorKind::Unsupported, message, self.offset())));
+        }
+        Ok(())
+    }
+
     /// A decimal constant, without the zeros and the sign that do not change its value.
     fn threshold(&mut self) -> Outcome<Box<str>> {
         let is_negative = self.text() == "-";
         self.at += usize::from(is_negative);
         let number = self.text();
-        self.expect(Kind::Number, "a decimal number such as 1000 or 99.5")?;
+        self.expect(Kind::Number, "a decimal number such as 1000 or 99.5").map_err(with_other_spellings)?;
+        self.refuse_arithmetic()?;
         let (whole, decimals) = number.split_once('.').unwrap_or((number, ""));
         let (whole, decimals) = (whole.trim_start_matches('0'), decimals.trim_end_matches('0'));
         let sign = if is_negative && !(whole.is_empty() && decimals.is_empty()) { "-" } else { "" };
         let point = if decimals.is_empty() { "" } else { "." };
         Ok([sign, if whole.is_empty() { "0" } else { whole }, point, decimals].concat().into())
     }
+}
+
+fn with_other_spellings(mut error: XsclError) -> XsclError {
+    error.message = format!("{}. {OTHER_SPELLINGS}", error.message);
+    error
 }
 
 /// A `HAVING` that is being read.

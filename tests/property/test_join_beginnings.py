@@ -1,0 +1,108 @@
+"""Joins that begin at different times, among duplicates and late documents: together, in buckets, and each alone."""
+
+from collections import Counter
+from datetime import UTC, datetime, timedelta
+from random import Random
+
+import pytest
+
+pytest.importorskip("pyspark")
+from sardonyx import Document, JoinSettings, Subscription
+from sardonyx.model import to_microseconds
+from tests.property.profiles import SEED, rounds
+from tests.support.drivers.join_buckets import Cluster, Oracle
+
+START = datetime(2026, 5, 1, tzinfo=UTC)
+END_US = to_microseconds(START + timedelta(days=1))
+SETTINGS = JoinSettings(lateness="5 s", grace="1 s")
+LEFT, RIGHT = "S//m[@v > #][k->a]", "S//n[k->b]"
+TEMPLATES = [
+    f"{LEFT} JOIN{{a = b, # s}} {RIGHT}",
+    f"SELECT <r/> FROM {LEFT} FOLLOWED BY{{a = b, # s}} {RIGHT}",
+    f"{LEFT} PRECEDED BY{{a = b, # s}} S//m[k->b]",
+    f"{LEFT} NEXT{{a = b, # s}} {RIGHT}",
+    f"SELECT <r/> FROM {LEFT} NEXT{{a = b, # s}} S//m[k->b]",
+    f"{LEFT} NOT FOLLOWED BY{{a = b, # s}} {RIGHT}",
+    f"{LEFT} NOT FOLLOWED BY{{a = b, -# s TO # s}} S//*[k->b]",
+    f"{LEFT} NOT PRECEDED BY{{a = b, # s}} {RIGHT}",
+    f"{LEFT} NOT PRECEDED BY{{a = b, # s}} S//n[xs:integer(@v) > 4][k->b]",
+    "S//m[k->a] NOT FOLLOWED BY{a = b, # s} S//m[k->b]",
+    "S//m[k->a] NOT PRECEDED BY{a = b, # s} S//m[k->b]",
+    f"{LEFT} FOLLOWED BY{{a = b, # s}} {RIGHT} FOLLOWED BY{{b = c, # s}} S//m[k->c]",
+    f"{LEFT} NEXT{{a = b, # s}} {RIGHT} NOT FOLLOWED BY{{b = c, -# s TO # s}} S//m[k->c]",
+    f"{LEFT} GROUP{{a, # s}} HAVING count() >= 2",
+    "S//m[k->a][@v->v] GROUP{a, # s} HAVING avg(v) > # or count() < 2",
+    LEFT,
+]
+
+
+def scenario(random):
+    """Returns the subscriptions and the documents of each batch."""
+    choice, batches, subscriptions, documents = random.choice, [], {}, []
+    templates = [template + choice(["", "", " QUIET{a, # s}"]) for template in random.sample(TEMPLATES, 3)]
+
+    def element():
+        name, keys = choice("mmn"), "".join(f"<k>{choice('1123')}</k>" for _ in range(choice([1, 1, 2])))
+        return f"<{name} v='{choice('35799x')}'>{keys}</{name}>"
+
+    for number in range(8):
+        for slot in random.sample(range(9), choice([0, 2, 4]) if number else 4):
+            query = "".join(choice("1248") if letter == "#" else letter for letter in choice(templates))
+            subscriptions[slot] = Subscription(f"s{number}.{slot}", query, "xscl")
+        for _ in range(4):
+            time = START + timedelta(seconds=2 * number - choice([0, 0, 1, 3, 6, 8, 9]))
+            documents.append(Document(f"d{len(documents)}", f"<d>{element()}{choice(['', element()])}</d>", "S", time))
+        batches.append((list(subscriptions.values()), documents[-4:] + random.choices(documents[-14:], k=5)))
+    return batches
+
+
+def marked(report):
+    return Counter((each.subscription_id, each.notification_id, each.result, each.uncertainty) for each in report)
+
+
+def together(batches):
+    library, found = Oracle(SETTINGS), Counter()
+    for subscriptions, documents in batches:
+        library.change(subscriptions)
+        library.publish(documents)
+        found += marked(library.report)
+        if len(found) % 2:
+            library.broker.joins.restore(library.broker.joins.save())
+    library.advance(END_US)
+    return found + marked(library.report)
+
+
+def alone(subscription, batches):
+    """Of the earlier documents, the broker gets only the timestamps, from which the join has its first watermark."""
+    idle = Subscription("idle", "S/idle", "xscl")
+    return together(
+        ([subscription], documents)
+        if subscription in subscriptions
+        else ([idle], [Document("tick", "<tick/>", "S", max(each.timestamp for each in documents))])
+        for subscriptions, documents in batches
+    )
+
+
+def in_buckets(folder, batches):
+    cluster, rows = Cluster(folder, SETTINGS, 3), []
+    for subscriptions, documents in batches:
+        cluster.change(subscriptions)
+        cluster.publish(documents)
+        rows += cluster.rows
+        if cluster.fires_again:
+            cluster.advance(None)
+            rows += cluster.rows
+    cluster.advance(END_US)
+    names = ("subscription_id", "notification_id", "result", "uncertainty")
+    return Counter(tuple(map(row.get, names)) for row in rows + cluster.rows if not row["error"])
+
+
+@rounds(10, 300)
+def test_a_join_answers_as_if_it_were_alone(tmp_path, count):
+    for seed in range(SEED, SEED + count):
+        batches = scenario(Random(seed))
+        by_id = {each.subscription_id: each for subscriptions, _ in batches for each in subscriptions}
+        expected = sum((alone(each, batches) for each in by_id.values()), Counter())
+        assert expected
+        for actual in (together(batches), in_buckets(tmp_path / str(seed), batches)):
+            assert (actual - expected, expected - actual) == ({}, {}), seed
