@@ -142,3 +142,10 @@ def test_each_source_of_each_query_names_its_own_changed_files(spark, tmp_path, 
             query.stop()
     assert [caplog.text.count(file.name) for file in (*files, slow)] == [0, 1, 2, 0]
     assert "cannot check" not in caplog.text
+
+
+def test_a_client_of_spark_connect_is_told_to_look_for_errors(spark, tmp_path, monkeypatch, caplog):
+    (tmp_path / "a.xml").write_text("<")
+    monkeypatch.setattr("sardonyx.spark.reading.is_connect", lambda _: True)
+    read(tmp_path, {"a": "/a"}, error_column="fault")
+    assert "check the rows in which 'fault' is not null" in caplog.text
