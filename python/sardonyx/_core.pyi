@@ -525,8 +525,8 @@ class FieldReader:
     when which offset holds, in seconds), the decimal mark, the content (`all`, `own`, `xml`, `presence` or
     `position`), and whether the values are versions. A wrong format raises `ValueError(id, format, fault)`. `rescued`
     has the name of the rescued column, the URIs of each prefix, and whether namespaces are ignored; the filter of that
-    column selects the nodes to ignore. `survey` says whether the survey is exact, and has the ids of the fields whose
-    types are tentative. With it, the errors also have rows of the kind `feature`.
+    column selects the nodes to ignore. `survey` is `spellings`, `rescued` or `exact`, with the ids of the fields whose
+    types are tentative. With it, the errors also have rows of the kinds `feature` and `spelling`.
     """
 
     def __new__(
@@ -535,8 +535,11 @@ class FieldReader:
         schema: Any,
         notations: Mapping[str, tuple[Sequence[str], Sequence[tuple[int, int]] | None, str | None, str | None, bool]],
         rescued: tuple[str, Sequence[tuple[str, Sequence[str]]], bool] | None,
-        survey: tuple[bool, Sequence[str]] | None,
+        survey: tuple[str, Sequence[str]] | None,
     ) -> FieldReader: ...
+    @staticmethod
+    def spellings(text: str) -> list[str]:
+        """Which of `offset`, `comma`, `grouped`, `point`, `tenth` and `padded_tenth` describe a stripped text."""
 
 @final
 class Entities:

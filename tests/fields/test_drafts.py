@@ -1,6 +1,7 @@
 """Drafts from samples: mixed content, codes, dates, dumps, and the bounds of sampling."""
 
 import gzip
+import io
 from datetime import date
 from pathlib import Path
 from typing import Any
@@ -160,8 +161,9 @@ def test_alternating_siblings_get_their_positions() -> None:
 @pytest.mark.parametrize(
     "content", ["<ver>{}</ver>", "<string>{}</string>", "<version value='{}'/>", "<a appVer='{}'/>"]
 )
-def test_versions_stay_apart(content: str) -> None:
-    documents = [f"<r>{content.format(version)}</r>" for version in ("2.1", "2.10")]
+@pytest.mark.parametrize("around", ["<r>{}</r>", "{}"])
+def test_versions_stay_apart(content: str, around: str) -> None:
+    documents = [around.format(content.format(version)) for version in ("2.1", "2.10")]
     assert [[*row_of(document, outline_of(*documents)).values()] for document in documents] == [["2.1"], ["2.10"]]
 
 
@@ -175,11 +177,40 @@ def test_versions_stay_apart(content: str) -> None:
         ("at", ["Mon, 04 May 2026 11:00:00 -0500"], "'at' has its times in UTC, without offsets such as -0500"),
         ("at", ["2026-05-04T01:00:00+00:00", "2026-05-04T01:00:00Z"], None),
         ("at", ["2026-05-04 01:00:00"], None),
+        (
+            "firmware",
+            ["3.11", "-3.8", "3.10", " 3.9"],
+            "'firmware' takes 3.9 and 3.10 for numbers, not versions or codes",
+        ),
+        (
+            "at",
+            ["2026-05-04T01:00:00Z", "2026-05-04T01:00:00-03:30"],
+            "'at' has its times in UTC, without offsets such as -03:30",
+        ),
+        ("on", ["2026-05-04", "2026-05-04+02:00"], "'on' has its dates without offsets such as +02:00"),
+        ("on", ["2026-05-04", "2026-05-04Z", "2026-05-04-00:00"], None),
     ],
 )
-def test_a_type_that_drops_a_spelling_is_named(name, texts, message, caplog) -> None:
-    assert read_tables("".join(f"<r {name}='{text}'/>" for text in texts).encode(), record="r").report.documents
+@pytest.mark.parametrize("options", [{}, {"samples": 1}, {"samples": 1, "names": "path"}])
+def test_a_type_that_drops_a_spelling_is_named(name, texts, message, options, caplog) -> None:
+    documents = [f"<r><{name}>{text}</{name}></r>" for text in texts]
+    assert read_tables("".join(documents).encode(), record="r", **options).report.documents
     assert [logged.partition(";")[0] for logged in caplog.messages] == [message] * bool(message)
+    assert list(Columns(outline_of(*documents)).advice()) == caplog.messages
+
+
+@pytest.mark.parametrize(
+    ("early", "late", "message"),
+    [
+        ("3.9", "3.10", "3.9 and 3.10"),
+        ("Mon, 04 May 2026 11:00:00 GMT", "Mon, 04 May 2026 11:00:00 EST", "offsets such as EST"),
+        ("500", "20.000", "the point in 20.000"),
+    ],
+)
+def test_a_pipe_names_the_spellings_after_its_sample(early, late, message, caplog) -> None:
+    content = f"<r note='x'><a b='{early}'/><a b='{early}'/></r><r note='1,5'><a b='{late}'/></r>"
+    assert read_tables(io.BytesIO(content.encode()), record="r", samples=1).report.rows["dead_letters"] == 0
+    assert message in caplog.text
 
 
 def test_sampling_is_bounded_in_bytes(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -152,7 +152,8 @@ def test_a_second_run_names_stale_tables_and_spares_its_input():
     run("convert in.xml --linked -o out")
     assert "such as out/a.parquet" in run("convert in.xml -o out --overwrite").stderr
     Path(f"out/.documents.parquet-{'0' * 32}").touch()
-    assert "unfinished files" in run("convert in.xml -o out --overwrite").stderr
+    Path("late.xml").write_text("<rows><row a='1'/><row b='2'/></rows>")
+    assert run("convert late.xml --samples 1 -o out --overwrite").stderr.count("unfinished files") == 1
     run("convert in.xml --linked -o p.csv")
     assert "such as p.a.csv" in run("convert in.xml -o p.csv --overwrite").stderr
     Path("a.dtd").write_text("<!ENTITY e 'x'>")

@@ -2,6 +2,7 @@
 
 import io
 from decimal import Decimal
+from itertools import permutations
 
 import pyarrow.parquet as pq
 import pytest
@@ -87,6 +88,23 @@ def test_with_names_by_path_the_order_of_records_does_not_matter(early, late):
     )
     assert (forward.schema, values(forward)) == (backward.schema, values(backward)[::-1])
     assert forward["rescued"].null_count == 2
+
+
+@pytest.mark.parametrize(
+    ("names", "other", "expected"),
+    [("short", "500", "20.000"), ("path", "500", "20.000"), ("path", "1.25", 20), ("path", "0.500", 20)],
+)
+def test_a_decimal_comma_counts_wherever_it_comes(names, other, expected, monkeypatch):
+    monkeypatch.setattr(converter, "_BATCH_DOCUMENTS", 1)
+    for contents in permutations(["<n>20.000</n><n>1.000</n>", f"<n>{other}</n>", "<note> 1.234,5 </note>"]):
+        table = read_tables(dump("<note>x</note>", *contents), record="row", names=names, samples=2)["documents"]
+        assert expected in table["n"].combine_chunks().flatten().to_pylist(), contents
+
+
+def test_a_late_spelling_is_named_after_the_draft_is_extended(caplog, monkeypatch):
+    monkeypatch.setattr(converter, "_BATCH_DOCUMENTS", 1)
+    assert read_tables(dump("<n>3.9</n>", "<n>3.10</n>", "<new>x</new>"), samples=1).report.rescued_values == 0
+    assert caplog.text.count("3.9 and 3.10") == 1
 
 
 @pytest.mark.parametrize("is_pipe", [False, True])

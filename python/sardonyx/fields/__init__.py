@@ -49,7 +49,7 @@ class Fields:
 
     _record: str | None = None
     """The default `record` of `read_tables` and the commands."""
-    _survey: tuple[bool, Sequence[str]] | None = None
+    _survey: tuple[str, Sequence[str]] | None = None
     """See `_core.FieldReader`."""
 
     def __init__(
@@ -88,10 +88,10 @@ class Fields:
         self._record = record
         return self
 
-    def _surveying(self, is_exact: bool, tentative: Sequence[str]) -> Fields:
-        """A copy whose errors also name the documents from which a draft may learn."""
+    def _surveying(self, survey: Literal["spellings", "rescued", "exact"], tentative: Sequence[str] = ()) -> Fields:
+        """A copy whose errors also name the spellings of each field, and the documents from which a draft may learn."""
         surveying = object.__new__(Fields)
-        surveying._survey = is_exact, tentative
+        surveying._survey = survey, tentative
         surveying._compile(*self._arguments)
         return surveying
 

@@ -28,9 +28,8 @@ class Explosion:
         """
         arrays = {each.full_name: each for each in each_field(columns) if each.is_array}
         if full_name is not None and full_name not in arrays:
-            choice = (
-                f"one of the arrays {', '.join(arrays)}" if arrays else "a field that is an array, but there is none"
-            )
+            names = ", ".join(name for name, each in arrays.items() if not each.is_rescued)
+            choice = f"one of the arrays {names}" if names else "a field that is an array, but there is none"
             raise SettingsError(f"explode is {full_name!r}; it must name {choice}")
         self.steps: list[Field] = []
         """The fields that are replaced, from the outermost. Each is a column after the step before."""

@@ -84,7 +84,7 @@ class Converter:
         )
         features = None
         if self.fields._survey is not None and (errors := report.field_errors) is not None:
-            is_feature = pc.equal(errors["kind"], "feature")
+            is_feature = pc.is_in(errors["kind"], pa.array(["feature", "spelling"]))
             features = errors.filter(is_feature)
             report = replace(report, field_errors=errors.filter(pc.invert(is_feature)))
         return Converted(report, self._tables(batch, report), features)

@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, TypeAlias, TypeVar
 
 from sardonyx.broker import Broker, QuietBroker
 from sardonyx.document_batches import processors
+from sardonyx.errors import SettingsError
 from sardonyx.fields.tally import DRAFT_AGAIN
 from sardonyx.inputs.rows import holds_many
 from sardonyx.settings import BrokerSettings
@@ -49,7 +50,12 @@ class Passes:
         """The counts of the last complete pass."""
         if drafter is not None and drafter.columns.explode is not None and not drafter.columns.can_explode:
             self.complete_draft()
-            self.converter = replace(self.converter, layout=OneTable(self.converter.fields, drafter.columns.explode))
+            try:
+                layout = OneTable(self.converter.fields, drafter.columns.explode)
+            except SettingsError as error:
+                searched = "the sample of this pipe (--samples)" if source.is_pipe else "the input"
+                raise SettingsError(f"{error}. The name of an element works too, but {searched} lacks it") from None
+            self.converter = replace(self.converter, layout=layout)
 
     def complete_draft(self) -> None:
         """Let the draft learn from all documents, without making rows."""
@@ -95,8 +101,7 @@ class Passes:
 
     def _converted(self, broker: Broker, on_progress: OnProgress, *, warns: bool) -> Generator[Converted, None, None]:
         """The results for the batches until the draft changes. If it does, the pass ends in `_DraftExtendedError`."""
-        drafter = self.drafter if self.may_extend else None
-        converter = self.converter if drafter is None else self._surveying(drafter)
+        drafter, may_extend, converter = self.drafter, self.may_extend, self._surveying()
         threads, documents, is_extended = self._settings.threads or processors(), 0, False
         with closing(self.source.batches(converter.reader, threads, warns=warns)) as batches:
             for batch in batches:
@@ -105,9 +110,9 @@ class Passes:
                     part, *rest = bounded_batches([waiting.popleft()], converter.fields)
                     waiting.extendleft(reversed(rest))
                     (converted,) = converter.convert([part], broker)
-                    if drafter is not None and drafter.learn(part, converted.features):
+                    if drafter is not None and drafter.learn(part, converted.features, may_extend):
                         self.converter = drafter.converter(converter.arrival, names_flags=converter.names_flags)
-                        converter, is_extended = self._surveying(drafter), True
+                        converter, is_extended = self._surveying(), True
                         waiting.appendleft(part)  # the new types may refuse some of its values
                         continue
                     if not is_extended:
@@ -115,10 +120,12 @@ class Passes:
                     documents += len(part)
                     if on_progress is not None:
                         on_progress(documents)
-        if drafter is not None:
+        if drafter is not None and may_extend:
             self.may_extend, drafter.covers_input = False, True
         if is_extended:
             raise _DraftExtendedError
 
-    def _surveying(self, drafter: Drafter) -> Converter:
-        return replace(self.converter, fields=drafter.surveying_fields(self.converter.fields))
+    def _surveying(self) -> Converter:
+        if self.drafter is None:
+            return self.converter
+        return replace(self.converter, fields=self.drafter.surveying_fields(self.converter.fields, self.may_extend))

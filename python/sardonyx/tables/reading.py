@@ -8,6 +8,7 @@ import warnings
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import replace
 from datetime import UTC, datetime
+from functools import cache
 from pathlib import Path
 from typing import TYPE_CHECKING, Literal
 
@@ -214,11 +215,12 @@ class Tables(Mapping[str, pa.Table]):
         is an input, or exists without `overwrite`.
         """
         target = os.path.expanduser(target)
+        warn_once = cache(_warn)  # a second pass opens the files again
 
         def write_all(rows: Iterator[NamedRows]) -> dict[str, Path]:
             paths = table_paths(target, self.schemas, format)
             check_new(paths.values(), self._passes.source.names, overwrite)
-            with table_files(paths, self.schemas, _warn) as write:
+            with table_files(paths, self.schemas, warn_once) as write:
                 write(rows)
             return paths
 

@@ -17,7 +17,7 @@ use pyo3::exceptions::{PyTypeError, PyValueError};
 use pyo3::prelude::*;
 use sardonyx_core::fields::{
     Column, Content, Field, FieldError, Fields, Kind, Misreading, Notation, Prefixes, Scalar, Survey, Table, TimeZone,
-    Values,
+    Values, spellings,
 };
 use sardonyx_document::timestamps::DateFormat;
 use sardonyx_query::ir::alternatives::namespace;
@@ -46,7 +46,7 @@ impl FieldReader {
         schema: PyArrowType<Schema>,
         mut notations: BTreeMap<String, GivenNotation>,
         mut rescued: Option<GivenRescued>,
-        survey: Option<(bool, Vec<String>)>,
+        survey: Option<(String, Vec<String>)>,
     ) -> PyResult<FieldReader> {
         let schema = Arc::new(schema.0);
         let mut named: Vec<_> =
@@ -74,9 +74,18 @@ impl FieldReader {
             };
             fields.push(Field { name, kind, is_array });
         }
-        let survey = survey.map(|(is_exact, _)| if is_exact { Survey::Exact } else { Survey::Rescued });
+        let survey = survey.map(|(name, _)| match name.as_str() {
+            "exact" => Survey::Exact,
+            "rescued" => Survey::Rescued,
+            _ => Survey::Spellings,
+        });
         let fields = Fields::new(index.subscriptions().view().filters, fields, schema.fields().len(), survey);
         Ok(FieldReader { fields: fields.ok_or_else(|| PyTypeError::new_err("a field has no filter"))?, schema })
+    }
+
+    #[staticmethod]
+    fn spellings(text: &str) -> Vec<&'static str> {
+        spellings(text).collect()
     }
 }
 

@@ -17,6 +17,7 @@ from typing import Literal
 from sardonyx.errors import SettingsError
 from sardonyx.fields import Fields, FieldSpec
 from sardonyx.fields.drafts.dumps import FoundDump, names_its_records, records_with_ancestors, selects_any_child
+from sardonyx.fields.drafts.guessing import lost_spelling
 from sardonyx.fields.drafts.naming import DraftedField, Role, Steps, assign_names, drops_steps, flattened, snake_case
 from sardonyx.fields.drafts.outline import MOST_KINDS, Node, Outline, ValueType, first_few
 from sardonyx.fields.drafts.path_names import PathNames
@@ -88,7 +89,11 @@ class Columns:
 
     def tentative_fields(self) -> list[str]:
         """The full names of the fields whose type might change after values that fit it."""
-        return [name for name, each in _with_full_names(self._columns) if each.is_tentative]
+        return [name for name, each in _with_full_names(self._columns) if each.value.is_tentative]
+
+    def spellings(self) -> dict[str, dict[str, str]]:
+        """A copy of each field's `ValueType.spellings`, by its full name."""
+        return {name: dict(each.value.spellings or {}) for name, each in _with_full_names(self._columns)}
 
     @property
     def can_explode(self) -> bool:
@@ -100,10 +105,14 @@ class Columns:
         """Whether a name may mean another path in a draft from other documents."""
         return self._naming.style == "short" and drops_steps(self._columns)
 
-    def advice(self) -> Iterator[str]:
-        """Messages on the types and names that may not mean what the user expects."""
+    def advice(self, spellings: Mapping[str, Mapping[str, str]] | None = None) -> Iterator[str]:
+        """Messages on the types and names that may mislead the user, given the `spellings` of the whole input."""
+        spellings = spellings or self.spellings()
+        has_comma = any("comma" in found for found in spellings.values())
         if changed := [
-            f"{each.name!r} {each.lost_spelling}" for each in flattened(self._columns) if each.lost_spelling
+            f"{each.name!r} {loss}"
+            for name, each in _with_full_names(self._columns)
+            if (loss := lost_spelling(each.steps[-1], each.value, spellings[name], has_comma))
         ]:
             yield f"{first_few(changed)}; to keep the spelling, save the draft and make such a field a string"
         if self._has_too_many_kinds and self._naming.linked:
@@ -266,8 +275,7 @@ def _has_only_arrays(node: Node) -> bool:
 
 def _value_field(node: Node, path: str, steps: Steps, role: Role, *, is_array: bool = False) -> DraftedField:
     value = node.value or ValueType(is_tentative=True)
-    drafted = DraftedField(path, steps, role, remark=value.remark, is_array=is_array, is_tentative=value.is_tentative)
-    drafted.lost_spelling = value.lost_spelling
+    drafted = DraftedField(path, steps, role, remark=value.remark, is_array=is_array, value=value)
     if is_array or value.name != "string":
         drafted.options["type"] = f"array<{value.name}>" if is_array else value.name
     if value.formats:

@@ -3,30 +3,28 @@
 from __future__ import annotations
 
 import re
+from collections.abc import Mapping
 from contextlib import suppress
 from dataclasses import replace
 from datetime import date, datetime
 
+from sardonyx import _core
 from sardonyx.fields.declarations import is_numbering
 from sardonyx.fields.drafts.naming import snake_case
 from sardonyx.fields.drafts.outline import ValueType
 from sardonyx.model import parse_time
 
-__all__ = ["TypeGuess", "shortened"]
+__all__ = ["TypeGuess", "lost_spelling", "shortened"]
 
 _NUMBER = re.compile(r"-?(0|[1-9][0-9]*)(?:\.([0-9]+))?([eE][+-]?[0-9]{1,2})?")
 _DIGITS = re.compile(r"[+-]?0*([0-9]*)(?:\.([0-9]*))?")
 _POWER = re.compile(r"[0-9]+[eE][0-9]+")
 """A part number such as 12E3, unless other values show that these are measurements."""
-_WITH_COMMA = re.compile(r"-?[0-9][0-9.]*,[0-9]+")
-_MAY_BE_GROUPED = re.compile(r"-?[1-9][0-9]{0,2}\.[0-9]{3}")
 _DATE = re.compile(r"([0-9]{4}-[0-9]{2}-[0-9]{2})(?:Z|[+-][0-9]{2}:[0-9]{2})?")
 _ISO_TIME = re.compile(
     r"[0-9]{4}-[0-9]{2}-[0-9]{2}[T ][0-9]{2}:[0-9]{2}(?::[0-9]{2}(?:\.[0-9]{1,6}0*)?)?(Z|[+-][0-9:]+)?"
 )
 _MAIL_TIME = re.compile(r"[A-Z][a-z]{2}, [0-9]{1,2} [A-Z][a-z]{2} [0-9]{4} [0-9:]{5,8} (?:[+-][0-9]{4}|GMT|UTC?|Z)")
-_OFFSET = re.compile(r"[+-](?![0:]+$)[0-9:]+$")
-_TENTH = re.compile(r"[0-9]+\.[1-9](0?)")
 _CODE = re.compile(
     r"(?:^|_)(?:id|uid|identifier|code|cd|number|nb|no|nr|ref|reference|key|zip|zone|postcode|postalcode|zipcode|phone"
     r"|telephone|fax|iban|isbn|issn|ean|gtin|sku|release|revision|format|name)$|(?<!con)version$"
@@ -74,13 +72,9 @@ class TypeGuess:
         Unless the guess `is_exact`, the first values alone decide whether digits of one width are years.
         """
         name = snake_case(path.rpartition("/")[2])
-        self._is_exact, self._is_numbering = is_exact, is_numbering(path)
-        self._tenths: dict[str, str] = {}
-        """The first value such as 3.9, and the first such as 3.10, by their trailing zero."""
-        self._lost_spelling = ""
+        self._is_exact, self.is_numbering = is_exact, is_numbering(path)
+        self._spellings: dict[str, str] = {}
         self._name, self._commas = name, set() if commas is None else commas
-        self._has_decimal_point = False
-        """Whether some value has a point that cannot separate thousands."""
         self._is_code, self._is_date = _CODE.search(name) is not None, "date" in name.split("_")
         self._kinds: set[str] = set()
         self._digits = self._scale = 0
@@ -96,7 +90,9 @@ class TypeGuess:
         """Count a value."""
         if text := text.strip(" \t\r\n"):
             self.example = self.example or text
-            if "," in text and _WITH_COMMA.fullmatch(text):
+            for spelling in _core.FieldReader.spellings(text):
+                self._spellings.setdefault(spelling, text)
+            if "comma" in self._spellings:
                 self._commas.add(self._name)
             if digits := _DIGITS.fullmatch(text):
                 whole, fraction = self._written_digits
@@ -125,21 +121,10 @@ class TypeGuess:
                 return "date"
             if time := _ISO_TIME.fullmatch(text) or _MAIL_TIME.fullmatch(text):
                 parse_time(text)
-                if not self._lost_spelling and (offset := _OFFSET.search(text)):
-                    self._lost_spelling = f"has its times in UTC, without offsets such as {offset[0]}"
                 return "timestamp_ntz" if time.re is _ISO_TIME and time[1] is None else "timestamp"
-        if (
-            self._is_code
-            or (number := _NUMBER.fullmatch(text)) is None
-            or (self._is_numbering and (number[2] or number[3]))
-        ):
+        if self._is_code or (number := _NUMBER.fullmatch(text)) is None:
             return "string"
-        if (tenth := _TENTH.fullmatch(text)) and tenth[1] not in self._tenths:
-            self._tenths[tenth[1]] = text
-            if len(self._tenths) > 1 and not (_FRACTIONAL.search(self._name) or _QUANTITY.search(self._name)):
-                self._lost_spelling = f"takes {' and '.join(self._tenths.values())} for numbers, not versions or codes"
         self._digits, self._scale = max(self._digits, len(number[1])), max(self._scale, len(number[2] or ""))
-        self._has_decimal_point |= bool(number[2]) and not _MAY_BE_GROUPED.fullmatch(text)
         return "number" if not number[3] else "power" if _POWER.fullmatch(text) else "double"
 
     def keep_string(self) -> None:
@@ -152,14 +137,21 @@ class TypeGuess:
         """Whether further values might change the type `name`, although they fit it."""
         if name == "string":
             may_be_dates = () not in self._fitting_formats and not self._is_code
-            return self.example is None or may_be_dates or "string" not in self._kinds
+            return self.example is None or may_be_dates or not self._has_text
         return name == "bigint" and self._same_width is not None and self._digits >= min(_TELLING_VALUES)
+
+    @property
+    def _has_text(self) -> bool:
+        """Whether some value is no number, boolean or time. A version such as 2.10 is no number."""
+        has_fraction = self._scale > 0 or not self._kinds.isdisjoint(("double", "power"))
+        return "string" in self._kinds or (self.is_numbering and has_fraction)
 
     @property
     def _needs_decimal_mark(self) -> bool:
         """Whether it has a decimal comma, or has only points as in `20.000` beside another value with a comma."""
-        is_ambiguous = self._kinds == {"number"} and self._scale > 0 and not self._has_decimal_point
-        return bool(self._commas) if is_ambiguous else _WITH_COMMA.fullmatch(self.example or "") is not None
+        if self._kinds == {"number"} and not self.is_numbering and _may_be_grouped(self._spellings):
+            return bool(self._commas)
+        return self._spellings.get("comma", "") == self.example
 
     def _has_width_of_code(self) -> bool:
         """Whether the values are digits of one width, as postcodes are, so that later values may begin with a zero."""
@@ -179,8 +171,7 @@ class TypeGuess:
 
     def type(self) -> ValueType:
         """The type of a field for these values, with an example as its remark."""
-        if (guessed := self._type()).name != "string":
-            guessed = replace(guessed, lost_spelling=self._lost_spelling)
+        guessed = replace(self._type(), spellings=dict(self._spellings))
         return replace(guessed, is_tentative=self._is_tentative(guessed.name), digits=self._written_digits)
 
     def _type(self) -> ValueType:
@@ -194,7 +185,7 @@ class TypeGuess:
 
     def plain_type(self) -> str:
         """Spark's name of a type that holds all values so far without a format, with room for larger values."""
-        if self._needs_decimal_mark:
+        if self._has_text or self._needs_decimal_mark:
             return "string"
         if (others := self._kinds - {"number"}) and others <= {"double", "power"}:
             is_measured = "double" in others or self._scale > 0
@@ -207,6 +198,28 @@ class TypeGuess:
         needed = self._digits + _GROWTH_DIGITS + scale
         fitting = (f"decimal({digits},{scale})" for digits in (_BIGINT_DIGITS, _DECIMAL_DIGITS) if needed <= digits)
         return next(fitting, "string")
+
+
+def lost_spelling(step: str, value: ValueType, spellings: Mapping[str, str], has_comma: bool) -> str:
+    """A phrase for the user if the type of a node drops something that its texts spell out; otherwise empty.
+
+    `has_comma` says whether any value of the input has a decimal comma.
+    """
+    if value.name in ("date", "timestamp") and "offset" in spellings:
+        kept = "dates" if value.name == "date" else "times in UTC,"
+        return f"has its {kept} without offsets such as {re.split('(?=[+-])| ', spellings['offset'])[-1]}"
+    if value.spellings is None or not value.name.startswith(("bigint", "decimal", "double")):
+        return ""
+    if has_comma and value.name != "double" and _may_be_grouped(spellings):
+        return f"takes the point in {spellings['grouped']} for a decimal point, but other values have a decimal comma"
+    name = snake_case(step)
+    if {"tenth", "padded_tenth"} <= spellings.keys() and not (_FRACTIONAL.search(name) or _QUANTITY.search(name)):
+        return f"takes {spellings['tenth']} and {spellings['padded_tenth']} for numbers, not versions or codes"
+    return ""
+
+
+def _may_be_grouped(spellings: Mapping[str, str]) -> bool:
+    return "grouped" in spellings and "point" not in spellings
 
 
 def shortened(example: str) -> str:

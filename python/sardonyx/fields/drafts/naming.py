@@ -13,6 +13,8 @@ from functools import cached_property
 from itertools import groupby
 from typing import Literal, TypeAlias
 
+from sardonyx.fields.drafts.outline import ValueType
+
 __all__ = ["DraftedField", "Role", "Steps", "assign_names", "drops_steps", "flattened", "snake_case"]
 
 Steps: TypeAlias = tuple[str, ...]
@@ -37,8 +39,7 @@ class DraftedField:
     remark: str = ""
     members: list[DraftedField] = field(default_factory=list)
     is_array: bool = False
-    is_tentative: bool = False
-    lost_spelling: str = ""
+    value: ValueType = field(default_factory=ValueType)
     is_addition: bool = False
     """Whether it describes structure, for which release 0.5.0 had no field. It must not take the name of another."""
     name: str = ""

@@ -33,8 +33,8 @@ class ValueType:
     """Whether further values might lead to another type, even if they fit this type."""
     digits: tuple[int, int] | None = None
     """The most digits that the samples have before and after a decimal point."""
-    lost_spelling: str = ""
-    """A phrase for the user, if the type keeps each value but drops something that the samples spell out."""
+    spellings: dict[str, str] | None = None
+    """The first sample with each of `_core.FieldReader.spellings`. None if the type is not guessed from samples."""
 
 
 @dataclass

@@ -14,7 +14,7 @@ from xml.etree import ElementTree
 
 from sardonyx import _core
 from sardonyx.errors import DocumentError, MissingPayloadError
-from sardonyx.fields.declarations import MOST_LEVELS
+from sardonyx.fields.declarations import MOST_LEVELS, is_numbering
 from sardonyx.fields.drafts.guessing import TypeGuess, shortened
 from sardonyx.fields.drafts.naming import snake_case
 from sardonyx.fields.drafts.outline import MOST_KINDS, MOST_NODES, NAMED_PATHS, Node, Outline, ValueType, first_few
@@ -222,8 +222,11 @@ class Draft:
         if not isinstance(root, ElementTree.Element):  # the part that was read has only comments
             return
         is_json = _core.is_json(payload if isinstance(payload, bytes) else payload.encode())
-        for tree in self._trees_of(self._step(root.tag)):
+        for tree in self._trees_of(step := self._step(root.tag)):
             self._add(tree, root, 1, is_json)
+            if is_numbering(step):  # the paths of a tree lack the name of the root
+                for seen in (tree, *tree.children.values()):
+                    seen.values.is_numbering |= seen is tree or is_numbering(f"{step}/{seen.step}")
         self.documents += 1
 
     def keep_fields(self) -> None:

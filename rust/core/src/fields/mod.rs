@@ -19,6 +19,7 @@ mod paths;
 mod reading;
 mod rescue;
 mod siblings;
+mod spelling;
 mod survey;
 mod usual;
 
@@ -28,6 +29,7 @@ pub use columns::{Column, Values};
 pub use first_nodes::{FirstNode, FirstNodes};
 pub use notation::{Content, Notation, TimeZone};
 pub use rescue::Prefixes;
+pub use spelling::spellings;
 pub use survey::Survey;
 
 use expressions::Workers;
@@ -70,7 +72,8 @@ pub struct FieldError {
     /// The start of the text that could not be cast.
     pub value: Option<String>,
     /// `cast`, `cost_limit` or `dynamic_error`. A [`Survey`] adds entries of the kind `feature`, which are no errors:
-    /// their message and value are the hashes of a path and of a fact about it.
+    /// their message and value are the hashes of a path and of a fact about it. Its entries of the kind `spelling` have
+    /// the name of one of the [`spellings`], and the first text of the field with that spelling.
     pub kind: &'static str,
     /// What is wrong, with the field's name and the value.
     pub message: String,

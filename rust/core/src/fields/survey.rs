@@ -11,9 +11,11 @@ use sardonyx_document::{Document, NodeId, NodeKind};
 /// A longer text is no number and no time.
 const LONGEST_SHAPE: usize = 64;
 
-/// Which documents are searched for features.
+/// Which documents are searched for features. Every survey also reports the spellings of each field.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Survey {
+    /// None, since the draft is final.
+    Spellings,
     /// Those with rescued values.
     Rescued,
     /// Also those that the fields hold, but that might have led to other fields: with an unusual spelling of a number or
@@ -43,7 +45,7 @@ pub(super) fn shape(text: &str) -> u64 {
         _ => return WORDS,
     }
     let is_mail_time = text[0].is_ascii_alphabetic();
-    let mut hash = u64::from(matches!(text, [b'0', b'0'..=b'9', ..] | [b'-', b'0', b'0'..=b'9', ..]));
+    let mut hash = u64::from(matches!(text, [b'0', _, ..] | [b'-', b'0', _, ..]));
     for (at, byte) in text.iter().enumerate() {
         let class = match byte {
             b'0'..=b'9' => b'9',

@@ -8,7 +8,7 @@ use super::path_tree::Selections;
 use super::rescue::{PathWriter, ReadNodes};
 use super::siblings::Siblings;
 use super::survey::{self, Feature, Survey};
-use super::{Content, FieldError, Fields, Kind, Misreading, Plan, Prefixes, Table, nodes};
+use super::{Content, FieldError, Fields, Kind, Misreading, Prefixes, Table, nodes, spelling};
 use hashbrown::HashSet;
 use sardonyx_document::{Document, NodeId, NodeKind};
 use sardonyx_query::eval::{EvaluateError, NodeRef};
@@ -55,11 +55,14 @@ pub(super) struct Scratch {
     /// The elements whose position among their siblings a column shows.
     placed: Vec<NodeId>,
     siblings: Siblings,
+    /// By field: the spellings that the survey has not found yet.
+    wanted_spellings: Vec<u8>,
 }
 
 impl Scratch {
     pub(super) fn new(fields: &Fields) -> Scratch {
         let selections = vec![Selections::new(); fields.trees.len()];
+        let wanted = fields.fields.iter().map(|field| fields.survey.map_or(0, |_| spelling::wanted(&field.kind)));
         Scratch {
             selections,
             items: Vec::new(),
@@ -68,6 +71,7 @@ impl Scratch {
             misfits: Vec::new(),
             placed: Vec::new(),
             siblings: Siblings::default(),
+            wanted_spellings: wanted.collect(),
         }
     }
 }
@@ -139,8 +143,7 @@ impl<'d> Reading<'d> {
         let (selections, _) = self.follow_tree(0, 0);
         let mut failures = within_budget(columns.len(), cost_limit, |number, allowance| {
             let column = &mut columns[number];
-            if self.usual_field(&fields.plans[number], &selections, column, self.row) || fields.rescued == Some(number)
-            {
+            if self.usual_field(number, &selections, column, self.row) || fields.rescued == Some(number) {
                 return (0, Ok(()));
             }
             let outcome = self.column(number, allowance, &selections, column);
@@ -248,7 +251,7 @@ impl<'d> Reading<'d> {
 
     /// Reports the features of the document, if the survey asks for them. `number` is that of the rescued column.
     fn survey(&mut self, number: usize, has_unread_values: bool) {
-        let Some(survey) = self.fields.survey else { return };
+        let Some(survey @ (Survey::Rescued | Survey::Exact)) = self.fields.survey else { return };
         let is_unusual = || self.has_unusual_content || self.scratch.read.has_unread_blanks(self.document);
         if has_unread_values || !self.scratch.misfits.is_empty() || (survey == Survey::Exact && is_unusual()) {
             let mut misfits = self.scratch.misfits.clone();
@@ -291,8 +294,8 @@ impl<'d> Reading<'d> {
         let (selections, visits) = self.follow_tree(plans[0].tree, context.node);
         self.charge(visits + plans.len() as u64)?;
         self.take_bytes(VALUE_BYTES * plans.len())?;
-        for ((number, plan), column) in members.zip(plans).zip(column.set_struct(row)) {
-            if !self.usual_field(plan, &selections, column, row) {
+        for (number, column) in members.zip(column.set_struct(row)) {
+            if !self.usual_field(number, &selections, column, row) {
                 self.field(number, context, &selections, column, row)?;
             }
         }
@@ -302,7 +305,8 @@ impl<'d> Reading<'d> {
 
     /// The shortcut for a field whose plain path selects nothing, or one usual value. Returns whether the field is done.
     #[inline(always)]
-    fn usual_field(&mut self, plan: &Plan, selections: &Selections, column: &mut Column, row: usize) -> bool {
+    fn usual_field(&mut self, number: usize, selections: &Selections, column: &mut Column, row: usize) -> bool {
+        let plan = &self.fields.plans[number];
         match (plan.branch.map(|branch| &selections[branch][..]), plan.usual) {
             (Some([]), _) => {
                 if plan.is_zero_if_absent {
@@ -310,7 +314,7 @@ impl<'d> Reading<'d> {
                 }
                 true
             }
-            (Some([node]), Some(scalar)) => self.usual_scalar(scalar, *node, column, row),
+            (Some([node]), Some(scalar)) => self.usual_scalar(number, scalar, *node, column, row),
             _ => false,
         }
     }
@@ -462,7 +466,7 @@ impl<'d> Reading<'d> {
             (Kind::Scalar(..), Some(node))
                 if self.fields.plans[number]
                     .usual_item
-                    .is_some_and(|scalar| self.usual_scalar(scalar, node, column, row)) =>
+                    .is_some_and(|scalar| self.usual_scalar(number, scalar, node, column, row)) =>
             {
                 Ok(())
             }

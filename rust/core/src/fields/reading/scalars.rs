@@ -1,12 +1,12 @@
 //! Reading one string, number or time: which text of a node is cast, and which nodes then count as read.
 
-use super::{Reading, Stop};
+use super::{Reading, Stop, start_of};
 use crate::fields::cast::Reason;
 use crate::fields::columns::Column;
 use crate::fields::expressions::Selected;
 use crate::fields::siblings::child_elements;
 use crate::fields::survey::{self, Survey};
-use crate::fields::{Content, Kind, Misreading, Notation, Scalar, nodes, usual};
+use crate::fields::{Content, FieldError, Kind, Misreading, Notation, Scalar, nodes, spelling, usual};
 use sardonyx_document::{Document, NodeId, NodeKind, Serializer};
 use std::borrow::Cow;
 
@@ -32,7 +32,14 @@ pub(super) fn refused<T>(reason: &'static str) -> Result<T, Unstored> {
 impl<'d> Reading<'d> {
     /// The shortcut for a node that has a single text in its usual form. Returns whether it has stored the value.
     #[inline(always)]
-    pub(super) fn usual_scalar(&mut self, scalar: Scalar, node: NodeId, column: &mut Column, row: usize) -> bool {
+    pub(super) fn usual_scalar(
+        &mut self,
+        field: usize,
+        scalar: Scalar,
+        node: NodeId,
+        column: &mut Column,
+        row: usize,
+    ) -> bool {
         let Some(value) = nodes::only_text(self.document, node) else { return false };
         let text = self.document.value_bytes(value);
         let Some(bytes_left) = self.bytes_left.checked_sub(text.len() as u64) else { return false };
@@ -48,7 +55,28 @@ impl<'d> Reading<'d> {
         }
         self.bytes_left = bytes_left;
         self.scratch.read.mark(value);
+        if !matches!(scalar, Scalar::Integer(_)) {
+            self.survey_spellings(field, text);
+        }
         true
+    }
+
+    /// Reports a stored text if it is the first of its field with some spelling.
+    #[inline(always)]
+    fn survey_spellings(&mut self, field: usize, text: &[u8]) {
+        let found = spelling::find(self.scratch.wanted_spellings[field], text);
+        if found != 0 {
+            self.report_spellings(field, found, text);
+        }
+    }
+
+    #[cold]
+    fn report_spellings(&mut self, field: usize, found: u8, text: &[u8]) {
+        self.scratch.wanted_spellings[field] &= !found;
+        for name in spelling::names(found) {
+            let value = Some(start_of(&String::from_utf8_lossy(text.trim_ascii())));
+            self.errors.push(FieldError { row: self.row, field, value, kind: "spelling", message: name.to_owned() });
+        }
     }
 
     /// Stores an item of the field with this number.
@@ -84,6 +112,7 @@ impl<'d> Reading<'d> {
             };
             column.set_number(row, cast.map_err(Unstored::Refused)?.ok_or(Unstored::Null)?);
         }
+        self.survey_spellings(number, text.as_bytes());
         let Some(node) = item.node() else { return Ok(()) };
         let loses_zeros = scalar.is_number() && usual::has_leading_zero(text.trim_ascii_start().as_bytes());
         match (self.fields.rescued, loses_zeros) {
