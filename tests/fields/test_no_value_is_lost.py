@@ -227,6 +227,16 @@ def test_real_documents(folder: str) -> None:
     assert counts["dead_letters"] <= max(1, counts["documents"] // 10)
 
 
+@pytest.mark.soak
+@pytest.mark.parametrize("folder", FOLDERS)
+@pytest.mark.filterwarnings("ignore:.*dead.letter")
+def test_real_files_give_the_same_table_in_two_orders(folder: str) -> None:
+    files = sorted(file for file in (DATA / "docs" / folder).rglob("*") if file.is_file())
+    forward, backward = (read_tables(order, names="path", samples=2) for order in (files, files[::-1]))
+    assert forward["documents"].sort_by("document_id") == backward["documents"].sort_by("document_id")
+    assert forward.report.rescued_values == 0
+
+
 def test_the_oracle_finds_each_kind_of_loss() -> None:
     root = etree.fromstring("<r><tx><a>x</a></tx><tx><b>y</b></tx><n>07</n><g><h>u</h><h>u</h></g></r>")
     draft = {"fields": {"a": "/r/tx/a", "b": "/r/tx/b", "n": {"path": "/r/n", "type": "int"}, "g": "/r/g"}}
