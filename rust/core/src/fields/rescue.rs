@@ -47,21 +47,26 @@ impl ReadNodes {
 
     /// In document order: the texts, attributes and empty elements without a mark, and the elements whose children
     /// alternate without all of these being `placed`, which means that a column shows their position.
+    ///
+    /// It also returns whether some node [is an unread blank](Self::is_unread_blank).
     pub(super) fn unread_values(
         &self,
         document: &Document,
         siblings: &mut Siblings,
         placed: &mut [NodeId],
-    ) -> Vec<NodeId> {
-        let (mut unread, mut parents) = (Vec::new(), Vec::new());
+    ) -> (Vec<NodeId>, bool) {
+        let (mut unread, mut parents, mut has_blanks) = (Vec::new(), Vec::new(), false);
         for (id, (node, is_read)) in (0..).zip(document.nodes().iter().zip(&self.is_read)) {
             let is_unread = if node.kind == NodeKind::Element {
                 if siblings.may_return(document, id, node) {
                     parents.push(node.parent);
                 }
                 !self.is_read[node.last as usize] && nodes::is_empty(document, id) && !self.has_marks(document, id)
+            } else if *is_read {
+                false
             } else {
-                !is_read && nodes::is_value(document, id)
+                has_blanks |= node.kind == NodeKind::Attribute && self.is_unread_blank(document, id);
+                nodes::is_value(document, id)
             };
             if is_unread {
                 unread.push(id);
@@ -85,15 +90,13 @@ impl ReadNodes {
             unread.append(&mut parents);
             unread.sort_unstable();
         }
-        unread
+        (unread, has_blanks)
     }
 
-    /// Whether a blank attribute or a nil element has no mark. These are no values, but a draft gives them a field.
-    pub(super) fn has_unread_blanks(&self, document: &Document) -> bool {
-        (0..).zip(document.nodes().iter().zip(&self.is_read)).any(|(id, (node, is_read))| {
-            let is_unread_nil = || nodes::is_null(document, node.parent) && !self.is_read[node.parent as usize];
-            !is_read && node.kind == NodeKind::Attribute && (!nodes::is_marker(document, id) || is_unread_nil())
-        })
+    /// Whether a draft would give a field to this unread attribute even if it is blank, or to the nil element around it.
+    fn is_unread_blank(&self, document: &Document, attribute: NodeId) -> bool {
+        let element = document.node(attribute).parent;
+        !nodes::is_marker(document, attribute) || (nodes::is_null(document, element) && !self.is_read[element as usize])
     }
 }
 

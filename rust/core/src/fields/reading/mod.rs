@@ -88,7 +88,7 @@ struct Reading<'d> {
     features: &'d mut HashSet<(usize, Feature)>,
     /// How many values are in their columns, but stay unread because the type has changed their meaning.
     changed_values: usize,
-    /// Whether a field has read mixed content, or a struct from an empty element. Only an exact survey needs it.
+    /// Whether there is mixed content, a struct from an empty element, or an unread blank. Only an exact survey needs it.
     has_unusual_content: bool,
     limits: Limits,
     /// By field; empty until a member needs it.
@@ -210,7 +210,8 @@ impl<'d> Reading<'d> {
     ) -> Result<(), Stop> {
         let document = self.document;
         let Scratch { read, siblings, placed, .. } = self.scratch;
-        let mut values = read.unread_values(document, siblings, placed);
+        let (mut values, has_unread_blanks) = read.unread_values(document, siblings, placed);
+        self.has_unusual_content |= has_unread_blanks;
         // The row itself shows an empty root element, if the path of some field begins with it.
         if let [root] = values[..]
             && document.node(root).parent == 0
@@ -252,8 +253,8 @@ impl<'d> Reading<'d> {
     /// Reports the features of the document, if the survey asks for them. `number` is that of the rescued column.
     fn survey(&mut self, number: usize, has_unread_values: bool) {
         let Some(survey @ (Survey::Rescued | Survey::Exact)) = self.fields.survey else { return };
-        let is_unusual = || self.has_unusual_content || self.scratch.read.has_unread_blanks(self.document);
-        if has_unread_values || !self.scratch.misfits.is_empty() || (survey == Survey::Exact && is_unusual()) {
+        let is_unusual = survey == Survey::Exact && self.has_unusual_content;
+        if has_unread_values || !self.scratch.misfits.is_empty() || is_unusual {
             let mut misfits = self.scratch.misfits.clone();
             misfits.sort_unstable();
             survey::features(self.document, &misfits, |feature| self.report_feature(number, feature));
