@@ -1,10 +1,11 @@
 """What a join makes of the time before its first document, and of late replies."""
 
+from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 
 import pytest
 
-from sardonyx import Broker, Document
+from sardonyx import Broker, BrokerSettings, Document, JoinSettings
 
 START = datetime(2026, 5, 1, tzinfo=UTC)
 NO_ORDER = "S/invoice[@id->a] NOT PRECEDED BY{a = b, 30 s} S/order[@id->b]"
@@ -92,6 +93,14 @@ def test_a_late_reply_in_the_window_ends_the_deadline_but_makes_no_pair(second, 
 
 def test_a_late_predecessor_counts_for_a_request_that_arrives_after_it():
     assert marks(joining(j=NO_ORDER), event("tick", 0, 25), event("order", 1, 24), event("invoice", 1, 54)) == []
+
+
+def test_a_late_predecessor_that_the_state_has_no_room_for_marks_the_absence():
+    broker = Broker(BrokerSettings(joins=JoinSettings(state_bytes=10_000)))
+    broker.register("j", NO_ORDER, language="xscl")
+    large = replace(event("order", 1, 49), document_id="o" * 20_000)
+    found = marks(broker, event("tick", 0, 0), event("tick", 1, 50), large, event("invoice", 1, 54))
+    assert found == [("j", "invoice1", "unread_input")]
 
 
 def test_late_replies_that_nothing_needs_are_not_stored():

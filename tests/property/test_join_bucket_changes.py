@@ -67,6 +67,17 @@ def test_only_a_new_join_gets_a_replay(tmp_path):
     assert compared(tmp_path, (on("k"),), both, (on("k"), on("c")), both, later) == [30, 30, 60]
 
 
+def test_a_new_join_gets_a_replay_after_a_duplicate_with_other_content(tmp_path):
+    orders, others = documents("order", 0), documents("order", 0, shift=100)
+    steps = [(on("k"),), orders, others, (on("k"), on("c")), orders, documents("ship", 1)]
+    assert compared(tmp_path, *steps) == [0, 0, 0, 60]
+
+
+def test_a_join_that_has_moved_to_the_serial_bucket_gets_no_replay(tmp_path):
+    orders = documents("order", 0)
+    assert compared(tmp_path, ("S/order",), orders, ("S/order", "S/order[k]", PUBLISHER), orders) == [30, 30]
+
+
 def test_a_duplicate_with_other_key_values_changes_nothing(tmp_path):
     ships = documents("ship", 1, shift=100)
     steps = [(on("k"),), documents("order", 0), documents("order", 0, shift=100) + ships[:15], ships[15:]]

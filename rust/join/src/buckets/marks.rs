@@ -5,7 +5,7 @@
 //! the same time, and may join a duplicate that has other key values than its original, or that a new join sends to
 //! them. So each copy of a document has a *mark*, a hash that its results and tuples carry. A bucket that recognises
 //! such a duplicate declares the mark *void*. The runner drops results with a void mark before anybody reads them, and
-//! tuples before the next batch.
+//! tuples and notes before the next batch.
 
 use super::Map;
 use super::alarms::failure_id;

@@ -177,7 +177,7 @@ pub struct PartitionPlan {
     /// The subscriptions in the serial bucket.
     pub serial: Vec<(Arc<str>, SerialReason)>,
     /// The subscriptions that have just moved to the serial bucket. [`super::copy_to_serial`] brings their tuples
-    /// there.
+    /// and seen documents there.
     pub moved: Vec<Arc<str>>,
     pub(super) version: u64,
     /// The version of the newest subscription in any bucket.
@@ -241,7 +241,7 @@ impl PartitionPlan {
             let inherited = before.filter(|entry| entry.is_serial == reason.is_some());
             if before.is_none() {
                 version = next_version;
-            } else if inherited.is_none() && (last.left.is_some() || last.has_timers()) {
+            } else if inherited.is_none() {
                 moved.push(subscription.id.clone());
             }
             let since = before.map(|entry| entry.since);

@@ -24,7 +24,7 @@ use crate::ids::TupleId;
 use crate::plan::parts::SourceId;
 use crate::plan::population::Population;
 use crate::plan::streams::flows::last_stream;
-use crate::state::admission::{Sighting, UNKNOWN_CONTENT};
+use crate::state::admission::Sighting;
 use crate::state::partition::{FIRST_NEW_SERIAL, Partition};
 use crate::state::settings::Settings;
 use crate::state::tuples::tuple::Tuple;
@@ -73,6 +73,7 @@ pub fn copy_to_serial(
     let steps = moved.iter().filter_map(|id| population.find(id)).flat_map(|subscription| &subscription.steps);
     let queries = steps.map(|step| &population.queries()[*step].key);
     let sources: Set<SourceId> = queries.flat_map(|query| query.left.into_iter().chain([query.right])).collect();
+    let streams: Set<Option<&str>> = sources.iter().map(|source| last_stream(population, *source)).collect();
     let serial = Shard::new(plan.clone(), &settings, 1, 1, Some(Vec::new()));
     let has_deadlines = plan.key_plan(true).has_quiet
         || sources.iter().any(|source| plan.key_plan(true).deadline_windows.contains_key(source));
@@ -86,6 +87,11 @@ pub fn copy_to_serial(
                 copy_result_to_serial(record, &keys, &moved, watermark, &mut builder);
             } else if kind == NoteKind::QuietEntry && record::expiry(record) >= watermark {
                 copy_entry_to_serial(record, &keys, &quiet_names, watermark, &mut builder);
+            } else if kind == NoteKind::Seen && record::expiry(record) >= watermark {
+                // The serial bucket must know which documents the moved subscriptions have got already.
+                if streams.contains(&None) || streams.contains(&record::seen_stream(record)?) {
+                    builder.add(keys, record);
+                }
             } else if has_deadlines
                 && matches!(kind, NoteKind::Emitted | NoteKind::PossibleLoss | NoteKind::Absence)
                 && record::expiry(record) >= watermark
@@ -114,18 +120,6 @@ pub fn copy_to_serial(
                 for key in serial.deadline_keys(&(&tuple, &state.values)) {
                     let (index_keys, record) = alarm_record(tuple.time.max(watermark), key, None);
                     builder.add(index_keys, &record);
-                }
-                // A bucket with a tuple of a document must never admit a duplicate of that document.
-                for document in tuple.roots.iter().map(|root| &state.documents[root.document]) {
-                    if document.time >= retention.seen_cutoff(document.stream.as_deref()) {
-                        let mut seen = record::seen((document.time, document.stream.as_deref(), &document.id));
-                        let key = xxh3_64(&seen);
-                        record::write_sighting(
-                            &mut seen,
-                            Sighting { digest: UNKNOWN_CONTENT, version: plan.version - 1 },
-                        );
-                        builder.add([key], &seen);
-                    }
                 }
             }
             state.discard(tuple);
@@ -364,11 +358,10 @@ impl Shard {
         segments.peek()?;
         let key = route.map_or_else(|| xxh3_64(seen), |route| xxh3_64_with_seed(seen, route));
         let records = segments.flat_map(|segment| segment.find(key).map(|offset| segment.record(offset)));
-        let sightings = records.filter_map(|record| record::sighting(record, seen));
-        sightings.reduce(|a, b| Sighting { digest: a.digest.max(b.digest), version: a.version.max(b.version) })
+        records.filter_map(|record| record::sighting(record, seen)).max()
     }
 
-    /// Writes the new tuples and seen documents that later batches need. A tuple is also listed under its marks
+    /// Writes the new tuples and seen documents that later batches need. Each is also listed under its marks
     /// (`marks.rs`).
     pub(super) fn flush(&self, state: &State, retention: &Retention, builder: &mut SegmentWriter) {
         let (mut scratch, held_keys) = (Writer::default(), self.held_keys(state));
@@ -403,7 +396,8 @@ impl Shard {
                     Some(xxh3_64(&record)),
                 ];
                 record::write_sighting(&mut record, sighting);
-                builder.add(keys.into_iter().flatten(), &record);
+                let marks = self.document_marks.marks(std::iter::once(&**id));
+                builder.add(keys.into_iter().flatten().chain(marks), &record);
             }
         }
     }

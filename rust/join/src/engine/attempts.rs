@@ -341,6 +341,10 @@ impl Attempt<'_> {
             }
             Admission::Late => {
                 let has_room = self.engine.has_room(population, &arrived.id, &arrived.witnesses);
+                if !has_room {
+                    // Its replies cannot wait for the requests that look back, so they must mark those instead.
+                    self.engine.state.record_ended_hold(population, arrived.time);
+                }
                 let late_use = self.engine.absence_operator().accept_late(population, arrived, self.budget, has_room);
                 (late_use != LateUse::Replies, late_use != LateUse::All)
             }

@@ -250,7 +250,8 @@ impl State {
         );
     }
 
-    /// Records that time passes up to `clock` although an input is behind.
+    /// Records that time passes up to `clock` although an input is behind, or the state has no room for its late
+    /// documents.
     pub(crate) fn record_ended_hold(&mut self, population: &Population, clock: i64) {
         let latest = self.watermarks.clock().map_or(clock, |known| known.max(clock));
         self.record_possible_loss(population, ENDED_HOLD, [i64::MIN, latest], true);
