@@ -49,6 +49,8 @@ def scenario(random):
         for slot in random.sample(range(9), choice([0, 2, 4]) if number else 4):
             query = "".join(choice("1248") if letter == "#" else letter for letter in choice(templates))
             subscriptions[slot] = Subscription(f"s{number}.{slot}", query, "xscl")
+        if random.random() < 0.15:  # a publisher of their stream moves all joins to the serial bucket
+            subscriptions["publisher"] = Subscription("publisher", "T/draft PUBLISH S", "xscl")
         for _ in range(4):
             time = START + timedelta(seconds=2 * number - choice([0, 0, 1, 3, 6, 8, 9]))
             documents.append(Document(f"d{len(documents)}", f"<d>{element()}{choice(['', element()])}</d>", "S", time))

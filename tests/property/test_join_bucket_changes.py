@@ -73,6 +73,12 @@ def test_a_new_join_gets_a_replay_after_a_duplicate_with_other_content(tmp_path)
     assert compared(tmp_path, *steps) == [0, 0, 0, 60]
 
 
+def test_a_replay_and_its_original_give_one_result_after_a_move(tmp_path):
+    orders, both = documents("order", 0), (on("k"), on("c"))
+    steps = [(on("k"),), orders, both, orders, (*both, PUBLISHER), documents("ship", 1)]
+    assert compared(tmp_path, *steps) == [0, 0, 60]
+
+
 def test_a_join_that_has_moved_to_the_serial_bucket_gets_no_replay(tmp_path):
     orders = documents("order", 0)
     assert compared(tmp_path, ("S/order",), orders, ("S/order", "S/order[k]", PUBLISHER), orders) == [30, 30]

@@ -150,7 +150,7 @@ def test_a_stream_survives_new_joins_replays_and_null_timestamps(spark, tmp_path
             assert [row[:3] for row in found[number].elements()] == [("null", None, "timestamp")]
         else:
             assert found[number] == oracle.publish(batch)
-    assert [rows.total() for rows in found] == [0, 5, 1, 20 + 15 + 2 * 20]
+    assert [rows.total() for rows in found] == [0, 2 * 5, 1, 20 + 2 * 15 + 2 * 20]
 
 
 @needs_spark_4

@@ -135,7 +135,7 @@ BATCHES = (
     (("order", "A", 0), ("order", "B", 1), ("tick", "", 5)),
     (("ship", "A", 6), ("order", "C", 6)),
     (("order", "E", 1), ("ship", "B", 7), ("bill", "B", 7), ("ship", "C", 8), ("order", "C", 6)),
-    (("bill", "A", 9), ("order", "D", 11), ("ship", "D", 12)),
+    (("bill", "A", 9), ("order", "D", 11), ("ship", "D", 12), ("order", "C", 6)),
     (("bill", "C", 15), ("ship", "D", 13), ("tick", "", 30)),
     (("bill", "C", 31), ("ship", "D", 31)),
 )
@@ -145,9 +145,9 @@ BATCHES = (
 def test_a_crash_between_any_two_steps_changes_nothing(tmp_path, monkeypatch):
     steps = Steps(monkeypatch)
     told, _ = _until_after_a_crash(tmp_path / "never", steps)
-    assert [sum(counter.values()) for counter in told.told] == [0, 1, 3, 3, 3, 1]
+    assert [sum(counter.values()) for counter in told.told] == [0, 1, 4, 3, 3, 1]
     assert told.late == [[], [], ["orderE1"], [], [], []]
-    assert told.repetitions == [0, 0, 1, 0, 0, 0]
+    assert told.repetitions == [0, 0, 0, 1, 0, 0]
     for crash in itertools.count(1):
         steps.at = crash
         found, crashed = _until_after_a_crash(tmp_path / str(crash), steps)

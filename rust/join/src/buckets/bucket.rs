@@ -8,7 +8,6 @@
 //!
 //! `marks.rs` explains marks, and `alarms.rs` explains alarms and the tentative mark.
 
-use super::Map;
 use super::alarms::{FiredUntil, FiringProgress};
 use super::batch::{BatchInput, BatchSummary, Chunk};
 use super::floors::Floors;
@@ -20,6 +19,7 @@ use super::retention::Retention;
 use super::route::{CLOCK, COPIED, HOME, ParcelEntry, REFUSED, REPEATS, UNDATED};
 use super::segment::{SegmentWriter, SharedBytes};
 use super::shard::Shard;
+use super::{Map, Set};
 use crate::engine::Engine;
 use crate::engine::attempts::process_document;
 use crate::engine::firing::{FiringScope, TimerRun, fire_timers};
@@ -308,6 +308,7 @@ impl Bucket {
         self.steps.push_front(BucketStep::Documents);
         let entry = ParcelEntry::read(&mut Reader::new(&(*parcels).as_ref()[offset..]))?;
         let mut outcome = self.join(&entry, chunk)?;
+        self.drop_repeated_results(&mut outcome);
         let expires = self.is_table && self.pending.len().is_multiple_of(EXPIRY_DOCUMENTS);
         if let Some(largest) = self.summary.clock.filter(|_| expires) {
             self.engine.state.watermarks.observe_everywhere(time.min(largest).min(self.arrival - 1));
@@ -343,6 +344,7 @@ impl Bucket {
         let run = TimerRun { scope, number, now: self.arrival, limit: NOTIFICATIONS_PER_ROUND, output: self.output };
         self.shard().alarms.is_firing = true;
         let mut outcome = fire_timers(plan.population_of(self.is_serial), &mut self.engine, run);
+        self.drop_repeated_results(&mut outcome);
         let group = plan.key_plan(self.is_serial);
         outcome.failures.retain(|failure| group.members.contains_key(&failure.subscription_id));
         let State { partition, watermarks, .. } = &mut self.engine.state;
@@ -364,6 +366,16 @@ impl Bucket {
         marked.marks.extend(outcome.notifications.iter().map(|_| Marks::from_iter(mark)));
         marked.outcome.add(outcome);
         bytes
+    }
+
+    /// A bucket that gets a duplicate for a new join may never have seen the original, and then cannot hide the duplicate
+    /// from older joins. If a move brings both to the serial bucket, those joins find each result twice.
+    fn drop_repeated_results(&self, outcome: &mut Outcome) {
+        if self.is_serial && !self.is_table && outcome.notifications.len() > 1 {
+            let (mut notified, mut published) = (Set::default(), Set::default());
+            outcome.notifications.retain(|(_, notification)| notified.insert(notification.notification_id));
+            outcome.derived.retain(|(_, document)| published.insert(document.id.clone()));
+        }
     }
 
     fn shard(&mut self) -> &mut Shard {
