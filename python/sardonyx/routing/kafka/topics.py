@@ -141,12 +141,8 @@ def topic_problems(settings: SiteSettings) -> Iterator[str]:
         LOG.warning(
             "the topics of all shards need the same number of partitions, or repartitioning may reorder notifications"
         )
-    if single := [settings.topic(kind) for kind, counts in replicas.items() if 1 in counts and kind != "documents"]:
-        LOG.warning(
-            "these topics have only one replica: %s. Kafka 4.3 and 4.4 can lose committed records while a partition "
-            "has no leader, even in a graceful restart (KAFKA-20734). In production, give each topic three replicas",
-            ", ".join(single),
-        )
+    single = (kind for kind, counts in replicas.items() if 1 in counts and kind != "documents")
+    clients.warn_of_one_replica(map(settings.topic, single))
     for risk in _risks(settings, there, configs):
         LOG.warning("%s", risk)
 
