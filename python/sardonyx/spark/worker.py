@@ -94,19 +94,15 @@ def spans(offsets: Any, wanted_bytes: int) -> Iterator[tuple[int, int]]:
 def row_bytes(rows: pa.RecordBatch, text: str) -> pa.Array:
     """What each row weighs once it is written out.
 
-    `text` names the column whose length varies (it may be absent): results are a dictionary, in which one long text
-    may stand for a million rows.
+    `text` names the column whose length varies: results are a dictionary, in which one long text may stand for a
+    million rows.
     """
-    weights = pa.repeat(pa.scalar(ROW_BYTES, pa.int64()), rows.num_rows)
-    if text in rows.schema.names:
-        column = rows.column(text)
-        lengths = (
-            pc.binary_length(column.dictionary).take(column.indices)
-            if pa.types.is_dictionary(column.type)
-            else pc.binary_length(column)
-        )
-        weights = pc.add(weights, lengths.fill_null(0).cast(pa.int64()))
-    return weights
+    column = rows.column(text)
+    if pa.types.is_dictionary(column.type):
+        lengths = pc.binary_length(column.dictionary).take(column.indices)
+    else:
+        lengths = pc.binary_length(column)
+    return pc.add(lengths.fill_null(0).cast(pa.int64()), ROW_BYTES)
 
 
 def structs(rows: pa.RecordBatch, kind: pa.StructType) -> pa.StructArray:

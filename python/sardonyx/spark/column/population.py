@@ -138,12 +138,11 @@ def _built(subscriptions: Any) -> Population | None:
         return subscriptions
     if isinstance(subscriptions, Generation):
         return Population(subscriptions)
-    if isinstance(subscriptions, str | Path):
-        path = Path(subscriptions)
-        if is_published(path):
-            return Population(current(path))
-        if is_index(path):
-            return Population(_open_saved(path))
+    if isinstance(subscriptions, Path):
+        if is_published(subscriptions):
+            return Population(current(subscriptions))
+        if is_index(subscriptions):
+            return Population(_open_saved(subscriptions))
     return None
 
 

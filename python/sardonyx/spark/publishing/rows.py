@@ -14,7 +14,7 @@ from sardonyx.inputs.messages import Message, MessageReader
 from sardonyx.kafka.records import Received, read_record
 from sardonyx.model import DeadLetter, from_microseconds, parse_time
 from sardonyx.spark.column.functions import as_column, as_text, time_columns
-from sardonyx.spark.sources.kafka_frames import check_records, headers_of, known_headers
+from sardonyx.spark.sources.kafka_frames import check_records, headers_of
 
 __all__ = ["messages_of", "select_records", "select_rows"]
 
@@ -22,7 +22,7 @@ __all__ = ["messages_of", "select_records", "select_rows"]
 def select_records(records: DataFrame, timestamp: str | Column | None) -> DataFrame:
     """The columns for `messages_of` from Kafka's DataFrame. Raises `SettingsError` for another DataFrame."""
     check_records(records, needs_key=True)
-    headers = headers_of(records, known_headers(with_times=timestamp is None)).alias("headers")
+    headers = headers_of(records, with_times=timestamp is None).alias("headers")
     return records.select("key", "value", headers, "topic", "partition", "offset", _sent(), *_times(timestamp))
 
 

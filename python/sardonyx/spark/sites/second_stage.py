@@ -3,9 +3,8 @@
 from __future__ import annotations
 
 import math
-from collections.abc import Iterator
 from functools import partial
-from itertools import accumulate, chain, groupby
+from itertools import chain, groupby
 
 from pyspark.sql import SparkSession
 
@@ -15,8 +14,7 @@ from sardonyx.routing.kafka import SiteSettings
 from sardonyx.routing.shards import Match
 from sardonyx.routing.versions import Versions
 from sardonyx.spark.sites.indexes import LatestHistory, LatestIndex
-from sardonyx.spark.sites.task import match_saved
-from sardonyx.spark.worker import spans
+from sardonyx.spark.sites.task import match_saved, split
 from sardonyx.system.storage.copies import TemporaryPath
 
 __all__ = ["SecondStage"]
@@ -53,16 +51,8 @@ class SecondStage:
             if is_large:
                 records += on_driver(documents)
                 continue
-            parts = list(_split(documents, math.ceil(len(documents) / slots)))
+            parts = list(split(documents, math.ceil(len(documents) / slots), TASK_BYTES))
             for first in range(0, len(parts), slots):
                 wave = parts[first : first + slots]
                 records += chain.from_iterable(context.parallelize(wave, len(wave)).map(task).collect())
         return records
-
-
-def _split(documents: list[Received], most: int) -> Iterator[list[Received]]:
-    """Consecutive parts of at most so many documents, and `TASK_BYTES`."""
-    for first in range(0, len(documents), most):
-        some = documents[first : first + most]
-        offsets = [0, *accumulate(len(one.value or b"") for one in some)]
-        yield from (some[start:end] for start, end in spans(offsets, TASK_BYTES))

@@ -6,7 +6,7 @@ import pickle
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
 from functools import lru_cache, partial
-from itertools import pairwise
+from itertools import accumulate, pairwise
 from typing import TYPE_CHECKING, Any
 
 import pyarrow as pa
@@ -27,12 +27,12 @@ from sardonyx.routing.versions import Versions
 from sardonyx.settings import BrokerSettings, JoinSettings, Limits
 from sardonyx.spark.column.findings import Findings
 from sardonyx.spark.task_overhead import reduce_task_overhead
-from sardonyx.spark.worker import IndexReference
+from sardonyx.spark.worker import IndexReference, spans
 
 if TYPE_CHECKING:
     from pyspark import Broadcast
 
-__all__ = ["DOCUMENT_COLUMNS", "ROUTED", "RouteTask", "match_saved"]
+__all__ = ["DOCUMENT_COLUMNS", "ROUTED", "RouteTask", "match_saved", "split"]
 
 ROUTED = "routed binary, input_bytes long, streams array<string>, earliest_us array<long>"
 """The columns of `RouteTask.records`."""
@@ -98,7 +98,7 @@ class RouteTask:
             # Spark sends all documents, whether they are wanted or not.
             documents = [] if is_full else [one for one in _received(batch) if self._is_new(one)]
             while documents and not is_full:
-                part = _first(documents, most, room)
+                part = next(split(documents, most, room))
                 documents = documents[len(part) :]
                 records = route(self._router(), part, self.sources, self.handover, self.key_is_id, repairer)
                 most = next_size(len(part), weight(records))
@@ -183,14 +183,12 @@ def _load(index: IndexReference | None, settings: BrokerSettings) -> Broker:
         return QuietBroker.load(path, settings, verify=False)
 
 
-def _first(documents: list[Received], most: int, room: int) -> list[Received]:
-    """The first documents, at least one: at most so many, with about so many bytes."""
-    size = 0
-    for number, one in enumerate(documents[:most], 1):
-        size += len(one.value or b"")
-        if size >= room:
-            return documents[:number]
-    return documents[:most]
+def split(documents: list[Received], most: int, most_bytes: int) -> Iterator[list[Received]]:
+    """Consecutive parts of at most so many documents and bytes. A larger document is a part by itself."""
+    for first in range(0, len(documents), most):
+        some = documents[first : first + most]
+        offsets = [0, *accumulate(len(one.value or b"") for one in some)]
+        yield from (some[start:end] for start, end in spans(offsets, most_bytes))
 
 
 def _received(batch: pa.RecordBatch) -> list[Received]:

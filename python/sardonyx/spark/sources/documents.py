@@ -34,14 +34,7 @@ from sardonyx.spark.sources.envelopes import unwrapped, unwrapped_runs
 from sardonyx.spark.sources.files import FileSource
 from sardonyx.spark.sources.frames import run_lookups
 from sardonyx.spark.sources.hadoop_listing import FILE_SOURCES, SourceFiles
-from sardonyx.spark.sources.kafka_frames import (
-    PARTITION_COLUMNS,
-    STATED,
-    headers_of,
-    known_headers,
-    read_task,
-    transport_time,
-)
+from sardonyx.spark.sources.kafka_frames import PARTITION_COLUMNS, STATED, headers_of, read_task, transport_time
 from sardonyx.spark.sources.messages import headers_named
 from sardonyx.spark.sources.options import is_on, is_read_by, source_files, without_marks
 from sardonyx.spark.sources.reader import SplitReader
@@ -259,7 +252,7 @@ def _with_headers(
     """Kafka's records, and their columns as keys and headers say. An expression in the settings outranks a header."""
     source, nothing = settings.source, sf.lit(None).cast("binary")
     has_own_id, has_own_time = source.is_of_transport("document_id"), source.is_of_transport("timestamp")
-    own = headers_of(records, known_headers(with_times=has_own_time))
+    own = headers_of(records, with_times=has_own_time)
     key, headers = sf.col("key") if source.key_is_id else nothing, own
     if settings.prefilter:  # only these headers decide whether a document is wanted; the service reads the others
         key, headers = nothing, headers_named(own, ("stream", *CONTENT_HEADERS))

@@ -76,7 +76,7 @@ def _unwrap_batch(
         if failed:  # they stay packed, so that matching reports them
             has_failed = pc.is_in(numbers(0, len(given)), pa.array(list(failed), pa.int64()))
             payloads = pc.if_else(has_failed, given["payload"], payloads)
-        given = _with_columns(given, {"payload": payloads})
+        given = given.set_column(given.schema.get_field_index("payload"), given.field("payload"), payloads)
         for rows, is_long in stretches(len(given), envelope_rows(payloads, profile.envelopes)):
             yield given[rows] if is_long else _contents(given[rows], profile, limits, repairer)
 
@@ -90,13 +90,6 @@ def _contents(batch: pa.RecordBatch, profile: Profile, limits: Limits, repairer:
             ids.append(None if name is None else each.document_id)
             payloads.append(each.payload)
     new = {name: pa.array(own, batch[name].type) for name, own in (("document_id", ids), ("payload", payloads))}
-    return _with_columns(batch, new, pa.array(rows, pa.int64()))
-
-
-def _with_columns(batch: pa.RecordBatch, new: dict[str, pa.Array], rows: pa.Array | None = None) -> pa.RecordBatch:
-    """A batch with some new columns, and some `rows` of the other columns."""
-    columns = [
-        new[name] if name in new else column if rows is None else column.take(rows)
-        for name, column in zip(batch.schema.names, batch.columns, strict=True)
-    ]
+    parents = pa.array(rows, pa.int64())
+    columns = [new[name] if name in new else batch[name].take(parents) for name in batch.schema.names]
     return pa.record_batch(columns, schema=batch.schema)

@@ -27,7 +27,6 @@ __all__ = [
     "check_records",
     "has_record_times",
     "headers_of",
-    "known_headers",
     "read_documents",
     "read_task",
     "takes_records",
@@ -87,13 +86,9 @@ def warn_of_options(batch: DataFrame) -> None:
             )
 
 
-def known_headers(*, with_times: bool) -> list[str]:
-    """The names of the headers to read. Those of times are left out if the user names a column of times."""
-    return [name for name in HEADERS if with_times or name not in ("timestamp", "arrival-time")]
-
-
-def headers_of(records: DataFrame, names: list[str]) -> Column:
-    """The headers with some names; an empty array if the reader does not include headers."""
+def headers_of(records: DataFrame, *, with_times: bool) -> Column:
+    """The headers that Sardonyx reads, perhaps without those of times; empty if the reader includes no headers."""
+    names = [name for name in HEADERS if with_times or name not in ("timestamp", "arrival-time")]
     return headers_named(sf.col("headers") if "headers" in records.columns else sf.expr(NO_HEADERS), names)
 
 
@@ -127,7 +122,7 @@ def read_documents(
             f"the DataFrame has a column {taken[0]!r} already, which is added here. Rename it, or name it in the "
             f"argument {taken[0]}"
         )
-    headers, stated = headers_of(records, known_headers(with_times=timestamp is None)), sf.col(STATED)
+    headers, stated = headers_of(records, with_times=timestamp is None), sf.col(STATED)
     no_key = sf.lit(None).cast("binary")
     read = read_task(None, joins, limits).column(records.sparkSession, headers, no_key, sf.col("value"))
     identity = {

@@ -14,7 +14,7 @@ from pyspark.sql import DataFrame, SparkSession
 from pyspark.sql.types import StructType
 
 from sardonyx.errors import SettingsError
-from sardonyx.spark.jvm.hadoop import HadoopPath, default_file_system, escaped
+from sardonyx.spark.jvm.hadoop import AUTHORITY, HadoopPath, default_file_system, escaped
 from sardonyx.spark.portability import Py4JError, binary_files, is_connect
 from sardonyx.spark.sources.access import direct_storage
 from sardonyx.spark.sources.files import FileSource, Work
@@ -32,7 +32,6 @@ from sardonyx.system.locations import is_remote, redacted, uri_scheme
 
 __all__ = ["GivenPaths"]
 
-_FILE_SYSTEM = re.compile(r"[^/]*(?://[^/]*)?")
 _PASSWORD = re.compile(r"[^/]*://[^/@]*:(?![0-9]*/)[^@]*@")
 _SECRET_OPTION = re.compile(r"secret|password|token$|\.sas\.|\.key\b", re.IGNORECASE)
 _BINARY_FILE = "path string, modificationTime timestamp, length long, content binary"
@@ -107,7 +106,7 @@ class GivenPaths:
 
     def _direct_storage(self) -> Storage | None:
         uris = [self._qualified(path) for path in self._paths]
-        systems = sorted({_FILE_SYSTEM.findall(uri)[0] if is_remote(uri) else "file:" for uri in uris})
+        systems = sorted({AUTHORITY.findall(uri)[0] if is_remote(uri) else "file:" for uri in uris})
         if len(systems) > 1:
             raise SettingsError(f"the paths are in {systems[0]} and in {systems[1]}; read each, and take the union")
         if is_remote(uris[0]) and not (self._has_jvm and uris == list(self._paths)):
