@@ -73,8 +73,10 @@ class DocumentColumns(NamedTuple):
 
     def check(self, file: str, present: Collection[str]) -> None:
         """Apply `is_strict` and `reported` to the columns of a file. In JSON Lines, these are the keys of all lines."""
+        # Spark's writer of JSON omits nulls, so lines with no other key than these have a null payload.
+        are_null = not is_parquet(file) and {self.document_id, *DEFAULT_COLUMNS.optional}.issuperset(present)
         for argument, name in {"payload": self.payload, "document_id": self.document_id}.items():
-            if self.is_strict and name != "document_id" and name not in present:
+            if self.is_strict and not are_null and name != "document_id" and name not in present:
                 advice = argument if is_parquet(file) or self.are_named else argument + _LINES_ADVICE
                 raise SettingsError(f"{file} has no column {name!r}, only {', '.join(present)}; check {advice}")
         if ignored := " and ".join(name for name in self.reported if name in present):

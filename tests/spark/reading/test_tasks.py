@@ -323,3 +323,18 @@ def test_a_row_group_of_large_payloads_is_read_in_small_batches(tmp_path):
 def test_wrong_arguments_are_refused_before_spark_is_used(arguments, message):
     with pytest.raises(SettingsError, match=message):
         read(**{"path": "in", "fields": FIELDS} | arguments, spark=object())
+
+
+def test_json_lines_that_omit_null_payloads_are_error_rows(tmp_path):
+    write_rows(tmp_path / "a.jsonl", [{"document_id": "gone", "stream": "shop"}])
+    task = read_task(columns=DocumentColumns(optional=(), is_strict=True))
+    assert [row["error"]["kind"] for row in rows_of(task, planned(task, tmp_path))] == ["missing_payload"]
+
+
+def test_an_unreadable_file_is_no_sign_of_a_wrong_stream(tmp_path, caplog):
+    (tmp_path / "a.xml.gz").write_bytes(gzip.compress(b"<order/>")[:12])
+    task = read_task(stream="shop")
+    task = with_work(task, match=replace(task.work.match, streams={"shop": 1}))
+    (row,) = rows_of(task, planned(task, tmp_path))
+    assert row["error"] is not None
+    assert "has the stream" not in caplog.text

@@ -114,7 +114,7 @@ class MatchTask:
 
         def ask(documents: pa.RecordBatch) -> Tables:
             payloads, streams, arrivals = map(documents.column, ("payload", "stream", "arrival"))
-            if self.streams:
+            if self.streams and payloads.null_count < len(payloads):  # the row of an unreadable file has no stream
                 seen.update(name if name in self.streams else None for name in streams.unique().to_pylist())
             routing = None if check is None else check.index
             match = partial(index.match_batch, streams=streams, routing=routing, arrivals_us=arrivals, fields=reader)
