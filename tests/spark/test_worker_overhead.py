@@ -4,6 +4,7 @@ import pickle
 import platform
 import subprocess
 import sys
+import weakref
 
 import pyarrow as pa
 import pytest
@@ -77,3 +78,18 @@ reduce_task_overhead()
 print(seen())
 """
     assert in_worker(code) == "None"
+
+
+def test_a_cached_index_does_not_keep_its_decrypted_broadcast(tmp_path):
+    broker = Broker()
+    broker.register("decrypted", "/a")
+    content_hash = broker.save(tmp_path / "i.sdx")
+
+    class Decrypted:
+        value = (tmp_path / "i.sdx").read_bytes()
+
+    reference = IndexReference(Limits(), "i.sdx", content_hash, Decrypted())
+    index, broadcast = reference.index(), weakref.ref(reference.broadcast)
+    del reference
+    assert broadcast() is None
+    assert IndexReference(Limits(), "i.sdx", content_hash).index() is index

@@ -68,14 +68,19 @@ class IndexReference:
     def index(self) -> _core.Index:
         """The index of this process, loaded by memory map on first use; raises `IndexFormatError`."""
         reduce_task_overhead()
-        return _loaded(self) if self.file else _core.Index(self.limits.for_core(), self.limits.cost_limit)
+        limits, cost_limit = self.limits.for_core(), self.limits.cost_limit
+        if not self.file:
+            return _core.Index(limits, cost_limit)
+        if not (loaded := _cache_entry(self.content_hash, self.limits)):
+            with self.path() as path:  # the driver has verified the file
+                loaded.append(_core.Index.load(path, verify=False, cost_limit=cost_limit, limits=limits))
+        return loaded[0]
 
 
 @lru_cache(CACHED_GENERATIONS)
-def _loaded(reference: IndexReference) -> _core.Index:
-    limits = reference.limits
-    with reference.path() as path:  # the driver has verified the file
-        return _core.Index.load(path, verify=False, cost_limit=limits.cost_limit, limits=limits.for_core())
+def _cache_entry(_content_hash: str, _limits: Limits) -> list[_core.Index]:
+    """The key is not the `IndexReference`, whose broadcast may hold a decrypted copy of the whole index."""
+    return []
 
 
 def spans(offsets: Any, wanted_bytes: int) -> Iterator[tuple[int, int]]:
