@@ -143,7 +143,9 @@ def read(
         match = Matcher(population, limits, notification_ids)._task(spark, None, typed, None)
     task = ReadTask(reader, match, layout, time.time_ns() // 1000, warns_in_rows=is_connect(spark))
     if task.warns_in_rows:
-        message = "Spark Connect brings no warnings of tasks to this log: check the rows in which %r is not null"
-        logging.getLogger("sardonyx").warning(message, error_column)
+        logging.getLogger("sardonyx").warning(
+            "on Spark Connect, read cannot log what its tasks find: check the rows in which %r is not null, and look "
+            "for rescued values and for fields that are always null", error_column,
+        )  # fmt: skip
     rows = files.map(FileSource(splits, has_paths=has_paths), task, layout.schema, all_files=all_files)
     return file_columns.add(rows, f"{quoted(error_column)} IS NOT NULL")

@@ -149,3 +149,4 @@ def test_a_client_of_spark_connect_is_told_to_look_for_errors(spark, tmp_path, m
     monkeypatch.setattr("sardonyx.spark.reading.is_connect", lambda _: True)
     read(tmp_path, {"a": "/a"}, error_column="fault")
     assert "check the rows in which 'fault' is not null" in caplog.text
+    assert "rescued values" in caplog.text
