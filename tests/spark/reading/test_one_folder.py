@@ -127,3 +127,19 @@ def test_a_pipeline(spark, inbox, tmp_path, caplog, is_stream, is_remote):
 def test_a_pipeline_names_the_option_for_what_it_does_not_read(spark, inbox, tmp_path, caplog):
     assert "error in rows.jsonl" in run(spark, tmp_path, str(inbox))
     assert "are not read as tables of documents, unless you set source.all_files" in caplog.text
+
+
+@pytest.mark.parametrize("began_with_keys", [False, True])
+def test_a_stream_keeps_the_file_keys_that_it_began_with(spark, tmp_path, caplog, began_with_keys):
+    (dump := tmp_path / "a.xml").write_text("<sales><header shop='x'/><sale n='1'/><sale n='2'/></sales>")
+    read_tables(dump, record="/sales/*", linked=True).save_fields(draft := tmp_path / "draft.yaml")
+    places = {"sink": f"{tmp_path}/out", "checkpoint": f"{tmp_path}/state"}
+    source = {"path": f"{tmp_path}/*.xml", "record_ids": "offset"}
+    settings = PipelineSettings(source=source, fields=draft, linked=True, **places)
+    # With `record` only in the source, the tables are those of release 0.5.0.
+    run_pipeline(settings if began_with_keys else PipelineSettings(**settings.model_dump()), spark=spark)
+    (tmp_path / "b.xml").write_text(dump.read_text())
+    run_pipeline(settings, spark=spark)
+    sales = read_results(spark, tmp_path / "out" / "sale")
+    assert (sales.count(), "file_id" in sales.columns) == (4, began_with_keys)
+    assert ("lack file_id and file_offset" in caplog.text) != began_with_keys

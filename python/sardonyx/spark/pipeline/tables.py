@@ -16,6 +16,7 @@ from pyspark.sql import functions as sf
 from pyspark.sql.types import StructType
 
 from sardonyx.errors import SettingsError
+from sardonyx.fields import Fields
 from sardonyx.spark.jvm.hadoop import HadoopPath
 from sardonyx.spark.pipeline.advice import DocumentAdvice
 from sardonyx.spark.portability import SPARK
@@ -33,7 +34,7 @@ from sardonyx.spark.sources.frames import map_in_workers
 from sardonyx.spark.streams.checkpoint import Checkpoint
 from sardonyx.spark.tasks.results import TABLE_COUNTS, TableTask, runs_of
 from sardonyx.tables.converter import Converter
-from sardonyx.tables.layouts import DEAD_LETTERS
+from sardonyx.tables.layouts import DEAD_LETTERS, Layout, LinkedTables, OneTable
 
 __all__ = ["TableLoader"]
 
@@ -58,11 +59,13 @@ class TableLoader:
         direct: FileSource | None,
         findings: DocumentAdvice,
     ) -> None:
-        """Writes nothing; raises the errors of `open_sink`."""
+        """Writes nothing to the sink; raises the errors of `open_sink`."""
         fields, sink = settings.typed_fields(), settings.sink
         assert fields is not None
         self._sink, self._direct, self._findings = sink, direct, findings
-        self._converter = partial(Converter, fields, settings._layout(fields), file_reader(settings, spark))
+        self._converter = partial(
+            Converter, fields, _layout(settings, fields, checkpoint), file_reader(settings, spark)
+        )
         self._schemas = self._converter(datetime.now(UTC)).schemas
         self._file_columns = FileColumns.of(spark, settings)
         self._paths = [pa.field(FILE_PATH, pa.string())] * settings.source._has_paths
@@ -161,6 +164,19 @@ class TableLoader:
         """Delete the temporary files of a single run, also after a failure."""
         if self._files is not None:
             self._files.discard()
+
+
+def _layout(settings: PipelineSettings, fields: Fields, checkpoint: Checkpoint | None) -> Layout:
+    """The tables that the fields become. A stream that began without file keys does not gain them."""
+    if not settings.linked:
+        return OneTable(fields, settings._free_names().explode)
+    source, plain = settings.source, LinkedTables(fields)
+    is_drafted = fields.rescued is not None and source.record == settings._record_of_fields
+    if is_drafted and (with_keys := LinkedTables(fields, source.record)).schemas != plain.schemas:
+        if source.record_ids == "offset" and (checkpoint is None or checkpoint.keeps_columns("with_file_keys", True)):
+            return with_keys
+        _LOG.warning("the tables lack file_id and file_offset, which need a new sink and source.record_ids: offset")
+    return plain
 
 
 def _map_documents(documents: DataFrame, work: Work, schema: StructType) -> DataFrame:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import logging
 import math
 import os
 import warnings
@@ -40,7 +39,6 @@ from sardonyx.spark.settings.edits import fingerprint
 from sardonyx.spark.settings.field_names import FreeNames, with_free_names
 from sardonyx.spark.subscriptions import is_store
 from sardonyx.system.locations import is_remote, local_path
-from sardonyx.tables.layouts import Layout, LinkedTables, OneTable
 
 __all__ = ["PipelineSettings", "SinkSettings", "SourceSettings"]
 
@@ -60,7 +58,6 @@ FILE_FORMATS = ("avro", "json", "orc", "parquet", "xml")
 
 _RESULT_COLUMNS = {*JOINED_WITH_KIND.names, *REASON.names, "batch_id", "generation", "offset", "outcome"}
 """The columns of the results in all layouts. A field with such a name is renamed."""
-_LOG = logging.getLogger("sardonyx")
 
 
 def _path(given: Any) -> Any:
@@ -397,17 +394,6 @@ class PipelineSettings(Settings, frozen=True):
         """How the `fields` become columns of the results; raises `SettingsError`."""
         names = self._free_names()
         return Explosion(declared(names.fields), names.explode, (), "the results have")
-
-    def _layout(self, fields: Fields) -> Layout:
-        """The tables that the `typed_fields` become without subscriptions."""
-        if not self.linked:
-            return OneTable(fields, self._free_names().explode)
-        is_drafted = fields.rescued is not None and self.source.record == self._record_of_fields
-        tables = LinkedTables(fields, self.source.record if is_drafted else None)
-        if self.source.record_ids == "number" and (without_keys := LinkedTables(fields)).schemas != tables.schemas:
-            _LOG.warning("the tables lack file_id and file_offset: set source.record_ids (--record-ids) to offset")
-            return without_keys
-        return tables
 
     def _free_names(self) -> FreeNames:
         if self.subscriptions is not None:
