@@ -427,6 +427,9 @@ class Index:
     def joins(self) -> int:
         """How many joins are registered."""
     @property
+    def separate_join_patterns(self) -> int:
+        """How many blocks with lists or similar conditions store their own copies of the nodes that they select."""
+    @property
     def has_deadlines(self) -> bool:
         """Whether a registered join has answers that are known only once time has passed."""
     def explain_transformation(
@@ -483,7 +486,7 @@ class Index:
         strategy: Strategy = "shared",
         dtd: Schema | None = None,
         recompile: bool = False,
-        pattern_tables: bool = False,
+        shares_constants: bool = False,
     ) -> Index:
         """Open an index of this or an earlier release; `IndexFormatError` if it is foreign, newer or damaged.
 

@@ -229,7 +229,7 @@ class Broker(BrokerInternals):
             settings.xpush.for_core(),
             settings.strategy,
             _schema(settings),
-            pattern_tables=True,
+            shares_constants=True,
         )
         broker._adopt(index, settings, None, naming)
         return broker

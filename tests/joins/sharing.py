@@ -1,4 +1,4 @@
-"""Compares a broker that has pattern tables and step groups with a broker that has neither."""
+"""Compares a broker that has split blocks and step groups with a broker that has neither."""
 
 from dataclasses import astuple
 from datetime import timedelta

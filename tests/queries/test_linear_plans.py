@@ -35,10 +35,8 @@ LINEAR = [
     ("xquery", "let $t := sum(/o/l[q > 0.{n}]/xs:float(p)) where $t > 99 return $t"),
     ("xscl", "/o[substring(k, 1, 1{n}) = 'k'][k->a]" + PARTNER),
     ("xscl", "/o[k != 'k{n}'][k->a] JOIN{{a = b WHERE a mod 1{n} = 1, 1 h}} /ship[k->b]"),
-    ("xscl", "/o[k != 'k{n}'][k->a] JOIN{{a = b, 1 h}} /ship[s = 's{n}'][k->b]"),
-    ("xscl", "/o[k != 'k{n}'][k->a] JOIN{{a = b, 1 h}} /ship[s = 's{n}'][t != 1][k->b]"),
     ("xscl", "/o[k->a] NOT FOLLOWED BY{{a = b, 1{n} s}} /ship[k->b] QUIET{{a, 1 h}}"),
-    ("xscl", "/o[t > 0.{n}]//l[s->a]" + PARTNER),
+    ("xscl", "/o/l[p > 0.{n}][1][s->a]" + PARTNER),
     ("xscl", "//l[concat(s, 'w{n}') = @c][s->a]" + PARTNER),
     ("xscl", "//l[concat(., 'w{n}') = @c][s->a]" + PARTNER),
 ]
@@ -50,12 +48,15 @@ SHARED_JOINS = [
     "/o[k = ('k{n}', 'j{n}')][k->a]" + PARTNER,
     "/o[k = 'k{n}'][k->c] JOIN{{c = a, 1{n} s}} /p[k->a]" + PARTNER,
     "/o[k->a] JOIN{{a = b WHERE contains(b, 'w{n}'), 1 h}} /ship[k->b]",
+    "/o[k != 'k{n}'][k->a] JOIN{{a = b, 1 h}} /ship[s = 's{n}'][k->b]",
+    "/o[k != 'k{n}'][k->a] JOIN{{a = b, 1 h}} /ship[s = 's{n}'][t != 1][k->b]",
     "/o[t > 0.{n}][k->a]" + PARTNER,
     "/o[t > 0.{n}][.//s->a]" + PARTNER,
     "/o[k = 'k{n}'][t > 0.{n}][l[s != 'z{n}']/s->a]" + PARTNER,
     "/o[k != 'z'][not(l/p > 9{n})][k->a]" + PARTNER,
 ]
-BLOCKS_IN_TABLES = [
+SPLIT_BLOCKS = [
+    "/o[t > 0.{n}]//l[s->a]",
     "/o[t > 0.{n} or l/p > 0.{n}][k->a]",
     "/o[l[p > 0.{n} and q > 0.{n}]][k->a]",
     "/o[k != 'k{n}'][k->a]",
@@ -85,8 +86,8 @@ def test_joins_that_share_their_search_are_not_reported(form: str) -> None:
     assert broker.stats()["join_state_units"] <= 1
 
 
-@pytest.mark.parametrize("block", BLOCKS_IN_TABLES)
-def test_joins_that_share_a_pattern_table_are_not_reported(block: str) -> None:
+@pytest.mark.parametrize("block", SPLIT_BLOCKS)
+def test_joins_that_share_a_split_block_are_not_reported(block: str) -> None:
     def stored_units(count: int) -> int:
         broker = Broker()
         assert not broker.register_many(rows(block + PARTNER, "xscl")[:count]).warnings
@@ -129,7 +130,7 @@ def test_quiet_is_named_if_each_join_finds_its_own_suppressed_results(operator, 
 @pytest.mark.parametrize(
     ("form", "advice"),
     [
-        ("/o[t > 0.{n}][k->a][t->v] GROUP{{a, 1 h}} HAVING max(v) > {n}", "own copy"),
+        ("/o[t > 0.{n}][k->a][t->v] GROUP{{a, 1 h}} HAVING max(v) > {n}", "own share"),
         (
             "/o[t > {n}][k->a] JOIN{{a = b WHERE b > {n}, 1{n} s}} /ship[t < 9{n}][k->b] QUIET{{a, 1 h}}",
             "three constants",

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import logging
 from collections import Counter
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from typing import Any, NamedTuple
@@ -14,9 +15,22 @@ from sardonyx.joins.progress import InputProgress
 from sardonyx.joins.reception import Arrived
 from sardonyx.joins.small_times import SmallTimes
 
-__all__ = ["JoinEngine", "Matching", "Pause", "StreamSet", "join_in_step"]
+__all__ = ["JoinEngine", "Matching", "Pause", "StreamSet", "join_in_step", "warn_of_separate_patterns"]
 
 _FOR_OWNERS = ("tie", "same_id", "belated_reply", "date_as_number", "hot_key", "unreadable_value", "uncertain_result")
+_MANY_PATTERNS = 100
+
+
+def warn_of_separate_patterns(index: _core.Index) -> None:
+    """Log that the joins of an index store many copies of a node, which registration could not know."""
+    if (count := index.separate_join_patterns) >= _MANY_PATTERNS:
+        logging.getLogger("sardonyx").warning(
+            "%s blocks of joins have lists or similar conditions, and each stores its own copy of the nodes that it "
+            "selects, which can fill the join state. Such blocks are not shared on Spark, nor in the state of an "
+            "earlier release until their joins are replaced. For JOIN and FOLLOWED BY, move the conditions to WHERE "
+            "(docs/internals/joins.md)",
+            f"{count:,}",
+        )
 
 
 class Matching(NamedTuple):
@@ -214,8 +228,11 @@ class JoinEngine:
 
         Returns the ids of the saved joins whose state is dropped: those that have changed, and those that are missing.
         """
+        separate = self.index.separate_join_patterns
         dropped = self._state.restore(self.index, saved)
         self.has_joined = self.clock_us is not None
+        if self.index.separate_join_patterns > separate:
+            warn_of_separate_patterns(self.index)
         return dropped
 
     def _output(self, answer: Mapping[str, Any]) -> JoinOutput:

@@ -138,7 +138,7 @@ impl Index {
     #[staticmethod]
     #[pyo3(signature = (
         path, verify=true, cost_limit=None, limits=None, xpush=None, strategy="shared", dtd=None, recompile=false,
-        pattern_tables=false
+        shares_constants=false
     ))]
     #[allow(clippy::too_many_arguments)] // they are Python's, all but one with a default
     fn load(
@@ -151,7 +151,7 @@ impl Index {
         strategy: &str,
         dtd: Option<GivenSchema>,
         recompile: bool,
-        pattern_tables: bool,
+        shares_constants: bool,
     ) -> PyResult<Index> {
         let limits = AllLimits::read(limits)?;
         let xpush = xpush_settings(xpush)?;
@@ -159,7 +159,7 @@ impl Index {
         work(py, || {
             let cost_limit = cost_limit_or_default(cost_limit);
             let (subscriptions, origin) =
-                Subscriptions::open(&path, Loading { verify, recompile, pattern_tables }, compiling, cost_limit)?;
+                Subscriptions::open(&path, Loading { verify, recompile, shares_constants }, compiling, cost_limit)?;
             let matchers = Matchers::new(cost_limit, with_schema(xpush, subscriptions.schema()));
             Ok(Index::of(subscriptions, matchers, limits, Some(origin)))
         })
@@ -178,6 +178,11 @@ impl Index {
     #[getter]
     fn joins(&self) -> usize {
         self.subscriptions.view().joins.len()
+    }
+
+    #[getter]
+    fn separate_join_patterns(&self) -> usize {
+        self.subscriptions.view().joins.separate_pattern_count()
     }
 
     #[getter]

@@ -118,7 +118,7 @@ class Cluster:
     def change(self, subscriptions):
         broker = Broker(BrokerSettings(limits=self.limits))
         assert not broker.register_many(self.random.sample(subscriptions, len(subscriptions))).refused
-        with TemporaryDirectory() as folder:  # Spark's indexes come from files, and have no pattern tables
+        with TemporaryDirectory() as folder:  # Spark's indexes come from files, and have no split blocks
             broker.save(path := f"{folder}/joins.sdx")
             self.index = _core.Index.load(path, cost_limit=self.limits.cost_limit, limits=self.limits.for_core())
         self.plan = _core.JoinPlan(self.index, self.saved, may_change=True)

@@ -22,6 +22,7 @@ from tests.support.oracles.join_queries import Message, Subscription
 from tests.support.oracles.joins import Definition
 
 _END = NOW + timedelta(days=9)
+_LIST = re.compile(r"(\w+) = \(('\w*'(?:, '\w*')*)\)")
 _BLOCK_CONDITION = re.compile(r"(?<=->r\d\[)(?!@?\w+->).*?(?=\]\[@?\w+->)")
 _WHERE = re.compile(r"(?<= WHERE )[^}]*(?=,[^,}]*\})")
 
@@ -47,7 +48,8 @@ def _for_libxml2(query: str) -> str:
         return f"holds-in-xpath3('{condition.encode().hex()}', {records})"
 
     query = _BLOCK_CONDITION.sub(lambda found: f"holds-in-xpath3('{found[0].encode().hex()}', .)", query)
-    return _WHERE.sub(where, query)
+    query = _WHERE.sub(where, query)
+    return _LIST.sub(lambda found: f"({found[1]} = {found[2].replace(', ', f' or {found[1]} = ')})", query)
 
 
 def _join_rows(shape: Shape, notifications: Sequence[Any]) -> Counter[Any]:

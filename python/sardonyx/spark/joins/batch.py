@@ -18,8 +18,8 @@ import pyarrow.compute as pc
 from pyspark.sql import Column, DataFrame
 from pyspark.sql import functions as sf
 
-from sardonyx import compat
-from sardonyx.joins.engine import JoinEngine
+from sardonyx import _core, compat
+from sardonyx.joins.engine import JoinEngine, warn_of_separate_patterns
 from sardonyx.joins.output import JOIN_ERRORS, JoinOutput, JoinWarning, WarningLog
 from sardonyx.joins.undated import are_undated
 from sardonyx.model import to_microseconds
@@ -131,6 +131,9 @@ def join(
     if until is not None and not is_timed:
         message = "until has no effect, because no subscription has NOT FOLLOWED BY, NEXT or GROUP"
         warnings.warn(message, stacklevel=compat.caller_level())
+
+    if joins_on == "executors":
+        warn_of_separate_patterns(_core.Index.load(population.generation.path, verify=False))
 
     def run(lateness_us: int) -> tuple[DataFrame, int, int | None, Counter[JoinWarning]]:
         """The rows, the number of open deadlines, the largest timestamp, and the warnings about uncertain rows."""

@@ -30,7 +30,7 @@ import pyarrow as pa
 from sardonyx import _core
 from sardonyx.errors import GenerationError, IndexFormatError, JoinStateError
 from sardonyx.generations import Generation, pinned
-from sardonyx.joins.engine import JoinEngine
+from sardonyx.joins.engine import JoinEngine, warn_of_separate_patterns
 from sardonyx.joins.outage import InputOutage, frontier_us, outage_of
 from sardonyx.joins.output import JoinOutput
 from sardonyx.joins.restarts import dropped_state_warnings
@@ -78,6 +78,7 @@ def engine_of(generation: Generation, settings: Mapping[str, Any], limits: Limit
     index = _core.Index.load(generation.path, verify=False, cost_limit=limits.cost_limit, limits=limits.for_core())
     if index.content_hash != generation.content_hash:
         raise GenerationError(f"{generation.path} holds a different index than generation {generation.number} did")
+    warn_of_separate_patterns(index)
     return JoinEngine(index, settings, limits.cost_limit)
 
 

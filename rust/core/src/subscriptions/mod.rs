@@ -84,7 +84,7 @@ impl Subscriptions {
         Subscriptions {
             filters: sardonyx_index::Population::default(),
             transformations: Transformations::default(),
-            joins: Joins::new(sardonyx_join::Population::new(compiling.limits, cost_limit).with_tables()),
+            joins: Joins::new(sardonyx_join::Population::new(compiling.limits, cost_limit).with_shared_constants()),
             compiling,
             together: RwLock::new(()),
             reported_forms: Mutex::default(),

@@ -99,7 +99,7 @@ fn warning_of_conditions(count: &str) -> String {
 fn warning_of_totals(count: &str) -> String {
     format!(
         "{count} queries have this form, and differ in the constants of their block: where HAVING may hold, they are tried \
-         one by one, each on its own copy of the key's values. Use fewer different blocks, and vary the window and the \
+         one by one, each on its own share of the key's values. Use fewer different blocks, and vary the window and the \
          constants after HAVING instead (docs/internals/joins.md)"
     )
 }
@@ -269,7 +269,7 @@ impl View {
                 let warning = |count: &str| {
                     if self.joins.unselective_quiet_group(join) == Some(group) {
                         warning_of_quiet(count)
-                    } else if self.joins.copies_series(join) {
+                    } else if self.joins.is_added_up_separately(join) {
                         warning_of_totals(count)
                     } else if is_of_conditions {
                         warning_of_conditions(count)

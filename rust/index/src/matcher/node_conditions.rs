@@ -7,36 +7,31 @@ use super::results::append;
 use crate::budget::Budget;
 use crate::segment::Segment;
 use sardonyx_document::{Document, NodeId};
-use sardonyx_query::eval::{Evaluator, NodeRef, Value};
-use sardonyx_query::ir::cells::Query;
+use sardonyx_query::eval::Evaluator;
 use sardonyx_query::ir::symbols::DocumentSymbols;
 use std::ops::Range;
 
 /// A node may cost this many times its equal share of the budget, so a hopeless attempt ends early.
 const MAX_SHARES: u64 = 4;
 
-/// Calls `report` with each node of `path` and the subscriptions that are true at that node. `report` returns its own
-/// cost. The path has no constants, and uses the symbols of the segment.
+/// Calls `report` for each of `nodes` in turn, with the subscriptions that are true there. `report` returns its own cost.
 ///
 /// Subtracts all costs from `remaining`. Returns `None` as soon as any subscription is undecided.
 pub fn match_nodes(
     segment: &Segment,
     document: &Document,
-    path: Query<'_>,
+    nodes: &[NodeId],
     remaining: &mut u64,
-    mut report: impl FnMut(NodeId, &[Range<u32>]) -> u64,
+    mut report: impl FnMut(&[Range<u32>]) -> u64,
 ) -> Option<()> {
     let (view, mut symbols) = (segment.view(), DocumentSymbols::default());
     symbols.fill(document, segment.symbols());
     let mut evaluator = Evaluator::new(document, &symbols, *remaining);
-    let value = evaluator.value(path, &[], NodeRef::ROOT);
-    *remaining = remaining.saturating_sub(evaluator.cost());
-    let Value::Nodes(nodes) = value.ok()? else { return None };
-    let nodes: Vec<NodeId> = nodes.into_iter().filter(|node| !node.is_namespace()).map(NodeRef::id).collect();
+
     let allowance = (*remaining / nodes.len().max(1) as u64).saturating_mul(MAX_SHARES);
     let (mut columnar, mut common) = (ColumnarEvaluator::default(), CommonResults::default());
     let (mut satisfied, mut to_verify, mut constants) = (Vec::new(), Vec::new(), Vec::new());
-    for node in nodes {
+    for node in nodes.iter().copied() {
         let mut budget = Budget::whole(allowance.min(*remaining));
         satisfied.clear();
         let outcome = (0..view.signature_count()).try_for_each(|number| {
@@ -66,7 +61,7 @@ pub fn match_nodes(
         });
         *remaining -= budget.limit() - budget.left();
         outcome?;
-        *remaining = remaining.checked_sub(report(node, &satisfied))?;
+        *remaining = remaining.checked_sub(report(&satisfied))?;
     }
     Some(())
 }

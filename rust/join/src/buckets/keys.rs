@@ -10,7 +10,6 @@ use crate::ids::ValueId;
 use crate::plan::parts::{OperandId, Parts, PatternNodeId};
 use crate::plan::patterns::bounds::Bound;
 use crate::plan::patterns::verbatim::{encode_verbatim, verbatim_texts};
-use crate::state::tuples::measures::measure_of;
 use crate::state::tuples::tuple::Tuple;
 use crate::state::tuples::values::{Values, value_key};
 use smallvec::SmallVec;
@@ -90,7 +89,7 @@ impl<'t> FilteredTuple<'t> {
         let mut passes = vec![true; tuple.bindings.len()];
         for bound in bounds {
             for cell in tuple.cells_of(bound.dimension.operand) {
-                passes[cell.binding as usize] &= measure_of(cell, values) >= bound.min;
+                passes[cell.binding as usize] &= values.measure(cell.value).admits(bound.min);
             }
         }
         for (position, binding) in tuple.bindings.iter().enumerate() {

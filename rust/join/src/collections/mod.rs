@@ -4,6 +4,7 @@ pub(crate) mod cache_lines;
 pub(crate) mod kd_subsets;
 pub(crate) mod kd_tree;
 pub(crate) mod min_queue;
+pub(crate) mod number_sets;
 pub(crate) mod persistent;
 pub(crate) mod point_sets;
 pub(crate) mod slab;

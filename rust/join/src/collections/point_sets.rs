@@ -1,26 +1,17 @@
 //! Describes a set of points in a k-d tree by a formula over their coordinates, without listing the points.
 
 use super::kd_tree::Corners;
+use super::number_sets::NumberSet;
 use sardonyx_index::bytes::{Malformed, Read, Reader, Writer};
 use std::ops::{Not, RangeInclusive};
-use std::sync::Arc;
 
 /// A stored formula is nested at most this deeply.
 const MAX_DEPTH: usize = 128;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum PointSet {
-    Range {
-        axis: u32,
-        min: i64,
-        max: i64,
-    },
-    /// The coordinates whose bits are set. The lowest bit of the first byte stands for `first`.
-    Bitmap {
-        axis: u32,
-        first: u32,
-        bits: Arc<[u8]>,
-    },
+    Range { axis: u32, min: i64, max: i64 },
+    Among { axis: u32, set: NumberSet },
     Complement(Box<PointSet>),
     Intersection(Box<[PointSet]>),
     Union(Box<[PointSet]>),
@@ -92,9 +83,9 @@ impl PointSet {
                 let (low, high) = ends(axis);
                 if high < *min || *max < low { Some(false) } else { (*min <= low && high <= *max).then_some(true) }
             }
-            PointSet::Bitmap { axis, first, bits } => {
+            PointSet::Among { axis, set } => {
                 let (low, high) = ends(axis);
-                common_bit(bits, low.saturating_sub((*first).into()), high.saturating_sub((*first).into()))
+                set.decide(low, high)
             }
             PointSet::Complement(inner) => inner.decide(corners).map(bool::not),
             PointSet::Intersection(parts) | PointSet::Union(parts) => {
@@ -123,7 +114,7 @@ impl PointSet {
                 min: if min <= corners.0[axis as usize] { i64::MIN } else { min },
                 max: if max >= corners.1[axis as usize] { i64::MAX } else { max },
             },
-            PointSet::Bitmap { .. } => self.clone(),
+            PointSet::Among { .. } => self.clone(),
             PointSet::Complement(inner) => !inner.simplified(corners),
             PointSet::Intersection(parts) => PointSet::intersection(parts.iter().map(|part| part.simplified(corners))),
             PointSet::Union(parts) => PointSet::union(parts.iter().map(|part| part.simplified(corners))),
@@ -172,7 +163,7 @@ impl PointSet {
 
     fn parts(&self) -> &[PointSet] {
         match self {
-            PointSet::Range { .. } | PointSet::Bitmap { .. } => &[],
+            PointSet::Range { .. } | PointSet::Among { .. } => &[],
             PointSet::Complement(inner) => std::slice::from_ref(inner),
             PointSet::Intersection(parts) | PointSet::Union(parts) => parts,
         }
@@ -181,14 +172,14 @@ impl PointSet {
     /// The number of coordinates that a point must have.
     pub(crate) fn width(&self) -> usize {
         match self {
-            PointSet::Range { axis, .. } | PointSet::Bitmap { axis, .. } => *axis as usize + 1,
+            PointSet::Range { axis, .. } | PointSet::Among { axis, .. } => *axis as usize + 1,
             _ => self.parts().iter().map(PointSet::width).fold(0, usize::max),
         }
     }
 
     pub(crate) fn heap_bytes(&self) -> usize {
         match self {
-            PointSet::Bitmap { bits, .. } => bits.len(),
+            PointSet::Among { set, .. } => set.memory_bytes(),
             _ => self.parts().iter().map(|part| size_of::<PointSet>() + part.heap_bytes()).sum(),
         }
     }
@@ -201,11 +192,10 @@ impl PointSet {
                 writer.write_i64(*min);
                 writer.write_i64(*max);
             }
-            PointSet::Bitmap { axis, first, bits } => {
-                writer.bytes.push(1);
+            PointSet::Among { axis, set } => {
+                writer.bytes.push(5);
                 writer.write_u32(*axis);
-                writer.write_u32(*first);
-                writer.block(bits);
+                set.write(writer);
             }
             PointSet::Complement(_) => writer.bytes.push(2),
             PointSet::Intersection(parts) | PointSet::Union(parts) => {
@@ -225,25 +215,18 @@ impl PointSet {
         Ok(match reader.take(1)?[0] {
             _ if depth == MAX_DEPTH => return Err(Malformed("a set of subscriptions is nested too deeply")),
             0 => PointSet::Range { axis: reader.read_u32()?, min: reader.read_i64()?, max: reader.read_i64()? },
-            1 => PointSet::Bitmap { axis: reader.read_u32()?, first: reader.read_u32()?, bits: reader.block()?.into() },
+            1 => {
+                let (axis, set) =
+                    (reader.read_u32()?, NumberSet::from_bitmap(reader.read_u32()? as u16, reader.block()?));
+                set.map_or(PointSet::constant(false), |set| PointSet::Among { axis, set })
+            }
             2 => !read_part(reader)?,
             3 => PointSet::intersection(reader.list(read_part)?),
             4 => PointSet::union(reader.list(read_part)?),
+            5 => PointSet::Among { axis: reader.read_u32()?, set: NumberSet::read(reader)? },
             _ => return Err(Malformed("a set of subscriptions has an unknown kind")),
         })
     }
-}
-
-/// Returns the value of the bits `low..=high`, if they are all equal. Bits outside the bitmap are zero.
-fn common_bit(bits: &[u8], low: i64, high: i64) -> Option<bool> {
-    let [low, high] = [low, high].map(|position| position.clamp(-1, 8 * bits.len() as i64));
-    let byte_at = |index: i64| usize::try_from(index).ok().and_then(|index| bits.get(index)).map_or(0, |byte| *byte);
-    let is_set = byte_at(low >> 3) & (1 << (low & 7)) != 0;
-    let agrees = |index: i64| {
-        let mask = (u8::MAX << (low - 8 * index).max(0)) & (u8::MAX >> (8 * index + 7 - high).max(0));
-        byte_at(index) & mask == if is_set { mask } else { 0 }
-    };
-    (low >> 3..=high >> 3).all(agrees).then_some(is_set)
 }
 
 #[cfg(test)]
@@ -252,7 +235,7 @@ mod tests {
 
     fn generate(draw: &mut impl FnMut(u64) -> i64, depth: u32) -> PointSet {
         match draw(if depth == 0 { 3 } else { 7 }) {
-            0 => PointSet::Bitmap { axis: 0, first: 2, bits: [draw(256) as u8, 255].into() },
+            0 => PointSet::Among { axis: 0, first: 2, bits: [draw(256) as u8, 255].into() },
             1 | 2 => PointSet::range(draw(2) as usize, draw(10)..=10 + draw(10)),
             3 => !generate(draw, depth - 1),
             kind => PointSet::combine(kind == 4, (0..draw(4)).map(|_| generate(draw, depth - 1))),

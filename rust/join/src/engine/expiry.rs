@@ -63,11 +63,13 @@ impl Engine {
         if !self.state.missed.is_empty() && population.late_readers.is_empty() {
             self.state.missed.retain(|_| false);
         }
-        if !self.state.possible_losses.is_empty()
+        if !(self.state.possible_losses.is_empty() && self.state.lost_measures.is_empty())
             && !moved.sets.is_empty()
             && let Some(watermark) = self.state.watermarks.lowest()
         {
-            self.state.possible_losses.expire(self.decided_until(None, watermark));
+            let decided = self.decided_until(None, watermark);
+            self.state.possible_losses.expire(decided);
+            self.state.lost_measures.expire(decided);
         }
     }
 

@@ -15,12 +15,8 @@ use crate::state::StateFull;
 use crate::state::admission::ArrivedDocument;
 use crate::state::partition::FetchKind;
 use crate::state::tuples::deferred::continues_chain;
-use crate::state::tuples::lifecycle::KnownValues;
 use crate::state::tuples::tuple::{DocumentId, Tuple};
 use std::collections::BTreeSet;
-
-/// The share of [`TUPLE_COST`] for creating a tuple. The rest pays for queueing, joining and storing it.
-const CREATION_COST: u64 = 10;
 
 /// Why a document was not joined. None of its tuples was stored.
 #[derive(Debug)]
@@ -84,27 +80,16 @@ impl Engine {
         document: DocumentId,
         rows: &mut DocumentRows,
     ) {
-        let (population, mut known) = (run.population, KnownValues::for_witnesses(&arrived.witnesses));
+        let population = run.population;
         for witness in &arrived.witnesses {
-            // Totals need only the rows of a tuple, except in a bucket, which rebuilds them from stored tuples.
-            let is_transient = known.is_some()
-                && self.state.partition.is_none()
-                && population.parts().sources.get(witness.source).is_some_and(|source| !source.shows_roots());
-            let cost = if is_transient { CREATION_COST } else { TUPLE_COST } + witness.bindings.len() as u64;
+            let cost = TUPLE_COST + witness.bindings.len() as u64;
             if !run.budget.cost.charge(Payer::for_source(population, witness.source), cost) {
                 continue;
             }
-            let (value_count, budget) = (self.state.values.count(), &mut run.budget.cost);
-            let mut tuple =
-                self.state.tuple_from_witness(population, arrived, witness, document, known.as_mut(), budget);
+            let mut tuple = self.state.tuple_from_witness(population, arrived, witness, document, &mut run.budget.cost);
             tuple.since = since;
             rows.add_tuple(population, &self.state, &tuple, run.budget);
-            // A tuple with a new value keeps that value alive for `known`.
-            if is_transient && self.state.values.count() == value_count {
-                self.state.discard(tuple);
-            } else {
-                run.waiting.push_back(tuple);
-            }
+            run.waiting.push_back(tuple);
         }
     }
 
@@ -330,7 +315,6 @@ impl Engine {
             self.state.uncommitted = uncommitted;
             self.absence_operator().release_unpinned();
         }
-        self.state.condition_results.clear();
     }
 
     /// Rebuilds the series and watches for tuples that a bucket has loaded. Their documents have paid before, so there

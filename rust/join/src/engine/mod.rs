@@ -19,6 +19,7 @@ pub mod saved;
 pub mod session;
 mod stored_quiet;
 
+use crate::extract::value_text::ValueText;
 use crate::extract::witnesses::{Binding, Witness};
 use crate::operators::absences::{AbsenceOperator, AbsenceState};
 use crate::operators::pairs::{PairOperator, PairState};
@@ -94,7 +95,9 @@ impl Engine {
         let tuple = |tuple: &Witness<'_>| {
             let values: usize = tuple.values.iter().map(|witness| stored_length(&witness.value) + VALUE_BYTES).sum();
             let text = tuple.text.as_ref().filter(|text| !text.is_shared).map_or(0, |text| text.xml.len());
-            let watches = population.watch_bytes(tuple.source);
+            let measure_of =
+                |operand| Some(tuple.values.iter().find(|value| value.operand == operand)?.value.measure());
+            let watches = population.watch_bytes(tuple.source, measure_of);
             size_of::<Tuple>()
                 + size_of::<TupleHead>()
                 + watches
@@ -102,7 +105,17 @@ impl Engine {
                 + text
                 + tuple.bindings.len() * size_of::<Binding>()
         };
-        let tuples: usize = tuples.iter().map(tuple).sum();
+        let mut new_sets = std::collections::BTreeSet::new();
+        for witness in
+            tuples.iter().take_while(|_| population.parts().variants.count() > 0).flat_map(|tuple| &tuple.values)
+        {
+            if let ValueText::Set(set) = &witness.value
+                && self.state.values.sets.get(set.digest()).is_none()
+            {
+                new_sets.insert((set.digest(), set.memory_bytes()));
+            }
+        }
+        let tuples: usize = tuples.iter().map(tuple).chain(new_sets.iter().map(|(_, bytes)| *bytes)).sum();
         tuples + size_of::<DocumentEntry>() + id.len() + 16
     }
 

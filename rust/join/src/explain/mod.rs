@@ -326,7 +326,7 @@ impl Explainer<'_, '_> {
             Reading::Text(Normal::Exact | Normal::Constant)
             | Reading::Measure(_)
             | Reading::Verbatim(_)
-            | Reading::Steps => path.to_owned(),
+            | Reading::Members(_) => path.to_owned(),
             Reading::Text(Normal::Spaces) => format!("normalize-space({path})"),
             Reading::Text(Normal::Lower) => format!("lower-case({path})"),
             Reading::Text(Normal::SpacesLower) => format!("lower-case(normalize-space({path}))"),

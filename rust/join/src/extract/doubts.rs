@@ -7,7 +7,8 @@
 use super::witnesses::normalized;
 use crate::plan::absences::doubts::{fallible_reference, last_predicates, relaxed};
 use crate::plan::identity::stable_names::{StableName, StableNames};
-use crate::plan::parts::{OperandId, PatternNode, PatternNodeId, Reading, SourceId};
+use crate::plan::parts::{OperandId, PatternNodeId, Reading, SourceId};
+use crate::plan::patterns::thresholds::Threshold;
 use crate::plan::population::Population;
 use crate::plan::query::Query;
 use sardonyx_document::{Document, NodeId};
@@ -64,7 +65,7 @@ impl Doubt {
     }
 }
 
-/// `suspects` are the pattern nodes and entries of tables whose doubt filters have matched. A block that costs more than
+/// `suspects` are the pattern nodes and variants whose doubt filters have matched. A block that costs more than
 /// `remaining` gets one doubt for all keys.
 #[cold]
 pub(super) fn find_doubts(
@@ -78,9 +79,10 @@ pub(super) fn find_doubts(
     let sources: BTreeSet<SourceId> = suspects.iter().filter_map(|id| population.source_of(*id)).collect();
     let absences = sources.into_iter().flat_map(|source| population.absences_awaiting(source));
     let mut names = StableNames::new(population);
-    let entry_id = |query| population.tables.find(population.right_entry(query)?.place);
     let blocks: BTreeMap<u64, &Query> = absences
-        .filter(|query| query.right.nodes.iter().copied().chain(entry_id(*query)).any(|id| suspects.contains(&id)))
+        .filter(|query| {
+            query.right.nodes.iter().copied().chain(population.right_variants(query)).any(|id| suspects.contains(&id))
+        })
         .map(|query| (population.awaited_block_hash(query, &mut names), query))
         .collect();
     let mut found = Vec::new();
@@ -136,11 +138,11 @@ fn choices(
     query: &Query,
     remaining: &mut u64,
 ) -> Option<Vec<Vec<CandidateNode>>> {
-    let (nodes, entry) = (&query.right.nodes, population.right_entry(query));
+    let nodes = &query.right.nodes;
     let mut choices: Vec<Vec<CandidateNode>> = vec![Vec::new()];
-    for pattern_node in nodes.iter().map(|id| &population.parts().pattern_nodes[*id]) {
-        let entry = entry.filter(|_| pattern_node.key.parent.is_none());
-        let path = population.paths().get(entry.map_or(pattern_node.key.path, |entry| entry.path));
+    for (id, pattern_node) in nodes.iter().map(|id| (id, &population.parts().pattern_nodes[*id])) {
+        let written = query.references.written_paths.iter().rfind(|(node, _)| node == id);
+        let path = population.paths().get(written.map_or(pattern_node.key.path, |(_, path)| *path));
         let mut builder = QueryBuilder { cells: path.query().cells.to_vec(), constants: Vec::new() };
         let relaxed = relaxed(&mut builder, path.query().root);
         let mut search = PathSearch {
@@ -154,7 +156,7 @@ fn choices(
         search.evaluator.quote_values();
         let parent = nodes.iter().position(|id| Some(*id) == pattern_node.key.parent);
         for choice in std::mem::take(&mut choices) {
-            for candidate in search.candidates(population, pattern_node, parent.map_or(0, |at| choice[at].node))? {
+            for candidate in search.candidates(&path.thresholds, parent.map_or(0, |at| choice[at].node))? {
                 *search.remaining = search.remaining.checked_sub(NODE_COST * (1 + choice.len() as u64))?;
                 choices.push(choice.iter().cloned().chain([candidate]).collect());
             }
@@ -199,13 +201,8 @@ impl PathSearch<'_> {
         Some(None)
     }
 
-    fn candidates(
-        &mut self,
-        population: &Population,
-        pattern_node: &PatternNode,
-        from: NodeId,
-    ) -> Option<Vec<CandidateNode>> {
-        let (path, thresholds) = (self.path, &population.paths().get(pattern_node.key.path).thresholds);
+    fn candidates(&mut self, thresholds: &[Threshold], from: NodeId) -> Option<Vec<CandidateNode>> {
+        let path = self.path;
         let (certain, path_error) = (self.nodes(path.root, from)?, self.error([path.root], from)?);
         let mut candidates = Vec::new();
         for node in self.nodes(self.relaxed, from)? {

@@ -4,8 +4,8 @@
 //! It needs the plan but no state, so documents are extracted in parallel. Start at `witnesses.rs`.
 
 pub(crate) mod doubts;
-mod runs;
 mod search;
 pub mod shared_witnesses;
 pub mod value_text;
+mod variants;
 pub mod witnesses;

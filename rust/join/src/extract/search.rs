@@ -3,25 +3,23 @@
 //! First, the filter index lists the pattern nodes that occur in the document, which become the *targets*. Then each
 //! target's path is evaluated from the nodes of its parent, once for all blocks that share the target. The results go
 //! into flat buffers. Finally, those buffers are divided into one witness for each root. Each target has a separate
-//! allowance, so an expensive path fails alone. The entries of pattern tables are evaluated first, and give the roots of
-//! their sources (`runs.rs`).
+//! allowance, so an expensive path fails alone. A node is dropped if no variant of a test accepts it (`variants.rs`).
 
 use super::doubts::find_doubts;
-use super::runs::{MANY_ENTRIES, TableMatches};
 use super::value_text::ValueText;
+use super::variants::TestSearch;
 use super::witnesses::{Binding, PublishedDocument, RootTexts, Witness, WitnessValue, Witnesses, normalized};
 use crate::collections::cache_lines::prefetch;
 use crate::plan::absences::doubts::DOUBT_FILTER_BIT;
-use crate::plan::parts::{OperandId, PatternNode, PatternNodeId, Reading, SourceId, SourceKind};
-use crate::plan::patterns::bounds::measure_text;
+use crate::plan::parts::{OperandId, PatternNode, PatternNodeId, Reading, SourceKind};
+use crate::plan::patterns::measures::Measure;
 use crate::plan::patterns::paths::{CompiledPath, PathId};
 use crate::plan::patterns::thresholds::AncestorMeasures;
 use crate::plan::patterns::verbatim::{ERROR_MARK, append_verbatim, typed_text};
 use crate::plan::patterns::walks::Walk;
 use crate::plan::population::{Population, Worker};
 use crate::plan::scratch::{BufferRanges, RootText, Scratch, SearchBuffers, SearchTarget};
-use crate::plan::tables::EntryId;
-use crate::plan::tables::entry_sets::filter_name;
+use crate::plan::variants::index::filter_name;
 use foldhash::fast::FixedState;
 use hashbrown::{HashMap, HashSet};
 use sardonyx_document::{Document, NodeId};
@@ -42,8 +40,6 @@ const VALUE_COST: u64 = 25;
 /// A root or a value that another witness of the document has read already costs only its memory.
 const COPIED_ROOT_COST: u64 = 18;
 const COPIED_VALUE_COST: u64 = 7;
-/// The cost of storing and sorting a node that an entry of a table selects.
-const ENTRY_NODE_COST: u64 = 4;
 /// The fixed cost of evaluating a path.
 const PATH_COST: u64 = 10;
 const COPIED_BYTES_PER_UNIT: usize = 8;
@@ -60,14 +56,21 @@ pub(super) fn search<'d>(
     filter_budget: &mut u64,
     schedule: impl FnOnce(&mut DocumentSearch<'_>),
 ) -> Witnesses<'d> {
-    let mut tables = TableMatches::default();
-    let suspects = list_targets(population, worker, published, &mut tables, filter_budget);
-    let Scratch { symbols, buffers, .. } = &mut *worker.scratch;
+    let limit = *filter_budget;
+    let suspects = list_targets(population, worker, published, filter_budget);
+    let Scratch { symbols, buffers, measures, .. } = &mut *worker.scratch;
     if buffers.targets.is_empty() && suspects.is_empty() {
         return Witnesses::default();
     }
     let document = published.document;
     let (path_cache, read_nodes, roots, verbatim_cache) = Default::default();
+    // Tests have a budget of their own, since the filters may have used up theirs.
+    let tests = TestSearch::new(
+        population,
+        (document, symbols),
+        measures,
+        (limit, limit / (2 * buffers.targets.len() as u64 + 1)),
+    );
     let mut search = DocumentSearch {
         population,
         document,
@@ -77,7 +80,8 @@ pub(super) fn search<'d>(
         read_nodes,
         roots,
         verbatim_cache,
-        tables,
+        tests,
+        has_tests: false,
         buffers,
         texts,
         remaining: 0,
@@ -85,6 +89,7 @@ pub(super) fn search<'d>(
     schedule(&mut search);
     let mut witnesses = search.witnesses(document);
     search.buffers.clear();
+    *filter_budget = filter_budget.saturating_sub(limit - search.tests.remaining);
     if !suspects.is_empty() {
         witnesses.doubts = find_doubts(population, document, search.symbols, &suspects, filter_budget);
     }
@@ -93,16 +98,16 @@ pub(super) fn search<'d>(
 
 /// Lists the pattern nodes that may occur in the document, and their ancestors. If there are any, looks up the symbols
 /// of the document. Returns the pattern nodes whose doubt filters match.
-fn list_targets<'p>(
-    population: &'p Population,
+fn list_targets(
+    population: &Population,
     worker: &mut Worker,
     published: PublishedDocument<'_>,
-    tables: &mut TableMatches<'p>,
+
     filter_budget: &mut u64,
 ) -> BTreeSet<PatternNodeId> {
     let parts = population.parts();
     let matches = population.match_filters(worker, published.document, published.stream, filter_budget);
-    let Scratch { symbols, cache, buffers, entries } = &mut *worker.scratch;
+    let Scratch { symbols, cache, buffers, .. } = &mut *worker.scratch;
     let (snapshot, targets, order) = (&worker.snapshot, &mut buffers.targets, &mut buffers.order);
     let id_of = |segment: usize, number: u32| filter_name(&snapshot.segments[segment].segment, number);
     let undecided = matches.failures.iter().map(|failure| (id_of(failure.segment, failure.subscription), false));
@@ -110,29 +115,8 @@ fn list_targets<'p>(
     let reads_document = |source| {
         !published.is_derived || matches!(parts.sources[source].kind, SourceKind::Pattern { stream: Some(_), .. })
     };
-    let uses_sets = !population.tables.is_empty() && matches.len() >= MANY_ENTRIES;
-    if uses_sets {
-        entries.fill((&population.tables, population.version()), snapshot, &matches, |id| ids.push((id, true)));
-        for set in entries.sets(&population.tables).filter(|(table, _)| reads_document(table.source)) {
-            tables.add_matches(population, set, published.document, filter_budget);
-        }
-    }
-    let mut add = |(id, is_certain)| match population.tables.locate(id) {
-        None => ids.push((id, is_certain)),
-        Some((table, position)) if reads_document(table.source) => {
-            tables.add_match(table, position, is_certain, published.document)
-        }
-        Some(_) => {}
-    };
-    if !uses_sets {
-        matches.iter().for_each(|(segment, number)| add((id_of(segment as usize, number), true)));
-    }
-    undecided.for_each(add);
-    for source in &tables.sources {
-        let searched =
-            parts.sources[*source].pattern_nodes.iter().filter(|id| parts.pattern_nodes[**id].search_count > 0);
-        ids.extend(searched.map(|id| (*id, true)));
-    }
+    matches.iter().for_each(|(segment, number)| ids.push((id_of(segment as usize, number), true)));
+    ids.extend(undecided);
     if ids.is_empty() {
         return suspects;
     }
@@ -182,12 +166,14 @@ pub(super) struct DocumentSearch<'s> {
     evaluator: Option<Evaluator<'s>>,
     /// Selected nodes by path and context node, since several pattern nodes may have the same path.
     path_cache: HashMap<(PathId, NodeId), Vec<NodeId>, FixedState>,
-    /// With many targets or runs: the nodes that have been bound, the roots that have been serialised, and the verbatim
+    /// With many targets: the nodes that have been bound, the roots that have been serialised, and the verbatim
     /// values by expression and node.
     read_nodes: HashSet<NodeId, FixedState>,
     roots: HashSet<NodeId, FixedState>,
     verbatim_cache: HashMap<(PathId, NodeId), Range<usize>, FixedState>,
-    tables: TableMatches<'s>,
+    tests: TestSearch<'s>,
+    /// Whether any target has a test.
+    has_tests: bool,
     buffers: &'s mut SearchBuffers,
     texts: Option<&'s mut RootTexts>,
     /// The rest of the current target's allowance.
@@ -214,46 +200,17 @@ impl<'s> DocumentSearch<'s> {
         self.buffers.targets.iter().all(|target| target.found.is_some())
     }
 
-    pub(super) fn pending_entry_count(&self) -> usize {
-        self.tables.pending.len()
-    }
-
-    /// Offers each pending entry of a table to `search`, which returns whether [`Self::search_entry`] has succeeded. Must
-    /// be called before the first target is searched.
-    #[inline]
-    pub(super) fn search_entries(&mut self, mut search: impl FnMut(&mut Self, EntryId) -> bool) {
-        if !self.tables.sources.is_empty() {
-            let mut pending = std::mem::take(&mut self.tables.pending);
-            pending.retain(|id| !search(self, *id));
-            self.tables.pending = pending;
-            self.tables.sort();
-        }
-    }
-
-    /// Evaluates the path of an entry. Returns the cost, and whether `allowance` was enough.
-    pub(super) fn search_entry(&mut self, id: EntryId, allowance: u64) -> (u64, bool) {
-        let population = self.population;
-        let entry = population.tables.entry(id).expect("an entry whose filter has matched");
-        let path = population.paths().get(entry.path);
-        self.remaining = allowance;
-        self.buffers.selected.clear();
-        let is_found = self.evaluate_path(path, &path.constants(&[]), 0).is_some()
-            && self.charge(ENTRY_NODE_COST * self.buffers.selected.len() as u64).is_some();
-        if is_found && let Some((table, position)) = population.tables.locate(id) {
-            self.buffers.selected.iter().for_each(|node| self.tables.add_root(table, *node, position..position + 1));
-        }
-        (allowance - self.remaining, is_found)
-    }
-
-    /// Fills the buffer `selected` with the node of each run of a table, and appends the measures of those runs.
-    fn select_runs(&mut self, source: SourceId) -> Option<()> {
-        let mut cost = 0;
-        for (node, measures, part_count) in self.tables.runs(source) {
-            self.buffers.selected.push(node);
-            self.buffers.measures.extend(measures);
-            cost += part_count as u64;
-        }
-        self.charge(cost)
+    /// Returns the measures of each test of a pattern node, for all nodes in the buffer `selected`.
+    fn measure_tests(&mut self, pattern_node: &PatternNode, path: &CompiledPath) -> Vec<Vec<Option<Measure>>> {
+        let operands = &self.population.parts().operands;
+        let readings = (path.thresholds.len() as u32..).map(Reading::Members);
+        let ids =
+            readings.map_while(|reading| pattern_node.operands.iter().find(|id| operands[**id].reading == reading));
+        path.tests
+            .iter()
+            .zip(ids)
+            .map(|(context, id)| self.tests.measures(*id, *context, &self.buffers.selected))
+            .collect()
     }
 
     /// Searches for one target, and returns the cost. If `allowance` is not enough, the partial results are dropped.
@@ -303,12 +260,13 @@ impl<'s> DocumentSearch<'s> {
         let constants = path.filter(|path| is_evaluated || !path.thresholds.is_empty()).map_or_else(Vec::new, |path| {
             path.constants(&pattern_node.loosest_bounds[pattern_node.loosest_bounds.len() - path.thresholds.len()..])
         });
-        let is_in_table = self.tables.has_source(pattern_node.key.source);
-        let has_many_targets = is_in_table || self.len() > FEW_PATTERN_NODES;
+        let tested = path.filter(|path| !path.tests.is_empty());
+        self.has_tests |= tested.is_some();
+        let has_many_targets = self.len() > FEW_PATTERN_NODES;
         // Only these operands copy the text of the node.
         let reads_text = |id: &&OperandId| match population.parts().operands[**id].reading {
             Reading::Text(normal) => normal != Normal::Constant,
-            Reading::Measure(_) | Reading::Steps => false,
+            Reading::Measure(_) | Reading::Members(_) => false,
             Reading::Verbatim(expression) => &*population.paths().get(expression).text == ".",
         };
         let values = pattern_node.operands.len();
@@ -318,14 +276,16 @@ impl<'s> DocumentSearch<'s> {
         let above = parent.map_or(0..1, |parent| self.buffers.targets[parent].nodes());
         for (position, from) in (0..).zip(above) {
             self.buffers.selected.clear();
-            if is_in_table && parent.is_none() {
-                self.select_runs(pattern_node.key.source)?;
-            } else if let Some(path) = searched {
+            if let Some(path) = searched {
                 self.select(pattern_node, path, &constants, parent.map_or(0, |_| self.buffers.nodes[from].1))?;
             } else {
                 self.buffers.selected.push(document.root_element());
             }
+            let mut tests = tested.map_or_else(Vec::new, |path| self.measure_tests(pattern_node, path));
             for at in 0..self.buffers.selected.len() {
+                if tests.iter().any(|measures| measures[at].is_none()) {
+                    continue;
+                }
                 let node = self.buffers.selected[at];
                 let bytes = document.string_value(node).len() * text_values;
                 let is_copy = has_many_targets && !self.read_nodes.insert(node);
@@ -344,8 +304,9 @@ impl<'s> DocumentSearch<'s> {
                             &mut known,
                             &mut self.remaining,
                         );
-                        self.buffers.measures.push(measure?);
+                        self.buffers.measures.push(Measure::UpTo(measure?));
                     }
+                    self.buffers.measures.extend(tests.iter_mut().filter_map(|measures| measures[at].take()));
                 }
                 for operand in &pattern_node.operands {
                     if let Reading::Verbatim(expression) = population.parts().operands[*operand].reading {
@@ -447,7 +408,7 @@ impl<'s> DocumentSearch<'s> {
         // A path with thresholds is not cached, since its pattern nodes may have different bounds. Two targets are
         // usually a root and its child, which share nothing.
         let few = if matches!(path.walk, Walk::Steps(_)) { FEW_PATTERN_NODES } else { 2 };
-        let uses_cache = (self.len() > few || !self.tables.sources.is_empty()) && path.thresholds.is_empty();
+        let uses_cache = self.len() > few && path.thresholds.is_empty();
         if uses_cache && let Some(known) = self.path_cache.get(&key) {
             self.buffers.selected.extend_from_slice(known);
             return self.charge(NODE_COST + self.buffers.selected.len() as u64);
@@ -485,7 +446,7 @@ impl<'s> DocumentSearch<'s> {
     fn witnesses<'d>(&mut self, document: &'d Document) -> Witnesses<'d> {
         let mut ranges = std::mem::take(&mut self.buffers.root_ranges);
         let targets = &self.buffers.targets;
-        let mut unsearched = std::mem::take(&mut self.tables.pending);
+        let mut unsearched = Vec::from_iter(self.tests.unsearched.iter().copied());
         unsearched.extend(targets.iter().filter(|target| target.found.is_none()).map(|target| target.pattern_node));
         let roots = targets.iter().filter(|target| target.parent.is_none()).map(|target| target.nodes().len());
         let mut tuples = Vec::with_capacity(roots.sum());
@@ -493,8 +454,8 @@ impl<'s> DocumentSearch<'s> {
         for source_targets in targets.chunk_by(|_, next| next.parent.is_some()) {
             ranges.clear();
             ranges.resize(source_targets.len(), (0..0, 0));
-            // The filters of a table test only the root, whereas other sources need a searched pattern node to occur.
-            let occurs = !self.tables.has_source(source_targets[0].source)
+            // Filters know no tests, so a match does not show that a searched pattern node occurs.
+            let occurs = !self.has_tests
                 || source_targets.iter().any(|target| {
                     self.population.parts().pattern_nodes[target.pattern_node].search_count > 0
                         && !target.nodes().is_empty()
@@ -543,13 +504,11 @@ impl<'s> DocumentSearch<'s> {
                 for (binding, at) in (start as u32..).zip(range.clone()) {
                     let value = match reading {
                         Reading::Text(normal) => normalized(document.string_value(nodes[at].1), normal).into(),
-                        Reading::Measure(number) => {
-                            let measures = &self.buffers.measures[found.measures.clone()];
-                            ValueText::Owned(measure_text(
-                                measures[at * (measures.len() / nodes.len()) + number as usize],
-                            ))
+                        Reading::Measure(number) | Reading::Members(number) => {
+                            let width = found.measures.len() / nodes.len();
+                            let measures = &self.buffers.measures[found.measures.start + at * width..][..width];
+                            ValueText::of_measure(measures.get(number as usize).unwrap_or(&Measure::ALL))
                         }
-                        Reading::Steps => continue,
                         Reading::Verbatim(_) => {
                             let verbatim_values = &self.buffers.verbatim_values[found.verbatim_values.clone()];
                             let range = &verbatim_values[at * (verbatim_values.len() / nodes.len()) + verbatim_index];

@@ -17,9 +17,8 @@ const MAX_PATTERN_NODES: usize = 256;
 /// Hashes everything that extraction reads from a population. Returns `None` if its witnesses are not to be shared.
 fn fingerprint(population: &Population) -> Option<StableName> {
     let pattern_nodes = &population.parts().pattern_nodes;
-    // The fingerprint covers neither the entries of tables nor the queries, on which doubts depend.
-    if pattern_nodes.count() > MAX_PATTERN_NODES
-        || !population.tables.is_empty()
+    // The fingerprint does not cover the queries, on which doubts depend.
+    if pattern_nodes.count() + population.parts().variants.count() > MAX_PATTERN_NODES
         || pattern_nodes.iter().any(|(_, pattern_node)| pattern_node.has_doubt_filter)
     {
         return None;
@@ -37,6 +36,12 @@ fn fingerprint(population: &Population) -> Option<StableName> {
             digest.update(operand.to_le_bytes());
             digest.update(names.operand(*operand));
         }
+    }
+    for (id, variant) in population.parts().variants.iter() {
+        digest.update(format!(
+            "{:?}",
+            (id, variant.operand, variant.bound(), population.paths().full_text(variant.condition))
+        ));
     }
     Some(digest.finalize().into())
 }

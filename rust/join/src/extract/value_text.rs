@@ -1,5 +1,7 @@
 //! The text of a witness's value. Most keys and numbers are short, and outlive their document without an allocation.
 
+use crate::collections::number_sets::NumberSet;
+use crate::plan::patterns::measures::Measure;
 use arrayvec::ArrayString;
 use std::borrow::Cow;
 use std::ops::Deref;
@@ -12,9 +14,26 @@ pub enum ValueText<'d> {
     Borrowed(&'d str),
     Inline(ArrayString<INLINE_BYTES>),
     Owned(String),
+    /// The measure of a test, whose text is empty.
+    Set(NumberSet),
 }
 
 impl ValueText<'_> {
+    /// A limit is stored as a decimal text, like any other value.
+    pub(crate) fn of_measure(measure: &Measure) -> ValueText<'static> {
+        match measure {
+            Measure::UpTo(limit) => ValueText::copy_of(itoa::Buffer::new().format(*limit)),
+            Measure::Among(set) => ValueText::Set(set.clone()),
+        }
+    }
+
+    pub(crate) fn measure(&self) -> Measure {
+        match self {
+            ValueText::Set(set) => Measure::Among(set.clone()),
+            text => text.parse().map_or(Measure::NONE, Measure::UpTo),
+        }
+    }
+
     #[inline]
     pub(crate) fn copy_of(text: &str) -> ValueText<'static> {
         ArrayString::from(text).map_or_else(|_| ValueText::Owned(text.to_owned()), ValueText::Inline)
@@ -26,6 +45,7 @@ impl ValueText<'_> {
             ValueText::Borrowed(text) => ValueText::copy_of(text),
             ValueText::Inline(text) => ValueText::Inline(text),
             ValueText::Owned(text) => ValueText::Owned(text),
+            ValueText::Set(set) => ValueText::Set(set),
         }
     }
 }
@@ -39,6 +59,7 @@ impl Deref for ValueText<'_> {
             ValueText::Borrowed(text) => text,
             ValueText::Inline(text) => text,
             ValueText::Owned(text) => text,
+            ValueText::Set(_) => "",
         }
     }
 }

@@ -5,7 +5,7 @@
 //! and not as all combinations of nodes. `search.rs` finds them.
 
 use super::doubts::Doubt;
-use super::search::{DocumentSearch, search};
+use super::search::search;
 use super::value_text::ValueText;
 use crate::plan::budget::{self as joins, Payer};
 use crate::plan::parts::{OperandId, PatternNodeId, SourceId};
@@ -122,7 +122,7 @@ impl Witness<'_> {
 pub struct Witnesses<'d> {
     /// One witness for each future tuple, grouped by source.
     pub tuples: Vec<Witness<'d>>,
-    /// The pattern nodes and entries of tables whose search exceeded the budget. Their subscriptions are undecided.
+    /// The pattern nodes and variants whose search exceeded the budget. Their subscriptions are undecided.
     pub(crate) unsearched: Vec<PatternNodeId>,
     /// Possible replies that errors have hidden, grouped by block.
     pub(crate) doubts: Vec<Doubt>,
@@ -170,9 +170,7 @@ pub(super) fn extract_with_texts<'d>(
 ) -> Witnesses<'d> {
     let (mut remaining, mut cost) = (population.cost_limit(), 0_u64);
     let found = search(population, worker, published, texts, &mut remaining, |search| {
-        // A quarter of the budget is reserved for the pattern nodes.
-        cost = search_table_entries(search, population.cost_limit() / 4 * 3);
-        let mut budget = Budget::new(population.cost_limit() - cost, search.len());
+        let mut budget = Budget::new(population.cost_limit(), search.len());
         loop {
             for at in 0..search.len() {
                 if search.is_ready(at) {
@@ -187,23 +185,6 @@ pub(super) fn extract_with_texts<'d>(
         }
     });
     Witnesses { cost: cost.saturating_add(population.cost_limit() - remaining), ..found }
-}
-
-/// Evaluates the entries of pattern tables in rounds, and returns the cost. Entries have similar costs, so a first round
-/// that cuts all of them short would only waste work. Each gets its full share of `limit` at once.
-#[inline]
-fn search_table_entries(search: &mut DocumentSearch<'_>, limit: u64) -> u64 {
-    let mut budget = Budget::new(limit, search.pending_entry_count().div_ceil(2));
-    loop {
-        search.search_entries(|search, id| {
-            let (spent, is_found) = search.search_entry(id, budget.allowance());
-            budget.charge(spent);
-            is_found
-        });
-        if search.pending_entry_count() == 0 || !budget.next_round_for(search.pending_entry_count()) {
-            return limit - budget.left();
-        }
-    }
 }
 
 const FILTER_BUDGET_DIVISOR: u64 = 16;
@@ -222,10 +203,6 @@ pub(crate) fn extract_derived<'d>(
     let remaining = &mut budget.cost;
     let mut known = RootTexts::default();
     let found = search(population, worker, published, texts.then_some(&mut known), &mut filter_budget, |search| {
-        search.search_entries(|search, id| {
-            let (cost, is_found) = search.search_entry(id, remaining.available_to(&Payer::PatternNode(id)));
-            remaining.spend(Payer::PatternNode(id), cost + u64::from(!is_found)) && is_found
-        });
         for at in 0..search.len() {
             if search.is_ready(at) {
                 let payer = Payer::PatternNode(search.pattern_node(at));

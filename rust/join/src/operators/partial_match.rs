@@ -70,13 +70,15 @@ impl PartialMatch {
     }
 
     pub(crate) fn is_grouped(&self) -> bool {
-        self.steps.ends().is_some()
+        !self.steps.is_empty()
     }
 
     /// A step of a group pays for the partial matches that no other step has.
     pub(super) fn payer(&self, population: &Population) -> Payer {
-        let only = self.steps.ends().filter(|(first, last)| first == last);
-        let step = only.and_then(|(number, _)| population.parts().sources[self.key.source].grouped_steps.get(&number));
+        let step = self
+            .steps
+            .only_step()
+            .and_then(|number| population.parts().sources[self.key.source].grouped_steps.get(&number));
         step.map_or(Payer::Chain(self.key.source), |step| Payer::Query(*step))
     }
 

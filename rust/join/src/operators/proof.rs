@@ -14,7 +14,6 @@ use crate::plan::conditions::Condition;
 use crate::plan::parts::{OperandId, Parts, PatternNodeId};
 use crate::plan::query::{Query, QueryOutput, QuerySide};
 use crate::state::results::query_result::OutputNodes;
-use crate::state::tuples::measures::measure_of;
 use crate::state::tuples::tuple::Tuple;
 use crate::state::tuples::values::Values;
 use foldhash::fast::FixedState;
@@ -261,7 +260,7 @@ impl<'u> Proof<'u> {
             for cell in tuple.cells_of(operand).filter(|cell| candidates.contains(&cell.binding)) {
                 let position = (cell.binding - candidates.start) as usize;
                 let has_passed = self.variables[*at].passes.get(position).is_none_or(|passed| *passed);
-                passes[position] = has_passed && measure_of(cell, values) >= bound.min;
+                passes[position] = has_passed && values.measure(cell.value).admits(bound.min);
             }
             self.variables[*at].passes = passes;
         }

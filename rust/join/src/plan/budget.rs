@@ -432,7 +432,8 @@ fn exclude_dependent_queries(population: &Population, excluded: &mut HashMap<Pay
                 Groupings::queries_sharing_series(population, id).iter().map(|total| (Payer::Query(*total), excess)),
             );
         }
-        let nodes = query.left.nodes.iter().chain(&query.right.nodes).map(|node| Payer::PatternNode(*node));
+        let nodes = query.left.nodes.iter().chain(&query.right.nodes).chain(&query.references.variants);
+        let nodes = nodes.copied().map(Payer::PatternNode);
         let forms = query.form.into_iter().chain(query.key.condition.iter().flat_map(Condition::variants));
         let mut needed = nodes.chain(query.key.left.map(Payer::Chain)).chain(forms.map(Payer::Condition));
         if let Some(excess) = needed.find_map(|payer| excluded.get(&payer).copied()) {
@@ -449,13 +450,8 @@ fn exclude_dependent_subscriptions(population: &Population, excluded: &mut HashM
         let before = streams.len();
         for (number, subscription) in population.subscriptions().iter() {
             let subscription_payer = Payer::Subscription(number);
-            let entries = subscription
-                .table_places
-                .iter()
-                .filter_map(|place| population.tables.find(*place))
-                .map(Payer::PatternNode);
             let steps = subscription.steps.iter().map(|step| Payer::Query(*step));
-            let mut parts = steps.chain(entries).chain([subscription_payer.clone()]);
+            let mut parts = steps.chain([subscription_payer.clone()]);
             let step = parts.find_map(|payer| excluded.get(&payer).copied());
             let read = || subscription.reads.iter().find_map(|stream| streams.get(&**stream).copied());
             if let Some(excess) = step.or_else(read) {

@@ -21,5 +21,5 @@ pub(crate) mod registration;
 pub(crate) mod scratch;
 pub(crate) mod streams;
 pub(crate) mod subscription;
-pub(crate) mod tables;
 pub(crate) mod totals;
+pub(crate) mod variants;

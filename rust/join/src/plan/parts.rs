@@ -13,6 +13,7 @@ use super::query::AncestorBounds;
 use super::registration::readers::BoundedReaders;
 use super::streams::stream_sets::StreamSetId;
 use super::totals::groupings::Groupings;
+use super::variants::Variants;
 use crate::collections::persistent::{Durations, IdList, SharedMap, SharedSlab};
 use foldhash::fast::FixedState;
 use hashbrown::HashMap;
@@ -167,13 +168,20 @@ pub(crate) enum Reading {
     /// The string-value, after any `normalize-space` or `lower-case`. It is only tested for equality, so a long text
     /// may be stored as a hash.
     Text(Normal),
-    /// The measure for the threshold with this number in the pattern node's path. At the root of a pattern table, an end
-    /// of a run.
+    /// The measure for the threshold with this number in the pattern node's path.
     Measure(u32),
     /// The result of an XPath expression at the node. Conditions and totals read it again, so it is never hashed.
     Verbatim(PathId),
-    /// At the root of a step group, the steps that a partial match satisfies.
-    Steps,
+    /// The measure with this number, which lists the variants of a test or the steps of a step group.
+    ///
+    /// Release 0.5.0 stored both ends of such a list, so its tables and all step groups have a second measure.
+    Members(u32),
+}
+
+impl Reading {
+    pub(crate) fn measure_number(self) -> Option<u32> {
+        if let Reading::Measure(number) | Reading::Members(number) = self { Some(number) } else { None }
+    }
 }
 
 /// A value that is extracted for a pattern node, with the edges that compare it.
@@ -216,16 +224,13 @@ pub struct Parts {
     pub pattern_nodes: SharedSlab<PatternNode>,
     pub operands: SharedSlab<Operand>,
     pub edges: SharedSlab<Edge>,
+    pub(crate) variants: Variants,
     source_ids: SharedMap<SourceKind, SourceId>,
     pattern_node_ids: SharedMap<PatternNodeKey, PatternNodeId>,
     operand_ids: SharedMap<(PatternNodeId, Reading), OperandId>,
 }
 
 impl Parts {
-    pub(super) fn has_source(&self, kind: &SourceKind) -> bool {
-        self.source_ids.contains_key(kind)
-    }
-
     pub(super) fn find_source(&self, kind: &SourceKind) -> Option<SourceId> {
         self.source_ids.get(kind).copied()
     }

@@ -7,7 +7,9 @@ use super::diagnostics::unselective_groups::UnselectiveJoins;
 use super::identity::stable_names::StableName;
 use super::pairs::set_trie::SetTrie;
 use super::pairs::step_groups::StepGroupId;
-use super::parts::{NO_PATH, OperandId, Parts, PatternNodeId, QueryId, Reading, SourceId, SourceKind};
+use super::parts::{NO_PATH, Parts, PatternNodeId, QueryId, SourceId};
+use super::patterns::bounds::Bound;
+use super::patterns::paths::PathId;
 use super::patterns::paths::{Paths, SharedThresholds};
 use super::query::{Query, QueryKey, SubscriptionId};
 use super::quiet::groups::QuietGroups;
@@ -17,8 +19,6 @@ use super::scratch::Scratch;
 use super::streams::flows::last_stream;
 use super::streams::stream_sets::StreamSets;
 use super::subscription::Subscription;
-use super::tables::placement::TablePlanner;
-use super::tables::{PatternTables, TableEntry};
 use crate::collections::persistent::{SharedMap, SharedSlab};
 use sardonyx_document::Document;
 use sardonyx_index::Snapshot;
@@ -51,9 +51,10 @@ pub struct Population {
     pub(super) limits: QueryLimits,
     pub(super) parts: Parts,
     pub(super) paths: Paths,
-    pub(crate) tables: PatternTables,
-    /// `None` if new subscriptions get no places in tables and step groups.
-    pub(super) table_planner: Option<TablePlanner>,
+    /// Whether new subscriptions get split paths and places in step groups.
+    pub(crate) shares_constants: bool,
+    /// For each structure, the path that a subscription has kept in its place, or else itself (`compile/layouts.rs`).
+    pub(crate) first_structures: SharedMap<PathId, PathId>,
     /// For each structure, how many earlier steps of chains have been kept out of step groups.
     pub(super) separate_steps: SharedMap<StepGroupId, u8>,
     pub(super) queries: SharedSlab<Query>,
@@ -95,8 +96,6 @@ pub struct Population {
     pub(super) unselective: UnselectiveJoins,
     /// New subscriptions whose unselective group can be determined only after their filters exist.
     pub(super) unclassified: Vec<SubscriptionId>,
-    /// The ids and sizes of new subscriptions that may yet move into a pattern table (`registration/unplaced.rs`).
-    pub(super) unplaced: Vec<(Arc<str>, usize)>,
     pub(crate) fingerprint: Fingerprint,
 }
 
@@ -129,8 +128,8 @@ impl Population {
             limits,
             parts: Parts::default(),
             paths: Paths::default(),
-            tables: PatternTables::default(),
-            table_planner: None,
+            shares_constants: false,
+            first_structures: SharedMap::default(),
             separate_steps: SharedMap::default(),
             queries: SharedSlab::default(),
             query_ids: SharedMap::default(),
@@ -159,7 +158,6 @@ impl Population {
             matcher: Arc::new(Inverted::new(Settings { cost_limit, ..Settings::default() })),
             unselective: UnselectiveJoins::default(),
             unclassified: Vec::new(),
-            unplaced: Vec::new(),
             fingerprint: Fingerprint::default(),
         }
     }
@@ -186,45 +184,28 @@ impl Population {
         Cow::Owned(written)
     }
 
-    /// Lets the subscriptions that are added from now on use pattern tables. The ids and stable names of their parts then
+    /// Lets the subscriptions that are added from now on share the constants of their blocks and steps. The ids and stable names of their parts then
     /// depend on other subscriptions, so buckets and stored witnesses cannot use such a population.
-    pub fn with_tables(self) -> Population {
-        Population { table_planner: Some(TablePlanner::default()), ..self }
+    pub fn with_shared_constants(self) -> Population {
+        Population { shares_constants: true, ..self }
     }
 
-    /// The source of a pattern node or of a table's entry.
+    /// The source of a pattern node or of a variant.
     pub(crate) fn source_of(&self, id: PatternNodeId) -> Option<SourceId> {
-        let of_node = self.parts.pattern_nodes.get(id).map(|pattern_node| pattern_node.key.source);
-        of_node.or_else(|| self.tables.entry(id).map(|entry| entry.source))
+        let id = self.parts.variants.get(id).map_or(id, |variant| self.parts.operands[variant.operand].pattern_node);
+        self.parts.pattern_nodes.get(id).map(|pattern_node| pattern_node.key.source)
     }
 
-    /// The entry for the right block of a query that is the last step of a subscription, if that block is in a table.
-    pub(crate) fn right_entry(&self, query: &Query) -> Option<&TableEntry> {
-        self.entry_in(&self.subscriptions[*query.subscriptions.first()?], query.key.right)
+    /// Whether the path of a pattern node is the structure of a split path.
+    pub(crate) fn is_split(&self, id: PatternNodeId) -> bool {
+        let pattern_node = &self.parts.pattern_nodes[id];
+        pattern_node.absolute_path.is_some() && self.paths.get(pattern_node.key.path).is_structure()
     }
 
-    /// The entry of a subscription in the table `source`. Each of its blocks has another table.
-    pub(crate) fn entry_in(&self, subscription: &Subscription, source: SourceId) -> Option<&TableEntry> {
-        let places = subscription.table_places.iter();
-        let mut entries = places.filter_map(|place| self.tables.entry(self.tables.find(*place)?));
-        entries.find(|entry| entry.source == source)
-    }
-
-    /// The number of the entry for the right block of a query, if that block is in a table.
-    pub(crate) fn right_entry_number(&self, key: &QueryKey) -> Option<i64> {
-        let [last, _] = self.run_operands(key.right)?;
-        Some(key.bounds_of(false).iter().find(|bound| bound.dimension.operand == last)?.min)
-    }
-
-    /// The operands with the measures of runs, if a source is a table.
-    pub(crate) fn run_operands(&self, source: SourceId) -> Option<[OperandId; 2]> {
-        let source = self.parts.sources.get(source).filter(
-            |source| matches!(source.kind, SourceKind::Pattern { path, .. } if self.paths.get(path).is_table()),
-        )?;
-        let operands = &self.parts.pattern_nodes[source.pattern_nodes[0]].operands;
-        let measure =
-            |number| operands.iter().copied().find(|id| self.parts.operands[*id].reading == Reading::Measure(number));
-        Some([measure(0)?, measure(1)?])
+    /// Given the bounds of a block in a pattern table of release 0.5.0, returns the number of its entry.
+    pub(crate) fn entry_number(&self, bounds: &[Bound]) -> Option<i64> {
+        let is_table = |operand| self.parts.variants.tests.get(operand).is_some_and(|test| !test.entries.is_empty());
+        bounds.iter().find(|bound| is_table(&bound.dimension.operand)).map(|bound| bound.min)
     }
 
     /// The same population, with other limits for the queries added from now on.

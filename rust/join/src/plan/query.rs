@@ -6,9 +6,11 @@ use super::conditions::{Condition, FormId};
 use super::pairs::step_groups::{GroupedStep, StepNumber};
 use super::parts::{EdgeId, OperandId, Parts, PatternNodeId, Reading, SourceId};
 use super::patterns::bounds::{Bound, Dimension};
+use super::patterns::paths::PathId;
 use super::quiet::classes::QuietPlace;
 use super::streams::stream_sets::StreamSetId;
 use super::totals::having::Having;
+use super::variants::VariantId;
 use crate::collections::persistent::IdList;
 use sardonyx_query::syntax::xscl::ast::{Aggregate, Normal, OperatorKind};
 use smallvec::SmallVec;
@@ -205,7 +207,7 @@ pub struct Query {
     /// For a query with deadlines, its subscriptions as sorted `(since, is_intermediate, count)`. `is_intermediate`
     /// means that the query is not their last step.
     pub(super) versions: SmallVec<[(u64, bool, u32); 1]>,
-    pub(super) references: PartReferences,
+    pub(crate) references: PartReferences,
     /// The pattern nodes that extraction must search for.
     pub(super) searched_nodes: IdList,
     pub(super) ref_count: u32,
@@ -273,5 +275,8 @@ pub(crate) struct PartReferences {
     pub(crate) edges: Vec<EdgeId>,
     pub(super) operands: Vec<OperandId>,
     pub(crate) pattern_nodes: Vec<PatternNodeId>,
-    pub(super) sources: Vec<SourceId>,
+    pub(crate) sources: Vec<SourceId>,
+    pub(crate) variants: Vec<VariantId>,
+    /// The paths as written of the pattern nodes that were split, those of the left block first.
+    pub(crate) written_paths: Vec<(PatternNodeId, PathId)>,
 }

@@ -2,7 +2,9 @@
 //! between documents.
 
 use crate::plan::parts::{PatternNodeId, SourceId};
-use crate::plan::tables::entry_sets::MatchedEntries;
+use crate::plan::patterns::measures::Measure;
+use foldhash::fast::RandomState;
+use hashbrown::HashMap;
 use sardonyx_document::NodeId;
 use sardonyx_query::ir::symbols::{DocumentSymbols, SymbolCache};
 use std::ops::Range;
@@ -17,7 +19,41 @@ pub(crate) struct Scratch {
     pub(crate) symbols: DocumentSymbols,
     pub(crate) cache: SymbolCache,
     pub(crate) buffers: SearchBuffers,
-    pub(crate) entries: MatchedEntries,
+    pub(crate) measures: MeasureCache,
+}
+
+/// The measures of tests by their inputs (`variants/inputs.rs`). `None` stands for inputs that no variant accepts.
+#[derive(Debug, Default)]
+pub(crate) struct MeasureCache {
+    /// The key that the next call of `get` or `insert` uses.
+    pub(crate) key: Vec<u8>,
+    pub(crate) input_nodes: Vec<NodeId>,
+    by_key: HashMap<Box<[u8]>, Option<Measure>, RandomState>,
+    bytes: usize,
+    version: u64,
+}
+
+impl MeasureCache {
+    const MAX_BYTES: usize = 4 << 20;
+
+    /// Starts afresh if the population has another version, or if the cache is full.
+    pub(crate) fn sync_with(&mut self, version: u64) {
+        if self.version != version || self.bytes >= Self::MAX_BYTES {
+            *self = MeasureCache { version, ..MeasureCache::default() };
+        }
+    }
+
+    pub(crate) fn get(&self) -> Option<&Option<Measure>> {
+        self.by_key.get(&self.key[..])
+    }
+
+    pub(crate) fn insert(&mut self, measure: Option<Measure>) {
+        if self.bytes < Self::MAX_BYTES {
+            self.bytes +=
+                64 + self.key.len() + measure.as_ref().and_then(Measure::as_set).map_or(0, |set| set.memory_bytes());
+            self.by_key.insert(self.key[..].into(), measure);
+        }
+    }
 }
 
 /// The results for all pattern nodes of one document. Each target owns one range of each buffer.
@@ -34,8 +70,8 @@ pub(crate) struct SearchBuffers {
     pub(crate) nodes: Vec<(u32, NodeId)>,
     /// The XML text of each root, if texts are asked for.
     pub(crate) texts: Vec<RootText>,
-    /// For each node, one measure for each threshold of its path.
-    pub(crate) measures: Vec<i64>,
+    /// For each node, one measure for each threshold and each test of its path.
+    pub(crate) measures: Vec<Measure>,
     /// For each node, one value for each verbatim operand, as a range of `verbatim_text`.
     pub(crate) verbatim_values: Vec<Range<usize>>,
     pub(crate) verbatim_text: String,

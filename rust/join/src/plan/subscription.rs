@@ -1,7 +1,7 @@
 //! A join subscription before and after it is compiled.
 
+use super::patterns::split::SplitLevel;
 use super::quiet::classes::QuietId;
-use super::tables::TablePlace;
 use crate::collections::persistent::IdList;
 use sardonyx_query::syntax::xpath::error::XPathError;
 use sardonyx_query::syntax::xpath::parser::QueryLimits;
@@ -61,6 +61,25 @@ pub(crate) enum ResultTemplate {
     },
 }
 
+/// How the blocks of a subscription are shared. This depends on earlier registrations, so saved states record it.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) enum BlockLayout {
+    /// No path is split, so only thresholds are shared.
+    #[default]
+    Whole,
+    /// `levels` has an entry for each path with constants, and `numbers` has the variant of each test.
+    Split { levels: Vec<SplitLevel>, numbers: Vec<u32> },
+    /// The subscription was restored from the pattern tables of release 0.5.0.
+    Tables(Vec<TablePlace>),
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct TablePlace {
+    pub(crate) block: usize,
+    pub(crate) table: u64,
+    pub(crate) number: i64,
+}
+
 /// A registered join. Matching is done by the shared queries in `steps`, and the subscription adds what is individual:
 /// its result, its quiet period, and the version from which it sees documents.
 #[derive(Clone, Debug)]
@@ -72,7 +91,7 @@ pub struct Subscription {
     pub stream: Option<Arc<str>>,
     /// The query of each operator, from left to right. Never empty.
     pub(crate) steps: IdList,
-    pub(crate) table_places: Box<[TablePlace]>,
+    pub(crate) layout: BlockLayout,
     /// For an absence: the position among the last step's edges of each equality, in the order of the text.
     pub(crate) key_positions: Box<[u32]>,
     pub(crate) template: ResultTemplate,

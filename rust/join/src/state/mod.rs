@@ -15,7 +15,6 @@ use crate::collections::slab::Slab;
 use crate::collections::slice_pool::SlicePool;
 use crate::extract::witnesses::Binding;
 use crate::ids::{TupleId, ValueId};
-use crate::plan::conditions::ResultCache;
 use crate::plan::population::Population;
 use crate::plan::streams::flows::StreamFlows;
 use crate::plan::streams::stream_sets::StreamSetId;
@@ -39,6 +38,7 @@ use tuples::shared_texts::SharedTexts;
 use tuples::tuple::{DocumentEntry, DocumentId, Tuple, TupleCell, TupleHead};
 use tuples::values::Values;
 use uncertainty::inherited::ReaderHistories;
+use uncertainty::lost_measures::LostMeasures;
 use uncertainty::missed::MissedDocuments;
 use uncertainty::possible_losses::PossibleLosses;
 use uncertainty::ties::TieWarnings;
@@ -70,8 +70,6 @@ pub(crate) struct Counters {
 
 /// The maximum size of a value's entry, posting and cell, without its text.
 pub(crate) const VALUE_BYTES: usize = 128;
-/// With fewer classes of tuples, too few conditions are repeated to pay for caching their results.
-const MIN_CLASSES_TO_CACHE: usize = 6;
 const RECENT_CAPACITY: usize = 1024;
 /// The tuples, timers and watermarks of all joins. One engine owns the state, and lends it to one operator at a time.
 ///
@@ -92,8 +90,6 @@ pub(crate) struct State {
     /// The number of postings that hot keys also list by operand.
     sorted_posting_count: usize,
     shared_texts: SharedTexts,
-    /// Emptied at the end of each attempt.
-    pub(crate) condition_results: ResultCache,
     /// The size of the caches in `hot_keys/columns.rs`.
     column_bytes: Arc<AtomicUsize>,
     /// Which pattern nodes bind several nodes in each tuple. That decides whether a pair needs a proof.
@@ -113,6 +109,7 @@ pub(crate) struct State {
     pub(crate) uncertain: HashSet<u64, FixedState>,
     /// The keys and times for which absences, `NEXT` and totals may lack a document, as after a limit.
     pub(crate) possible_losses: PossibleLosses,
+    pub(crate) lost_measures: LostMeasures,
     reader_histories: ReaderHistories,
     /// The keys of late documents that could have changed a quiet period or a general `HAVING`.
     pub(crate) missed: MissedDocuments,
@@ -165,7 +162,6 @@ impl State {
             hot_keys: HashMap::default(),
             sorted_posting_count: 0,
             shared_texts: SharedTexts::default(),
-            condition_results: ResultCache::default(),
             column_bytes: Arc::default(),
             classes: Classes::default(),
             max_tuple_time: i64::MIN,
@@ -177,6 +173,7 @@ impl State {
             deferred: DeferredTuples::default(),
             uncertain: HashSet::default(),
             possible_losses: PossibleLosses::default(),
+            lost_measures: LostMeasures::default(),
             reader_histories: ReaderHistories::default(),
             missed: MissedDocuments::default(),
             ties: TieWarnings::default(),
@@ -210,12 +207,6 @@ impl State {
     #[inline]
     pub(crate) fn add_work(&self, units: u64) {
         self.work.store(self.work.load(Relaxed).saturating_add(units), Relaxed);
-    }
-
-    /// The cache for the results of conditions, if so many sources have tuples that it may pay off.
-    #[inline]
-    pub(crate) fn result_cache(&self) -> Option<&ResultCache> {
-        (self.classes.count() >= MIN_CLASSES_TO_CACHE).then_some(&self.condition_results)
     }
 
     pub(crate) fn counters(&self) -> Counters {
@@ -253,7 +244,6 @@ impl State {
     /// or truncated.
     pub(crate) fn undo(&mut self, savepoint: Savepoint) {
         self.uncommitted.clear();
-        self.condition_results.clear();
         while let Some(id) = self.recent.pop() {
             if self.tuples.get(id).is_some_and(|tuple| tuple.serial > savepoint.serial) {
                 self.remove_tuple(id);

@@ -20,6 +20,7 @@ from typing import Any
 from sardonyx import _core
 from sardonyx.errors import JoinStateError, SardonyxError
 from sardonyx.generations import Generation
+from sardonyx.joins.engine import warn_of_separate_patterns
 from sardonyx.joins.restarts import changed_joins, dropped_state_warnings
 from sardonyx.spark.joins.timing import UNTIMED, Timing
 from sardonyx.system.storage import Folder
@@ -94,6 +95,7 @@ class BatchLog:
     def _next_plan(self, former: str | None, generation: Generation, batch_id: int) -> tuple[str, list[str]]:
         """The name of the plan for a generation, and the joins that it moves to the serial bucket."""
         index = _core.Index.load(generation.path, verify=False)
+        warn_of_separate_patterns(index)
         saved = None if former is None else self.plan(former)
         earlier = None if saved is None else self._index_of(batch_id - 1)
         if earlier is not None:

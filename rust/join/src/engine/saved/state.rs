@@ -11,6 +11,7 @@
 
 use super::texts::{TextReader, TextWriter};
 use super::upgrade::{TupleMerger, Upgrade};
+use crate::collections::number_sets::NumberSet;
 use crate::engine::Engine;
 use crate::extract::witnesses::Binding;
 use crate::ids::TupleId;
@@ -20,11 +21,11 @@ use crate::operators::totals::upgrade::LegacySeries;
 use crate::plan::identity::meaning::matches_saved_identity;
 use crate::plan::identity::stable_names::{StableName, StableNames};
 use crate::plan::pairs::step_groups::StepPlace;
+use crate::plan::parts::{Reading, SourceKind};
 use crate::plan::patterns::paths::SharedThresholds;
+use crate::plan::patterns::split::SplitLevel;
 use crate::plan::population::Population;
-use crate::plan::subscription::Subscription;
-use crate::plan::tables::TablePlace;
-use crate::plan::tables::placement::Placement;
+use crate::plan::subscription::{BlockLayout, Subscription, TablePlace};
 use crate::state::admission::{Sighting, UNKNOWN_CONTENT};
 use crate::state::tuples::documents::name_hash;
 use crate::state::tuples::lifecycle::WITHOUT_POSTINGS;
@@ -42,6 +43,7 @@ use xxhash_rust::xxh3::xxh3_128_with_seed;
 
 const MAGIC: &[u8; 8] = b"SDXJOIN7";
 /// Format 6 is format 7 without the beginnings of joins, and without the versions of seen documents and possible losses.
+/// It also has no variants and no sets of numbers.
 const MAGIC_WITHOUT_BEGINNINGS: &[u8; 8] = b"SDXJOIN6";
 /// Format 5 is format 6 without shared texts, places in pattern tables and step groups, and the section [`QUIET_LOG`].
 const MAGIC_UNSHARED: &[u8; 8] = b"SDXJOIN5";
@@ -78,6 +80,10 @@ const MISSED: u32 = 13;
 /// The streams whose inputs carry no other stream.
 const SEPARATE_STREAMS: u32 = 14;
 const QUIET_LOG: u32 = 15;
+const LOST_MEASURES: u32 = 16;
+
+/// Begins an entry of the table of values that holds a whole set. No key of a value begins with this byte.
+const WHOLE_SET_TAG: u8 = 4;
 
 /// Assigns consecutive numbers to ids, in the order of their first use.
 struct IdTable<K> {
@@ -175,6 +181,7 @@ pub(crate) fn save(engine: &Engine, population: &Population) -> Vec<u8> {
     }
     let further = [
         (SINCE, since),
+        (LOST_MEASURES, engine.state.lost_measures.save(|id| parts.operands.get(id).map(|_| operands.number(id)))),
         (PAUSES, engine.absences.waiting.pauses.save()),
         (FRONTIERS, engine.absences.waiting.frontiers.save()),
         (SEPARATE_STREAMS, engine.absences.waiting.frontiers.save_separate()),
@@ -200,7 +207,7 @@ pub(crate) fn save(engine: &Engine, population: &Population) -> Vec<u8> {
     out.length(population.len());
     for (_, subscription) in population.subscriptions().iter() {
         out.block(subscription.id.as_bytes());
-        out.block(&[encode_step_places(population, subscription), identity_with_places(subscription)].concat());
+        out.block(&[encode_step_places(population, subscription), identity_with_layout(subscription)].concat());
         out.write_u64(subscription.since);
     }
     let seen = engine.state.seen();
@@ -230,32 +237,64 @@ pub(crate) fn save(engine: &Engine, population: &Population) -> Vec<u8> {
         out.block(entry.id.as_bytes());
         out.write_i64(entry.time);
     }
-    out.length(values.order.len());
+    let sets: std::collections::BTreeSet<NumberSet> = engine.state.values.sets.iter().collect();
+    out.length(values.order.len() + sets.len());
     values.order.iter().for_each(|id| out.block(engine.state.values.key(*id)));
+    for set in sets {
+        let mut entry = Writer { bytes: vec![WHOLE_SET_TAG] };
+        set.write(&mut entry);
+        out.block(&entry.bytes);
+    }
     out.bytes.extend(body.bytes);
     let (head, content) = out.bytes.split_at_mut(MAGIC.len() + CHECKSUM_BYTES);
     head[MAGIC.len()..].copy_from_slice(&xxh3_128_with_seed(content, SEED).to_le_bytes());
     out.bytes
 }
 
-/// The identity of a subscription has no zero byte. That byte introduces each of its places in pattern tables.
-fn identity_with_places(subscription: &Subscription) -> Vec<u8> {
+/// The identity of a subscription has no control characters. These bytes introduce the parts of its layout.
+const TABLE_PLACE_TAG: u8 = 0;
+const VARIANTS_TAG: u8 = 2;
+
+fn identity_with_layout(subscription: &Subscription) -> Vec<u8> {
     let mut writer = Writer { bytes: subscription.identity() };
-    for place in &subscription.table_places {
-        writer.bytes.push(0);
-        place.write(&mut writer);
+    match &subscription.layout {
+        BlockLayout::Whole => {}
+        BlockLayout::Split { levels, numbers } => {
+            writer.bytes.push(VARIANTS_TAG);
+            writer.block(&Vec::from_iter(levels.iter().map(|level| *level as u8)));
+            writer.length(numbers.len());
+            numbers.iter().for_each(|number| writer.write_u32(*number));
+        }
+        BlockLayout::Tables(places) => {
+            for place in places {
+                writer.bytes.push(TABLE_PLACE_TAG);
+                writer.write_u32(place.block as u32);
+                writer.write_u64(place.table);
+                writer.write_i64(place.number);
+            }
+        }
     }
     writer.bytes
 }
 
-fn split_identity(bytes: &[u8]) -> Read<(&[u8], Box<[TablePlace]>)> {
-    let (identity, rest) = bytes.split_at(bytes.iter().position(|byte| *byte == 0).unwrap_or(bytes.len()));
-    let (mut reader, mut places) = (Reader::new(rest), Vec::new());
+fn split_identity(bytes: &[u8]) -> Read<(&[u8], BlockLayout)> {
+    let Some(end) = bytes.iter().position(|byte| matches!(*byte, TABLE_PLACE_TAG | VARIANTS_TAG)) else {
+        return Ok((bytes, BlockLayout::Whole));
+    };
+    let (mut reader, mut places) = (Reader::new(&bytes[end..]), Vec::new());
     while !reader.is_empty() {
-        reader.take(1)?;
-        places.push(TablePlace::read(&mut reader)?);
+        if reader.take(1)?[0] == VARIANTS_TAG {
+            let all = [SplitLevel::Lists, SplitLevel::Thresholds, SplitLevel::Equalities];
+            let levels = reader.block()?.iter().filter_map(|level| all.get(usize::from(*level)).copied()).collect();
+            return Ok((&bytes[..end], BlockLayout::Split { levels, numbers: reader.list(Reader::read_u32)? }));
+        }
+        places.push(TablePlace {
+            block: reader.read_u32()? as usize,
+            table: reader.read_u64()?,
+            number: reader.read_i64()?,
+        });
     }
-    Ok((identity, places.into()))
+    Ok((&bytes[..end], BlockLayout::Tables(places)))
 }
 
 /// Each place in a step group precedes the identity of its subscription, after this byte. No identity starts with it.
@@ -324,8 +363,7 @@ pub struct DroppedSubscriptions {
     pub missing: Vec<String>,
 }
 
-/// Decodes [`save`] into an empty engine. Subscriptions with an unchanged meaning get their saved versions and places in
-/// pattern tables back, and so see the restored tuples. Other subscriptions see only future documents.
+/// Decodes [`save`] into an empty engine. Subscriptions with an unchanged meaning get their saved versions and layouts back, and so see the restored tuples. Other subscriptions see only future documents.
 ///
 /// # Errors
 /// If the bytes are malformed. The population and the engine must then be dropped.
@@ -354,26 +392,25 @@ pub(crate) fn restore(
         Ok((identity, Sighting { digest, version }))
     })?;
     let mut dropped = DroppedSubscriptions::default();
-    let mut restored: HashMap<&str, (u64, Box<[TablePlace]>), FixedState> = HashMap::default();
-    for (id, (identity, places), version) in saved_subscriptions {
+    let mut restored: HashMap<&str, (u64, BlockLayout), FixedState> = HashMap::default();
+    for (id, (identity, layout), version) in saved_subscriptions {
         match population.find(id) {
             Some(found) if matches_saved_identity(population, found, identity) => {
-                _ = restored.insert(id, (version, places))
+                _ = restored.insert(id, (version, layout))
             }
             Some(_) => dropped.changed.push(id.to_owned()),
             None => dropped.missing.push(id.to_owned()),
         }
     }
-    let placement = |subscription: &Subscription| match restored.get(&*subscription.id) {
-        Some((_, places)) => Placement::Fixed(places.clone()),
-        None if is_current => Placement::Automatic,
-        // The upgrades of older formats know no tables.
-        None => Placement::Fixed(Box::default()),
+    let layout = |subscription: &Subscription| match restored.get(&*subscription.id) {
+        Some((_, layout)) => Some(layout),
+        // The upgrades of older formats know no split paths.
+        None => (!is_current).then_some(&BlockLayout::Whole),
     };
     let fixed_steps = |Subscription { id, .. }: &Subscription| {
         (restored.contains_key(&**id) || !is_current).then(|| step_places.get(&**id).map_or(&[][..], Vec::as_slice))
     };
-    if let Some(placed) = population.with_placements(placement, fixed_steps) {
+    if let Some(placed) = population.with_placements(layout, fixed_steps) {
         *population = placed;
     }
     let has_all_subscriptions = dropped.changed.is_empty() && dropped.missing.is_empty();
@@ -397,14 +434,30 @@ pub(crate) fn restore(
     let by_name: HashMap<StableName, u32, FixedState> =
         parts.pattern_nodes.iter().map(|(id, _)| (names.pattern_node(id), id)).collect();
     let pattern_nodes = reader.list(|reader| Ok(by_name.get(&name(reader)?).copied()))?;
-    let by_name: HashMap<StableName, u32, FixedState> =
+    let mut by_name: HashMap<StableName, u32, FixedState> =
         parts.operands.iter().map(|(id, _)| (names.operand(id), id)).collect();
-    let operands = reader.list(|reader| Ok(by_name.get(&name(reader)?).copied()))?;
+    let operands = reader.list(name)?;
+    // Release 0.5.0 stored the steps of a partial match under a separate operand, and only the last step as a measure.
+    for (_, group) in parts.sources.iter().filter(|(_, source)| matches!(source.kind, SourceKind::StepGroup { .. })) {
+        let (former, root) =
+            (names.former_steps_operand(group.pattern_nodes[0]), &parts.pattern_nodes[group.pattern_nodes[0]]);
+        let steps = root.operands.iter().find(|id| parts.operands[**id].reading == Reading::Members(0));
+        if let Some(steps) = steps.filter(|_| operands.contains(&former)) {
+            by_name.remove(&names.operand(*steps));
+            by_name.insert(former, *steps);
+        }
+    }
+    let operands: Vec<Option<u32>> = operands.iter().map(|name| by_name.get(name).copied()).collect();
     let documents = reader.list(|reader| {
         let stream: Option<Arc<str>> = reader.option(|reader| reader.text().map(Arc::from))?;
         Ok((stream, Arc::<str>::from(reader.text()?), reader.read_i64()?))
     })?;
     let values = reader.list(Reader::block)?;
+    // These clones keep the sets in the pool until their users have been read.
+    let mut sets = Vec::new();
+    for entry in values.iter().filter_map(|entry| entry.strip_prefix(&[WHOLE_SET_TAG])) {
+        sets.push(engine.state.values.sets.intern(&NumberSet::read(&mut Reader::new(entry))?));
+    }
     let translate = |table: &[Option<u32>], number: u32| -> Read<Option<u32>> {
         table.get(number as usize).copied().ok_or(Malformed("a number leads nowhere"))
     };
@@ -509,6 +562,10 @@ pub(crate) fn restore(
                     engine.state.possible_losses.insert(PossibleLoss::read(section)?);
                 }
             }
+            LOST_MEASURES => engine
+                .state
+                .lost_measures
+                .restore(section, &engine.state.values.sets, |id| number(IdKind::Operand, id))?,
             MISSED => engine.state.missed.restore(section)?,
             LATE_DOCUMENTS => {
                 while !section.is_empty() {
@@ -547,7 +604,13 @@ pub(crate) fn restore(
             SEPARATE_STREAMS => engine.absences.waiting.frontiers.restore_separate(section)?,
             TOTALS => {
                 let legacy = if is_current { LegacySeries::default() } else { LegacySeries::of(population) };
-                engine.totals.restore(population, section, legacy, &mut engine.state.timers)?;
+                engine.totals.restore(
+                    population,
+                    section,
+                    legacy,
+                    &engine.state.values.sets,
+                    &mut engine.state.timers,
+                )?;
             }
             _ => return Err(Malformed("it has a section of an unknown kind").into()),
         }

@@ -10,10 +10,10 @@ use super::watches::{IDLE, Partner, WATCH_BYTES, Watch, WatchId};
 use crate::ids::{TupleId, ValueId};
 use crate::plan::absences::shapes::{Awaited, Shape, ShapeMember, WatchPlan};
 use crate::plan::parts::{OperandId, SourceId};
+use crate::plan::patterns::measures::Measure;
 use crate::plan::population::Population;
-use crate::state::tuples::tuple::{NOT_POSTED, Tuple};
+use crate::state::tuples::tuple::NOT_POSTED;
 use crate::state::tuples::twins::is_twin;
-use crate::state::tuples::values::Values;
 use crate::state::uncertainty::ties::Obstacle;
 use smallvec::SmallVec;
 use std::collections::BTreeSet;
@@ -40,29 +40,11 @@ pub(super) fn shapes_of(population: &Population, left: SourceId, awaited: Awaite
     population.watch_plan(left).and_then(|watch_plan| watch_plan.shapes.get(&awaited)).map_or(&[], |shapes| shapes)
 }
 
-/// Lists the replies that a grouped partial match awaits, if that is quicker than trying all shapes of the group.
-#[inline]
-fn awaited_by_steps(watch_plan: &WatchPlan, tuple: &Tuple, values: &Values) -> Option<BTreeSet<Awaited>> {
-    if watch_plan.awaited_after.is_empty() {
-        return None;
-    }
-    let steps = tuple.steps(watch_plan.shapes.iter().next()?.1[0].steps_operand?, values);
-    let span = steps.span().filter(|span| span.len() < watch_plan.shapes.len())?;
-    let entries = watch_plan.awaited_after.range((*span.start(), Awaited { source: 0, is_next: false })..);
-    let entries = entries.map(|(entry, _)| *entry).take_while(|(number, _)| span.contains(number));
-    Some(entries.filter(|(number, _)| steps.contains(*number)).map(|(_, awaited)| awaited).collect())
-}
-
 impl Population {
-    /// Like [`Self::watch_bytes`], but closer for a partial match of a step group.
-    pub(crate) fn watch_bytes_of(&self, tuple: &Tuple, values: &Values) -> usize {
-        let listed = self.watch_plan(tuple.source).and_then(|watch_plan| awaited_by_steps(watch_plan, tuple, values));
-        listed.map_or_else(|| self.watch_bytes(tuple.source), |awaited| awaited.len() * WATCH_BYTES)
-    }
-
-    /// An upper bound of the memory for the watches of one tuple.
-    pub(crate) fn watch_bytes(&self, source: SourceId) -> usize {
-        self.watch_plan(source).map_or(0, |watch_plan| watch_plan.shapes.len() * WATCH_BYTES)
+    /// An upper bound of the memory for the watches of one tuple, whose measures `measure_of` reads.
+    pub(crate) fn watch_bytes(&self, source: SourceId, measure_of: impl FnOnce(OperandId) -> Option<Measure>) -> usize {
+        let count = |plan: &WatchPlan| plan.awaited_with(measure_of).map_or(plan.shapes.len(), |awaited| awaited.len());
+        self.watch_plan(source).map_or(0, count) * WATCH_BYTES
     }
 }
 
@@ -97,7 +79,7 @@ impl AbsenceOperator<'_> {
                 return self.watches.mark_only_pinned(id);
             }
         }
-        let listed = awaited_by_steps(watch_plan, &self.state.tuples[id], &self.state.values);
+        let listed = watch_plan.awaited_with(|operand| self.state.tuples[id].root_measure(operand, &self.state.values));
         let mut open = |awaited: Awaited, shapes: &[Arc<Shape>]| {
             if shapes.first().is_some_and(|shape| !self.state.is_late_for(&self.state.tuples[id], shape.stream_set)) {
                 self.open_watch(id, awaited, shapes);

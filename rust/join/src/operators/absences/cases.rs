@@ -11,16 +11,14 @@ use super::rows::{Allowance, TupleRow};
 use super::watches::Partner;
 use crate::collections::kd_tree::Corners;
 use crate::ids::ValueId;
-use crate::plan::absences::member_tree::{
-    FIRST_BOUND_AXIS, MIN_GAP_AXIS, Point, VERSION_AXIS, WINDOW_AXIS, covers, reaches,
-};
+use crate::plan::absences::member_tree::{FIRST_BOUND_AXIS, MIN_GAP_AXIS, Point, VERSION_AXIS, WINDOW_AXIS, covers};
 use crate::plan::absences::shapes::{Shape, ShapeMember};
-use crate::plan::pairs::step_groups::StepNumber;
+use crate::plan::conditions::Coordinates;
+use crate::plan::patterns::measures::{Measure, Reach};
 use crate::plan::query::STRICTLY_LATER;
-use crate::state::tuples::step_sets::StoredSteps;
 use crate::state::tuples::tuple::Tuple;
 use crate::state::tuples::twins::is_twin;
-use smallvec::{SmallVec, smallvec};
+use smallvec::SmallVec;
 use std::rc::Rc;
 use std::sync::Arc;
 
@@ -38,12 +36,12 @@ pub(super) struct RowMatch<'c> {
     /// `None` if expanding the rows exceeded the allowance.
     pub(super) row: Option<&'c TupleRow>,
     /// Reaches the queries whose window and right block this row satisfies.
-    pub(super) block_point: Point,
+    pub(super) block_point: Reach,
     /// The queries whose `WHERE` it satisfies as well. `None` if there are none.
     pub(super) satisfied: Option<Region<'c>>,
     /// Each point reaches the queries whose left block the same document matches with this key. For those, the row is
     /// no partner.
-    pub(super) twins: Vec<Point>,
+    pub(super) twins: Vec<Reach>,
     /// Whether this is a *near miss*, which came at most `grace` too early or has an `error`. It settles no query, but
     /// makes an absence uncertain.
     pub(super) is_near_miss: bool,
@@ -74,9 +72,7 @@ pub(super) struct Case<'c> {
     pub(super) matches: &'c [RowMatch<'c>],
     is_next: bool,
     /// Reaches the queries whose left block the row satisfies.
-    pub(super) left_point: Point,
-    /// Set if the left tuple is a partial match of a step group.
-    pub(super) steps: Option<StoredSteps<'c>>,
+    pub(super) left_point: Reach,
     pub(super) allowance: &'c mut Allowance,
 }
 
@@ -91,28 +87,33 @@ impl Case<'_> {
         is_counted: impl Fn(&RowMatch<'_>) -> bool,
         mut visit: impl FnMut(ShapeMember, i64, u64) -> i64,
     ) -> Option<()> {
-        let mut wanted = Point::from_slice(&self.left_point);
+        let mut wanted = Point::from_slice(&self.left_point.limits);
         wanted[WINDOW_AXIS] = !from;
         wanted
             .iter_mut()
-            .zip(limits.into_iter().flat_map(|region| &region.point))
+            .zip(limits.into_iter().flat_map(|region| &region.point.limits))
             .for_each(|(coordinate, limit)| *coordinate = *limit.min(coordinate));
         let (mut settled, mut partly_settled) = (SmallVec::<[&[i64]; 4]>::new(), Vec::new());
         for row_match in self.matches.iter().filter(|row_match| row_match.row.is_some() && is_counted(row_match)) {
             let region = row_match.satisfied.as_ref().filter(|_| !self.is_next);
             let with_terms = region.filter(|region| region.terms.is_some());
             match if self.is_next { Some(&row_match.block_point) } else { region.map(|region| &region.point) } {
-                Some(point) if row_match.twins.is_empty() && with_terms.is_none() => settled.push(point),
+                Some(point) if row_match.twins.is_empty() && with_terms.is_none() && point.sets.is_empty() => {
+                    settled.push(&point.limits)
+                }
                 Some(point) => partly_settled.push((point, &row_match.twins, with_terms)),
                 None => {}
             }
         }
         let may_be_open = |corners: Corners<'_>| {
-            self.steps.is_none_or(|steps| may_follow(steps, corners))
-                && limits.is_none_or(|region| region.decide_terms(corners, self.allowance) != Some(false))
+            self.left_point.sets_may_meet(corners)
+                && limits.is_none_or(|region| {
+                    region.point.sets_may_meet(corners) && region.decide_terms(corners, self.allowance) != Some(false)
+                })
                 && !partly_settled.iter().any(|(point, twins, with_terms)| {
-                    covers(point, corners.1, &wanted)
-                        && !twins.iter().any(|twin| reaches(twin, corners.0))
+                    covers(&point.limits, corners.1, &wanted)
+                        && point.sets_cover(corners)
+                        && !twins.iter().any(|twin| twin.may_reach(corners))
                         && with_terms.is_none_or(|region| region.decide_terms(corners, self.allowance) == Some(true))
                 })
         };
@@ -129,13 +130,15 @@ impl Case<'_> {
         mut visit: impl FnMut(ShapeMember, u64, Arc<str>),
     ) -> Option<()> {
         let Some((region, error)) = row_match.satisfied.as_ref().zip(row_match.error.as_ref()) else { return Some(()) };
-        let (mut wanted, mut found) = (region.point.clone(), Vec::new());
+        let (mut wanted, mut found) = (region.point.limits.clone(), Vec::new());
         wanted[WINDOW_AXIS] = wanted[WINDOW_AXIS].min(!window);
         let may_hold = |corners: Corners<'_>| {
-            corners.1[WINDOW_AXIS] >= !window && region.decide_terms(corners, self.allowance) != Some(false)
+            corners.1[WINDOW_AXIS] >= !window
+                && region.point.sets_may_meet(corners)
+                && region.decide_terms(corners, self.allowance) != Some(false)
         };
         let cost = self.shape.members.search_where(&wanted, &[], may_hold, |member, point: &[i64]| {
-            if point[WINDOW_AXIS] == !window && !row_match.twins.iter().any(|twin| reaches(twin, point)) {
+            if point[WINDOW_AXIS] == !window && !row_match.twins.iter().any(|twin| twin.may_reach((point, point))) {
                 found.push((member, Point::from_slice(point)));
             }
             window
@@ -157,7 +160,7 @@ impl Case<'_> {
             (min[MIN_GAP_AXIS].max(STRICTLY_LATER), max[MIN_GAP_AXIS].max(STRICTLY_LATER).min(*lowest - 1));
         let mut gap = low;
         while low <= high {
-            limits.point[MIN_GAP_AXIS] = gap;
+            limits.point.limits[MIN_GAP_AXIS] = gap;
             if self.has_open(from, Some(&limits), |row_match| !row_match.is_near_miss)? {
                 (*lowest, high) = (gap, gap - 1);
             } else {
@@ -238,7 +241,7 @@ impl AbsenceOperator<'_> {
                     matches: &matches,
                     is_next,
                     left_point,
-                    steps: shape.steps_operand.map(|operand| left.steps(operand, &self.state.values)),
+
                     allowance: &mut Allowance(u64::MAX),
                 });
             }
@@ -264,7 +267,6 @@ impl AbsenceOperator<'_> {
         right_rows.sort_unstable_by(|(_, a), (_, b)| shape.right.key(a).cmp(shape.right.key(b)));
         let first_right = FIRST_BOUND_AXIS + shape.left.measure_count();
         let first_constant = shape.first_condition_axis();
-        let steps = shape.steps_operand.map(|operand| left.steps(operand, &self.state.values));
         for row in &left_rows {
             let key = shape.left.key(row);
             if self
@@ -275,6 +277,8 @@ impl AbsenceOperator<'_> {
             {
                 continue;
             }
+            let mut left_point = unrestricted_point(shape, 0, left.version);
+            left_point.restrict(FIRST_BOUND_AXIS, shape.left.measures(row, &self.state.values));
             let from = right_rows.partition_point(|(_, right)| shape.right.key(right) < key);
             let mut matches: SmallVec<[RowMatch<'_>; 2]> = SmallVec::new();
             for (partner, right) in right_rows[from..].iter().take_while(|(_, right)| shape.right.key(right) == key) {
@@ -293,27 +297,30 @@ impl AbsenceOperator<'_> {
                 } else {
                     self.twin_points(shape, left, tuple, partners, key, allowance)?
                 };
-                if twins.iter().any(|twin| reaches(twin, shape.members.corners().1)) {
+                if twins.iter().any(|twin| twin.reaches_all(shape.members.corners())) {
                     continue;
                 }
                 let mut block_point = unrestricted_point(shape, gap.min(tuple.time - left.time), tuple.version);
-                block_point[MIN_GAP_AXIS] =
+                block_point.limits[MIN_GAP_AXIS] =
                     gap.max(tuple.time.saturating_sub(self.earliest_request_time(left, waited, tuple)));
-                write_measures(&mut block_point[first_right..], shape.right.measures(right, &self.state.values));
-                let (mut satisfied, mut unknown) = (Some(Region::from(Point::from_slice(&block_point))), None);
+                block_point.restrict(first_right, shape.right.measures(right, &self.state.values));
+                if !block_point.sets.is_empty() && !left_point.sets.is_empty() {
+                    shape.drop_implied_sets(&left_point, &mut block_point);
+                }
+                let (mut satisfied, mut unknown) = (Some(Region::from(block_point.clone())), None);
                 if let Some(form) = &shape.form {
                     let texts = form.inputs.iter().map(|input| {
                         let (layout, row) = if input.is_left { (&shape.left, row) } else { (&shape.right, right) };
                         layout.value(row, input.operand).map_or("", |value| self.state.values.verbatim(value))
                     });
                     let texts: SmallVec<[&str; 4]> = texts.collect();
-                    let point = |measures| {
-                        let mut point = Point::from_slice(&block_point);
-                        write_measures(&mut point[first_constant..], measures);
+                    let point = |measures: Coordinates| {
+                        let mut point = block_point.clone();
+                        point.restrict(first_constant, measures.into_iter().map(Measure::UpTo));
                         Region::from(point)
                     };
                     if let Some(terms) = &shape.terms {
-                        let mut test = terms.test(&texts, self.state.result_cache());
+                        let mut test = terms.test(&texts);
                         // An absence also needs the conditions that are unknown, which filters do not report.
                         if is_next {
                             allowance.0 -= test.preselect(allowance.0);
@@ -326,7 +333,7 @@ impl AbsenceOperator<'_> {
                         satisfied = Some(region(false));
                         unknown = (!is_next).then(|| (region(true), Arc::default()));
                     } else {
-                        let evaluated = form.evaluate_with(self.state.result_cache(), &texts, &mut allowance.0)?;
+                        let evaluated = form.evaluate(&texts, &mut allowance.0)?;
                         satisfied = evaluated.measures.map(point);
                         unknown =
                             evaluated.unknown.filter(|_| !is_next).map(|(measures, error)| (point(measures), error));
@@ -352,14 +359,13 @@ impl AbsenceOperator<'_> {
                 }
                 if (-self.state.settings.grace_us..=0).contains(&gap) && !shape.is_reflexive {
                     let mut near = RowMatch { is_near_miss: true, ..row_match.clone() };
-                    near.satisfied.iter_mut().for_each(|region| region.point[MIN_GAP_AXIS] = STRICTLY_LATER);
+                    near.satisfied.iter_mut().for_each(|region| region.point.limits[MIN_GAP_AXIS] = STRICTLY_LATER);
                     matches.push(near);
                 }
                 matches.push(row_match);
             }
-            let mut left_point = unrestricted_point(shape, 0, left.version);
-            write_measures(&mut left_point[FIRST_BOUND_AXIS..], shape.left.measures(row, &self.state.values));
-            visit(&mut Case { shape, row: Some(row), matches: &matches, is_next, left_point, steps, allowance })?;
+
+            visit(&mut Case { shape, row: Some(row), matches: &matches, is_next, left_point, allowance })?;
         }
         Some(())
     }
@@ -374,7 +380,7 @@ impl AbsenceOperator<'_> {
         partners: &[Partner],
         key: &[ValueId],
         allowance: &mut Allowance,
-    ) -> Option<Vec<Point>> {
+    ) -> Option<Vec<Reach>> {
         let mut points = Vec::new();
         for twin in partners
             .iter()
@@ -383,7 +389,7 @@ impl AbsenceOperator<'_> {
         {
             for row in shape.left.rows(twin, allowance)?.iter().filter(|row| shape.left.key(row) == key) {
                 let mut point = unrestricted_point(shape, 0, i64::MAX.cast_unsigned());
-                write_measures(&mut point[FIRST_BOUND_AXIS..], shape.left.measures(row, &self.state.values));
+                point.restrict(FIRST_BOUND_AXIS, shape.left.measures(row, &self.state.values));
                 points.push(point);
             }
         }
@@ -391,20 +397,9 @@ impl AbsenceOperator<'_> {
     }
 }
 
-/// Returns false if the queries in a box all have one previous step, which is not among `steps`. Their first bound is
-/// the number of that step, or its complement.
-fn may_follow(steps: StoredSteps<'_>, (min, max): Corners<'_>) -> bool {
-    let bound = min[FIRST_BOUND_AXIS];
-    bound != max[FIRST_BOUND_AXIS] || steps.contains(bound.max(!bound) as StepNumber)
-}
-
 /// Returns a point that reaches all bounds, the windows of at least `gap`, and the queries that existed at `version`.
-fn unrestricted_point(shape: &Shape, gap: i64, version: u64) -> Point {
-    let mut point: Point = smallvec![i64::MAX; shape.members.corners().0.len()];
-    (point[WINDOW_AXIS], point[VERSION_AXIS]) = (!gap, version.cast_signed());
+fn unrestricted_point(shape: &Shape, gap: i64, version: u64) -> Reach {
+    let mut point = Reach::everything(shape.members.corners().0.len());
+    (point.limits[WINDOW_AXIS], point.limits[VERSION_AXIS]) = (!gap, version.cast_signed());
     point
-}
-
-fn write_measures(coordinates: &mut [i64], measures: impl IntoIterator<Item = i64>) {
-    coordinates.iter_mut().zip(measures).for_each(|(coordinate, measure)| *coordinate = measure);
 }

@@ -28,7 +28,7 @@ use crate::state::results::failure::{Failure, FailureReason};
 use crate::state::results::query_result::{OutputNodes, QueryResult, Uncertainty, notification_id};
 use crate::state::tuples::values::key_text;
 use crate::state::uncertainty::possible_losses::{
-    entry_subject, late_subject, pattern_node_subject, stream_subject, value_subject,
+    late_subject, pattern_node_subject, stream_subject, value_subject, variant_subject,
 };
 use crate::state::uncertainty::ties::Obstacle;
 use smallvec::SmallVec;
@@ -210,7 +210,7 @@ impl AbsenceOperator<'_> {
                     },
                 )?;
                 if !self.state.possible_losses.is_empty()
-                    && (population.run_operands(watch.awaited.source).is_some()
+                    && (case.shape.right.pattern_nodes().any(|id| population.is_split(id))
                         || self.possible_loss_of(population, case, watch, None, due).is_some())
                 {
                     for member in std::mem::take(&mut members) {
@@ -437,7 +437,7 @@ impl AbsenceOperator<'_> {
             let (losses, subject) =
                 (&self.state.possible_losses, late_subject(name, Some(self.state.values.key(*value))));
             losses.find(late_subject(name, None), times.clone()).is_some()
-                || losses.find_for_entry(subject, population.right_entry_number(query), times).is_some()
+                || self.state.find_loss(population, subject, query.bounds_of(false), times).is_some()
         })
     }
 
@@ -473,7 +473,7 @@ impl AbsenceOperator<'_> {
     }
 
     /// Returns the limit that may have hidden a reply with the key of the case before `due`. Without a `query`,
-    /// all windows of the shape count, but no entry of a pattern table does.
+    /// all windows of the shape count, but no loss of particular variants does.
     pub(super) fn possible_loss_of(
         &self,
         population: &Population,
@@ -488,14 +488,14 @@ impl AbsenceOperator<'_> {
         let find = |subject: u64| self.state.possible_losses.find(subject, earliest..=due);
         let [pattern_nodes, operands] = case.shape.stable_names(population);
         let streams = streams_of(population, [watch.awaited.source]).into_iter().flatten();
-        let entry = query.and_then(|query| population.right_entry(query));
+        let variants = query.into_iter().flat_map(|query| population.right_variants(query));
         let mut subjects = pattern_nodes
             .iter()
             .map(pattern_node_subject)
             .chain(streams.map(|stream| stream_subject(&stream)))
-            .chain(entry.map(|entry| entry_subject(population, entry)));
-        let number = entry.map(|entry| entry.place.number);
-        let find_value = |subject| self.state.possible_losses.find_for_entry(subject, number, &(earliest..=due));
+            .chain(variants.map(|id| variant_subject(population, id)));
+        let bounds = query.map_or(&[][..], |query| query.key.bounds_of(false));
+        let find_value = |subject| self.state.find_loss(population, subject, bounds, &(earliest..=due));
         let values = operands.iter().zip(case.shape.left.key(row));
         let of_values = || {
             values

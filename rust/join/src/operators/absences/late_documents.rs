@@ -136,8 +136,7 @@ impl AbsenceOperator<'_> {
             if let Some(watch_plan) = population.watch_plan(witness.source).filter(is_needed) {
                 let look_back = watch_plan.look_back(self.state.expiry.grace(&self.state.settings)).unwrap_or(0);
                 let until = if is_posted { arrived.time.saturating_add(look_back) } else { WITHOUT_POSTINGS };
-                let tuple =
-                    self.state.tuple_from_witness(population, arrived, witness, document, None, &mut budget.cost);
+                let tuple = self.state.tuple_from_witness(population, arrived, witness, document, &mut budget.cost);
                 let (serial, id) = (tuple.serial, self.state.store_until(population, tuple, until));
                 self.state.uncommitted.push((serial, id));
             }

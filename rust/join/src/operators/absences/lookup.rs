@@ -10,10 +10,12 @@ use super::arrival::shapes_of;
 use super::rows::Allowance;
 use super::watches::Partner;
 use crate::ids::{TupleId, ValueId};
-use crate::plan::absences::member_tree::{MIN_GAP_AXIS, reaches};
+use crate::plan::absences::member_tree::FIRST_BOUND_AXIS;
+use crate::plan::absences::member_tree::MIN_GAP_AXIS;
 use crate::plan::absences::open_queries::OpenQueries;
 use crate::plan::absences::shapes::{Awaited, Shape, WatchPlan};
 use crate::plan::parts::{OperandId, SourceId};
+use crate::plan::patterns::measures::Reach;
 use crate::plan::population::Population;
 use crate::plan::query::STRICTLY_LATER;
 use crate::state::State;
@@ -64,12 +66,39 @@ impl<'p> QueriesBetween<'p> {
             })
         };
         // Any right tuple settles a `NEXT`, whatever its condition says.
-        let shape = self.shapes.iter().find(|shape| self.awaited.is_next || may_satisfy(shape));
+        let shape = self
+            .shapes
+            .iter()
+            .find(|shape| may_accept(state, shape, pairs) && (self.awaited.is_next || may_satisfy(shape)));
         if let Some(shape) = shape {
             pairs.enter_for(|| open_shape.unwrap_or(shape).members.any_item().query);
         }
         shape.is_some()
     }
+}
+
+/// Returns false only if no query of a shape accepts both a left and a right tuple of the pairs.
+fn may_accept(state: &State, shape: &Shape, pairs: SummaryPair<'_>) -> bool {
+    if [pairs.left, pairs.right].iter().any(|side| side.measures.iter().all(|(_, measure)| measure.as_set().is_none()))
+    {
+        return true;
+    }
+    let (mut reach, mut is_found) = (Reach::everything(shape.members.corners().0.len()), false);
+    let left = shape.left.measure_operands().map(|operand| pairs.left.max_measure(operand));
+    reach.restrict(
+        FIRST_BOUND_AXIS,
+        left.chain(shape.right.measure_operands().map(|operand| pairs.right.max_measure(operand))),
+    );
+    state.add_work(shape.members.search_where(
+        &reach.limits,
+        &[],
+        |corners| reach.sets_may_meet(corners),
+        |_, _| {
+            is_found = true;
+            -1
+        },
+    ));
+    is_found
 }
 
 /// Whether a left tuple is sure to have opened its watches before the right tuple with this timestamp and serial.
@@ -334,7 +363,7 @@ impl AbsenceOperator<'_> {
             let Some(rows) = shape.right.rows(reply, allowance) else { return false };
             rows.iter().all(|row| {
                 let points = self.twin_points(shape, request, reply, &twins, shape.right.key(row), allowance);
-                points.iter().flatten().any(|twin| reaches(twin, shape.members.corners().1))
+                points.iter().flatten().any(|twin| twin.reaches_all(shape.members.corners()))
             })
         })
     }

@@ -1,5 +1,12 @@
 //! `NOT FOLLOWED BY` and `NEXT`: the operators whose answers depend on documents that do not come. `NEXT` belongs here
 //! because it asserts the absence of a nearer partner. The paper has neither operator.
+//! ```text
+//! /order[id->a] NOT FOLLOWED BY{a = b, W} /ship[order->b]     W is 1 h for one subscriber, and 2 h for another
+//!
+//! 12:00  <order><id>7</id></order>        opens one watch, with a timer for 13:00
+//! 13:00  time passes the timer            notifies the first subscriber, and moves the timer to 14:00
+//! 13:30  <ship><order>7</order></ship>    answers the second subscriber, and removes the watch
+//! ```
 //!
 //! A left tuple has one *watch* for each right source and operator. The watch has one timer, and remembers the right
 //! tuples that answer a query which no other tuple answers. With one shape and no thresholds, that is just the nearest

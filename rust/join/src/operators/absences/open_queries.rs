@@ -7,9 +7,10 @@ use super::AbsenceOperator;
 use super::cases::RowMatch;
 use super::watches::WatchId;
 use crate::ids::TupleId;
-use crate::plan::absences::member_tree::{FIRST_BOUND_AXIS, MIN_GAP_AXIS, Point, WINDOW_AXIS, reaches};
+use crate::plan::absences::member_tree::{FIRST_BOUND_AXIS, MIN_GAP_AXIS, WINDOW_AXIS};
 use crate::plan::absences::open_queries::{MemberSet, OpenQueries};
 use crate::plan::absences::shapes::Shape;
+use crate::plan::patterns::measures::Reach;
 use crate::plan::query::STRICTLY_LATER;
 use crate::state::hot_keys::summary_pairs::SummaryPair;
 use foldhash::fast::FixedState;
@@ -64,17 +65,17 @@ impl AbsenceOperator<'_> {
         let (min_gap, max_gap) = pairs.left.gaps_to(pairs.right);
         open.by_shape.iter().filter(|members| is_reached(&members.shape)).find_map(|members| {
             let shape = &*members.shape;
-            let mut limits = Point::from_elem(i64::MAX, FIRST_BOUND_AXIS + shape.left.measure_count());
-            let measures = &shape.right.operands[shape.right.key_count..][..shape.right.measure_count()];
-            limits.extend(measures.iter().map(|(operand, _)| pairs.right.max_measure(*operand)));
+            let mut reach = Reach::everything(shape.first_condition_axis());
+            let measures = shape.right.measure_operands().map(|operand| pairs.right.max_measure(operand));
+            reach.restrict(FIRST_BOUND_AXIS + shape.left.measure_count(), measures);
             if self.waiting.has_plain_gaps() && self.watches.waited.is_empty() {
                 let may_tie = (-self.state.settings.grace_us..=0).contains(&max_gap);
-                (limits[WINDOW_AXIS], limits[MIN_GAP_AXIS]) =
+                (reach.limits[WINDOW_AXIS], reach.limits[MIN_GAP_AXIS]) =
                     (!min_gap, if may_tie { STRICTLY_LATER } else { max_gap });
             }
             let (axis, mut cost) = (shape.first_condition_axis(), 1);
             let may_settle = members.any(|(min, max)| {
-                reaches(&limits, min)
+                reach.may_reach((min, max))
                     && shape.form.as_deref().filter(|_| !is_next).is_none_or(|form| {
                         let (condition, corners) = ((form, shape.terms.as_ref()), (&min[axis..], &max[axis..]));
                         pairs.may_satisfy_box(condition, corners, open.admits_unknown, &mut cost)

@@ -6,6 +6,7 @@
 
 use super::AbsenceOperator;
 use super::watches::WatchId;
+use crate::collections::number_sets::{NumberSet, SetPool};
 use crate::extract::witnesses::Binding;
 use crate::ids::{TupleId, ValueId};
 use crate::plan::parts::SourceId;
@@ -13,8 +14,10 @@ use crate::plan::population::Population;
 use crate::plan::scratch::RootText;
 use crate::state::tuples::documents::name_hash;
 use crate::state::tuples::tuple::{BlockRoot, NOT_POSTED, Tuple, TupleCell};
+use crate::state::tuples::values::SET_TAG;
 use sardonyx_index::bytes::{Malformed, Read, Reader};
 use smallvec::SmallVec;
+use std::collections::BTreeMap;
 use std::collections::BTreeSet;
 use xxhash_rust::xxh3::xxh3_64;
 
@@ -170,12 +173,17 @@ impl<'f> FlatTuple<'f> {
 pub(super) struct PackedWatches {
     /// By a 32-bit hash of each compared value. A collision only unpacks a tuple needlessly.
     by_value: BTreeSet<(u32, WatchId)>,
+    /// A packed tuple has only the digests of its sets. These clones keep the sets in the pool.
+    sets: BTreeMap<WatchId, SmallVec<[NumberSet; 2]>>,
     pub(super) count: usize,
     bytes: usize,
 }
 
 impl PackedWatches {
-    pub(super) fn add(&mut self, id: WatchId, flat: &FlatTuple<'_>) -> Box<[u8]> {
+    pub(super) fn add(&mut self, id: WatchId, flat: &FlatTuple<'_>, pool: &SetPool) -> Box<[u8]> {
+        for set in flat.cells.iter().filter_map(|cell| pool.get(cell.key.strip_prefix(&[SET_TAG])?)) {
+            self.sets.entry(id).or_default().push(set);
+        }
         let bytes = flat.write();
         self.by_value.extend(flat.hashes().map(|hash| (hash, id)));
         (self.count, self.bytes) = (self.count + 1, self.bytes + bytes.len());
@@ -184,6 +192,7 @@ impl PackedWatches {
 
     pub(super) fn remove<'f>(&mut self, id: WatchId, bytes: &'f [u8]) -> FlatTuple<'f> {
         let flat = FlatTuple::from_packed(bytes);
+        self.sets.remove(&id);
         flat.hashes().for_each(|hash| _ = self.by_value.remove(&(hash, id)));
         (self.count, self.bytes) = (self.count - 1, self.bytes - bytes.len());
         flat
@@ -195,7 +204,7 @@ impl PackedWatches {
     }
 
     pub(super) fn memory_bytes(&self) -> usize {
-        self.bytes + self.by_value.len() * ENTRY_BYTES
+        self.bytes + (self.by_value.len() + 3 * self.sets.len()) * ENTRY_BYTES
     }
 }
 
@@ -229,7 +238,7 @@ impl AbsenceOperator<'_> {
         let (source, version, bindings) = (tuple.source, tuple.version, tuple.bindings.to_vec());
         let flat =
             FlatTuple { source, version, since: tuple.since, roots: roots.collect(), bindings, cells: cells.collect() };
-        self.watches.by_id[id].packed = self.watches.packed.add(id, &flat);
+        self.watches.by_id[id].packed = self.watches.packed.add(id, &flat, &self.state.values.sets);
         drop(flat);
         self.watches.detach(id);
         self.state.remove_tuple(left);
@@ -251,6 +260,8 @@ impl AbsenceOperator<'_> {
         if bytes.is_empty() {
             return self.watches.by_id[id].left;
         }
+        // The sets must stay in the pool until the cells refer to them.
+        let _sets = self.watches.packed.sets.remove(&id);
         let flat = self.watches.packed.remove(id, &bytes);
         let (time, FlatTuple { source, version, since, roots, bindings, cells }) = (flat.time(), flat);
         let roots = roots.into_iter().map(|FlatRoot { stream, id, time, root, text }| BlockRoot {

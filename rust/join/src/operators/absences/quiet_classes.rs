@@ -14,6 +14,7 @@ use crate::ids::{TupleId, ValueId};
 use crate::plan::absences::member_tree::{FIRST_BOUND_AXIS, MIN_GAP_AXIS, VERSION_AXIS, WINDOW_AXIS};
 use crate::plan::absences::shapes::Shape;
 use crate::plan::parts::QueryId;
+use crate::plan::patterns::measures::Reach;
 use crate::plan::population::Population;
 use crate::plan::query::QueryKey;
 use crate::plan::quiet::classes::{QuietClass, QuietId, axes};
@@ -55,11 +56,14 @@ impl<'p> ClassAxes<'p> {
     }
 
     /// The members that a point of the shape reaches.
-    fn reached_by(&self, point: &[i64]) -> PointSet {
+    fn reached_by(&self, Reach { limits: point, sets }: &Reach) -> PointSet {
+        let sets = sets
+            .iter()
+            .map(|(axis, set)| PointSet::Among { axis: self.bounds[axis - FIRST_BOUND_AXIS] as u32, set: set.clone() });
         let (measures, of_condition) = point[FIRST_BOUND_AXIS..].split_at(self.bounds.len());
         let limits = [(axes::VERSION, point[VERSION_AXIS]), (axes::MIN_GAP, point[MIN_GAP_AXIS])];
         let limits = limits.into_iter().chain(self.bounds.iter().copied().zip(measures.iter().copied()));
-        PointSet::intersection(limits.map(|(axis, limit)| PointSet::range(axis, i64::MIN..=limit)).chain([
+        PointSet::intersection(limits.map(|(axis, limit)| PointSet::range(axis, i64::MIN..=limit)).chain(sets).chain([
             PointSet::range(axes::WINDOW, !point[WINDOW_AXIS]..=i64::MAX),
             PointSet::below(self.class.first_condition_axis(), of_condition),
         ]))
@@ -116,7 +120,6 @@ impl<'p> ClassAxes<'p> {
         let (population, is_next, mut cost) = (self.population, partner.is_some(), 0);
         let of_time =
             partner.map_or(PointSet::range(axes::WINDOW, elapsed..=elapsed), |region| self.reached_by(&region.point));
-        let steps = case.steps.map(|steps| steps.on_axis(axes::STEP));
         let (members, matches) = (self.class.all_members(population), case.matches);
         let is_affordable = |groups: usize| groups * matches.len() <= MATCHES_PER_QUERY * self.class.query_count;
         let whole_class = members.corners().filter(|_| is_affordable(1))?;
@@ -124,7 +127,6 @@ impl<'p> ClassAxes<'p> {
         // The terms of a family are known only for one group, since groups differ in their variants.
         let has_terms = !is_next && self.class.terms.is_some();
         let mut wanted = vec![self.reached_by(&case.left_point), of_time];
-        wanted.extend(steps);
         if !has_terms {
             wanted.push(!self.settled_by_any(matches.iter().filter(settles), is_next, whole_class, case.allowance)?);
         }
@@ -238,7 +240,7 @@ impl AbsenceOperator<'_> {
                 || (case.shape.right.measure_count() > 0 && case.shape.right.pattern_nodes().any(finds_doubts))
                 || self.state.has_doubt(population, case.shape, query, key, times.clone(), 0)
         };
-        population.run_operands(watch.awaited.source).is_some()
+        case.shape.right.pattern_nodes().any(|id| population.is_split(id))
             || self.has_late_partner(population, case, query, &times)
             || (right.is_none() && may_lack_reply())
     }

@@ -6,8 +6,8 @@
 use crate::ids::ValueId;
 use crate::plan::absences::row_layout::RowLayout;
 use crate::plan::parts::{OperandId, PatternNodeId};
-use crate::state::tuples::measures::measure_of;
-use crate::state::tuples::tuple::{Tuple, TupleCell};
+use crate::plan::patterns::measures::Measure;
+use crate::state::tuples::tuple::Tuple;
 use crate::state::tuples::values::Values;
 use smallvec::{SmallVec, smallvec};
 
@@ -41,9 +41,8 @@ impl RowLayout {
         &row.values[..self.key_count]
     }
 
-    pub(super) fn measures(&self, row: &TupleRow, values: &Values) -> impl Iterator<Item = i64> {
-        let cell = |value: &ValueId| TupleCell { operand: 0, binding: 0, value: *value, posting: 0 };
-        row.values[self.key_count..][..self.measure_count].iter().map(move |value| measure_of(&cell(value), values))
+    pub(super) fn measures(&self, row: &TupleRow, values: &Values) -> impl Iterator<Item = Measure> {
+        row.values[self.key_count..][..self.measure_count].iter().map(|value| values.measure(*value))
     }
 
     pub(super) fn value(&self, row: &TupleRow, operand: OperandId) -> Option<ValueId> {

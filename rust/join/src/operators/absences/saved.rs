@@ -89,7 +89,7 @@ impl AbsenceOperator<'_> {
                     let id = self.add_watch(watch);
                     self.watches.delays.extend(delay.map(|delay| (id, delay)));
                     self.watches.waited.extend(waited.map(|since| (id, since)));
-                    self.watches.by_id[id].packed = self.watches.packed.add(id, &flat);
+                    self.watches.by_id[id].packed = self.watches.packed.add(id, &flat, &self.state.values.sets);
                 }
                 (None, None) => {}
                 (Some(_), Some(_)) => return Err(Malformed("a watch has two left tuples")),

@@ -10,7 +10,7 @@ use crate::collections::kd_tree::Corners;
 use crate::ids::ValueId;
 use crate::operators::proof::{Proof, ProofChecks, ProofGoal};
 use crate::plan::budget::{Payer, ResourceBudget};
-use crate::plan::conditions::{Condition, ConditionInput, Coordinates, Form, FormId, ResultCache, TermTable};
+use crate::plan::conditions::{Condition, ConditionInput, Coordinates, Form, FormId, TermTable};
 use crate::plan::parts::QueryId;
 use crate::plan::patterns::bounds::{Bound, BoundIndex, Dimension, Measures};
 use crate::plan::population::Population;
@@ -35,12 +35,11 @@ pub(super) struct TuplePair<'p> {
     pub(super) left: &'p Tuple,
     pub(super) right: &'p Tuple,
     values: &'p Values,
-    cache: Option<&'p ResultCache>,
 }
 
 impl<'p> TuplePair<'p> {
     pub(super) fn new(state: &'p State, left: &'p Tuple, right: &'p Tuple) -> TuplePair<'p> {
-        TuplePair { left, right, values: &state.values, cache: state.result_cache() }
+        TuplePair { left, right, values: &state.values }
     }
 
     fn tuple(&self, is_left: bool) -> &'p Tuple {
@@ -261,8 +260,7 @@ struct ConditionSearch<'s> {
 }
 
 impl ConditionSearch<'_> {
-    /// Fills `found`, and returns whether those queries hold without a proof. Returns `None` if an input is missing, the
-    /// whole clan is false, or the budget runs out.
+    /// Fills `found`, and returns whether those queries hold without a proof. Returns `None` if an input is missing or the budget runs out.
     fn search_group(&mut self, group: &FormGroup) -> Option<bool> {
         let (pair, query) = (self.pair, &self.population.queries()[group.any_query]);
         let condition = query.key.condition.as_ref()?;
@@ -275,15 +273,6 @@ impl ConditionSearch<'_> {
         }
         if has_choice {
             return self.search_choices(group, query, form).map(|()| false);
-        }
-        if let Some(cache) = pair.cache.filter(|_| group.terms.is_some()) {
-            let payer = Payer::Condition(group.form);
-            let allowance = self.budget.available_to(&payer);
-            let mut rest = allowance;
-            let has_runs = !self.population.tables.is_empty()
-                && [pair.left, pair.right].iter().any(|tuple| self.population.run_operands(tuple.source).is_some());
-            let is_ruled_out = self.population.forms().clans.rule_out(condition, &values, has_runs, cache, &mut rest);
-            (self.budget.charge(payer, allowance - rest + FORM_COST) && !is_ruled_out).then_some(())?;
         }
         self.search_values(group, form, &values)?;
         let mut sides = [(pair.left, &query.left), (pair.right, &query.right)].into_iter();
@@ -335,12 +324,12 @@ impl ConditionSearch<'_> {
 
     /// Like [`Self::search_values`], for a family. Each variant pays for its own evaluation.
     fn search_terms(&mut self, group: &FormGroup, terms: &TermTable, values: &[&str]) -> Option<()> {
-        let (mut test, mut steps) = (terms.test(values, self.pair.cache), 0_u64);
+        let (mut test, mut steps) = (terms.test(values), 0_u64);
         let filter_cost = test.preselect(self.budget.available_to(&Payer::Condition(group.form)));
         let mut evaluate = |variant, form: &Form, values: &[&str]| {
             let allowance = self.budget.available_to(&Payer::Condition(variant));
             let mut rest = allowance;
-            let result = form.evaluate_with(test.cache, values, &mut rest);
+            let result = form.evaluate(values, &mut rest);
             self.budget
                 .spend(Payer::Condition(variant), (allowance - rest).saturating_add(FORM_COST))
                 .then_some(result)?
@@ -363,10 +352,7 @@ impl ConditionSearch<'_> {
         let payer = Payer::Condition(group.form);
         let allowance = self.budget.available_to(&payer);
         let mut rest = allowance;
-        let measured = match self.pair.cache {
-            None => form.measures(values, &mut rest),
-            cache => form.evaluate_with(cache, values, &mut rest).map(|result| result.measures),
-        };
+        let measured = form.measures(values, &mut rest);
         // If the evaluation used up the allowance, the added cost makes the charge fail.
         let mut cost = (allowance - rest).saturating_add(FORM_COST);
         if let Some(Some(measures)) = &measured {

@@ -18,7 +18,7 @@ use hashbrown::HashMap;
 use std::collections::BTreeMap;
 use std::num::NonZeroU8;
 
-/// The cost of finding a query, and of setting or testing the bit of its step.
+/// The cost of finding a query, and of setting the bit of its step.
 pub(super) const STEP_COST: u64 = 3;
 /// The same without loading the query.
 const KNOWN_KIND_COST: u64 = 1;
@@ -157,20 +157,18 @@ impl PairOperator<'_> {
 
     fn queue_grouped_matches(&mut self, run: &mut JoinRun<'_>) {
         let (population, mut without_room) = (run.population, BTreeMap::<SourceId, StepSet>::new());
-        for mut merged in std::mem::take(&mut run.grouped).matches {
-            let all_steps = std::mem::take(&mut merged.steps);
-            for steps in all_steps.clusters() {
-                let cost = TUPLE_COST + BLOCK_COST * merged.roots.len() as u64 + steps.memory_bytes() as u64 / 8;
-                let partial_match = PartialMatch { steps, ..merged.clone() };
-                if !run.budget.cost.charge(partial_match.payer(population), cost) {
-                    continue;
+        for partial_match in std::mem::take(&mut run.grouped).matches {
+            let cost = TUPLE_COST
+                + BLOCK_COST * partial_match.roots.len() as u64
+                + partial_match.steps.memory_bytes() as u64 / 32;
+            if !run.budget.cost.charge(partial_match.payer(population), cost) {
+                continue;
+            }
+            match partial_match.state_payer(population) {
+                Payer::SharedMatches(source) if run.budget.is_excluded(&Payer::SharedMatches(source)) => {
+                    without_room.entry(source).or_default().insert_all(&partial_match.steps);
                 }
-                match partial_match.state_payer(population) {
-                    Payer::SharedMatches(source) if run.budget.is_excluded(&Payer::SharedMatches(source)) => {
-                        without_room.entry(source).or_default().insert_all(&partial_match.steps);
-                    }
-                    _ => self.add_partial_match(run, partial_match),
-                }
+                _ => self.add_partial_match(run, partial_match),
             }
         }
         for (source, steps) in without_room {

@@ -1,5 +1,14 @@
 //! `JOIN` and `FOLLOWED BY`: finds the partners of a new tuple for all queries at once. Hong et al. (section 4) do this
 //! with relational queries, and `decisions.rs` says why this crate does not.
+//! ```text
+//! /order[id->a] FOLLOWED BY{a = b, 1 h} /ship[order->b]
+//!
+//! 12:00  <order><id>7</id></order>        is stored until 13:00, on the posting list of "7"
+//! 12:10  <order><id>8</id></order>        is stored until 13:10, on the posting list of "8"
+//! 12:30  <ship><order>7</order></ship>    reads the list of "7", and pairs with the first order
+//! ```
+//!
+//! The gap of that pair is 30 minutes, so it notifies all subscribers whose window is at least as long.
 //!
 //! Each value of the new tuple leads to a posting list. Walking those lists collects, for every stored tuple, the set
 //! of edges that hold between the two. A cache maps that set to its queries (`decisions.rs`), whose windows, thresholds
@@ -21,7 +30,6 @@ mod semi_joins;
 mod ties;
 mod twins;
 
-use crate::collections::point_sets::PointSet;
 use crate::ids::TupleId;
 use crate::operators::partial_match::{MatchKey, PartialMatch};
 use crate::operators::proof::{Proof, ProofChecks, ProofGoal};
@@ -29,6 +37,7 @@ use crate::operators::quiet::QuietPeriods;
 use crate::plan::budget::{Budget, Payer};
 use crate::plan::parts::{EdgeId, QueryId, Source, SourceId};
 use crate::plan::patterns::bounds::{BoundIndex, Measures};
+use crate::plan::patterns::measures::admitted_points;
 use crate::plan::population::Population;
 use crate::plan::query::{Query, STRICTLY_LATER};
 use crate::plan::quiet::classes::{QuietId, axes};
@@ -42,7 +51,7 @@ use crate::state::uncertainty::ties::Obstacle;
 use condition_index::TuplePair;
 use decisions::{CandidateQuery, Decision, DecisionCache, NO_EDGES, PairScope, gap_between};
 use foldhash::fast::FixedState;
-use grouped_matches::{GroupedMatches, STEP_COST, needs_deduplication};
+use grouped_matches::{GroupedMatches, needs_deduplication};
 use hashbrown::HashMap;
 use hashbrown::hash_map::Entry;
 use posting_lists::ListPlan;
@@ -178,7 +187,9 @@ impl PairOperator<'_> {
         let value_bytes = self.state.values.memory_bytes();
         steps.store_in(&mut tuple, population.parts(), &mut self.state.values);
         let value_bytes = self.state.values.memory_bytes() - value_bytes;
-        let bytes = tuple.stored_bytes() + value_bytes + population.watch_bytes_of(&tuple, &self.state.values);
+        let bytes = tuple.stored_bytes()
+            + value_bytes
+            + population.watch_bytes(source, |operand| tuple.root_measure(operand, &self.state.values));
         if run.budget.state.charge(payer, bytes as u64) {
             self.state.uncertain.extend(is_uncertain.then_some(tuple.serial));
             run.waiting.push_back(tuple);
@@ -251,7 +262,8 @@ impl PairOperator<'_> {
         let (population, values) = (run.population, &self.state.values);
         let Some(readers) = population.quiet_readers(tuple.source) else { return };
         let (measures, mut ids) = (Measures::of(tuple, None, population.parts(), values), Vec::new());
-        readers.find(&measures, 0, &mut ids);
+        // A set may lack the loosest bound of a group, and still have other bounds of it.
+        readers.find(&measures.limits(), 0, &mut ids);
         for (id, group) in ids.into_iter().filter_map(|id| Some((id, population.quiet_groups.get(id)?))) {
             let (members, payer) = (group.tree(population), Payer::QuietGroup(id));
             if members.corners().0[axes::VERSION].cast_unsigned() > tuple.version
@@ -272,9 +284,9 @@ impl PairOperator<'_> {
                 continue;
             }
             let dimensions = population.quiet_groups.class(group.class()).dimensions.iter();
-            let limits: SmallVec<[i64; 4]> = dimensions.filter_map(|dimension| measures.get(*dimension)).collect();
+            let measures: Vec<_> = dimensions.filter_map(|dimension| measures.get(*dimension).cloned()).collect();
             let Some(audience) =
-                Audience::new(members, tuple.since..=tuple.version, &PointSet::below(axes::FIRST_BOUND, &limits))
+                Audience::new(members, tuple.since..=tuple.version, &admitted_points(axes::FIRST_BOUND, &measures))
             else {
                 continue;
             };
@@ -569,9 +581,6 @@ impl PairOperator<'_> {
         }
         let query = &population.queries()[candidate.query];
         let (left, right) = if is_left { (tuple, stored) } else { (stored, tuple) };
-        if left.lacks_previous_step(&query.key, &self.state.values) {
-            return run.charge_step(left.source, STEP_COST);
-        }
         if self.state.is_late_for(left, query.stream_set) || self.state.is_late_for(right, query.stream_set) {
             return;
         }

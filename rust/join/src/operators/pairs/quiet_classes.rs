@@ -8,15 +8,15 @@ use crate::collections::point_sets::PointSet;
 use crate::ids::ValueId;
 use crate::operators::proof::{Proof, ProofChecks, ProofGoal};
 use crate::plan::budget::{Payer, ResourceBudget};
-use crate::plan::conditions::{Form, ResultCache, VariantEvaluator};
+use crate::plan::conditions::{Form, VariantEvaluator};
 use crate::plan::parts::{OperandId, QueryId};
 use crate::plan::patterns::bounds::Measures;
+use crate::plan::patterns::measures::{Measure, admitted_points};
 use crate::plan::population::Population;
 use crate::plan::query::{Query, QueryOutput, STRICTLY_LATER};
 use crate::plan::quiet::classes::{QuietClass, QuietId, axes};
 use crate::plan::quiet::members::{Audience, MemberSubset, of_versions};
 use crate::state::results::query_result::{OutputNodes, QueryResult};
-use crate::state::tuples::measures::measure_of_value;
 use crate::state::tuples::tuple::Tuple;
 use smallvec::SmallVec;
 use std::ops::RangeInclusive;
@@ -57,9 +57,9 @@ impl ClassPair<'_, '_> {
 }
 
 /// The members whose window has one of `gaps`, and whose thresholds the `measures` reach.
-pub(super) fn passing_blocks(gaps: (i64, i64), versions: &RangeInclusive<u64>, measures: &[i64]) -> PointSet {
+pub(super) fn passing_blocks(gaps: (i64, i64), versions: &RangeInclusive<u64>, measures: &[Measure]) -> PointSet {
     PointSet::intersection([
-        PointSet::below(axes::FIRST_BOUND, measures),
+        admitted_points(axes::FIRST_BOUND, measures),
         PointSet::range(axes::MIN_GAP, i64::MIN..=gaps.1),
         PointSet::range(axes::WINDOW, gaps.0..=i64::MAX),
         of_versions(versions),
@@ -70,11 +70,11 @@ fn node_of(population: &Population, is_left: bool, operand: OperandId) -> QueryO
     QueryOutput { is_left, pattern_node: population.parts().operands[operand].pattern_node }
 }
 
-fn evaluator(class: QuietId, cache: Option<&ResultCache>, budget: &mut ResourceBudget) -> impl VariantEvaluator {
+fn evaluator(class: QuietId, budget: &mut ResourceBudget) -> impl VariantEvaluator {
     move |_, form: &Form, values: &[&str]| {
         let allowance = budget.available_to(&Payer::QuietGroup(class));
         let mut rest = allowance;
-        let result = form.evaluate_with(cache, values, &mut rest);
+        let result = form.evaluate(values, &mut rest);
         // If the evaluation used up the allowance, the added unit makes the charge fail.
         budget.spend(Payer::QuietGroup(class), allowance - rest + 1).then_some(result)?
     }
@@ -122,7 +122,8 @@ impl PairOperator<'_> {
     /// Whether a member admits the gap and the largest measures of a pair.
     fn may_pass_blocks(&self, population: &Population, pair: ClassPair<'_, '_>) -> bool {
         let all = Measures::of(pair.side(false), Some(pair.side(true)), population.parts(), &self.state.values);
-        let measures: Option<Vec<_>> = pair.class.dimensions.iter().map(|dimension| all.get(*dimension)).collect();
+        let measures: Option<Vec<_>> =
+            pair.class.dimensions.iter().map(|dimension| all.get(*dimension).cloned()).collect();
         measures.is_some_and(|measures| {
             let passing = passing_blocks((pair.gap(), pair.gap()), &pair.versions(), &measures);
             pair.class.all_members(population).any(|corners| passing.decide(corners) != Some(false))
@@ -183,15 +184,13 @@ impl PairOperator<'_> {
         value_of: impl Fn(bool, OperandId) -> Option<ValueId>,
         budget: &mut ResourceBudget,
     ) -> Option<Vec<(QueryId, (QuietId, Audience))>> {
-        let (class, key, values, cache) = (pair.class, &pair.query.key, &self.state.values, self.state.result_cache());
+        let (class, key, values) = (pair.class, &pair.query.key, &self.state.values);
         let (payer, mut cost) = (Payer::QuietGroup(class.id), 0);
         (!members.is_empty() && budget.charge(payer.clone(), CHOICE_COST)).then_some(())?;
         let measures = class.dimensions.iter().map(|dimension| value_of(dimension.is_left, dimension.operand));
-        let measures: SmallVec<[i64; 4]> =
-            measures.map(|value| Some(measure_of_value(value?, values))).collect::<Option<_>>()?;
-        let steps = key.after.map(|step| pair.side(true).steps(step.steps_operand, values).on_axis(axes::STEP));
-        let blocks = passing_blocks((pair.gap(), pair.gap()), &pair.versions(), &measures);
-        let (mut passing, mut test) = (PointSet::intersection([blocks].into_iter().chain(steps)), None);
+        let measures: SmallVec<[Measure; 4]> =
+            measures.map(|value| Some(values.measure(value?))).collect::<Option<_>>()?;
+        let (mut passing, mut test) = (passing_blocks((pair.gap(), pair.gap()), &pair.versions(), &measures), None);
         if let Some(condition) = &key.condition {
             let inputs = condition
                 .form
@@ -200,24 +199,23 @@ impl PairOperator<'_> {
                 .map(|input| Some(values.verbatim(value_of(input.is_left, input.operand)?)));
             let inputs: SmallVec<[&str; 4]> = inputs.collect::<Option<_>>()?;
             if let Some(terms) = &class.terms {
-                cost += test.insert(terms.test(&inputs, cache)).preselect(budget.available_to(&payer));
+                cost += test.insert(terms.test(&inputs)).preselect(budget.available_to(&payer));
             } else {
-                let measures = evaluator(class.id, cache, budget)(0, &condition.form, &inputs)?.measures?;
+                let measures = evaluator(class.id, budget)(0, &condition.form, &inputs)?.measures?;
                 passing = PointSet::intersection([PointSet::below(class.first_condition_axis(), &measures), passing]);
             }
         }
         let groups = population.find_quiet_groups(members, |corners| {
             cost += 1;
             passing.decide(corners) != Some(false)
-                && test.as_ref().is_none_or(|test| {
-                    test.decide(corners, false, &mut evaluator(class.id, cache, budget)) != Some(false)
-                })
+                && test
+                    .as_ref()
+                    .is_none_or(|test| test.decide(corners, false, &mut evaluator(class.id, budget)) != Some(false))
         });
         budget.spend(payer, cost).then_some(())?;
         let audiences = groups.into_iter().filter_map(|(group, query)| {
             let tree = population.quiet_groups.get(group)?.tree(population);
-            let terms =
-                test.as_ref().map(|test| test.satisfied(tree.corners(), &mut evaluator(class.id, cache, budget)));
+            let terms = test.as_ref().map(|test| test.satisfied(tree.corners(), &mut evaluator(class.id, budget)));
             let points = PointSet::intersection([passing.clone()].into_iter().chain(terms));
             Some((query, (group, Audience::new(tree, pair.versions(), &points)?)))
         });

@@ -160,7 +160,7 @@ impl<'p> Saturation<'p> {
         let Some((query, by_key)) = self.classes.get(&id) else { return false };
         let (class, condition) = (population.quiet_groups.class(id), &population.queries()[*query].key.condition);
         let side = |is_left| if is_left { pairs.left } else { pairs.right };
-        let measures: SmallVec<[i64; 4]> =
+        let measures: SmallVec<[_; 4]> =
             class.dimensions.iter().map(|dimension| side(dimension.is_left).max_measure(dimension.operand)).collect();
         let versions = partners.min_since.max(tuple.since)..=partners.max_version.min(tuple.version);
         let passing = passing_blocks(pairs.left.gaps_to(pairs.right), &versions, &measures);

@@ -80,7 +80,7 @@ impl PairOperator<'_> {
         self.state.ties.cost[obstacle as usize] += candidates.len() as u64;
         for CandidateQuery { query: id, since, needs_proof, .. } in candidates {
             let query = &population.queries()[id];
-            if self.state.ties.is_known(obstacle, id) || left.lacks_previous_step(&query.key, &self.state.values) {
+            if self.state.ties.is_known(obstacle, id) {
                 continue;
             }
             let is_twin = |twin: &Tuple| {

@@ -1,6 +1,16 @@
 //! Quiet periods: `QUIET{keys, P}` suppresses a result if its subscription has another result for the key at most P
 //! earlier.
 //!
+//! ```text
+//! /alarm[room->r] QUIET{r, P}     P is 10 min for one subscriber, and 1 h for another
+//!
+//! 12:00  <alarm><room>4</room></alarm>    notifies both subscribers
+//! 12:05  <alarm><room>4</room></alarm>    notifies nobody, and starts both periods again
+//! 12:30  <alarm><room>4</room></alarm>    comes 25 minutes after the last result, and notifies the first subscriber
+//! ```
+//!
+//! Both subscribers read the same list of times for room 4.
+//!
 //! The results of a key whose gaps are at most P form a *burst*, of which only the first is notified. That result is
 //! held until time has passed it, because an earlier result may still arrive. Notifying at once would let the order of
 //! arrival choose the result.

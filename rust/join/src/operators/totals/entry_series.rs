@@ -1,6 +1,6 @@
-//! Evaluates a general `HAVING` whose block is in a pattern table.
+//! Evaluates a general `HAVING` whose block is split. An *entry* is one choice of variants and thresholds.
 //!
-//! The shared series of a key has each value once, with the runs of the entries that count it. A condition is ruled out if
+//! The shared series of a key has each value once, with the measures of its root. A condition is ruled out if
 //! no subset of those values satisfies it. An entry with any other condition gets a *copy* of the values that it counts,
 //! which is evaluated like the series of a separate block. Copies are not saved.
 

@@ -20,7 +20,7 @@ use crate::plan::population::Population;
 use crate::state::results::crossing::Crossing;
 use crate::state::results::failure::{Failure, FailureReason};
 use crate::state::results::query_result::{QueryResult, ResultDocument, Uncertainty};
-use crate::state::uncertainty::possible_losses::entry_subject;
+use crate::state::uncertainty::possible_losses::variant_subject;
 use foldhash::fast::FixedState;
 use hashbrown::HashMap;
 use smallvec::SmallVec;
@@ -181,22 +181,19 @@ impl TotalOperator<'_> {
         for found in found {
             let query = &population.queries()[found.query];
             let subscriptions = query.subscriptions.iter().map(|number| &population.subscriptions()[*number]);
-            let key = (&*self.totals.entries[id].key, population.right_entry_number(&query.key));
+            let key = &*self.totals.entries[id].key;
             let times = time.saturating_sub(query.key.window)..=time;
-            let loss = subjects.find(&self.state.possible_losses, key, times.clone()).or_else(|| {
+            let find = |subject| self.state.find_loss(population, subject, &query.key.bounds, &times);
+            let loss = subjects.find(key, find).or_else(|| {
                 let total = subscriptions
                     .clone()
                     .next()
                     .filter(|_| grouping.has_bounds() || grouping.having_index.is_some())?;
-                if let Some(entry) = population.right_entry(query) {
-                    return self.state.possible_losses.find(entry_subject(population, entry), times);
+                if population.is_split(query.right.nodes[0]) {
+                    return query.references.variants.iter().find_map(|id| find(variant_subject(population, *id)));
                 }
                 let written = self.totals.legacy_subjects.entry(found.query);
-                written.or_insert_with(|| LossSubjects::as_written(population, total)).find(
-                    &self.state.possible_losses,
-                    key,
-                    times,
-                )
+                written.or_insert_with(|| LossSubjects::as_written(population, total)).find(key, find)
             });
             let Some(loss) = loss else { continue };
             found.uncertainty = Some(Uncertainty::UnreadInput);

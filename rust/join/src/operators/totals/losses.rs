@@ -11,10 +11,7 @@ use crate::plan::population::Population;
 use crate::plan::subscription::Subscription;
 use crate::plan::totals::groupings::{Grouping, Groupings};
 use crate::state::tuples::values::value_key;
-use crate::state::uncertainty::possible_losses::{
-    PossibleLoss, PossibleLosses, pattern_node_subject, stream_subject, value_subject,
-};
-use std::ops::RangeInclusive;
+use crate::state::uncertainty::possible_losses::{PossibleLoss, pattern_node_subject, stream_subject, value_subject};
 
 #[derive(Debug, Default)]
 pub(super) struct LossSubjects {
@@ -52,21 +49,12 @@ impl LossSubjects {
         grouping.map(|grouping| LossSubjects::of(&written, grouping)).unwrap_or_default()
     }
 
-    /// Returns a loss within `times` that may affect the series with the verbatim `key`, as the `entry` of a pattern
-    /// table sees it.
-    pub(super) fn find(
-        &self,
-        possible_losses: &PossibleLosses,
-        (key, entry): (&str, Option<i64>),
-        times: RangeInclusive<i64>,
-    ) -> Option<PossibleLoss> {
-        let find = |subject: u64| possible_losses.find(subject, times.clone());
+    /// Returns a loss that may affect the series with the verbatim `key`. `find` looks up one subject.
+    pub(super) fn find(&self, key: &str, find: impl Fn(u64) -> Option<PossibleLoss>) -> Option<PossibleLoss> {
         let values = self.key_names.iter().zip(verbatim_texts(key));
-        let values = values.map(|(name, text)| {
-            possible_losses.find_for_entry(value_subject(name, &value_key(&encode_verbatim([text]))), entry, &times)
-        });
+        let values = values.map(|(name, text)| find(value_subject(name, &value_key(&encode_verbatim([text])))));
         // A lost document of this key has recorded every value of the key, so all must be found.
-        self.for_all_keys.iter().copied().find_map(find).or_else(|| values.reduce(Option::and).flatten())
+        self.for_all_keys.iter().copied().find_map(&find).or_else(|| values.reduce(Option::and).flatten())
     }
 }
 

@@ -7,12 +7,15 @@ use super::TotalOperator;
 use super::distinct::ValueKey;
 use super::moment::{RowOrigin, SeriesRow};
 use super::row_measures::RowMeasures;
+use super::row_measures::{RootMeasures, admit, limits};
 use super::series::SeriesValue;
 use super::state::max_row_bytes;
 use crate::operators::proof::{Proof, ProofChecks, ProofGoal};
 use crate::plan::budget::{Budget, Payer, ResourceBudget};
-use crate::plan::parts::{OperandId, QueryId, Reading};
+use crate::plan::parts::{OperandId, QueryId};
+use crate::plan::patterns::bounds::MAX_BOUNDS;
 use crate::plan::patterns::bounds::{BlockBounds, NO_BOUNDS, reaches_bounds};
+use crate::plan::patterns::measures::Measure;
 use crate::plan::patterns::verbatim::verbatim_texts;
 use crate::plan::population::Population;
 use crate::plan::query::QueryOutput;
@@ -20,7 +23,6 @@ use crate::plan::totals::amount::{Decimal, DecimalError};
 use crate::plan::totals::groupings::{Grouping, Groupings, block_bounds};
 use crate::state::State;
 use crate::state::results::failure::{Failure, FailureReason};
-use crate::state::tuples::measures::measure_of;
 use crate::state::tuples::tuple::{Tuple, TupleCell};
 use crate::state::uncertainty::inherited::total_carrier;
 use foldhash::fast::FixedState;
@@ -55,7 +57,7 @@ pub(crate) struct DocumentRows {
     rows: Vec<(Arc<Grouping>, String, SeriesRows)>,
     /// The errors for values that are not numbers, by grouping and root measures. A subscription gets the smallest
     /// message, so that buckets which each see part of the document agree.
-    unreadable: BTreeMap<(QueryId, BlockBounds), (Arc<Grouping>, TransformError)>,
+    unreadable: BTreeMap<(QueryId, RootMeasures), (Arc<Grouping>, TransformError)>,
     /// The groupings that the budget has excluded.
     excluded: BTreeMap<QueryId, Arc<Grouping>>,
 }
@@ -102,8 +104,12 @@ impl DocumentRows {
             if budget.is_excluded(&Payer::Query(first)) {
                 self.excluded.insert(first, grouping.clone());
             } else if grouping.thresholds.since() <= tuple.version {
-                let measures = if grouping.has_bounds() { root_measures(population, state, tuple) } else { NO_BOUNDS };
-                if !reaches_bounds(&measures, &grouping.thresholds.loosest()) {
+                let measures = if grouping.has_bounds() {
+                    root_measures(population, state, tuple)
+                } else {
+                    [Measure::NONE; MAX_BOUNDS]
+                };
+                if !reaches_bounds(&limits(&measures), &grouping.thresholds.loosest()) {
                     continue;
                 }
                 let payer = Payer::Totals(first);
@@ -115,7 +121,7 @@ impl DocumentRows {
                         if !budget.cost.charge(payer.clone(), cost + (bytes / READ_BYTES_PER_UNIT) as u64) {
                             break 'columns;
                         }
-                        self.push(state, (grouping, column, kind), tuple, measures, &choice);
+                        self.push(state, (grouping, column, kind), tuple, &measures, &choice);
                     }
                 }
             }
@@ -135,7 +141,7 @@ impl DocumentRows {
         state: &State,
         (grouping, column, kind): (&Arc<Grouping>, u8, Aggregate),
         tuple: &Tuple,
-        measures: BlockBounds,
+        measures: &RootMeasures,
         choice: &[&TupleCell],
     ) {
         let (keys, cell) = (&choice[..grouping.key.keys.len()], choice.get(grouping.key.keys.len()));
@@ -160,7 +166,11 @@ impl DocumentRows {
         let origin = Some(RowOrigin { id: document.id.clone(), stream: document.stream.clone(), node });
         let row_measures = grouping.has_bounds().then(|| {
             let is_upgraded = state.partition.as_ref().is_some_and(|partition| partition.is_upgraded(tuple));
-            Box::new(if is_upgraded { RowMeasures::exactly(measures) } else { RowMeasures::up_to(measures) })
+            Box::new(if is_upgraded {
+                RowMeasures::exactly(limits(measures))
+            } else {
+                RowMeasures::up_to(measures.clone())
+            })
         });
         if let Some((_, _, rows)) = self.rows.last_mut() {
             rows.push(SeriesRow { version: tuple.version, value, column, measures: row_measures, origin });
@@ -168,28 +178,28 @@ impl DocumentRows {
     }
 
     /// Returns `None`, and records an error, if the text is not a decimal.
-    fn parse_number(&mut self, text: &str, grouping: &Arc<Grouping>, measures: BlockBounds) -> Option<Decimal> {
+    fn parse_number(&mut self, text: &str, grouping: &Arc<Grouping>, measures: &RootMeasures) -> Option<Decimal> {
         let error = match text.parse() {
             Ok(number) => return Some(number),
             Err(why) => {
                 unreadable_number_error(if grouping.having_index.is_some() { "HAVING" } else { "sum()" }, text, why)
             }
         };
-        let other = self.unreadable.get(&(grouping.queries[0], measures));
+        let other = self.unreadable.get(&(grouping.queries[0], measures.clone()));
         if other.is_none_or(|(_, other)| error.to_string() < other.to_string()) {
-            self.unreadable.insert((grouping.queries[0], measures), (grouping.clone(), error));
+            self.unreadable.insert((grouping.queries[0], measures.clone()), (grouping.clone(), error));
         }
         None
     }
 }
 
-fn root_measures(population: &Population, state: &State, tuple: &Tuple) -> BlockBounds {
-    let mut measures = NO_BOUNDS;
+fn root_measures(population: &Population, state: &State, tuple: &Tuple) -> RootMeasures {
+    let mut measures = [Measure::NONE; MAX_BOUNDS];
     for cell in tuple.cells.iter().filter(|cell| cell.binding == 0) {
-        if let Some(Reading::Measure(number)) =
-            population.parts().operands.get(cell.operand).map(|operand| operand.reading)
+        if let Some(number) =
+            population.parts().operands.get(cell.operand).and_then(|operand| operand.reading.measure_number())
         {
-            measures[number as usize] = measure_of(cell, &state.values);
+            measures[number as usize] = state.values.measure(cell.value);
         }
     }
     measures
@@ -268,10 +278,7 @@ impl TotalOperator<'_> {
                 .filter(|subscription| (since..=version).contains(&subscription.since))
             {
                 let bounds = block_bounds(population, &population.queries()[subscription.last_step()]);
-                let error = run
-                    .iter()
-                    .find(|((_, measures), _)| reaches_bounds(measures, &bounds))
-                    .map(|(_, (_, error))| error);
+                let error = run.iter().find(|((_, measures), _)| admit(measures, &bounds)).map(|(_, (_, error))| error);
                 failures.extend(
                     error.map(|error| {
                         Failure::new(number, subscription.id.clone(), FailureReason::Summand(error.clone()))

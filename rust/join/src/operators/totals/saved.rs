@@ -9,6 +9,7 @@ use super::row_measures::{RowMeasures, read_bounds, write_bounds};
 use super::series::SeriesValue;
 use super::state::{SeriesId, TotalState, moments_of};
 use super::upgrade::LegacySeries;
+use crate::collections::number_sets::SetPool;
 use crate::plan::identity::stable_names::StableName;
 use crate::plan::patterns::bounds::NO_BOUNDS;
 use crate::plan::population::Population;
@@ -62,7 +63,7 @@ impl SeriesFormat<'_> {
         }
     }
 
-    fn read_value(self, reader: &mut Reader<'_>) -> Read<SeriesRow> {
+    fn read_value(self, reader: &mut Reader<'_>, sets: &SetPool) -> Read<SeriesRow> {
         let version = reader.read_u64()?;
         let (column, aggregate) = match self.columns {
             None => (0, self.aggregate),
@@ -78,7 +79,7 @@ impl SeriesFormat<'_> {
                 SeriesValue::Number(Decimal::read(reader)?)
             }
         };
-        let measures = self.has_bounds.then(|| RowMeasures::read(reader).map(Box::new)).transpose()?;
+        let measures = self.has_bounds.then(|| RowMeasures::read(reader, sets).map(Box::new)).transpose()?;
         Ok(SeriesRow { version, value, column, measures, origin: None })
     }
 
@@ -103,10 +104,10 @@ impl SeriesFormat<'_> {
         }
     }
 
-    fn read_moment(self, reader: &mut Reader<'_>) -> Read<Moment> {
+    fn read_moment(self, reader: &mut Reader<'_>, sets: &SetPool) -> Read<Moment> {
         let flags = reader.take(1)?[0];
         let rows = reader.list(|reader| {
-            let row = self.read_value(reader)?;
+            let row = self.read_value(reader, sets)?;
             Ok(SeriesRow { origin: reader.option(read_origin)?, ..row })
         })?;
         let reported = reader.list(|reader| {
@@ -122,16 +123,16 @@ impl SeriesFormat<'_> {
         Ok(Moment { rows, reported, is_appended: flags & APPENDED != 0, is_past: flags & PAST != 0 })
     }
 
-    pub(super) fn read_series<'r>(self, reader: &mut Reader<'r>) -> Read<SavedSeries<'r>> {
+    pub(super) fn read_series<'r>(self, reader: &mut Reader<'r>, sets: &SetPool) -> Read<SavedSeries<'r>> {
         let key = reader.text()?;
         let values = reader.list(|reader| {
-            let (time, row) = (reader.read_i64()?, self.read_value(reader)?);
+            let (time, row) = (reader.read_i64()?, self.read_value(reader, sets)?);
             Ok((
                 time,
                 SeriesRow { origin: if self.columns.is_some() { reader.option(read_origin)? } else { None }, ..row },
             ))
         })?;
-        Ok((key, values, reader.list(|reader| Ok((reader.read_i64()?, self.read_moment(reader)?)))?))
+        Ok((key, values, reader.list(|reader| Ok((reader.read_i64()?, self.read_moment(reader, sets)?)))?))
     }
 }
 
@@ -189,6 +190,7 @@ impl TotalState {
         population: &'p Population,
         reader: &mut Reader<'_>,
         mut legacy: LegacySeries<'p>,
+        sets: &SetPool,
         timers: &mut Timers,
     ) -> Read<()> {
         let sources = population.parts().sources.iter().filter_map(|(id, _)| Groupings::of_source(population, id));
@@ -201,7 +203,7 @@ impl TotalState {
                 continue;
             };
             while !block.is_empty() {
-                self.add_series(grouping, SeriesFormat::of(grouping).read_series(&mut block)?, timers)?;
+                self.add_series(grouping, SeriesFormat::of(grouping).read_series(&mut block, sets)?, timers)?;
             }
         }
         legacy.merge(|grouping, series| self.add_series(grouping, series, timers))

@@ -24,7 +24,7 @@ pub(super) struct ColumnTable {
     origin_bytes: usize,
     /// The distinct versions of the values, sorted. Truncating does not remove any.
     pub(super) versions: Vec<u64>,
-    /// Only for a block in a pattern table.
+    /// Only for a split block.
     pub(super) entry_series: Option<Box<EntrySeries>>,
 }
 

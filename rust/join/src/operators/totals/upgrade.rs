@@ -9,6 +9,7 @@
 use super::moment::{Moment, SeriesRow};
 use super::row_measures::RowMeasures;
 use super::saved::{SavedSeries, SeriesFormat};
+use crate::collections::number_sets::SetPool;
 use crate::plan::identity::stable_names::{StableName, StableNames};
 use crate::plan::patterns::bounds::BlockBounds;
 use crate::plan::population::Population;
@@ -87,7 +88,7 @@ impl<'p> LegacySeries<'p> {
         let Some(&grouping) = windows.get(name) else { return Ok(()) };
         let (_, by_key) = self.merged.entry(&grouping.key).or_insert_with(|| (grouping, BTreeMap::new()));
         while !reader.is_empty() {
-            let (key, values, moments) = SeriesFormat::of(grouping).read_series(reader)?;
+            let (key, values, moments) = SeriesFormat::of(grouping).read_series(reader, &SetPool::default())?;
             let series = by_key.entry(key.to_owned()).or_default();
             for run in values.chunk_by(|a, b| a.0 == b.0) {
                 let rows = &mut series.entry(run[0].0).or_default().moment.rows;
@@ -115,7 +116,7 @@ impl<'p> LegacySeries<'p> {
         let (_, by_key) = self.merged.entry(&grouping.key).or_insert_with(|| (grouping, BTreeMap::new()));
         let bounded = |row: SeriesRow| SeriesRow { measures: Some(Box::new(RowMeasures::exactly(bounds))), ..row };
         while !reader.is_empty() {
-            let (key, values, moments) = format.read_series(reader)?;
+            let (key, values, moments) = format.read_series(reader, &SetPool::default())?;
             let (series, moments) = (by_key.entry(key.to_owned()).or_default(), BTreeMap::from_iter(moments));
             for (time, row) in values.into_iter().filter(|(time, _)| !moments.contains_key(time)) {
                 series.entry(time).or_default().moment.rows.push(bounded(row));

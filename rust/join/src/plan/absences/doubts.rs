@@ -10,11 +10,15 @@
 
 use crate::plan::identity::stable_names::{StableName, StableNames};
 use crate::plan::parts::{OperandId, PatternNodeId, SourceId};
+use crate::plan::patterns::paths::CompiledPath;
 use crate::plan::population::Population;
 use crate::plan::query::Query;
+use crate::plan::query::QueryKey;
+use crate::plan::variants::VariantId;
 use sardonyx_query::ir::cells::{self, Expr, ExprId, Function, NONE, PathStart, QueryBuilder, Step, Type};
 use sardonyx_query::syntax::xscl::ast::OperatorKind;
 use xxhash_rust::xxh3::xxh3_64;
+use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 /// Added to the id of a pattern node to name its doubt filter.
 pub(crate) const DOUBT_FILTER_BIT: PatternNodeId = 1 << 31;
@@ -78,10 +82,21 @@ pub(crate) fn doubt_filter(builder: &mut QueryBuilder, path: ExprId) -> ExprId {
     builder.expr(Expr::And(possible, fails))
 }
 
-/// Identifies a block by the stable names of its pattern nodes and key operands, in any order, and by the number of
-/// its entry in a pattern table. Saved states contain this hash.
-pub(crate) fn block_hash(names: impl Iterator<Item = StableName>, entry: Option<i64>) -> u64 {
-    names.map(|name| xxh3_64(&name)).fold(entry.map_or(0, |number| xxh3_64(&number.to_le_bytes())), u64::wrapping_add)
+/// Whether a variant can raise an error. The parser assumes so for every list, but a list of texts cannot.
+fn can_fail(condition: &CompiledPath) -> bool {
+    let query = condition.query();
+    let is_text = |id| match query.expr(id) {
+        Expr::Sequence(list) => query.list(list).all(|member| query.facts(member).kind().is_text()),
+        _ => query.facts(id).kind().is_text(),
+    };
+    let is_truth = |id| query.facts(id).kind() == Type::Boolean;
+    let fails = |id| match query.as_expr(id).filter(|_| query.facts(id).can_fail()) {
+        Some(Expr::General(_, a, b)) => !is_text(a) || !is_text(b),
+        Some(Expr::And(a, b) | Expr::Or(a, b)) => !is_truth(a) || !is_truth(b),
+        Some(Expr::Call(Function::Not, list)) => !query.list(list).all(is_truth),
+        other => other.is_some(),
+    };
+    condition.may_be_unknown() && (0..=query.root).any(fails)
 }
 
 impl Population {
@@ -98,21 +113,62 @@ impl Population {
     }
 
     pub(crate) fn awaited_block_hash(&self, query: &Query, names: &mut StableNames<'_>) -> u64 {
-        let nodes: Vec<StableName> = query.right.nodes.iter().map(|id| names.pattern_node(*id)).collect();
-        let operands = self.awaited_key(query).map(|id| names.operand(id));
-        block_hash(nodes.into_iter().chain(operands), self.right_entry_number(&query.key))
+        let mut parts: Vec<StableName> = query.right.nodes.iter().map(|id| names.pattern_node(*id)).collect();
+        parts.extend(self.awaited_key(query).map(|id| names.operand(id)));
+        self.block_hash(&query.key, parts.iter(), names)
     }
 
-    /// Marks the pattern nodes of a new query that need doubt filters. Returns those whose existing filters must be
+    /// Identifies a right block by the names of its pattern nodes and key operands, in any order, and by the bounds of its
+    /// split paths. Saved states contain this hash.
+    pub(crate) fn block_hash<'n>(
+        &self,
+        query: &QueryKey,
+        parts: impl Iterator<Item = &'n StableName>,
+        names: &mut StableNames<'_>,
+    ) -> u64 {
+        let bounds = query.bounds_of(false);
+        let split =
+            bounds.iter().filter(|bound| self.is_split(self.parts.operands[bound.dimension.operand].pattern_node));
+        let hashes =
+            split.map(|bound| xxh3_64_with_seed(&names.operand(bound.dimension.operand), bound.min.cast_unsigned()));
+        let of_bounds = match self.entry_number(bounds) {
+            Some(number) => xxh3_64(&number.to_le_bytes()),
+            None => hashes.fold(0, u64::wrapping_add),
+        };
+        parts.map(|name| xxh3_64(name)).fold(of_bounds, u64::wrapping_add)
+    }
+
+    /// The variants in the right block of a query.
+    pub(crate) fn right_variants(&self, query: &Query) -> impl Iterator<Item = VariantId> {
+        query.references.variants.iter().copied().filter(|id| {
+            let variant = &self.parts.variants[*id];
+            query
+                .key
+                .bounds_of(false)
+                .iter()
+                .any(|bound| (bound.dimension.operand, bound.min) == (variant.operand, variant.bound()))
+        })
+    }
+
+    /// Marks the pattern nodes and variants of a new query that need doubt filters. Returns those whose filters must be
     /// replaced.
     pub(crate) fn request_doubt_filters(&mut self, query: &Query) -> Vec<PatternNodeId> {
-        let mut outdated = Vec::new();
+        let needs_filter = |id: &VariantId| {
+            let variant = &self.parts.variants[*id];
+            query.key.kind == OperatorKind::Absence
+                && !variant.has_doubt_filter
+                && can_fail(self.paths.get(variant.condition))
+        };
+        let mut outdated: Vec<VariantId> = self.right_variants(query).filter(needs_filter).collect();
+        outdated.iter().for_each(|id| self.parts.variants[*id].has_doubt_filter = true);
+        let tested: Vec<_> =
+            outdated.iter().map(|id| self.parts.operands[self.parts.variants[*id].operand].pattern_node).collect();
         for id in query.right.nodes.iter().copied().filter(|_| query.key.kind == OperatorKind::Absence) {
             let pattern_nodes = &self.parts.pattern_nodes;
             let mut ancestors =
                 std::iter::successors(pattern_nodes.get(id), |node| pattern_nodes.get(node.key.parent?));
             if !pattern_nodes[id].has_doubt_filter
-                && ancestors.any(|node| self.paths.get(node.key.path).may_be_unknown())
+                && (tested.contains(&id) || ancestors.any(|node| self.paths.get(node.key.path).may_be_unknown()))
             {
                 let pattern_node = &mut self.parts.pattern_nodes[id];
                 pattern_node.has_doubt_filter = true;

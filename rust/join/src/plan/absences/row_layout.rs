@@ -40,6 +40,10 @@ impl RowLayout {
         self.operands[..self.key_count].iter().map(|(operand, _)| *operand)
     }
 
+    pub(crate) fn measure_operands(&self) -> impl Iterator<Item = OperandId> {
+        self.operands[self.key_count..][..self.measure_count].iter().map(|(operand, _)| *operand)
+    }
+
     pub(crate) fn measure_count(&self) -> usize {
         self.measure_count
     }

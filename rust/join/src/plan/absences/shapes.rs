@@ -6,13 +6,17 @@
 
 use super::member_tree::{FIRST_BOUND_AXIS, MIN_GAP_AXIS, MemberTree, Point, VERSION_AXIS, WINDOW_AXIS};
 use super::row_layout::RowLayout;
+use crate::collections::kd_subsets::KdSubset;
+use crate::collections::number_sets::NumberSet;
 use crate::collections::persistent::{Durations, IdList};
 use crate::collections::small_map::SmallMap;
 use crate::plan::conditions::{Form, TermTable};
 use crate::plan::identity::stable_names::{StableName, StableNames};
-use crate::plan::pairs::step_groups::StepNumber;
+use crate::plan::parts::Reading;
 use crate::plan::parts::{OperandId, QueryId, Source, SourceId};
 use crate::plan::patterns::bounds::Dimension;
+use crate::plan::patterns::measures::Measure;
+use crate::plan::patterns::measures::Reach;
 use crate::plan::population::Population;
 use crate::plan::query::{Query, QueryKey, STRICTLY_LATER};
 use crate::plan::streams::flows::{StreamSelector, streams_of};
@@ -23,8 +27,11 @@ use rpds::RedBlackTreeMapSync;
 use sardonyx_query::syntax::xscl::ast::OperatorKind;
 use smallvec::SmallVec;
 use std::collections::BTreeMap;
+use std::collections::BTreeSet;
 use std::hash::Hash;
 use std::sync::{Arc, OnceLock};
+use std::sync::{Mutex, PoisonError};
+use xxhash_rust::xxh3::xxh3_128;
 
 /// A query in a shape. It occurs once for each version in which subscriptions to it were registered.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -49,13 +56,17 @@ pub(crate) struct Shape {
     pub(crate) is_reflexive: bool,
     /// See [`QueryKey::is_look_back`].
     pub(crate) is_look_back: bool,
-    /// If the left source is a step group, the operand that lists the steps of a partial match.
-    pub(crate) steps_operand: Option<OperandId>,
     /// The axes are the window, the version and the minimum gap, followed by the bounds of the left block, the right
     /// block and the condition.
     pub(crate) members: MemberTree<ShapeMember>,
     stable_names: OnceLock<[Vec<StableName>; 2]>,
+    /// The answers of [`Self::drop_implied_sets`] for the current members, by a hash of the sets and their axes.
+    implications: Arc<Mutex<HashMap<u128, bool, FixedState>>>,
 }
+
+const MAX_IMPLICATIONS: usize = 4096;
+/// Trying a shape costs about as much as this many steps of bisecting a set.
+const STEPS_PER_SHAPE: usize = 4;
 
 impl Shape {
     /// Builds a shape from members and their versions.
@@ -89,9 +100,9 @@ impl Shape {
             stream_set,
             is_reflexive,
             is_look_back,
-            steps_operand: query.key.after.map(|step| step.steps_operand),
             members,
             stable_names: OnceLock::new(),
+            implications: Arc::default(),
         };
         items.into_iter().for_each(|member| shape.count_terms(population, member, true));
         shape
@@ -103,6 +114,30 @@ impl Shape {
         {
             terms.count(condition, is_added);
         }
+    }
+
+    /// Removes the sets of a right row that admit all members which the sets of the left row admit.
+    ///
+    /// If subscribers repeat their list in both blocks, each search would otherwise confirm this member by member.
+    pub(crate) fn drop_implied_sets(&self, left: &Reach, Reach { limits, sets }: &mut Reach) {
+        let mut known = self.implications.lock().unwrap_or_else(PoisonError::into_inner);
+        if known.len() >= MAX_IMPLICATIONS {
+            known.clear();
+        }
+        let is_implied = |right: &mut (usize, NumberSet)| {
+            let mut key = Vec::new();
+            left.sets
+                .iter()
+                .chain([&*right])
+                .for_each(|(axis, set)| key.extend(axis.to_le_bytes().iter().chain(set.digest())));
+            let (axis, set) = (right.0, &right.1);
+            *known.entry(xxh3_128(&key)).or_insert_with(|| {
+                !KdSubset::all(&self.members).any(|corners| {
+                    left.sets_may_meet(corners) && set.decide(corners.0[axis], corners.1[axis]) != Some(true)
+                })
+            })
+        };
+        sets.extract_if(.., is_implied).for_each(|(axis, _)| limits[axis] = i64::MAX);
     }
 
     pub(crate) fn max_window(&self) -> i64 {
@@ -181,8 +216,10 @@ impl Awaited {
 pub(crate) struct WatchPlan {
     /// The queries that read the source on their left. A tuple opens one watch for each entry.
     pub(crate) shapes: SmallMap<Awaited, SmallVec<[Arc<Shape>; 1]>>,
-    /// For a step group, the replies that the queries after each step await, with their counts.
-    pub(crate) awaited_after: RedBlackTreeMapSync<(StepNumber, Awaited), usize>,
+    /// The first operand of the source's root that lists variants or steps.
+    members_operand: Option<OperandId>,
+    /// What the queries with each bound on that operand await, with their counts.
+    awaited_by_bound: RedBlackTreeMapSync<(i64, Awaited), usize>,
     /// The distinct lists of key operands with their numbers of queries: at 0 for the right side, and at 1 for the
     /// left.
     pub(crate) keys: [SmallMap<IdList, u32>; 2],
@@ -234,11 +271,18 @@ impl WatchPlan {
         }
         (self.max_window, self.look_back) = (self.windows.longest().unwrap_or(0), self.look_backs.longest());
         self.next_count = self.next_count.wrapping_add_signed(change * isize::from(!is_absence));
-        if let Some(step) = key.after.filter(|_| key.left == Some(source)) {
-            let entry = (step.number, Awaited::by(key));
-            match self.awaited_after.get(&entry).map_or(0, |count| *count).wrapping_add_signed(change) {
-                0 => _ = self.awaited_after.remove_mut(&entry),
-                count => self.awaited_after.insert_mut(entry, count),
+        let parts = population.parts();
+        let numbered = key.bounds_of(true).iter().filter_map(|bound| {
+            let operand = &parts.operands[bound.dimension.operand];
+            let Reading::Members(number) = operand.reading else { return None };
+            (operand.pattern_node == parts.sources[source].pattern_nodes[0]).then_some((number, bound))
+        });
+        if let Some((_, bound)) = numbered.min() {
+            self.members_operand = Some(bound.dimension.operand);
+            let entry = (bound.min, Awaited::by(key));
+            match self.awaited_by_bound.get(&entry).map_or(0, |count| *count).wrapping_add_signed(change) {
+                0 => _ = self.awaited_by_bound.remove_mut(&entry),
+                count => self.awaited_by_bound.insert_mut(entry, count),
             }
         }
         let mut is_bounded = false;
@@ -273,6 +317,7 @@ impl WatchPlan {
         {
             Some(shape) if is_added => {
                 shape.members.insert(member, &point);
+                shape.implications = Arc::default();
                 shape.count_terms(population, member, true);
             }
             Some(shape) => {
@@ -286,6 +331,34 @@ impl WatchPlan {
         if shapes.is_empty() {
             self.shapes.remove(&awaited);
         }
+    }
+
+    /// Lists what a left tuple may await, if that is quicker than trying all shapes. `measure_of` reads its measures.
+    #[inline]
+    pub(crate) fn awaited_with(
+        &self,
+        measure_of: impl FnOnce(OperandId) -> Option<Measure>,
+    ) -> Option<BTreeSet<Awaited>> {
+        let measure = measure_of(self.members_operand.filter(|_| self.shapes.len() > 1)?)?;
+        let (first, last) = (self.awaited_by_bound.first()?.0.0, self.awaited_by_bound.last()?.0.0);
+        let (mut ranges, mut awaited) = (vec![(first, last)], BTreeSet::new());
+        for _ in 0..STEPS_PER_SHAPE * self.shapes.len() {
+            let Some((low, high)) = ranges.pop() else { return Some(awaited) };
+            match measure.decide(low, high) {
+                Some(true) => {
+                    let entries = self.awaited_by_bound.range((low, Awaited { source: 0, is_next: false })..);
+                    let mut entries = entries.map_while(|((bound, awaited), _)| (*bound <= high).then_some(*awaited));
+                    awaited.extend(entries.by_ref().take(self.shapes.len()));
+                    entries.next().is_none().then_some(())?;
+                }
+                Some(false) => {}
+                None => {
+                    let middle = low + (high - low) / 2;
+                    ranges.extend([(low, middle), (middle + 1, high)]);
+                }
+            }
+        }
+        None
     }
 
     pub(crate) fn has_next(&self) -> bool {

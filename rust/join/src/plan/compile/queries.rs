@@ -6,6 +6,7 @@
 //!
 //! Every part that is acquired here is recorded in `PartReferences`, so that it can be released again.
 
+use super::layouts::SplitPaths;
 use super::reflexive::is_reflexive;
 use crate::collections::persistent::IdList;
 use crate::plan::conditions::{Condition, ConditionInput, Expression, InputSpec};
@@ -20,7 +21,6 @@ use crate::plan::patterns::walks::Walk;
 use crate::plan::query::{
     PartReferences, QueryKey, QueryOutput, QuerySide, QuietOperand, STRICTLY_LATER, Total, TotalTest,
 };
-use crate::plan::tables::{TablePlace, run_measures};
 use crate::plan::totals::having::{Having, aggregated_values};
 use foldhash::fast::FixedState;
 use hashbrown::{HashMap, HashSet};
@@ -73,11 +73,10 @@ impl CompiledSide {
         references: &mut PartReferences,
     ) {
         let root = parts.sources[self.source].pattern_nodes[0];
-        let operands = [Reading::Measure(0), Reading::Measure(1), Reading::Steps]
-            .map(|reading| parts.acquire_operand(root, reading));
+        let operands = [0, 1].map(|number| parts.acquire_operand(root, Reading::Members(number)));
         references.operands.extend(operands);
-        self.bounds.extend(operands.into_iter().zip(run_measures(number.into(), number.into())));
-        self.after = Some(GroupedStep { query, number, steps_operand: operands[2] });
+        self.bounds.extend(operands.into_iter().zip([number.into(), !i64::from(number)]));
+        self.after = Some(GroupedStep { query, number });
     }
 
     fn bounds(&self, is_left: bool) -> impl Iterator<Item = Bound> {
@@ -224,18 +223,16 @@ impl<'q> ReducedBlocks<'q> {
             (Some(total), None) if total.having.rising_total().is_some() => {
                 paths.intern_root_of_total(&node.path, context)
             }
-            // A series stores only the measures of the root, and for a general `HAVING` only those of a pattern table.
-            // So these thresholds stay in the path.
+            // A series stores only the measures of the root, and for a general `HAVING` only those of a split path.
             (Some(_), _) => Ok((paths.intern_as_written(&node.path, context)?, PathBounds::new())),
         }
     }
 
-    /// Acquires the source, the pattern nodes and the measure operands of the block with this number. If the block is in
-    /// a pattern table, `entry` has its place and its root path.
+    /// Acquires the source, the pattern nodes and the measure operands of the block with this number. `numbers` has the saved numbers of the subscription's variants, from this block on.
     pub(super) fn compile_block(
         &self,
         number: usize,
-        entry: Option<(TablePlace, PathId)>,
+        (splits, numbers): (&SplitPaths, &mut impl Iterator<Item = u32>),
         parts: &mut Parts,
         paths: &mut Paths,
         context: &StaticContext<'_>,
@@ -247,19 +244,18 @@ impl<'q> ReducedBlocks<'q> {
         // relative path with its bounds, and the absolute path.
         let mut interned: Vec<((PathId, PathBounds), PathId)> = Vec::with_capacity(reduced.nodes.len());
         let mut absolute_paths: Vec<String> = Vec::with_capacity(reduced.nodes.len());
-        for node in &reduced.nodes {
+        let is_split = splits.keys().any(|(block, _)| *block == number);
+        for (position, node) in reduced.nodes.iter().enumerate() {
             absolute_paths.push(match node.parent {
                 None => node.path.clone(),
                 Some(parent) => join_paths(&absolute_paths[usize::from(parent)], &node.path),
             });
-            let relative = match entry.filter(|_| node.parent.is_none()) {
-                Some((place, path)) => {
-                    (paths.intern_table(place.table, path), run_measures(place.number, place.number).into())
-                }
+            let relative = match splits.get(&(number, position)) {
+                Some(split) => (split.structure, split.bounds.clone()),
                 None => self.intern_path(node, paths, context)?,
             };
-            // The nodes of a table have no single absolute path.
-            let from_root = if node.parent.is_none() || entry.is_some() {
+            // The nodes of a split block have no single absolute path.
+            let from_root = if node.parent.is_none() || is_split {
                 relative.0
             } else {
                 paths.intern(&absolute_paths[absolute_paths.len() - 1], context)?.0
@@ -278,18 +274,32 @@ impl<'q> ReducedBlocks<'q> {
                 key.copy += 1;
             }
             let compiled = paths.get(path);
-            let is_document_element =
-                parent.is_none() && path_bounds.is_empty() && matches!(compiled.walk, Walk::DocumentElement);
+            let is_document_element = parent.is_none()
+                && path_bounds.is_empty()
+                && compiled.tests.is_empty()
+                && matches!(compiled.walk, Walk::DocumentElement);
             let pattern_node = parts.acquire_pattern_node(key.clone(), Some(from_root), is_document_element);
             for (number, bound) in (0..).zip(&path_bounds) {
-                let measure = parts.acquire_operand(pattern_node, Reading::Measure(number));
-                references.operands.push(measure);
-                bounds.push((measure, *bound));
+                bounds.push((parts.acquire_operand(pattern_node, Reading::Measure(number)), *bound));
+            }
+            if let Some(split) = splits.get(&(number, pattern_nodes.len())) {
+                references.written_paths.push((pattern_node, split.written));
+                let entry = split.entry_number.map(|number| (number, split.written));
+                for (number, condition) in (path_bounds.len() as u32..).zip(&split.conditions) {
+                    let measure = parts.acquire_operand(pattern_node, Reading::Members(number));
+                    let variant = parts.variants.acquire(paths, (measure, *condition), numbers.next(), entry);
+                    references.variants.push(variant);
+                    bounds.push((measure, parts.variants[variant].bound()));
+                }
+                bounds.extend(
+                    entry.map(|(number, _)| (parts.acquire_operand(pattern_node, Reading::Members(1)), !number)),
+                );
             }
             pattern_nodes.push(pattern_node);
             keys.push(key);
         }
         references.pattern_nodes.extend(&pattern_nodes);
+        references.operands.extend(bounds.iter().map(|(measure, _)| *measure));
         let known = (0_u16..)
             .zip(&reduced.positions)
             .filter_map(|(node, position)| {

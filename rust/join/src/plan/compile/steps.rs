@@ -13,9 +13,8 @@ use crate::plan::parts::{QueryId, Reading, SourceKind};
 use crate::plan::patterns::selectivity::selective_slots;
 use crate::plan::population::Population;
 use crate::plan::query::{PartReferences, QueryKey};
+use crate::plan::subscription::BlockLayout;
 use crate::plan::subscription::Registration;
-use crate::plan::tables::TablePlace;
-use crate::plan::tables::placement::Placement;
 use blake2::digest::consts::U16;
 use blake2::{Blake2b, Digest};
 use sardonyx_query::syntax::xpath::error::XPathError;
@@ -31,14 +30,13 @@ impl Population {
     pub(crate) fn parts_of(&mut self, registration: &Registration) -> Vec<PartReferences> {
         let Registration { parsed, stream, namespaces, .. } = registration;
         let mut parts = Vec::new();
-        let placement =
-            Placement::Fixed(self.find(&registration.id).map(|known| known.table_places.clone()).unwrap_or_default());
+        let layout = self.find(&registration.id).map(|known| known.layout.clone()).unwrap_or_default();
         let step_places = self.find(&registration.id).map(|known| self.step_places(known)).unwrap_or_default();
         let steps = self.compile_steps(
             parsed,
             stream.as_ref(),
             namespaces,
-            &placement,
+            Some(&layout),
             Some(&step_places),
             &mut |references| parts.push(references.clone()),
         );
@@ -59,12 +57,12 @@ impl Population {
         query
     }
 
-    /// Returns the selective constants of a block as texts, except for those in a pattern table.
+    /// Returns the selective constants of a block as texts, except for those in its tests.
     fn selective_constants(&self, block: &PartReferences) -> BTreeSet<String> {
         let mut texts = BTreeSet::new();
         for id in &block.pattern_nodes {
             let path = self.paths.get(self.parts.pattern_nodes[*id].key.path);
-            if path.has_unindexed_constants() && !path.is_table() {
+            if path.has_unindexed_constants() {
                 let (_, root, constants) = path.parts();
                 let slots = selective_slots(path.query(), root, None);
                 texts.extend(slots.into_iter().map(|slot| format!("{:?}", constants[slot as usize])));
@@ -101,18 +99,16 @@ impl Population {
 
     /// Acquires the queries of a subscription, and calls `on_step` with the parts of each. Blocks are first reduced to
     /// the nodes that the join reads (`patterns/graph_minor.rs`). A *reading* says which value to extract at such a
-    /// node. Also acquires and returns the places of blocks in pattern tables.
-    ///
-    /// Without `step_places`, the places in step groups are chosen automatically.
+    /// node. Also returns the layout of the blocks. A missing `layout` or `step_places` is chosen automatically.
     pub(crate) fn compile_steps(
         &mut self,
         parsed: &JoinQuery,
         stream: Option<&Arc<str>>,
         namespaces: &Arc<[(String, String)]>,
-        placement: &Placement,
+        layout: Option<&BlockLayout>,
         step_places: Option<&[StepPlace]>,
         on_step: &mut dyn FnMut(&PartReferences),
-    ) -> Result<(Vec<QueryId>, Box<[TablePlace]>), XPathError> {
+    ) -> Result<(Vec<QueryId>, BlockLayout), XPathError> {
         let borrowed: Vec<(&str, &str)> = namespaces.iter().map(|(prefix, uri)| (&**prefix, &**uri)).collect();
         // The parser has checked each path against the limits, but concatenated paths may be longer.
         let limits = QueryLimits { length_bytes: usize::MAX, cells: usize::MAX, ..self.limits };
@@ -124,14 +120,22 @@ impl Population {
         let readings =
             parsed.total.as_ref().map(|total| total_readings(total, &mut self.paths, &context)).transpose()?;
         let quiet = parsed.quiet.as_ref().map(|quiet| quiet_readings(quiet, &mut self.paths, &context)).transpose()?;
-        let entries = self.place_in_tables(&blocks, placement, &context);
+        let (splits, levels) = self.split_blocks(&blocks, layout, &context)?;
+        let mut numbers =
+            if let Some(BlockLayout::Split { numbers, .. }) = layout { &numbers[..] } else { &[] }.iter().copied();
         let mut references: Vec<PartReferences> = Vec::new();
         let mut sides = Vec::new();
         for number in 0..parsed.blocks.len() {
             let mut block_references = PartReferences::default();
-            let entry = entries.iter().copied().find(|(place, _)| place.block == number);
-            match blocks.compile_block(number, entry, &mut self.parts, &mut self.paths, &context, &mut block_references)
-            {
+            let splits = (&splits, &mut numbers);
+            match blocks.compile_block(
+                number,
+                splits,
+                &mut self.parts,
+                &mut self.paths,
+                &context,
+                &mut block_references,
+            ) {
                 Ok(side) => sides.push(side),
                 Err(error) => {
                     // The failing block has acquired nothing.
@@ -141,23 +145,19 @@ impl Population {
             }
             references.push(block_references);
         }
-        let places = entries.iter().map(|(place, _)| *place).collect();
-        for (place, path) in entries {
-            let is_document_element = self.paths.get(path).walk.is_of_document_element();
-            self.missing_filters.extend(self.tables.acquire(
-                place,
-                sides[place.block].source,
-                path,
-                is_document_element,
-            ));
-        }
-        let may_be_grouped = operators.len() > 1 && self.table_planner.is_some();
+        let numbers = references.iter().flat_map(|block| &block.variants).map(|id| self.parts.variants[*id].number);
+        let layout = match layout {
+            Some(tables @ BlockLayout::Tables(_)) => tables.clone(),
+            _ if splits.is_empty() => BlockLayout::Whole,
+            _ => BlockLayout::Split { levels, numbers: numbers.collect() },
+        };
+        let may_be_grouped = operators.len() > 1 && self.shares_constants;
         let constants: Vec<BTreeSet<String>> =
             references.iter().filter(|_| may_be_grouped).map(|block| self.selective_constants(block)).collect();
         let mut references = references.into_iter();
         let mut sides = sides.into_iter();
         let (Some(mut left), Some(mut step_references)) = (sides.next(), references.next()) else {
-            return Ok((Vec::new(), places));
+            return Ok((Vec::new(), layout));
         };
         let mut steps = Vec::new();
         if parsed.operators.is_empty() {
@@ -173,7 +173,7 @@ impl Population {
             }
             on_step(&compiled.references);
             steps.push(self.acquire_query(compiled));
-            return Ok((steps, places));
+            return Ok((steps, layout));
         }
         let structure = |number: usize| {
             let keys = quiet.iter().flatten().map(|(key, reading)| (key.at, *reading));
@@ -193,6 +193,8 @@ impl Population {
             step_references.sources.extend(right_references.sources);
             step_references.pattern_nodes.extend(right_references.pattern_nodes);
             step_references.operands.extend(right_references.operands);
+            step_references.variants.extend(right_references.variants);
+            step_references.written_paths.extend(right_references.written_paths);
             let earlier: Vec<&QueryKey> = steps.iter().map(|step| &self.queries[*step].key).collect();
             let mut compiled = compile_pair(
                 operator,
@@ -227,6 +229,6 @@ impl Population {
                 self.queries[query].partial_match_source = Some(left.source);
             }
         }
-        Ok((steps, places))
+        Ok((steps, layout))
     }
 }

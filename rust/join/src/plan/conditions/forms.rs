@@ -1,6 +1,5 @@
 //! Interns the forms, variants and families of a population, so that each is stored once and has one id.
 
-use super::clans::Clans;
 use super::terms::Family;
 use super::{Condition, Form, FormId};
 use crate::collections::persistent::SharedMap;
@@ -15,7 +14,6 @@ pub(crate) struct Forms {
     whole: Interned<Form>,
     variants: Interned<Form>,
     families: Interned<Family>,
-    pub(crate) clans: Clans,
     last_id: FormId,
 }
 
@@ -55,9 +53,7 @@ impl Forms {
     /// or, if it is not split, of its form.
     pub(crate) fn acquire(&mut self, condition: &mut Condition) -> FormId {
         let id = acquire(&mut self.whole, &mut condition.form, &mut self.last_id);
-        let clan = self.clans.count(condition, id, true);
         let Some(split) = condition.split.as_mut().map(Arc::make_mut) else { return id };
-        split.clan = clan;
         for term in &mut split.terms {
             term.variant = acquire(&mut self.variants, &mut term.condition.form, &mut self.last_id);
         }
@@ -65,9 +61,6 @@ impl Forms {
     }
 
     pub(crate) fn release(&mut self, condition: &Condition) {
-        if let Some((id, _)) = self.whole.get(&condition.form) {
-            self.clans.count(condition, *id, false);
-        }
         release(&mut self.whole, &condition.form);
         condition.terms().iter().for_each(|term| release(&mut self.variants, &term.condition.form));
         condition.split.iter().for_each(|split| release(&mut self.families, &split.family));

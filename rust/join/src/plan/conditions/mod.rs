@@ -8,7 +8,6 @@
 //! The values that a condition reads from the two documents are its *inputs*, which tuples store verbatim
 //! (`expression/`). The paper has only equalities between blocks.
 
-mod clans;
 mod comparisons;
 mod estimates;
 mod expression;
@@ -17,7 +16,6 @@ mod intervals;
 mod pair_filters;
 mod projections;
 mod pruning;
-mod result_cache;
 mod term_table;
 mod terms;
 mod text_ranges;
@@ -27,14 +25,12 @@ pub(crate) use expression::{Conversion, ExpectedTexts, Expression, InputSpec};
 pub(crate) use forms::Forms;
 pub(crate) use projections::{Fingerprint, Fingerprints, ProjectedValues, Projection, ProjectionSummary};
 pub(crate) use pruning::{InputSummaries, ValueSummary};
-pub(crate) use result_cache::ResultCache;
 pub(crate) use term_table::{PairTest, TermTable, VariantEvaluator};
 
 use crate::collections::cache_lines::prefetch;
 use crate::plan::parts::OperandId;
 use comparisons::IndexedComparison;
 use expression::Evaluation;
-use result_cache::Computation;
 use sardonyx_query::ir::cells::{Cell, Constant, ExprId};
 use sardonyx_query::syntax::xscl::ast;
 use smallvec::SmallVec;
@@ -69,7 +65,6 @@ pub(crate) struct Form {
     /// The XPath 1.0 conjuncts with an indexed constant. The expression lists those of XPath 3.1.
     comparisons: Box<[IndexedComparison]>,
     other_conjuncts: Box<[ExprId]>,
-    computation: OnceLock<Computation>,
     /// The inputs that each conjunct reads. Only hot keys need them.
     conjunct_inputs: OnceLock<Box<[Vec<usize>]>>,
     projections: OnceLock<Box<[Projection]>>,
@@ -267,7 +262,6 @@ impl Condition {
             expression,
             comparisons: comparisons.into(),
             other_conjuncts: others.into(),
-            computation: OnceLock::new(),
             conjunct_inputs: OnceLock::new(),
             projections: OnceLock::new(),
         };

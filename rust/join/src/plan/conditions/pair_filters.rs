@@ -92,7 +92,7 @@ impl FilterIndex {
     }
 }
 
-/// The conditions of one [`TermTable`](super::TermTable) or clan as filters.
+/// The conditions of one [`TermTable`](super::TermTable) as filters.
 #[derive(Clone, Debug, Default)]
 pub(super) struct PairFilters {
     /// The text of each condition and its number of queries, by its coordinates.
@@ -101,7 +101,6 @@ pub(super) struct PairFilters {
     index: OnceLock<Option<Arc<FilterIndex>>>,
     /// The conditions that have been added or removed since then. They are always selected.
     edited: Vec<Coordinates>,
-    index_of_added: OnceLock<Option<Arc<FilterIndex>>>,
     bytes: usize,
 }
 
@@ -119,7 +118,6 @@ impl PairFilters {
                 self.texts.insert_mut(coordinates.clone(), (text.clone(), 1));
             }
         }
-        self.index_of_added.take();
         if self.edited.len() == MAX_EDITS {
             (self.index, self.edited) = Default::default();
         } else if self.index.get().is_some() {
@@ -137,23 +135,6 @@ impl PairFilters {
 
     fn main_index(&self) -> Option<&FilterIndex> {
         self.index.get_or_init(|| self.build(self.texts.keys().cloned().collect())).as_deref()
-    }
-
-    /// Returns whether any condition may be true for a pair. The arguments are those of [`Self::select`].
-    pub(super) fn has_match(
-        &self,
-        references: &[ReferenceInput],
-        values: &[&str],
-        remaining: &mut u64,
-    ) -> Option<bool> {
-        let document = pair_document(references, values, remaining)?;
-        let mut has_match = |index: &FilterIndex| {
-            let matches = index.matches(&document, remaining);
-            !matches.failures.is_empty() || matches.iter().next().is_some()
-        };
-        let added = || self.edited.iter().filter(|coordinates| self.texts.contains_key(*coordinates));
-        let index_of_added = || self.index_of_added.get_or_init(|| self.build(added().cloned().collect())).as_deref();
-        Some(has_match(self.main_index()?) || (added().next().is_some() && has_match(index_of_added()?)))
     }
 
     fn build(&self, mut conditions: Vec<Coordinates>) -> Option<Arc<FilterIndex>> {

@@ -7,7 +7,7 @@
 use super::pair_filters::{PairFilters, Selection};
 use super::pruning::InputSummaries;
 use super::terms::{Family, Formula};
-use super::{Condition, Coordinates, Form, FormId, FormResult, ResultCache, reach};
+use super::{Condition, Coordinates, Form, FormId, FormResult, reach};
 use crate::collections::kd_tree::Corners;
 use crate::collections::persistent::SharedMap;
 use crate::collections::point_sets::PointSet;
@@ -80,8 +80,8 @@ impl TermTable {
     }
 
     /// Prepares the search for a pair with these verbatim inputs.
-    pub(crate) fn test<'t>(&'t self, values: &[&'t str], cache: Option<&'t ResultCache>) -> PairTest<'t> {
-        PairTest { table: self, values: values.into(), cache, selection: None, outcomes: RefCell::default() }
+    pub(crate) fn test<'t>(&'t self, values: &[&'t str]) -> PairTest<'t> {
+        PairTest { table: self, values: values.into(), selection: None, outcomes: RefCell::default() }
     }
 }
 
@@ -100,7 +100,6 @@ struct VariantOutcome {
 pub(crate) struct PairTest<'t> {
     table: &'t TermTable,
     values: Vec<&'t str>,
-    pub(crate) cache: Option<&'t ResultCache>,
     selection: Option<Selection<'t>>,
     outcomes: RefCell<HashMap<FormId, VariantOutcome, FixedState>>,
 }

@@ -87,8 +87,6 @@ pub(super) struct SplitCondition {
     pub(super) terms: Vec<Term>,
     /// The text of the condition as a filter, if the family has `references`.
     pub(super) filter: Option<Arc<str>>,
-    /// `Forms::acquire` sets it.
-    pub(super) clan: Option<u32>,
 }
 
 impl SplitCondition {
@@ -101,7 +99,7 @@ impl SplitCondition {
             let references: Option<Box<[_]>> = references.collect();
             let filter = references.is_some().then(|| Arc::from(&*condition.expression));
             let family = Arc::new(Family { formula, layouts: splitter.layouts, inputs: inputs.into(), references });
-            Some(SplitCondition { family, terms: splitter.terms, filter, clan: None })
+            Some(SplitCondition { family, terms: splitter.terms, filter })
         })
     }
 

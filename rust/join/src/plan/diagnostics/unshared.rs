@@ -1,16 +1,21 @@
 //! Detects joins that differ only in constants and still cannot share their work, so that registration can warn.
 //!
-//! For example, `/order/line[sku != 'a']` and `/order/line[sku != 'b']` are evaluated separately, and most orders match
-//! both. The cost of a document is then *linear* in the number of such joins. Joins that differ only in such constants form
+//! For example, `/order/line[price > 50][1]` and `/order/line[price > 90][1]` are evaluated separately, and most
+//! orders match both. The cost of a document is then *linear* in the number of such joins. Joins that differ only in such constants form
 //! an *unselective group*, and each distinct choice of constants is a *variant*.
 
 use crate::plan::conditions::{Condition, Form};
-use crate::plan::parts::{PatternNode, PatternNodeId, QueryId, Reading, SourceId, SourceKind};
+use crate::plan::parts::{PatternNode, PatternNodeId, QueryId, Reading, SourceKind};
 use crate::plan::patterns::paths::CompiledPath;
-use crate::plan::patterns::selectivity::hash_constant;
+use crate::plan::patterns::selectivity::{hash_constant, selective_slots};
 use crate::plan::population::Population;
+use crate::plan::subscription::BlockLayout;
 use crate::plan::subscription::Subscription;
+use crate::plan::variants::inputs::inputs_of;
 use foldhash::fast::FixedState;
+use sardonyx_index::{Segment, SegmentBuilder};
+use sardonyx_query::ir::cells::QueryBuilder;
+use sardonyx_query::ir::cells::{Constant, Function};
 use sardonyx_query::syntax::xscl::ast::OperatorKind;
 use std::hash::{BuildHasher, Hash, Hasher};
 
@@ -18,8 +23,6 @@ use std::hash::{BuildHasher, Hash, Hasher};
 /// variants. The second weight applies if a document may have many roots of a block, each with its tuple.
 const WEIGHT: u64 = 6;
 const WEIGHT_OF_RECORDS: u64 = 32;
-/// A run needs no search of its own, so this many expected runs count as one variant.
-const RUNS_PER_VARIANT: usize = 6;
 /// Finding this many steps of a step group for a pair counts as one more partial match.
 const STEPS_PER_VARIANT: u16 = 64;
 /// If the members of a quiet group differ in more constants, a search of their tree visits much of it.
@@ -31,10 +34,6 @@ impl Population {
     pub(crate) fn unselective_groups_and_variants(&self, subscription: &Subscription) -> Vec<(u64, u64)> {
         let (steps, mut found) = (&subscription.steps[..], Vec::new());
         for (id, pattern_node, stream) in self.block_nodes(steps) {
-            if self.paths().get(pattern_node.key.path).is_table() {
-                found.extend(self.group_and_variant_of_entry(subscription, pattern_node.key.source, stream));
-                continue;
-            }
             let has_constants = self.paths().get(pattern_node.key.path).has_unindexed_constants();
             if pattern_node.has_filter && self.paths_to_root(pattern_node).any(CompiledPath::has_unindexed_constants) {
                 found.extend(self.group_of_filter(id).map(|group| (hash_of((group, stream)), hash_of(id))));
@@ -45,6 +44,7 @@ impl Population {
                 found.push((hash_of((group.finish(), stream)), hash_of(id)));
             }
         }
+        found.extend(self.linear_tests(subscription));
         // Each earlier step of a chain has separate partial matches, or a bit in those of its step group.
         for count in 1..steps.len() {
             let step = &self.queries()[steps[count - 1]];
@@ -77,9 +77,25 @@ impl Population {
             .then(|| hash_of((self.hash_blocks(&subscription.steps).finish(), "quiet")))
     }
 
-    /// Whether a total gets a copy of a key's values once it may notify (`operators/totals/entry_series.rs`).
-    pub fn copies_series(&self, subscription: &Subscription) -> bool {
-        !subscription.table_places.is_empty() && self.queries()[subscription.last_step()].key.having().is_some()
+    /// Whether a total is added up separately for its block once it may notify.
+    pub fn is_added_up_separately(&self, subscription: &Subscription) -> bool {
+        subscription.layout != BlockLayout::Whole && subscription.total.is_some()
+    }
+
+    /// The number of pattern nodes with a list or a similar condition that has not been split off. Each stores its own copy
+    /// of the nodes that it selects.
+    pub fn separate_pattern_count(&self) -> usize {
+        let paths = self
+            .parts()
+            .pattern_nodes
+            .iter()
+            .filter(|(_, node)| node.absolute_path.is_some())
+            .map(|(_, node)| self.paths().get(node.key.path));
+        paths
+            .filter(|path| {
+                path.has_unindexed_constants() && !path.is_structure() && !path.unselective_slots().is_empty()
+            })
+            .count()
     }
 
     /// Hashes the constants that cause separate work for `QUIET`.
@@ -97,29 +113,34 @@ impl Population {
         ))
     }
 
-    /// The variants of a pattern table are its expected runs or, if each entry causes separate work, its entries.
-    fn group_and_variant_of_entry(
-        &self,
-        subscription: &Subscription,
-        source: SourceId,
-        stream: Option<&str>,
-    ) -> Option<(u64, u64)> {
-        let mut ids = subscription.table_places.iter().filter_map(|place| self.tables.find(*place));
-        let id = ids.find(|id| self.source_of(*id) == Some(source))?;
-        let (table, position) = self.tables.locate(id)?;
-        let entry = self.tables.entry(id)?;
-        let (path, mut group) = (self.paths().get(entry.path), FixedState::default().build_hasher());
-        let filter_group = self.group_of_filter(id);
-        if filter_group.is_some() && path.unselective_slots().len() < path.parts().2.len() {
-            // Even the selective constants do not spare the evaluation.
-            return Some((hash_of((filter_group, stream)), hash_of(id)));
+    /// Returns a group and a variant for each test whose cost grows with its variants.
+    fn linear_tests(&self, subscription: &Subscription) -> Vec<(u64, u64)> {
+        let last = &self.queries()[subscription.last_step()];
+        if self.is_added_up_separately(subscription) {
+            let bounds = last.key.having().map(|_| &last.key.bounds);
+            return vec![(hash_of((last.key.right, "totals")), hash_of((bounds, &last.references.variants)))];
         }
-        hash_selective(path, &mut group);
-        if !table.is_document_element || filter_group.is_some() || self.copies_series(subscription) {
-            return Some((hash_of((group.finish(), stream)), hash_of(id)));
-        }
-        let runs = self.table_planner.as_ref()?.expected_runs(stream, path, self.tables.len_of(entry.place.table));
-        Some((hash_of((group.finish(), stream, "runs")), hash_of((source, position % runs.div_ceil(RUNS_PER_VARIANT)))))
+        let ids = subscription.steps.iter().flat_map(|step| &self.queries()[*step].references.variants);
+        let linear = ids.map(|id| &self.parts().variants[*id]).filter(|variant| {
+            let (operand, condition) = (&self.parts().operands[variant.operand], self.paths().get(variant.condition));
+            let path = self.paths().get(self.parts().pattern_nodes[operand.pattern_node].key.path);
+            let (query, (.., constants)) = (condition.query(), condition.parts());
+            let compares_texts = constants.iter().all(|constant| matches!(constant, Constant::String(_)))
+                && (0..=query.root).all(|id| query.call(id).is_none_or(|function| function == Function::Not));
+            if compares_texts && inputs_of(query).is_some() {
+                return false;
+            }
+            if path.context_of(operand.reading).is_some_and(|context| context.levels.is_some())
+                && selective_slots(query, query.root, None).is_empty()
+            {
+                return true;
+            }
+            let (mut builder, QueryBuilder { cells, constants }) =
+                (SegmentBuilder::default(), self.variant_filter(variant));
+            self.paths().insert_filter(&mut builder, 0, None, (cells, constants));
+            row_wise_group(&builder.freeze(), 0).is_some()
+        });
+        linear.map(|variant| (hash_of((variant.operand, "test")), hash_of(variant.condition))).collect()
     }
 
     /// Returns the pattern nodes in the blocks of some steps, each with its id and stream.
@@ -180,12 +201,15 @@ impl Population {
     fn group_of_filter(&self, pattern_node: PatternNodeId) -> Option<u64> {
         let filters = self.filters();
         let (number, filter) = filters.find(&pattern_node.to_string())?;
-        let segment = &filters.segments[number].segment;
-        let row = segment.view().row_of(filter);
-        let signature = segment.view().signature_of(row);
-        let key = segment.row_wise_key(&signature)?;
-        segment.unselective_groups_of(&key, &signature, row).next()
+        row_wise_group(&filters.segments[number].segment, filter)
     }
+}
+
+fn row_wise_group(segment: &Segment, filter: u32) -> Option<u64> {
+    let row = segment.view().row_of(filter);
+    let signature = segment.view().signature_of(row);
+    let key = segment.row_wise_key(&signature)?;
+    segment.unselective_groups_of(&key, &signature, row).next()
 }
 
 fn hash_of(value: impl Hash) -> u64 {

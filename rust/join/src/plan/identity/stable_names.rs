@@ -38,9 +38,8 @@ fn digest<'a>(parts: impl IntoIterator<Item = &'a [u8]>) -> StableName {
 pub(crate) fn reading_name(paths: &Paths, reading: Reading) -> String {
     match reading {
         Reading::Text(normal) => format!("{normal:?}"),
-        Reading::Measure(number) => format!("measure {number}"),
+        Reading::Measure(number) | Reading::Members(number) => format!("measure {number}"),
         Reading::Verbatim(expression) => format!("whole {}", paths.full_text(expression)),
-        Reading::Steps => "steps".to_owned(),
     }
 }
 
@@ -95,6 +94,11 @@ impl<'p> StableNames<'p> {
         let operand = &self.population.parts().operands[id];
         let pattern_node = self.pattern_node(operand.pattern_node);
         digest([&pattern_node[..], reading_name(self.population.paths(), operand.reading).as_bytes()])
+    }
+
+    /// The name of the operand under which release 0.5.0 listed the steps at the root of a step group.
+    pub(crate) fn former_steps_operand(&mut self, root: PatternNodeId) -> StableName {
+        digest([&self.pattern_node(root)[..], b"steps"])
     }
 
     pub(crate) fn edge(&mut self, id: EdgeId) -> StableName {

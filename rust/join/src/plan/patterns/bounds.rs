@@ -1,10 +1,11 @@
 //! An index that finds the queries whose thresholds a tuple or a pair passes.
 //!
-//! `thresholds.rs` turns each threshold into the integer test `measure >= bound`. A query is then a point with one
+//! Each threshold or test of a block gives the query an integer bound (`measures.rs`). A query is then a point with one
 //! coordinate for its window and one for each bound. Finding the satisfied queries is a dominance search, which a k-d
 //! tree answers without visiting the other queries. Totals have their own index, and use only the fixed-size
 //! `BlockBounds` at the end of this file.
 
+use super::measures::{Measure, Reach};
 use crate::collections::kd_tree::{Corners, KdNode, KdTree};
 use crate::plan::parts::OperandId;
 use foldhash::fast::FixedState;
@@ -34,7 +35,7 @@ impl Dimension {
     }
 }
 
-/// A query's requirement that the measure of `dimension` is at least `min`.
+/// A query's requirement that the measure of `dimension` admits `min`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub(crate) struct Bound {
     pub(crate) dimension: Dimension,
@@ -46,28 +47,34 @@ pub(crate) fn measure_text(measure: i64) -> String {
     itoa::Buffer::new().format(measure).to_owned()
 }
 
-/// The measures of a tuple or pair, sorted by dimension. If a variable binds several nodes, the largest measure counts.
+/// The measures of a tuple or pair, sorted by dimension. If a variable binds several nodes, their measures are united.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Measures(pub(crate) SmallVec<[(Dimension, i64); 8]>);
+pub(crate) struct Measures(pub(crate) SmallVec<[(Dimension, Measure); 8]>);
 
 impl Measures {
     /// Adds the measures for a range of gaps, after the measures of the blocks.
     pub(crate) fn add_gaps(&mut self, min_gap: i64, max_gap: i64) {
-        self.0.extend([(Dimension::GAP, max_gap), (Dimension::COMPLEMENTED_GAP, !min_gap)]);
+        self.0
+            .extend([(Dimension::GAP, Measure::UpTo(max_gap)), (Dimension::COMPLEMENTED_GAP, Measure::UpTo(!min_gap))]);
     }
 
     /// Replaces the measures of a `WHERE` condition, and keeps those of the blocks.
     pub(crate) fn set_condition(&mut self, measures: impl Iterator<Item = i64>) {
         self.0.truncate(self.0.partition_point(|(dimension, _)| *dimension < Dimension::of_condition(0)));
-        self.0.extend((0..).map(Dimension::of_condition).zip(measures));
+        self.0.extend((0..).map(Dimension::of_condition).zip(measures.map(Measure::UpTo)));
+    }
+
+    /// Widens each set to all bounds up to its limit.
+    pub(crate) fn limits(&self) -> Measures {
+        Measures(self.0.iter().map(|(dimension, measure)| (*dimension, Measure::UpTo(measure.limit()))).collect())
     }
 
     pub(crate) fn reach(&self, bounds: &[Bound]) -> bool {
-        bounds.iter().all(|bound| self.get(bound.dimension).is_some_and(|measure| measure >= bound.min))
+        bounds.iter().all(|bound| self.get(bound.dimension).is_some_and(|measure| measure.admits(bound.min)))
     }
 
-    pub(crate) fn get(&self, dimension: Dimension) -> Option<i64> {
-        self.0.binary_search_by_key(&dimension, |(stored, _)| *stored).ok().map(|at| self.0[at].1)
+    pub(crate) fn get(&self, dimension: Dimension) -> Option<&Measure> {
+        self.0.binary_search_by_key(&dimension, |(stored, _)| *stored).ok().map(|at| &self.0[at].1)
     }
 }
 
@@ -249,36 +256,40 @@ impl<T: Copy> BoundIndex<T> {
         may_hold: &mut impl FnMut(Corners<'_>) -> bool,
         visit: &mut impl FnMut(T, i64) -> i64,
     ) -> u64 {
-        let (mut limits, mut visited) = (SmallVec::<[i64; 8]>::from_elem(!gap, 1), 0);
+        let (mut reach, mut visited) = (Reach { limits: SmallVec::from_elem(!gap, 1), sets: Vec::new() }, 0);
         for tree in measures.0.iter().filter_map(|(dimension, _)| self.trees.get(dimension)).flatten() {
-            limits.truncate(1);
-            limits.extend(tree.dimensions.iter().map_while(|dimension| measures.get(*dimension)));
-            if limits.len() > tree.dimensions.len() {
-                visited += descend(&tree.points.root(), &mut limits, may_hold, visit);
+            reach.limits.truncate(1);
+            reach.sets.clear();
+            for measure in tree.dimensions.iter().map_while(|dimension| measures.get(*dimension)) {
+                if let Measure::Among(set) = measure {
+                    reach.sets.push((reach.limits.len(), set.clone()));
+                }
+                reach.limits.push(measure.limit());
+            }
+            if reach.limits.len() > tree.dimensions.len() {
+                visited += descend(&tree.points.root(), &mut reach, may_hold, visit);
             }
         }
         visited
     }
 }
 
-/// Visits the items below `node` that exceed `limits` on no axis. Returns the number of nodes visited.
+/// Visits the items below `node` that are within `reach`. Returns the number of nodes visited.
 fn descend<T: Copy>(
     node: &KdNode<'_, T, LEAF_SIZE>,
-    limits: &mut [i64],
+    reach: &mut Reach,
     may_hold: &mut impl FnMut(Corners<'_>) -> bool,
     visit: &mut impl FnMut(T, i64) -> i64,
 ) -> u64 {
-    let is_within =
-        |point: &[i64], limits: &[i64]| point.iter().zip(limits).all(|(coordinate, limit)| coordinate <= limit);
-    if !is_within(node.corners().0, limits) || !may_hold(node.corners()) {
+    if !reach.may_reach(node.corners()) || !may_hold(node.corners()) {
         return 1;
     }
     if let Some([low, high]) = node.children() {
-        return 1 + descend(&low, limits, may_hold, visit) + descend(&high, limits, may_hold, visit);
+        return 1 + descend(&low, reach, may_hold, visit) + descend(&high, reach, may_hold, visit);
     }
     for (item, point) in node.entries() {
-        if is_within(point, limits) && may_hold((point, point)) {
-            limits[0] = !visit(item, !point[0]);
+        if reach.may_reach((point, point)) && may_hold((point, point)) {
+            reach.limits[0] = !visit(item, !point[0]);
         }
     }
     1

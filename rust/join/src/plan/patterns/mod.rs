@@ -3,8 +3,10 @@
 
 pub(crate) mod bounds;
 pub(crate) mod graph_minor;
+pub(crate) mod measures;
 pub mod paths;
 pub(crate) mod selectivity;
+pub(crate) mod split;
 pub(crate) mod thresholds;
 pub(crate) mod verbatim;
 pub(crate) mod walks;

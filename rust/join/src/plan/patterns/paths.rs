@@ -6,15 +6,19 @@
 
 use super::bounds::MAX_BOUNDS;
 use super::selectivity::selective_slots;
+use super::split::TestContext;
 use super::thresholds::{Threshold, thresholds_of};
 use super::walks::Walk;
 use crate::collections::persistent::{SharedMap, SharedSlab, SharedSymbols};
+use crate::plan::parts::Reading;
 use crate::plan::scratch::Scratch;
 use foldhash::fast::FixedState;
+use sardonyx_index::SegmentBuilder;
 use sardonyx_query::ir::cells::{
-    Cell, Constant, ConstantRef, Expr, ExprId, Function, NONE, PathStart, Query, QueryBuilder, Step, Type,
+    Cell, Constant, ConstantRef, Expr, ExprId, Function, NONE, PathStart, Query, QueryBuilder, Step,
 };
 use sardonyx_query::ir::display::query_text;
+use sardonyx_query::ir::symbols::SymbolTable;
 use sardonyx_query::syntax::xpath::error::XPathError;
 use sardonyx_query::syntax::xpath::parser::{ParsedQuery, Parser, StaticContext};
 use smallvec::SmallVec;
@@ -29,7 +33,9 @@ const ANY_THRESHOLD: &str = " (any threshold)";
 /// stored them apart.
 const ANY_THRESHOLD_OF_TOTAL: &str = " (any threshold of a total)";
 
-/// The suffix for the root of a pattern table, whose text is the table's id.
+/// The suffix for a structure (`split.rs`).
+const ANY_VARIANT: &str = " (any variant)";
+/// The suffix for the structure of a pattern table of release 0.5.0, whose text is the table's id.
 const TABLE: &str = " (table)";
 
 /// Which thresholds are taken out of their paths. The older variants are needed to read the states of older releases.
@@ -51,10 +57,11 @@ pub(crate) struct CompiledPath {
     root: ExprId,
     constants: Box<[Constant]>,
     pub(crate) thresholds: Box<[Threshold]>,
-    /// Empty, `ANY_THRESHOLD`, `ANY_THRESHOLD_OF_TOTAL` or `TABLE`.
+    pub(crate) tests: Box<[TestContext]>,
+    /// Empty, or one of the constants at the top of this file.
     suffix: &'static str,
-    /// Records which operands follow the rules of `xpath3`. It comes after the suffix wherever a text identifies the
-    /// path.
+    /// Records which operands follow the rules of `xpath3`, and names the tests of a structure. It comes after the suffix
+    /// wherever a text identifies the path.
     languages: Box<str>,
     pub(crate) walk: Walk,
     /// The canonical text and the suffix, with the prefixes of [`Paths::prefixes`].
@@ -83,17 +90,19 @@ impl CompiledPath {
         (0..self.constants.len() as u32).filter(|slot| others.binary_search(slot).is_err()).collect()
     }
 
-    /// Whether a document may match many root paths that differ from this path only in constants. The records of a
-    /// document have many words, so below the document element that includes tests of texts.
-    pub(crate) fn suits_table(&self) -> bool {
-        let is_test = |id| self.query().call(id).is_some() && self.query().facts(id).kind() == Type::Boolean;
-        let tests_records = || !self.walk.is_of_document_element() && (0..self.cells.len() as ExprId).any(is_test);
-        self.has_unindexed_constants() && (tests_records() || !self.unselective_slots().is_empty())
+    /// Whether this is the structure of a split path.
+    pub(crate) fn is_structure(&self) -> bool {
+        matches!(self.suffix, ANY_VARIANT | TABLE)
     }
 
-    /// Whether the path stands for the entries of a pattern table. It has their structure, but is never evaluated.
-    pub(crate) fn is_table(&self) -> bool {
-        self.suffix == TABLE
+    /// Returns the context of the test whose measure has this reading. Tests are numbered after the thresholds.
+    pub(crate) fn context_of(&self, reading: Reading) -> Option<TestContext> {
+        let Reading::Members(number) = reading else { return None };
+        self.tests.get(number as usize - self.thresholds.len()).copied()
+    }
+
+    pub(crate) fn builder(&self) -> QueryBuilder {
+        QueryBuilder { cells: self.cells.to_vec(), constants: self.constants.to_vec() }
     }
 
     /// Whether the values of the expression are stored with their types (`verbatim.rs`).
@@ -227,8 +236,21 @@ impl Paths {
             thresholds.clear();
         }
         let suffix = if thresholds.is_empty() { "" } else { suffix };
-        let bounds: PathBounds = thresholds.iter().map(|threshold| threshold.bound(parsed.constants())).collect();
-        let (mut cells, mut constants) = (parsed.cells().to_vec(), parsed.constants().to_vec());
+        let builder = QueryBuilder { cells: parsed.cells().to_vec(), constants: parsed.constants().to_vec() };
+        let interned = self.intern_cells((builder, root), thresholds, Box::default(), suffix, languages);
+        self.by_spelling.insert_mut(key, interned.clone());
+        Ok(interned)
+    }
+
+    fn intern_cells(
+        &mut self,
+        (QueryBuilder { mut cells, mut constants }, root): (QueryBuilder, ExprId),
+        thresholds: Vec<Threshold>,
+        tests: Box<[TestContext]>,
+        suffix: &'static str,
+        languages: String,
+    ) -> (PathId, PathBounds) {
+        let bounds: PathBounds = thresholds.iter().map(|threshold| threshold.bound(&constants)).collect();
         thresholds.iter().for_each(|threshold| threshold.make_parameter(&mut cells, &mut constants));
         let borrowed: Vec<ConstantRef<'_>> = constants.iter().map(Constant::as_ref).collect();
         let prefixes: Vec<(&str, &str)> = self.prefixes.iter().map(|(prefix, uri)| (&**prefix, &**uri)).collect();
@@ -237,46 +259,69 @@ impl Paths {
         let identity = if languages.is_empty() { canonical.clone() } else { format!("{canonical}{languages}").into() };
         let id = self.by_text.get(&identity).copied().unwrap_or_else(|| {
             let id = self.compiled.insert(CompiledPath {
+                walk: Walk::of(Query { cells: &cells, root }),
                 cells: cells.into(),
-                root: parsed.root,
+                root,
                 constants: constants.into(),
                 thresholds: thresholds.into(),
+                tests,
                 suffix,
                 languages: languages.into(),
-                walk: Walk::of(parsed.query()),
                 text: canonical,
             });
             self.has_unindexed_constants |= self.compiled[id].has_unindexed_constants();
             self.by_text.insert_mut(identity, id);
             id
         });
-        self.by_spelling.insert_mut(key, (id, bounds.clone()));
-        Ok((id, bounds))
+        (id, bounds)
     }
 
-    pub(crate) fn has_table(&self, table: u64) -> bool {
-        self.by_text.contains_key(&table_text(table))
+    /// Interns the structure at `root`, and returns the bounds of its thresholds. `names` identifies its tests.
+    pub(super) fn intern_structure(
+        &mut self,
+        builder: &QueryBuilder,
+        root: ExprId,
+        shares_thresholds: bool,
+        tests: Box<[TestContext]>,
+        names: &str,
+    ) -> (PathId, PathBounds) {
+        let (builder, root) = subexpression(builder, root);
+        let mut thresholds = thresholds_of(builder.query(root), root, &builder.constants);
+        thresholds.retain(|_| shares_thresholds);
+        let label = format!("{} ({} thresholds; {names})", languages_of(builder.query(root)), thresholds.len());
+        self.intern_cells((builder, root), thresholds, tests, ANY_VARIANT, label)
     }
 
-    /// Returns the root path of a pattern table, given the path of any of its entries.
-    pub(crate) fn intern_table(&mut self, table: u64, entry: PathId) -> PathId {
-        let (text, entry) = (table_text(table), self.get(entry));
-        if let Some(known) = self.by_text.get(&text) {
-            return *known;
+    pub(super) fn intern_condition(&mut self, builder: &QueryBuilder, root: ExprId) -> PathId {
+        let (builder, root) = subexpression(builder, root);
+        let languages = languages_of(builder.query(root));
+        self.intern_cells((builder, root), Vec::new(), Box::default(), " (condition)", languages).0
+    }
+
+    /// Interns the structure of a pattern table, under the name that release 0.5.0 gave it.
+    pub(super) fn intern_table(
+        &mut self,
+        builder: &QueryBuilder,
+        root: ExprId,
+        test: TestContext,
+        table: u64,
+    ) -> PathId {
+        self.intern_cells(subexpression(builder, root), Vec::new(), [test].into(), TABLE, table.to_string()).0
+    }
+
+    /// Adds a filter that has the symbols of these paths, and its last cell as its root.
+    pub(crate) fn insert_filter(
+        &self,
+        builder: &mut SegmentBuilder,
+        name: u32,
+        stream: Option<&str>,
+        (mut cells, constants): (Vec<Cell>, Vec<Constant>),
+    ) {
+        for cell in &mut cells {
+            *cell = cell.map_symbol(|symbol| builder.symbols().intern(self.symbols.resolve(symbol)));
         }
-        let path = CompiledPath {
-            cells: entry.cells.clone(),
-            root: entry.root,
-            constants: entry.constants.clone(),
-            thresholds: Box::default(),
-            suffix: TABLE,
-            languages: entry.languages.clone(),
-            walk: Walk::of(entry.query()),
-            text: text.clone(),
-        };
-        let id = self.compiled.insert(path);
-        self.by_text.insert_mut(text, id);
-        id
+        let inserted = builder.insert(&name.to_string(), stream, &cells, cells.len() as u32 - 1, &constants);
+        inserted.expect("as many pattern nodes as one index can number");
     }
 
     pub(crate) fn take_scratch(&self) -> Box<Scratch> {
@@ -303,38 +348,10 @@ impl Paths {
     /// Returns the text of a path with URIs in place of prefixes, which is the same in every population.
     pub(crate) fn full_text(&self, id: PathId) -> String {
         let path = self.get(id);
-        if path.is_table() {
-            return path.text.to_string();
+        if path.suffix == TABLE {
+            return format!("{}{TABLE}", path.languages);
         }
         query_text(path.query(), &path.constants(&[]), &self.symbols, None) + path.suffix + &path.languages
-    }
-
-    /// Like [`Self::concatenate`], for the nodes of `root` that have any of the `children`, which have no constants.
-    /// Without children, these are all nodes of `root`.
-    pub(crate) fn with_any_child(
-        &self,
-        root: PathId,
-        bounds: &[i64],
-        children: &[PathId],
-    ) -> (Vec<Cell>, Vec<Constant>) {
-        let (cells, constants) = self.concatenate(&[root], bounds);
-        let (path, mut builder, mut any) = (cells.len() as ExprId - 1, QueryBuilder { cells, constants }, None);
-        for child in children.iter().map(|id| self.get(*id)) {
-            let offset = builder.cells.len() as u32;
-            builder.cells.extend(child.cells.iter().map(|cell| cell.map_references(|id| id + offset)));
-            let exists = child.root + offset;
-            any = Some(any.map_or(exists, |earlier| builder.expr(Expr::Or(earlier, exists))));
-        }
-        let Expr::Path(start, first) = builder.query(path).expr(path) else { unreachable!("a root has a path") };
-        let mut next = NONE;
-        for step in builder.query(path).steps(first).collect::<Vec<_>>().into_iter().rev() {
-            let predicates: Vec<ExprId> = builder.query(path).list(step.predicates).chain(any.take()).collect();
-            let predicates = builder.list(&predicates);
-            next = builder.step(Step { predicates, next, ..step });
-        }
-        let (root, mut cells) = (builder.expr(Expr::Path(start, next)), Vec::new());
-        builder.query(root).extract(&mut cells);
-        (cells, builder.constants)
     }
 
     /// Concatenates `paths` into one absolute path, with their thresholds set to `bounds`. The root of the result is
@@ -364,10 +381,6 @@ impl Paths {
     }
 }
 
-fn table_text(table: u64) -> Arc<str> {
-    format!("{table}{TABLE}").into()
-}
-
 /// Appends the text of the relative path `below` to the path `above`.
 pub(crate) fn join_paths(above: &str, below: &str) -> String {
     match below.strip_prefix('.') {
@@ -393,4 +406,28 @@ mod tests {
         assert_eq!(join_paths("/r", text), "/r//n0:x[@k = \"v\"]/text()");
         assert_eq!(join_paths("/r", "@k"), "/r/@k");
     }
+}
+
+/// Copies a subexpression with only its own cells and constants.
+fn subexpression(builder: &QueryBuilder, root: ExprId) -> (QueryBuilder, ExprId) {
+    let QueryBuilder { mut cells, mut constants } = QueryBuilder::default();
+    let root = builder.query(root).extract(&mut cells);
+    for cell in &mut cells {
+        *cell = cell.map_slot(|slot| {
+            constants.push(builder.constants[slot as usize].clone());
+            constants.len() as u32 - 1
+        });
+    }
+    (QueryBuilder { cells, constants }, root)
+}
+
+/// The counterpart of `Parser::languages` for an expression that was not parsed: the XPath version of each operation.
+fn languages_of(query: Query<'_>) -> String {
+    let versions = (0..=query.root).filter_map(|id| match query.as_expr(id)? {
+        Expr::StringConstant(_) | Expr::NumberConstant(_) | Expr::Literal(..) | Expr::Path(..) => None,
+        Expr::And(..) | Expr::Or(..) | Expr::Union(..) | Expr::Filter(..) => None,
+        Expr::Compare(..) | Expr::Arithmetic(..) | Expr::Negate(_) | Expr::Call(..) => Some('1'),
+        _ => Some('3'),
+    });
+    Some(versions.collect::<String>()).filter(|versions| versions.contains('3')).unwrap_or_default()
 }

@@ -56,27 +56,6 @@ pub(crate) fn selective_slots(query: Query<'_>, id: ExprId, choice: Option<u64>)
     }
 }
 
-/// Returns the positions of the constants that stand below `not`, `empty` or `!=`.
-pub(crate) fn negated_slots(query: Query<'_>) -> Vec<u32> {
-    let negates = |id: &ExprId| match query.as_expr(*id) {
-        Some(Expr::Compare(op, ..) | Expr::General(op, ..) | Expr::Value(op, ..)) => op == CompareOp::NotEqual,
-        Some(Expr::Call(function, _) | Expr::Apply(function, _)) => matches!(function, Function::Not | Function::Empty),
-        _ => false,
-    };
-    // Operands precede their expressions, so one backward pass marks all cells below a negation.
-    let (mut is_negated, mut slots) = (vec![false; query.cells.len()], Vec::new());
-    for (id, cell) in query.cells.iter().enumerate().rev() {
-        if is_negated[id] || negates(&(id as ExprId)) {
-            slots.extend(cell.slot());
-            cell.map_references(|operand| {
-                is_negated[operand as usize] = true;
-                operand
-            });
-        }
-    }
-    slots
-}
-
 pub(crate) fn hash_constant(constant: &Constant, state: &mut impl Hasher) {
     match constant {
         Constant::Number(number) => number.to_bits().hash(state),

@@ -20,7 +20,7 @@ pub(crate) enum Walk {
 }
 
 /// Child and attribute steps that each test a name and have no predicate.
-#[derive(Debug)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct NameSteps {
     is_absolute: bool,
     steps: SmallVec<[(NodeKind, Symbol); 2]>,
@@ -36,7 +36,7 @@ impl Walk {
         }
     }
 
-    pub(super) fn of(path: Query<'_>) -> Walk {
+    pub(crate) fn of(path: Query<'_>) -> Walk {
         let Expr::Path(start @ (PathStart::Root | PathStart::Context), first) = path.expr(path.root) else {
             return Walk::Evaluated;
         };

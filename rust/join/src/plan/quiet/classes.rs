@@ -1,4 +1,6 @@
 //! A *quiet class*: queries with `QUIET` that differ only in constants, so that an operator evaluates them together.
+//! Classes serve alarms such as "a room has warmed by X degrees", where each subscriber has their own X and period. With
+//! 3,000 subscribers, finding the suppressed results query by query costs about 50 times as much.
 //!
 //! The subscriptions of a class, its *members*, are points with one axis for each constant. They are divided into quiet
 //! groups (`groups.rs`), whose points differ only in the first axis.
@@ -9,7 +11,7 @@ use crate::collections::persistent::IdList;
 use crate::plan::absences::member_tree::Point;
 use crate::plan::conditions::{Condition, FormId, TermTable};
 use crate::plan::identity::stable_names::StableNames;
-use crate::plan::parts::{QueryId, Reading};
+use crate::plan::parts::QueryId;
 use crate::plan::patterns::bounds::Dimension;
 use crate::plan::population::Population;
 use crate::plan::query::{Query, QueryKey, STRICTLY_LATER, SubscriptionId, Total, TotalTest};
@@ -175,7 +177,7 @@ impl Population {
         dimensions.sort_by_cached_key(|dimension| {
             let operand = &self.parts.operands[dimension.operand];
             let parent = self.parts.pattern_nodes[operand.pattern_node].key.parent;
-            let number = if let Reading::Measure(number) = operand.reading { number } else { 0 };
+            let number = operand.reading.measure_number();
             (dimension.is_left, parent.map(|_| names.pattern_node(operand.pattern_node)), number)
         });
         dimensions.into()

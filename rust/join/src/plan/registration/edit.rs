@@ -14,13 +14,12 @@ use crate::plan::parts::{OperandId, PatternNodeId, QueryId, SourceId, SourceKind
 use crate::plan::patterns::paths::PathId;
 use crate::plan::population::{FilterSnapshot, Fingerprint, Population};
 use crate::plan::query::{PartReferences, Query, SubscriptionId};
+use crate::plan::subscription::BlockLayout;
 use crate::plan::subscription::{RegisterError, Registration, ResultTemplate, Subscription, TotalNames};
-use crate::plan::tables::placement::Placement;
 use foldhash::fast::FixedState;
 use hashbrown::{HashMap, HashSet};
 use sardonyx_index::SegmentBuilder;
 use sardonyx_query::ir::cells::{Cell, Constant, QueryBuilder};
-use sardonyx_query::ir::symbols::SymbolTable;
 use sardonyx_query::syntax::xpath::parser::QueryLimits;
 use sardonyx_query::syntax::xscl::ast::{Normal, OperatorKind, Select};
 use sardonyx_transform::evaluate::StandaloneProgram;
@@ -51,10 +50,7 @@ impl Population {
     /// If the subscription cannot be registered. A former subscription with its id then stays.
     pub fn add(&mut self, registration: Registration) -> Result<(), RegisterError> {
         self.begin_edits();
-        let id = registration.id.clone();
-        self.insert(registration, &Placement::Automatic, None)?;
-        self.revisit_unplaced(id);
-        Ok(())
+        self.insert(registration, None, None)
     }
 
     /// As [`Self::add`], but a subscription of the same id and meaning gets only the new text, and keeps its state.
@@ -127,26 +123,25 @@ impl Population {
         self.recount_versions();
     }
 
-    /// Compiles all subscriptions again with the given placements. Returns `None` if they have those places already.
+    /// Compiles all subscriptions again with the given layouts and places. Returns `None` if they have those already.
     /// [`Self::adopt_versions`] must follow.
     pub(crate) fn with_placements<'s>(
         &self,
-        placement: impl Fn(&Subscription) -> Placement,
+        layout: impl Fn(&Subscription) -> Option<&'s BlockLayout>,
         step_places: impl Fn(&Subscription) -> Option<&'s [StepPlace]>,
     ) -> Option<Population> {
-        let all = || self.subscriptions.iter().map(|(_, subscription)| (subscription, placement(subscription)));
+        let all = || self.subscriptions.iter().map(|(_, subscription)| (subscription, layout(subscription)));
         all().find(|(known, wanted)| {
-            matches!(wanted, Placement::Fixed(places) if *places != known.table_places)
+            wanted.is_some_and(|layout| *layout != known.layout)
                 || step_places(known).is_some_and(|places| places != self.step_places(known))
         })?;
         let mut placed = Population::new(QueryLimits::STORED, self.cost_limit());
-        (placed.version, placed.table_planner) =
-            (self.version, self.table_planner.as_ref().map(|_| Default::default()));
+        (placed.version, placed.shares_constants) = (self.version, self.shares_constants);
         // Fixed places come first, so that no other subscription takes their numbers.
-        let (fixed, others): (Vec<_>, Vec<_>) = all().partition(|(_, wanted)| matches!(wanted, Placement::Fixed(_)));
-        for (subscription, placement) in fixed.into_iter().chain(others) {
+        let (fixed, others): (Vec<_>, Vec<_>) = all().partition(|(_, wanted)| wanted.is_some());
+        for (subscription, layout) in fixed.into_iter().chain(others) {
             placed
-                .insert(subscription.registration(), &placement, step_places(subscription))
+                .insert(subscription.registration(), layout, step_places(subscription))
                 .expect("a query that was compiled before");
             placed.set_warning(&subscription.id, subscription.warning.clone());
         }
@@ -157,7 +152,7 @@ impl Population {
     pub(super) fn insert(
         &mut self,
         registration: Registration,
-        placement: &Placement,
+        layout: Option<&BlockLayout>,
         step_places: Option<&[StepPlace]>,
     ) -> Result<(), RegisterError> {
         let Registration { id, query, namespaces, stream, parsed } = registration;
@@ -174,8 +169,8 @@ impl Population {
         }
         let mut equalities = IdList::new();
         let mut note_edges = |references: &PartReferences| equalities = IdList::from_slice(&references.edges);
-        let (steps, table_places) =
-            self.compile_steps(&parsed, stream.as_ref(), &namespaces, placement, step_places, &mut note_edges)?;
+        let (steps, layout) =
+            self.compile_steps(&parsed, stream.as_ref(), &namespaces, layout, step_places, &mut note_edges)?;
         self.remove(&id);
         let (shape, body) = match parsed.select {
             Select::Roots => (ResultTemplate::Roots, None),
@@ -211,7 +206,7 @@ impl Population {
             namespaces,
             stream,
             steps: IdList::from_slice(&steps),
-            table_places,
+            layout,
             key_positions,
             template: shape,
             total,
@@ -335,7 +330,6 @@ impl Population {
     /// If there are more distinct pattern nodes than one index can number.
     pub fn finish_edits(&mut self) {
         self.is_changing = false;
-        self.unplaced.clear();
         self.fingerprint = Fingerprint::default();
         self.update_filters();
         for subscription in std::mem::take(&mut self.unclassified) {
@@ -356,11 +350,10 @@ impl Population {
         wanted.dedup();
         let mut builder = SegmentBuilder::default();
         for id in wanted {
-            if let Some(entry) = self.tables.entry(id) {
-                let path = || self.paths.concatenate(&[entry.path], &[]);
-                self.insert_filter(&mut builder, id, entry.source, path());
-                if self.parts.pattern_nodes[self.parts.sources[entry.source].pattern_nodes[0]].has_doubt_filter {
-                    self.insert_doubt_filter(&mut builder, id, entry.source, path());
+            if let Some((variant, source)) = self.parts.variants.get(id).zip(self.source_of(id)) {
+                let QueryBuilder { cells, constants } = self.variant_filter(variant);
+                if variant.has_doubt_filter {
+                    self.insert_doubt_filter(&mut builder, id, source, (cells, constants));
                 }
             } else {
                 self.insert_filters_of_node(&mut builder, id);
@@ -389,11 +382,8 @@ impl Population {
             std::iter::successors(Some(pattern_node), |node| self.parts.pattern_nodes.get(node.key.parent?));
         let mut paths: Vec<PathId> = ancestors.map(|node| node.key.path).collect();
         paths.reverse();
-        if self.paths.get(paths[0]).is_table() {
-            return;
-        }
         let (source, path) = (pattern_node.key.source, || self.paths.concatenate(&paths, &pattern_node.loosest_bounds));
-        self.insert_filter(builder, id, source, self.common_filter(id).unwrap_or_else(path));
+        self.insert_filter(builder, id, source, path());
         if pattern_node.has_doubt_filter {
             self.insert_doubt_filter(builder, id, source, path());
         }
@@ -418,14 +408,10 @@ impl Population {
         builder: &mut SegmentBuilder,
         name: u32,
         source: SourceId,
-        (mut cells, constants): (Vec<Cell>, Vec<Constant>),
+        filter: (Vec<Cell>, Vec<Constant>),
     ) {
         let SourceKind::Pattern { stream, .. } = &self.parts.sources[source].kind else { return };
-        for cell in &mut cells {
-            *cell = cell.map_symbol(|symbol| builder.symbols().intern(self.paths.symbols().resolve(symbol)));
-        }
-        let inserted = builder.insert(&name.to_string(), stream.as_deref(), &cells, cells.len() as u32 - 1, &constants);
-        inserted.expect("as many pattern nodes as one index can number");
+        self.paths.insert_filter(builder, name, stream.as_deref(), filter);
     }
 
     pub(super) fn remove(&mut self, id: &str) -> bool {
@@ -440,7 +426,6 @@ impl Population {
         }
         remove_sorted(&mut self.queries[subscription.last_step()].subscriptions, number);
         self.count_late_readers(&subscription, false);
-        self.stale_filters.extend(subscription.table_places.iter().filter_map(|place| self.tables.release(*place)));
         self.count_subscription(&subscription.steps, subscription.since, false);
         for query in subscription.steps.iter().rev() {
             self.release_query(*query);
@@ -487,6 +472,11 @@ impl Population {
     }
 
     pub(crate) fn release_parts(&mut self, references: &PartReferences) {
+        for id in references.variants.iter().copied() {
+            if self.parts.variants.release(&self.paths, id).is_some_and(|variant| variant.has_doubt_filter) {
+                self.stale_filters.push(id);
+            }
+        }
         references.edges.iter().for_each(|edge| self.parts.release_edge(*edge));
         references.operands.iter().for_each(|operand: &OperandId| self.parts.release_operand(*operand));
         references.pattern_nodes.iter().rev().for_each(|pattern_node| self.parts.release_pattern_node(*pattern_node));

@@ -7,6 +7,7 @@
 
 use crate::collections::persistent::SharedMap;
 use crate::plan::parts::{OperandId, Reading, SourceId};
+use crate::plan::patterns::bounds::Bound;
 use crate::plan::population::Population;
 use crate::plan::query::{QueryKey, QuietOperand};
 use crate::plan::streams::stream_sets::StreamSetId;
@@ -35,6 +36,7 @@ pub(crate) type LateReaders = SharedMap<SourceId, SharedMap<LateReader, u32>>;
 #[derive(Debug)]
 pub(crate) struct LateReading {
     pub(crate) source: SourceId,
+    pub(crate) bounds: Box<[Bound]>,
     pub(crate) reader: LateReader,
     /// For each key of the reader, its position among the keys of a result.
     pub(crate) positions: SmallVec<[usize; 2]>,
@@ -69,7 +71,8 @@ impl Population {
                 classes.iter().enumerate().filter_map(|(position, class)| Some((position, operand_in_block(class)?)));
             let (positions, keys) = keys.unzip();
             let reader = LateReader { keys, set: last.stream_set, is_chain: steps.len() > 1, history };
-            LateReading { source, reader, positions }
+            let bounds = steps[block.saturating_sub(1)].bounds_of(block == 0).into();
+            LateReading { source, bounds, reader, positions }
         };
         // An absence counts its late replies, so it misses none.
         let right = (1..).zip(steps.iter().filter(|step| step.kind != OperatorKind::Absence).map(|step| step.right));

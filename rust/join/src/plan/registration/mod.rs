@@ -1,10 +1,8 @@
 //! Adds and removes subscriptions, and keeps the population's indexes consistent. Start at `edit.rs`.
 
 pub(crate) mod change_log;
-mod common_filters;
 mod edit;
 pub(crate) mod late_readers;
 mod loosest_bounds;
 pub(super) mod readers;
 pub(crate) mod registry;
-mod unplaced;

@@ -2,7 +2,7 @@
 //!
 //! Totals that aggregate the same values by the same keys form a *grouping*. There are two kinds. *Rising* totals ask
 //! whether one count or sum rises past a constant, and share a grouping whatever their windows and thresholds. Totals
-//! with any other, *general* `HAVING` store several columns, and must have the same block or share a pattern table.
+//! with any other, *general* `HAVING` store several columns, and must have the same block or share a structure.
 
 use super::amount::Amount;
 use super::having::Columns;
@@ -10,7 +10,7 @@ use super::having_index::{HavingEntry, HavingIndex};
 use super::rising_index::{RisingIndex, TotalCondition};
 use crate::collections::persistent::{IdList, SharedMap, add_sorted, remove_sorted};
 use crate::plan::identity::stable_names::{StableName, StableNames};
-use crate::plan::parts::{OperandId, QueryId, Reading, SourceId};
+use crate::plan::parts::{OperandId, QueryId, SourceId};
 use crate::plan::patterns::bounds::{BlockBounds, NO_BOUNDS};
 use crate::plan::population::Population;
 use crate::plan::query::{Query, Total, TotalTest};
@@ -74,7 +74,7 @@ pub(crate) struct Grouping {
     pub(crate) thresholds: RisingIndex,
     /// For a general `HAVING`, this index is searched instead of `thresholds`.
     pub(crate) having_index: Option<HavingIndex>,
-    /// For a general `HAVING` on a pattern table, the conditions of each entry, by its bounds.
+    /// For a general `HAVING` on a split path, the conditions of each block, by its bounds.
     pub(crate) entry_indexes: SharedMap<BlockBounds, HavingIndex>,
     pub(crate) stream_set: StreamSetId,
 }
@@ -123,7 +123,7 @@ impl Grouping {
 pub(crate) fn block_bounds(population: &Population, query: &Query) -> BlockBounds {
     let mut bounds = NO_BOUNDS;
     for bound in &query.key.bounds {
-        if let Reading::Measure(number) = population.parts().operands[bound.dimension.operand].reading {
+        if let Some(number) = population.parts().operands[bound.dimension.operand].reading.measure_number() {
             bounds[number as usize] = bound.min;
         }
     }

@@ -5,11 +5,12 @@
 use super::summaries::TupleSummary;
 use crate::plan::conditions::ValueSummary;
 use crate::plan::pairs::last_steps::{LastStep, Origin};
+use crate::plan::patterns::measures::Measure;
 
 impl TupleSummary {
     /// Starts the summary of all possible partial matches before a last step. Each origin must then be added.
     pub(crate) fn before(step: &LastStep) -> TupleSummary {
-        let measures = step.step_measures.iter().map(|operand| (*operand, i64::MAX)).collect();
+        let measures = step.step_measures.iter().map(|operand| (*operand, Measure::ALL)).collect();
         // The count is unknown. With a count of 1, tests would leave the thresholds to the join.
         TupleSummary { earliest: i64::MIN, count: 2, measures, ..TupleSummary::empty() }
     }

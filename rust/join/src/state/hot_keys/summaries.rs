@@ -4,6 +4,7 @@ use crate::ids::ValueId;
 use crate::plan::conditions::ValueSummary;
 use crate::plan::parts::{OperandId, Reading};
 use crate::plan::patterns::bounds::{Dimension, Measures};
+use crate::plan::patterns::measures::Measure;
 use crate::plan::population::Population;
 use crate::state::State;
 use crate::state::tuples::tuple::Tuple;
@@ -20,8 +21,8 @@ pub(crate) struct TupleSummary {
     pub(super) count: u32,
     pub(crate) min_since: u64,
     pub(crate) max_version: u64,
-    /// The largest measure of each threshold, sorted by operand.
-    pub(super) measures: SmallVec<[(OperandId, i64); 1]>,
+    /// For each threshold and test, a measure that admits the bounds of all these tuples, sorted by operand.
+    pub(crate) measures: SmallVec<[(OperandId, Measure); 1]>,
     /// The first and last timestamp at which a tuple of the other side can matter to these tuples.
     pub(crate) relevant_times: (i64, i64),
     /// The verbatim values, which conditions may read, sorted by operand.
@@ -67,9 +68,9 @@ impl TupleSummary {
         self.has_unsummarised |= other.has_unsummarised;
         (self.count, self.max_version) = (self.count + other.count, self.max_version.max(other.max_version));
         other.values.iter().for_each(|(operand, values)| self.add_values(*operand, values));
-        for (operand, measure) in other.measures.iter().copied() {
+        for (operand, measure) in other.measures.iter().cloned() {
             match self.measures.binary_search_by_key(&operand, |(stored, _)| *stored) {
-                Ok(at) => self.measures[at].1 = measure.max(self.measures[at].1),
+                Ok(at) => widen(&mut self.measures[at].1, measure),
                 Err(at) => self.measures.insert(at, (operand, measure)),
             }
         }
@@ -85,11 +86,11 @@ impl TupleSummary {
     }
 
     /// An upper bound of the measures under an operand.
-    pub(crate) fn max_measure(&self, operand: OperandId) -> i64 {
+    pub(crate) fn max_measure(&self, operand: OperandId) -> Measure {
         match self.measures.binary_search_by_key(&operand, |(stored, _)| *stored) {
-            _ if self.has_unsummarised => i64::MAX,
-            Ok(at) => self.measures[at].1,
-            Err(_) => i64::MIN,
+            _ if self.has_unsummarised => Measure::ALL,
+            Ok(at) => self.measures[at].1.clone(),
+            Err(_) => Measure::NONE,
         }
     }
 
@@ -106,12 +107,24 @@ impl TupleSummary {
         }
         let (mut measures, (min_gap, max_gap)) = (Measures::default(), self.gaps_to(right));
         for (is_left, side) in [(false, right), (true, self)] {
-            measures
-                .0
-                .extend(side.measures.iter().map(|&(operand, measure)| (Dimension { is_left, operand }, measure)));
+            measures.0.extend(
+                side.measures.iter().cloned().map(|(operand, measure)| (Dimension { is_left, operand }, measure)),
+            );
         }
         measures.add_gaps(min_gap, max_gap);
         Some(measures)
+    }
+}
+
+/// Sets that are not sparse would rule out few queries, so only their limits are kept.
+fn widen(known: &mut Measure, other: Measure) {
+    let is_sparse = |measure: &Measure| measure.as_set().map_or(measure.limit() < 64, |set| set.is_sparse());
+    if *known != other {
+        *known = if known.as_set().or(other.as_set()).is_some() && is_sparse(known) && is_sparse(&other) {
+            Measure::union(&[known.clone(), other])
+        } else {
+            Measure::UpTo(known.limit().max(other.limit()))
+        };
     }
 }
 

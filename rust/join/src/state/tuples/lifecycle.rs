@@ -5,49 +5,23 @@
 
 use super::tuple::{BlockRoot, DocumentId, NOT_POSTED, Tuple, TupleCell, TupleHead};
 use super::values::Posting;
+use crate::extract::value_text::ValueText;
 use crate::extract::witnesses::{Binding, Witness, WitnessValue};
-use crate::ids::{TupleId, ValueId};
+use crate::ids::TupleId;
 use crate::plan::budget::{Payer, ResourceBudget};
-use crate::plan::conditions::Conversion;
-use crate::plan::parts::{Operand, Reading, SourceId};
+use crate::plan::parts::{Operand, SourceId};
 use crate::plan::patterns::verbatim::VERBATIM_MARK;
 use crate::plan::population::Population;
 use crate::plan::streams::flows::last_stream;
 use crate::state::State;
 use crate::state::admission::ArrivedDocument;
-use foldhash::fast::FixedState;
-use hashbrown::HashMap;
-use sardonyx_document::NodeId;
 use smallvec::SmallVec;
 
 /// The cost of interning one value, in budget units.
 const VALUE_COST: u64 = 20;
-const KNOWN_VALUE_COST: u64 = 5;
-/// A document with fewer witnesses needs no [`KnownValues`].
-const MANY_WITNESSES: usize = 32;
 /// A special expiry time for a tuple that gets no postings, so that no other tuple finds it. Late documents that only
 /// absences may see are stored like this.
 pub(crate) const WITHOUT_POSTINGS: i64 = i64::MIN + 1;
-
-/// The values that the tuples of one document have interned, for other sources that read the same nodes. The table
-/// holds no references, so the tuple that has interned a value must stay while the table is in use.
-#[derive(Default)]
-pub(crate) struct KnownValues(HashMap<(NodeId, Reading), KnownValue, FixedState>);
-
-#[derive(Default)]
-struct KnownValue {
-    id: Option<ValueId>,
-    readable_as: Option<Conversion>,
-}
-
-impl KnownValues {
-    /// Returns a table if the document has many witnesses, and they are not all of one source.
-    #[inline]
-    pub(crate) fn for_witnesses(witnesses: &[Witness<'_>]) -> Option<KnownValues> {
-        let count = witnesses.len();
-        (count >= MANY_WITNESSES && witnesses[0].source != witnesses[count - 1].source).then(KnownValues::default)
-    }
-}
 
 impl State {
     /// Creates a tuple from saved or packed data. The caller has acquired the values of `cells`.
@@ -84,35 +58,27 @@ impl State {
         arrived: &ArrivedDocument<'_>,
         witness: &Witness<'_>,
         document: DocumentId,
-        mut known: Option<&mut KnownValues>,
+
         remaining: &mut ResourceBudget,
     ) -> Tuple {
         let mut bindings = self.binding_pool.take(witness.bindings.len());
         bindings.extend_from_slice(&witness.bindings);
         let mut cells = self.cell_pool.take(witness.values.len());
         for WitnessValue { operand, binding, value } in &witness.values {
-            let Some(Operand { pattern_node, reading, .. }) = population.parts().operands.get(*operand) else {
+            let Some(Operand { pattern_node, .. }) = population.parts().operands.get(*operand) else {
                 continue;
             };
-            // A measure also depends on the path of its pattern node.
-            let known = known.as_deref_mut().filter(|_| !matches!(reading, Reading::Measure(_)));
-            let mut unshared = KnownValue::default();
-            let KnownValue { id, readable_as } = match known {
-                Some(known) => known.0.entry((witness.bindings[*binding as usize].node, *reading)).or_default(),
-                None => &mut unshared,
-            };
-            if !remaining
-                .charge(Payer::PatternNode(*pattern_node), if id.is_some() { KNOWN_VALUE_COST } else { VALUE_COST })
-            {
+
+            if !remaining.charge(Payer::PatternNode(*pattern_node), VALUE_COST) {
                 continue;
             }
             if value.starts_with(VERBATIM_MARK) {
-                self.unreadable.check(population, *operand, value, readable_as, arrived.time);
+                self.unreadable.check(population, *operand, value, arrived.time);
             }
-            if let Some(id) = id {
-                self.values.add_reference(*id);
-            }
-            let value = *id.get_or_insert_with(|| self.values.acquire(value));
+            let value = match value {
+                ValueText::Set(_) => self.values.acquire_measure(&value.measure()),
+                text => self.values.acquire(text),
+            };
             cells.push(TupleCell { operand: *operand, binding: *binding, value, posting: NOT_POSTED });
         }
         cells.sort_unstable_by_key(|cell| (cell.operand, cell.value, cell.binding));

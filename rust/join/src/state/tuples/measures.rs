@@ -3,24 +3,22 @@
 //! A tuple is kept only for the queries whose thresholds it passes. A small order need not stay for the long window of
 //! a query on large orders.
 
-use super::tuple::{Tuple, TupleCell};
-use super::values::{Values, key_text};
-use crate::ids::ValueId;
-use crate::plan::parts::{Parts, Reading};
+use super::tuple::Tuple;
+use super::values::Values;
+use crate::plan::parts::OperandId;
+use crate::plan::parts::Parts;
 use crate::plan::patterns::bounds::{Dimension, Measures};
+use crate::plan::patterns::measures::Measure;
 use crate::plan::population::Population;
 
-/// Decodes a measure, which is stored as decimal text. Any other value reaches no bound.
-pub(crate) fn measure_of(cell: &TupleCell, values: &Values) -> i64 {
-    measure_of_value(cell.value, values)
-}
-
-pub(crate) fn measure_of_value(value: ValueId, values: &Values) -> i64 {
-    key_text(values.key(value)).and_then(|text| text.parse().ok()).unwrap_or(i64::MIN)
+impl Tuple {
+    pub(crate) fn root_measure(&self, operand: OperandId, values: &Values) -> Option<Measure> {
+        self.value(operand, 0).map(|value| values.measure(value))
+    }
 }
 
 impl Measures {
-    /// Collects the largest measure of each operand in a pair, and its gap. A single tuple counts as the right side.
+    /// Collects the measures of each operand in a pair, and its gap. A single tuple counts as the right side.
     pub(crate) fn of(right: &Tuple, left: Option<&Tuple>, parts: &Parts, values: &Values) -> Measures {
         let mut measures = Measures::default();
         for (is_left, tuple) in [(false, right)].into_iter().chain(left.map(|left| (true, left))) {
@@ -29,10 +27,15 @@ impl Measures {
                 if parts
                     .operands
                     .get(operand)
-                    .is_some_and(|stored_operand| matches!(stored_operand.reading, Reading::Measure(_)))
+                    .is_some_and(|stored_operand| stored_operand.reading.measure_number().is_some())
                 {
-                    let largest = cells.iter().map(|cell| measure_of(cell, values)).fold(i64::MIN, i64::max);
-                    measures.0.push((Dimension { is_left, operand }, largest));
+                    let measure = match cells {
+                        [only] => values.measure(only.value),
+                        _ => Measure::union(&Vec::from_iter(
+                            cells.chunk_by(|a, b| a.value == b.value).map(|same| values.measure(same[0].value)),
+                        )),
+                    };
+                    measures.0.push((Dimension { is_left, operand }, measure));
                 }
             }
         }

@@ -3,13 +3,18 @@
 //! Hong et al. (section 5) materialise views by string value, and cache some of them. Here that structure is the state
 //! itself, so it exists for all values. Values are interned, and operators compare only their ids.
 
+use crate::collections::number_sets::{NumberSet, SetPool};
 use crate::collections::slab::Slab;
 use crate::ids::{TupleId, ValueId};
 use crate::plan::parts::OperandId;
+use crate::plan::patterns::bounds::measure_text;
+use crate::plan::patterns::measures::Measure;
 use crate::plan::patterns::verbatim::VERBATIM_MARK;
 use blake2::digest::consts::U32;
 use blake2::{Blake2b, Digest};
+use foldhash::fast::FixedState;
 use foldhash::fast::RandomState;
+use hashbrown::HashMap;
 use hashbrown::HashTable;
 use smallvec::SmallVec;
 use std::hash::{BuildHasher, Hasher};
@@ -18,6 +23,11 @@ use std::hash::{BuildHasher, Hasher};
 const MAX_UNHASHED_BYTES: usize = 64;
 /// The size of an entry with its share of the hash table, without its text and postings.
 const ENTRY_BYTES: usize = size_of::<ValueEntry>() + 16;
+
+/// The first byte of the key of a set, which is followed by its digest.
+pub(crate) const SET_TAG: u8 = 3;
+/// The first byte of a list of steps in release 0.5.0. The number of its first word of 128 bits follows, and then its words.
+const FORMER_STEPS_TAG: u8 = 2;
 
 /// Says that a tuple has a value under an operand.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -41,6 +51,9 @@ pub(crate) struct Values {
     table: HashTable<ValueId>,
     entries: Slab<ValueEntry>,
     hasher: RandomState,
+    /// All sets of the state, including those of totals and packed tuples.
+    pub(crate) sets: SetPool,
+    sets_by_id: HashMap<ValueId, NumberSet, FixedState>,
     bytes: usize,
 }
 
@@ -77,6 +90,22 @@ impl Values {
     /// Interns a value, and adds a reference to it.
     pub(super) fn acquire(&mut self, value: &str) -> ValueId {
         self.acquire_key(&value_key(value))
+    }
+
+    pub(crate) fn acquire_measure(&mut self, measure: &Measure) -> ValueId {
+        let Measure::Among(set) = measure else { return self.acquire(&measure_text(measure.limit())) };
+        let (pooled, mut key) = (self.sets.intern(set), [SET_TAG; 17]);
+        key[1..].copy_from_slice(pooled.digest());
+        self.acquire_key(&key)
+    }
+
+    /// Decodes a measure. Any other value admits no bound.
+    #[inline]
+    pub(crate) fn measure(&self, id: ValueId) -> Measure {
+        match self.key(id) {
+            [SET_TAG, ..] => self.sets_by_id.get(&id).cloned().map_or(Measure::NONE, Measure::Among),
+            key => key_text(key).and_then(|text| text.parse().ok()).map_or(Measure::NONE, Measure::UpTo),
+        }
     }
 
     /// Unlike the id, the key is the same in every state.
@@ -124,10 +153,18 @@ impl Values {
             entries[*id].ref_count += 1;
             return *id;
         }
+        if let [FORMER_STEPS_TAG, low, high, bits @ ..] = key {
+            let steps = NumberSet::from_bitmap(u16::from_le_bytes([*low, *high]).wrapping_mul(128), bits);
+            return self.acquire_measure(&steps.map_or(Measure::NONE, Measure::Among));
+        }
+        let set = if let [SET_TAG, digest @ ..] = key { self.sets.get(digest) } else { None };
         let key = SmallVec::<[u8; 24]>::from_slice(key);
         self.bytes += ENTRY_BYTES + if key.spilled() { key.len() } else { 0 };
         let id = entries.insert(ValueEntry { hash, key, ref_count: 1, postings: SmallVec::new() });
         self.table.insert_unique(hash, id, |id| entries[*id].hash);
+        if let Some(set) = set {
+            self.sets_by_id.insert(id, set);
+        }
         id
     }
 
@@ -140,6 +177,9 @@ impl Values {
         entry.ref_count -= 1;
         if entry.ref_count == 0 {
             let hash = entry.hash;
+            if entry.key.first() == Some(&SET_TAG) {
+                self.sets_by_id.remove(&id);
+            }
             self.bytes -= ENTRY_BYTES + if entry.key.spilled() { entry.key.len() } else { 0 };
             if let Ok(occupied) = self.table.find_entry(hash, |other| *other == id) {
                 occupied.remove();
@@ -177,6 +217,6 @@ impl Values {
     }
 
     pub(crate) fn memory_bytes(&self) -> usize {
-        self.bytes
+        self.bytes + self.sets.memory_bytes()
     }
 }

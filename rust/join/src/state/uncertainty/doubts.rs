@@ -7,7 +7,6 @@
 use super::possible_losses::{MAX_PRECISE_LOSSES, value_subject};
 use crate::extract::doubts::Doubt;
 use crate::ids::ValueId;
-use crate::plan::absences::doubts::block_hash;
 use crate::plan::absences::shapes::Shape;
 use crate::plan::identity::stable_names::StableNames;
 use crate::plan::patterns::bounds::Bound;
@@ -107,10 +106,11 @@ impl State {
             return false;
         }
         let [pattern_nodes, operands] = shape.stable_names(population);
-        let block = block_hash(pattern_nodes.iter().chain(operands).copied(), population.right_entry_number(query));
+        let mut names = StableNames::new(population);
+        let block = population.block_hash(query, pattern_nodes.iter().chain(operands), &mut names);
         let values = operands.iter().zip(key).map(|(operand, value)| value_subject(operand, self.values.key(*value)));
         let key = values.fold(ANY, u64::wrapping_add);
-        let bounds = bounds_hash(query.bounds_of(false), &mut StableNames::new(population));
+        let bounds = bounds_hash(query.bounds_of(false), &mut names);
         [(key, bounds), (key, ANY), (ANY, ANY)]
             .into_iter()
             .flat_map(|(key, bounds)| {

@@ -5,7 +5,6 @@
 //! *subject*, which is a hash of key values. A notification whose key and time match a record is uncertain. When memory
 //! is short, records become coarser, so more notifications are marked but none is overlooked.
 
-use super::lost_runs::subjects_for;
 use super::possible_losses::{MAX_PRECISE_LOSSES, PossibleLoss, PossibleLosses};
 use crate::extract::witnesses::Witness;
 use crate::plan::identity::stable_names::StableNames;
@@ -176,11 +175,13 @@ impl State {
                 } else {
                     (to, to.saturating_add(reader.history))
                 };
-                let all = run.iter().flat_map(|tuple| {
-                    let of_keys = subjects(population, tuple, reader).unwrap_or(vec![ALL_KEYS]);
-                    of_keys.into_iter().flat_map(move |subject| subjects_for(population, tuple, subject))
-                });
-                self.missed.edit(reader_name(&mut names, run[0].source, reader), |losses| {
+                let (name, mut all) = (reader_name(&mut names, run[0].source, reader), Vec::new());
+                for tuple in run {
+                    for subject in subjects(population, tuple, reader).unwrap_or(vec![ALL_KEYS]) {
+                        all.push(self.derive_subject(population, (tuple, 0), subject, until));
+                    }
+                }
+                self.missed.edit(name, |losses| {
                     for subject in all {
                         let has_room = losses.len() < limit || losses.find(subject, i64::MIN..=i64::MAX).is_some();
                         let subject = if has_room { subject } else { ALL_KEYS };
@@ -205,7 +206,7 @@ impl State {
         time: i64,
     ) -> bool {
         let mut names = StableNames::new(population);
-        population.late_readings_of(subscription).iter().any(|LateReading { source, reader, positions }| {
+        population.late_readings_of(subscription).iter().any(|LateReading { source, bounds, reader, positions }| {
             let Some(records) = self.missed.readers.get(&reader_name(&mut names, *source, reader)) else {
                 return false;
             };
@@ -213,11 +214,11 @@ impl State {
                 .iter()
                 .try_fold(ALL_KEYS, |subject, position| Some(extend_subject(subject, *keys.get(*position)?)));
             let times = time.saturating_sub(population.history_of(subscription) - reader.history)..=time;
-            let entry = population.entry_in(subscription, *source).map(|entry| entry.place.number);
             subject
                 .into_iter()
                 .chain([ALL_KEYS])
-                .any(|subject| records.find_for_entry(subject, entry, &times).is_some())
+                .flat_map(|subject| self.lost_measures.subjects(population, subject, bounds))
+                .any(|subject| records.find(subject, times.clone()).is_some())
         })
     }
 }

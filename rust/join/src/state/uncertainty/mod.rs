@@ -3,7 +3,7 @@
 
 mod doubts;
 pub(crate) mod inherited;
-mod lost_runs;
+pub(crate) mod lost_measures;
 pub(crate) mod missed;
 pub(crate) mod possible_losses;
 pub(crate) mod ties;

@@ -8,13 +8,13 @@
 //! The same structure remembers late documents, doubts and inherited marks, which make results uncertain. The seeds
 //! 0 to 3 keep the kinds of subject apart, and are part of the stored format.
 
-use super::lost_runs::subjects_for;
+use crate::extract::witnesses::Witness;
 use crate::plan::budget::{Budget, ExceededLimit};
 use crate::plan::identity::stable_names::{StableName, StableNames};
-use crate::plan::parts::Reading;
+use crate::plan::patterns::bounds::Bound;
 use crate::plan::population::Population;
 use crate::plan::streams::flows::StreamSelector;
-use crate::plan::tables::TableEntry;
+use crate::plan::variants::VariantId;
 use crate::state::State;
 use crate::state::admission::ArrivedDocument;
 use crate::state::results::failure::{Failure, FailureReason};
@@ -40,11 +40,12 @@ pub(crate) fn pattern_node_subject(pattern_node: &StableName) -> u64 {
     xxh3_64_with_seed(pattern_node, 0)
 }
 
-/// The subject for all matches of one entry of a pattern table.
-pub(crate) fn entry_subject(population: &Population, entry: &TableEntry) -> u64 {
-    let root = population.parts().sources[entry.source].pattern_nodes[0];
-    let table = pattern_node_subject(&StableNames::new(population).pattern_node(root));
-    xxh3_64_with_seed(population.paths().full_text(entry.path).as_bytes(), table)
+/// The subject for all nodes that one variant accepts.
+pub(crate) fn variant_subject(population: &Population, id: VariantId) -> u64 {
+    let variant = &population.parts().variants[id];
+    let node = StableNames::new(population).pattern_node(population.parts().operands[variant.operand].pattern_node);
+    let text = population.paths().full_text(variant.entry.map_or(variant.condition, |(_, written)| written));
+    xxh3_64_with_seed(text.as_bytes(), pattern_node_subject(&node))
 }
 
 /// The subject for one value of an operand. `key` is the value's stored form.
@@ -199,6 +200,32 @@ impl State {
         }
     }
 
+    /// Records the loss of a value at a binding of a witness, for the queries that accept this node.
+    fn record_lost_value(
+        &mut self,
+        population: &Population,
+        place: (&Witness<'_>, u32),
+        subject: u64,
+        time: i64,
+        is_state_limit: bool,
+    ) {
+        let until = time.saturating_add(population.longest_deadline_window().unwrap_or(0));
+        let subject = self.derive_subject(population, place, subject, until);
+        self.record_possible_loss(population, subject, [time; 2], is_state_limit);
+    }
+
+    /// Returns a loss of `subject` within `times` that affects a block with these bounds.
+    pub(crate) fn find_loss(
+        &self,
+        population: &Population,
+        subject: u64,
+        bounds: &[Bound],
+        times: &RangeInclusive<i64>,
+    ) -> Option<PossibleLoss> {
+        let mut subjects = self.lost_measures.subjects(population, subject, bounds);
+        subjects.find_map(|subject| self.possible_losses.find(subject, times.clone()))
+    }
+
     fn record_loss_downstream(
         &mut self,
         population: &Population,
@@ -226,15 +253,9 @@ impl State {
                     is_precise = false;
                     break;
                 }
-                if parts
-                    .operands
-                    .get(value.operand)
-                    .is_some_and(|operand| !matches!(operand.reading, Reading::Measure(_)))
-                {
+                if parts.operands.get(value.operand).is_some_and(|operand| operand.reading.measure_number().is_none()) {
                     let subject = value_subject(&names.operand(value.operand), &value_key(&value.value));
-                    for subject in subjects_for(population, tuple, subject) {
-                        self.record_possible_loss(population, subject, [arrived.time; 2], true);
-                    }
+                    self.record_lost_value(population, (tuple, value.binding), subject, arrived.time, true);
                 }
             }
             if !is_precise {
@@ -274,13 +295,11 @@ impl State {
         for witness in arrived.witnesses.iter().filter(|witness| is_awaited(witness.source)) {
             for value in witness.values.iter().filter(|value| is_key(value.operand)) {
                 let name = names.operand(value.operand);
-                let subjects = if self.possible_losses.by_subject.len() < MAX_PRECISE_LOSSES / 2 {
-                    subjects_for(population, witness, late_subject(&name, Some(&value_key(&value.value))))
+                if self.possible_losses.by_subject.len() < MAX_PRECISE_LOSSES / 2 {
+                    let subject = late_subject(&name, Some(&value_key(&value.value)));
+                    self.record_lost_value(population, (witness, value.binding), subject, arrived.time, false);
                 } else {
-                    [late_subject(&name, None)].into()
-                };
-                for subject in subjects {
-                    self.record_possible_loss(population, subject, [arrived.time; 2], false);
+                    self.record_possible_loss(population, late_subject(&name, None), [arrived.time; 2], false);
                 }
             }
         }
@@ -291,8 +310,8 @@ impl State {
         for excluded in budget.excluded_pattern_nodes() {
             let source = population.source_of(excluded);
             if source.is_some_and(|source| population.parts().sources[source].has_deadlines()) {
-                let subject = match population.tables.entry(excluded) {
-                    Some(entry) => entry_subject(population, entry),
+                let subject = match population.parts().variants.get(excluded) {
+                    Some(_) => variant_subject(population, excluded),
                     None => pattern_node_subject(&StableNames::new(population).pattern_node(excluded)),
                 };
                 self.record_possible_loss(population, subject, [time; 2], false);

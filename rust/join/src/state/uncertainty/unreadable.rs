@@ -114,27 +114,15 @@ fn copied_from(population: &Population, step: QueryId, operand: OperandId) -> Op
 }
 
 impl UnreadableValues {
-    /// Checks a verbatim value of a document with the timestamp `time`. `readable_as` remembers a conversion that the
-    /// value has passed.
-    pub(crate) fn check(
-        &mut self,
-        population: &Population,
-        operand: OperandId,
-        value: &str,
-        readable_as: &mut Option<Conversion>,
-        time: i64,
-    ) {
+    /// Checks a verbatim value of a document with the timestamp `time`.
+    pub(crate) fn check(&mut self, population: &Population, operand: OperandId, value: &str, time: i64) {
         self.checked_count += 1;
         if self.version != Some(population.version()) {
             self.sync_with(population);
         }
         let Some(conversions) = self.conversions.get(&operand) else { return };
         let found = conversions.iter().filter_map(|conversion| {
-            if *readable_as == Some(*conversion) {
-                return None;
-            }
             let found = verbatim_texts(value).find_map(|text| misreading(*conversion, text));
-            *readable_as = readable_as.or(found.is_none().then_some(*conversion));
             found.map(|misreading| (*conversion, misreading))
         });
         for (conversion, misreading) in found.collect::<Vec<_>>() {

@@ -138,13 +138,6 @@ impl Expression {
         inputs
     }
 
-    /// Returns the position of the input of each placeholder and variable, and whether it is read with its types.
-    pub(super) fn read_inputs(&self) -> impl Iterator<Item = (usize, bool)> {
-        let sets = self.existentials.iter().flat_map(|existential| &existential.sets);
-        let untyped = self.scalars.iter().chain(sets).map(|input_slot| (input_slot.input, false));
-        untyped.chain(self.variables.iter().map(|variable| (variable.input, variable.is_typed)))
-    }
-
     /// The slot and value of a subexpression that is a literal.
     pub(super) fn literal(&self, id: ExprId) -> Option<(u32, &Constant)> {
         let slot = self.cells[id as usize].slot().filter(|slot| (*slot as usize) < self.literal_count)?;

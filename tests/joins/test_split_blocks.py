@@ -1,4 +1,4 @@
-"""Blocks that differ in unindexed constants share a pattern table, and give the same answers as separate patterns."""
+"""Blocks that differ in unindexed constants share their nodes, and give the same answers as separate patterns."""
 
 from datetime import timedelta
 from pathlib import Path
@@ -48,7 +48,7 @@ def test_the_state_does_not_grow_with_the_entries(condition: str, tmp_path: Path
     large = Broker.load(tmp_path / "large.sdx")
     for broker in (small, large):
         broker.publish("<order><code/><title/><price>148</price></order>", stream="S", timestamp=NOW)
-    assert 0 < small.stats()["join_state_units"] == large.stats()["join_state_units"] <= 17
+    assert 0 < small.stats()["join_state_units"] == large.stats()["join_state_units"] <= 2
 
 
 @pytest.mark.parametrize(

@@ -1,0 +1,213 @@
+//! Computes the measures of a test (`plan/variants/`) at the nodes of one document.
+//!
+//! A node whose inputs have occurred before gets its measure from a cache. For the other nodes, the index decides most
+//! variants together. The remaining variants are evaluated one by one, in rounds, so that an expensive variant fails alone.
+
+use crate::collections::number_sets::{WORD_BITS, count_bits, flip, set_bits};
+use crate::plan::parts::OperandId;
+use crate::plan::patterns::measures::Measure;
+use crate::plan::patterns::split::TestContext;
+use crate::plan::population::Population;
+use crate::plan::scratch::MeasureCache;
+use crate::plan::variants::index::{CHUNK_SIZE, Candidates, MIN_INDEXED};
+use crate::plan::variants::{Test, VariantId};
+use sardonyx_document::{Document, NodeId};
+use sardonyx_index::budget::Budget;
+use sardonyx_query::eval::Evaluator;
+use sardonyx_query::ir::symbols::DocumentSymbols;
+use std::collections::{BTreeMap, BTreeSet};
+
+/// Longer inputs seldom recur, and are not cached.
+const MAX_KEY_BYTES: usize = 256;
+/// These end a text and the texts of a path in a key. UTF-8 has neither byte.
+const END_OF_TEXT: u8 = 0xfe;
+const END_OF_PATH: u8 = 0xff;
+/// Columns pay off if at least this many candidates have matched for each word of their bitmap.
+const MIN_CANDIDATES_PER_WORD: usize = 2;
+/// Limits the bitmaps that exist at one time.
+const NODES_PER_BATCH: usize = 256;
+
+/// The work on one test for one document.
+struct Progress {
+    candidates: Vec<Candidates>,
+    /// The measure at each context node that has been evaluated.
+    measures: BTreeMap<NodeId, Option<Measure>>,
+    remaining: u64,
+}
+
+pub(super) struct TestSearch<'s> {
+    population: &'s Population,
+    document: &'s Document,
+    symbols: &'s DocumentSymbols,
+    cache: &'s mut MeasureCache,
+    progress: BTreeMap<OperandId, Progress>,
+    /// The budget of all tests. Each test may spend most of the rest, and at least `min_allowance`.
+    pub(super) remaining: u64,
+    min_allowance: u64,
+    /// The variants that have exceeded the budget.
+    pub(super) unsearched: BTreeSet<VariantId>,
+}
+
+impl<'s> TestSearch<'s> {
+    pub(super) fn new(
+        population: &'s Population,
+        (document, symbols): (&'s Document, &'s DocumentSymbols),
+        cache: &'s mut MeasureCache,
+        (remaining, min_allowance): (u64, u64),
+    ) -> TestSearch<'s> {
+        cache.sync_with(population.version());
+        let (progress, unsearched) = Default::default();
+        TestSearch { population, document, symbols, cache, progress, remaining, min_allowance, unsearched }
+    }
+
+    /// Returns the measure for each node of a structure, or `None` for a node that no variant accepts.
+    pub(super) fn measures(
+        &mut self,
+        operand: OperandId,
+        context: TestContext,
+        nodes: &[NodeId],
+    ) -> Vec<Option<Measure>> {
+        let (test, document) = (&self.population.parts().variants.tests[&operand], self.document);
+        let context_node = |node: NodeId| match context.levels {
+            None => document.root_element(),
+            Some(levels) => (0..levels).fold(node, |child, _| document.node(child).parent),
+        };
+        let mut measures = Vec::with_capacity(nodes.len());
+        for batch in nodes.chunks(NODES_PER_BATCH) {
+            let (mut missing, mut previous) = (Vec::new(), None::<(NodeId, Option<Option<Measure>>)>);
+            for node in batch.iter().copied().map(context_node) {
+                previous.take_if(|(other, _)| *other != node);
+                let (_, known) = previous.get_or_insert_with(|| (node, self.known_measure(operand, test, node)));
+                missing.extend(known.is_none().then_some((measures.len(), node)));
+                measures.push(known.clone().flatten());
+            }
+            if !missing.is_empty() {
+                let mut distinct: Vec<NodeId> = missing.iter().map(|(_, node)| *node).collect();
+                distinct.dedup();
+                self.evaluate(operand, test, context, &distinct);
+                for (position, node) in missing {
+                    measures[position].clone_from(&self.progress[&operand].measures[&node]);
+                }
+            }
+        }
+        measures
+    }
+
+    fn known_measure(&mut self, operand: OperandId, test: &Test, node: NodeId) -> Option<Option<Measure>> {
+        if let Some(known) = self.progress.get(&operand).and_then(|progress| progress.measures.get(&node)) {
+            return Some(known.clone());
+        }
+        self.write_key(operand, test, node)?;
+        self.cache.get().cloned()
+    }
+
+    /// Makes the inputs at a node the current key of the cache. Returns `None` if the node cannot be cached.
+    fn write_key(&mut self, operand: OperandId, test: &Test, node: NodeId) -> Option<()> {
+        let MeasureCache { key, input_nodes, .. } = &mut *self.cache;
+        key.clear();
+        key.extend_from_slice(&operand.to_le_bytes());
+        for path in test.inputs.paths().filter(|_| self.remaining > 0)? {
+            input_nodes.clear();
+            self.remaining = self.remaining.saturating_sub(path.select(self.document, self.symbols, node, input_nodes));
+            for text in input_nodes.iter().map(|input| self.document.string_value(*input)) {
+                (key.len() + text.len() < MAX_KEY_BYTES).then(|| key.extend_from_slice(text.as_bytes()))?;
+                key.push(END_OF_TEXT);
+            }
+            key.push(END_OF_PATH);
+        }
+        Some(())
+    }
+
+    /// Evaluates all variants at some context nodes, and records their measures.
+    fn evaluate(&mut self, operand: OperandId, test: &Test, context: TestContext, nodes: &[NodeId]) {
+        let (population, document) = (self.population, self.document);
+        let mut progress = self.progress.remove(&operand).unwrap_or_else(|| Progress {
+            candidates: Vec::new(),
+            measures: BTreeMap::new(),
+            remaining: (self.remaining / 4 * 3).max(self.min_allowance),
+        });
+        let Progress { candidates, remaining, .. } = &mut progress;
+        let (allowance, mut pending, mut found) = (*remaining, Vec::new(), vec![Vec::new(); nodes.len()]);
+        for (number, chunk) in test.chunks.iter().enumerate() {
+            if number == candidates.len() {
+                candidates.push(with_half(remaining, |half| chunk.candidates(population, document, half)));
+            }
+            let (Candidates { matched, undecided }, first) = (&candidates[number], number * CHUNK_SIZE);
+            let decided = if context.levels.is_none() {
+                Some(vec![matched.clone()])
+            } else if count_bits(matched) >= MIN_INDEXED.max(MIN_CANDIDATES_PER_WORD * matched.len()) {
+                with_half(remaining, |half| chunk.evaluate_by_columns(population, (document, nodes), matched, half))
+            } else {
+                None
+            };
+            let unplaced = set_bits(matched.iter().copied()).take_while(|_| decided.is_none());
+            pending.extend(unplaced.chain(undecided.iter().copied()).map(|position| first + position));
+            for (at, words) in found.iter_mut().enumerate() {
+                words.resize(first / WORD_BITS + matched.len(), 0);
+                decided.iter().for_each(|decided| words[first / WORD_BITS..].copy_from_slice(&decided[at]));
+            }
+        }
+        self.evaluate_singly(test, pending, (nodes, &mut found), remaining);
+        self.remaining = self.remaining.saturating_sub(allowance - *remaining);
+        for (node, words) in nodes.iter().zip(found) {
+            let measure = test.measure(&words);
+            if self.unsearched.is_empty() && self.write_key(operand, test, *node).is_some() {
+                self.cache.insert(measure.clone());
+            }
+            progress.measures.insert(*node, measure);
+        }
+        self.progress.insert(operand, progress);
+    }
+
+    /// Sets the bits of the `pending` variants in the bitmap of each node at which they hold.
+    fn evaluate_singly(
+        &mut self,
+        test: &Test,
+        pending: Vec<usize>,
+        (nodes, found): (&[NodeId], &mut [Vec<u64>]),
+        remaining: &mut u64,
+    ) {
+        let ids = pending.into_iter().filter_map(|number| test.variant(number));
+        // Each variant comes with the number of nodes at which it has been evaluated.
+        let mut pending: Vec<_> = ids.filter(|id| !self.unsearched.contains(id)).map(|id| (id, 0)).collect();
+        if pending.is_empty() {
+            return;
+        }
+        let mut budget = Budget::new(*remaining, pending.len());
+        let mut evaluator = Evaluator::new(self.document, self.symbols, 0);
+        loop {
+            pending.retain_mut(|(id, done)| {
+                let variant = &self.population.parts().variants[*id];
+                let condition = self.population.paths().get(variant.condition);
+                let (constants, mut allowance) = (condition.constants(&[]), budget.allowance());
+                while *done < nodes.len() && allowance > 0 {
+                    evaluator.allow(allowance);
+                    let holds = evaluator.boolean_at(condition.query(), &constants, nodes[*done]);
+                    budget.charge(evaluator.cost().min(allowance));
+                    allowance = allowance.saturating_sub(evaluator.cost());
+                    match holds {
+                        Ok(true) => flip(&mut found[*done], variant.number as usize),
+                        Ok(false) => {}
+                        Err(_) => break,
+                    }
+                    *done += 1;
+                }
+                *done < nodes.len()
+            });
+            if pending.is_empty() || !budget.next_round_for(pending.len()) {
+                break;
+            }
+        }
+        self.unsearched.extend(pending.into_iter().map(|(id, _)| id));
+        *remaining = budget.left();
+    }
+}
+
+/// Gives shared work half of a budget, so that the cheap variants can still be evaluated alone if that work fails.
+fn with_half<T>(remaining: &mut u64, work: impl FnOnce(&mut u64) -> T) -> T {
+    let mut half = *remaining / 2;
+    *remaining -= half;
+    let result = work(&mut half);
+    *remaining += half;
+    result
+}

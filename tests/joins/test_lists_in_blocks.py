@@ -1,0 +1,116 @@
+"""Subscribers who each have their own lists in a block share the stored nodes, and keep their own answers."""
+
+from datetime import timedelta
+from random import Random
+
+import pytest
+
+from sardonyx import Broker, BrokerSettings, Document, JoinSettings
+from tests.joins.sharing import SETTINGS, SLOTS, assert_tables_change_no_answer, broker_without_tables, rows_of
+from tests.support.generators.composed.documents import NOW, events
+from tests.support.generators.composed.slots import Shape, Slot
+from tests.support.oracles.composed import assert_answers_agree
+
+
+def listed(random, of=8, shortest=1):
+    return "(" + ", ".join(f"'c{number}'" for number in random.sample(range(of), random.randint(shortest, 5))) + ")"
+
+
+CONDITIONS = {
+    "list": "[cat = «3»]",
+    "negated list and threshold": "[not(cat = «3») and price > «0» - 60]",
+    "two tests": "[cat = «3»][qty != «1» or price > «0»]",
+}
+TEMPLATES = {
+    "pair": "S/order/line#[code->a] JOIN{a = b, «1» min} S/shipment/line#[code->b]",
+    "inner": "S/order[line#/code->a] FOLLOWED BY{a = b, «1» min} S/*[line#/code->b]",
+    "ancestor": "S/*#//line[code->a] FOLLOWED BY{a = b, 3 min} S/*/line#/code->b",
+    "next": "S/*/line#[code->a] NEXT{a = b, «1» min} S/*/line#[code->b]",
+    "absence": "S/order[line#/code->a] NOT FOLLOWED BY{a = b, «1» min} S/shipment/line#[code->b]",
+    "twins": "S/*/line#[code->a] NOT FOLLOWED BY{a = b, -«1» min TO 1 min} S/*/line[cat = «4»][code->b]",
+    "chain": "S/*#[code->a] FOLLOWED BY{a = b, «1» min} S/*[code->b] NOT FOLLOWED BY{b = c, 1 min} S/*#[code->c]",
+    "sum": "S/*/line#[code->a][qty->q] GROUP{a, «1» min} HAVING sum(q) > «1»",
+    "average": "S/*/line#[code->a][qty->q] GROUP{a, «1» min} HAVING avg(q) > «1»",
+    "quiet block": "S/*/line#[code->a] QUIET{a, «1» min}",
+    "quiet pair": "S/*/line#[code->a] FOLLOWED BY{a = b, 4 min} S/*/line[cat = «4»][code->b] QUIET{a, «1»0 s}",
+    "quiet absence": "S/order/line#[code->a] NOT FOLLOWED BY{a = b, 1 min} S/*/line#[code->b] QUIET{a, «1» min}",
+}
+
+
+def shape_of(template, condition):
+    return Shape("xscl", 0, template.replace("#", condition), (*SLOTS, Slot(listed, None), Slot(listed, None)))
+
+
+@pytest.mark.combinations_in_soak
+@pytest.mark.parametrize("condition", CONDITIONS)
+@pytest.mark.parametrize("name", TEMPLATES)
+def test_answers_equal_the_definition_and_survive_edits_and_a_restart(name, condition, tmp_path):
+    shape = shape_of(TEMPLATES[name], CONDITIONS[condition])
+    assert len(set(assert_answers_agree(shape, 16))) > 1
+    assert assert_tables_change_no_answer(shape, tmp_path)
+
+
+@pytest.mark.parametrize("operator", ["FOLLOWED BY", "NEXT", "NOT FOLLOWED BY"])
+def test_a_hot_key_loses_no_partner_of_a_rare_list(operator, tmp_path):
+    random, query = Random(1), "/a[@c = {}][@k->a] " + operator + "{{a = b, 3 min}} /b[@c = {}][@k->b]"
+    rows = [(str(number), query.format(listed(random, 300), listed(random, 300)), "xscl") for number in range(150)]
+    stream = [
+        Document(str(n), f"<{'ab'[n % 2]} k='' c='c{random.randrange(300)}'/>", timestamp=NOW + timedelta(seconds=n))
+        for n in range(500)
+    ]
+
+    def answers(broker):
+        broker.register_many(rows)
+        return sorted(item.notification_id for item in broker.publish_many(stream))
+
+    assert answers(Broker(SETTINGS)) == answers(broker_without_tables(tmp_path)) != []
+
+
+def test_packed_requests_keep_their_subscribers_through_a_restart():
+    random, settings = Random(2), BrokerSettings(joins=JoinSettings(state_bytes=200_000, lateness=timedelta(0)))
+    lists = [listed(random) for _ in range(30)]
+    query = "/a[@c = {}][@k->a] NOT FOLLOWED BY{{a = b, 1 h}} /b[@k->b]"
+    first, second = Broker(settings), Broker(settings)
+    for broker in (first, second):
+        broker.register_many((str(number), query.format(text), "xscl") for number, text in enumerate(lists))
+    for n in range(240):
+        first.publish(f"<a k='{n}' c='c{n // 30}'/>", document_id=str(n), timestamp=NOW + timedelta(seconds=n))
+    assert first.stats()["join_state_values"] < 200
+    second.joins.restore(first.joins.save())
+    found = {(int(item.subscription_id), int(item.document_id)) for item in second.advance(NOW + timedelta(days=1))}
+    assert found == {(number, n) for number, text in enumerate(lists) for n in range(240) if f"c{n // 30}" in text}
+
+
+@pytest.mark.parametrize("condition", CONDITIONS)
+def test_a_line_is_stored_once(condition):
+    template = "S/*/line#[code->a] FOLLOWED BY{a = b, 1 h} S/refund[code->b]"
+    slots = (*SLOTS, Slot(lambda random: listed(random, shortest=2), None))
+    broker = Broker()
+    broker.register_many(rows_of(Shape("xscl", 0, template.replace("#", CONDITIONS[condition]), slots), 100))
+    if condition == "list":
+        broker.register("one category", template.replace("#", "[cat = 'c1']"), language="xscl")
+    broker.publish_many(events(10, lines=4, keys=10, gap=timedelta(seconds=1)))
+    assert broker.stats()["join_state_units"] == 40
+
+
+def test_restoring_separate_blocks_is_reported(tmp_path, caplog):
+    rows = rows_of(shape_of(TEMPLATES["pair"], CONDITIONS["list"]), 120)
+    earlier, today = broker_without_tables(tmp_path), Broker(SETTINGS)
+    for broker in (earlier, today):
+        broker.register_many(rows)
+    today.joins.restore(today.joins.save())
+    assert "its own copy" not in caplog.text
+    today.joins.restore(earlier.joins.save())
+    assert "its own copy" in caplog.text
+
+
+def test_a_request_is_compared_only_with_the_replies_that_its_subscribers_await():
+    def work(count):
+        query = "/a[@c = ('c#', 'd#')][@k->a] NOT FOLLOWED BY{a = b, 1 h} /b[@shop = '#'][@k->b]"
+        broker = Broker(BrokerSettings(joins=JoinSettings(state_bytes=20_000)))
+        broker.register_many((str(number), query.replace("#", str(number)), "xscl") for number in range(count))
+        broker.publish("<a c='d7' k='1'/>", timestamp=NOW)
+        assert [item.subscription_id for item in broker.advance(NOW + timedelta(days=1))] == ["7"]
+        return broker.stats()["join_work"]
+
+    assert work(400) <= 1.5 * work(50)
