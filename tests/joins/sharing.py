@@ -21,11 +21,11 @@ def rows_of(shape: Shape, count: int) -> list[tuple[str, str, str]]:
     return [(str(number), query, "xscl") for number, query in enumerate(shape.queries(count))]
 
 
-def broker_without_tables(folder: Path) -> Broker:
+def broker_without_sharing(folder: Path, settings: BrokerSettings = SETTINGS) -> Broker:
     """An empty broker with an index as Spark loads it."""
-    broker = Broker(SETTINGS)
+    broker = Broker(settings)
     broker.save(folder / "empty.sdx")
-    broker._adopt(_core.Index.load(str(folder / "empty.sdx")), SETTINGS, None)
+    broker._adopt(_core.Index.load(str(folder / "empty.sdx")), settings, None)
     return broker
 
 
@@ -47,9 +47,9 @@ def answers(shape: Shape, first: Broker, second: Broker) -> list[str]:
     return sorted(repr((step, astuple(item))) for step, report in enumerate(reports) for item in report)
 
 
-def assert_tables_change_no_answer(shape: Shape, folder: Path) -> list[str]:
-    expected = answers(shape, broker_without_tables(folder), broker_without_tables(folder))
+def assert_sharing_changes_no_answer(shape: Shape, folder: Path) -> list[str]:
+    expected = answers(shape, broker_without_sharing(folder), broker_without_sharing(folder))
     assert answers(shape, Broker(SETTINGS), Broker(SETTINGS)) == expected, shape
     # Earlier releases have saved their states without tables.
-    assert answers(shape, broker_without_tables(folder), Broker(SETTINGS)) == expected, shape
+    assert answers(shape, broker_without_sharing(folder), Broker(SETTINGS)) == expected, shape
     return expected

@@ -6,7 +6,7 @@ from random import Random
 import pytest
 
 from sardonyx import Broker, BrokerSettings, Document, JoinSettings
-from tests.joins.sharing import SETTINGS, SLOTS, assert_tables_change_no_answer, broker_without_tables, rows_of
+from tests.joins.sharing import SETTINGS, SLOTS, assert_sharing_changes_no_answer, broker_without_sharing, rows_of
 from tests.support.generators.composed.documents import NOW, events
 from tests.support.generators.composed.slots import Shape, Slot
 from tests.support.oracles.composed import assert_answers_agree
@@ -47,7 +47,7 @@ def shape_of(template, condition):
 def test_answers_equal_the_definition_and_survive_edits_and_a_restart(name, condition, tmp_path):
     shape = shape_of(TEMPLATES[name], CONDITIONS[condition])
     assert len(set(assert_answers_agree(shape, 16))) > 1
-    assert assert_tables_change_no_answer(shape, tmp_path)
+    assert assert_sharing_changes_no_answer(shape, tmp_path)
 
 
 @pytest.mark.parametrize("operator", ["FOLLOWED BY", "NEXT", "NOT FOLLOWED BY"])
@@ -63,7 +63,7 @@ def test_a_hot_key_loses_no_partner_of_a_rare_list(operator, tmp_path):
         broker.register_many(rows)
         return sorted(item.notification_id for item in broker.publish_many(stream))
 
-    assert answers(Broker(SETTINGS)) == answers(broker_without_tables(tmp_path)) != []
+    assert answers(Broker(SETTINGS)) == answers(broker_without_sharing(tmp_path)) != []
 
 
 def test_packed_requests_keep_their_subscribers_through_a_restart():
@@ -95,7 +95,7 @@ def test_a_line_is_stored_once(condition):
 
 def test_restoring_separate_blocks_is_reported(tmp_path, caplog):
     rows = rows_of(shape_of(TEMPLATES["pair"], CONDITIONS["list"]), 120)
-    earlier, today = broker_without_tables(tmp_path), Broker(SETTINGS)
+    earlier, today = broker_without_sharing(tmp_path), Broker(SETTINGS)
     for broker in (earlier, today):
         broker.register_many(rows)
     today.joins.restore(today.joins.save())
@@ -114,3 +114,39 @@ def test_a_request_is_compared_only_with_the_replies_that_its_subscribers_await(
         return broker.stats()["join_work"]
 
     assert work(400) <= 1.5 * work(50)
+
+
+@pytest.mark.parametrize(
+    "branches", [("[x[. != '#']->p]", "[y[. != '1']->q]"), ("[*[@c != '#']/@c->p]", "[*[@c != '1']/text()->q]")]
+)
+def test_a_state_continues_after_the_branches_of_a_block_are_swapped(branches):
+    def broker_with(branches, names):
+        broker, query = Broker(), "/o" + "".join(branches) + " FOLLOWED BY{p = u AND q = v, 1 h} /s[x->u][y->v]"
+        assert not broker.register_many((name, query.replace("#", name), "xscl") for name in names).refused
+        return broker
+
+    first, second = broker_with(branches, "12"), broker_with(branches[::-1], "21")
+    first.publish("<o><x c='1'>1</x><y c='3'>3</y></o>", timestamp=NOW)
+    assert second.joins.restore(first.joins.save()) == ([], [])
+    report = second.publish("<s><x>1</x><y>3</y></s>", timestamp=NOW + timedelta(minutes=1))
+    assert [item.subscription_id for item in report] == ["2"]
+
+
+@pytest.mark.parametrize("block", ["[st != 'void'][xs:decimal(p) > #]", "[st != 's#'][xs:decimal(p) > 5]"])
+def test_unreadable_replies_mark_only_their_own_keys(block):
+    broker, query = Broker(), f"/o[k->a] NOT FOLLOWED BY{{a = b, 1 h}} /s/l{block}[k->b]"
+    broker.register_many((str(number), query.replace("#", str(number)), "xscl") for number in range(200))
+    for key in ("7", "other"):
+        broker.publish(f"<o><k>{key}</k></o>", document_id=key, timestamp=NOW)
+    lines = "".join(f"<l><k>{key}</k><st/><p>n/a</p></l>" for key in range(200))
+    broker.publish(f"<s>{lines}</s>", timestamp=NOW + timedelta(minutes=1))
+    marks = {(item.document_id, item.uncertainty) for item in broker.advance(NOW + timedelta(days=1))}
+    assert marks == {("7", "unreadable_value"), ("other", None)}
+
+
+def test_a_total_with_more_thresholds_than_a_series_stores():
+    broker = Broker()
+    query = "/o[xs:float(@a) > 1][xs:decimal(@b) > 1][@c > 1][@d > 1][@a->k] GROUP{k, 1 h} HAVING count() > 0"
+    broker.register("total", query, language="xscl")
+    broker.publish("<o a='2' b='2' c='2' d='2'/>", timestamp=NOW)
+    assert len(broker.advance(NOW + timedelta(days=1))) == 1

@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 from sardonyx import Broker, BrokerSettings, Document, JoinSettings, Limits
-from tests.joins.sharing import SLOTS, assert_tables_change_no_answer, rows_of
+from tests.joins.sharing import SLOTS, assert_sharing_changes_no_answer, rows_of
 from tests.support.drivers.composed import Population, assert_growth
 from tests.support.generators.composed import compose
 from tests.support.generators.composed.documents import NOW
@@ -32,12 +32,12 @@ TEMPLATES = {
 @pytest.mark.parametrize("name", TEMPLATES)
 def test_answers_across_edits_and_a_restart(name: str, tmp_path: Path) -> None:
     template = TEMPLATES[name].replace("#", "[price > «0» or qty < «1» - 2]")
-    assert assert_tables_change_no_answer(Shape("xscl", 0, template, SLOTS), tmp_path)
+    assert assert_sharing_changes_no_answer(Shape("xscl", 0, template, SLOTS), tmp_path)
 
 
 @pytest.mark.parametrize("seed", [23, 50])
 def test_answers_of_generated_shapes(seed: int, tmp_path: Path) -> None:
-    assert_tables_change_no_answer(compose("xscl", seed, matching=True), tmp_path)
+    assert_sharing_changes_no_answer(compose("xscl", seed, matching=True), tmp_path)
 
 
 @pytest.mark.parametrize("condition", ["title != «2»", "price * 1.«0» > 170"])

@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 from sardonyx import Broker, BrokerSettings, Document, JoinSettings
-from tests.joins.sharing import SLOTS, assert_tables_change_no_answer, rows_of
+from tests.joins.sharing import SLOTS, assert_sharing_changes_no_answer, rows_of
 from tests.support.drivers.composed import Population
 from tests.support.generators.composed.documents import NOW, events
 from tests.support.generators.composed.slots import Shape
@@ -31,13 +31,13 @@ def event(name: str, second: int, content: str = "") -> Document:
 @pytest.mark.parametrize("later", LATER_STEPS)
 @pytest.mark.parametrize("first", FIRST_STEPS)
 def test_answers_across_edits_and_a_restart(first: str, later: str, tmp_path: Path) -> None:
-    assert assert_tables_change_no_answer(Shape("xscl", 0, FIRST_STEPS[first] + LATER_STEPS[later], SLOTS), tmp_path)
+    assert assert_sharing_changes_no_answer(Shape("xscl", 0, FIRST_STEPS[first] + LATER_STEPS[later], SLOTS), tmp_path)
 
 
 @pytest.mark.parametrize("operator", ["JOIN", "NEXT", "NOT FOLLOWED BY", "NOT PRECEDED BY"])
 def test_answers_with_a_later_block_in_a_pattern_table(operator: str, tmp_path: Path) -> None:
     last = f" {operator}{{a = c, «1» min}} S/*/line[price * 1.«0» > 170][code->c]"
-    assert assert_tables_change_no_answer(Shape("xscl", 0, FIRST_STEPS["thresholds"] + last, SLOTS), tmp_path)
+    assert assert_sharing_changes_no_answer(Shape("xscl", 0, FIRST_STEPS["thresholds"] + last, SLOTS), tmp_path)
 
 
 def test_the_state_does_not_grow_with_the_variants_of_a_later_block() -> None:

@@ -377,11 +377,11 @@ def test_blocks_that_differ_in_thresholds_share_their_series() -> None:
 @pytest.mark.parametrize(
     "block", ["/e[v[. > {n}]->v][k->c]", "/e[v > {n}][v > -1][v > -2][v > -3][k->c]"], ids=["below the root", "four"]
 )
-def test_other_thresholds_get_a_warning_unless_a_pattern_table_takes_them(block: str) -> None:
+def test_other_thresholds_get_a_warning(block: str) -> None:
     broker, query = Broker(), block + " GROUP{{c, 1 min}} HAVING count{of} >= 2"
     of = "(distinct v)" if "->v" in block else "()"
     report = broker.register_many((f"s{n}", query.format(n=n, of=of), "xscl") for n in range(120))
-    assert bool(report.warnings) == ("->v" in block)
+    assert len(report.warnings) == 1
     reports = played(broker, [event(0, 3), event(1, 1), event(2, 2)])
     assert [crossings(*reports, of=f"s{n}") for n in range(3)] == [[(1, "2")], [(2, "2")], []]
 

@@ -8,6 +8,7 @@ from random import Random
 import pytest
 
 from sardonyx import Broker, BrokerSettings, Document, JoinSettings, Limits, Subscription
+from tests.joins.sharing import broker_without_sharing
 from tests.property.answers import answers
 from tests.property.profiles import PAIRS, SEED
 from tests.support.drivers import engine
@@ -33,7 +34,10 @@ def test_joins_agree_with_those_that_share_no_threshold(seed: int, is_typed: boo
     """Also while joins come and go, and across a restart."""
     random = Random(seed)
     queries = thresholds.joins(random, 200, is_typed=is_typed)
-    shared, apart = brokers = [Broker(BrokerSettings(joins=SETTINGS)) for _ in range(2)]
+    shared, apart = brokers = [
+        Broker(settings := BrokerSettings(joins=SETTINGS)),
+        broker_without_sharing(tmp_path, settings),
+    ]
     notified = 0
     for number, document in enumerate(documents(random, 24)):
         if number % 8 == 0:

@@ -235,7 +235,7 @@ mod tests {
 
     fn generate(draw: &mut impl FnMut(u64) -> i64, depth: u32) -> PointSet {
         match draw(if depth == 0 { 3 } else { 7 }) {
-            0 => PointSet::Among { axis: 0, first: 2, bits: [draw(256) as u8, 255].into() },
+            0 => PointSet::Among { axis: 0, set: NumberSet::from_words(&[(draw(256) as u64 | 0xff00) << 2]).unwrap() },
             1 | 2 => PointSet::range(draw(2) as usize, draw(10)..=10 + draw(10)),
             3 => !generate(draw, depth - 1),
             kind => PointSet::combine(kind == 4, (0..draw(4)).map(|_| generate(draw, depth - 1))),

@@ -141,8 +141,7 @@ fn choices(
     let nodes = &query.right.nodes;
     let mut choices: Vec<Vec<CandidateNode>> = vec![Vec::new()];
     for (id, pattern_node) in nodes.iter().map(|id| (id, &population.parts().pattern_nodes[*id])) {
-        let written = query.references.written_paths.iter().rfind(|(node, _)| node == id);
-        let path = population.paths().get(written.map_or(pattern_node.key.path, |(_, path)| *path));
+        let path = population.paths().get(query.written_path(*id).unwrap_or(pattern_node.key.path));
         let mut builder = QueryBuilder { cells: path.query().cells.to_vec(), constants: Vec::new() };
         let relaxed = relaxed(&mut builder, path.query().root);
         let mut search = PathSearch {

@@ -86,7 +86,7 @@ impl<'s> TestSearch<'s> {
                 distinct.dedup();
                 self.evaluate(operand, test, context, &distinct);
                 for (position, node) in missing {
-                    measures[position].clone_from(&self.progress[&operand].measures[&node]);
+                    measures[position] = self.progress[&operand].measures.get(&node).cloned().flatten();
                 }
             }
         }
@@ -127,11 +127,16 @@ impl<'s> TestSearch<'s> {
             remaining: (self.remaining / 4 * 3).max(self.min_allowance),
         });
         let Progress { candidates, remaining, .. } = &mut progress;
-        let (allowance, mut pending, mut found) = (*remaining, Vec::new(), vec![Vec::new(); nodes.len()]);
+        let allowance = *remaining;
+        for chunk in &test.chunks[candidates.len()..] {
+            candidates.push(with_half(remaining, |half| chunk.candidates(population, document, half)));
+        }
+        // Without candidates no node has a measure, and only the first node is recorded in the cache.
+        let has_candidates =
+            candidates.iter().any(|chunk| !chunk.undecided.is_empty() || count_bits(&chunk.matched) > 0);
+        let nodes = if has_candidates { nodes } else { &nodes[..1] };
+        let (mut pending, mut found) = (Vec::new(), vec![Vec::new(); nodes.len()]);
         for (number, chunk) in test.chunks.iter().enumerate() {
-            if number == candidates.len() {
-                candidates.push(with_half(remaining, |half| chunk.candidates(population, document, half)));
-            }
             let (Candidates { matched, undecided }, first) = (&candidates[number], number * CHUNK_SIZE);
             let decided = if context.levels.is_none() {
                 Some(vec![matched.clone()])

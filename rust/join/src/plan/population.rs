@@ -58,7 +58,7 @@ pub struct Population {
     /// For each structure, how many earlier steps of chains have been kept out of step groups.
     pub(super) separate_steps: SharedMap<StepGroupId, u8>,
     pub(super) queries: SharedSlab<Query>,
-    pub(super) query_ids: SharedMap<QueryKey, QueryId>,
+    pub(crate) query_ids: SharedMap<QueryKey, QueryId>,
     /// The `JOIN` and `FOLLOWED BY` queries, by their sets of edges.
     pub(super) trie: SetTrie,
     pub(super) forms: Forms,

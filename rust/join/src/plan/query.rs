@@ -217,6 +217,11 @@ pub struct Query {
 pub(crate) type AncestorBounds = SmallVec<[i64; 2]>;
 
 impl Query {
+    /// The path with its tests, for a split pattern node of the right block.
+    pub(crate) fn written_path(&self, id: PatternNodeId) -> Option<PathId> {
+        self.references.written_paths.iter().rfind(|(node, _)| *node == id).map(|(_, path)| *path)
+    }
+
     /// Adds a subscription to [`Query::versions`] or removes it. Returns whether an entry has appeared or disappeared.
     pub(super) fn count_version(&mut self, since: u64, is_intermediate: bool, is_added: bool) -> bool {
         let position = self

@@ -68,14 +68,18 @@ impl EntrySeries {
     }
 }
 
-/// Returns the sorted entries with a condition that some of the values in the shared series can satisfy.
-fn satisfiable_entries(slide: &mut Slide<'_>, shared: &Series, may_be_observed: bool) -> Vec<BlockBounds> {
+/// Returns the sorted entries with a condition that some of the values in the shared series can satisfy. Only the
+/// entries that count a value from the position `from` on are of interest.
+fn satisfiable_entries(slide: &mut Slide<'_>, shared: &Series, from: usize, may_be_observed: bool) -> Vec<BlockBounds> {
+    let mut measures: Vec<_> = (from..shared.len()).filter_map(|at| shared.measures_at(at)).collect();
+    measures.dedup();
     let (time, mut found) = (slide.time, Vec::new());
     for root in slide.index.roots() {
         let mut test =
             subtree_test(|views| Some(shared.table().subset_change(root.form(), views, time, may_be_observed)));
         root.search(&mut slide.searches, &mut test, &mut |entry| {
-            found.push(entry.condition.bounds);
+            let bounds = entry.condition.bounds;
+            found.extend(measures.iter().any(|measures| measures.passes(&bounds)).then_some(bounds));
             false
         });
     }
@@ -104,8 +108,7 @@ pub(super) fn slide_entries<'g>(
     let due = entries.queue.iter().take_while(|(departure, _)| *departure <= time);
     let mut affected: BTreeSet<BlockBounds> = due.map(|(_, bounds)| *bounds).collect();
     if !is_current || !rows.is_empty() {
-        let satisfiable = satisfiable_entries(slide, shared, may_be_observed).into_iter();
-        affected.extend(satisfiable.filter(|bounds| !is_current || rows.iter().any(|row| row.counts_for(0, bounds))));
+        affected.extend(satisfiable_entries(slide, shared, if is_current { length } else { 0 }, may_be_observed));
     }
     if entries.copies.len() > 2 * grouping.entry_indexes.size() {
         affected.extend(entries.copies.keys().filter(|bounds| !grouping.entry_indexes.contains_key(*bounds)));

@@ -13,7 +13,6 @@ use crate::plan::parts::{OperandId, PatternNodeId, SourceId};
 use crate::plan::patterns::paths::CompiledPath;
 use crate::plan::population::Population;
 use crate::plan::query::Query;
-use crate::plan::query::QueryKey;
 use crate::plan::variants::VariantId;
 use sardonyx_query::ir::cells::{self, Expr, ExprId, Function, NONE, PathStart, QueryBuilder, Step, Type};
 use sardonyx_query::syntax::xscl::ast::OperatorKind;
@@ -99,6 +98,11 @@ fn can_fail(condition: &CompiledPath) -> bool {
     condition.may_be_unknown() && (0..=query.root).any(fails)
 }
 
+/// Hashes the stable names of a block's pattern nodes and key operands, in any order. Saved states contain this hash.
+pub(crate) fn structure_hash<'n>(names: impl Iterator<Item = &'n StableName>) -> u64 {
+    names.map(|name| xxh3_64(name)).fold(0, u64::wrapping_add)
+}
+
 impl Population {
     /// Returns the absence queries whose right side is `source`.
     pub(crate) fn absences_awaiting(&self, source: SourceId) -> impl Iterator<Item = &Query> {
@@ -115,27 +119,19 @@ impl Population {
     pub(crate) fn awaited_block_hash(&self, query: &Query, names: &mut StableNames<'_>) -> u64 {
         let mut parts: Vec<StableName> = query.right.nodes.iter().map(|id| names.pattern_node(*id)).collect();
         parts.extend(self.awaited_key(query).map(|id| names.operand(id)));
-        self.block_hash(&query.key, parts.iter(), names)
+        structure_hash(parts.iter()).wrapping_add(self.variants_hash(query, names))
     }
 
-    /// Identifies a right block by the names of its pattern nodes and key operands, in any order, and by the bounds of its
-    /// split paths. Saved states contain this hash.
-    pub(crate) fn block_hash<'n>(
-        &self,
-        query: &QueryKey,
-        parts: impl Iterator<Item = &'n StableName>,
-        names: &mut StableNames<'_>,
-    ) -> u64 {
-        let bounds = query.bounds_of(false);
-        let split =
-            bounds.iter().filter(|bound| self.is_split(self.parts.operands[bound.dimension.operand].pattern_node));
-        let hashes =
-            split.map(|bound| xxh3_64_with_seed(&names.operand(bound.dimension.operand), bound.min.cast_unsigned()));
-        let of_bounds = match self.entry_number(bounds) {
-            Some(number) => xxh3_64(&number.to_le_bytes()),
-            None => hashes.fold(0, u64::wrapping_add),
-        };
-        parts.map(|name| xxh3_64(name)).fold(of_bounds, u64::wrapping_add)
+    /// The part of a right block's hash that stands for its split paths, or zero. Saved states contain it.
+    pub(crate) fn variants_hash(&self, query: &Query, names: &mut StableNames<'_>) -> u64 {
+        if let Some(number) = self.entry_number(query.key.bounds_of(false)) {
+            return xxh3_64(&number.to_le_bytes());
+        }
+        let hashes = query.right.nodes.iter().filter_map(|id| {
+            let text = self.paths.full_text(query.written_path(*id)?);
+            Some(xxh3_64_with_seed(text.as_bytes(), xxh3_64(&names.pattern_node(*id))))
+        });
+        hashes.fold(0, u64::wrapping_add)
     }
 
     /// The variants in the right block of a query.

@@ -5,6 +5,7 @@
 
 use super::queries::ReducedBlocks;
 use crate::plan::patterns::bounds::MAX_BOUNDS;
+use crate::plan::patterns::graph_minor::ReducedBlock;
 use crate::plan::patterns::paths::PathId;
 use crate::plan::patterns::split::{SplitLevel, SplitPath, SplitRules};
 use crate::plan::population::Population;
@@ -21,7 +22,7 @@ impl Population {
     /// Splits the blocks as `layout` says or, without a layout, as suits the population. Also returns the levels.
     pub(super) fn split_blocks(
         &mut self,
-        blocks: &ReducedBlocks<'_>,
+        blocks: &mut ReducedBlocks<'_>,
         layout: Option<&BlockLayout>,
         context: &StaticContext<'_>,
     ) -> Result<(SplitPaths, Vec<SplitLevel>), XPathError> {
@@ -40,6 +41,9 @@ impl Population {
                 return Ok((splits, levels));
             }
         };
+        for block in blocks.reduced.iter_mut().filter(|block| block.nodes.len() > 2 && blocks.query.total.is_none()) {
+            self.sort_nodes(block, context)?;
+        }
         for (number, block) in blocks.reduced.iter().enumerate() {
             // A series stores only the measures of the root.
             for (position, node) in
@@ -56,7 +60,10 @@ impl Population {
                     None => self.choose_split(blocks, written, whole),
                 };
                 levels.push(level);
-                if let Some(split) = split {
+                if let Some(mut split) = split {
+                    if split.bounds == bounds {
+                        split.written = whole;
+                    }
                     if !self.first_structures.contains_key(&split.structure) {
                         self.first_structures.insert_mut(split.structure, split.structure);
                     }
@@ -65,6 +72,27 @@ impl Population {
             }
         }
         Ok((splits, levels))
+    }
+
+    /// Sorts the branches of a block by their paths, so that a saved layout fits every wording of the same join.
+    fn sort_nodes(&mut self, block: &mut ReducedBlock, context: &StaticContext<'_>) -> Result<(), XPathError> {
+        let paths = block.nodes[1..].iter().map(|node| Ok(self.paths.intern(&node.path, context)?.0));
+        let paths = paths.collect::<Result<Vec<PathId>, XPathError>>()?;
+        if !paths.iter().any(|path| self.paths.get(*path).has_unindexed_constants()) {
+            return Ok(());
+        }
+        let mut keys: Vec<Vec<String>> = vec![Vec::new()];
+        for (node, path) in block.nodes[1..].iter().zip(paths) {
+            keys.push([&keys[node.parent.map_or(0, usize::from)][..], &[self.paths.full_text(path)]].concat());
+        }
+        let mut sorted: Vec<_> = (0_u16..).zip(std::mem::take(&mut block.nodes)).collect();
+        sorted.sort_by_key(|(former, _)| &keys[usize::from(*former)]);
+        let moved: BTreeMap<u16, u16> = sorted.iter().map(|(former, _)| *former).zip(0..).collect();
+        block.nodes = sorted.into_iter().map(|(_, node)| node).collect();
+        for position in block.nodes.iter_mut().map(|node| &mut node.parent).chain(&mut block.positions).flatten() {
+            *position = moved[position];
+        }
+        Ok(())
     }
 
     /// `whole` is the path that the node has without a split.

@@ -113,14 +113,14 @@ impl Population {
         // The parser has checked each path against the limits, but concatenated paths may be longer.
         let limits = QueryLimits { length_bytes: usize::MAX, cells: usize::MAX, ..self.limits };
         let context = StaticContext { namespaces: &borrowed, ignore_namespaces: false, limits };
-        let blocks = ReducedBlocks::new(parsed, stream);
+        let mut blocks = ReducedBlocks::new(parsed, stream);
         let operators =
             (0..parsed.operators.len()).map(|number| PreparedOperator::new(&blocks, number, &mut self.paths, &context));
         let operators = operators.collect::<Result<Vec<_>, _>>()?;
         let readings =
             parsed.total.as_ref().map(|total| total_readings(total, &mut self.paths, &context)).transpose()?;
         let quiet = parsed.quiet.as_ref().map(|quiet| quiet_readings(quiet, &mut self.paths, &context)).transpose()?;
-        let (splits, levels) = self.split_blocks(&blocks, layout, &context)?;
+        let (splits, levels) = self.split_blocks(&mut blocks, layout, &context)?;
         let mut numbers =
             if let Some(BlockLayout::Split { numbers, .. }) = layout { &numbers[..] } else { &[] }.iter().copied();
         let mut references: Vec<PartReferences> = Vec::new();

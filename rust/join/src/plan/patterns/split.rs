@@ -27,6 +27,7 @@ pub(crate) struct TestContext {
 
 #[derive(Clone, Debug)]
 pub(crate) struct SplitPath {
+    /// The path with its tests. It has either the thresholds of the structure as parameters, or none.
     pub(crate) written: PathId,
     pub(crate) structure: PathId,
     /// The bounds for the thresholds of the structure.
@@ -159,6 +160,8 @@ impl Paths {
             tests.keys().map(|(context, names)| format!("{} {names}", context.step_count)).collect();
         let (root, contexts) = (build_path(&mut builder, start, &steps), tests.keys().map(|key| key.0).collect());
         let (structure, bounds) = self.intern_structure(&builder, root, shares_thresholds, contexts, &names.join(", "));
+        // Without a test on `xs:float`, the structure may have more thresholds than the path had.
+        (bounds.len() + tests.len() <= rules.max_measures).then_some(())?;
         let conditions = tests.values().map(|conjuncts| {
             let root = builder.chain(conjuncts, Expr::And);
             self.intern_condition(&builder, root)

@@ -57,6 +57,7 @@ pub(crate) struct Test {
     pub(crate) inputs: TestInputs,
     /// By condition and entry number.
     ids: SharedMap<(PathId, Option<i64>), VariantId>,
+    count: usize,
     /// All smaller numbers are taken.
     first_free: u32,
     /// The sorted entry numbers of a pattern table, each with the number of its variant.
@@ -105,7 +106,8 @@ impl Variants {
         self.by_id.count()
     }
 
-    /// Interns a condition of the test under `operand`. A new variant gets the `wanted` number, or else the first free one.
+    /// Interns a condition of the test under `operand`. A restored subscription has a `wanted` number, which
+    /// prevails over the spelling of its condition.
     pub(crate) fn acquire(
         &mut self,
         paths: &Paths,
@@ -118,17 +120,18 @@ impl Variants {
         }
         let test = self.tests.get_mut(&operand).expect("the test was just inserted");
         let key = (condition, entry.map(|(number, _)| number));
-        if let Some(id) = test.ids.get(&key) {
+        if let Some(id) = wanted.map_or_else(|| test.ids.get(&key).copied(), |number| test.variant(number as usize)) {
             self.by_id[id - VARIANT_BIT].ref_count += 1;
-            return *id;
+            return id;
         }
         while test.variant(test.first_free as usize).is_some() {
             test.first_free += 1;
         }
-        let number = wanted.filter(|number| test.variant(*number as usize).is_none()).unwrap_or(test.first_free);
+        let number = wanted.unwrap_or(test.first_free);
         let variant = Variant { operand, condition, number, entry, has_doubt_filter: false, ref_count: 1 };
         let id = self.by_id.insert(variant) + VARIANT_BIT;
         test.ids.insert_mut(key, id);
+        test.count += 1;
         test.assign(number as usize, Some(id));
         test.inputs.count(paths.get(condition).query(), true);
         if let Some((entry, _)) = entry {
@@ -150,7 +153,8 @@ impl Variants {
         test.inputs.count(paths.get(variant.condition).query(), false);
         test.first_free = test.first_free.min(variant.number);
         test.entries.retain(|(_, number)| *number != variant.number);
-        if test.ids.is_empty() {
+        test.count -= 1;
+        if test.count == 0 {
             self.tests.remove_mut(&variant.operand);
         }
         Some(variant)

@@ -7,6 +7,7 @@
 use super::possible_losses::{MAX_PRECISE_LOSSES, value_subject};
 use crate::extract::doubts::Doubt;
 use crate::ids::ValueId;
+use crate::plan::absences::doubts::structure_hash;
 use crate::plan::absences::shapes::Shape;
 use crate::plan::identity::stable_names::StableNames;
 use crate::plan::patterns::bounds::Bound;
@@ -66,14 +67,16 @@ impl State {
         for query in sources.into_iter().flat_map(|source| population.absences_awaiting(source)) {
             let Some(doubts) = by_block.get(&population.awaited_block_hash(query, &mut names)) else { continue };
             let (bounds, mut error) = (query.key.bounds_of(false), None);
-            let exact_bounds = bounds_hash(bounds, &mut names);
+            let (exact_bounds, variants) =
+                (bounds_hash(bounds, &mut names), population.variants_hash(query, &mut names));
             for doubt in doubts.iter().filter(|doubt| bounds.iter().all(|bound| doubt.may_reach(bound))) {
-                // To bound the memory, further doubts first lose their thresholds, and then their keys.
+                // To bound the memory, further doubts first lose their thresholds, then their variants, and then their keys.
                 let count = self.possible_losses.len() + subjects.len();
                 let key = if count < MAX_PRECISE_LOSSES / 2 { doubt.key_hash() } else { ANY };
                 let bounds =
                     if count < MAX_PRECISE_LOSSES / 4 && !doubt.measures.is_empty() { exact_bounds } else { ANY };
-                subjects.insert(doubt_subject(doubt.block_hash, key, bounds));
+                let block = doubt.block_hash.wrapping_sub(if count < MAX_PRECISE_LOSSES / 3 { ANY } else { variants });
+                subjects.insert(doubt_subject(block, key, bounds));
                 error.get_or_insert(&doubt.error);
             }
             let Some(error) = error else { continue };
@@ -107,13 +110,15 @@ impl State {
         }
         let [pattern_nodes, operands] = shape.stable_names(population);
         let mut names = StableNames::new(population);
-        let block = population.block_hash(query, pattern_nodes.iter().chain(operands), &mut names);
+        let structure = structure_hash(pattern_nodes.iter().chain(operands));
+        let block = structure
+            .wrapping_add(population.variants_hash(&population.queries()[population.query_ids[query]], &mut names));
         let values = operands.iter().zip(key).map(|(operand, value)| value_subject(operand, self.values.key(*value)));
         let key = values.fold(ANY, u64::wrapping_add);
         let bounds = bounds_hash(query.bounds_of(false), &mut names);
-        [(key, bounds), (key, ANY), (ANY, ANY)]
+        [(block, key, bounds), (block, key, ANY), (block, ANY, ANY), (structure, key, ANY), (structure, ANY, ANY)]
             .into_iter()
-            .flat_map(|(key, bounds)| {
+            .flat_map(|(block, key, bounds)| {
                 self.possible_losses.overlapping(doubt_subject(block, key, bounds), times.clone())
             })
             .any(|doubt| doubt.version >= since)
