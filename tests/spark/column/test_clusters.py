@@ -157,6 +157,7 @@ for name in ("a.xml", "_b.xml"):
     os.utime(inbox / name, (1, 1))
 spark = local_session()
 rows = read(inbox, {"a": "/a"}, record="a", streaming=True)
+assert "on Spark Connect, read cannot log what its tasks find" in log.get_nowait().message
 assert "_b.xml" in log.get_nowait().message
 assert "cannot see its checkpoint" in log.get_nowait().message
 query = rows.writeStream.trigger(processingTime="1 second").start(format="memory", queryName="followed")
