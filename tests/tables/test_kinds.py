@@ -1,5 +1,6 @@
 """Records are found for each root element, and different kinds of records stay apart."""
 
+import pickle
 import zipfile
 from pathlib import Path
 
@@ -209,3 +210,28 @@ def test_very_many_names_of_records_are_one_kind(caplog):
 def test_splitting_the_files_of_one_root_renames_no_column_of_another():
     paths = files("<a><meta role='x'/></a>", "<groups><group role='y'/><group role='z'/></groups>")
     assert read_tables(paths)["documents"]["role"].to_pylist() == ["x", None, None]
+
+
+@pytest.mark.parametrize(
+    ("others", "options", "is_marked"),
+    [
+        ([], {}, False),
+        ([], {"record": "post", "linked": True}, False),
+        ([], {"linked": True}, True),
+        (["<note n='1'/>"], {}, True),
+        (["<note n='1'/>"], {"record": "/posts/*|/note with ancestors"}, False),
+        (["<note n='1'/>"], {"record": "/posts/*|/note with ancestors", "linked": True}, True),
+        (["<note n='1'/>"], {"record": "/posts/*|/note with ancestors", "names": "path"}, True),
+    ],
+)
+def test_a_draft_has_record_kinds_only_if_its_tables_need_it(others, options, is_marked):
+    paths = files("<posts><head n='0'/><post n='1'/><post n='2'/></posts>", *others)
+    (tables := read_tables(paths, **options)).save_fields("draft.yaml")
+    assert ("record_kinds: true" in Path("draft.yaml").read_text()) == is_marked
+    for fields in ("draft.yaml", pickle.loads(pickle.dumps(tables.fields))):
+        assert dict(read_tables(paths, fields, record=tables.record, linked="linked" in options)) == dict(tables)
+
+
+def test_a_root_without_children_keeps_its_suffix_if_it_is_a_record():
+    Path("fields.yaml").write_text("record: /a/*|a\nfields: {a: /a, rest: {type: rescued}}")
+    assert read_tables(b"<a>text</a>", "fields.yaml")["documents"]["document_id"].to_pylist() == ["-@0"]

@@ -183,7 +183,9 @@ def match(
         fields = fields_of(field_specs, fields_path, prefixes, ignore_namespaces, field_language)
         record = fields._record if record is None and fields is not None else record
         reader = FileReader.of(record, settings.dtd, settings.limits, extract)
-        reader = replace(reader, by_offset=record_ids == "offset")
+        reader = replace(
+            reader, by_offset=record_ids == "offset", is_whole=fields._whole_files(record) if fields else None
+        )
         if fields is not None and fields.rescued is not None and record == fields._record:
             reader = replace(reader, needs_records=True, needs_all_values=True)
         inline = [Subscription(query, query, language or "xpath") for query in dict.fromkeys(queries)]

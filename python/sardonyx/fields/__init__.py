@@ -11,8 +11,8 @@ from __future__ import annotations
 
 import os
 import warnings
-from collections.abc import Mapping, Sequence
-from typing import Any, Literal, TypeAlias
+from collections.abc import Callable, Mapping, Sequence
+from typing import TYPE_CHECKING, Any, Literal, TypeAlias
 
 import pyarrow as pa
 
@@ -25,6 +25,9 @@ from sardonyx.fields.time_zones import transitions
 from sardonyx.model import FILTER_LANGUAGES, GivenNamespaces, Language, Namespaces, Subscription, with_empty_prefix
 from sardonyx.registering import register_one
 from sardonyx.subscriptions import typography
+
+if TYPE_CHECKING:
+    from sardonyx.inputs.streams import Stream
 
 __all__ = ["FieldSpec", "FieldTally", "Fields", "GivenFields", "given_fields"]
 
@@ -40,6 +43,9 @@ class Fields:
     (`xpath` or `xpath3`) are those of a `Subscription`, and apply to all paths. Where none of these is needed, every
     parameter `fields` also takes the plain mapping. Raises `SettingsError`, which names the field, for a wrong one.
     A path that probably does not mean what it seems to gets a Python warning, as a filter does.
+
+    Drafts of dumps set `record_kinds`. The linked table of each kind of record then ends in `file_id` and
+    `file_offset`, and a file that the `record` keeps whole, as `/a/*|/b with ancestors` does, keeps its plain id.
 
     >>> from sardonyx import Broker
     >>> fields = Fields({"total": ("/s:order/s:total", "decimal(12,2)")}, namespaces={"s": "urn:shop"})
@@ -58,9 +64,11 @@ class Fields:
         namespaces: GivenNamespaces | None = None,
         ignore_namespaces: bool = False,
         language: Literal["xpath", "xpath3"] = "xpath",
+        *,
+        record_kinds: bool = False,
     ) -> None:
         """Check and compile the fields."""
-        index = self._compile(fields, with_empty_prefix(namespaces), ignore_namespaces, language)
+        index = self._compile(fields, with_empty_prefix(namespaces), ignore_namespaces, language, record_kinds)
         every = [field for field in each_field(self._columns) if not field.is_rescued]
         paths, names = [each.path for each in every], pa.array([each.full_name for each in every], pa.string())
         found = [(row, reason) for row, path in enumerate(paths) if (reason := typography.warning(path, language))]
@@ -88,11 +96,19 @@ class Fields:
         self._record = record
         return self
 
+    def _whole_files(self, record: str | None) -> Callable[[Stream], bool] | None:
+        """`FileReader.is_whole` for these fields. Without `record_kinds`, it only spares some files a dead letter."""
+        if record is None or not (self._record_kinds or (self.rescued is not None and record == self._record)):
+            return None
+        from sardonyx.fields.drafts.dumps import WholeFiles  # most programs start without drafts
+
+        return WholeFiles(record, includes_unknown_roots=False, includes_named_roots=self._record_kinds)
+
     def _surveying(self, survey: Literal["spellings", "rescued", "exact"], tentative: Sequence[str] = ()) -> Fields:
         """A copy whose errors also name the spellings of each field, and the documents from which a draft may learn."""
         surveying = object.__new__(Fields)
         surveying._survey = survey, tentative
-        surveying._compile(*self._arguments)
+        surveying._compile(*self.__getstate__())
         return surveying
 
     def _compile(
@@ -101,6 +117,7 @@ class Fields:
         namespaces: Namespaces | None,
         ignore_namespaces: bool,
         language: Language,
+        record_kinds: bool = False,
     ) -> _core.Index:
         if not isinstance(fields, Mapping) or not fields:
             raise SettingsError(f"fields is {fields!r}; it must map at least one name to a path, or to (path, type)")
@@ -125,6 +142,7 @@ class Fields:
         index.compact()
         specs = {each.name: each.spec for each in self._columns}
         self._arguments = (specs, None if namespaces is None else dict(namespaces), ignore_namespaces, language)
+        self._record_kinds = record_kinds
         self._schema = pa.schema([each.column for each in self._columns])
         bindings = [(prefix, as_list(uris)) for prefix, uris in (namespaces or {}).items()]
         rescued = None if self.rescued is None else (self.rescued, bindings, ignore_namespaces)
@@ -152,7 +170,7 @@ class Fields:
 
     def __getstate__(self) -> tuple[Any, ...]:
         """What the fields were made of."""
-        return self._arguments
+        return *self._arguments, self._record_kinds
 
     def __setstate__(self, arguments: tuple[Any, ...]) -> None:
         """Another process compiles the fields again, without repeating their warnings."""

@@ -13,7 +13,7 @@ import pyarrow as pa
 from sardonyx.errors import SettingsError
 from sardonyx.fields import Fields
 from sardonyx.fields.drafts import Columns, Draft, Naming, find_dump
-from sardonyx.fields.drafts.dumps import WholeFiles, selects_any_child, with_roots
+from sardonyx.fields.drafts.dumps import WholeFiles, selects_any_child, whole_roots, with_roots
 from sardonyx.fields.drafts.outline import MOST_KINDS
 from sardonyx.fields.drafts.path_names import stable_prefix
 from sardonyx.fields.drafts.schemas import Schemas
@@ -64,7 +64,11 @@ class Drafter:
         if self._dump is not None:
             reader = replace(reader, record=self._dump.record, is_whole=WholeFiles(self._dump.record, True))
             naming = replace(naming, dump=self._dump)
-        elif self._is_exact and reader.record is not None and reader.has_ancestors:
+        elif (
+            reader.record
+            and reader.has_ancestors
+            and (self._is_exact or (naming.linked and whole_roots(reader.record)))
+        ):
             reader = replace(reader, is_whole=WholeFiles(reader.record, False))
         self._reader, self._naming, self._draft = reader, naming, new_draft(reader.limits, naming)
         documents = self._to_learn(each_document(source.sample(reader)))

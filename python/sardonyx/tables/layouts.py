@@ -68,7 +68,7 @@ class LinkedTables:
     """
 
     def __init__(self, fields: Fields, record: str | None = None) -> None:
-        """If `record` is a pattern such as `/export/*`, the table of each kind of record ends in the `file_keys`.
+        """With `record_kinds` and a `record` such as `/export/*`, the table of each kind ends in the `file_keys`.
 
         Raises `SettingsError` if a column would be called `document_id`.
         """
@@ -76,9 +76,7 @@ class LinkedTables:
         self._taken_columns = {field.name.lower() for field in each_field(fields._columns)}
         self._taken_tables = {DOCUMENTS, DEAD_LETTERS}
         self._root = self._link(DOCUMENTS, [_DOCUMENT_ID], list(fields.schema), fields._columns)
-        self._kinds = {
-            self._root.children[route].name for route, array in _arrays(fields._columns) if _is_kind(array, record)
-        }
+        self._kinds = {self._root.children[route].name for route in _kinds(fields, record)}
         self.file_keys = pa.schema([key.with_name(_free_name([key.name], self._taken_columns)) for key in _FILE_KEYS])
         self.schemas |= {name: pa.schema([*self.schemas[name], *self.file_keys]) for name in self._kinds}
 
@@ -112,14 +110,13 @@ class LinkedTables:
 Layout: TypeAlias = OneTable | LinkedTables
 
 
-def _is_kind(array: Field, record: str | None) -> bool:
-    """Whether an array holds the record itself, as the arrays do that a draft makes for the kinds of a dump."""
-    if record is None or not re.match(r"/[^/|]+/\*", record):
-        return False
-    from sardonyx.fields.drafts.dumps import records_with_ancestors  # most programs start without drafts
+def _kinds(fields: Fields, record: str | None) -> list[tuple[int, ...]]:
+    """The positions that lead to the array of each kind of record."""
+    if not fields._record_kinds:
+        return []
+    from sardonyx.fields.drafts.dumps import is_kind  # most programs start without drafts
 
-    records = records_with_ancestors(record) or re.compile("^/[^/]+$")
-    return records.search(array.full_path) is not None
+    return [route for route, array in _arrays(fields._columns) if is_kind(array.full_path, record)]
 
 
 def _with_file_keys(rows: pa.Table, schema: pa.Schema) -> pa.Table:

@@ -88,15 +88,8 @@ def read_tables(
     reader = replace(reader, by_offset=True, needs_records=True, needs_all_values=rescues)
     files = Source(source, _warn)
     if typed is not None:
-        if record is not None and record == typed._record and rescues:
-            from sardonyx.fields.drafts.dumps import WholeFiles  # most programs start without drafts
-
-            reader = replace(reader, is_whole=WholeFiles(record, includes_unknown_roots=False))
-        layout = (
-            LinkedTables(typed, record if rescues and record == typed._record else None)
-            if linked
-            else OneTable(typed, explode)
-        )
+        reader = replace(reader, is_whole=typed._whole_files(record))
+        layout = LinkedTables(typed, record) if linked else OneTable(typed, explode)
         return Tables(files, Converter(typed, layout, reader, datetime.now(UTC)), settings, None)
     from sardonyx.fields.drafts import Naming
     from sardonyx.tables.drafting import Drafter

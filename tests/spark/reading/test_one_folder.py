@@ -129,17 +129,33 @@ def test_a_pipeline_names_the_option_for_what_it_does_not_read(spark, inbox, tmp
     assert "are not read as tables of documents, unless you set source.all_files" in caplog.text
 
 
-@pytest.mark.parametrize("began_with_keys", [False, True])
-def test_a_stream_keeps_the_file_keys_that_it_began_with(spark, tmp_path, caplog, began_with_keys):
-    (dump := tmp_path / "a.xml").write_text("<sales><header shop='x'/><sale n='1'/><sale n='2'/></sales>")
-    read_tables(dump, record="/sales/*", linked=True).save_fields(draft := tmp_path / "draft.yaml")
+@pytest.mark.parametrize("record_kinds", [False, True])
+def test_only_record_kinds_gives_file_keys_and_plain_ids(spark, tmp_path, record_kinds):
+    for name, content in {"a.xml": "<a><x n='1'/></a>", "b.xml": "<b/>", "c.xml": "<a n='0'/>"}.items():
+        (tmp_path / name).write_text(content)
+    (fields := tmp_path / "fields.yaml").write_text(
+        "record: /a/*|/b with ancestors\n"
+        "fields: {x: {each: /a/x, fields: {n: '@n'}}, total: /a/@n, rest: {type: rescued}}\n"
+        + "field_options: {record_kinds: true}"
+        * record_kinds
+    )
+    ids = ["a.xml@3", "b.xml" if record_kinds else "b.xml@0", "c.xml"]
+    columns = ["document_id", "x_index", "n", *["file_id", "file_offset"] * record_kinds]
+    files, full_ids = f"{tmp_path}/*.xml", [f"{tmp_path}/{each}" for each in ids]
+
+    tables = read_tables(files, fields, linked=True)
+    assert (tables["documents"]["document_id"].to_pylist(), tables["x"].column_names) == (full_ids, columns)
+    assert documents(read(files, fields).collect()) == full_ids
+    arguments = ["match", "-q", "/*", "--fields", str(fields), "--record-ids", "offset", "--json", files]
+    lines = CliRunner().invoke(main, arguments).stdout.splitlines()
+    assert [json.loads(line)["document_id"] for line in lines] == full_ids
+
     places = {"sink": f"{tmp_path}/out", "checkpoint": f"{tmp_path}/state"}
-    source = {"path": f"{tmp_path}/*.xml", "record_ids": "offset"}
-    settings = PipelineSettings(source=source, fields=draft, linked=True, **places)
-    # With `record` only in the source, the tables are those of release 0.5.0.
-    run_pipeline(settings if began_with_keys else PipelineSettings(**settings.model_dump()), spark=spark)
-    (tmp_path / "b.xml").write_text(dump.read_text())
-    run_pipeline(settings, spark=spark)
-    sales = read_results(spark, tmp_path / "out" / "sale")
-    assert (sales.count(), "file_id" in sales.columns) == (4, began_with_keys)
-    assert ("lack file_id and file_offset" in caplog.text) != began_with_keys
+    source = {"path": files, "record_ids": "offset"}
+    dumped = PipelineSettings(source=source, fields=fields, linked=True, **places).model_dump()
+    run_pipeline(PipelineSettings(**dumped), spark=spark)
+    assert sorted(row.document_id for row in read_results(spark, tmp_path / "out" / "documents").collect()) == ids
+    assert read_results(spark, tmp_path / "out" / "x").columns == columns
+    (tmp_path / "d.xml").write_text("<b/>")
+    with pytest.raises(SettingsError, match="record_kinds was"):
+        run_pipeline(PipelineSettings(**dumped | {"field_options": {"record_kinds": not record_kinds}}), spark=spark)

@@ -16,7 +16,15 @@ from typing import Literal
 
 from sardonyx.errors import SettingsError
 from sardonyx.fields import Fields, FieldSpec
-from sardonyx.fields.drafts.dumps import FoundDump, names_its_records, records_with_ancestors, selects_any_child
+from sardonyx.fields.declarations import declared
+from sardonyx.fields.drafts.dumps import (
+    FoundDump,
+    is_kind,
+    names_its_records,
+    records_with_ancestors,
+    selects_any_child,
+    whole_roots,
+)
 from sardonyx.fields.drafts.guessing import lost_spelling
 from sardonyx.fields.drafts.naming import DraftedField, Role, Steps, assign_names, drops_steps, flattened, snake_case
 from sardonyx.fields.drafts.outline import MOST_KINDS, Node, Outline, ValueType, first_few
@@ -73,7 +81,17 @@ class Columns:
 
     def fields(self) -> Fields:
         """The fields that `yaml` writes."""
-        return Fields(self.specs(), self.outline.namespaces or None)._for_records(self.outline.record)
+        fields = Fields(self.specs(), self.outline.namespaces or None, record_kinds=self._needs_record_kinds())
+        return fields._for_records(self.outline.record)
+
+    def _needs_record_kinds(self) -> bool:
+        """Whether whole files have plain ids, or linked tables have file keys."""
+        naming, record = self._naming, self.outline.record
+        if whole_roots(record):  # in one table with short names, the user's own pattern keeps the ids of release 0.5.0
+            return naming.dump is not None or naming.style == "path" or naming.linked
+        return naming.linked and any(
+            each.is_array and is_kind(each.full_path, record) for each in declared(self.specs())
+        )
 
     def specs(self) -> dict[str, FieldSpec]:
         """The declarations of the fields."""
@@ -81,7 +99,8 @@ class Columns:
 
     def yaml(self, *, with_record: bool = True) -> str:
         """A file for `Fields.read`, with the notes and remarks as comments."""
-        return yaml_text(self.outline if with_record else replace(self.outline, record=None), self._columns)
+        outline = self.outline if with_record else replace(self.outline, record=None)
+        return yaml_text(outline, self._columns, self._needs_record_kinds())
 
     def names(self) -> dict[tuple[Steps, Role], str]:
         """The names, for `Naming.known`."""

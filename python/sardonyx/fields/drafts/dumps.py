@@ -31,9 +31,11 @@ __all__ = [
     "FoundDump",
     "WholeFiles",
     "find_dump",
+    "is_kind",
     "names_its_records",
     "records_with_ancestors",
     "selects_any_child",
+    "whole_roots",
     "with_roots",
 ]
 
@@ -172,8 +174,8 @@ def find_dump(
     if not (dumps := [head for head in dumps if head.is_large or head.root not in large_roots]):
         return None
     containers = {tuple(kind.name for kind in head.path[:end]) for head in dumps for end in range(1, len(head.path))}
-    whole_roots = {head.root for head in heads} - {head.root for head in dumps}
-    paths = [*(f"/{'/'.join(names)}/*" for names in sorted(containers)), *(f"/{root}" for root in sorted(whole_roots))]
+    unsplit = {head.root for head in heads} - {head.root for head in dumps}
+    paths = [*(f"/{'/'.join(names)}/*" for names in sorted(containers)), *(f"/{root}" for root in sorted(unsplit))]
     # Files that were not probed may have attributes around their records, and so may the rest of a nested dump.
     is_unsure = len(probed) == _MOST_FILES or len(first) < len(probed) or len(paths) > 1
     has_ancestors = is_stable or is_unsure or any(head.path[0].has_attributes for head in first)
@@ -191,6 +193,8 @@ class WholeFiles:
     record: str
     includes_unknown_roots: bool
     """Whether a file with a root that the pattern lacks is read whole, rather than being a dead letter."""
+    includes_named_roots: bool = True
+    """Whether a file whose root the pattern selects is read whole, rather than as a record with a suffix in its id."""
 
     def __call__(self, content: Stream) -> bool:
         """Whether the file is one document. It only peeks at the content."""
@@ -198,8 +202,9 @@ class WholeFiles:
             return False
         paths, has_ancestors = _paths(self.record), self.record.endswith(WITH_ANCESTORS)
         if f"/{root}/*" not in paths:
-            is_named = has_ancestors and f"/{root}" in paths and selects_any_child(self.record)
-            return self.includes_unknown_roots or is_named
+            return self.includes_unknown_roots or (self.includes_named_roots and root in whole_roots(self.record))
+        if any(path.lstrip("/") in (root, "*") for path in paths):  # the root itself is a record
+            return False
         if len(start := content.peek(HEAD_BYTES)) == HEAD_BYTES:
             return False
         text = _decoded(start)
@@ -222,6 +227,25 @@ def with_roots(record: str, roots: Iterable[str]) -> str:
     split = [path for path in _paths(record) if path.endswith("/*")]
     whole = {f"/{name}" for root in roots if f"/{(name := root.rpartition(':')[2])}/*" not in split}
     return "|".join([*split, *sorted(whole | (set(_paths(record)) - set(split)))]) + WITH_ANCESTORS
+
+
+def whole_roots(record: str | None) -> list[str]:
+    """The root elements that the pattern of a dump names beside its records.
+
+    >>> whole_roots("/a/*|/b with ancestors")
+    ['b']
+    """
+    if record is None or not (record.endswith(WITH_ANCESTORS) and selects_any_child(record)):
+        return []
+    return [path[1:] for path in _paths(record) if re.fullmatch("/[^/*]+", path)]
+
+
+def is_kind(path: str, record: str | None) -> bool:
+    """Whether the array at a path holds the record itself, as a draft's arrays for the kinds of a dump do."""
+    if record is None or not re.match(r"/[^/|]+/\*", record):
+        return False
+    records = records_with_ancestors(record) or re.compile("^/[^/]+$")
+    return records.search(path) is not None
 
 
 def names_its_records(record: str | None) -> bool:

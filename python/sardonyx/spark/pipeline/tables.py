@@ -59,13 +59,11 @@ class TableLoader:
         direct: FileSource | None,
         findings: DocumentAdvice,
     ) -> None:
-        """Writes nothing to the sink; raises the errors of `open_sink`."""
+        """Writes nothing; raises the errors of `open_sink`."""
         fields, sink = settings.typed_fields(), settings.sink
         assert fields is not None
         self._sink, self._direct, self._findings = sink, direct, findings
-        self._converter = partial(
-            Converter, fields, _layout(settings, fields, checkpoint), file_reader(settings, spark)
-        )
+        self._converter = partial(Converter, fields, _layout(settings, fields), file_reader(settings, spark))
         self._schemas = self._converter(datetime.now(UTC)).schemas
         self._file_columns = FileColumns.of(spark, settings)
         self._paths = [pa.field(FILE_PATH, pa.string())] * settings.source._has_paths
@@ -166,17 +164,15 @@ class TableLoader:
             self._files.discard()
 
 
-def _layout(settings: PipelineSettings, fields: Fields, checkpoint: Checkpoint | None) -> Layout:
-    """The tables that the fields become. A stream that began without file keys does not gain them."""
+def _layout(settings: PipelineSettings, fields: Fields) -> Layout:
+    """The tables that the fields become."""
     if not settings.linked:
         return OneTable(fields, settings._free_names().explode)
-    source, plain = settings.source, LinkedTables(fields)
-    is_drafted = fields.rescued is not None and source.record == settings._record_of_fields
-    if is_drafted and (with_keys := LinkedTables(fields, source.record)).schemas != plain.schemas:
-        if source.record_ids == "offset" and (checkpoint is None or checkpoint.keeps_columns("with_file_keys", True)):
-            return with_keys
-        _LOG.warning("the tables lack file_id and file_offset, which need a new sink and source.record_ids: offset")
-    return plain
+    tables = LinkedTables(fields, settings.source.record)
+    if settings.source.record_ids == "number" and (without_keys := LinkedTables(fields)).schemas != tables.schemas:
+        _LOG.warning("the tables lack file_id and file_offset: set source.record_ids (--record-ids) to offset")
+        return without_keys
+    return tables
 
 
 def _map_documents(documents: DataFrame, work: Work, schema: StructType) -> DataFrame:

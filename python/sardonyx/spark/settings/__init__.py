@@ -233,6 +233,7 @@ class FieldOptions(Settings, frozen=True):
     )
     ignore_namespaces: bool = Field(default=False, description="Whether the paths compare only local names.")
     language: Literal["xpath", "xpath3"] = Field(default="xpath", description="The language of the paths.")
+    record_kinds: bool = Field(default=False, description="Set by drafts of dumps, for file keys and whole files' ids.")
 
 
 def _with_fields_file(given: dict[str, Any], file: Path) -> dict[str, Any]:
@@ -248,12 +249,14 @@ def _with_fields_file(given: dict[str, Any], file: Path) -> dict[str, Any]:
 
 def _with_record_of_draft(given: Any) -> Any:
     """The draft of a dump has `record` beside its `fields`. That is the default of `source.record`."""
-    if not (isinstance(given, dict) and {"record", "fields"} <= given.keys()):
+    if not (isinstance(given, dict) and "record" in given):
         return given
-    others, source = {name: value for name, value in given.items() if name != "record"}, _path(given.get("source"))
+    if "fields" not in given:
+        raise SettingsError("record belongs to a file of fields; did you mean source.record?")
+    source = _path(given.get("source"))
     if isinstance(source, SourceSettings):
         source = source.model_dump(exclude_unset=True)
-    return others | {"source": {"record": given["record"], **source}} if isinstance(source, dict) else others
+    return given | {"source": {"record": given["record"], **source}} if isinstance(source, dict) else given
 
 
 class PipelineSettings(Settings, frozen=True):
@@ -279,6 +282,7 @@ class PipelineSettings(Settings, frozen=True):
         "`source.record`.",
     )
     field_options: FieldOptions = Field(default_factory=FieldOptions, description="How the paths of `fields` are read.")
+    record: str | None = Field(default=None, description="From a file of fields: the default of `source.record`.")
     explode: str | None = Field(
         default=None,
         description="An array among the `fields`, such as `lines`. Each notification or document has a row for "
@@ -363,8 +367,6 @@ class PipelineSettings(Settings, frozen=True):
 
     _files: dict[Path, bytes] = PrivateAttr(default_factory=dict)
     """The fingerprints of the files that these settings were read from."""
-    _record_of_fields: str | None = PrivateAttr(default=None)
-    """The `record` that came with the `fields`, as in the draft of a dump."""
 
     def typed_fields(self, *, warns: bool = False) -> Fields | None:
         """The compiled `fields`, if there are any; raises `SettingsError`, which names the field.
@@ -383,7 +385,8 @@ class PipelineSettings(Settings, frozen=True):
                     f"field {name!r} becomes the column {column!r}, since the results have that name already",
                     stacklevel=2,
                 )
-            return Fields(names.fields, namespaces or None, options.ignore_namespaces, options.language)
+            fields = Fields(names.fields, namespaces or None, **options.model_dump(exclude={"namespaces"}))
+            return fields._for_records(self.record)
 
     def _namespaces(self) -> Namespaces:
         """The prefixes that the paths of `fields` can use; raises `SettingsError` for an unknown profile."""
@@ -415,8 +418,6 @@ class PipelineSettings(Settings, frozen=True):
             files, given = fingerprint(file), _with_fields_file(given, file)
         settings = validate(_with_record_of_draft(given))
         settings._files.update(files)
-        if isinstance(given, dict):
-            settings._record_of_fields = given.get("record")  # type: ignore[misc]  # only fields are frozen
         return settings
 
     @field_validator("fields", mode="before")

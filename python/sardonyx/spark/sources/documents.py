@@ -16,7 +16,6 @@ from pyspark.sql.types import BinaryType, IntegralType, StringType, StructType
 
 from sardonyx.errors import SettingsError
 from sardonyx.fields import Fields
-from sardonyx.fields.drafts.dumps import WholeFiles
 from sardonyx.inputs.documents import FileReader
 from sardonyx.inputs.messages import CONTENT_HEADERS
 from sardonyx.inputs.rows import DocumentColumns, is_parquet
@@ -116,7 +115,7 @@ def _file_source(
         DocumentColumns(optional=(), reported=("stream", "timestamp")) if source.all_files else None,
         waits=is_stream or source.record is not None,
         on_open=None if reports is None else lambda path, times: reports.add([(path, times)]),
-        splits_rows=source.record != settings._record_of_fields,
+        splits_rows=source.record != settings.record,
         warns_of_tables=not source.all_files,
     )
     files = FileSource(
@@ -290,18 +289,16 @@ def file_reader(settings: PipelineSettings, spark: SparkSession) -> FileReader:
     """How the pipeline unpacks and splits files; raises `SettingsError`."""
     source = settings.source
     reader = FileReader.of(source.record, local_dtd(settings.dtd, spark), settings.limits, source.extract)
-    reader = for_fields(reader, settings.typed_fields(), settings._record_of_fields)
+    reader = for_fields(reader, settings.typed_fields())
     reader = replace(reader, needs_records=reader.needs_all_values or settings.subscriptions is None)
     return replace(reader, trims=not settings.prefilter, by_offset=source.record_ids == "offset")
 
 
-def for_fields(reader: FileReader, fields: Fields | None, record_of_fields: str | None) -> FileReader:
+def for_fields(reader: FileReader, fields: Fields | None) -> FileReader:
     """With a rescued column, no value may be lost, and a draft's own record leaves some files whole."""
-    if fields is None or fields.rescued is None:
+    if fields is None:
         return reader
-    if reader.record is not None and reader.record == record_of_fields:
-        reader = replace(reader, is_whole=WholeFiles(reader.record, includes_unknown_roots=False))
-    return replace(reader, needs_all_values=True)
+    return replace(reader, is_whole=fields._whole_files(reader.record), needs_all_values=fields.rescued is not None)
 
 
 def _in_session_zone(documents: DataFrame) -> DataFrame:

@@ -13,7 +13,7 @@ import os
 import time
 import uuid
 from pathlib import Path
-from typing import Any, Literal
+from typing import Any
 
 from pyspark.sql import SparkSession
 
@@ -32,7 +32,7 @@ __all__ = ["Checkpoint"]
 _STREAM = "sardonyx-stream.json"
 """`query_id`: Spark's id of the query. `joins_from`: the batch since which joins have run, null if they are off.
 `joins_on`: where they run; the driver if it is absent.
-`with_kind`, `with_file_keys`: see `Checkpoint.keeps_columns`.
+`with_kind`: see `Checkpoint.keeps_kind`.
 `stream_id`: see `Checkpoint.stream_id`. Before the first batch only `created_ms`, see `Checkpoint.mark_new`."""
 _WRITTEN = "sardonyx-written.json"
 """The last batch that a pipeline wrote completely: a hash of its `offsets`, and its number of `documents`."""
@@ -98,15 +98,15 @@ class Checkpoint:
         """Become a new stream for sinks."""
         self.folder.write_json(_STREAM, self._recorded() | {"stream_id": uuid.uuid4().hex})
 
-    def keeps_columns(self, name: Literal["with_kind", "with_file_keys"], wanted: bool) -> bool:
-        """Whether the rows have some optional columns. Call it before pinning a batch.
+    def keeps_kind(self, wanted: bool) -> bool:
+        """Whether joined rows have `kind` and `due`, if the user has not said so. Call it before pinning a batch.
 
         The first batch has them if they are `wanted`, and later batches have the same columns.
         """
         recorded = self._recorded()
-        if wanted and name not in recorded and not pinned_batches(self.folder):
-            self.folder.write_json(_STREAM, recorded := recorded | {name: True})
-        return bool(recorded.get(name))
+        if wanted and "with_kind" not in recorded and not pinned_batches(self.folder):
+            self.folder.write_json(_STREAM, recorded := recorded | {"with_kind": True})
+        return bool(recorded.get("with_kind"))
 
     @property
     def last_batch(self) -> int:
@@ -165,7 +165,7 @@ class Checkpoint:
         if joins_from is None or loss is not None:
             joins_from = batch_id
         ids = {"query_id": query_id, "stream_id": self.stream_id, "joins_on": self.joins_on}
-        ids |= {name: value for name, value in self._recorded().items() if name.startswith("with_")}
+        ids |= {name: value for name, value in self._recorded().items() if name == "with_kind"}
         self.folder.write_json(_STREAM, {**ids, "joins_from": joins_from if self._joins else None})
         self._entered = {query_id}
 

@@ -300,7 +300,7 @@ class EachBatch:
     def _has_kind(self, generation: Generation) -> bool:
         """Whether joined rows have `kind` and `due`. A new column in a running stream would make many sinks fail."""
         if self._with_kind is None:
-            self._with_kind = self.checkpoint.keeps_columns("with_kind", self._has_deadlines(generation))
+            self._with_kind = self.checkpoint.keeps_kind(self._has_deadlines(generation))
         return self._with_kind
 
     def _problems_of_deadlines(self, generation: Generation, batch_id: int) -> Iterator[str]:
