@@ -108,3 +108,23 @@ def test_a_join_answers_as_if_it_were_alone(tmp_path, count):
         assert expected
         for actual in (together(batches), in_buckets(tmp_path / str(seed), batches)):
             assert (actual - expected, expected - actual) == ({}, {}), seed
+
+
+@pytest.mark.parametrize("window", ["-1 s TO 4 s", "4 s"])
+@pytest.mark.parametrize("is_serial", [False, True])
+@pytest.mark.parametrize("last", ["<m v='3'><k>1</k></m>", "<pair c='1'/>"], ids=["other key", "other join"])
+def test_a_bucket_loads_a_reply_with_its_twins(tmp_path, window, is_serial, last):
+    """The first document answers the second only for key 1. The last loads that reply, but not its other keys."""
+    queries = [
+        f"S//m[k->a] NOT FOLLOWED BY{{a = b, {window}}} S//n[k->b]",
+        *(f"S//{name}[@c->a] JOIN{{a = b, 1 h}} S//pair[@c->b]" for name in "mn"),
+        *["T/draft PUBLISH S"] * is_serial,
+    ]
+    keys = "".join(f"<k>{key}</k>" for key in range(2, 12))
+    contents = {0: f"<m>{keys}</m><n c='1'><k>1</k>{keys}</n>", 1: f"<m c='1'><k>1</k>{keys}</m>", 11: last}
+    subscriptions = [Subscription(query, query, "xscl") for query in queries]
+    batches = [
+        (subscriptions, [Document(f"d{second}", f"<d>{content}</d>", "S", START + timedelta(seconds=second))])
+        for second, content in contents.items()
+    ]
+    assert in_buckets(tmp_path, batches) == together(batches)

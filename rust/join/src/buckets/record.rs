@@ -158,6 +158,13 @@ pub(super) fn time(record: &[u8]) -> Read<i64> {
     Ok(latest)
 }
 
+/// The timestamp and [`name_hash`] of a tuple's document; `None` for a note or a partial match.
+pub(super) fn single_document(record: &[u8]) -> Option<(i64, u64)> {
+    let mut reader = is_tuple(record).then(|| Reader::new(&record[24..]))?;
+    let (root_count, (time, stream, id)) = (reader.read_u32().ok()?, read_identity(&mut reader).ok()?);
+    (root_count == 1).then(|| (time, name_hash(stream, id)))
+}
+
 fn skip_root(reader: &mut Reader<'_>) -> Read<()> {
     reader.read_u32()?;
     reader.option(|reader| reader.take(1).and_then(|_| reader.block())).map(|_| ())

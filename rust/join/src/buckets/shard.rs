@@ -43,6 +43,10 @@ const LOADED_BYTES: usize = 256;
 /// The role of the tuples on either side of a query with deadlines.
 pub(super) const DEADLINE_ROLE: usize = 2;
 
+/// The number of a record's segment, and the record's offset there.
+type Location = (usize, usize);
+type Locations = SmallVec<[Location; 4]>;
+
 /// Combines a partition key (`None` for wide tuples) with a role.
 pub(super) fn index_key(key: Option<u64>, role: usize) -> u64 {
     xxh3_64_with_seed(&key.unwrap_or_default().to_le_bytes(), role as u64)
@@ -53,6 +57,20 @@ pub(super) fn partner_roles(role: usize, side: &KeySide) -> impl Iterator<Item =
     [if role == DEADLINE_ROLE { DEADLINE_ROLE } else { 1 - role }]
         .into_iter()
         .chain((role == 0 && side.needs_twins).then_some(role))
+}
+
+/// Groups the tuples under an index key, or else all tuples, by [`record::single_document`].
+fn tuples_by_document(segments: &[Segment], key: Option<u64>) -> Map<(i64, u64), Locations> {
+    let mut by_document: Map<(i64, u64), Locations> = Map::default();
+    for (number, segment) in segments.iter().enumerate() {
+        let offsets: Vec<usize> = key.map_or_else(|| segment.offsets().collect(), |key| segment.find(key).collect());
+        for offset in offsets {
+            if let Some(document) = record::single_document(segment.record(offset)) {
+                by_document.entry(document).or_default().push((number, offset));
+            }
+        }
+    }
+    by_document
 }
 
 /// Copies the records that the `moved` subscriptions need from a hash bucket's segment into a new segment for the
@@ -147,8 +165,9 @@ pub(super) struct Shard {
     pub(super) absences: StoredAbsences,
     /// Index keys whose records are loaded.
     fetched: Set<u64>,
-    /// The loaded records, by segment and offset.
-    pub(super) loaded: Set<(usize, usize)>,
+    pub(super) loaded: Set<Location>,
+    /// Caches [`tuples_by_document`], so that a batch scans a key for twins only once.
+    possible_twins: Map<Option<u64>, Map<(i64, u64), Locations>>,
     /// The loaded tuples by [`record::tuple_hash`], where records can have copies: in the serial bucket, or as partners
     /// of deferred tuples. Legacy records are merged, and have no tuple id.
     pub(super) loaded_hashes: Map<u128, Option<TupleId>>,
@@ -196,6 +215,7 @@ impl Shard {
             certain_timelines: CertainTimelines::default(),
             fetched,
             loaded,
+            possible_twins: Map::default(),
             loaded_hashes: Map::default(),
             merger: TupleMerger::default(),
             has_wide,
@@ -251,7 +271,7 @@ impl Shard {
     }
 
     /// Loads the tuples under `index_keys`, or all tuples if `is_wide`. Loads none if the state would then exceed
-    /// `room` bytes.
+    /// `room` bytes. The twins of replies are loaded too, and may exceed that room.
     pub(super) fn load(
         &mut self,
         population: &Population,
@@ -260,7 +280,7 @@ impl Shard {
         is_wide: bool,
         room: usize,
     ) -> Result<Vec<TupleId>, StateFull> {
-        let (plan, mut loaded) = (self.plan.clone(), Vec::new());
+        let mut loaded = Vec::new();
         let check_room = |bytes: usize| {
             let (excess, limit) = ((state.memory_bytes() + bytes).saturating_sub(room), state.settings.state_bytes);
             if bytes > 0 && excess > 0 { Err(StateFull { needed: limit + excess, limit }) } else { Ok(()) }
@@ -275,7 +295,7 @@ impl Shard {
         index_keys.dedup();
         index_keys.retain(|key| !self.fetched.contains(&*key));
         check_room(index_keys.iter().filter_map(|key| self.refused_bytes.get(key)).sum())?;
-        let mut found = SmallVec::<[(usize, usize); 4]>::new();
+        let mut found = Locations::new();
         for (number, segment) in self.segments.iter().enumerate() {
             if is_wide {
                 found.extend(segment.offsets().map(|offset| (number, offset)));
@@ -289,28 +309,8 @@ impl Shard {
         if found.is_empty() {
             return Ok(loaded);
         }
-        found.sort_unstable();
-        found.dedup();
-        let is_serial = self.is_serial();
-        let watermark =
-            |record| record::source(&plan, record).map_or(i64::MAX, |id| state.retained_from(population, id));
-        let record = |(number, offset): (usize, usize)| self.segments[number].record(offset);
-        found.retain(|location| {
-            record::is_tuple(record(*location))
-                && record::is_live(&plan, is_serial, watermark(record(*location)), record(*location))
-                && !self.loaded.contains(&*location)
-        });
-        // The hash of each remaining record, if records can have copies.
-        let mut hashes = Vec::new();
-        if is_serial || self.deferred.has_copies {
-            let mut known = Set::default();
-            found.retain(|location| {
-                let hash = record::tuple_hash(record(*location)).expect("a record of a verified segment");
-                let is_new = !self.loaded_hashes.contains_key(&hash) && known.insert(hash);
-                hashes.extend(is_new.then_some(hash));
-                is_new
-            });
-        }
+        let hashes = self.retain_unloaded(population, state, &mut found);
+        let record = |(number, offset): Location| self.segments[number].record(offset);
         let bytes = found.iter().map(|location| record(*location).len() + LOADED_BYTES).sum();
         if is_wide {
             self.all_bytes = Some(check_room(bytes).map_or(bytes, |()| 0));
@@ -324,8 +324,74 @@ impl Shard {
                 self.refused_bytes.insert(*key, needed.map(|location| record(location).len() + LOADED_BYTES).sum());
             }
         })?;
-        for (number, location) in found.into_iter().enumerate() {
-            let legacy = record::legacy_names(&plan, record(location)).expect("a record of a verified segment");
+        self.read_tuples(population, state, &found, &hashes, &mut loaded);
+        self.fetched.extend(index_keys);
+        let mut checked = 0;
+        while checked < loaded.len() && !is_wide && population.has_deadlines() {
+            let mut twins = SmallVec::new();
+            for id in &loaded[checked..] {
+                self.find_twins(population, state, &state.tuples[*id], &mut twins);
+            }
+            checked = loaded.len();
+            let hashes = self.retain_unloaded(population, state, &mut twins);
+            self.read_tuples(population, state, &twins, &hashes, &mut loaded);
+        }
+        Ok(loaded)
+    }
+
+    /// Adds the records of a reply's document under those keys of the reply that are not loaded. A loaded reply answers
+    /// requests with any of its keys, so it needs its twins (`state/tuples/twins.rs`) for all of them.
+    fn find_twins(&mut self, population: &Population, state: &State, reply: &Tuple, found: &mut Locations) {
+        if population.watch_plan(reply.source).is_none_or(|watch_plan| watch_plan.request_streams.is_empty()) {
+            return;
+        }
+        let keys = self.deadline_keys(&(reply, &state.values)).map(|key| key.map(|_| index_key(key, DEADLINE_ROLE)));
+        let wide_twins = self.has_wide[DEADLINE_ROLE].then(|| Some(index_key(None, DEADLINE_ROLE)));
+        for key in keys.chain(wide_twins).filter(|key| key.is_none_or(|key| !self.fetched.contains(&key))) {
+            let by_document = self.possible_twins.entry(key).or_insert_with(|| tuples_by_document(&self.segments, key));
+            found.extend(by_document.remove(&(reply.time, reply.roots[0].name_hash)).into_iter().flatten());
+        }
+    }
+
+    /// Sorts `found`, and keeps the live tuples that are not loaded yet. Returns their hashes, if records can have copies.
+    fn retain_unloaded(&self, population: &Population, state: &State, found: &mut Locations) -> Vec<u128> {
+        found.sort_unstable();
+        found.dedup();
+        let is_serial = self.is_serial();
+        let watermark =
+            |record| record::source(&self.plan, record).map_or(i64::MAX, |id| state.retained_from(population, id));
+        let record = |(number, offset): Location| self.segments[number].record(offset);
+        found.retain(|location| {
+            record::is_tuple(record(*location))
+                && record::is_live(&self.plan, is_serial, watermark(record(*location)), record(*location))
+                && !self.loaded.contains(&*location)
+        });
+        let mut hashes = Vec::new();
+        if is_serial || self.deferred.has_copies {
+            let mut known = Set::default();
+            found.retain(|location| {
+                let hash = record::tuple_hash(record(*location)).expect("a record of a verified segment");
+                let is_new = !self.loaded_hashes.contains_key(&hash) && known.insert(hash);
+                hashes.extend(is_new.then_some(hash));
+                is_new
+            });
+        }
+        hashes
+    }
+
+    /// Stores the tuples that [`Self::retain_unloaded`] has kept, and appends their ids to `loaded`.
+    fn read_tuples(
+        &mut self,
+        population: &Population,
+        state: &mut State,
+        found: &[Location],
+        hashes: &[u128],
+        loaded: &mut Vec<TupleId>,
+    ) {
+        let plan = &self.plan;
+        let record = |(number, offset): Location| self.segments[number].record(offset);
+        for (number, location) in found.iter().copied().enumerate() {
+            let legacy = record::legacy_names(plan, record(location)).expect("a record of a verified segment");
             let read = match legacy {
                 None => record::read_tuple(record(location), &plan.names, population, state),
                 Some(legacy) => record::read_tuple(record(location), &legacy.names, &legacy.upgrade.legacy, state),
@@ -338,7 +404,7 @@ impl Shard {
             match legacy {
                 None => loaded.push(state.store_until(population, tuple, i64::MAX)),
                 Some(legacy) if record::is_of_total(record(location)).expect("a record of a verified segment") => {
-                    let source = record::source(&plan, record(location)).expect("a live record");
+                    let source = record::source(plan, record(location)).expect("a live record");
                     loaded.push(self.merger.store_unmerged(&legacy.upgrade, population, state, tuple, source));
                 }
                 Some(legacy) => self.merger.store_merged(&legacy.upgrade, population, state, tuple, i64::MAX),
@@ -346,8 +412,6 @@ impl Shard {
             let id = loaded.last().copied().filter(|_| legacy.is_none());
             self.loaded_hashes.extend(hashes.get(number).map(|hash| (*hash, id)));
         }
-        self.fetched.extend(index_keys);
-        Ok(loaded)
     }
 
     /// Returns what earlier batches have recorded of a document. `seen` comes from [`record::seen`]. With a
