@@ -3,9 +3,10 @@
 from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 
+import pyarrow as pa
 import pytest
 
-from sardonyx import Broker, BrokerSettings, Document, JoinSettings
+from sardonyx import Broker, BrokerSettings, Document, JoinSettings, _core
 
 START = datetime(2026, 5, 1, tzinfo=UTC)
 NO_ORDER = "S/invoice[@id->a] NOT PRECEDED BY{a = b, 30 s} S/order[@id->b]"
@@ -107,3 +108,20 @@ def test_late_replies_that_nothing_needs_are_not_stored():
     broker = joining(j=UNBILLED)
     broker.publish_many([event("tick", 0, 1000), *(event("invoice", key, key) for key in range(50))])
     assert broker.stats()["join_state_units"] == 0
+
+
+@pytest.mark.parametrize("orders", [1, 300])
+def test_a_replay_is_counted_only_for_the_new_join(orders):
+    broker = joining(old=BILLED)
+    state = _core.JoinState(cost_limit=BrokerSettings().limits.cost_limit, **JoinSettings(lateness="1 h").for_core())
+
+    def count(name, copies, time_us):
+        ids = pa.array(f"{name}{number}" for number in range(copies))
+        payloads, times, streams = (
+            pa.array([value] * copies) for value in (f"<{name} id='1'/>".encode(), time_us, "S")
+        )
+        return state.count(broker._index, payloads, ids, times, streams)["notifications"]
+
+    assert [count("order", orders, 0), count("invoice", 1, 1)] == [0, orders]
+    broker.register("new", BILLED.replace("30 s", "40 s"), language="xscl")
+    assert [count("order", orders, 0), count("invoice", 1, 1), count("invoice", 1, 2)] == [0, orders, 2 * orders]

@@ -227,6 +227,12 @@ impl State {
             && tuple.roots.iter().any(|root| self.late_documents.contains_key(&root.document))
     }
 
+    /// Whether no join must skip `tuple` or a stored tuple as late or as a duplicate, so that pairs can be counted in bulk.
+    #[inline]
+    pub(crate) fn hides_nothing(&self, tuple: &Tuple) -> bool {
+        self.late_documents.is_empty() && !self.has_hidden_tuples && tuple.since == 0
+    }
+
     /// Decides whether a document is joined, and counts late documents and repetitions.
     pub(crate) fn admit(&mut self, population: &Population, arrived: &ArrivedDocument<'_>) -> Admission {
         if arrived.lateness.as_ref().is_some_and(|late| late.is_for_all) {

@@ -95,6 +95,8 @@ pub(crate) struct State {
     /// Which pattern nodes bind several nodes in each tuple. That decides whether a pair needs a proof.
     pub(crate) classes: Classes,
     pub(crate) max_tuple_time: i64,
+    /// Whether any stored tuple has been hidden from older subscriptions (`Tuple::since`).
+    pub(crate) has_hidden_tuples: bool,
     /// While a document is joined, the time to which its batch is about to move the watermark. A tuple that would
     /// expire before that time is not stored. `i64::MIN` between documents, and if any query has deadlines.
     pub(crate) horizon: i64,
@@ -165,6 +167,7 @@ impl State {
             column_bytes: Arc::default(),
             classes: Classes::default(),
             max_tuple_time: i64::MIN,
+            has_hidden_tuples: false,
             horizon: i64::MIN,
             counters: Counters::default(),
             work: AtomicU64::new(0),

@@ -554,6 +554,7 @@ pub(crate) fn restore(
                 while !section.is_empty() {
                     if let (Some(tuple), since) = (number(IdKind::Tuple, section.read_u32()?), section.read_u64()?) {
                         engine.state.tuples[tuple].since = since;
+                        engine.state.has_hidden_tuples = true;
                     }
                 }
             }

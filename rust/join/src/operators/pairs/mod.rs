@@ -429,7 +429,7 @@ impl PairOperator<'_> {
         if run.output.counts_only
             && decision.is_countable
             && decision.max_since <= version
-            && self.state.late_documents.is_empty()
+            && self.state.hides_nothing(tuple)
         {
             run.output.pairs += 1;
             run.output.count += (forward + two_way) as u64;
@@ -681,7 +681,11 @@ impl PairOperator<'_> {
         if reports && !query.subscriptions.is_empty() {
             let publishes = |number: &u32| population.subscriptions()[*number].publish.is_some();
             if run.output.counts_only && query.key.quiet.is_none() && !query.subscriptions.iter().any(publishes) {
-                run.output.count += 1;
+                let sees = |number: &u32| {
+                    let registered = population.subscriptions()[*number].since;
+                    since <= registered && tuples().all(|tuple| registered <= tuple.version)
+                };
+                run.output.count += u64::from(since == 0 || query.subscriptions.iter().any(sees));
             } else {
                 let mut found = self.state.query_result(id, sides, nodes.clone());
                 if query.key.quiet.is_some() {

@@ -218,7 +218,7 @@ impl PairOperator<'_> {
         list: &PostingList<'_>,
         edge: EdgeSetId,
     ) -> Option<Vec<CountedGroup>> {
-        if !run.output.counts_only || !self.state.late_documents.is_empty() || self.state.has_stored_namesake(tuple) {
+        if !run.output.counts_only || !self.state.hides_nothing(tuple) || self.state.has_stored_namesake(tuple) {
             return None;
         }
         let hot_key = &self.state.hot_keys[&list.value];

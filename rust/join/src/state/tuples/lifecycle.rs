@@ -192,6 +192,7 @@ impl State {
         self.recent.push(id);
         self.stored_bytes += bytes;
         self.max_tuple_time = self.max_tuple_time.max(time);
+        self.has_hidden_tuples |= self.tuples[id].since > 0;
         if until < i64::MAX {
             self.expiry.push(self.watermarks.slot(last_stream(population, self.tuples[id].source)), until, id, serial);
         }
