@@ -9,7 +9,7 @@ import pytest
 
 from sardonyx import Broker, Subscription
 from tests.releases.archives import extract
-from tests.releases.writers import deadlines
+from tests.releases.writers import deadlines, late_replies
 from tests.releases.writers.deadlines import QUERIES, SINCE_0_4, Step, play
 
 FIXTURES = Path(__file__).with_name("fixtures")
@@ -89,3 +89,11 @@ def test_every_join_of_the_fixture_depends_on_the_state(release: str, name: str,
     missed = {row[1] for row in with_state if row not in without_state}
     unsuppressed = {row[1] for row in without_state if row not in with_state and "QUIET" in queries.get(row[1], "")}
     assert missed | unsuppressed >= queries.keys()
+
+
+def test_a_late_reply_that_the_release_did_not_count_still_marks_its_absence() -> None:
+    broker = late_replies.registered()
+    broker.restore_state(FIXTURES / "49b9b82" / "late_replies" / "joins.state")
+    broker.joins.restore(broker.joins.save())
+    found = {(each.subscription_id, each.key[0], each.uncertainty) for each in broker.advance(deadlines.at(99))}
+    assert found == {(name, *row) for name in late_replies.QUERIES for row in (("1", "unread_input"), ("2", None))}

@@ -10,7 +10,7 @@ import pytest
 from sardonyx import Broker
 from tests.releases.archives import extract
 from tests.releases.writers import shared_joins
-from tests.releases.writers.deadlines import play
+from tests.releases.writers.deadlines import event, joins, play
 from tests.releases.writers.shared_joins import AFTER, FAMILIES, IN_BUCKETS, SETTINGS, subscription, subscriptions
 
 FIXTURE = Path(__file__).with_name("fixtures") / "49b9b82" / "shared_joins" / "states.tar.xz"
@@ -95,3 +95,13 @@ def test_buckets_continue(name: str, folder: Path, tmp_path: Path) -> None:
     answers = json.loads((folder / "expected.json").read_text())
     assert found == answers["buckets"]
     assert sorted(row[3] for row in found) == sorted(row[3] for row in answers["broker"])
+
+
+@pytest.mark.parametrize("name", ["averages", "quiet pairs"])
+def test_a_join_that_buckets_get_with_the_upgrade_knows_its_beginning(name: str, folder: Path, tmp_path: Path) -> None:
+    pytest.importorskip("pyspark")
+    cluster = shared_joins.restored_buckets(shutil.copytree(folder / "buckets", tmp_path / "buckets"))
+    cluster.change(subscriptions(name) + joins({"new": "/ship[id->a] NOT PRECEDED BY{a = b, 9 h} /order[id->b]"}))
+    cluster.publish([event("ship", 20, id=1), event("ship", 29, id=2), event("bill", 40, id=0)])
+    marks = {row["document_id"]: row["uncertainty"] for row in cluster.rows if row["subscription_id"] == "new"}
+    assert marks == {"ship 1 at 20": "before_start", "ship 2 at 29": None}

@@ -153,14 +153,20 @@ def _fill_buckets(name: str, folder: Path) -> None:
     (folder / "stores.pickle").write_bytes(pickle.dumps((cluster.saved, stores)))
 
 
-def resume_buckets(name: str, folder: Path) -> list[list[Any]]:
-    """What the executors' tasks report for two batches and a tick; each row begins with the number of its batch."""
+def restored_buckets(folder: Path) -> Any:
+    """A `Cluster` with the stored plan and state, which still needs its subscriptions."""
     from tests.support.drivers.join_buckets import Cluster, MapState
 
     cluster = Cluster(folder, SETTINGS.joins, BUCKETS)
     cluster.saved, stores = pickle.loads((folder / "stores.pickle").read_bytes())
     cluster.stores.update({label: MapState(store) for label, store in stores.items()})
     cluster.was_dated = True
+    return cluster
+
+
+def resume_buckets(name: str, folder: Path) -> list[list[Any]]:
+    """What the executors' tasks report for two batches and a tick; each row begins with the number of its batch."""
+    cluster = restored_buckets(folder)
     cluster.change(subscriptions(name))
     reports = [cluster.publish(AFTER[:6]), cluster.publish(AFTER[6:-1]), cluster.advance(to_microseconds(AFTER[-1]))]
     return [[number, *row] for number, rows in enumerate(reports) for row in sorted(rows.elements(), key=str)]

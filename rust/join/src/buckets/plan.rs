@@ -29,7 +29,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
 use xxhash_rust::xxh3::xxh3_128;
 
-/// For a plan with `QUIET`. It ends with the names of quiet groups, whose notes earlier releases cannot read.
+/// For a plan with `QUIET`. It also has the names of quiet groups, whose notes earlier releases cannot read.
 const MAGIC_WITH_QUIET: &[u8; 8] = b"SDXPLAN3";
 const MAGIC: &[u8; 8] = b"SDXPLAN2";
 /// The same layout, but the stable names of edges include thresholds.
@@ -180,6 +180,8 @@ pub struct PartitionPlan {
     /// and seen documents there.
     pub moved: Vec<Arc<str>>,
     pub(super) version: u64,
+    /// The last version that release 0.5.0 or earlier has planned, or zero. The joins up to it have no known beginning.
+    legacy_version: u64,
     /// The version of the newest subscription in any bucket.
     pub(super) newest_since: u64,
     /// The cohorts whose beginnings all buckets keep.
@@ -210,7 +212,8 @@ impl PartitionPlan {
         lost_plans: u64,
     ) -> Read<PartitionPlan> {
         let has_legacy_names = former.is_some_and(|saved| saved.starts_with(MAGIC_AS_WRITTEN));
-        let (former_version, former) = former.map(decode).transpose()?.unwrap_or((lost_plans + 1, PlanEntries::new()));
+        let (former_version, legacy_version, former) =
+            former.map(decode).transpose()?.unwrap_or((lost_plans + 1, 0, PlanEntries::new()));
         let next_version = former_version.max(population.version()) + 1;
         let mut version = former_version.max(population.version() + 1);
         let mut names = StableNames::new(&population);
@@ -293,10 +296,11 @@ impl PartitionPlan {
         let queries = population.queries().iter().map(|(_, query)| query);
         let timed_sets = queries.filter(|query| query.key.has_timers()).map(|query| query.stream_set).collect();
         Ok(PartitionPlan {
-            saved: encode(version, &entries),
+            saved: encode(version, legacy_version, &entries),
             serial,
             moved,
             version,
+            legacy_version,
             newest_since: entries.values().map(|entry| entry.since).max().unwrap_or(0),
             cohorts,
             names: PartNames::new(population.parts(), &mut names),
@@ -321,7 +325,7 @@ impl PartitionPlan {
     /// # Errors
     /// If the bytes are malformed.
     pub fn watermarks(&self, lateness: i64, clock: Option<i64>, saved: Option<&[u8]>) -> Read<Watermarks> {
-        Watermarks::restore(lateness, clock, saved, self.population.stream_sets(), self.version)
+        Watermarks::restore(lateness, clock, saved, self.population.stream_sets(), self.legacy_version)
     }
 
     /// Returns `None` if the population has no thresholds.
@@ -389,7 +393,7 @@ fn identity(subscription: &Subscription) -> [u8; 16] {
     xxh3_128(&writer.bytes).to_le_bytes()
 }
 
-fn encode(version: u64, entries: &PlanEntries) -> Vec<u8> {
+fn encode(version: u64, legacy_version: u64, entries: &PlanEntries) -> Vec<u8> {
     let has_quiet = entries.values().any(|entry| !entry.quiet_names.is_empty());
     let mut writer = Writer { bytes: if has_quiet { MAGIC_WITH_QUIET } else { MAGIC }.to_vec() };
     writer.write_u64(version);
@@ -406,10 +410,11 @@ fn encode(version: u64, entries: &PlanEntries) -> Vec<u8> {
         writer.length(entry.quiet_names.len());
         entry.quiet_names.iter().for_each(|name| writer.write_u64(*name));
     }
+    writer.write_u64(legacy_version);
     writer.bytes
 }
 
-fn decode(bytes: &[u8]) -> Read<(u64, PlanEntries)> {
+fn decode(bytes: &[u8]) -> Read<(u64, u64, PlanEntries)> {
     const FOREIGN: Malformed = Malformed("the saved join plan is damaged, or from a newer release of Sardonyx");
     let mut reader = Reader::new(
         [MAGIC_WITH_QUIET, MAGIC, MAGIC_AS_WRITTEN]
@@ -434,5 +439,6 @@ fn decode(bytes: &[u8]) -> Read<(u64, PlanEntries)> {
     for (_, entry) in entries.iter_mut().filter(|_| bytes.starts_with(MAGIC_WITH_QUIET)) {
         entry.quiet_names = reader.list(Reader::read_u64)?;
     }
-    Ok((version, entries.into_iter().collect()))
+    let legacy_version = if reader.is_empty() { version } else { reader.read_u64()? };
+    Ok((version, legacy_version, entries.into_iter().collect()))
 }

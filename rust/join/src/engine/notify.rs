@@ -212,7 +212,9 @@ impl Attempt<'_> {
         keys: impl FnOnce() -> KeyDigests,
     ) {
         let (subscription, state) = (&self.population.subscriptions()[number], &self.engine.state);
-        if !state.missed.is_empty() && state.has_missed(self.population, subscription, &keys(), notification.time) {
+        if !state.missed.is_empty()
+            && state.has_missed(self.population, subscription, (&keys(), &notification.key), notification.time)
+        {
             notification.uncertainty = Some(Uncertainty::UnreadInput);
         }
         if notification.kind == NotificationKind::Absence

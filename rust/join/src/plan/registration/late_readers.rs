@@ -40,6 +40,10 @@ pub(crate) struct LateReading {
     pub(crate) reader: LateReader,
     /// For each key of the reader, its position among the keys of a result.
     pub(crate) positions: SmallVec<[usize; 2]>,
+    /// Whether the block is the reply of an absence. Late replies count, so only a state of release 0.5.0 has records.
+    pub(crate) is_reply: bool,
+    /// Whether the keys are the values that the absence compares, and not those of its quiet period.
+    pub(crate) has_compared_keys: bool,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -69,13 +73,19 @@ impl Population {
                 |class: &Vec<BlockOperand>| class.iter().find(|term| term.block == block).map(|term| term.operand);
             let keys =
                 classes.iter().enumerate().filter_map(|(position, class)| Some((position, operand_in_block(class)?)));
-            let (positions, keys) = keys.unzip();
+            let mut keys: Vec<_> = keys.collect();
+            let is_reply = block == steps.len() && last.key.kind == OperatorKind::Absence;
+            let has_compared_keys = is_reply && keys.len() < subscription.key_positions.len();
+            if has_compared_keys {
+                let edges = subscription.key_positions.iter().map(|position| last.key.edges[*position as usize]);
+                keys = edges.map(|edge| self.parts.edges[edge].right).enumerate().collect();
+            }
+            let (positions, keys) = keys.into_iter().unzip();
             let reader = LateReader { keys, set: last.stream_set, is_chain: steps.len() > 1, history };
             let bounds = steps[block.saturating_sub(1)].bounds_of(block == 0).into();
-            LateReading { source, bounds, reader, positions }
+            LateReading { source, bounds, reader, positions, is_reply, has_compared_keys }
         };
-        // An absence counts its late replies, so it misses none.
-        let right = (1..).zip(steps.iter().filter(|step| step.kind != OperatorKind::Absence).map(|step| step.right));
+        let right = (1..).zip(steps.iter().map(|step| step.right));
         steps[0].left.map(|left| (0, left)).into_iter().chain(right).map(reading).collect()
     }
 
@@ -137,7 +147,8 @@ impl Population {
 
     /// Updates `late_readers` for a subscription that is added or removed. Its queries must be in the population.
     pub(super) fn count_late_readers(&mut self, subscription: &Subscription, is_added: bool) {
-        for LateReading { source, reader, .. } in self.late_readings_of(subscription) {
+        let readings = self.late_readings_of(subscription).into_iter();
+        for LateReading { source, reader, .. } in readings.filter(|reading| !reading.is_reply) {
             let mut readers = self.late_readers.get(&source).cloned().unwrap_or_default();
             let count = readers.get(&reader).copied().unwrap_or_default();
             if is_added || count > 1 {

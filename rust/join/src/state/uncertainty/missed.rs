@@ -21,6 +21,7 @@ use sardonyx_index::bytes::{Read, Reader, Writer};
 use smallvec::SmallVec;
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
 /// The size of a record in a B-tree whose nodes are half full.
@@ -66,8 +67,13 @@ fn subjects(population: &Population, tuple: &Witness<'_>, reader: &LateReader) -
     })
 }
 
-fn reader_name(names: &mut StableNames<'_>, source: SourceId, reader: &LateReader) -> ReaderName {
-    let kind = 2 * u64::from(reader.is_chain);
+fn reader_name(
+    names: &mut StableNames<'_>,
+    source: SourceId,
+    reader: &LateReader,
+    has_compared_keys: bool,
+) -> ReaderName {
+    let kind = u64::from(has_compared_keys) + 2 * u64::from(reader.is_chain);
     let name = xxh3_64_with_seed(&names.source(source), extend_subject(kind, reader.history.cast_unsigned()));
     (reader.set, reader.keys.iter().fold(name, |name, operand| xxh3_64_with_seed(&names.operand(*operand), name)))
 }
@@ -175,7 +181,7 @@ impl State {
                 } else {
                     (to, to.saturating_add(reader.history))
                 };
-                let (name, mut all) = (reader_name(&mut names, run[0].source, reader), Vec::new());
+                let (name, mut all) = (reader_name(&mut names, run[0].source, reader, false), Vec::new());
                 for tuple in run {
                     for subject in subjects(population, tuple, reader).unwrap_or(vec![ALL_KEYS]) {
                         all.push(self.derive_subject(population, (tuple, 0), subject, until));
@@ -197,28 +203,40 @@ impl State {
     }
 
     /// Whether a late document may have prevented a notification at `time`. `keys` are the digests of the
-    /// notification's keys.
+    /// notification's keys, and `compared` are the values of an absence's equalities.
     pub(crate) fn has_missed(
         &self,
         population: &Population,
         subscription: &Subscription,
-        keys: &[u64],
+        (keys, compared): (&[u64], &[Option<Arc<str>>]),
         time: i64,
     ) -> bool {
         let mut names = StableNames::new(population);
-        population.late_readings_of(subscription).iter().any(|LateReading { source, bounds, reader, positions }| {
-            let Some(records) = self.missed.readers.get(&reader_name(&mut names, *source, reader)) else {
+        population.late_readings_of(subscription).iter().any(|reading| {
+            let LateReading { source, bounds, reader, positions, is_reply, has_compared_keys } = reading;
+            let Some(records) = self.missed.readers.get(&reader_name(&mut names, *source, reader, *has_compared_keys))
+            else {
                 return false;
+            };
+            let digest = |position: usize| {
+                if *has_compared_keys {
+                    // A notification lacks the text of a long value, which was recorded as 0.
+                    Some(compared.get(position)?.as_deref().map_or(0, |text| xxh3_64(text.as_bytes())))
+                } else {
+                    keys.get(position).copied()
+                }
             };
             let subject = positions
                 .iter()
-                .try_fold(ALL_KEYS, |subject, position| Some(extend_subject(subject, *keys.get(*position)?)));
+                .try_fold(ALL_KEYS, |subject, position| Some(extend_subject(subject, digest(*position)?)));
             let times = time.saturating_sub(population.history_of(subscription) - reader.history)..=time;
             subject
                 .into_iter()
                 .chain([ALL_KEYS])
                 .flat_map(|subject| self.lost_measures.subjects(population, subject, bounds))
-                .any(|subject| records.find(subject, times.clone()).is_some())
+                .flat_map(|subject| records.overlapping(subject, times.clone()))
+                // For a reply, a record with a version belongs to another join with the same reader.
+                .any(|record| !*is_reply || record.version == u64::MAX)
         })
     }
 }
