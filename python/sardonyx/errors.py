@@ -203,7 +203,10 @@ class MissingPayloadError(DocumentError):
 
 
 class LateDocumentError(DocumentError):
-    """A document's timestamp is before the watermark: it joins nothing. Filters and transformations received it."""
+    """A document's timestamp is before the watermark: it joins nothing, except as the reply to an open deadline.
+
+    Filters and transformations received it.
+    """
 
     kinds = ("late_document",)
 

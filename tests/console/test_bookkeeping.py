@@ -23,10 +23,13 @@ def sample_files(books):
     return {"statement.xml": payment("sample", "R-17").encode(), **invoices}
 
 
-def alarms_in(notifications):
-    alarms = {}
+def alarms_in(notifications, first_hour):
+    """The invoices among the documents of the `first_hour` may have been paid before the rule was made."""
+    alarms, early = {}, {("unpaid", name) for _, name, _ in first_hour}
     for found in notifications:
-        assert not (found.get("uncertainty") or found.get("outages")), found
+        mark = "before_start" if (found["subscription_id"], found["document_id"]) in early else None
+        assert found.get("uncertainty") == mark, found
+        assert not found.get("outages"), found
         alarms.setdefault(found["subscription_id"], []).append((found["document_id"], found.get("summary")))
     return {name: sorted(pairs) for name, pairs in alarms.items()}
 
@@ -48,7 +51,7 @@ def test_three_rules_give_the_alarms_of_lxml(site, tmp_path, monkeypatch):
         for minutes in (0, 25, 25, 25):
             site.client.portal.call(week.clock.move, timedelta(minutes=minutes))
             site.client.portal.call(site.service.fire_deadlines)
-        assert alarms_in(user.get("/v1/notifications?limit=1000")) == books.alarms()
+        assert alarms_in(user.get("/v1/notifications?limit=1000"), books.published) == books.alarms()
         standings = Form(user, "/subscriptions/total").text("*[@class = 'standings']")
         assert ("Both Ltd 6,000.50 EUR" in standings, "Below Ltd 4,000.00 EUR" in standings) == (True, True)
         assert user.get("/v1/dead-letters") == []
@@ -113,7 +116,7 @@ def test_a_bookkeeper_works_in_the_browser(browser, mailbox, tmp_path, monkeypat
         async def notifications():
             return await (await week.client.get("/v1/notifications?limit=1000")).json()
 
-        assert alarms_in(week.portal.call(notifications)) == books.alarms()
+        assert alarms_in(week.portal.call(notifications), books.published[:60]) == books.alarms()
         pages = [html.fromstring(mail.html) for mail in mailbox.mails]
         mailed = " ".join(page.text_content() for page in pages)
         assert all(summary in mailed for name in ("total", "unpaid") for _, summary in books.alarms()[name])

@@ -82,9 +82,11 @@ def test_a_look_back_with_crossed_keys_is_marked(past):
 def test_a_published_absence_with_an_outage_gives_a_notice_if_it_can_answer_another(past, tenant):
     shop, depot = start_by_arrival(past, is_shared=True)
     past.become(tenant)
-    past.subscribe(UNORDERED + " PUBLISH unordered")
+    past.subscribe(UNORDERED.replace("1 h", "5 s") + " PUBLISH unordered")
     past.subscribe(UNORDERED + " PUBLISH unread", "harmless")
     past.subscribe("shop/order[id->a] NOT PRECEDED BY{a = b, 1 h} unordered//ship[order->b]", "reader")
+    shop.poll(order(9))
+    past.idle(9, lambda: (shop.poll(), depot.poll()))
     shop.poll()
     past.idle(1)
     depot.poll(ship(1, 0))
@@ -92,7 +94,8 @@ def test_a_published_absence_with_an_outage_gives_a_notice_if_it_can_answer_anot
     shop.poll(order(1))
     past.idle(18 + GRACE, lambda: (shop.poll(), depot.poll()))
     past.run(past.service.stages.publishing.report_warnings())
-    assert (causes(past, "watch"), past.absent("reader")) == ({"s1": ["backlog"]}, [])
+    assert (causes(past, "watch"), past.absent("reader")) == ({"s1": ["backlog"]}, ["o9"])
+    assert [each.details.uncertainty for each in past.told("watch")] == [None], "only the outage causes the notice"
     payloads = [past.account.document(notice.number).payload for notice in past.account.documents(stream="notices")]
     (payload,) = (payload for payload in payloads if b"subscription-uncertain-result" in payload)
     assert b'subscription="watch"' in payload
