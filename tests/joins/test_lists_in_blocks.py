@@ -150,3 +150,15 @@ def test_a_total_with_more_thresholds_than_a_series_stores():
     broker.register("total", query, language="xscl")
     broker.publish("<o a='2' b='2' c='2' d='2'/>", timestamp=NOW)
     assert len(broker.advance(NOW + timedelta(days=1))) == 1
+
+
+def test_a_total_counts_a_repeated_document_only_if_its_own_list_has_it():
+    broker, query = Broker(SETTINGS), "/o[@c = ('#', 'x')][@k->k] GROUP{k, 1 h} HAVING count() > 0"
+    broker.register_many(
+        [("stays", query.replace("'#'", "'a', 'y'"), "xscl"), ("goes", query.replace("#", "a"), "xscl")]
+    )
+    broker.publish(document := Document("d", "<o c='a' k='1'/>", timestamp=NOW))
+    broker.unregister("goes")
+    broker.register("comes", query.replace("#", "b"), language="xscl")
+    broker.publish(document)
+    assert [item.subscription_id for item in broker.advance(NOW + timedelta(days=1))] == ["stays"]

@@ -87,10 +87,14 @@ impl Moment {
         self.rows.sort_by(|a, b| (&a.origin, a.column).cmp(&(&b.origin, b.column)));
         self.rows.dedup_by(|next, kept| {
             let is_same = next.origin.is_some() && (&next.origin, next.column) == (&kept.origin, kept.column);
-            if is_same {
-                kept.version = kept.version.max(next.version);
+            // Only the newer measures count, since a newer subscription may have reused the number of a variant.
+            if is_same && next.version > kept.version {
+                std::mem::swap(kept, next);
             }
-            if is_same && let Some((kept, next)) = kept.measures.as_mut().zip(next.measures.as_ref()) {
+            if is_same
+                && next.version == kept.version
+                && let Some((kept, next)) = kept.measures.as_mut().zip(next.measures.as_ref())
+            {
                 kept.extend(next);
             }
             is_same
