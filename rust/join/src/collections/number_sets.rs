@@ -262,8 +262,8 @@ fn mask(word: usize, low: usize, high: usize) -> u64 {
 }
 
 pub(crate) fn fill(words: &mut [u64], bits: std::ops::Range<usize>) {
-    for word in bits.start / WORD_BITS..bits.end.div_ceil(WORD_BITS) {
-        words[word] |= mask(word, bits.start, bits.end - 1);
+    for (number, word) in words[..bits.end.div_ceil(WORD_BITS)].iter_mut().enumerate().skip(bits.start / WORD_BITS) {
+        *word |= mask(number, bits.start, bits.end - 1);
     }
 }
 

@@ -237,7 +237,9 @@ pub(crate) fn save(engine: &Engine, population: &Population) -> Vec<u8> {
         out.block(entry.id.as_bytes());
         out.write_i64(entry.time);
     }
-    let sets: std::collections::BTreeSet<NumberSet> = engine.state.values.sets.iter().collect();
+    let mut sets: Vec<NumberSet> = engine.state.values.sets.iter().collect();
+    sets.sort_unstable();
+    sets.dedup();
     out.length(values.order.len() + sets.len());
     values.order.iter().for_each(|id| out.block(engine.state.values.key(*id)));
     for set in sets {

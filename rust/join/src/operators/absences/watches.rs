@@ -118,9 +118,12 @@ pub(crate) struct Watches {
     partner_count: usize,
     pub(crate) silences: ReportedSilences,
     /// The results so far of the timers that are firing together, each with the earliest version that got it. Only
-    /// queries that may repeat results are listed. The key ends with the first version that sees the result's tuples.
-    pub(super) reported: HashMap<(ShapeMember, SmallVec<[DocumentId; 2]>, OutputNodes, u64), u64, FixedState>,
+    /// queries that may repeat results are listed.
+    pub(super) reported: HashMap<ResultKey, u64, FixedState>,
 }
+
+/// A result's query, documents and output nodes, and the first version that sees its tuples.
+type ResultKey = (ShapeMember, SmallVec<[DocumentId; 2]>, OutputNodes, u64);
 
 impl Watches {
     pub(super) fn find(&self, left: TupleId, awaited: Awaited) -> Option<WatchId> {

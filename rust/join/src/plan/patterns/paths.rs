@@ -389,25 +389,6 @@ pub(crate) fn join_paths(above: &str, below: &str) -> String {
     }
 }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn equal_paths_are_one_whatever_their_prefixes() {
-        let mut paths = Paths::default();
-        let context = |namespaces| StaticContext { namespaces, ..StaticContext::default() };
-        let a = paths.intern(".//a:x[@k = 'v']/text()", &context(&[("a", "urn:a")])).unwrap().0;
-        let b = paths.intern("descendant::b:x [ @k='v' ]/text()", &context(&[("b", "urn:a")])).unwrap().0;
-        let c = paths.intern(".//b:x[@k = 'v']/text()", &context(&[("b", "urn:b")])).unwrap().0;
-        assert_eq!((a == b, a == c), (true, false));
-        let text = &paths.get(a).text;
-        assert_eq!(&**text, ".//n0:x[@k = \"v\"]/text()");
-        assert_eq!(join_paths("/r", text), "/r//n0:x[@k = \"v\"]/text()");
-        assert_eq!(join_paths("/r", "@k"), "/r/@k");
-    }
-}
-
 /// Copies a subexpression with only its own cells and constants.
 fn subexpression(builder: &QueryBuilder, root: ExprId) -> (QueryBuilder, ExprId) {
     let QueryBuilder { mut cells, mut constants } = QueryBuilder::default();
@@ -430,4 +411,23 @@ fn languages_of(query: Query<'_>) -> String {
         _ => Some('3'),
     });
     Some(versions.collect::<String>()).filter(|versions| versions.contains('3')).unwrap_or_default()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn equal_paths_are_one_whatever_their_prefixes() {
+        let mut paths = Paths::default();
+        let context = |namespaces| StaticContext { namespaces, ..StaticContext::default() };
+        let a = paths.intern(".//a:x[@k = 'v']/text()", &context(&[("a", "urn:a")])).unwrap().0;
+        let b = paths.intern("descendant::b:x [ @k='v' ]/text()", &context(&[("b", "urn:a")])).unwrap().0;
+        let c = paths.intern(".//b:x[@k = 'v']/text()", &context(&[("b", "urn:b")])).unwrap().0;
+        assert_eq!((a == b, a == c), (true, false));
+        let text = &paths.get(a).text;
+        assert_eq!(&**text, ".//n0:x[@k = \"v\"]/text()");
+        assert_eq!(join_paths("/r", text), "/r//n0:x[@k = \"v\"]/text()");
+        assert_eq!(join_paths("/r", "@k"), "/r/@k");
+    }
 }
