@@ -80,7 +80,7 @@ def test_the_kafka_source_replaces_the_folder(servers, tmp_path):
     admin = Administrator(servers)
     admin.create("alerts")
     text = manual.read("guides/spark-pipelines.md", "Run a pipeline without code", "Choose the source")
-    whole, source = map(yaml.safe_load, blocks(text, "yaml", servers))
+    whole, *_, source = map(yaml.safe_load, blocks(text, "yaml", servers))
     (tmp_path / "pipeline.yaml").write_text(yaml.safe_dump(whole | source))
     (tmp_path / "subscriptions.yaml").write_text("- {id: big, query: '/order[@total > 100]'}\n")
 

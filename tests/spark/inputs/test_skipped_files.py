@@ -236,6 +236,9 @@ def test_options_that_lose_documents_are_named(spark):
     assert (
         said(format="kafka", is_new_stream=False) == said(format="kafka", options={"startingOffsets": "latest"}) == ""
     )
+    assert "skips the files at other depths. To read them, give the path in," in said(path="in/**/*.xml")
+    assert "give the path .," in said(path="**/*.parquet", format="parquet")
+    assert said(path="in/**") == said(path="in/*/*.xml") == ""
     assert "failOnDataLoss is false" in said(format="kafka", options={"failondataloss": False})
     with configured(spark, {"spark.sql.files.ignoreCorruptFiles": "true"}):
         assert "spark.sql.files.ignoreCorruptFiles is true" in said(format="parquet")
