@@ -49,11 +49,11 @@ def lossy_options(spark: SparkSession, settings: PipelineSettings, *, is_new_str
             given = str(spark.conf.get(f"spark.sql.files.{name}")).lower()
         if given == value:
             yield f"{where} is {value}, so Spark may skip {lost}, without a dead letter"
-    folder, _, below = f"/{source.path or ''}".partition("/**/")
+    above, _, below = f"/{source.path or ''}".partition("/**/")
     if below and source.format.lower() in FILE_SOURCES:
         yield (
             f"Spark takes ** in {source.path} for exactly one folder, and skips the files at other depths. To read "
-            f"them, give the path {folder[1:] or '.'}, and the source options recursiveFileLookup and pathGlobFilter"
+            f"them, give the path {above[1:] or '.'}, and the source options recursiveFileLookup and pathGlobFilter"
         )
     if source.format == "binaryFile":
         yield from idle_options(source.options, streaming=settings.checkpoint is not None).values()
