@@ -38,7 +38,7 @@ pub(super) fn wanted(kind: &Kind) -> u8 {
     }
 }
 
-/// Those of a field's `wanted` spellings that a text has.
+/// Returns the `wanted` spellings that occur in a field's text.
 #[inline(always)]
 pub(super) fn find(wanted: u8, text: &[u8]) -> u8 {
     match (wanted, text) {

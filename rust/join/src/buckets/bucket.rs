@@ -484,7 +484,7 @@ impl Bucket {
         let mut outcome = process_document(population, &mut self.engine, number, arrived, now, unsearched, self.output);
         let members = &self.plan.key_plan(self.is_serial).members;
         outcome.failures.retain(|failure| members.contains_key(&failure.subscription_id));
-        // Only the bucket that gets all copies of a document reports what is wrong with the document itself.
+        // Only the bucket that gets all copies of a document reports the faults of the document itself.
         outcome.refused.retain(
             |refused| !matches!(refused.reason, Refusal::Late { scope, .. } if scope != LateScope::DerivedStream),
         );

@@ -282,6 +282,6 @@ pub(crate) struct PartReferences {
     pub(crate) pattern_nodes: Vec<PatternNodeId>,
     pub(crate) sources: Vec<SourceId>,
     pub(crate) variants: Vec<VariantId>,
-    /// The paths as written of the pattern nodes that were split, those of the left block first.
+    /// The original paths of the split pattern nodes. The paths of the left block come first.
     pub(crate) written_paths: Vec<(PatternNodeId, PathId)>,
 }

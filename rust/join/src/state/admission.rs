@@ -28,7 +28,7 @@ pub(crate) fn digests_differ(first: u64, second: u64) -> bool {
     first != second && first != UNKNOWN_CONTENT && second != UNKNOWN_CONTENT
 }
 
-/// What is remembered of a joined document.
+/// The record by which later copies of a joined document are recognised.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Sighting {
     pub(crate) digest: u64,

@@ -146,8 +146,8 @@ impl Population {
         })
     }
 
-    /// Marks the pattern nodes and variants of a new query that need doubt filters. Returns those whose filters must be
-    /// replaced.
+    /// Marks the pattern nodes and variants of a new query that need doubt filters. Returns the pattern nodes
+    /// whose filters must be replaced.
     pub(crate) fn request_doubt_filters(&mut self, query: &Query) -> Vec<PatternNodeId> {
         let needs_filter = |id: &VariantId| {
             let variant = &self.parts.variants[*id];

@@ -218,7 +218,7 @@ pub(crate) struct WatchPlan {
     pub(crate) shapes: SmallMap<Awaited, SmallVec<[Arc<Shape>; 1]>>,
     /// The first operand of the source's root that lists variants or steps.
     members_operand: Option<OperandId>,
-    /// What the queries with each bound on that operand await, with their counts.
+    /// For each bound on that operand, the replies that its queries await, with their counts.
     awaited_by_bound: RedBlackTreeMapSync<(i64, Awaited), usize>,
     /// The distinct lists of key operands with their numbers of queries: at 0 for the right side, and at 1 for the
     /// left.
@@ -333,7 +333,7 @@ impl WatchPlan {
         }
     }
 
-    /// Lists what a left tuple may await, if that is quicker than trying all shapes. `measure_of` reads its measures.
+    /// Lists the replies that a left tuple may await, if that is quicker than trying all shapes. `measure_of` reads its measures.
     #[inline]
     pub(crate) fn awaited_with(
         &self,

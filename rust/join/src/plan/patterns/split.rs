@@ -49,7 +49,7 @@ pub(crate) enum SplitLevel {
     Equalities,
 }
 
-/// What the query of a block allows to be split off.
+/// The kinds of conditions that a query allows to be split off a block.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct SplitRules {
     /// The most thresholds and tests that the query can store for a node.

@@ -42,7 +42,7 @@ pub(crate) struct LateReading {
     pub(crate) positions: SmallVec<[usize; 2]>,
     /// Whether the block is the reply of an absence. Late replies count, so only a state of release 0.5.0 has records.
     pub(crate) is_reply: bool,
-    /// Whether the keys are the values that the absence compares, and not those of its quiet period.
+    /// Whether the keys are the values that the absence compares, rather than the keys of its quiet period.
     pub(crate) has_compared_keys: bool,
 }
 

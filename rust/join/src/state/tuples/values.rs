@@ -51,7 +51,7 @@ pub(crate) struct Values {
     table: HashTable<ValueId>,
     entries: Slab<ValueEntry>,
     hasher: RandomState,
-    /// All sets of the state, including those of totals and packed tuples.
+    /// All number sets of the state. Totals and packed tuples keep their sets here too.
     pub(crate) sets: SetPool,
     sets_by_id: HashMap<ValueId, NumberSet, FixedState>,
     bytes: usize,

@@ -64,7 +64,7 @@ impl LostMeasures {
         std::iter::once(subject).chain(derived.map(|(derived, _)| derived)).chain(of_blocks)
     }
 
-    /// This scans all records, so it runs only when those of the previous scan have expired.
+    /// This scans all records, so it runs only when the records left by the previous scan have expired.
     pub(crate) fn expire(&mut self, watermark: i64) {
         if self.next_sweep.is_some_and(|sweep| sweep < watermark) {
             self.records.retain(|_, node| node.until >= watermark);
