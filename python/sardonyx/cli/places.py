@@ -43,7 +43,7 @@ def check_source(path: str, is_stream: bool) -> None:
     _need(os.path.isdir(folder), f"the source {path} is a glob pattern below {folder}, which is not a folder")
     # Python knows no alternatives in braces.
     pattern = local[len(literal) :]
-    has_match = is_stream or "{" in pattern or bool(glob.glob(glob.escape(literal) + pattern))
+    has_match = is_stream or "{" in pattern or any(glob.iglob(glob.escape(literal) + pattern, recursive=True))
     _need(has_match, f"the source {path} is a glob pattern that matches no file")
 
 

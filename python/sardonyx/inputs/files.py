@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import glob
 import io
 import logging
 import os
@@ -12,6 +13,7 @@ import threading
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import replace
 from functools import cache
+from itertools import takewhile
 from typing import TypeAlias
 
 from sardonyx.errors import MissingPayloadError
@@ -23,11 +25,13 @@ from sardonyx.model import DeadLetter, Document
 from sardonyx.system import folders
 
 __all__ = [
+    "MARKERS",
     "Paths",
     "Run",
     "Warn",
     "file_runs",
     "find_files",
+    "finished",
     "has_pipes",
     "path_list",
     "read_runs",
@@ -41,6 +45,10 @@ Warn: TypeAlias = Callable[[str], None]
 Run: TypeAlias = Document | DeadLetter | Dump | rows.Rows
 """A document, or many that stay in Arrow."""
 
+MARKERS = r"_SUCCESS|_(?:common_)?metadata|_(?:started|committed)_\w+|[^/]*_\$folder\$"
+"""A regular expression for the names of the files in which Spark's and Hadoop's writers record their progress."""
+
+_WRITER_FILE = re.compile(rf"/(?:{MARKERS})$|(?P<unfinished>/_temporary/|\._COPYING_$)")
 _SMALL_FILE_BYTES = 256 * 1024
 """A file up to this size is read in one piece."""
 _RUN_BYTES = 2 * 1024 * 1024
@@ -80,9 +88,9 @@ def without_repeats(names: Iterable[str | DeadLetter]) -> list[str | DeadLetter]
 def find_files(names: Iterable[str], warn: Warn) -> list[str | DeadLetter]:
     """The files that `names` stand for, as given: each name is a file, a folder, a pattern or `-`.
 
-    An unreadable folder or a broken link is a dead letter. Names that start with a dot are left
-    out of folders. Raises `FileNotFoundError` for a name of nothing, and warns of a folder without documents
-    and of hidden XML and JSON files.
+    An unreadable folder or a broken link is a dead letter. Folders and patterns select only `finished` files, and no
+    names that start with a dot. Raises `FileNotFoundError` for a name of nothing, and warns of a folder without
+    documents and of hidden XML and JSON files.
     """
     found: list[str | DeadLetter] = []
     for name in names:
@@ -91,8 +99,10 @@ def find_files(names: Iterable[str], warn: Warn) -> list[str | DeadLetter]:
         elif name == "-" or (os.path.lexists(name) and not os.path.isdir(name)):
             found.append(name)
         else:
-            inside = reported(name, folders.below(name), warn) if os.path.isdir(name) else _matching(name)
-            found += map(_RegularFile, inside.files)
+            is_folder = os.path.isdir(name)
+            inside = reported(name, folders.below(name), warn) if is_folder else _matching(name, warn)
+            root = name if is_folder else "/".join(takewhile(lambda step: not glob.has_magic(step), name.split("/")))
+            found += map(_RegularFile, finished(root, inside.files, warn))
             found += [_unreadable(fault.filename, fault) for fault in inside.faults]
     return found
 
@@ -106,8 +116,20 @@ def reported(folder: str, inside: folders.Found, warn: Warn) -> folders.Found:
     return inside
 
 
-def _matching(pattern: str) -> folders.Found:
+def finished(root: str, paths: Sequence[str], warn: Warn) -> list[str]:
+    """The paths below `root` that are neither `MARKERS` nor unfinished files of a writer, which get a warning."""
+    omitted = {path: found for path in paths if (found := _WRITER_FILE.search(f"/{path[len(root) :]}"))}
+    if unfinished := [path for path, found in omitted.items() if found["unfinished"]]:
+        warn(f"the unfinished files of writers are left out: {len(unfinished):,}, such as {unfinished[0]}")
+    return [path for path in paths if path not in omitted]
+
+
+def _matching(pattern: str, warn: Warn) -> folders.Found:
     found = folders.matching(pattern)
+    if found.folders:
+        warn(
+            f"{pattern}: folders such as {found.folders[0]} are left out; for their files, add {pattern.rstrip('/')}/**"
+        )
     if not found.files and not found.faults:
         raise FileNotFoundError(f"no such document: {pattern}")
     return found
@@ -171,9 +193,7 @@ def read_runs(
             yield name
         elif has_rows:
             if not (are_unchanged or has_warned or reader.is_whole):
-                _LOG.warning(
-                    "each row of %s is one document: record, extract and dtd do not apply to tables here", name
-                )
+                _LOG.warning("record, extract and dtd do not apply to tables such as %s: rows are read whole", name)
                 has_warned = True
             yield from rows.read_runs(name, stream)
         else:

@@ -29,6 +29,7 @@ from sardonyx.spark.portability import is_connect
 from sardonyx.spark.sources.documents import for_fields
 from sardonyx.spark.sources.file_columns import FileColumns
 from sardonyx.spark.sources.files import FileSource
+from sardonyx.spark.sources.frames import EXPANSION
 from sardonyx.spark.sources.options import is_on
 from sardonyx.spark.sources.paths import GivenPaths
 from sardonyx.spark.sources.reader import SplitReader
@@ -147,5 +148,6 @@ def read(
             "on Spark Connect, read cannot log what its tasks find: check the rows in which %r is not null, and look "
             "for rescued values and for fields that are always null", error_column,
         )  # fmt: skip
-    rows = files.map(FileSource(splits, has_paths=has_paths), task, layout.schema, all_files=all_files)
+    source = FileSource(splits, has_paths=has_paths, growth=1 if subscriptions is None else EXPANSION)
+    rows = files.map(source, task, layout.schema, all_files=all_files)
     return file_columns.add(rows, f"{quoted(error_column)} IS NOT NULL")

@@ -25,6 +25,8 @@ class Found:
     """Folders that cannot be looked into, links to nothing, devices: `filename` says which, `strerror` why."""
     hidden: list[str] = field(default_factory=list)
     """The files and folders that `below` left out because their names start with a dot."""
+    folders: list[str] = field(default_factory=list)
+    """The folders that fit the pattern of `matching`, which does not enter them."""
 
 
 def below(folder: str) -> Found:
@@ -73,6 +75,8 @@ def matching(pattern: str) -> Found:
     for path in sorted(glob.glob(pattern, recursive=True)):
         if not os.path.isdir(path):
             _add(path, found)
+        elif not f"/{pattern}".endswith(("/**", "/**/*")):
+            found.folders.append(path)
     # `glob` passes over folders that it cannot look into.
     for place in sorted(_looked_into(pattern)):
         try:

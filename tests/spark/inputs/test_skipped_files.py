@@ -138,10 +138,12 @@ def test_skipped_names_are_reported(spark, tmp_path, caplog, is_stream):
     (inbox / "link.xml").symlink_to("nothing")
     source = {"path": str(inbox), "options": {"pathGlobFilter": "*.{xml,gz}"}}
     check_source(f"{inbox}/*.xml", is_stream)
+    check_source(f"{inbox}/**/a.xml", is_stream)
     run_pipeline(pipeline(tmp_path, source, **({} if is_stream else {"checkpoint": None})), spark=spark)
     assert notified(spark, tmp_path) == ["a.xml"]
     assert told(caplog) == {
-        "hidden": [".b.xml", "_4711.xml", "_staging", "c.xml._COPYING_"],
+        "hidden": [".b.xml", "_4711.xml", "_staging"],
+        "unfinished": ["c.xml._COPYING_"],
         "empty": ["deep/é 100%.xml"],
         "unreadable": ["link.xml"],
     }
@@ -236,9 +238,9 @@ def test_options_that_lose_documents_are_named(spark):
     assert (
         said(format="kafka", is_new_stream=False) == said(format="kafka", options={"startingOffsets": "latest"}) == ""
     )
-    assert "skips the files at other depths. To read them, give the path in," in said(path="in/**/*.xml")
-    assert "give the path .," in said(path="**/*.parquet", format="parquet")
-    assert said(path="in/**") == said(path="in/*/*.xml") == ""
+    assert "files at other depths, set all_files" in said(path="in/**/*.xml")
+    assert "recursiveFileLookup" in said(path="**/*.parquet", format="parquet")
+    assert said(path="in/**") == said(path="in/*/*.xml") == said(path="in/**/*.xml", all_files=True) == ""
     assert "failOnDataLoss is false" in said(format="kafka", options={"failondataloss": False})
     with configured(spark, {"spark.sql.files.ignoreCorruptFiles": "true"}):
         assert "spark.sql.files.ignoreCorruptFiles is true" in said(format="parquet")

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import os
 
 import pytest
 from click.testing import CliRunner
@@ -11,7 +12,9 @@ pytest.importorskip("pyspark")
 from sardonyx import read_tables
 from sardonyx.cli import main
 from sardonyx.errors import SettingsError
+from sardonyx.inputs.files import find_files
 from sardonyx.spark import PipelineSettings, read, read_results, run_pipeline
+from tests.spark.spark_support import configured
 from tests.support.cases.files import DOCUMENTS, write_files
 from tests.support.storage import mount
 
@@ -37,6 +40,18 @@ def run(spark, folder, source, **more) -> list[str]:
 def test_match(inbox, tmp_path):
     result = CliRunner().invoke(main, ["match", "-s", f"{tmp_path}/s.txt", "--json", str(inbox)])
     assert documents({"error": None} | json.loads(line) for line in result.stdout.splitlines()) == DOCUMENTS
+    assert "unfinished files of writers are left out: 2," in result.stderr
+
+
+def test_a_pattern_names_the_folders_that_it_leaves_out(inbox):
+    warnings = []
+    assert find_files([f"{inbox}/_[lo]*"], warnings.append) == [f"{inbox}/_late.xml"]
+    assert find_files([f"{inbox}/_[lo]*/**"], warnings.append) == [f"{inbox}/_old/_a %41.xml"]
+    assert find_files([f"{inbox}/_temporary/*/*.xml"], warnings.append) == [f"{inbox}/_temporary/0/a.xml"]
+    assert warnings == [
+        f"{inbox}/_[lo]*: folders such as {inbox}/_old are left out; for their files, add {inbox}/_[lo]*/**"
+    ]
+    assert find_files([f"{inbox}/**"], print) == find_files([str(inbox)], print)
 
 
 @pytest.mark.filterwarnings("ignore::UserWarning")
@@ -95,6 +110,9 @@ def test_all_files_reads_neither_its_own_checkpoint_nor_a_table_with_a_log(spark
     (inbox / "table" / "_delta_log").mkdir(parents=True)
     with pytest.raises(Exception, match="table is a table whose files may hold deleted rows"):
         run(spark, tmp_path, source)
+    (inbox / "may" / "_spark_metadata").mkdir()
+    with pytest.raises(SettingsError, match="give that folder without a pattern"):
+        run(spark, tmp_path, source | {"path": f"{inbox}/may/*.txt"})
 
 
 def test_a_batch_that_is_repeated_without_all_files_names_what_it_loses(spark, inbox, tmp_path, caplog):
@@ -112,16 +130,46 @@ def test_a_stream_of_read_takes_up_the_files_that_it_has_skipped(spark, inbox, t
         writer = rows.writeStream.foreachBatch(lambda batch, _: found.extend(batch.collect()))
         writer.trigger(availableNow=True).start(checkpointLocation=f"{tmp_path}/state").awaitTermination()
     assert all(name in caplog.text for name in ("_late.xml", "_old", "empty.xml", "set all_files"))
+    assert "was turned off" not in caplog.text
     assert sorted([*documents(found), "error in empty.xml"]) == DOCUMENTS  # Spark has logged that file as read
 
 
 @pytest.mark.parametrize(("is_stream", "is_remote"), [(False, False), (True, False), (True, True)])
 def test_a_pipeline(spark, inbox, tmp_path, caplog, is_stream, is_remote):
     root, options = mount(tmp_path) if is_remote else (tmp_path, {})
-    (inbox / "_SUCCESS").touch()
     source = {"path": f"{root}/_in", "options": options, "all_files": True}
     assert run(spark, tmp_path, source, checkpoint=f"{tmp_path}/state" if is_stream else None) == DOCUMENTS
-    assert [message.partition(" in ")[0] for message in caplog.messages] == ["Spark skips '.hidden.xml'"]
+    assert [message.partition(" in ")[0] for message in caplog.messages] == [
+        "Spark skips '.hidden.xml'",
+        "Spark skips '_temporary', 'may/a.xml._COPYING_'",
+    ]
+
+
+def test_all_files_applies_a_pattern_at_every_depth_and_repeats_no_file(spark, inbox, tmp_path):
+    source, state = {"path": f"{inbox}/**/a*.xml"}, f"{tmp_path}/state"
+    (inbox / "may" / "a.xml").write_text("<order/>")
+    (inbox / "_metadata" / "a.xml").rename(inbox / "a.xml")
+    assert run(spark, tmp_path, source, checkpoint=state) == ["_day=1/a.xml", "may/a.xml"]
+    (inbox / "may" / "deep").mkdir()
+    (inbox / "may" / "deep" / "at 10:00.xml").write_text("<order/>")
+    expected = ["_day=1/a.xml", "a.xml", "may/a.xml", "may/deep/at 10:00.xml"]
+    assert run(spark, tmp_path, source | {"all_files": True}, checkpoint=state) == expected
+    assert documents(read(source["path"], FIELDS).collect()) == expected
+
+
+@pytest.mark.parametrize(("all_files", "kept"), [(False, ["a.txt", "b.xml"]), (True, ["a.txt"])])
+def test_clean_source_removes_only_files_that_were_read(spark, tmp_path, caplog, all_files, kept):
+    (inbox := tmp_path / "in [1]").mkdir()
+    for time, name in enumerate(["a.txt", "b.xml", "c.xml"], 1):
+        (inbox / name).write_text("<order/>")
+        os.utime(inbox / name, (time, time))
+    options = {"cleanSource": "delete", "maxFilesPerTrigger": "1"}
+    with configured(spark, {"spark.sql.streaming.fileSource.cleaner.numThreads": "0"}):
+        rows = read(f"{inbox}/**/*.xml", FIELDS, streaming=True, options=options, all_files=all_files)
+        writer = rows.writeStream.format("noop").trigger(availableNow=True)
+        writer.start(checkpointLocation=f"{tmp_path}/state").awaitTermination()
+    assert sorted(file.name for file in inbox.glob("[ab].*")) == kept
+    assert ("cleanSource is off" in caplog.text) != all_files
 
 
 def test_a_pipeline_names_the_option_for_what_it_does_not_read(spark, inbox, tmp_path, caplog):

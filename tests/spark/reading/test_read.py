@@ -57,6 +57,18 @@ def test_a_join_broadcasts_the_smaller_side(spark, tmp_path, options):
         rows.unpersist()
 
 
+@pytest.mark.parametrize("options", [None, {"pathGlobFilter": "*"}])
+@pytest.mark.parametrize(
+    ("name", "subscriptions", "is_broadcast"),
+    [("a.xml", None, True), ("a.xml.gz", None, False), ("a.xml", SUBSCRIPTIONS, False)],
+)
+def test_a_small_file_with_a_large_result_is_not_broadcast(spark, tmp_path, options, name, subscriptions, is_broadcast):
+    (tmp_path / name).write_bytes(bytes(2_000_000))  # it is never read
+    rows = read(tmp_path, FIELDS, subscriptions=subscriptions, options=options)
+    joined = spark.range(10**9).selectExpr("string(id) AS document_id").join(rows, "document_id")
+    assert ("Broadcast" in joined._jdf.queryExecution().sparkPlan().toString()) == is_broadcast
+
+
 def test_arguments_outrank_columns_and_faults_of_the_job_raise(spark, tmp_path, caplog):
     table = pa.table({"body": ["<all><order/><order/></all>"], "stream": ["stdout"], "timestamp": [True]})
     pq.write_table(table, file := tmp_path / "_a.parquet")
@@ -68,6 +80,8 @@ def test_arguments_outrank_columns_and_faults_of_the_job_raise(spark, tmp_path, 
         read(tmp_path, FIELDS).collect()
     with configured(spark, {"spark.sql.files.ignoreMissingFiles": "true"}):
         tolerant = read(tmp_path, FIELDS)
+        read(tmp_path, FIELDS, options={"pathGlobFilter": "*"})
+    assert caplog.text.count("ignoreMissingFiles is true, so Spark may skip") == 1
     file.unlink()
     assert [row.error.kind for row in tolerant.collect()] == ["missing_payload"]
     with pytest.raises(Exception, match="No such file"):

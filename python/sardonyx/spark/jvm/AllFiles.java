@@ -2,13 +2,15 @@ package sardonyx;
 
 import java.io.IOException;
 import java.net.URI;
+import java.util.ArrayList;
 import org.apache.hadoop.conf.Configuration;
 import org.apache.hadoop.fs.*;
 import org.apache.hadoop.fs.permission.FsPermission;
 import org.apache.hadoop.util.Progressable;
 
 /**
- * A view of a file system in which Spark's listing finds empty files, and names that start with an underscore.
+ * A view of a file system in which Spark's listing finds empty files, and names that start with an underscore. The view
+ * also applies the source's patterns, because Hadoop takes "**" for one folder and fails on a colon in a name.
  *
  * <p>Spark accepts such a name if it contains "=", so the view inserts a mark after the underscore. All other paths stay
  * the same, so an existing checkpoint repeats no file. Compiled at run time by Janino; files.py has the settings.
@@ -17,6 +19,7 @@ public class AllFiles extends FileSystem {
     private FileSystem files;
     private String mark;
     private GlobPattern wanted;
+    private final ArrayList patterns = new ArrayList();
 
     public void initialize(URI uri, Configuration settings) throws IOException {
         setConf(settings);
@@ -31,6 +34,16 @@ public class AllFiles extends FileSystem {
             }
         }
         files = FileSystem.get(uri, original);
+        for (String given : settings.get("sardonyx.patterns").split("\n")) {
+            for (Object pattern : GlobExpander.expand(makeQualified(new Path(given)).toUri().getPath())) {
+                String[] names = ((String) pattern).split("/");
+                GlobPattern[] steps = new GlobPattern[names.length];
+                for (int i = 0; i < names.length; i++) {
+                    steps[i] = names[i].equals("**") ? null : new GlobPattern(names[i]);
+                }
+                patterns.add(steps);
+            }
+        }
     }
 
     public FileStatus getFileStatus(Path path) throws IOException {
@@ -39,25 +52,35 @@ public class AllFiles extends FileSystem {
     }
 
     public FileStatus[] listStatus(Path path) throws IOException {
-        FileStatus[] found = files.listStatus(real(path));
-        FileStatus[] listed = new FileStatus[found.length]; // the other array may be of a subclass
-        for (int i = 0; i < found.length; i++) {
-            boolean isItself = found[i].getPath().depth() == makeQualified(path).depth();
-            listed[i] = child(isItself ? path.getParent() : path, found[i]);
+        ArrayList listed = new ArrayList();
+        for (FileStatus found : files.listStatus(real(path))) {
+            boolean isItself = found.getPath().depth() == makeQualified(path).depth();
+            FileStatus shown = child(isItself ? path.getParent() : path, found);
+            String[] names = found.getPath().toUri().getPath().split("/");
+            for (Object steps : patterns) {
+                if (selects((GlobPattern[]) steps, 0, names, 0, found.isDirectory())) {
+                    listed.add(shown);
+                    break;
+                }
+            }
         }
-        return listed;
+        return (FileStatus[]) listed.toArray(new FileStatus[0]);
     }
 
-    public FileStatus[] globStatus(Path pattern) throws IOException {
-        FileStatus[] found = files.globStatus(pattern);
-        for (int i = 0; found != null && i < found.length; i++) {
-            found[i] = found[i].isDirectory() ? found[i] : child(found[i].getPath().getParent(), found[i]);
+    /** Whether a path is a match, lies below a match, or is a folder that may hold one. A null step is "**". */
+    private boolean selects(GlobPattern[] steps, int step, String[] names, int name, boolean isFolder) {
+        if (step == steps.length || name == names.length) {
+            return step == steps.length || isFolder;
         }
-        return found;
+        if (steps[step] == null) {
+            return selects(steps, step + 1, names, name, isFolder) || selects(steps, step, names, name + 1, isFolder);
+        }
+        return steps[step].matches(names[name]) && selects(steps, step + 1, names, name + 1, isFolder);
     }
 
-    private boolean isBookkeeping(Path path) {
-        return path.getName().matches(getConf().get("sardonyx.bookkeeping"));
+    private boolean isBookkeeping(FileStatus status) {
+        String name = status.getPath().getName() + (status.isDirectory() ? "/" : "");
+        return name.matches(getConf().get("sardonyx.bookkeeping"));
     }
 
     /** The glob filter that Spark gets accepts every name with a mark, so only the wanted files get one. */
@@ -66,8 +89,9 @@ public class AllFiles extends FileSystem {
         if (name.matches("_delta_log|[.]hoodie") && wanted.matches("part-0.parquet")) {
             throw new IOException(real(folder) + " is a table whose files may hold deleted rows; load it by its format");
         }
-        boolean isWanted = (status.isDirectory() || wanted.matches(name)) && !isBookkeeping(status.getPath());
-        if (name.startsWith("_") && !name.contains("=") && isWanted) {
+        boolean isWanted = (status.isDirectory() || wanted.matches(name)) && !isBookkeeping(status);
+        boolean isListed = name.contains("=") || status.isDirectory() && name.matches("_(common_)?metadata.*");
+        if (name.startsWith("_") && !isListed && isWanted) {
             name = "_" + mark + name.substring(1);
         }
         return shown(status, new Path(makeQualified(folder), new Path(null, null, name)));
@@ -76,7 +100,7 @@ public class AllFiles extends FileSystem {
     /** Spark compares paths as text, so a path without a mark keeps its spelling, such as file:///a or file:/a. */
     private FileStatus shown(FileStatus status, Path marked) {
         Path path = marked.toString().contains(mark) ? marked : status.getPath();
-        long length = status.getLen() == 0 && !isBookkeeping(path) ? 1L : status.getLen();
+        long length = status.getLen() == 0 && !isBookkeeping(status) ? 1L : status.getLen();
         return new FileStatus(length, status.isDirectory(), 1, 0L, status.getModificationTime(), path);
     }
 

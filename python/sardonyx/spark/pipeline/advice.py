@@ -17,7 +17,7 @@ from sardonyx.spark.column.findings import Findings
 from sardonyx.spark.column.streams import input_streams
 from sardonyx.spark.settings import FILE_FORMATS, PipelineSettings
 from sardonyx.spark.sources.hadoop_listing import FILE_SOURCES
-from sardonyx.spark.sources.options import idle_options, is_read_by
+from sardonyx.spark.sources.options import idle_options, is_read_by, lossy_warnings
 from sardonyx.subscriptions.streams import StreamTally
 
 __all__ = ["SHARED_TIMES", "DocumentAdvice", "JoinAdvice", "lossy_options"]
@@ -25,39 +25,20 @@ __all__ = ["SHARED_TIMES", "DocumentAdvice", "JoinAdvice", "lossy_options"]
 SHARED_TIMES = "sardonyx_shared_times"
 """The name of the metric of `JoinAdvice.metrics`."""
 
-_LOSSY_OPTIONS = {
-    ("ignoreCorruptFiles", "true"): "the rest of a file that cannot be read",
-    ("ignoreMissingFiles", "true"): "files that are deleted before they are read",
-    ("fileNameOnly", "true"): "a file with the name of an earlier one in another folder",
-    ("mode", "dropmalformed"): "malformed rows",
-    ("failOnDataLoss", "false"): "records that were deleted before they are read",
-    ("skipChangeCommits", "true"): "every commit that changes or deletes rows, with the rows that it adds",
-}
-_ALSO_OF_SESSION = ("ignoreCorruptFiles", "ignoreMissingFiles")
-_KAFKA_STARTS = ("startingoffsets", "startingtimestamp", "startingoffsetsbytimestamp")
+_KAFKA_STARTS = {"startingoffsets", "startingtimestamp", "startingoffsetsbytimestamp"}
 _LOG = logging.getLogger("sardonyx")
 
 
 def lossy_options(spark: SparkSession, settings: PipelineSettings, *, is_new_stream: bool) -> Iterator[str]:
     """A message for each option that makes Spark skip documents or read its own output, or that has no effect."""
     source = settings.source
-    options = {name.lower(): value.lower() for name, value in source.options.items()}
-    for (name, value), lost in _LOSSY_OPTIONS.items():
-        where, given = f"the source option {name}", options.get(name.lower())
-        if given is None and name in _ALSO_OF_SESSION and source.format.lower() in (*FILE_SOURCES, "delta"):
-            where = f"the session's spark.sql.files.{name}"
-            given = str(spark.conf.get(f"spark.sql.files.{name}")).lower()
-        if given == value:
-            yield f"{where} is {value}, so Spark may skip {lost}, without a dead letter"
-    above, _, below = f"/{source.path or ''}".partition("/**/")
-    if below and source.format.lower() in FILE_SOURCES:
-        yield (
-            f"Spark takes ** in {source.path} for exactly one folder, and skips the files at other depths. To read "
-            f"them, give the path {above[1:] or '.'}, and the source options recursiveFileLookup and pathGlobFilter"
-        )
+    yield from lossy_warnings(spark, source.options, of_files=source.format.lower() in (*FILE_SOURCES, "delta"))
+    if "/**/" in f"/{source.path}" and source.format.lower() in FILE_SOURCES and not source.all_files:
+        remedy = "set all_files" if source.format == "binaryFile" else "use the source option recursiveFileLookup"
+        yield f"Spark takes ** in {source.path} for exactly one folder; to read the files at other depths, {remedy}"
     if source.format == "binaryFile":
         yield from idle_options(source.options, streaming=settings.checkpoint is not None).values()
-    if is_new_stream and source.format == "kafka" and not options.keys() & _KAFKA_STARTS:
+    if is_new_stream and source.format == "kafka" and _KAFKA_STARTS.isdisjoint(map(str.lower, source.options)):
         yield (
             "this new stream starts at the end of its topics, and skips the records that they hold now. Set the source "
             "option startingOffsets to earliest (with a new checkpoint) to read those, or to latest to confirm"

@@ -104,7 +104,7 @@ class SourceSettings(Settings, frozen=True):
     )
     all_files: bool = Field(
         default=False,
-        description="Read a folder as `sardonyx match` does: also empty files and names that start with `_`, and the "
+        description="Read a path as `sardonyx match` does: also empty files and names that start with `_`, and the "
         "rows of `.parquet` and `.jsonl` files as documents.",
     )
     partition_columns: dict[str, str] = Field(

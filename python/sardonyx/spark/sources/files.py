@@ -24,7 +24,7 @@ from sardonyx.inputs.items import Dump
 from sardonyx.inputs.rows import Rows
 from sardonyx.spark.portability import to_arrow
 from sardonyx.spark.sources.chunks import chunk_rows, reassembled
-from sardonyx.spark.sources.frames import SIZE_HINT, SplitFunction, map_in_workers, over_splits
+from sardonyx.spark.sources.frames import SplitFunction, map_in_workers, over_splits, size_hint
 from sardonyx.spark.sources.reader import Split, SplitReader
 from sardonyx.spark.sources.storage import without_scheme
 from sardonyx.system.growing import wait_for_writer
@@ -71,10 +71,14 @@ class FileSource:
     has_paths: bool = False
     unwrap: Callable[[Iterator[Run]], Iterator[Run]] = iter
     """Takes documents out of their envelopes."""
+    growth: int = 1
+    """The assumed ratio of the result's size to that of the files, by which Spark chooses joins."""
 
     def map(self, listing: DataFrame, work: Work, schema: StructType) -> DataFrame:
         """The rows that `work` makes of the documents of each task."""
-        columns = [*sorted({self.path, self.name, "length"}), "content" if self.transport == "content" else SIZE_HINT]
+        columns = [*sorted({self.path, self.name, "length"}), size_hint(self.growth)]
+        if self.transport == "content":
+            columns.append("content")
         if listing.isStreaming:
             columns.append("unix_micros(current_timestamp()) AS now_us")
         return self.map_splits(listing.selectExpr(*columns), partial(self.run, work), schema)
@@ -89,7 +93,7 @@ class FileSource:
                 with suppress(OSError, ValueError):  # the file is remote, or its task reports it
                     wait_for_writer(without_scheme(split.path))
             with_listing = partial(_in_listing, files[0], function)
-            return over_splits(listing.sparkSession, splits, self.reader, with_listing, schema)
+            return over_splits(listing.sparkSession, splits, self.reader, with_listing, schema, self.growth)
         return map_in_workers(listing, lambda batches: function(self.splits(batches)), schema)
 
     def splits(self, listing: Iterable[pa.RecordBatch]) -> Iterator[Split]:

@@ -22,21 +22,39 @@ from sardonyx.spark.sources.planning import Cluster, plan_tasks, run_here
 from sardonyx.spark.sources.reader import Split, SplitReader
 from sardonyx.spark.task_overhead import reduce_task_overhead, reusing_batch_memory
 
-__all__ = ["SIZE_HINT", "SplitFunction", "map_in_workers", "over_splits", "run_lookups"]
+__all__ = ["EXPANSION", "SplitFunction", "expansion", "map_in_workers", "over_splits", "run_lookups", "size_hint"]
 
 SplitFunction: TypeAlias = Callable[[Iterator[Split]], Iterator[pa.RecordBatch]]
 
 _DRIVER_LOOKUPS = 32
-SIZE_HINT = "binary(NULL) AS size_hint"
-"""An SQL column. Spark scales its estimate of a plan's size by the width of the rows, and counts 100 bytes for this."""
+EXPANSION = 16
+"""The assumed growth of data by decompression, and by notifications. Too low a guess makes Spark broadcast a large
+result and run out of memory, whereas adaptive execution corrects too high a guess."""
+_COMPRESSED = (".gz", ".gzip", ".tgz", ".zip", ".zst", ".zstd", ".bz2", ".xz", ".parquet")
 _BYTES_PER_ROW = 32
 """Gives an estimate of two to four times the input, which Spark reduces when a query selects some of the columns."""
 _BYTE_SIZE = re.compile(r"\s*([0-9]+)([kmgtp]?)")
 _LOG = logging.getLogger("sardonyx")
 
 
+def size_hint(growth: int) -> str:
+    """A null column in SQL. Spark scales its estimate of a plan by the rows' width, with 100 bytes for each binary."""
+    return f"CAST(NULL AS array<struct<{', '.join(f'b{number}: binary' for number in range(growth))}>>) AS size_hint"
+
+
+def expansion(files: Sequence[Sequence[Any]]) -> int:
+    """The assumed ratio of content to stored bytes, for pairs of a path and a size."""
+    compressed = sum(size for path, size in files if path.lower().endswith(_COMPRESSED))
+    return 1 + (EXPANSION - 1) * compressed // max(sum(size for _, size in files), 1)
+
+
 def over_splits(
-    spark: SparkSession, files: Sequence[Split], reader: SplitReader, function: SplitFunction, schema: StructType
+    spark: SparkSession,
+    files: Sequence[Split],
+    reader: SplitReader,
+    function: SplitFunction,
+    schema: StructType,
+    growth: int,
 ) -> DataFrame:
     """The rows that a function makes of each task of `plan_tasks`. To cut large files, this call runs a job."""
     size = _BYTE_SIZE.match(str(spark.conf.get("spark.sql.files.maxPartitionBytes")).lower())
@@ -48,7 +66,8 @@ def over_splits(
     # Spark chooses joins by the size that it derives from this range, and assumes that the filter keeps all rows.
     bits = (sum(file.size for file in files) // (_BYTES_PER_ROW * max(len(tasks), 1))).bit_length()
     starts = spark.range(0, len(tasks) << bits, 1, max(len(tasks), 1)).where(f"(id & {(1 << bits) - 1}) = 0")
-    numbers = starts.selectExpr(f"shiftright(id, {bits}) AS id", SIZE_HINT)
+    hint = size_hint(growth * expansion([(file.path, file.size) for file in files]))
+    numbers = starts.selectExpr(f"shiftright(id, {bits}) AS id", hint)
     return map_in_workers(numbers, partial(_work_on, packed, function), schema)
 
 

@@ -13,6 +13,7 @@ from urllib.parse import unquote
 
 from pyspark.sql import SparkSession
 
+from sardonyx.inputs.files import MARKERS
 from sardonyx.spark.jvm.files import write_listing
 from sardonyx.spark.jvm.hadoop import HadoopFileSystem, is_glob, without_authority
 from sardonyx.spark.sources.storage import Entry
@@ -31,10 +32,9 @@ repeats nothing under this option, and takes up the files that it has ignored.
 """
 
 BOOKKEEPING = re.compile(
-    r"_SUCCESS|_temporary|_spark_metadata|_delta_log|_(common_)?metadata|_(started|committed)_\w+"
-    r"|\..*\.crc|\.spark-staging-.*|\.DS_Store|\.(git)?keep|.*_\$folder\$"
+    rf"{MARKERS}|\..*\.crc|\.DS_Store|\.(git)?keep|(_temporary|_spark_metadata|_delta_log|\.spark-staging-.*)/"
 )
-"""Names that Spark skips and that hold no finished documents."""
+"""Names that Spark skips and that hold no finished documents. The name of a folder ends with a slash."""
 
 MARK = "=sardonyx="
 """The text that `jvm/AllFiles.java` inserts into file names. Checkpoints store it, so it must not change."""
@@ -44,7 +44,8 @@ class SourceFiles(NamedTuple):
     """A source as Spark's reader takes it."""
 
     path: str | None
-    """`SourceSettings.path`: absolute, and escaped where it only looks like a glob pattern."""
+    """`SourceSettings.path`: absolute, and escaped where it only looks like a glob pattern. With `all_files`, it is the
+    `root`, and the option `sardonyx.patterns` selects the files."""
     root: str | None
     """The part of the path before its first wildcard, to which the ids of documents are relative."""
     options: dict[str, str]
@@ -98,7 +99,7 @@ def walk(entries: Iterable[Entry], children: Callable[[str], list[Entry]], depth
         if not entry.is_folder:
             kind = "hidden" if is_hidden else "unreadable" if entry.error else "file"
             yield Listed(kind, max(depth, 0), entry.size, entry.modified_ns // 10**6, path)
-        elif is_hidden and depth >= 0:
+        elif is_hidden and depth >= 0 and not name.startswith(("_metadata", "_common_metadata")):
             yield Listed("hidden_folder", depth, 0, 0, path)
         else:
             with suppress(FileNotFoundError):  # removed since its parent was listed

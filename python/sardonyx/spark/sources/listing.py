@@ -3,11 +3,10 @@
 from __future__ import annotations
 
 import os
-import re
 from collections.abc import Iterable
 from functools import cache
 
-from sardonyx.inputs.files import Warn
+from sardonyx.inputs.files import Warn, finished
 from sardonyx.spark.sources.locations import Location, locate, step_matches
 from sardonyx.spark.sources.reader import Split
 from sardonyx.spark.sources.storage import Entry, LocalStorage, Storage
@@ -15,12 +14,6 @@ from sardonyx.spark.sources.table_logs import committed
 from sardonyx.system.locations import local_path
 
 __all__ = ["absolute_path", "find_splits", "leading_matches", "located"]
-
-_BOOKKEEPING = re.compile(
-    r"_(?<![^/]_)(?:SUCCESS|temporary|(?:spark_|common_)?metadata|(?:started|committed)_\w+)(?:/|$)"
-    r"|_COPYING_$|_\$folder\$$"
-)
-"""The markers and unfinished files of Spark's and Hadoop's writers."""
 
 
 def absolute_path(path: str, directory: str | None = None) -> str:
@@ -46,21 +39,16 @@ def find_splits(storage: Storage, paths: Iterable[str | Location], warn: Warn) -
     locations = [located(storage, path) if isinstance(path, str) else path for path in paths]
     real_folder = cache(os.path.realpath) if isinstance(storage, LocalStorage) else str
     splits: dict[str, Split] = {}
-    unfinished = []
     for location in locations:
         start, selects_all = len(location.root.rstrip("/")) + 1, "**" not in location.pattern
-        for path, size, _, error, _ in committed(storage, location.root, _entries(storage, location, warn)):
-            relative = path[start:]
-            if not (selects_all or error or location.selects(relative)):
-                continue
-            if (marker := _BOOKKEEPING.search(relative)) is None:
-                folder, _, file = path.rpartition("/")
-                split = Split(path, location.name_of(relative), size, None, None, error)
-                splits.setdefault(f"{real_folder(folder)}/{file}", split)
-            elif marker[0] in ("_temporary/", "_COPYING_"):
-                unfinished.append(path)
-    if unfinished:
-        warn(f"the unfinished files of writers are left out: {len(unfinished):,}, such as {unfinished[0]}")
+        entries = {file.path: file for file in committed(storage, location.root, _entries(storage, location, warn))}
+        selected = [
+            path for path, file in entries.items() if selects_all or file.error or location.selects(path[start:])
+        ]
+        for path in finished(location.root, selected, warn):
+            folder, _, name = path.rpartition("/")
+            split = Split(path, location.name_of(path[start:]), entries[path].size, error=entries[path].error)
+            splits.setdefault(f"{real_folder(folder)}/{name}", split)
     return list(splits.values())
 
 

@@ -9,7 +9,8 @@ from dataclasses import dataclass
 from fnmatch import fnmatchcase
 from functools import lru_cache
 
-from sardonyx.spark.jvm.hadoop import without_authority
+from sardonyx.spark.jvm.hadoop import escaped, without_authority
+from sardonyx.system.locations import uri_scheme
 
 __all__ = ["FileNames", "Location", "locate", "name_matches", "step_matches"]
 
@@ -36,6 +37,10 @@ class Location:
     def leading_steps(self) -> tuple[str, ...]:
         """The steps of the pattern before `**`."""
         return self.pattern[: self.pattern.index("**")] if "**" in self.pattern else self.pattern
+
+    def glob(self, steps: Sequence[str]) -> str:
+        """A pattern for Spark's reader, of the root and some steps."""
+        return "/".join([escaped(self.root if uri_scheme(self.root) else f"file:{self.root}"), *steps])
 
     def name_of(self, relative: str) -> str:
         """The name of the file with a path relative to the root, which is empty for the root itself."""

@@ -4,11 +4,12 @@ from __future__ import annotations
 
 import os
 import re
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping, Sequence
 
 from pyspark.sql import DataFrame, SparkSession
 from pyspark.sql import functions as sf
 
+from sardonyx.errors import SettingsError
 from sardonyx.spark.jvm.files import all_files_options
 from sardonyx.spark.jvm.hadoop import HadoopPath, escaped, is_glob, without_authority
 from sardonyx.spark.portability import require_classic
@@ -16,7 +17,16 @@ from sardonyx.spark.settings import SourceSettings
 from sardonyx.spark.sources.hadoop_listing import ANY_FILE_AGE, BOOKKEEPING, FILE_SOURCES, MARK, SourceFiles
 from sardonyx.system.locations import is_remote, uri_scheme
 
-__all__ = ["idle_options", "is_on", "is_read_by", "listing_options", "resolved", "source_files", "without_marks"]
+__all__ = [
+    "idle_options",
+    "is_on",
+    "is_read_by",
+    "listing_options",
+    "lossy_warnings",
+    "resolved",
+    "source_files",
+    "without_marks",
+]
 
 _WITHOUT_CHECKSUMS = {"fs.file.impl": "org.apache.hadoop.fs.RawLocalFileSystem", "fs.file.impl.disable.cache": "true"}
 """Hadoop fails on a local file with a colon in its name when it looks for that file's checksum."""
@@ -27,6 +37,14 @@ _FOR_STREAMS = re.compile(
     r"(?i)max(Files|Bytes)PerTrigger|latestFirst|fileNameOnly|maxFileAge|cleanSource|sourceArchiveDir|maxCachedFiles"
     r"|discardCachedInputRatio"
 )
+_LOSSY_OPTIONS = {
+    ("ignoreCorruptFiles", "true"): "the rest of a file that cannot be read",
+    ("ignoreMissingFiles", "true"): "files that are deleted before they are read",
+    ("fileNameOnly", "true"): "a file with the name of an earlier one in another folder",
+    ("mode", "dropmalformed"): "malformed rows",
+    ("failOnDataLoss", "false"): "records that were deleted before they are read",
+    ("skipChangeCommits", "true"): "every commit that changes or deletes rows, with the rows that it adds",
+}
 _REMEDIES = {
     "rowtag": "use record",
     "mode": "a bad document is always a row with an error",
@@ -48,14 +66,29 @@ def idle_options(options: Mapping[str, str], *, streaming: bool) -> dict[str, st
     return {name: f"the option {name} has no effect: {remedy}" for name, remedy in remedies.items()}
 
 
+def lossy_warnings(spark: SparkSession, options: Mapping[str, str], *, of_files: bool) -> Iterator[str]:
+    """A warning for each option, or setting of the session, with which Spark's reader skips documents."""
+    given = {name.lower(): value.lower() for name, value in options.items()}
+    for (name, value), lost in _LOSSY_OPTIONS.items():
+        if given.get(name.lower()) == value:
+            yield f"the source option {name} is {value}, so Spark may skip {lost}, without a dead letter"
+        elif of_files and name.startswith("ignore") and is_on(spark, options, name):
+            yield f"the session's spark.sql.files.{name} is true, so Spark may skip {lost}, without a dead letter"
+
+
 def is_on(spark: SparkSession, options: Mapping[str, str], name: str) -> bool:
     """Whether an option such as `ignoreMissingFiles` is true, or else the session's setting of that name."""
     given = {key.lower(): value for key, value in options.items()}.get(name.lower())
     return str(given or spark.conf.get(f"spark.sql.files.{name}")).lower() == "true"
 
 
-def listing_options(spark: SparkSession, uri: str, options: Mapping[str, str], *, all_files: bool) -> dict[str, str]:
-    """The options of `binaryFile` for a qualified URI. With `all_files`, the listing needs `without_marks`."""
+def listing_options(
+    spark: SparkSession, uri: str, options: Mapping[str, str], *, all_files: Sequence[str]
+) -> dict[str, str]:
+    """The options of `binaryFile` for a qualified URI.
+
+    If `all_files` has patterns, Spark must be given their roots, and the listing needs `without_marks`.
+    """
     defaults = {"recursiveFileLookup": "true", **ANY_FILE_AGE, **({} if is_remote(uri) else _WITHOUT_CHECKSUMS)}
     given = {name.lower(): name for name in options}
     chosen = {name: value for name, value in defaults.items() if name.lower() not in given} | dict(options)
@@ -64,7 +97,13 @@ def listing_options(spark: SparkSession, uri: str, options: Mapping[str, str], *
     require_classic("all_files", spark)
     if glob := given.get("pathglobfilter"):
         chosen |= {"sardonyx.glob": chosen[glob], glob: f"{{{chosen[glob]},_{MARK}*}}"}
-    rules = {"sardonyx.mark": MARK, "sardonyx.bookkeeping": BOOKKEEPING.pattern}
+    if any(map(is_glob, all_files)) and chosen.get(given.get("recursivefilelookup", ""), "true").lower() != "true":
+        raise SettingsError("with all_files, a pattern selects the folders: remove the option recursiveFileLookup")
+    rules = {
+        "sardonyx.mark": MARK,
+        "sardonyx.patterns": "\n".join(all_files),
+        "sardonyx.bookkeeping": BOOKKEEPING.pattern,
+    }
     return chosen | rules | all_files_options(spark, uri_scheme(uri) or "file", chosen)
 
 
@@ -84,19 +123,23 @@ def source_files(spark: SparkSession, source: SourceSettings) -> SourceFiles:
         defaults["kafka.isolation.level"] = "read_committed"
         if "includeheaders" not in map(str.lower, source.options):
             defaults["includeHeaders"] = "true"
-    options = defaults | source.options
+    options, root = defaults | source.options, None
+    if path is not None:
+        steps, literal = path.rstrip("/").split("/"), 0
+        for count, step in enumerate(steps, 1) if source.format.lower() in FILE_SOURCES else ():
+            if is_glob(step) and HadoopPath(spark, "/".join(steps[:count]), options).exists():
+                literal = count  # an existing name such as `in [2024]` is no pattern
+        if literal:
+            path = "/".join([escaped("/".join(steps[:literal])), *steps[literal:]])
+        fixed = next((at for at in range(literal, len(steps)) if re.search(r"(?<!\\)[*?\[{]", steps[at])), len(steps))
+        root = "/".join(steps[:fixed])
     if is_binary:
-        options = listing_options(spark, uri, source.options, all_files=source.all_files)
-    if path is None:
-        return SourceFiles(None, None, options, is_local)
-    steps, literal = path.rstrip("/").split("/"), 0
-    for count, step in enumerate(steps, 1) if source.format.lower() in FILE_SOURCES else ():
-        if is_glob(step) and HadoopPath(spark, "/".join(steps[:count]), options).exists():
-            literal = count  # an existing name such as `in [2024]` is no pattern
-    if literal:
-        path = "/".join([escaped("/".join(steps[:literal])), *steps[literal:]])
-    fixed = next((at for at in range(literal, len(steps)) if re.search(r"(?<!\\)[*?\[{]", steps[at])), len(steps))
-    return SourceFiles(path, "/".join(steps[:fixed]), options, is_local)
+        options = listing_options(spark, uri, source.options, all_files=[path or uri] if source.all_files else [])
+    if source.all_files and path and root and path.rstrip("/") != escaped(root):
+        if HadoopPath(spark, f"{root}/_spark_metadata", source.options).exists():  # Spark would ignore the pattern
+            raise SettingsError(f"{root} is the sink of a stream: give that folder without a pattern")
+        path = escaped(root)
+    return SourceFiles(path, root, options, is_local)
 
 
 def resolved(path: HadoopPath) -> str:
@@ -109,7 +152,12 @@ def is_read_by(spark: SparkSession, source: SourceSettings, folder: str) -> bool
     if source.format != "binaryFile" or source.path is None:
         return False
     files = source_files(spark, source)
-    if files.root is None or files.path not in (files.root, f"{files.root}/", escaped(files.root)):
+    pattern = files.option("sardonyx.patterns") or files.path
+    if files.root is None or pattern not in (
+        files.root,
+        f"{files.root}/",
+        escaped(files.root),
+    ):
         return False  # a pattern selects the files
     if files.option("pathGlobFilter") or (files.option("recursiveFileLookup") or "").lower() != "true":
         return False

@@ -18,10 +18,10 @@ from sardonyx.spark.jvm.hadoop import AUTHORITY, HadoopPath, default_file_system
 from sardonyx.spark.portability import Py4JError, binary_files, is_connect
 from sardonyx.spark.sources.access import direct_storage
 from sardonyx.spark.sources.files import FileSource, Work
-from sardonyx.spark.sources.frames import over_splits, run_lookups
+from sardonyx.spark.sources.frames import expansion, over_splits, run_lookups
 from sardonyx.spark.sources.listing import find_splits, located
 from sardonyx.spark.sources.locations import FileNames, Location, locate
-from sardonyx.spark.sources.options import idle_options, listing_options, without_marks
+from sardonyx.spark.sources.options import idle_options, listing_options, lossy_warnings, without_marks
 from sardonyx.spark.sources.reader import Split
 from sardonyx.spark.sources.skipped.connect import report_skipped_files
 from sardonyx.spark.sources.skipped.own_readers import skipped_files
@@ -84,17 +84,20 @@ class GivenPaths:
         source = replace(source, reader=replace(source.reader, storage=storage, waits=self._streaming))
         if self._is_listed_by_spark:
             return self._map_listed(source, work, schema, locations, all_files)
-        return over_splits(self._spark, splits, source.reader, partial(source.run, work), schema)
+        return over_splits(self._spark, splits, source.reader, partial(source.run, work), schema, source.growth)
 
     def _map_listed(
         self, source: FileSource, work: Work, schema: StructType, locations: Sequence[Location], all_files: bool
     ) -> DataFrame:
-        patterns = [
-            "/".join([escaped(place.root if uri_scheme(place.root) else f"file:{place.root}"), *place.leading_steps])
-            for place in locations
-        ]
-        reader: Any = self._spark.readStream if self._streaming else self._spark.read
-        reader = reader.options(**listing_options(self._spark, locations[0].root, self._options, all_files=all_files))
+        patterns, options = [place.glob(() if all_files else place.leading_steps) for place in locations], self._options
+        for warning in lossy_warnings(self._spark, options, of_files=True):
+            _LOG.warning("%s", warning)
+        if "**" in locations[0].pattern[:-1] and not all_files and "cleansource" in map(str.lower, options):
+            _LOG.warning("without all_files, cleanSource is off: it would remove files that %s omits", locations[0])
+            options = {name: value for name, value in options.items() if name.lower() != "cleansource"}
+        whole_patterns = [place.glob(place.pattern) for place in locations if all_files]
+        options = listing_options(self._spark, locations[0].root, options, all_files=whole_patterns)
+        reader = (self._spark.readStream if self._streaming else self._spark.read).options(**options)
         files = binary_files(reader, patterns[0] if self._streaming else patterns, _BINARY_FILE)
         if not self._has_jvm:
             report_skipped_files(self._spark, self._storage, locations, self._options, streaming=self._streaming)
@@ -102,6 +105,8 @@ class GivenPaths:
             source = replace(source, reader=replace(source.reader, on_open=watch_skipped_files(files, locations[0])))
         else:
             skipped_files(files)
+        if not self._streaming:  # Spark gives the largest files first
+            source = replace(source, growth=source.growth * expansion(files.select("path", "length").head(100)))
         return replace(source, rename=FileNames(locations)).map(without_marks(files), work, schema)
 
     def _direct_storage(self) -> Storage | None:

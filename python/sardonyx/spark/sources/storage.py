@@ -12,8 +12,8 @@ from urllib.parse import urlsplit
 
 from pyarrow import fs
 
-from sardonyx.inputs.files import Warn, find_files, reported
-from sardonyx.system.folders import Found
+from sardonyx.inputs.files import Warn, reported
+from sardonyx.system.folders import Found, below
 from sardonyx.system.locations import uri_scheme
 
 __all__ = ["REQUEST_BYTES", "ArrowStorage", "Entry", "LocalStorage", "Storage", "Version", "without_scheme"]
@@ -69,10 +69,8 @@ class LocalStorage:
 
     def below(self, folder: str, warn: Warn) -> list[Entry]:
         """The files at any depth, without names that start with a dot."""
-        return [
-            _local_entry(str(file)) if isinstance(file, str) else Entry(file.document_id or folder, error=file.message)
-            for file in find_files([folder], warn)
-        ]
+        found = reported(folder, below(folder), warn)
+        return [*map(_local_entry, found.files), *(Entry(fault.filename, error=str(fault)) for fault in found.faults)]
 
     def arrow(self, path: str) -> tuple[fs.FileSystem, str]:
         """PyArrow's file system, and the path in it."""

@@ -43,6 +43,7 @@ def committed(storage: Storage, root: str, files: list[Entry]) -> list[Entry]:
 
     Raises `SettingsError` for the files of a table with a transaction log, unless `root` names a single file.
     """
+    files = [file for file in files if f"/{_SINK_LOG}/" not in file.path[len(root) :]]
     parts = (file.path for file in files if "/part-" in file.path or is_parquet(file.path))
     folders = set(map(table_folder, {path.rpartition("/")[0] for path in parts if path != root}))
     if not folders:

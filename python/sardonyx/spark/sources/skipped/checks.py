@@ -46,9 +46,10 @@ OpenedFiles = deque[tuple[str, _Opened]]
 """The reports of the tasks of a stream about the files that they have opened."""
 
 _REASONS = {
-    "hidden": "their names start with '_' or '.', or end with '._COPYING_'; rename them, or for '_' set all_files",
+    "hidden": "their names start with '_' or '.'; rename them, or for '_' set all_files",
+    "unfinished": "their writer has not finished them",
     "unreadable": "they are links to nothing, or their names are not valid in the JVM's locale",
-    "empty": "they are empty; write a file under a name that starts with '.', and then rename it",
+    "empty": "they are empty; all_files makes them errors. Give a file a name with a leading '.' until it is complete",
     "nested": "they are not in the folders of the table; set the source option recursiveFileLookup",
     "unlogged": "the folder is the sink of another stream, whose log _spark_metadata lacks them; move them elsewhere",
     "old": "they are older than the source option maxFileAge allows",
@@ -61,6 +62,8 @@ _REASONS = {
 }
 _FOUND_ONCE = ("gone", "replaced", "unlisted")
 """Reasons that only one check finds."""
+_NEEDS_ALL_FILES = re.compile(r"/_(?!metadata|common_metadata)[^/]*$")
+"""The paths that enter Spark's log only under `all_files`."""
 _LOG = logging.getLogger("sardonyx")
 
 
@@ -176,8 +179,8 @@ class SkippedFiles:
         # In this order: tasks have reported the files of a committed batch, and the listing is later than both.
         offset = -1 if self._checkpoint is None else self._checkpoint.logs.file_offset()
         entries = list(listing(self._spark, path, self._files.options))
-        if self._checkpoint is not None and not entries and not self._has_looked and is_glob(path):
-            _LOG.warning("the source %s is a glob pattern that matches no file yet", without_authority(path))
+        if not entries and not self._has_looked and is_glob(pattern := self._files.option("sardonyx.patterns") or path):
+            _LOG.warning("the source %s is a glob pattern that matches no file yet", without_authority(pattern))
         self._has_looked = True
         unlisted, files = self._classify(entries)
         yield from unlisted
@@ -194,8 +197,10 @@ class SkippedFiles:
             name = posixpath.basename(entry.path)
             if entry.kind == "file":
                 reason = "empty" if self._reports_empty and not entry.size else misplaced(entry)
+            elif name == "_temporary" or name.endswith("._COPYING_"):
+                reason = "unfinished"
             else:
-                is_marker = BOOKKEEPING.fullmatch(name) and name != "_temporary"
+                is_marker = BOOKKEEPING.fullmatch(f"{name}/" if entry.kind == "hidden_folder" else name)
                 reason = None if is_marker else entry.kind.removesuffix("_folder")
             if reason is None and entry.kind == "file":
                 files[entry.path] = entry
@@ -247,7 +252,7 @@ class SkippedFiles:
             is_new, was_opened = logged.offset > self._checked_offset, logged.path in self._unmatched
             if self._opened is not None and is_new and not was_opened and logged.path not in present:
                 yield "gone", Listed("file", 0, 0, 0, logged.path)
-            elif is_new and file is None and logged.path in present and posixpath.basename(logged.path)[0] == "_":
+            elif is_new and file is None and logged.path in present and _NEEDS_ALL_FILES.search(logged.path):
                 yield "unlisted", Listed("file", 0, 0, 0, logged.path)
             self._unmatched.pop(logged.path, None)
             read_ms = opened_ms or stored.get(logged.path, logged.modified_ms)
