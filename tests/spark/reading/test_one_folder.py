@@ -13,7 +13,9 @@ from sardonyx import read_tables
 from sardonyx.cli import main
 from sardonyx.errors import SettingsError
 from sardonyx.inputs.files import find_files
-from sardonyx.spark import PipelineSettings, read, read_results, run_pipeline
+from sardonyx.spark import PipelineSettings, SourceSettings, read, read_results, run_pipeline
+from sardonyx.spark.jvm.hadoop import without_authority
+from sardonyx.spark.sources.options import source_files, without_marks
 from tests.spark.spark_support import configured
 from tests.support.cases.files import DOCUMENTS, write_files
 from tests.support.storage import mount
@@ -113,6 +115,8 @@ def test_all_files_reads_neither_its_own_checkpoint_nor_a_table_with_a_log(spark
     (inbox / "may" / "_spark_metadata").mkdir()
     with pytest.raises(SettingsError, match="give that folder without a pattern"):
         run(spark, tmp_path, source | {"path": f"{inbox}/may/*.txt"})
+    with pytest.raises(SettingsError, match="give that folder without a pattern"):
+        read(f"{inbox}/may/*.txt", FIELDS, streaming=True, all_files=True)
 
 
 def test_a_batch_that_is_repeated_without_all_files_names_what_it_loses(spark, inbox, tmp_path, caplog):
@@ -157,19 +161,64 @@ def test_all_files_applies_a_pattern_at_every_depth_and_repeats_no_file(spark, i
     assert documents(read(source["path"], FIELDS).collect()) == expected
 
 
-@pytest.mark.parametrize(("all_files", "kept"), [(False, ["a.txt", "b.xml"]), (True, ["a.txt"])])
-def test_clean_source_removes_only_files_that_were_read(spark, tmp_path, caplog, all_files, kept):
+def test_all_files_reads_a_file_once_if_one_path_lies_below_another(spark, inbox):
+    paths = [f"{inbox}/_l*.xml", f"{inbox}/_old/*.xml", f"{inbox}/_late.xml", f"{inbox}/may/../_metadata/"]
+    rows = read(paths, FIELDS, options={"pathGlobFilter": "*"}, all_files=True)
+    assert documents(rows.collect()) == ["_late.xml", "_old/_a %41.xml", "may/../_metadata/a.xml"]
+
+
+@pytest.mark.parametrize("rest", ["[1]/", "[1]/_a.xml", r"\[1\]/*.xml"])
+def test_all_files_takes_special_characters_literally(spark, tmp_path, rest):
+    (inbox := tmp_path / "a +($^%41,[1]").mkdir()
+    (inbox / "_a.xml").write_text("<order/>")
+    options = {"recursiveFileLookup": "*" in rest}
+    source = SourceSettings(path=f"{tmp_path}/a +($^%41,{rest}", options=options, all_files=True)
+    files = source_files(spark, source)
+    listed = without_marks(spark.read.load(files.path, "binaryFile", **files.options))
+    assert [without_authority(row.path) for row in listed.collect()] == [f"{inbox}/_a.xml"]
+
+
+def test_all_files_applies_a_pattern_at_the_root_of_a_remote_file_system(spark, inbox):
+    root, options = mount(inbox)
+    rows = read(f"{root}*/packed.gz", subscriptions=f"{inbox.parent}/s.txt", options=options, all_files=True)
+    assert documents(rows.collect()) == [f"{root}/packed.gz"]
+
+
+def test_all_files_needs_the_setting_path():
+    with pytest.raises(SettingsError, match="with path"):
+        SourceSettings(options={"path": "in/**/*.xml"}, all_files=True)
+
+
+def test_a_repeated_batch_keeps_the_files_that_a_new_pattern_omits(spark, inbox, tmp_path):
+    source, state = {"path": f"{inbox}/_[lo]*", "all_files": True}, tmp_path / "state"
+    first = run(spark, tmp_path, source, checkpoint=str(state))
+    for file in [*state.glob("commits/*"), state / "sardonyx-written.json"]:
+        file.unlink()
+    repeated = run(spark, tmp_path, source | {"path": f"{inbox}/_l*"}, checkpoint=str(state))
+    assert first == repeated == ["_late.xml", "_old/_a %41.xml"]
+
+
+@pytest.mark.parametrize(
+    ("pattern", "all_files", "kept"),
+    [
+        ("**/*.xml", False, ["a.txt", "b.xml"]),
+        ("**/*.xml", True, ["a.txt"]),
+        ("*/**", False, ["a.txt", "b.xml"]),
+        ("**/*", False, []),
+    ],
+)
+def test_clean_source_removes_only_files_that_were_read(spark, tmp_path, caplog, pattern, all_files, kept):
     (inbox := tmp_path / "in [1]").mkdir()
     for time, name in enumerate(["a.txt", "b.xml", "c.xml"], 1):
         (inbox / name).write_text("<order/>")
         os.utime(inbox / name, (time, time))
     options = {"cleanSource": "delete", "maxFilesPerTrigger": "1"}
     with configured(spark, {"spark.sql.streaming.fileSource.cleaner.numThreads": "0"}):
-        rows = read(f"{inbox}/**/*.xml", FIELDS, streaming=True, options=options, all_files=all_files)
+        rows = read(f"{inbox}/{pattern}", FIELDS, streaming=True, options=options, all_files=all_files)
         writer = rows.writeStream.format("noop").trigger(availableNow=True)
         writer.start(checkpointLocation=f"{tmp_path}/state").awaitTermination()
     assert sorted(file.name for file in inbox.glob("[ab].*")) == kept
-    assert ("cleanSource is off" in caplog.text) != all_files
+    assert ("cleanSource is off" in caplog.text) == ("b.xml" in kept)
 
 
 def test_a_pipeline_names_the_option_for_what_it_does_not_read(spark, inbox, tmp_path, caplog):

@@ -3,6 +3,7 @@ package sardonyx;
 import java.io.IOException;
 import java.net.URI;
 import java.util.ArrayList;
+import java.util.HashSet;
 import org.apache.hadoop.conf.Configuration;
 import org.apache.hadoop.fs.*;
 import org.apache.hadoop.fs.permission.FsPermission;
@@ -20,6 +21,7 @@ public class AllFiles extends FileSystem {
     private String mark;
     private GlobPattern wanted;
     private final ArrayList patterns = new ArrayList();
+    private final HashSet roots = new HashSet();
 
     public void initialize(URI uri, Configuration settings) throws IOException {
         setConf(settings);
@@ -34,7 +36,14 @@ public class AllFiles extends FileSystem {
             }
         }
         files = FileSystem.get(uri, original);
-        for (String given : settings.get("sardonyx.patterns").split("\n")) {
+    }
+
+    /** Not part of initialize, because Spark creates a view for each file of a batch. */
+    private void readPatterns() throws IOException {
+        for (String root : getConf().get("sardonyx.roots").split("\n")) {
+            roots.add(new Path(root).toUri().getPath());
+        }
+        for (String given : getConf().get("sardonyx.patterns").split("\n")) {
             for (Object pattern : GlobExpander.expand(makeQualified(new Path(given)).toUri().getPath())) {
                 String[] names = ((String) pattern).split("/");
                 GlobPattern[] steps = new GlobPattern[names.length];
@@ -51,14 +60,20 @@ public class AllFiles extends FileSystem {
         return status.isDirectory() ? shown(status, makeQualified(path)) : child(path.getParent(), status);
     }
 
+    /** Omits other roots, which Spark lists too: with a mark in their paths, their files would be read twice. */
     public FileStatus[] listStatus(Path path) throws IOException {
         ArrayList listed = new ArrayList();
         for (FileStatus found : files.listStatus(real(path))) {
-            boolean isItself = found.getPath().depth() == makeQualified(path).depth();
-            FileStatus shown = child(isItself ? path.getParent() : path, found);
-            String[] names = found.getPath().toUri().getPath().split("/");
+            if (found.getPath().depth() == makeQualified(path).depth()) { // a logged file counts, whatever the pattern
+                return new FileStatus[] {child(path.getParent(), found)};
+            }
+            if (patterns.isEmpty()) {
+                readPatterns();
+            }
+            FileStatus shown = child(path, found);
+            String text = found.getPath().toUri().getPath();
             for (Object steps : patterns) {
-                if (selects((GlobPattern[]) steps, 0, names, 0, found.isDirectory())) {
+                if (!roots.contains(text) && selects((GlobPattern[]) steps, 0, text.split("/"), 0, found.isDirectory())) {
                     listed.add(shown);
                     break;
                 }

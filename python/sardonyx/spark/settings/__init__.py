@@ -152,8 +152,8 @@ class SourceSettings(Settings, frozen=True):
 
     @model_validator(mode="after")
     def _suits_its_files(self) -> SourceSettings:
-        if self.all_files and not (self.format == "binaryFile" and self.is_read_by_tasks):
-            raise SettingsError("source.all_files is for the format binaryFile, without an expression as payload")
+        if self.all_files and not (self.format == "binaryFile" and self.path and self.is_read_by_tasks):
+            raise SettingsError("source.all_files is for the format binaryFile, with path and no payload expression")
         if taken := _RESULT_COLUMNS.intersection(map(str.lower, [*self.partition_columns, self.path_column or ""])):
             raise SettingsError(f"the path or partition column {min(taken)!r} has the name of a column of results")
         return self

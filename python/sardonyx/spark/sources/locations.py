@@ -39,8 +39,9 @@ class Location:
         return self.pattern[: self.pattern.index("**")] if "**" in self.pattern else self.pattern
 
     def glob(self, steps: Sequence[str]) -> str:
-        """A pattern for Spark's reader, of the root and some steps."""
-        return "/".join([escaped(self.root if uri_scheme(self.root) else f"file:{self.root}"), *steps])
+        """A pattern for Spark's reader, of the root and some steps. Hadoop needs a slash after a bucket's name."""
+        root = self.root if uri_scheme(self.root) else f"file:{self.root}"
+        return posixpath.join(escaped(root if without_authority(root) else f"{root}/"), *steps)
 
     def name_of(self, relative: str) -> str:
         """The name of the file with a path relative to the root, which is empty for the root itself."""

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import os
 import re
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping
 
 from pyspark.sql import DataFrame, SparkSession
 from pyspark.sql import functions as sf
@@ -30,6 +30,7 @@ __all__ = [
 
 _WITHOUT_CHECKSUMS = {"fs.file.impl": "org.apache.hadoop.fs.RawLocalFileSystem", "fs.file.impl.disable.cache": "true"}
 """Hadoop fails on a local file with a colon in its name when it looks for that file's checksum."""
+_WILDCARD = re.compile(r"(?<!\\)[*?\[{]")
 _FOR_LISTING = re.compile(
     r"(?i).*\..*|(base)?path|pathGlobFilter|recursiveFileLookup|modified(Before|After)|timeZone|ignore(Corrupt|Missing)Files"
 )
@@ -83,11 +84,11 @@ def is_on(spark: SparkSession, options: Mapping[str, str], name: str) -> bool:
 
 
 def listing_options(
-    spark: SparkSession, uri: str, options: Mapping[str, str], *, all_files: Sequence[str]
+    spark: SparkSession, uri: str, options: Mapping[str, str], *, all_files: Mapping[str, str]
 ) -> dict[str, str]:
     """The options of `binaryFile` for a qualified URI.
 
-    If `all_files` has patterns, Spark must be given their roots, and the listing needs `without_marks`.
+    `all_files` has the root of each pattern. Spark must be given these roots, and the listing needs `without_marks`.
     """
     defaults = {"recursiveFileLookup": "true", **ANY_FILE_AGE, **({} if is_remote(uri) else _WITHOUT_CHECKSUMS)}
     given = {name.lower(): name for name in options}
@@ -97,11 +98,15 @@ def listing_options(
     require_classic("all_files", spark)
     if glob := given.get("pathglobfilter"):
         chosen |= {"sardonyx.glob": chosen[glob], glob: f"{{{chosen[glob]},_{MARK}*}}"}
-    if any(map(is_glob, all_files)) and chosen.get(given.get("recursivefilelookup", ""), "true").lower() != "true":
-        raise SettingsError("with all_files, a pattern selects the folders: remove the option recursiveFileLookup")
+    for root in {root for pattern, root in all_files.items() if _WILDCARD.search(pattern)}:
+        if chosen.get(given.get("recursivefilelookup", ""), "true").lower() != "true":
+            raise SettingsError("with all_files, a pattern selects the folders: remove the option recursiveFileLookup")
+        if HadoopPath(spark, root, options).exists("_spark_metadata"):  # Spark would read only the files in that log
+            raise SettingsError(f"{root} is the sink of a stream: give that folder without a pattern")
     rules = {
         "sardonyx.mark": MARK,
         "sardonyx.patterns": "\n".join(all_files),
+        "sardonyx.roots": "\n".join(all_files.values()),
         "sardonyx.bookkeeping": BOOKKEEPING.pattern,
     }
     return chosen | rules | all_files_options(spark, uri_scheme(uri) or "file", chosen)
@@ -123,7 +128,7 @@ def source_files(spark: SparkSession, source: SourceSettings) -> SourceFiles:
         defaults["kafka.isolation.level"] = "read_committed"
         if "includeheaders" not in map(str.lower, source.options):
             defaults["includeHeaders"] = "true"
-    options, root = defaults | source.options, None
+    options, root, patterns = defaults | source.options, None, {}
     if path is not None:
         steps, literal = path.rstrip("/").split("/"), 0
         for count, step in enumerate(steps, 1) if source.format.lower() in FILE_SOURCES else ():
@@ -131,14 +136,13 @@ def source_files(spark: SparkSession, source: SourceSettings) -> SourceFiles:
                 literal = count  # an existing name such as `in [2024]` is no pattern
         if literal:
             path = "/".join([escaped("/".join(steps[:literal])), *steps[literal:]])
-        fixed = next((at for at in range(literal, len(steps)) if re.search(r"(?<!\\)[*?\[{]", steps[at])), len(steps))
+        fixed = next((at for at in range(literal, len(steps)) if _WILDCARD.search(steps[at])), len(steps))
         root = "/".join(steps[:fixed])
+        if source.all_files:
+            patterns = {path: f"{root}/"}
+            path = "/".join([*path.split("/")[:fixed], ""])  # Hadoop needs the slash after a bucket's name
     if is_binary:
-        options = listing_options(spark, uri, source.options, all_files=[path or uri] if source.all_files else [])
-    if source.all_files and path and root and path.rstrip("/") != escaped(root):
-        if HadoopPath(spark, f"{root}/_spark_metadata", source.options).exists():  # Spark would ignore the pattern
-            raise SettingsError(f"{root} is the sink of a stream: give that folder without a pattern")
-        path = escaped(root)
+        options = listing_options(spark, uri, source.options, all_files=patterns)
     return SourceFiles(path, root, options, is_local)
 
 
@@ -152,12 +156,7 @@ def is_read_by(spark: SparkSession, source: SourceSettings, folder: str) -> bool
     if source.format != "binaryFile" or source.path is None:
         return False
     files = source_files(spark, source)
-    pattern = files.option("sardonyx.patterns") or files.path
-    if files.root is None or pattern not in (
-        files.root,
-        f"{files.root}/",
-        escaped(files.root),
-    ):
+    if files.root is None or _WILDCARD.search(files.option("sardonyx.patterns") or files.path or ""):
         return False  # a pattern selects the files
     if files.option("pathGlobFilter") or (files.option("recursiveFileLookup") or "").lower() != "true":
         return False

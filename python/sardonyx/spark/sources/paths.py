@@ -92,10 +92,11 @@ class GivenPaths:
         patterns, options = [place.glob(() if all_files else place.leading_steps) for place in locations], self._options
         for warning in lossy_warnings(self._spark, options, of_files=True):
             _LOG.warning("%s", warning)
-        if "**" in locations[0].pattern[:-1] and not all_files and "cleansource" in map(str.lower, options):
+        omits_files = "**" in (steps := locations[0].pattern) and steps not in (("**",), ("**", "*"))
+        if omits_files and not all_files and "cleansource" in map(str.lower, options):
             _LOG.warning("without all_files, cleanSource is off: it would remove files that %s omits", locations[0])
             options = {name: value for name, value in options.items() if name.lower() != "cleansource"}
-        whole_patterns = [place.glob(place.pattern) for place in locations if all_files]
+        whole_patterns = {place.glob(place.pattern): place.root for place in locations if all_files}
         options = listing_options(self._spark, locations[0].root, options, all_files=whole_patterns)
         reader = (self._spark.readStream if self._streaming else self._spark.read).options(**options)
         files = binary_files(reader, patterns[0] if self._streaming else patterns, _BINARY_FILE)
