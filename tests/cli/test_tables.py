@@ -12,7 +12,8 @@ from click.testing import CliRunner
 from pyarrow import parquet
 
 from sardonyx.cli import codes, main
-from sardonyx.inputs.rows import read_many
+from sardonyx.inputs.items import each_document
+from sardonyx.inputs.rows import read_runs
 from sardonyx.model import Document
 
 NOON = datetime(2026, 5, 1, 12, tzinfo=UTC)
@@ -82,7 +83,7 @@ def test_times_of_spark_and_of_json() -> None:
     parquet.write_table(table, "in.parquet", use_deprecated_int96_timestamps=True)
     Path("in.jsonl").write_bytes(lines({"payload": "<a/>", "timestamp": "2026-05-01T12:00:00Z"}))
     for name in ("in.parquet", "in.jsonl"):
-        (document,) = read_many(name, None)
+        (document,) = each_document(read_runs(name, None))
         assert isinstance(document, Document)
         assert document.timestamp is not None
         assert document.timestamp.replace(tzinfo=UTC) == NOON

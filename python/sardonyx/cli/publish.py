@@ -25,8 +25,9 @@ from sardonyx.cli.service_client import Line, ServiceClient, line_of
 from sardonyx.errors import DocumentError
 from sardonyx.explanation import printable
 from sardonyx.inputs.documents import FileReader
+from sardonyx.inputs.items import each_document
 from sardonyx.inputs.repair import Repairer
-from sardonyx.inputs.rows import RowName, holds_many, read_lines, read_many
+from sardonyx.inputs.rows import RowName, holds_many, read_lines, read_runs
 from sardonyx.model import DeadLetter, Document
 
 _BATCH_BYTES = 4 * 1024 * 1024
@@ -171,7 +172,7 @@ def _lines(
         elif has_lines:
             documents = read_lines(_standard_input(), name, stream, has_rows=reader.record is None)
         elif are_rows:
-            documents = read_many(name, stream)
+            documents = each_document(read_runs(name, stream))
         elif name == "-":
             documents = reader.documents(_standard_input(), name, stream, common.warn)
         else:

@@ -106,18 +106,15 @@ def tar_entries(source: Stream, budget: Budget) -> Iterator[Entry]:
                 budget.members += 1
                 budget.check()
                 file.header_bytes = None
+                path = entry.name.encode("utf-8", "surrogateescape").decode("utf-8", "backslashreplace")
                 if entry.isfile():
                     content = _tar_content(archive, entry)
-                    yield _tar_path(entry), Stream(budget.charge(content) if entry.issparse() else content)
+                    yield path, Stream(budget.charge(content) if entry.issparse() else content)
                 elif not entry.isdir():
-                    yield _tar_path(entry), None
+                    yield path, None
                 file.header_bytes = sum(len(key) + len(value) for key, value in archive.pax_headers.items())
             if file.last_read != bytes(tarfile.BLOCKSIZE):  # `tarfile` takes any bad header for the end
                 raise tarfile.ReadError("a header or the end of the archive is expected")
-
-
-def _tar_path(entry: tarfile.TarInfo) -> str:
-    return entry.name.encode("utf-8", "surrogateescape").decode("utf-8", "backslashreplace")
 
 
 def _tar_content(archive: tarfile.TarFile, entry: tarfile.TarInfo) -> Iterator[bytes]:

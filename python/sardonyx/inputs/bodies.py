@@ -13,14 +13,14 @@ from sardonyx.inputs.charsets import apply_charset, codec_of, header_codec
 from sardonyx.inputs.containers import HEAD_BYTES, container_format
 from sardonyx.inputs.documents import FileReader
 from sardonyx.inputs.encoding import as_bytes
-from sardonyx.inputs.items import Item, Records, each_item
+from sardonyx.inputs.items import Item, Records
 from sardonyx.inputs.messages import Message
 from sardonyx.inputs.schema_registry import has_prefix, without_prefix
 from sardonyx.inputs.streams import unreadable
 from sardonyx.model import DeadLetter
 from sardonyx.settings import Limits
 
-__all__ = ["content_runs", "contents", "decoded", "is_packed", "is_plain", "served"]
+__all__ = ["content_runs", "decoded", "is_packed", "is_plain", "served"]
 
 _COMPRESSIONS = ("gzip", "bzip2", "xz", "zstd")
 _DOCUMENT_START = re.compile(rb"(?:\xef\xbb\xbf)?\s*[<{\[]|\xff\xfe|\xfe\xff")
@@ -80,20 +80,15 @@ def decoded(message: Message, limits: Limits) -> Message:
     return message._replace(payload=body, content_type=content_type, content_encoding=None)
 
 
-def contents(message: Message, reader: FileReader, on_skip: Callable[[str], None] | None = None) -> Iterator[Item]:
-    """The documents of a message without a fault, or why one cannot be read. See `FileReader.items`. Thread-safe."""
-    return each_item(content_runs(message, reader, on_skip))
-
-
 def content_runs(
     message: Message, reader: FileReader, on_skip: Callable[[str], None] | None = None
 ) -> Iterator[Item | Records]:
-    """As `contents`, but records stay together in Arrow."""
+    """The documents of a message without a fault, or why one cannot be read. See `FileReader.runs`. Thread-safe."""
     plain = decoded(message, reader.limits)
     body = as_bytes(plain.payload)
     if plain.fault is not None:
         yield reader.failure(DocumentError(plain.fault.message, kind=plain.fault.kind))
-    elif reader.record is None and not is_packed(body) and not reader.lacks_declarations(body):
+    elif reader.record is None and not is_packed(body) and reader.declared(body) == body:
         yield Item("", None, body)
     else:
         content_type = plain.content_type if is_packed(body) else None

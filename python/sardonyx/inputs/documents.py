@@ -29,7 +29,7 @@ from sardonyx.inputs.trimmed import untrimmed, with_origins
 from sardonyx.model import DeadLetter, Document
 from sardonyx.settings import Limits
 
-__all__ = ["WITH_ANCESTORS", "FileReader", "Item", "Source", "check_record", "too_large"]
+__all__ = ["WITH_ANCESTORS", "FileReader", "Item", "Source", "check_record"]
 
 Source: TypeAlias = str | os.PathLike[str] | bytes | IO[bytes]
 
@@ -66,13 +66,6 @@ def check_record(record: str) -> str:
             "article, /dblp/*, {uri}item, article|book, node with ancestors"
         )
     return record
-
-
-def too_large(limit: int) -> str:
-    """The message for a file that is not read because of its size."""
-    return (
-        f"the file has more than {limit} bytes: raise limits.document_bytes, or split it with source.record (--record)"
-    )
 
 
 @dataclass(frozen=True, slots=True)
@@ -180,10 +173,6 @@ class FileReader:
                     dump = replace(member, content=Stream(recoded(member.content, codec))) if codec else member
                     yield from self._records(dump, self.record, name + member.suffix, warn, run_bytes)
 
-    def lacks_declarations(self, payload: bytes) -> bool:
-        """Whether a document uses entities of the DTD, so that `items` would change it."""
-        return self.declared(payload) != payload
-
     def failure(self, error: DocumentError) -> Item:
         """The only item of a file that cannot be opened."""
         return Item("", None if self.record is None else 0, error)
@@ -205,7 +194,8 @@ class FileReader:
         except DocumentError as error:
             return error.with_traceback(None)  # its frames hold what was read
         if len(payload) > limit:
-            return LimitError(too_large(limit))
+            remedy = "raise limits.document_bytes, or split it with source.record (--record)"
+            return LimitError(f"the file has more than {limit} bytes: {remedy}")
         return self.declared(apply_charset(payload, content_type, trust_document=True))
 
     def _records(

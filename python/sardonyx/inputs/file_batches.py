@@ -19,7 +19,7 @@ from sardonyx.inputs.items import Dump, numbers
 from sardonyx.inputs.rows import Rows
 from sardonyx.model import DeadLetter, Document, is_unicode
 
-__all__ = ["DOCUMENTS", "Batch", "DumpBatch", "ListBatch", "RowBatch", "batches", "escaped", "read_ahead"]
+__all__ = ["DOCUMENTS", "Batch", "DumpBatch", "ListBatch", "RowBatch", "batches", "escaped", "read_ahead", "row_count"]
 
 DOCUMENTS = 256
 """How many documents a batch of objects has."""
@@ -27,6 +27,11 @@ _Run = TypeVar("_Run", Dump, Rows)
 _BATCH_BYTES = 32 * 1024 * 1024
 _FEW_RECORDS = 64
 """A shorter run of records shares a batch with its neighbours, because each batch has a fixed cost."""
+
+
+def row_count(run: Run) -> int:
+    """How many documents a run has."""
+    return len(run.records.payloads) if isinstance(run, Dump) else len(run.columns) if isinstance(run, Rows) else 1
 
 
 def escaped(name: str) -> str:
@@ -87,6 +92,10 @@ class _ArrowBatch(Generic[_Run]):
 
     run: _Run
 
+    def __len__(self) -> int:
+        """How many rows it has."""
+        return row_count(self.run)
+
     def __getitem__(self, row: int) -> Document | DeadLetter:
         """The document of a row."""
         return next(self.run.slice(row, 1).documents())
@@ -102,10 +111,6 @@ class _ArrowBatch(Generic[_Run]):
 
 class DumpBatch(_ArrowBatch[Dump]):
     """Records of one dump."""
-
-    def __len__(self) -> int:
-        """How many rows it has."""
-        return len(self.run.records.payloads)
 
     @property
     def _prefix(self) -> str:
@@ -140,10 +145,6 @@ class DumpBatch(_ArrowBatch[Dump]):
 
 class RowBatch(_ArrowBatch[Rows]):
     """`Rows` that all are documents."""
-
-    def __len__(self) -> int:
-        """How many rows it has."""
-        return len(self.run.columns)
 
     def _texts(self, column: str) -> pa.Array:
         columns = self.run.columns
@@ -205,7 +206,7 @@ def _in_arrow(run: Dump | Rows) -> DumpBatch | RowBatch | None:
 
 def _even_parts(run: Dump | Rows, missing: int) -> Iterator[Run]:
     """The documents that complete a batch, whole batches in Arrow, and the remaining documents."""
-    length = len(run.records.payloads if isinstance(run, Dump) else run.columns)
+    length = row_count(run)
     for start, end in pairwise([0, *range(missing, length, DOCUMENTS), length]):
         part = run.slice(start, end - start)
         yield from [part] if end - start == DOCUMENTS else part.documents()

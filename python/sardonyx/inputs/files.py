@@ -109,10 +109,14 @@ def find_files(names: Iterable[str], warn: Warn) -> list[str | DeadLetter]:
 
 def reported(folder: str, inside: folders.Found, warn: Warn) -> folders.Found:
     """The listing of a folder, after a warning if it has hidden documents or no files."""
-    if inside.files or inside.faults:
-        _warn_of_hidden(folder, inside.hidden, warn)
-    else:
+    if not (inside.files or inside.faults):
         warn(f"{folder}: the folder holds no document (hidden ones do not count)")
+        return inside
+    for kind in ("XML", "JSON"):
+        named = (path for path in inside.hidden if path.upper().endswith(f".{kind}"))
+        # In `._a.xml`, macOS keeps the attributes of `a.xml`.
+        if own := sorted(path for path in named if not os.path.basename(path).startswith("._")):
+            warn(f"{folder}: hidden {kind} files are left out unless you name them: {len(own):,}, such as {own[0]}")
     return inside
 
 
@@ -133,14 +137,6 @@ def _matching(pattern: str, warn: Warn) -> folders.Found:
     if not found.files and not found.faults:
         raise FileNotFoundError(f"no such document: {pattern}")
     return found
-
-
-def _warn_of_hidden(folder: str, paths: Sequence[str], warn: Warn) -> None:
-    """Warn of hidden documents, but not of `._a.xml`, in which macOS keeps the attributes of `a.xml`."""
-    for kind in ("XML", "JSON"):
-        named = (path for path in paths if path.upper().endswith(f".{kind}"))
-        if own := sorted(path for path in named if not os.path.basename(path).startswith("._")):
-            warn(f"{folder}: hidden {kind} files are left out unless you name them: {len(own):,}, such as {own[0]}")
 
 
 def _unreadable(name: str, error: OSError) -> DeadLetter:

@@ -47,6 +47,7 @@ HEADERS = (
 """All headers that `MessageReader` reads."""
 _OF_HTTP = frozenset((*CONTENT_HEADERS, "idempotency-key"))
 """Their names are case-insensitive."""
+_cached_time = lru_cache(maxsize=16)(parse_time)  # under load, many messages share a time
 
 
 class _Fields(NamedTuple):
@@ -180,9 +181,7 @@ class MessageReader:
         timestamp = stated or sent
         # Sites and the prefilter repeat a time of the transport in `arrival-time`.
         is_of_transport = stated is None if arrival is None else timestamp == arrival
-        if is_of_transport and (stream or self.stream) in self.dated_streams:
-            timestamp = None
-        if is_by_arrival:
+        if is_by_arrival or (is_of_transport and (stream or self.stream) in self.dated_streams):
             timestamp = None
 
         document_id, is_by_key = headers.get("document-id"), False
@@ -234,15 +233,10 @@ def _time(headers: Mapping[str, str], name: str, unreadable: list[DeadLetter]) -
     if (text := headers.get(name)) is None:
         return None
     try:
-        return _parsed_time(text)
+        return _cached_time(text, small_numbers=False)
     except ValueError as error:
         unreadable.append(DeadLetter("timestamp", f"its header {name} is {text[:100]!r}, which {error.__cause__}"))
         return None
-
-
-@lru_cache(maxsize=16)  # under load, many messages share a time
-def _parsed_time(text: str) -> datetime:
-    return parse_time(text, small_numbers=False)
 
 
 def _escaped(name: str) -> str:

@@ -85,12 +85,15 @@ class Batch:
     """The runs, in order."""
     documents: int
     """How many documents there are."""
-    payload_bytes: int
-    """Their size in bytes."""
     unreadable: dict[int, EncodingError | DeadLetter]
     """Rows that are dead letters, or text with lone surrogates, which Arrow cannot hold; they are null in the parts."""
     ids: list[str | None] | None = None
     """The id of each row, if any row has one."""
+
+    @property
+    def payload_bytes(self) -> int:
+        """The size of the documents in bytes."""
+        return sum(part.payloads.nbytes for part in self.parts)
 
 
 def converted(document: Any, limits: Limits | None) -> Document | bytes | str:
@@ -269,7 +272,9 @@ def many(
     moments = None if arrival is None or isinstance(arrival, datetime) else _moments(arrival)
     streams = None if streams is None else _names(streams)
     if (column := as_arrow(documents)) is not None:
-        return _from_arrow(column, streams, moments, now)
+        array = payload_array(column)
+        _check_count(len(array), moments)
+        return Batch(tuple(_parts(array, 0, streams, moments, now)), len(array), {})
     # An iterator may reuse or close an item as soon as it is asked for the next, as the loops over `iterparse` do.
     is_stable = isinstance(documents, Sequence)
     items: list[Any] = list(documents) if is_stable else [_converted_or_letter(item, limits) for item in documents]
@@ -309,8 +314,7 @@ def many(
         parts = [
             replace(each, trees=trees_of(payloads[each.start : each.start + len(each.payloads)])) for each in parts
         ]
-    size = sum(part.payloads.nbytes for part in parts)
-    return Batch(tuple(parts), len(items), size, unreadable, ids)
+    return Batch(tuple(parts), len(items), unreadable, ids)
 
 
 def _names(streams: Any) -> list[str | None]:
@@ -364,13 +368,6 @@ def payload_array(documents: Any) -> pa.Array | pa.ChunkedArray:
     if not any(kind(array.type) for kind in kinds):
         raise TypeError(f"documents must have a binary or string type, not {array.type}")
     return array
-
-
-def _from_arrow(documents: Any, streams: Sequence[str | None] | None, moments: Moments | None, now: datetime) -> Batch:
-    array = payload_array(documents)
-    _check_count(len(array), moments)
-    parts = _parts(array, 0, streams, moments, now)
-    return Batch(tuple(parts), len(array), sum(part.payloads.nbytes for part in parts), {})
 
 
 def _parts(

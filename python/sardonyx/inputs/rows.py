@@ -18,7 +18,6 @@ import pyarrow as pa
 
 from sardonyx.errors import MissingPayloadError, SettingsError
 from sardonyx.inputs.documents import FileReader
-from sardonyx.inputs.items import each_document
 from sardonyx.model import DeadLetter, Document, parse_time
 
 _JSON = (".jsonl", ".ndjson", ".jsonl.gz", ".ndjson.gz")
@@ -145,15 +144,6 @@ def holds_many(name: str, reader: FileReader | None = None) -> bool:
     return name.lower().endswith(".parquet" if splits_json else _TABLES)
 
 
-def read_many(name: str, stream: str | None) -> Iterator[Document | DeadLetter]:
-    """The documents of a file, and a dead letter for each row that is none.
-
-    Read are `document_id`, `payload`, `stream` and `timestamp`. A document without an id is called `FILE:ROW`; `stream`
-    is that of documents that say none.
-    """
-    return each_document(read_runs(name, stream))
-
-
 def read_runs(
     name: str,
     stream: str | None,
@@ -161,8 +151,10 @@ def read_runs(
     columns: DocumentColumns = DEFAULT_COLUMNS,
     part: RowGroups | None = None,
 ) -> Iterator[Document | DeadLetter | Rows]:
-    """The same, but the rows of Parquet stay in Arrow.
+    """The documents of a file, and a dead letter for each row that is none. The rows of Parquet stay in Arrow.
 
+    Read are `document_id`, `payload`, `stream` and `timestamp`. A document without an id is called `FILE:ROW`; `stream`
+    is that of documents that say none.
     An open, seekable `file` is read instead of the path `name`. Its I/O errors are raised, to allow a retry.
     """
     first = 1 if part is None else part.rows.start

@@ -19,7 +19,7 @@ from sardonyx.inputs.trimmed import record_payloads, untrimmed
 from sardonyx.model import Namespaces
 from sardonyx.settings import Limits
 
-__all__ = ["Fragment", "decode", "split"]
+__all__ = ["Fragment", "decode", "rebased", "split"]
 
 _BETWEEN_DOCUMENTS = re.compile(rb"(?:\s|\xef\xbb\xbf)*")
 _GROWTH = 4
@@ -147,14 +147,14 @@ class _Bases:
         while self._ahead and self._ahead[-1][0] <= offset:
             _, end, value = self._ahead.pop()
             if end > offset:
-                self._open.append((end, _resolve(self._open[-1][1], value)))
+                base = rebased(outer := self._open[-1][1], value)
+                self._open.append((end, base if len(base) <= _BASE_CHARACTERS else outer))
         return self._open[-1][1]
 
 
-def _resolve(base: str, reference: str) -> str:
-    """What is no usable URI changes nothing."""
+def rebased(base: str, reference: str) -> str:
+    """The base URI after an `xml:base`. A reference that is no usable URI changes nothing."""
     try:
-        resolved = urljoin(base, reference.strip())
+        return urljoin(base, reference.strip())
     except ValueError:
         return base
-    return resolved if len(resolved) <= _BASE_CHARACTERS else base

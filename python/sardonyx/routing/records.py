@@ -9,8 +9,9 @@ from functools import lru_cache
 from json.encoder import encode_basestring_ascii as _quoted
 from typing import Any, NamedTuple
 
-from sardonyx.inputs.bodies import contents, is_plain
+from sardonyx.inputs.bodies import content_runs, is_plain
 from sardonyx.inputs.documents import FileReader
+from sardonyx.inputs.items import each_item
 from sardonyx.inputs.messages import SERVICE, Message, MessageReader, header_texts
 from sardonyx.inputs.repair import Repairer
 from sardonyx.joins.extraction import stated_times
@@ -157,7 +158,7 @@ def _unpacked(message: Message, limits: Limits) -> list[tuple[str, bytes | DeadL
     """The suffix and the payload of each document. One transaction holds them all, so their sum has a limit."""
     found: list[tuple[str, bytes | DeadLetter | None]] = []
     room = limits.document_bytes
-    for item in contents(message, FileReader(limits=limits)):
+    for item in each_item(content_runs(message, FileReader(limits=limits))):
         payload = item.payload if isinstance(item.payload, bytes) else DeadLetter.of(item.payload)
         if isinstance(payload, bytes) and (room := room - len(payload)) < 0:
             reason = f"the record unpacks to more than {limits.document_bytes} bytes: raise limits.document_bytes"

@@ -7,8 +7,9 @@ import zlib
 import pytest
 
 from sardonyx import Limits, Subscription
-from sardonyx.inputs.bodies import contents, decoded
+from sardonyx.inputs.bodies import content_runs, decoded
 from sardonyx.inputs.documents import FileReader
+from sardonyx.inputs.items import each_item
 from sardonyx.inputs.messages import QUEUES, MessageReader, header_texts
 from sardonyx.service.contracts import Message
 from tests.service.conftest import client_of, make
@@ -71,13 +72,13 @@ def test_the_charset_of_records(client, pack):
 def test_the_charset_of_a_dump_above_the_limit_whose_last_record_decides(pack, declared, codec, labels):
     records = ["<r>Bern</r>"] * 7000 + ["<r>Genève</r>"]
     dump = f"<?xml version='1.0' encoding='{declared}'?><all>{''.join(records)}</all>".encode(codec)
-    found = contents(Message(pack(dump), **labels), FileReader("r", limits=Limits(document_bytes=1000)))
+    found = each_item(content_runs(Message(pack(dump), **labels), FileReader("r", limits=Limits(document_bytes=1000))))
     assert [each.payload for each in found] == [each.encode() for each in records]
 
 
 def test_a_truncated_dump_gives_its_first_records_in_the_charset():
     dump = gzip.compress(f"<all>{'<r>Genève</r>' * 20_000}</all>".encode("latin-1"))[:-9]
-    *records, last = contents(Message(dump, content_type=LATIN["content-type"]), FileReader("r"))
+    *records, last = each_item(content_runs(Message(dump, content_type=LATIN["content-type"]), FileReader("r")))
     assert ({each.payload for each in records}, last.payload.kind) == ({"<r>Genève</r>".encode()}, "source")
 
 

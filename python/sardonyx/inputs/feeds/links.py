@@ -13,6 +13,7 @@ from xml.sax.saxutils import quoteattr
 from sardonyx import _core
 from sardonyx.inputs.feeds.entries import ParsedFeed
 from sardonyx.inputs.feeds.formats import NAMESPACES, Prefixes, evaluate
+from sardonyx.inputs.splitting import rebased
 
 __all__ = ["feed_address", "first_link", "mask_tokens", "public_url", "split_credentials", "tokens_of", "with_base"]
 
@@ -102,7 +103,7 @@ def first_link(
     for xpath in xpaths:
         if link := evaluate(document, f"normalize-space({xpath})", prefixes=prefixes):
             for base in evaluate(document, "ancestor-or-self::*/@xml:base", xpath, prefixes):
-                url = _rebase(url, base["value"])
+                url = rebased(url, base["value"])
             try:
                 urlsplit(link)  # urljoin checks nothing without a base
                 return urljoin(url, str(link))
@@ -117,7 +118,7 @@ def with_base(feed: ParsedFeed, url: str) -> bytes | str | None:
     Subscribers get the result, so the URL loses its credentials and its query.
     """
     own = evaluate(feed.document, "string(/*/@xml:base)")
-    base = _rebase(split_credentials(url)[0].partition("?")[0], own)
+    base = rebased(split_credentials(url)[0].partition("?")[0], own)
     if base == own or not evaluate(feed.document, _HAS_RELATIVE):
         return None
 
@@ -128,9 +129,3 @@ def with_base(feed: ParsedFeed, url: str) -> bytes | str | None:
     start, end = next(iter(feed.spans("/*/@xml:base")), (after_name, after_name))
     based: bytes | str = feed.source[:start] + like_source(f" xml:base={quoteattr(base)}") + feed.source[end:]
     return based
-
-
-def _rebase(url: str, base: str) -> str:
-    with suppress(ValueError):
-        return urljoin(url, base.strip())
-    return url

@@ -9,9 +9,10 @@ from dataclasses import dataclass, replace
 from typing import Protocol, TypeVar
 
 from sardonyx.errors import DocumentError
-from sardonyx.inputs.bodies import contents, decoded, is_plain
+from sardonyx.inputs.bodies import content_runs, decoded, is_plain
 from sardonyx.inputs.documents import FileReader, Item
 from sardonyx.inputs.encoding import as_bytes
+from sardonyx.inputs.items import each_item
 from sardonyx.inputs.messages import Message, with_suffix
 from sardonyx.model import DeadLetter, Document
 from sardonyx.publishing.identity import content_id
@@ -103,7 +104,7 @@ class Decoder:
         return message.content_type != OUTLINE_TYPE and (self.reader.record is not None or not is_plain(message))
 
     def _lacks_declarations(self, message: Message) -> bool:
-        return message.fault is None and self.reader.lacks_declarations(as_bytes(message.payload or b""))
+        return message.fault is None and self.reader.declared(body := as_bytes(message.payload)) != body
 
     def _parts(self, message: Message | Document) -> Iterator[Message | Document]:
         if isinstance(message, Document) or not (self._needs_decoding(message) or self._lacks_declarations(message)):
@@ -114,7 +115,7 @@ class Decoder:
             yield plain
             return
         item = None
-        for item in contents(plain, self.reader, self.warn):
+        for item in each_item(content_runs(plain, self.reader, self.warn)):
             payload = self.mask(item.payload) if isinstance(item.payload, bytes) else item.payload
             part = self.part(named, Item(self.mask(item.member), item.record, payload))
             yield (

@@ -114,22 +114,17 @@ def prepare(
     elif isinstance(subscriptions, str | os.PathLike):
         subscriptions = local_path(subscriptions, "subscriptions")
     built = _built(subscriptions)
-    if dtd is not None and (built is not None or _is_index(subscriptions)):
+    is_compiled = built is not None or isinstance(subscriptions, _core.Index | Broker)
+    if dtd is not None and (is_compiled or (isinstance(subscriptions, FileSource) and subscriptions.is_index())):
         raise SettingsError("dtd: the subscriptions are an index already; give the DTD when the index is made")
     if built is not None:
         return built
-    if isinstance(subscriptions, _core.Index | Broker):
+    if is_compiled:
         return Population(publish_generation(subscriptions, temporary_directory()))
     made = _build(subscriptions, BrokerSettings(limits=limits, dtd=dtd), defaults)
     for warning in made.warnings:
         warnings.warn(warning, stacklevel=compat.caller_level())
     return Population(publish_generation(made.broker, temporary_directory()), made.refused, made.warnings, made.areas)
-
-
-def _is_index(subscriptions: Any) -> bool:
-    if isinstance(subscriptions, FileSource):
-        return subscriptions.is_index()
-    return isinstance(subscriptions, _core.Index | Broker)
 
 
 def _built(subscriptions: Any) -> Population | None:

@@ -85,21 +85,18 @@ class ShippedIndex:
         _destroy_retired()
         if self._broadcast is None or self._broadcast.context is not context:
             try:
-                fits = (size := os.path.getsize(self._file)) <= largest_broadcast(context)
-                self._broadcast = FileBroadcast(context, Path(self._file)) if fits else None
-            except MissingMemberError as error:
-                _LOG.warning("Spark keeps each index on disk until the session ends, because %s", error)
-                self._transient = False
-                return None
-            if self._broadcast is None:
+                if (size := os.path.getsize(self._file)) <= largest_broadcast(context):
+                    self._broadcast = FileBroadcast(context, Path(self._file))
+                    finalize(self, _RETIRED.append, self._broadcast)
+                    return self._broadcast
                 _LOG.warning(
                     "the index (%d MiB) is too large to broadcast, so Spark keeps it on disk until the session ends: "
                     "set spark.driver.memory and spark.executor.memory to more than four times its size",
                     size // 2**20,
                 )
-                self._transient = False
-                return None
-            finalize(self, _RETIRED.append, self._broadcast)
+            except MissingMemberError as error:
+                _LOG.warning("Spark keeps each index on disk until the session ends, because %s", error)
+            self._broadcast, self._transient = None, False
         return self._broadcast
 
 

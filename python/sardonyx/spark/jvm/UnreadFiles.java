@@ -20,11 +20,10 @@ public class UnreadFiles {
         Object listing = call(source, "allFilesForTriggerAvailableNow");
         Iterator files = ((Iterable) (listing == null ? call(source, "fetchAllFiles") : listing)).iterator();
         Object seen = call(source, "seenFiles");
-        Method isNewFile = isNewFile(seen);
         Object last = null;
         while (files.hasNext()) {
             Product file = (Product) files.next();
-            if (isNew(isNewFile, seen, file)) {
+            if (isNew(seen, file)) {
                 last = file;
             }
         }
@@ -33,25 +32,17 @@ public class UnreadFiles {
 
     /** Whether the source will still read a file that `last` has returned. */
     public boolean isUnread(Object source, Object file) throws Exception {
-        return !wasRead(source, file) && exists(source, (Product) file);
+        Path path = ((SparkPath) ((Product) file).productElement(0)).toPath();
+        return !wasRead(source, file) && path.getFileSystem((Configuration) call(source, "hadoopConf")).exists(path);
     }
 
     /** Whether the source has taken a file that `last` has returned. */
     public boolean wasRead(Object source, Object file) throws Exception {
-        Object seen = call(source, "seenFiles");
-        return !isNew(isNewFile(seen), seen, (Product) file);
+        return !isNew(call(source, "seenFiles"), (Product) file);
     }
 
-    private boolean exists(Object source, Product file) throws Exception {
-        Path path = ((SparkPath) file.productElement(0)).toPath();
-        return path.getFileSystem((Configuration) call(source, "hadoopConf")).exists(path);
-    }
-
-    private Method isNewFile(Object seen) throws Exception {
-        return seen.getClass().getMethod("isNewFile", new Class[] {SparkPath.class, Long.TYPE});
-    }
-
-    private boolean isNew(Method isNewFile, Object seen, Product file) throws Exception {
+    private boolean isNew(Object seen, Product file) throws Exception {
+        Method isNewFile = seen.getClass().getMethod("isNewFile", new Class[] {SparkPath.class, Long.TYPE});
         Object[] arguments = {file.productElement(0), file.productElement(file.productArity() - 1)};
         return ((Boolean) isNewFile.invoke(seen, arguments)).booleanValue();
     }

@@ -56,13 +56,9 @@ def java_class(spark: SparkSession, name: str) -> Any:
     return getattr(spark._jvm, name)
 
 
-def compiler_of(context: Any, name: str) -> Any:
-    """Spark's Janino in the JVM of a `SparkContext`, after it has compiled the file `NAME.java` of this package."""
-    return _compiler(context._jvm, name)
-
-
 @cache
-def _compiler(jvm: Any, name: str) -> Any:
+def compiler_of(jvm: Any, name: str) -> Any:
+    """Spark's Janino in a JVM, after it has compiled the file `NAME.java` of this package."""
     # Py4J caches methods by the name of their class, so a later context in this JVM must get the same class.
     compiler = jvm.org.codehaus.janino.SimpleCompiler()
     compiler.cook((resources.files(__package__) / f"{name}.java").read_text(encoding="utf-8"))
@@ -72,7 +68,7 @@ def _compiler(jvm: Any, name: str) -> Any:
 @cache
 def compiled(context: Any, name: str) -> Any:
     """An instance of the class in such a file."""
-    return compiler_of(context, name).getClassLoader().loadClass(f"sardonyx.{name}").newInstance()
+    return compiler_of(context._jvm, name).getClassLoader().loadClass(f"sardonyx.{name}").newInstance()
 
 
 def items(collection: Any) -> Iterator[Any]:

@@ -40,7 +40,7 @@ def all_files_options(spark: SparkSession, scheme: str, options: Mapping[str, st
         shared = spark.sparkContext._jsc.hadoopConfiguration()
         if shared.getClassByNameOrNull("sardonyx.AllFiles") is None:  # Hadoop on the driver does not see added jars
             _shipped(spark.sparkContext, "AllFiles")
-            classes = compiler_of(spark.sparkContext, "AllFiles").getBytecodes()
+            classes = compiler_of(spark.sparkContext._jvm, "AllFiles").getBytecodes()
             loader = java_class(spark, "org.codehaus.commons.compiler.util.reflect.ByteArrayClassLoader")
             shared.setClassLoader(loader(classes, shared.getClassLoader()))
     view = {f"fs.{scheme}.impl": "sardonyx.AllFiles", f"fs.{scheme}.impl.disable.cache": "true"}
@@ -51,7 +51,7 @@ def all_files_options(spark: SparkSession, scheme: str, options: Mapping[str, st
 @cache
 def _shipped(context: Any, source: str) -> tuple[Any, TemporaryPath]:
     """The class of a Java file here, and the jar from which the executors of a `SparkContext` load it."""
-    compiler, jar = compiler_of(context, source), TemporaryPath.named(f"sardonyx-{source}.jar")
+    compiler, jar = compiler_of(context._jvm, source), TemporaryPath.named(f"sardonyx-{source}.jar")
     with zipfile.ZipFile(jar, "w") as archive:
         for name, code in compiler.getBytecodes().items():
             archive.writestr(zipfile.ZipInfo(f"{name.replace('.', '/')}.class"), bytes(code))

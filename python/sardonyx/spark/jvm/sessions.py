@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Mapping
 from contextlib import suppress
 from subprocess import TimeoutExpired
 from typing import TYPE_CHECKING, Any
@@ -27,9 +28,12 @@ __all__ = [
 
 
 @private("a pipeline's copy of the session")
-def cloned(spark: SparkSession) -> SparkSession:
-    """A session with the settings, catalog, views and listeners of another."""
-    return SparkSession(spark.sparkContext, spark._jsparkSession.cloneSession())
+def cloned(spark: SparkSession, settings: Mapping[str, str]) -> SparkSession:
+    """A copy of a classic session with other settings. It has the original's catalog, views and listeners."""
+    copy = SparkSession(spark.sparkContext, spark._jsparkSession.cloneSession())
+    for name, value in settings.items():
+        copy.conf.set(name, value)
+    return copy
 
 
 def is_stopped(context: SparkContext) -> bool:

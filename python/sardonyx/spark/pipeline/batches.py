@@ -3,9 +3,8 @@
 from __future__ import annotations
 
 import logging
-from collections.abc import Callable
 from datetime import datetime
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 from pyspark.sql import Column, DataFrame, SparkSession
 from pyspark.sql.types import StructType
@@ -106,11 +105,10 @@ class PrefilterBatch(EachBatch):
 
 
 class TableBatch(PipelineBatch):
-    """Loads tables. It pins an empty generation, which gives a replay the same time and the same checks."""
+    """Loads tables. It pins an empty generation, which gives a replay the same time and the same checks.
 
-    def __init__(self, checkpoint: str, load: Callable[[DataFrame, Any, int], None], **options: Any) -> None:
-        """`load` is the `handle` of `EachBatch`. It gets the source's rows, and finds their time in `batch_arrival`."""
-        super().__init__(lambda: (0, ()), checkpoint, load, (), None, **options)
+    Its `handle` gets the source's rows, and finds their time in `batch_arrival`.
+    """
 
     def _matched(self, documents: DataFrame, matcher: Matcher, arrival_us: int) -> DataFrame:  # noqa: ARG002
         self.batch_arrival = from_microseconds(self._arrival_us(arrival_us))

@@ -151,7 +151,7 @@ class TableJob(Job):
             self._end_batch(self._report(batch_id, 0, counts), each.checkpoint)
 
         options = {name: getattr(self.settings, name) for name in ("limits", "allow_state_loss", "arrival")}
-        each = TableBatch(checkpoint, load, spark=self.spark, **options)
+        each = TableBatch(lambda: (0, ()), checkpoint, load, (), None, spark=self.spark, **options)
         each.source = self.source
         return each
 

@@ -17,6 +17,7 @@ from sardonyx import compat
 from sardonyx.model import from_microseconds, to_microseconds
 from sardonyx.spark.joins.buckets.stream import STATE_STORE
 from sardonyx.spark.jvm.plans import in_session
+from sardonyx.spark.jvm.sessions import cloned
 from sardonyx.spark.pipeline.advice import lossy_options
 from sardonyx.spark.pipeline.batches import keep_purpose
 from sardonyx.spark.pipeline.interrupts import interruptible
@@ -26,7 +27,7 @@ from sardonyx.spark.portability import require_classic
 from sardonyx.spark.session import local_session
 from sardonyx.spark.settings import PipelineSettings
 from sardonyx.spark.settings.edits import EditWatcher
-from sardonyx.spark.settings.tuning import private_session, tuning
+from sardonyx.spark.settings.tuning import tuning
 from sardonyx.spark.sources.documents import PipelineSource, open_documents
 from sardonyx.spark.sources.options import source_files
 from sardonyx.spark.sources.skipped.checks import SkippedFiles, SourceState
@@ -73,7 +74,7 @@ def run_documents(
         return
     spark = source.rows.sparkSession
     interruptible(_source_checks(source, settings, hooks, None).check, lambda: None, hooks.poll)
-    rows = in_session(private_session(spark, tuning(spark, settings)), source.rows)
+    rows = in_session(cloned(spark, tuning(spark, settings)), source.rows)
     with keeping_active_session(rows.sparkSession):
         job = job_kind(settings)(source._replace(rows=rows), settings, hooks, on_batch)
         job.open_sink(None)

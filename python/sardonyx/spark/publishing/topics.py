@@ -171,14 +171,14 @@ class _Loop:
                 elif self._stop.is_set():
                     break
                 else:
-                    self._report_error(error)
+                    self._report(error=error)
                     if self._trigger_s is None:
                         raise PublishingError(f"{self._topic.key}: {error}")
                     failures, pause_s = failures + 1, min(failures + 1, _LONGEST_PAUSE_S)
                     if failures.bit_count() == 1:
                         _LOG.warning("%s: %s; retrying (attempt %d)", self._topic.key, error, failures)
                 self._pause(pause_s)
-            self._report_error(STOPPED)
+            self._report(error=STOPPED)
 
     def close(self) -> None:
         if self._probe is not None:
@@ -297,14 +297,12 @@ class _Loop:
     def _pause(self, seconds: float) -> None:
         end = time.monotonic() + seconds
         while not self._stop.wait(max(min(end - time.monotonic(), HEARTBEAT_S), 0)) and time.monotonic() < end:
-            if self._run is not None:
-                with suppress(*DATABASE_ERRORS):
-                    self._run.report(self._store)
+            self._report()
 
-    def _report_error(self, error: str) -> None:
+    def _report(self, **state: Any) -> None:
         if self._run is not None:
             with suppress(*DATABASE_ERRORS):
-                self._run.report(self._store, error=error)
+                self._run.report(self._store, **state)
 
 
 def _total(extent: Extent) -> int:

@@ -203,10 +203,7 @@ class SinkSettings(Settings, frozen=True):
         """The path, which may also be given as an option."""
         return self.path or self.options.get("path")
 
-    @model_validator(mode="before")
-    @classmethod
-    def _of_path(cls, given: Any) -> Any:
-        return _path(given)
+    _of_path = model_validator(mode="before")(_path)
 
     @model_validator(mode="after")
     def _has_a_place(self) -> SinkSettings:

@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
-
 from pyspark.sql import SparkSession
 
 from sardonyx.spark.jvm.sessions import cloned
@@ -11,7 +9,7 @@ from sardonyx.spark.portability import is_local
 from sardonyx.spark.session import BATCH_SIZES
 from sardonyx.spark.settings import PipelineSettings
 
-__all__ = ["private_session", "source_session", "tuning"]
+__all__ = ["source_session", "tuning"]
 
 _SQL_SETTINGS = {
     "spark.sql.session.timeZone": "UTC",
@@ -58,15 +56,7 @@ def tuning(spark: SparkSession, settings: PipelineSettings, *, has_local_documen
     return defaults | {name: value for name, value in settings.spark.items() if name in wanted}
 
 
-def private_session(spark: SparkSession, settings: Mapping[str, str]) -> SparkSession:
-    """A copy of a classic session with other settings. It has the original's catalog, views and listeners."""
-    private = cloned(spark)
-    for name, value in settings.items():
-        private.conf.set(name, value)
-    return private
-
-
 def source_session(spark: SparkSession, settings: PipelineSettings, *, has_local_documents: bool) -> SparkSession:
     """The private session that analyses a pipeline's source and its expressions."""
     interpreted = {name: settings.spark.get(name, value) for name, value in _SQL_SETTINGS.items()}
-    return private_session(spark, interpreted | tuning(spark, settings, has_local_documents=has_local_documents))
+    return cloned(spark, interpreted | tuning(spark, settings, has_local_documents=has_local_documents))

@@ -13,7 +13,7 @@ from sardonyx.kafka.oauth import CALLBACK, JAVA_HANDLER, JAVA_LOGIN
 
 __all__ = ["java_options"]
 
-_SAME = ("bootstrap.servers", "security.protocol", "client.id")
+_SAME = ("bootstrap.servers", "security.protocol", "client.id", "ssl.key.password")
 _MECHANISMS = {
     "PLAIN": "org.apache.kafka.common.security.plain.PlainLoginModule",
     "SCRAM-SHA-256": "org.apache.kafka.common.security.scram.ScramLoginModule",
@@ -50,8 +50,6 @@ def java_options(cluster: Mapping[str, Any]) -> dict[str, str]:
         found["ssl.cipher.suites"] = ",".join(suites)
     if given.get("enable.ssl.certificate.verification", "").lower() == "false":
         LOG.warning("Spark always verifies Kafka's certificate: name its authority in ssl.ca.location")
-    if (password := given.pop("ssl.key.password", None)) is not None:
-        found["ssl.key.password"] = password
     if (algorithm := given.pop("ssl.endpoint.identification.algorithm", None)) is not None:
         found["ssl.endpoint.identification.algorithm"] = "" if algorithm == "none" else algorithm
     mechanism = given.pop("sasl.mechanisms", given.pop("sasl.mechanism", None))

@@ -26,6 +26,7 @@ from sardonyx.routing.source_routes import SourceRoutes
 from sardonyx.routing.versions import Versions
 from sardonyx.settings import BrokerSettings, JoinSettings, Limits
 from sardonyx.spark.column.findings import Findings
+from sardonyx.spark.schemas import field_types
 from sardonyx.spark.task_overhead import reduce_task_overhead
 from sardonyx.spark.worker import IndexReference, spans
 
@@ -36,17 +37,11 @@ __all__ = ["DOCUMENT_COLUMNS", "ROUTED", "RouteTask", "match_saved", "split"]
 
 ROUTED = "routed binary, input_bytes long, streams array<string>, earliest_us array<long>"
 """The columns of `RouteTask.records`."""
-DOCUMENT_COLUMNS = "document_id string, stream string, timestamp timestamp, payload binary"
-
 _ORIGIN = ("stream", "source", "root-site")
 _DOCUMENTS = pa.schema(
-    [
-        ("document_id", pa.string()),
-        ("stream", pa.string()),
-        ("timestamp", pa.timestamp("us", "UTC")),
-        ("payload", pa.binary()),
-    ]
+    {"document_id": pa.string(), "stream": pa.string(), "timestamp": pa.timestamp("us", "UTC"), "payload": pa.binary()}
 )
+DOCUMENT_COLUMNS = field_types(_DOCUMENTS)
 
 
 @dataclass(frozen=True)

@@ -210,7 +210,8 @@ def _documents(found: DataFrame, settings: PipelineSettings, place: SourceFiles,
     if source.format == "kafka" and streaming and not settings.prefilter:
         columns |= {name: sf.col(name) for name in PARTITION_COLUMNS}
     is_split = source.record is not None or source.extract is not None
-    is_binary = not is_files and (source.format == "kafka" or not is_split) and _is_binary(found, columns["payload"])
+    are_messages = not is_files and (source.format == "kafka" or not is_split)
+    is_binary = are_messages and isinstance(found.select(columns["payload"]).schema[0].dataType, BinaryType)
     if settings.prefilter and is_binary and not is_split:
         columns["original"] = columns["payload"]
     if source.format == "kafka" and ("headers" in found.columns or source.key_is_id):
@@ -272,10 +273,6 @@ def _with_headers(
         if has_own_time:
             stated[_STATED_TIME] = sf.timestamp_micros(read["timestamp_us"])
     return records, columns | stated
-
-
-def _is_binary(frame: DataFrame, column: Column) -> bool:
-    return isinstance(frame.select(column).schema[0].dataType, BinaryType)
 
 
 def check_payload(messages: DataFrame) -> None:

@@ -18,10 +18,8 @@ import pyarrow as pa
 from pyspark.sql import DataFrame
 from pyspark.sql.types import StructType
 
-from sardonyx.inputs.file_batches import escaped
+from sardonyx.inputs.file_batches import escaped, row_count
 from sardonyx.inputs.files import Run
-from sardonyx.inputs.items import Dump
-from sardonyx.inputs.rows import Rows
 from sardonyx.spark.portability import to_arrow
 from sardonyx.spark.sources.chunks import chunk_rows, reassembled
 from sardonyx.spark.sources.frames import SplitFunction, map_in_workers, over_splits, size_hint
@@ -125,10 +123,7 @@ class FileSource:
     def _runs_by_file(self, splits: Iterable[Split], paths: list[str]) -> Iterator[Run]:
         for split in splits:
             for run in self.unwrap(self.reader.runs([split])):
-                rows = (
-                    run.records.payloads if isinstance(run, Dump) else run.columns if isinstance(run, Rows) else [run]
-                )
-                paths.extend(repeat(escaped(split.path), len(rows)))
+                paths.extend(repeat(escaped(split.path), row_count(run)))
                 yield run
 
 

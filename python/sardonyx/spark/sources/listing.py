@@ -13,22 +13,17 @@ from sardonyx.spark.sources.storage import Entry, LocalStorage, Storage
 from sardonyx.spark.sources.table_logs import committed
 from sardonyx.system.locations import local_path
 
-__all__ = ["absolute_path", "find_splits", "leading_matches", "located"]
-
-
-def absolute_path(path: str, directory: str | None = None) -> str:
-    """A local path or `file:` URI as an absolute path. `directory` stands for the working directory."""
-    joined = os.path.join(directory or os.getcwd(), local_path(path, "path"))
-    return os.path.realpath(joined) if ".." in joined.split("/") else os.path.normpath(joined)
+__all__ = ["find_splits", "leading_matches", "located"]
 
 
 def located(storage: Storage, path: str, directory: str | None = None) -> Location:
-    """The location that a path names in a storage."""
-    return locate(
-        path,
-        lambda given: absolute_path(given, directory) if isinstance(storage, LocalStorage) else given,
-        lambda absolute: storage.entry(absolute) is not None,
-    )
+    """The location that a path names in a storage. `directory` stands for the working directory."""
+
+    def absolute(given: str) -> str:
+        joined = os.path.join(directory or os.getcwd(), local_path(given, "path"))
+        return os.path.realpath(joined) if ".." in joined.split("/") else os.path.normpath(joined)
+
+    return locate(path, absolute if isinstance(storage, LocalStorage) else str, lambda at: bool(storage.entry(at)))
 
 
 def find_splits(storage: Storage, paths: Iterable[str | Location], warn: Warn) -> list[Split]:
@@ -41,11 +36,13 @@ def find_splits(storage: Storage, paths: Iterable[str | Location], warn: Warn) -
     splits: dict[str, Split] = {}
     for location in locations:
         start, selects_all = len(location.root.rstrip("/")) + 1, "**" not in location.pattern
-        entries = {file.path: file for file in committed(storage, location.root, _entries(storage, location, warn))}
-        selected = [
-            path for path, file in entries.items() if selects_all or file.error or location.selects(path[start:])
-        ]
-        for path in finished(location.root, selected, warn):
+        matches = leading_matches(storage, location)
+        files = [file for each in matches for file in (storage.below(each.path, warn) if each.is_folder else [each])]
+        selected = {file.path for file in files if selects_all or file.error or location.selects(file.path[start:])}
+        if not (matches if selects_all else selected):
+            raise FileNotFoundError(f"no such document: {location}")
+        entries = {file.path: file for file in committed(storage, location.root, files) if file.path in selected}
+        for path in finished(location.root, list(entries), warn):
             folder, _, name = path.rpartition("/")
             split = Split(path, location.name_of(path[start:]), entries[path].size, error=entries[path].error)
             splits.setdefault(f"{real_folder(folder)}/{name}", split)
@@ -58,16 +55,6 @@ def leading_matches(storage: Storage, location: Location) -> list[Entry]:
     for step in location.leading_steps:
         matches = [child for parent in matches for child in _matching_children(storage, parent, step)]
     return matches
-
-
-def _entries(storage: Storage, location: Location, warn: Warn) -> list[Entry]:
-    """The files that the leading steps of a location select."""
-    matches = leading_matches(storage, location)
-    files = [file for match in matches for file in (storage.below(match.path, warn) if match.is_folder else [match])]
-    selected = (file.error or location.selects(file.path[len(location.root) :].lstrip("/")) for file in files)
-    if not matches or ("**" in location.pattern and not any(selected)):
-        raise FileNotFoundError(f"no such document: {location}")
-    return files
 
 
 def _matching_children(storage: Storage, parent: Entry, step: str) -> list[Entry]:

@@ -127,13 +127,15 @@ class ArrowStorage:
         info = self.filesystem.get_file_info(_inner_path(path))
         return None if info.type == fs.FileType.NotFound else _remote_entry(path, info)
 
-    def children(self, folder: str) -> list[Entry]:
-        """The entries directly in a folder."""
-        return self._listed(folder, recursive=False)
+    def children(self, folder: str, *, recursive: bool = False) -> list[Entry]:
+        """The entries directly in a folder, or at any depth."""
+        inner = _inner_path(folder)
+        found = self.filesystem.get_file_info(fs.FileSelector(inner, recursive=recursive))
+        return sorted(_remote_entry(folder + info.path.removeprefix(inner), info) for info in found)
 
     def below(self, folder: str, warn: Warn) -> list[Entry]:
         """The files at any depth, without names that start with a dot."""
-        files = {entry.path: entry for entry in self._listed(folder, recursive=True) if not entry.is_folder}
+        files = {entry.path: entry for entry in self.children(folder, recursive=True) if not entry.is_folder}
         hidden = [files.pop(path).path for path in list(files) if "/." in f"/{path[len(folder) :]}"]
         reported(folder, Found(list(files), hidden=hidden), warn)
         return list(files.values())
@@ -141,11 +143,6 @@ class ArrowStorage:
     def arrow(self, path: str) -> tuple[fs.FileSystem, str]:
         """PyArrow's file system, and the path in it."""
         return self.filesystem, _inner_path(path)
-
-    def _listed(self, folder: str, *, recursive: bool) -> list[Entry]:
-        inner = _inner_path(folder)
-        found = self.filesystem.get_file_info(fs.FileSelector(inner, recursive=recursive))
-        return sorted(_remote_entry(folder + info.path.removeprefix(inner), info) for info in found)
 
 
 Storage: TypeAlias = LocalStorage | ArrowStorage

@@ -25,7 +25,7 @@ from sardonyx.notification_ids import IdRule, NotificationIds, chosen_rule
 from sardonyx.settings import JoinSettings, Limits
 from sardonyx.spark.column.areas import with_area_letters
 from sardonyx.spark.column.functions import Matcher
-from sardonyx.spark.column.population import Population, given_joins, given_limits
+from sardonyx.spark.column.population import given_joins, given_limits
 from sardonyx.spark.joins import JoinsOn
 from sardonyx.spark.joins.batch import BatchJoins, only_of_joins
 from sardonyx.spark.joins.buckets.batches import RETAINED_BATCHES
@@ -217,7 +217,6 @@ class EachBatch:
         elif joins is not None:
             self._joins = BatchJoins(self._followed.directory, self._home, joins, limits, self._rule)
         self._column: tuple[tuple[Matcher, SparkSession], Column] | None = None
-        self._population: Population | None = None
         self.matcher: Matcher | None = None
         """What matched the last batch. On Spark Connect only the server knows."""
         self._problem: str | None = None
@@ -334,16 +333,14 @@ class EachBatch:
         arrived = documents.selectExpr("*", f"timestamp_micros({arrival_us}) AS {_PINNED}")
         return arrived.select("*", self._matches(matcher)).drop(_PINNED, STATED)
 
-    def _has_clock(self, spark: SparkSession, batch_id: int) -> bool:
-        """Whether the ticks of this query will let time pass for each stream set by itself."""
-        return bool(self.checkpoint.logs.offsets(batch_id)) and runs_until_stopped(spark)
-
     def _process(self, batch: DataFrame, batch_id: int) -> None:
         is_tick = self._idle is not None and self._idle.ticks.is_alone(batch_id)
         # First of all: documents may arrive while subscriptions are compiled, so that time is no silence.
         timing = Timing()
         if self._idle is not None:
-            timing = self._idle.timing(is_tick=is_tick, has_clock=self._has_clock(batch.sparkSession, batch_id))
+            # Whether the ticks of this query will let time pass for each stream set by itself.
+            has_clock = bool(self.checkpoint.logs.offsets(batch_id)) and runs_until_stopped(batch.sparkSession)
+            timing = self._idle.timing(is_tick=is_tick, has_clock=has_clock)
         latest, self._problem = self._followed.refresh()
         if self._problem is not None:
             _LOG.warning(self._problem)
@@ -352,11 +349,11 @@ class EachBatch:
         generation = pin(self._followed.directory, self._home, batch_id)
         # A change that only adds what is refused or left out gives the same generation, with new warnings.
         population = latest if latest.generation == generation else self._followed.population(generation)
-        if self.matcher is None or population != self._population:
+        if self.matcher is None or population != self.matcher._population:
             problems = population.problems(with_joins=self._joins is None)
             for problem in (*population.warnings, *problems, *self._problems_of_deadlines(generation, batch_id)):
                 _LOG.warning(problem)
-            self._population, self.matcher = population, Matcher(population, self._limits, self._rule, transient=True)
+            self.matcher = Matcher(population, self._limits, self._rule, transient=True)
         joins, index = self._joins, self.matcher.index
         if isinstance(joins, BatchJoins) and not generation.joins and oldest_batch(self._home) is None:
             joins = None

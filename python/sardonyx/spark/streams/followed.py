@@ -196,7 +196,9 @@ class FollowedSubscriptions:
 
     def _checked_removals(self, source: Source, built: Built, previous: Generation) -> int:
         """How many of the previous subscriptions are missing; raises `_UnfinishedError` on any sign of a writer."""
-        if not (removed := _removed(previous, built)):
+        missing = _missing(previous, built)
+        removed = max(0, previous.subscriptions - len(built.broker)) if missing is None else len(missing)
+        if not removed:
             return 0
         if built.writer is not None:
             raise _UnfinishedError(f"{source.name} lacks {removed:,} of them, and {built.writer}")
@@ -222,12 +224,6 @@ def _lasting_id(letter: DeadLetter) -> str | None:
     """The id of a refused subscription, unless that is its line number, which another query may have had before."""
     name, line = letter.subscription_id, (letter.source or "").rpartition(":")[2]
     return None if name is None or name.rpartition(":")[2] == line else name
-
-
-def _removed(previous: Generation, built: Built) -> int:
-    """How many subscriptions of a generation are not among the built ones."""
-    missing = _missing(previous, built)
-    return max(0, previous.subscriptions - len(built.broker)) if missing is None else len(missing)
 
 
 def _missing(previous: Generation, built: Built) -> pa.Array | None:
