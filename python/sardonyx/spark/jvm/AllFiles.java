@@ -73,8 +73,8 @@ public class AllFiles extends FileSystem {
             FileStatus shown = child(path, found);
             String text = found.getPath().toUri().getPath();
             for (Object steps : patterns) {
-                if (!roots.contains(text) && selects((GlobPattern[]) steps, 0, text.split("/"), 0, found.isDirectory())) {
-                    listed.add(shown);
+                if (!roots.contains(text) && selects((GlobPattern[]) steps, 0, text.split("/"), 0, !found.isFile())) {
+                    listed.add(found.isSymlink() ? getFileStatus(shown.getPath()) : shown); // such as a mount of viewfs
                     break;
                 }
             }
