@@ -44,6 +44,7 @@ def test_folders_and_patterns(names):
     assert [".hidden.xml" in warning for warning in warnings] == [True, False]
     assert "unfinished files of writers are left out: 2," in warnings[1]
     assert names("in/**/*.xml") == files[::2]
+    assert names("in/{e/f,_a.xml}") == names("in/**/{e/f,_a.xml}") == files[::3]
     assert names("in/*.{txt,xml}") == files[:2]
     assert names("in/d [1]") == names("in/d [1]/*.xml") == names("in/[a-d]*/?.xml") == files[2:3]
     assert names("in/.hidden.xml") == ["in/.hidden.xml"]

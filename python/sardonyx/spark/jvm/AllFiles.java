@@ -105,7 +105,7 @@ public class AllFiles extends FileSystem {
             throw new IOException(real(folder) + " is a table whose files may hold deleted rows; load it by its format");
         }
         boolean isWanted = (status.isDirectory() || wanted.matches(name)) && !isBookkeeping(status);
-        boolean isListed = name.contains("=") || status.isDirectory() && name.matches("_(common_)?metadata.*");
+        boolean isListed = name.contains("=") || status.isDirectory() && name.matches("_(common_)?metadata");
         if (name.startsWith("_") && !isListed && isWanted) {
             name = "_" + mark + name.substring(1);
         }

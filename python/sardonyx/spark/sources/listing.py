@@ -7,7 +7,7 @@ from collections.abc import Iterable
 from functools import cache
 
 from sardonyx.inputs.files import Warn, finished
-from sardonyx.spark.sources.locations import Location, locate, step_matches
+from sardonyx.spark.sources.locations import Location, alternatives, locate, step_matches
 from sardonyx.spark.sources.reader import Split
 from sardonyx.spark.sources.storage import Entry, LocalStorage, Storage
 from sardonyx.spark.sources.table_logs import committed
@@ -51,10 +51,13 @@ def find_splits(storage: Storage, paths: Iterable[str | Location], warn: Warn) -
 
 def leading_matches(storage: Storage, location: Location) -> list[Entry]:
     """The files and folders that match the leading steps of a location. Raises `OSError`."""
-    matches = [] if (root := storage.entry(location.root)) is None else [root]
-    for step in location.leading_steps:
-        matches = [child for parent in matches for child in _matching_children(storage, parent, step)]
-    return matches
+    root, found = storage.entry(location.root), set[Entry]()
+    for steps in alternatives(location.leading_steps):
+        matches = [root] if root else []
+        for step in steps:
+            matches = [child for parent in matches for child in _matching_children(storage, parent, step)]
+        found.update(matches)
+    return sorted(found, key=lambda entry: entry.path.split("/"))
 
 
 def _matching_children(storage: Storage, parent: Entry, step: str) -> list[Entry]:
@@ -64,4 +67,4 @@ def _matching_children(storage: Storage, parent: Entry, step: str) -> list[Entry
         children = storage.children(parent.path)
     except (PermissionError, FileNotFoundError) as error:
         return [Entry(parent.path, error=str(error))]
-    return sorted(child for child in children if step_matches(step, child.path.rpartition("/")[2]))
+    return [child for child in children if step_matches(step, child.path.rpartition("/")[2])]

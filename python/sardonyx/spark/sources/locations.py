@@ -12,7 +12,7 @@ from functools import lru_cache
 from sardonyx.spark.jvm.hadoop import escaped, without_authority
 from sardonyx.system.locations import uri_scheme
 
-__all__ = ["FileNames", "Location", "locate", "name_matches", "step_matches"]
+__all__ = ["FileNames", "Location", "alternatives", "locate", "name_matches", "step_matches"]
 
 _WILDCARD = re.compile(r"[*?\[{]")
 _ALTERNATIVES = re.compile(r"\{([^{}]*)\}")
@@ -50,7 +50,7 @@ class Location:
 
     def selects(self, relative: str) -> bool:
         """Whether a file belongs to the location."""
-        return not self.pattern or _matches(self.pattern, relative.split("/"))
+        return any(_matches(steps, relative.split("/")) for steps in alternatives(self.pattern))
 
     def selects_path(self, path: str) -> bool:
         """The same for a `Listed.path` that the `leading_steps` have selected."""
@@ -91,6 +91,11 @@ def locate(path: str, absolute: Callable[[str], str], exists: Callable[[str], bo
             name = "/".join([*steps[:position], ""])
             return Location(_trimmed(absolute(name)), name, tuple(filter(None, steps[position:])))
     return Location(_trimmed(absolute(path)), path)
+
+
+def alternatives(steps: Sequence[str]) -> list[list[str]]:
+    """The patterns without braces that some steps stand for. Braces may span steps, as in `{2025/12,2026/01}`."""
+    return [list(filter(None, choice.split("/"))) for choice in _choices("/".join(steps))]
 
 
 def step_matches(step: str, name: str) -> bool:
