@@ -528,8 +528,8 @@ class FieldReader:
     when which offset holds, in seconds), the decimal mark, the content (`all`, `own`, `xml`, `presence` or
     `position`), and whether the values are versions. A wrong format raises `ValueError(id, format, fault)`. `rescued`
     has the name of the rescued column, the URIs of each prefix, and whether namespaces are ignored; the filter of that
-    column selects the nodes to ignore. `survey` is `spellings`, `rescued` or `exact`, with the ids of the fields whose
-    types are tentative. With it, the errors also have rows of the kinds `feature` and `spelling`.
+    column selects the nodes to ignore. `survey` is `rescued` or `exact`, with the ids of the fields whose
+    types are tentative. With it, the errors also have rows of the kinds `feature` and `detail`.
     """
 
     def __new__(
@@ -542,7 +542,7 @@ class FieldReader:
     ) -> FieldReader: ...
     @staticmethod
     def spellings(text: str) -> list[str]:
-        """Which of `offset`, `comma`, `grouped`, `point`, `tenth` and `padded_tenth` describe a stripped text."""
+        """Which of `comma`, `grouped`, `point`, `tenth`, `padded_tenth` and `amount` describe a stripped text."""
 
 @final
 class Entities:

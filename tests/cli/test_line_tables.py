@@ -199,8 +199,7 @@ def test_json_has_no_ancestors() -> None:
     ],
 )
 def test_a_drafted_type_changes_no_value(name: str, values: list[str], kind: str) -> None:
-    warning = "dates without offsets such as +02:00" if values[-1].endswith("+02:00") else ""
-    [spec] = draft(*(f"<r><{name}>{value}</{name}></r>" for value in values), warning=warning)["fields"].values()
+    [spec] = draft(*(f"<r><{name}>{value}</{name}></r>" for value in values))["fields"].values()
     assert spec == (f"/r/{name}" if kind == "string" else {"path": f"/r/{name}", "type": kind})
 
 

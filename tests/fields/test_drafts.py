@@ -192,11 +192,15 @@ def test_versions_stay_apart(content: str, around: str) -> None:
     ],
 )
 @pytest.mark.parametrize("options", [{}, {"samples": 1}, {"samples": 1, "names": "path"}])
-def test_a_type_that_drops_a_spelling_is_named(name, texts, message, options, caplog) -> None:
+def test_a_type_that_drops_a_spelling_is_named(name, texts, message, options, caplog, tmp_path) -> None:
     documents = [f"<r><{name}>{text}</{name}></r>" for text in texts]
-    assert read_tables("".join(documents).encode(), record="r", **options).report.documents
+    tables = read_tables("".join(documents).encode(), record="r", **options)
+    assert tables.report.documents
     assert [logged.partition(";")[0] for logged in caplog.messages] == [message] * bool(message)
-    assert list(Columns(outline_of(*documents)).advice()) == caplog.messages
+    tables.save_fields(tmp_path / "draft.yaml")
+    drafted = caplog.messages
+    assert read_tables("".join(documents).encode(), tmp_path / "draft.yaml").report.documents
+    assert caplog.messages == drafted * 2
 
 
 @pytest.mark.parametrize(

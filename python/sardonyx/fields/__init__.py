@@ -20,6 +20,7 @@ from sardonyx import _core
 from sardonyx.compat import caller_level
 from sardonyx.errors import SettingsError, SubscriptionError
 from sardonyx.fields.declarations import FieldSpec, as_list, declared, each_field, is_numbering
+from sardonyx.fields.details import LostDetails
 from sardonyx.fields.tally import FieldTally
 from sardonyx.fields.time_zones import transitions
 from sardonyx.model import FILTER_LANGUAGES, GivenNamespaces, Language, Namespaces, Subscription, with_empty_prefix
@@ -104,8 +105,8 @@ class Fields:
 
         return WholeFiles(record, includes_unknown_roots=False, includes_named_roots=self._record_kinds)
 
-    def _surveying(self, survey: Literal["spellings", "rescued", "exact"], tentative: Sequence[str] = ()) -> Fields:
-        """A copy whose errors also name the spellings of each field, and the documents from which a draft may learn."""
+    def _surveying(self, survey: Literal["rescued", "exact"], tentative: Sequence[str] = ()) -> Fields:
+        """A copy whose errors also name the documents from which a draft may learn."""
         surveying = object.__new__(Fields)
         surveying._survey = survey, tentative
         surveying._compile(*self.__getstate__())
@@ -136,13 +137,13 @@ class Fields:
             except (SettingsError, SubscriptionError) as error:
                 error.subscription_id = None
                 raise SettingsError(f"field {name!r}: {error}") from None
-            item = each.type.value_type if each.is_array else each.type
-            is_version = pa.types.is_decimal(item) and is_numbering(each.full_path)
+            is_version = pa.types.is_decimal(each.item_type) and is_numbering(each.full_path)
             notations[name] = as_list(options.get("format", ())), zone, options.get("decimal_mark"), content, is_version
         index.compact()
         specs = {each.name: each.spec for each in self._columns}
         self._arguments = (specs, None if namespaces is None else dict(namespaces), ignore_namespaces, language)
         self._record_kinds = record_kinds
+        self._details = LostDetails(self._columns)  # kept here, so that a loop over batches logs each loss once
         self._schema = pa.schema([each.column for each in self._columns])
         bindings = [(prefix, as_list(uris)) for prefix, uris in (namespaces or {}).items()]
         rescued = None if self.rescued is None else (self.rescued, bindings, ignore_namespaces)

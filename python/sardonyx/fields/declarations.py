@@ -134,6 +134,11 @@ class Field:
         """Whether it is an array, of structs or of other values."""
         return bool(pa.types.is_list(self.type))
 
+    @property
+    def item_type(self) -> pa.DataType:
+        """The type of its value, or of each element of its array."""
+        return self.type.value_type if self.is_array else self.type
+
 
 def _full_path(start: str, path: str) -> str:
     """Join the path of a struct and that of its member. A `[1]` on the way only guards against a repeat.

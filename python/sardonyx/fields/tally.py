@@ -1,4 +1,4 @@
-"""A run's report on its fields: missing fields, misread values, and the paths of rescued values."""
+"""A run's report on its fields: missing fields, misread values, lost details, and the paths of rescued values."""
 
 from __future__ import annotations
 
@@ -12,6 +12,7 @@ from typing import Any, Protocol
 import pyarrow.compute as pc
 
 from sardonyx.fields.declarations import Field, each_field
+from sardonyx.fields.details import DETAIL, LostDetails
 
 __all__ = ["DRAFT_AGAIN", "FieldTally"]
 
@@ -39,6 +40,7 @@ class _Declared(Protocol):
     """`Fields`, whose module imports this one."""
 
     _columns: tuple[Field, ...]
+    _details: LostDetails
 
 
 class FieldTally:
@@ -60,10 +62,12 @@ class FieldTally:
         self._misread: set[str] = set()
         """The kinds of misreadings with their fields, as in `leading_zeros:postcode`."""
         self._reported: set[str] = set()
+        self.details = fields._details
 
     def add(self, values: Any, errors: Any, field_errors: Any) -> None:
         """Count documents by the Arrow tables that `MatchReport` calls `fields`, `errors` and `field_errors`."""
-        self._misread.update(key.decode() for key in field_errors.schema.metadata or ())
+        for key in map(bytes.decode, field_errors.schema.metadata or ()):
+            (self.details if key.startswith(DETAIL) else self._misread).add(key)
         if self._rescued is not None:
             counts = _path_counts(values.column(self._rescued))
             self._count_rescued(counts.total(), counts)
@@ -85,6 +89,7 @@ class FieldTally:
         self._has_values |= other._has_values
         self._blank += other._blank
         self._misread |= other._misread
+        self.details.examples = other.details.examples | self.details.examples
         self._count_rescued(other.rescued_values, other._paths)
 
     def _count_rescued(self, values: int, paths: Mapping[str, int]) -> None:
@@ -111,7 +116,11 @@ class FieldTally:
         return f"{values} in the column {self._rescued!r}, most often from {paths}; {remedy}"
 
     def warnings(self, *, is_complete: bool = False) -> list[str]:
-        """Names each unseen or misread field, once. Unless the input `is_complete`, a few documents may lack some."""
+        """Names each unseen or misread field, once. Unless the input `is_complete`, a few documents may lack some.
+
+        It also logs the lost details, which must not become Python warnings.
+        """
+        self.details.log()
         return [*self.missing(is_complete=is_complete), *self._misreadings()]
 
     def _misreadings(self) -> Iterator[str]:

@@ -14,6 +14,7 @@ import pyarrow.compute as pc
 from sardonyx.broker import Broker
 from sardonyx.fields import Fields, FieldTally
 from sardonyx.fields.declarations import each_field
+from sardonyx.fields.details import LostDetails
 from sardonyx.inputs.documents import WITH_ANCESTORS, FileReader
 from sardonyx.inputs.file_batches import Batch, escaped
 from sardonyx.inputs.files import with_hints
@@ -84,7 +85,7 @@ class Converter:
         )
         features = None
         if self.fields._survey is not None and (errors := report.field_errors) is not None:
-            is_feature = pc.is_in(errors["kind"], pa.array(["feature", "spelling"]))
+            is_feature = pc.is_in(errors["kind"], pa.array(["feature", "detail"]))
             features = errors.filter(is_feature)
             report = replace(report, field_errors=errors.filter(pc.invert(is_feature)))
         return Converted(report, self._tables(batch, report), features)
@@ -158,4 +159,6 @@ def field_tally(fields: Fields, reader: FileReader, options: str) -> FieldTally:
     """A tally whose advice suits the reader; `options` says where the user binds prefixes."""
     if reader.record is not None and not reader.has_ancestors:
         options += f"; to read the attributes around a record, write --record '{reader.record}{WITH_ANCESTORS}'"
-    return FieldTally(fields, options)
+    tally = FieldTally(fields, options)
+    tally.details = LostDetails(fields._columns)  # each conversion logs its own losses
+    return tally

@@ -96,26 +96,22 @@ class Drafter:
         layout = LinkedTables(fields, fields._record) if self._naming.linked else OneTable(fields, explode)
         return Converter(fields, layout, self._reader, arrival, names_flags)
 
-    def surveying_fields(self, fields: Fields, may_extend: bool) -> Fields:
+    def surveying_fields(self, fields: Fields) -> Fields:
         """The fields of the current `columns`, made to report the findings for `learn`."""
-        if may_extend and self._is_exact:
+        if self._is_exact:
             return fields._surveying("exact", self.columns.tentative_fields())
-        return fields._surveying("rescued" if may_extend else "spellings")
+        return fields._surveying("rescued")
 
-    def learn(self, batch: Batch, features: pa.Table, may_extend: bool) -> bool:
-        """Note the spellings in a batch, and add its documents with new features if the draft `may_extend`.
-
-        Returns whether the `columns` have changed.
-        """
+    def learn(self, batch: Batch, features: pa.Table) -> bool:
+        """Add the documents of a batch that have new features. Returns whether the `columns` have changed."""
         rows = set()
         for row, kind, field, path, fact in zip(
             *features.select(["document", "kind", "field", "message", "value"]).to_pydict().values(), strict=True
         ):
-            if kind == "spelling":
-                spelling, known = path, self._spellings[field]
-                if may_extend and spelling in _DECIMAL_MARKS and spelling not in known:
+            if kind == "detail":
+                if path in _DECIMAL_MARKS and (field, path) not in self._spellings:
+                    self._spellings.add((field, path))
                     rows.add(row)
-                known.setdefault(spelling, fact)
             elif (field, path) in self._facts or len(self._facts) < _MOST_PATHS:
                 facts = self._facts[field, path]
                 if fact not in facts and len(facts) < _MOST_FACTS:
@@ -132,7 +128,7 @@ class Drafter:
         )
         self.columns = self._drafted_columns()
         if (earlier.specs(), earlier.outline.namespaces) != (self.columns.specs(), self.columns.outline.namespaces):
-            self._spellings = self.columns.spellings()  # the next pass finds the others under their new names
+            self._spellings = self.columns.spellings()
             return True
         earlier.outline.notes, self.columns = self.columns.outline.notes, earlier  # even the order of columns stays
         return False
@@ -170,7 +166,7 @@ class Drafter:
                 "an element has a table only if this input repeats it; for the same tables from every delivery, use "
                 "--save-fields and later --fields"
             )
-        yield from self.columns.advice(self._spellings)
+        yield from self.columns.advice()
 
     def _separates_records(self) -> bool:
         """Whether splitting parts records from their headers or groups, although the user may not expect that."""

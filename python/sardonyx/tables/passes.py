@@ -101,7 +101,7 @@ class Passes:
 
     def _converted(self, broker: Broker, on_progress: OnProgress, *, warns: bool) -> Generator[Converted, None, None]:
         """The results for the batches until the draft changes. If it does, the pass ends in `_DraftExtendedError`."""
-        drafter, may_extend, converter = self.drafter, self.may_extend, self._surveying()
+        drafter, converter = self.drafter if self.may_extend else None, self._surveying()
         threads, documents, is_extended = self._settings.threads or processors(), 0, False
         with closing(self.source.batches(converter.reader, threads, warns=warns)) as batches:
             for batch in batches:
@@ -110,7 +110,7 @@ class Passes:
                     part, *rest = bounded_batches([waiting.popleft()], converter.fields)
                     waiting.extendleft(reversed(rest))
                     (converted,) = converter.convert([part], broker)
-                    if drafter is not None and drafter.learn(part, converted.features, may_extend):
+                    if drafter is not None and drafter.learn(part, converted.features):
                         self.converter = drafter.converter(converter.arrival, names_flags=converter.names_flags)
                         converter, is_extended = self._surveying(), True
                         waiting.appendleft(part)  # the new types may refuse some of its values
@@ -120,12 +120,12 @@ class Passes:
                     documents += len(part)
                     if on_progress is not None:
                         on_progress(documents)
-        if drafter is not None and may_extend:
+        if drafter is not None:
             self.may_extend, drafter.covers_input = False, True
         if is_extended:
             raise _DraftExtendedError
 
     def _surveying(self) -> Converter:
-        if self.drafter is None:
+        if self.drafter is None or not self.may_extend:
             return self.converter
-        return replace(self.converter, fields=self.drafter.surveying_fields(self.converter.fields, self.may_extend))
+        return replace(self.converter, fields=self.drafter.surveying_fields(self.converter.fields))

@@ -21,7 +21,7 @@ use sardonyx_core::fields::{
 };
 use sardonyx_document::timestamps::DateFormat;
 use sardonyx_query::ir::alternatives::namespace;
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::Arc;
 
 /// The formats of a field, the transitions of its time zone, its decimal mark, its content, and whether it is a version.
@@ -74,11 +74,7 @@ impl FieldReader {
             };
             fields.push(Field { name, kind, is_array });
         }
-        let survey = survey.map(|(name, _)| match name.as_str() {
-            "exact" => Survey::Exact,
-            "rescued" => Survey::Rescued,
-            _ => Survey::Spellings,
-        });
+        let survey = survey.map(|(name, _)| if name == "exact" { Survey::Exact } else { Survey::Rescued });
         let fields = Fields::new(index.subscriptions().view().filters, fields, schema.fields().len(), survey);
         Ok(FieldReader { fields: fields.ok_or_else(|| PyTypeError::new_err("a field has no filter"))?, schema })
     }
@@ -134,8 +130,9 @@ fn scalar(kind: &DataType) -> Option<Scalar> {
 }
 
 impl FieldReader {
-    /// The values and the errors. The metadata of the errors has a key `kind:field` for each misreading.
-    pub(crate) fn to_arrow(&self, table: Table) -> Result<[RecordBatch; 2], ArrowError> {
+    /// The values and the errors. The metadata of the errors has a key `kind:field` for each misreading, and a key
+    /// for each detail: `detail`, the field, its name and an example, separated by NUL. Only a survey keeps their rows.
+    pub(crate) fn to_arrow(&self, mut table: Table) -> Result<[RecordBatch; 2], ArrowError> {
         let rows = array(&DataType::Struct(self.schema.fields().clone()), table.rows)?;
         let values = RecordBatch::try_new(self.schema.clone(), rows.as_struct().columns().to_vec())?;
         let misreadings = table.misreadings.iter().map(|(field, misreading)| {
@@ -147,9 +144,16 @@ impl FieldReader {
             };
             (format!("{kind}:{}", self.fields.fields()[*field].name), String::new())
         });
+        let (mut metadata, mut seen): (HashMap<_, _>, _) = (misreadings.collect(), HashSet::new());
+        for FieldError { field, kind, message, value, .. } in &table.errors {
+            if *kind == "detail" && seen.insert((field, message)) {
+                let key = [*kind, &self.fields.fields()[*field].name, message, value.as_deref().unwrap_or_default()];
+                metadata.insert(key.join("\0"), String::new());
+            }
+        }
+        table.errors.retain(|error| error.kind != "detail" || self.fields.survey.is_some());
         let errors = self.error_table(&table.errors)?;
-        let schema =
-            Schema::new_with_metadata(errors.schema().fields().clone(), misreadings.collect::<HashMap<_, _>>());
+        let schema = Schema::new_with_metadata(errors.schema().fields().clone(), metadata);
         Ok([values, errors.with_schema(Arc::new(schema))?])
     }
 

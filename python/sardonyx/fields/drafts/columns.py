@@ -25,7 +25,6 @@ from sardonyx.fields.drafts.dumps import (
     selects_any_child,
     whole_roots,
 )
-from sardonyx.fields.drafts.guessing import lost_spelling
 from sardonyx.fields.drafts.naming import DraftedField, Role, Steps, assign_names, drops_steps, flattened, snake_case
 from sardonyx.fields.drafts.outline import MOST_KINDS, Node, Outline, ValueType, first_few
 from sardonyx.fields.drafts.path_names import PathNames
@@ -110,9 +109,9 @@ class Columns:
         """The full names of the fields whose type might change after values that fit it."""
         return [name for name, each in _with_full_names(self._columns) if each.value.is_tentative]
 
-    def spellings(self) -> dict[str, dict[str, str]]:
-        """A copy of each field's `ValueType.spellings`, by its full name."""
-        return {name: dict(each.value.spellings or {}) for name, each in _with_full_names(self._columns)}
+    def spellings(self) -> set[tuple[str, str]]:
+        """The full name of each field with each of its `ValueType.spellings`."""
+        return {(name, found) for name, each in _with_full_names(self._columns) for found in each.value.spellings}
 
     @property
     def can_explode(self) -> bool:
@@ -124,18 +123,13 @@ class Columns:
         """Whether a name may mean another path in a draft from other documents."""
         return self._naming.style == "short" and drops_steps(self._columns)
 
-    def advice(self, spellings: Mapping[str, Mapping[str, str]] | None = None) -> Iterator[str]:
-        """Messages on the types and names that may mislead the user, given the `spellings` of the whole input."""
-        spellings = spellings or self.spellings()
-        has_comma = any("comma" in found for found in spellings.values())
-        if changed := [
-            f"{each.name!r} {loss}"
-            for name, each in _with_full_names(self._columns)
-            if (loss := lost_spelling(each.steps[-1], each.value, spellings[name], has_comma))
-        ]:
-            yield f"{first_few(changed)}; to keep the spelling, save the draft and make such a field a string"
+    def advice(self) -> Iterator[str]:
+        """Messages on the tables and names that may mislead the user."""
         if self._has_too_many_kinds and self._naming.linked:
             yield f"the input has over {MOST_KINDS} kinds of records, too many for tables of their own"
+        if versions := [" and ".join(sorted(uris)) for uris in self.outline.namespaces.values() if len(uris) > 1]:
+            sharing = "the versions of a namespace" if self._naming.style == "path" else "namespaces with one prefix"
+            yield f"{sharing} share their columns: {first_few(versions)}"
         if self._naming.style != "path":
             return
         if self._renamed:
@@ -143,8 +137,6 @@ class Columns:
                 "some paths differ only in case, punctuation or namespace, so their names are longer than in a "
                 f"conversion with only one of these paths: {first_few(self._renamed)}"
             )
-        if versions := [" and ".join(sorted(uris)) for uris in self.outline.namespaces.values() if len(uris) > 1]:
-            yield f"the versions of a namespace share their columns: {first_few(versions)}"
         if self._has_several_roots or (len(self.kinds) > 1 and not self._expects_kinds):
             roots = first_few([f"<{_local(root.step)}>" for root in self._roots])
             yield (

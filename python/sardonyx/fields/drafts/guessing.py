@@ -8,8 +8,10 @@ from contextlib import suppress
 from dataclasses import replace
 from datetime import date, datetime
 
+import pyarrow as pa
+
 from sardonyx import _core
-from sardonyx.fields.declarations import is_numbering
+from sardonyx.fields.declarations import Field, is_numbering
 from sardonyx.fields.drafts.naming import snake_case
 from sardonyx.fields.drafts.outline import ValueType
 from sardonyx.model import parse_time
@@ -38,6 +40,8 @@ _QUANTITY = re.compile(
     r"|salary|revenue|score|views|shares|bytes|seconds|millis|date|time|timestamp|year)(?:_|$)"
 )
 """Names of quantities. Their samples may happen to have one width."""
+_MONEY = re.compile(r"amount|price|total|(?:^|_)(?:amt|cost|fee|net|gross|tax|vat|charge|paid|due|eur|usd|gbp)(?:_|$)")
+"""Further names under which 3.10 is no version. They have no effect on types."""
 _YEAR_OR_ROUND = re.compile(r"1[0-9]{3}|20[0-9]{2}|[0-9]{1,4}000")
 _TELLING_VALUES = {4: 8, 5: 3, 6: 3, 7: 3, 8: 1}
 """For each width in digits, how many different values of just that width suggest a code. Greater widths count as 8."""
@@ -171,7 +175,7 @@ class TypeGuess:
 
     def type(self) -> ValueType:
         """The type of a field for these values, with an example as its remark."""
-        guessed = replace(self._type(), spellings=dict(self._spellings))
+        guessed = replace(self._type(), spellings=frozenset(self._spellings))
         return replace(guessed, is_tentative=self._is_tentative(guessed.name), digits=self._written_digits)
 
     def _type(self) -> ValueType:
@@ -200,22 +204,25 @@ class TypeGuess:
         return next(fitting, "string")
 
 
-def lost_spelling(step: str, value: ValueType, spellings: Mapping[str, str], has_comma: bool) -> str:
-    """A phrase for the user if the type of a node drops something that its texts spell out; otherwise empty.
+def lost_spelling(field: Field, spellings: Mapping[str, str], has_comma: bool) -> str:
+    """A phrase for the user if the type of a field drops something that its texts spell out; otherwise empty.
 
     `has_comma` says whether any value of the input has a decimal comma.
     """
-    if value.name in ("date", "timestamp") and "offset" in spellings:
-        kept = "dates" if value.name == "date" else "times in UTC,"
+    if "offset" in spellings:
+        kept = "dates" if pa.types.is_date(field.item_type) else "times in UTC,"
         return f"has its {kept} without offsets such as {re.split('(?=[+-])| ', spellings['offset'])[-1]}"
-    if value.spellings is None or not value.name.startswith(("bigint", "decimal", "double")):
+    if "decimal_mark" in field.options:  # the user has confirmed that these are numbers
         return ""
-    if has_comma and value.name != "double" and _may_be_grouped(spellings):
+    if has_comma and not pa.types.is_floating(field.item_type) and _may_be_grouped(spellings):
         return f"takes the point in {spellings['grouped']} for a decimal point, but other values have a decimal comma"
-    name = snake_case(step)
-    if {"tenth", "padded_tenth"} <= spellings.keys() and not (_FRACTIONAL.search(name) or _QUANTITY.search(name)):
+    name = snake_case(re.sub("(?i)/@?value$", "", field.full_path).rpartition("/")[2])
+    if "padded_tenth" not in spellings or any(names.search(name) for names in (_FRACTIONAL, _QUANTITY, _MONEY)):
+        return ""
+    if "tenth" in spellings:
         return f"takes {spellings['tenth']} and {spellings['padded_tenth']} for numbers, not versions or codes"
-    return ""
+    # The version 3.1 may have been in an earlier delivery.
+    return "" if "amount" in spellings else f"takes {spellings['padded_tenth']} for a number, not a version or code"
 
 
 def _may_be_grouped(spellings: Mapping[str, str]) -> bool:

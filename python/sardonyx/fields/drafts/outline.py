@@ -33,8 +33,8 @@ class ValueType:
     """Whether further values might lead to another type, even if they fit this type."""
     digits: tuple[int, int] | None = None
     """The most digits that the samples have before and after a decimal point."""
-    spellings: dict[str, str] | None = None
-    """The first sample with each of `_core.FieldReader.spellings`. None if the type is not guessed from samples."""
+    spellings: frozenset[str] = frozenset()
+    """The `_core.FieldReader.spellings` of the samples."""
 
 
 @dataclass

@@ -14,6 +14,7 @@ mod expressions;
 mod first_nodes;
 mod nodes;
 mod notation;
+mod omissions;
 mod path_tree;
 mod paths;
 mod reading;
@@ -72,8 +73,8 @@ pub struct FieldError {
     /// The start of the text that could not be cast.
     pub value: Option<String>,
     /// `cast`, `cost_limit` or `dynamic_error`. A [`Survey`] adds entries of the kind `feature`, which are no errors:
-    /// their message and value are the hashes of a path and of a fact about it. Its entries of the kind `spelling` have
-    /// the name of one of the [`spellings`], and the first text of the field with that spelling.
+    /// their message and value are the hashes of a path and of a fact about it. A rescued column adds entries of the
+    /// kind `detail`, with the name of one of the [`spellings`] or of an omission, and its first example.
     pub kind: &'static str,
     /// What is wrong, with the field's name and the value.
     pub message: String,
@@ -149,7 +150,8 @@ pub struct Fields {
     trees: Vec<PathTree>,
     /// The number of the rescued column.
     rescued: Option<usize>,
-    survey: Option<Survey>,
+    /// Which documents are searched for features, if any.
+    pub survey: Option<Survey>,
     workers: Workers,
 }
 

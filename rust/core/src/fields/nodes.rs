@@ -91,16 +91,15 @@ pub(super) fn own_text(document: &Document, id: NodeId) -> Option<Cow<'_, str>> 
     (!pieces.is_empty()).then(|| pieces.join(" ").into())
 }
 
-/// Removes the `roots` and all nodes inside them from some nodes in document order.
-pub(super) fn remove_subtrees(document: &Document, mut roots: Vec<NodeId>, nodes: &mut Vec<NodeId>) {
-    roots.sort_unstable();
-    let (mut roots, mut end) = (roots.into_iter().peekable(), 0);
-    nodes.retain(|node| {
-        while let Some(root) = roots.next_if(|root| root <= node) {
-            end = end.max(document.node(root).last + 1);
+/// A test for nodes in document order: whether a node is neither one of the sorted `roots` nor inside one.
+pub(super) fn outside(document: &Document, roots: &[NodeId]) -> impl FnMut(&NodeId) -> bool {
+    let (mut roots, mut end) = (roots.iter().peekable(), 0);
+    move |node| {
+        while let Some(root) = roots.next_if(|root| *root <= node) {
+            end = end.max(document.node(*root).last + 1);
         }
         *node >= end
-    });
+    }
 }
 
 fn inside(document: &Document, id: NodeId) -> &[Node] {

@@ -1,10 +1,12 @@
 //! The parts of the rescued column: the values that no field has read, and their paths.
 
 use super::nodes;
+use super::omissions::Omissions;
 use super::siblings::{Siblings, child_elements};
 use hashbrown::HashMap;
 use sardonyx_document::{Document, Name, NodeId, NodeKind, XML_URI};
 use sardonyx_query::ir::alternatives::admits;
+use sardonyx_query::ir::symbols::DocumentSymbols;
 use std::borrow::Cow;
 
 /// The nodes of one document that fields have read.
@@ -46,34 +48,48 @@ impl ReadNodes {
     }
 
     /// In document order: the texts, attributes and empty elements without a mark, and the elements whose children
-    /// alternate without all of these being `placed`, which means that a column shows their position.
+    /// alternate without all of these being in `placed`, the sorted nodes whose position a column shows.
     ///
-    /// It also returns whether some node [is an unread blank](Self::is_unread_blank).
+    /// It also returns whether some node [is an unread blank](Self::is_unread_blank). The same pass finds the
+    /// `omissions`, and looks at the places of texts only if the content `may_be_mixed`.
     pub(super) fn unread_values(
         &self,
         document: &Document,
         siblings: &mut Siblings,
-        placed: &mut [NodeId],
+        placed: &[NodeId],
+        omissions: &mut Omissions,
+        names: &DocumentSymbols,
+        may_be_mixed: bool,
     ) -> (Vec<NodeId>, bool) {
         let (mut unread, mut parents, mut has_blanks) = (Vec::new(), Vec::new(), false);
+        let has_order = !document.is_json();
         for (id, (node, is_read)) in (0..).zip(document.nodes().iter().zip(&self.is_read)) {
             let is_unread = if node.kind == NodeKind::Element {
+                if has_order {
+                    omissions.add_child(names, placed, id, node);
+                }
                 if siblings.may_return(document, id, node) {
                     parents.push(node.parent);
                 }
                 !self.is_read[node.last as usize] && nodes::is_empty(document, id) && !self.has_marks(document, id)
             } else if *is_read {
+                if may_be_mixed && has_order && node.kind == NodeKind::Text && nodes::is_value(document, id) {
+                    omissions.add_child(names, placed, id, node);
+                }
                 false
             } else {
                 has_blanks |= node.kind == NodeKind::Attribute && self.is_unread_blank(document, id);
-                nodes::is_value(document, id)
+                let is_value = nodes::is_value(document, id);
+                if !is_value && id != 0 && node.kind != NodeKind::Text {
+                    omissions.add_unread(document, id);
+                }
+                is_value
             };
             if is_unread {
                 unread.push(id);
             }
         }
         if !parents.is_empty() {
-            placed.sort_unstable();
             parents.sort_unstable();
             parents.dedup();
             // Children that no field reads are in the rescued column in their order, unless they are nil.
@@ -111,7 +127,7 @@ pub struct Prefixes {
 
 impl Prefixes {
     /// The pieces of the name test for an element or attribute.
-    fn name_test<'a>(&'a self, name: &'a Name, kind: NodeKind) -> [&'a str; 4] {
+    pub(super) fn name_test<'a>(&'a self, name: &'a Name, kind: NodeKind) -> [&'a str; 4] {
         let usable = || self.bindings.iter().filter(|(prefix, _)| kind == NodeKind::Element || !prefix.is_empty());
         let has_default = || usable().any(|(prefix, _)| prefix.is_empty());
         let prefix = if &*name.uri == XML_URI {

@@ -11,11 +11,9 @@ use sardonyx_document::{Document, NodeId, NodeKind};
 /// A longer text is no number and no time.
 const LONGEST_SHAPE: usize = 64;
 
-/// Which documents are searched for features. Every survey also reports the spellings of each field.
+/// Which documents are searched for features.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Survey {
-    /// None, since the draft is final.
-    Spellings,
     /// Those with rescued values.
     Rescued,
     /// Also those that the fields hold, but that might have led to other fields: with an unusual spelling of a number or

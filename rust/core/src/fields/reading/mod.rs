@@ -4,6 +4,7 @@ mod scalars;
 
 use super::columns::Column;
 use super::expressions::{Context, Evaluation, Selected, Worker, within_budget};
+use super::omissions::{self, Omission, Omissions};
 use super::path_tree::Selections;
 use super::rescue::{PathWriter, ReadNodes};
 use super::siblings::Siblings;
@@ -55,14 +56,15 @@ pub(super) struct Scratch {
     /// The elements whose position among their siblings a column shows.
     placed: Vec<NodeId>,
     siblings: Siblings,
-    /// By field: the spellings that the survey has not found yet.
+    omissions: Omissions,
+    /// By field: the spellings that have not been found yet.
     wanted_spellings: Vec<u8>,
 }
 
 impl Scratch {
     pub(super) fn new(fields: &Fields) -> Scratch {
         let selections = vec![Selections::new(); fields.trees.len()];
-        let wanted = fields.fields.iter().map(|field| fields.survey.map_or(0, |_| spelling::wanted(&field.kind)));
+        let wanted = fields.fields.iter().map(|field| fields.rescued.map_or(0, |_| spelling::wanted(&field.kind)));
         Scratch {
             selections,
             items: Vec::new(),
@@ -71,6 +73,7 @@ impl Scratch {
             misfits: Vec::new(),
             placed: Vec::new(),
             siblings: Siblings::default(),
+            omissions: Omissions::default(),
             wanted_spellings: wanted.collect(),
         }
     }
@@ -88,7 +91,7 @@ struct Reading<'d> {
     features: &'d mut HashSet<(usize, Feature)>,
     /// How many values are in their columns, but stay unread because the type has changed their meaning.
     changed_values: usize,
-    /// Whether there is mixed content, a struct from an empty element, or an unread blank. Only an exact survey needs it.
+    /// Whether there is mixed content, a struct from an empty element, or an unread blank.
     has_unusual_content: bool,
     limits: Limits,
     /// By field; empty until a member needs it.
@@ -113,6 +116,7 @@ pub(super) fn append_row(
         scratch.read.begin(document);
         scratch.misfits.clear();
         scratch.siblings.begin(document);
+        scratch.omissions.begin(document);
     }
     scratch.placed.clear();
     Reading {
@@ -181,7 +185,8 @@ impl<'d> Reading<'d> {
         };
         let Err(stop) = outcome else { return Ok(()) };
         column.resize(self.row);
-        self.errors.truncate(errors);
+        // Details stay, since a reader reports each of them only once.
+        self.errors.extract_if(errors.., |error| error.kind != "detail").for_each(drop);
         self.scratch.read.truncate(read);
         self.scratch.misfits.truncate(misfits);
         self.scratch.placed.truncate(placed);
@@ -209,8 +214,10 @@ impl<'d> Reading<'d> {
         column: &mut Column,
     ) -> Result<(), Stop> {
         let document = self.document;
-        let Scratch { read, siblings, placed, .. } = self.scratch;
-        let (mut values, has_unread_blanks) = read.unread_values(document, siblings, placed);
+        let Scratch { read, siblings, placed, omissions, .. } = self.scratch;
+        placed.sort_unstable();
+        let (mut values, has_unread_blanks) =
+            read.unread_values(document, siblings, placed, omissions, &self.names[0].1, self.has_unusual_content);
         self.has_unusual_content |= has_unread_blanks;
         // The row itself shows an empty root element, if the path of some field begins with it.
         if let [root] = values[..]
@@ -221,13 +228,21 @@ impl<'d> Reading<'d> {
             values.clear();
         }
         self.survey(number, !values.is_empty());
-        if !values.is_empty() {
+        if !(values.is_empty() && self.scratch.omissions.found.is_empty()) {
             self.select(number, Context::ROOT, selections)?;
-            nodes::remove_subtrees(
-                document,
-                self.scratch.items.drain(..).filter_map(|item| item.node()).collect(),
-                &mut values,
-            );
+            let mut ignored: Vec<_> = self.scratch.items.drain(..).filter_map(|item| item.node()).collect();
+            ignored.sort_unstable();
+            values.retain(nodes::outside(document, &ignored));
+            let mut is_wanted = nodes::outside(document, &ignored);
+            for found @ (omission, node, _) in std::mem::take(&mut self.scratch.omissions.found) {
+                let is_rescued =
+                    matches!(omission, Omission::Order(_)) && values.binary_search(&document.node(node).parent).is_ok();
+                if is_wanted(&node) && !is_rescued && self.scratch.omissions.reported.insert(omission) {
+                    let (message, example) = omissions::describe(document, prefixes, found);
+                    let value = Some(start_of(&example));
+                    self.errors.push(FieldError { row: self.row, field: number, value, kind: "detail", message });
+                }
+            }
         }
         values.append(&mut self.scratch.misfits);
         if values.is_empty() {
@@ -252,7 +267,7 @@ impl<'d> Reading<'d> {
 
     /// Reports the features of the document, if the survey asks for them. `number` is that of the rescued column.
     fn survey(&mut self, number: usize, has_unread_values: bool) {
-        let Some(survey @ (Survey::Rescued | Survey::Exact)) = self.fields.survey else { return };
+        let Some(survey) = self.fields.survey else { return };
         let is_unusual = survey == Survey::Exact && self.has_unusual_content;
         if has_unread_values || !self.scratch.misfits.is_empty() || is_unusual {
             let mut misfits = self.scratch.misfits.clone();

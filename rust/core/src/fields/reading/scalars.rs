@@ -56,14 +56,14 @@ impl<'d> Reading<'d> {
         self.bytes_left = bytes_left;
         self.scratch.read.mark(value);
         if !matches!(scalar, Scalar::Integer(_)) {
-            self.survey_spellings(field, text);
+            self.check_spellings(field, text);
         }
         true
     }
 
     /// Reports a stored text if it is the first of its field with some spelling.
     #[inline(always)]
-    fn survey_spellings(&mut self, field: usize, text: &[u8]) {
+    fn check_spellings(&mut self, field: usize, text: &[u8]) {
         let found = spelling::find(self.scratch.wanted_spellings[field], text);
         if found != 0 {
             self.report_spellings(field, found, text);
@@ -75,7 +75,7 @@ impl<'d> Reading<'d> {
         self.scratch.wanted_spellings[field] &= !found;
         for name in spelling::names(found) {
             let value = Some(start_of(&String::from_utf8_lossy(text.trim_ascii())));
-            self.errors.push(FieldError { row: self.row, field, value, kind: "spelling", message: name.to_owned() });
+            self.errors.push(FieldError { row: self.row, field, value, kind: "detail", message: name.to_owned() });
         }
     }
 
@@ -112,7 +112,7 @@ impl<'d> Reading<'d> {
             };
             column.set_number(row, cast.map_err(Unstored::Refused)?.ok_or(Unstored::Null)?);
         }
-        self.survey_spellings(number, text.as_bytes());
+        self.check_spellings(number, text.as_bytes());
         let Some(node) = item.node() else { return Ok(()) };
         let loses_zeros = scalar.is_number() && usual::has_leading_zero(text.trim_ascii_start().as_bytes());
         match (self.fields.rescued, loses_zeros) {
