@@ -23,6 +23,7 @@ __all__ = ["PROFILE_DATE", "apply_clocks", "arrival_setting", "with_clock_advice
 
 PROFILE_DATE = "That timestamp is the date that the profile finds in the document"
 """Begins the advice that `with_clock_advice` adds to a dead letter."""
+_UNTIMELY = ("late_document", "future_timestamp")
 _LATENESS_ADVICE = ". If it repeats an earlier document"
 """Begins the last sentence of the core's message about a late document."""
 
@@ -42,19 +43,21 @@ def arrival_setting(streams: Streams, stream: str) -> str:
 
 
 def with_clock_advice(streams: Streams, documents: Sequence[Document], matches: Matches) -> Matches:
-    """Name the setting `clock` in the dead letters of the documents that a profile's date has made late."""
-    late_ids = {letter.document_id for letter in matches.letters if letter.kind == "late_document"}
-    if not late_ids:
+    """Name the service's settings in the dead letters of untimely documents: `clock` if a profile's date is late."""
+    untimely = {letter.document_id for letter in matches.letters if letter.kind in _UNTIMELY}
+    if not untimely:
         return matches
     stream_by_id = {
         document.document_id: document.stream
         for document in documents
-        if document.document_id in late_ids and _has_profile_date(streams, document)
+        if document.document_id in untimely and _has_profile_date(streams, document)
     }
 
     def advised(letter: DeadLetter) -> DeadLetter:
-        if letter.kind != "late_document" or not (stream := stream_by_id.get(letter.document_id or "")):
+        if letter.kind not in _UNTIMELY:
             return letter
+        if letter.kind != "late_document" or not (stream := stream_by_id.get(letter.document_id or "")):
+            return replace(letter, message=letter.message.replace("JoinSettings.", "broker.joins."))
         advice = (
             f"{PROFILE_DATE}. If documents do not arrive in the order of their dates, "
             f"{arrival_setting(streams, stream)}; for a slight disorder, raise `broker.joins.lateness`"

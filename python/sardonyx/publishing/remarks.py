@@ -5,10 +5,11 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import NamedTuple
 
-from sardonyx.model import Document
+from sardonyx.model import DeadLetter, Document
 from sardonyx.publishing.references import Streams
 from sardonyx.store.columns import by_form
 from sardonyx.store.records import Published
+from sardonyx.store.scope import prefix_in
 
 __all__ = ["Remarks", "Unrecognised"]
 
@@ -32,7 +33,7 @@ class Remarks:
         """Count and log new unrecognised documents, and documents with undecided subscriptions."""
         objects, _ = by_form(published)
         for each in objects:
-            if each.undecided and (undecided := [letter for letter in each.undecided if letter.subscription_id]):
+            if each.undecided and (undecided := list(filter(_names_subscription, each.undecided))):
                 first = undecided[0]
                 remark = (
                     f"undecided subscriptions: {len(undecided):,}, such as {first.subscription_id!r}: {first.message}"
@@ -43,3 +44,8 @@ class Remarks:
                 self._streams.warn(Document(each.document_id, None, each.stream), "unrecognised", each.warning)
                 total = self._streams.warnings[each.stream, "unrecognised"]
                 self.unrecognised = {**self.unrecognised, each.stream: Unrecognised(total, each)}
+
+
+def _names_subscription(letter: DeadLetter) -> bool:
+    """A letter for all joins of a tenant, such as that of a late document, has only the tenant's prefix."""
+    return letter.subscription_id not in (None, prefix_in(letter.subscription_id))

@@ -117,13 +117,12 @@ class Transactions:
         also: Mapping[str, Sequence[str]] | None = None,
     ) -> Sequence[Published]:  # fmt: skip
         """`also` names, by the id of a document, subscriptions that are notified whatever they ask for."""
-        population = self._population
+        population, match = self._population, partial(self._match_with_advice, match)
         if isinstance(prepared, Batch):  # only a profile tells the references and the areas of a document
             references = References(population.streams, Lookup(transaction))
             recipients = Recipients(references, population.areas, self.parts, transaction.policy.keys_of)
             policy = transaction.policy._replace(select=recipients.select, backlog_of=backlog_of)
             policy = self._for_notices(policy, prepared.documents, also)
-            match = partial(self._match_with_advice, match)
             published = prepared.publish(transaction._replace(policy=policy), match, references, recipients)
             if references.lookup.has_rivals:
                 self._settle.append(partial(prepared.settle, published, references.lookup, recipients))

@@ -113,7 +113,7 @@ def test_derived_streams_reach_nobody_else(site):
     assert "remove it first" in operator.refused(422, "PUT", "/v1/tenants/a", {"streams": ["shop", "cap"]})
 
 
-def test_other_streams_and_tenants_make_no_document_late(site):
+def test_other_streams_and_tenants_make_no_document_late(site, caplog):
     operator = site.start()
     a, b = site.tenant("a", ["shop", "weather"]), site.tenant("b", ["weather"])
     a.subscribe("j", JOIN, stream="shop", language="xscl")
@@ -126,6 +126,8 @@ def test_other_streams_and_tenants_make_no_document_late(site):
     assert a.told("j") == [f"ship{n}" for n in range(5)]
     operator.publish("shop", "late?timestamp=2020-01-01T00:00:00Z", "<order><sku>1</sku></order>")
     assert [(each["kind"], each["subscription_id"]) for each in a.get("/v1/dead-letters")] == [("late_document", None)]
+    assert a.get("/v1/dead-letters")[0]["message"].endswith("raise broker.joins.lateness")
+    assert "undecided" not in caplog.text
     assert b.get("/v1/dead-letters") == []
 
 
