@@ -9,6 +9,7 @@ import pytest
 from sardonyx.service.connectors.apprise.channel import Shipment
 from sardonyx.service.connectors.apprise.outcomes import Fault
 from tests.service.channels.services import NTFY, channel, send
+from tests.support.servers.smtp import mail_server
 
 VONAGE = "vonage://key:secret@12025550123/12025550124"
 SMS_SENT = {"messages": [{"status": "0"}]}
@@ -80,6 +81,7 @@ def test_a_recipient_is_blamed_only_for_the_same_failure_twice(vendor, before, a
     [
         ("550 5.2.1 This user is receiving mail at a rate that is too high", Fault.UNKNOWN),
         ("550 Mailbox unavailable: over quota", Fault.UNKNOWN),
+        ("550 Mailbox unavailable: mail send limit exceeded", Fault.UNKNOWN),
         ("550 5.2.1 This account is disabled", Fault.RECIPIENT),
         ("550 5.1.1 <rate@example.org>: User unknown", Fault.RECIPIENT),
     ],
@@ -87,6 +89,39 @@ def test_a_recipient_is_blamed_only_for_the_same_failure_twice(vendor, before, a
 def test_a_busy_or_full_mailbox_is_not_gone(mailbox, reply, fault):
     mailbox.refuse_recipient = lambda address: reply
     assert asyncio.run(send(channel(mailbox.url()), "ana@example.org", is_urgent=True)).fault is fault
+
+
+def test_only_a_reply_about_its_content_can_give_a_mail_up(mailbox):
+    verdicts = {
+        "554 5.2.0 STOREDRV.Submission.Exception:SubmissionQuotaExceededException": "retry",
+        "550 5.4.5 Daily user sending limit exceeded": "retry",
+        "554 5.7.1 Spam protection: at most 100 messages per hour": "retry",
+        "550 5.7.1 Too many messages from this sender, spam is suspected": "retry",
+        "554 Transaction failed": "retry",
+        "451 4.7.1 The spam filter is unavailable": "retry",
+        "552 5.3.4 Fixed limit exceeded": "refused",
+        "552 Message size exceeds the limit": "refused",
+        "554 5.6.0 Malformed": "refused",
+        "554 5.7.1 <quota@example.org>: rejected as spam": "refused",
+        "550 5.1.1 No such user": "gone",
+    }
+    mail, found = channel(mailbox.url()), {}
+    for reply in verdicts:
+        mailbox.refuse_mail = lambda _, reply=reply: reply
+        found[reply] = asyncio.run(send(mail, "ana@example.org", is_urgent=True)).verdict
+    assert found == verdicts
+
+
+@pytest.mark.parametrize("lacking", ["PLAIN", "LOGIN"])
+def test_a_password_may_have_any_characters(lacking, monkeypatch):
+    monkeypatch.setattr("socket.getfqdn", lambda name="": "client.example.org")  # for EHLO, smtplib would ask DNS
+    monkeypatch.setenv("PASSWORD", password := "§ü 密:/@%41")
+    with mail_server(auth_exclude_mechanism=[lacking], enable_SMTPUTF8=True) as server:
+        mail = channel(server.url("j%C3%BCrgen:${PASSWORD}@"))
+        assert asyncio.run(send(mail, "ana@example.org", is_urgent=True)).is_accepted
+        assert server.logins == [("jürgen", password)]
+        refusal = asyncio.run(send(channel(server.url("ana:wrong%C3%BC@")), "ana@example.org", is_urgent=True))
+    assert (refusal.verdict, refusal.status, refusal.text) == ("retry", 535, "5.7.8 *** is refused")
 
 
 def test_a_copy_is_sent_once_however_often_the_recipient_is_refused(mailbox):

@@ -22,7 +22,7 @@ from tests.service.tenants.visitor import Visitor, text_of
 
 # ruff: noqa: F811
 
-PASSWORD = "s3cret p@ss:/?#&%41+${HOME}{recipient} "
+PASSWORD = "s3cret p@ss:/?#&%41+${HOME}{recipient}§ü密\xa0\t "
 MAIL = "/v1/channels/mail"
 SLACK = "https://hooks.slack.com/services/T0001/B0002/s3cretToken"
 
@@ -107,7 +107,7 @@ def test_a_failed_test_names_the_cause_and_stores_nothing(site, mailbox, login):
         ({"sender_name": "a\r\nBcc: eve@example.org"}, "sender_name"),
         ({"user": ""}, "both user and password"),
         ({"password": None}, "both user and password"),
-        ({"password": "s3cret-ü"}, "ASCII"),
+        ({"password": "s3cret\0"}, "U+0000"),
         ({"password": "s3cret" * 200}, "password"),
         ({"kind": "push", "server": "https://ntfy.example.org/s3cret"}, "without a topic"),
         ({"kind": "chat"}, "webhook URL"),

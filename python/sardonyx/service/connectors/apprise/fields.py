@@ -169,8 +169,8 @@ class MailFields(_Fields):
             raise SettingsError("give a password or an OAuth client, not both")
         if oauth is not None and any("${" in value for value in oauth.values()):
             raise SettingsError("only a channel in the settings file can use environment variables")
-        if not ((self.user + password).isascii() and (self.user + password).isprintable()):  # smtplib sends no others
-            raise SettingsError("user and password may have only printable ASCII characters")
+        if "\0" in self.user + password:  # it separates them in a login
+            raise SettingsError("user and password cannot contain the character U+0000")
         login = f"{quote(self.user, safe='')}:{quote(password, safe='')}@" if self.user else ""
         # With `smtp`, Apprise takes any name, and does not replace user or server with those of a known provider.
         options = {"smtp": self.host, "mode": _MODES[self.encryption], "from": self.sender_address}

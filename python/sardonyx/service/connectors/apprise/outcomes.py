@@ -31,8 +31,18 @@ _NO_MAILBOX_WORDS = re.compile(
 _ABOUT_THE_CLIENT = re.compile(
     r"relay|auth|client|helo|ehlo|host ?name|\bdns\b|\bptr\b|spam|block|listed|policy", re.IGNORECASE
 )
-_FOR_NOW = re.compile(r"\b(rate|quota|full|temporar(y|ily))\b", re.IGNORECASE)
-"""Gmail gives the code of a disabled mailbox also to a mailbox that receives too much mail."""
+_FOR_NOW = re.compile(
+    r"\A5\.4\.5\b|quota|throttl|ratelimit|too many (messages|e?-?mails|recipients)|(send|sending|relay) limit"
+    r"|\b(rate|full|temporar(y|ily)|daily|hourly|per (day|hour|minute))\b",
+    re.IGNORECASE,
+)
+"""A quota of the sender or of the mailbox. Servers report it under any code, even that of a disabled mailbox."""
+_ABOUT_THE_CONTENT = re.compile(
+    r"\A5\.(2\.3|3\.4|6\.\d+)\b|too (large|big|long)|\b(size|content|attachments?|urls?)\b"
+    r"|spam|unsolicited|virus|malware|phishing",
+    re.IGNORECASE,
+)
+"""The codes of RFC 3463 for size and content, and the words of content filters, which have no code of their own."""
 _NO_CHAT = re.compile(
     r"channel_not_found|is_archived|\busers?_not_found"  # Slack
     r"|chat not found|bot was (blocked|kicked)|user is deactivated|chat was (deleted|upgraded)"  # Telegram
@@ -110,10 +120,14 @@ def failure_of(report: Report, exchange: Exchange, url: str, *, takes_recipient:
 
 def _smtp_fault(error: BaseException | None, code: int, text: str) -> Fault:
     words = re.sub(r"\S+@\S+", "", text)
+    if code < 500 or _FOR_NOW.search(words):
+        return Fault.UNKNOWN
     # Servers also report a bad sender, or a refusal to relay, in their reply to the recipient.
-    may_be_recipient = code >= 500 and "sender" not in words.lower() and not _FOR_NOW.search(words)
-    if isinstance(error, smtplib.SMTPDataError) and code >= 500:
-        return Fault.RECIPIENT if may_be_recipient and _NO_MAILBOX_CODE.match(text) else Fault.CONTENT
+    may_be_recipient = "sender" not in words.lower()
+    if isinstance(error, smtplib.SMTPDataError):
+        if may_be_recipient and _NO_MAILBOX_CODE.match(text):
+            return Fault.RECIPIENT
+        return Fault.CONTENT if _ABOUT_THE_CONTENT.search(words) else Fault.UNKNOWN
     if isinstance(error, smtplib.SMTPRecipientsRefused) and may_be_recipient:
         is_described = _VAGUE_CODE.match(text) and _NO_MAILBOX_WORDS.search(words)
         if _NO_MAILBOX_CODE.match(text) or (is_described and not _ABOUT_THE_CLIENT.search(words)):

@@ -99,7 +99,7 @@ class Mailer:
             if token is not None:
                 _log_in_with_token(client, self._oauth_user, token)
             elif options.user and options.password:
-                client.login(options.user, options.password)
+                _log_in_with_password(client, options.user, options.password)
             on_failure.pop_all()
         return client
 
@@ -127,6 +127,23 @@ def _tls_context(options: Any) -> ssl.SSLContext:
     if not options.verify_certificate:
         context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
     return context
+
+
+def _log_in_with_password(client: smtplib.SMTP, user: str, password: str) -> None:
+    """`SMTP.login` sends only ASCII, so other credentials are sent here, in UTF-8 (RFC 4616)."""
+    if (user + password).isascii() or not client.has_extn("auth"):
+        client.login(user, password)
+        return
+    responses = {"PLAIN": [f"\0{user}\0{password}"], "LOGIN": [user, password]}
+    offered = client.esmtp_features["auth"].upper().split()
+    if (mechanism := next((name for name in responses if name in offered), None)) is None:
+        raise smtplib.SMTPNotSupportedError("a login beyond ASCII needs PLAIN or LOGIN, but the server offers neither")
+    code, text = client.docmd("AUTH", mechanism)
+    for response in responses[mechanism]:
+        if code == 334:  # the server asks for the next response
+            code, text = client.docmd(b64encode(response.encode()).decode())
+    if code != 235:
+        raise smtplib.SMTPAuthenticationError(code, text)
 
 
 def _log_in_with_token(client: smtplib.SMTP, user: str, token: str) -> None:
