@@ -216,7 +216,8 @@ def test_a_saved_rule_keeps_its_query_and_its_page_offers_the_wider_rule(site):
     user.publish("in", "ubl", UBL.sample("machine.xml"))
     for name, (query, _) in released.items():
         user.subscribe(name, query, language="xscl" if "->" in query else "xpath", namespaces=UBL.namespaces)
-        assert Form(user, f"/subscriptions/{name}").text(COVERAGE) == ""
+        narrow = "This rule reads only the root <paid>, in one namespace.Review the wider rule"
+        assert Form(user, f"/subscriptions/{name}").text(COVERAGE) == (narrow if name == "unpaid" else "")
     user.publish("in", "missed", UBL.sample("crane-cii.xml"))
     for name, (query, wider) in released.items():
         (page := Form(user, f"/alerts/new?alert={name}")).save(drop_state="yes")

@@ -152,7 +152,7 @@ def test_a_missing_reply_and_a_total(site, is_tenant):  # noqa: F811
     assert 'value="xscl"' in user.get("/try")
     form.save()
     name = "order without ship"
-    assert user.get(f"/v1/subscriptions/{name}")["namespaces"] == {"ns": "urn:shop", "ns2": "urn:depot"}
+    assert user.get(f"/v1/subscriptions/{name}")["namespaces"] == {"ns": "urn:shop", "ns2": "urn:depot", "any": "*"}
     send("shop", "o4", order("04"), 31)
     Form(user, f"/alerts/new?alert={name}").save()
     form = Form(user, f"/alerts/new?alert={name}").send(window="1,5", unit="h", do="save")
@@ -235,10 +235,14 @@ def test_rules_are_made_in_a_browser(browser, tmp_path):
         browser.wait_for("n: 1", "#reply_key")
         choose("key", "id: 1")
         browser.find("#reply_key").send_keys(Keys.DOWN)  # a driver's click on an option is no input event
-        browser.wait_for("NOT FOLLOWED BY", "#made")
+        browser.find("details:has(#made) summary")
+        assert "NOT FOLLOWED BY" in browser.driver.page_source
         browser.find(".pick[name=reply_pick]").click()
         Select(browser.find("#reply_picked_use")).select_by_value("key")
         check()
         browser.find("#reply_picked_name").send_keys("Order number", Keys.ENTER)
         browser.wait_for("gets no ship whose Order number is its id", "#sentence")
+        choose("reply_record", "every <ship>")
+        browser.find("#show-matches").click()
+        browser.wait_for("Every <ship> counts, under any root element")
         assert browser.errors() == []

@@ -14,7 +14,7 @@ from sardonyx.model import parse_time
 from sardonyx.profiles.prose import laid_out
 from sardonyx.settings import Settings
 
-__all__ = ["MOST_FIELDS", "DisplayField", "XPaths", "displayed", "formatted", "places_of", "written"]
+__all__ = ["MOST_FIELDS", "DisplayField", "XPaths", "displayed", "formatted", "places_of", "value_at", "written"]
 
 MOST_FIELDS = 20
 _VALUE_CHARACTERS = 200
@@ -50,6 +50,7 @@ class DisplayField(Settings, frozen=True):
     type: Literal["text", "number", "date", "time"] = Field(
         "text", description="`text`, `number`, `date` or `time`. A value of another type is shown as it is."
     )
+    negative: XPaths = Field((), description="XPaths of a number that gets a minus sign, if `path` has no result.")
     unit: XPaths = Field((), description="XPaths of its currency or unit; the first that has a result is used.")
     headline: str = Field("", description="Its part of the subject, with `{}` for the value, such as `, due {}`.")
     in_rules: bool = Field(default=True, description="Whether the console's rules offer it.")
@@ -60,6 +61,13 @@ def places_of(fields: Sequence[DisplayField]) -> Iterator[tuple[str, tuple[str, 
     for number, each in enumerate(fields):
         yield f"display.{number}.path", each.path
         yield f"display.{number}.unit", each.unit
+        yield f"display.{number}.negative", each.negative
+
+
+def value_at(number: int, texts: Mapping[str, str]) -> str:
+    """The value of a field with its sign, or an empty text. `texts` has the values by the names of `places_of`."""
+    negative = texts.get(f"display.{number}.negative", "")
+    return texts.get(f"display.{number}.path") or (negative and f"-{negative}")
 
 
 def displayed(fields: Sequence[DisplayField], texts: Mapping[str, str]) -> tuple[str | None, list[tuple[str, str]]]:
@@ -72,7 +80,7 @@ def displayed(fields: Sequence[DisplayField], texts: Mapping[str, str]) -> tuple
     """
     headline, shown = "", []
     for number, each in enumerate(fields):
-        text = texts.get(f"display.{number}.path", "")[: 10 * _VALUE_CHARACTERS]
+        text = value_at(number, texts)[: 10 * _VALUE_CHARACTERS]
         if value := formatted(text, each.type, texts.get(f"display.{number}.unit", "")):
             shown.append((each.label, _cut(value, _VALUE_CHARACTERS)))
             headline += each.headline.replace("{}", _cut(value, _HEADLINE_CHARACTERS))

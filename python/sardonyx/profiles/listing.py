@@ -10,7 +10,7 @@ from datetime import date
 import pyarrow as pa
 
 from sardonyx.errors import DocumentError, EvaluationError
-from sardonyx.profiles.display import places_of
+from sardonyx.profiles.display import places_of, value_at
 from sardonyx.profiles.profile import Profile, read_time
 
 __all__ = ["KeyReader", "ValueReader", "day_of"]
@@ -78,7 +78,7 @@ class ValueReader:
             if text := " ".join(value.split()):
                 texts.setdefault(name.rpartition(" ")[0], text)
         return {
-            field.label: (texts[f"display.{position}.path"], texts.get(f"display.{position}.unit", ""))
+            field.label: (value, texts.get(f"display.{position}.unit", ""))
             for position, field in enumerate(self._profile.display)
-            if f"display.{position}.path" in texts
+            if (value := value_at(position, texts))
         }

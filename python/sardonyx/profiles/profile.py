@@ -27,7 +27,7 @@ from sardonyx.model import FILTER_LANGUAGES, Document, MatchedNode, parse_time
 from sardonyx.profiles.display import MOST_FIELDS, DisplayField, XPaths, displayed, places_of
 from sardonyx.profiles.prose import laid_out
 from sardonyx.profiles.regions import Region, regions_of
-from sardonyx.profiles.rule_terms import DocumentType, RuleField
+from sardonyx.profiles.rule_terms import DocumentType, Record, RuleField
 from sardonyx.settings import BrokerSettings, Limits, Settings
 from sardonyx.subscriptions.tabular import Defaults
 
@@ -175,6 +175,7 @@ class Profile(Settings, frozen=True):
         (), max_length=MOST_FIELDS, description=f"Up to {MOST_FIELDS} fields that messages show, in their order."
     )
     rule_fields: tuple[RuleField, ...] = Field((), description="Further fields for the console's rules.")
+    record: Record | None = Field(None, description="The repeated element that rules test, and messages name.")
     types: tuple[DocumentType, ...] = Field(
         (), description="The types of document that a rule can be about, the usual type first."
     )

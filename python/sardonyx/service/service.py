@@ -14,6 +14,7 @@ from sardonyx.errors import SettingsError
 from sardonyx.model import Document
 from sardonyx.service.accounts import consent, notices
 from sardonyx.service.accounts.account import Account
+from sardonyx.service.accounts.rule_excerpts import excerpt_of
 from sardonyx.service.accounts.rule_watch import RuleWatch
 from sardonyx.service.clock import Clock
 from sardonyx.service.connectors.apprise.stored import open_stored
@@ -61,6 +62,7 @@ class Service(Account, OldService):
         self.stood_down = asyncio.Event()
         """Set when delivery stops because another process has taken over."""
         self._maintenance, self._rule_watch = Maintenance(stages), RuleWatch(self)
+        stages.channels.context.excerpt_of = lambda tenant, shown: excerpt_of(self.account(tenant), shown)
         self._tasks: list[asyncio.Task[None]] = []
         try:
             notices.check_settings(self)

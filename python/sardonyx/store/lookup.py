@@ -26,7 +26,7 @@ from sardonyx.store.publishing import UNREADABLE, Transaction
 from sardonyx.store.refusals import write_accepted
 from sardonyx.store.scope import TENANT_NOTICES
 
-__all__ = ["UNTIMED", "Found", "Lookup", "Missed", "OutlineRow", "StatedId"]
+__all__ = ["REPEAT", "UNTIMED", "Found", "Lookup", "Missed", "OutlineRow", "StatedId"]
 
 StatedId = tuple[str | None, str]
 """A sender and the id that it gave."""
@@ -100,10 +100,14 @@ _OTHERS_ALIASES = """
 SELECT value FROM json_array_elements_text(%s::json)
 WHERE EXISTS (SELECT 1 FROM sardonyx_document_alias WHERE alias = value AND document <> ALL (%s::bigint[]))
 """
-_HOLDERS = """
-SELECT alias, (SELECT document_id FROM document WHERE number = known.document) FROM sardonyx_document_alias AS known
-WHERE alias = ANY (ARRAY(SELECT json_array_elements_text(%s::json)))
-"""
+_HOLDERS = {
+    dialect: "SELECT alias, (SELECT document_id FROM document WHERE number = known.document) "
+    f"FROM sardonyx_document_alias AS known WHERE alias {is_listed}"
+    for dialect, is_listed in (
+        ("sqlite", "IN (SELECT value FROM json_each(?))"),
+        ("postgresql", "= ANY (ARRAY(SELECT json_array_elements_text(%s::json)))"),
+    )
+}
 _REACH = f"""
 SELECT number, (SELECT count(*) FROM notification WHERE document = named.number)
     + (SELECT count(*) FROM sardonyx_suppressed WHERE document = named.number)
@@ -132,7 +136,7 @@ _MISSED = (
 )
 _IS_SHARED = _document.stream.not_like(TENANT_NOTICES)
 _NO_BOUND = 2**63 - 1
-_REPEAT = "="
+REPEAT = "="
 """Begins the aliases that are repeat keys."""
 
 
@@ -157,7 +161,7 @@ class OutlineRow(NamedTuple):
         """A document that states its id has no repeat key, so one alias is enough."""
         if self.stated is not None:
             return _digest(*self.stated)
-        return "" if self.repeat_key is None else _REPEAT + self.repeat_key
+        return "" if self.repeat_key is None else REPEAT + self.repeat_key
 
 
 class Missed(NamedTuple):
@@ -346,25 +350,26 @@ class Lookup:
 
     def add_repeat_keys(self, keys: Iterable[tuple[int, str]]) -> None:
         """Record, by the numbers of documents, the hashes by which `known_repeat_keys` recognises their repeats."""
-        self._add_aliases([(number, _REPEAT + key) for number, key in keys])
+        self._add_aliases([(number, REPEAT + key) for number, key in keys])
 
     def known_repeat_keys(self, keys: Iterable[str], besides: Collection[int] = ()) -> set[str]:
         """Those of some keys that a stored document, of any stream, has. `besides` is as in `referenced`."""
-        return {alias.removeprefix(_REPEAT) for alias in self._known_aliases([_REPEAT + key for key in keys], besides)}
+        return {alias.removeprefix(REPEAT) for alias in self._known_aliases([REPEAT + key for key in keys], besides)}
 
     def outlined_repeat_keys(self, keys: Iterable[str]) -> set[str]:
         """Those of some keys that the outline of an unwanted document has."""
-        if not (self.is_shared and (aliases := [_REPEAT + key for key in keys])):
+        if not (self.is_shared and (aliases := [REPEAT + key for key in keys])):
             return set()
         with self._connection() as connection:
             found = engines.execute(connection, _OUTLINED_ALIASES, json.dumps(aliases)).fetchall()
-        return {alias.removeprefix(_REPEAT) for (alias,) in found}
+        return {alias.removeprefix(REPEAT) for (alias,) in found}
 
     def repeated_ids(self, keys: Iterable[str]) -> dict[str, str]:
-        """By repeat key, the id of a stored document that has it. Only on PostgreSQL."""
+        """By repeat key, the id of a stored document that has it."""
+        aliases = json.dumps([REPEAT + key for key in keys])
         with self._connection() as connection:
-            found = engines.execute(connection, _HOLDERS, json.dumps([_REPEAT + key for key in keys])).fetchall()
-        return {alias.removeprefix(_REPEAT): name for alias, name in found}
+            found = engines.execute(connection, _HOLDERS[connection.dialect.name], aliases).fetchall()
+        return {alias.removeprefix(REPEAT): name for alias, name in found}
 
     def _add_aliases(self, rows: Sequence[tuple[int, str]]) -> None:
         if rows:
@@ -385,7 +390,7 @@ class Lookup:
         """Those of a stream's newest documents that `add_aliases` was not called for, some at a time."""
         recent = sa.select(_document.number).where(_document.stream == stream).order_by(_document.number.desc())
         number = recent.limit(newest).subquery().c.number
-        is_recorded = sa.exists().where(_alias.document == number, ~_alias.alias.startswith(_REPEAT))
+        is_recorded = sa.exists().where(_alias.document == number, ~_alias.alias.startswith(REPEAT))
         with self._connection() as connection:
             numbers = connection.scalars(sa.select(number).where(~is_recorded)).all()
         for start in range(0, len(numbers), _NAMESAKES):

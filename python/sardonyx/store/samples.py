@@ -18,12 +18,14 @@ from sardonyx.errors import InvalidFieldError
 from sardonyx.store import tables
 from sardonyx.store.db.database import Database
 from sardonyx.store.horizon import sequence_sql
+from sardonyx.store.lookup import REPEAT
 from sardonyx.store.scope import Scope
 
-__all__ = ["COLUMNS", "Sample", "add", "newest", "remove", "streams", "visible"]
+__all__ = ["COLUMNS", "Sample", "add", "newest", "remove", "streams", "upload_key", "visible"]
 
 _REMOVED_AT_A_TIME = 200
 _sample, _document, _key = tables.sample.c, tables.document.c, tables.document_key.c
+_alias = tables.document_alias.c
 
 COLUMNS = (
     *_sample["number", "document_id", "stream"],
@@ -41,6 +43,7 @@ _IS_PUBLISHED = sa.or_(
         for is_candidate in (
             _document.document_id == _sample.document_id,
             _document.document_id == _sample.digest,
+            (_alias.alias == REPEAT + _sample.digest + _sample.stream) & (_alias.document == _document.number),
             (_key.search_key == _sample.search_key) & (_key.document == _document.number),
         )
     )
@@ -56,6 +59,11 @@ class Sample(NamedTuple):
     search_key: bytes | None
     day: int | None
     payload: bytes
+
+
+def upload_key(digest: str, stream: str) -> str:
+    """The repeat key of a document that is published under its file's name. It also hides an equal sample."""
+    return digest + stream
 
 
 def visible(scope: Scope) -> sa.ColumnElement[bool]:

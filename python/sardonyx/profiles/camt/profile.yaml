@@ -24,7 +24,7 @@ document:
   time: //camt:GrpHdr/camt:CreDtTm
   title: [//camt:Acct/camt:Ownr/camt:Nm, //camt:Acct/camt:Id/camt:IBAN, //camt:GrpHdr/camt:MsgId]
 
-# A message may report on several accounts; these fields are those of the first.
+# A message may report on several accounts; lists show the first, and mail shows those that matched.
 display:
   - label: Bank message
     path: //camt:GrpHdr/camt:MsgId
@@ -35,27 +35,52 @@ display:
   - label: Owner
     path: (//camt:Acct)[1]/camt:Ownr/camt:Nm
   - label: Closing balance
-    path: (//camt:Acct)[1]/../camt:Bal[camt:Tp//camt:Cd = 'CLBD'][camt:CdtDbtInd = 'CRDT']/camt:Amt
+    path: &credit (//camt:Acct)[1]/../camt:Bal[camt:Tp//camt:Cd = 'CLBD'][camt:CdtDbtInd = 'CRDT']/camt:Amt
+    negative: &debit (//camt:Acct)[1]/../camt:Bal[camt:Tp//camt:Cd = 'CLBD'][camt:CdtDbtInd = 'DBIT']/camt:Amt
     type: number
     unit: &currency (//camt:Acct)[1]/../camt:Bal[camt:Tp//camt:Cd = 'CLBD']/camt:Amt/@Ccy
   - label: Closing balance (debit)
-    path: (//camt:Acct)[1]/../camt:Bal[camt:Tp//camt:Cd = 'CLBD'][camt:CdtDbtInd = 'DBIT']/camt:Amt
+    path: *debit
     type: number
     unit: *currency
   - label: Created
     path: //camt:GrpHdr/camt:CreDtTm
     type: date
 
+# Saved rules without a record must keep their queries, so these paths stay as they are.
 rule_fields:
+  - {label: Closing balance, path: *credit, type: number, unit: *currency}
   - label: Payment reference
     path: >-
       //camt:Ntry[not(camt:Sts[normalize-space() != 'BOOK'] or camt:RvslInd[. = 'true' or . = '1'])]//camt:TxDtls[not(camt:RtrInf)]
       //*[self::camt:EndToEndId[. != 'NOTPROVIDED'] or self::camt:Ustrd
       or self::camt:Ref[parent::camt:CdtrRefInf] or self::camt:Nb[parent::camt:RfrdDocInf]]
     repeats: true
-    caveat: >-
+    caveat: &reference_caveat >-
       Payment reference is a whole reference or remittance text of any booked entry, incoming or outgoing.
       A return or reversal is no payment, but does not undo an earlier one.
+
+record:
+  name: statement
+  elements: [camt:Stmt, camt:Rpt, camt:Ntfctn]
+  fields:
+    - label: Account
+      path: [camt:Acct/camt:Id/camt:IBAN, camt:Acct/camt:Id/camt:Othr/camt:Id]
+    - label: Owner
+      path: camt:Acct/camt:Ownr/camt:Nm
+    - label: Closing balance
+      path: camt:Bal[camt:Tp//camt:Cd = 'CLBD'][camt:CdtDbtInd = 'CRDT']/camt:Amt
+      negative: &own_debit camt:Bal[camt:Tp//camt:Cd = 'CLBD'][camt:CdtDbtInd = 'DBIT']/camt:Amt
+      type: number
+      unit: &own_currency camt:Bal[camt:Tp//camt:Cd = 'CLBD']/camt:Amt/@Ccy
+    - {label: Closing balance (debit), path: *own_debit, type: number, unit: *own_currency}
+    - label: Payment reference
+      path: >-
+        camt:Ntry[not(camt:Sts[normalize-space() != 'BOOK'] or camt:RvslInd[. = 'true' or . = '1'])]//camt:TxDtls[not(camt:RtrInf)]
+        //*[self::camt:EndToEndId[. != 'NOTPROVIDED'] or self::camt:Ustrd
+        or self::camt:Ref[parent::camt:CdtrRefInf] or self::camt:Nb[parent::camt:RfrdDocInf]]
+      repeats: true
+      caveat: *reference_caveat
 
 types:
   - name: bank message

@@ -12,12 +12,13 @@ from sardonyx.model import Namespaces, Subscription
 from sardonyx.quoting import literal
 from sardonyx.service.accounts.account import Account
 from sardonyx.service.accounts.rule_queries import rule_of
+from sardonyx.service.accounts.rule_records import possible_records
 from sardonyx.service.accounts.rule_widening import widened
-from sardonyx.service.accounts.rules import TESTS, Condition, Rule, Selection, label_of
+from sardonyx.service.accounts.rules import ANY, TESTS, Condition, Rule, Selection, in_any_namespace, label_of
 from sardonyx.service.joins.details.rule_comments import NAMED, without_comment
 from sardonyx.store.records import Backtest, StoredSubscription
 
-__all__ = ["Coverage", "Gap", "coverage_of", "gaps_of", "loss_filters"]
+__all__ = ["Coverage", "Gap", "coverage_of", "gaps_of", "loss_filters", "scope_filters"]
 
 
 class Gap(NamedTuple):
@@ -29,7 +30,7 @@ class Gap(NamedTuple):
 
 
 class _Value(NamedTuple):
-    """A value that a rule needs, and the test of the root element for the documents that lack it."""
+    """A value that a rule needs, and the test for the root elements or records that lack it."""
 
     reason: str
     is_unreadable: str
@@ -43,6 +44,8 @@ class Coverage:
     gaps: list[Gap] = field(default_factory=list)
     is_outdated: bool = False
     """Whether the profile's paths have changed since the rule was saved."""
+    narrow_places: list[str] = field(default_factory=list)
+    """Where the rule looks, for each selection that could have a record but has none."""
 
 
 def coverage_of(account: Account, known: StoredSubscription) -> Coverage | None:
@@ -50,6 +53,8 @@ def coverage_of(account: Account, known: StoredSubscription) -> Coverage | None:
     if (rule := rule_of(account, known)) is None:
         return None
     coverage = Coverage(rule.caveats)
+    choices = (possible_records(rule, selection) for selection in rule.selections if not selection.record)
+    coverage.narrow_places = [phrases[""] for phrases in choices if phrases]
     with suppress(SardonyxError):  # the page must open for a throttled tenant too, and its backtest says why
         coverage.is_outdated = rule.query.split() != known.subscription.query.split()
         coverage.gaps = gaps_of(account, rule, with_samples=False) if known.is_active else []
@@ -61,7 +66,7 @@ def gaps_of(account: Account, rule: Rule, *, with_samples: bool = True) -> list[
     wider, gaps = widened(account, rule), []
     for selection, wide in zip(rule.selections, wider.selections, strict=True):
         namespaces, other_syntax = _namespaces(rule, wide), _other_syntax(selection)
-        queries = dict(_gap_queries(rule, selection))
+        queries = dict(_gap_queries(rule, selection)) | _elsewhere(rule, selection)
         if wide.type and rule.is_bound_to_root(selection):
             queries[other_syntax] = f"/*[not(self::{selection.root})]{wide.type_predicates}"
         drafts = {
@@ -85,7 +90,7 @@ def loss_filters(account: Account, rule: Rule) -> Iterator[tuple[str, Subscripti
     """
     wider = widened(account, rule)
     for selection, wide in zip(rule.selections, wider.selections, strict=True):
-        queries = dict(_envelope_queries(selection))
+        queries = dict(_envelope_queries(selection)) | (_elsewhere(rule, selection) if selection.is_anywhere else {})
         # A negated condition holds for an unreadable value, and so loses no document.
         values = _needed_values(
             rule, selection, [row for row in selection.conditions if not TESTS[row.test].is_negated]
@@ -94,7 +99,7 @@ def loss_filters(account: Account, rule: Rule) -> Iterator[tuple[str, Subscripti
         candidates = _filter(rule, selection, [row for row in selection.conditions if row not in comparisons])
         for path in dict.fromkeys(row.path for row in comparisons):
             satisfied = _filter(rule, selection, [row for row in comparisons if row.path == path])
-            candidates += f"[{values[path].is_unreadable} or {satisfied}]"
+            candidates += f"[{values[path].is_unreadable} or {'. intersect ' if selection.record else ''}{satisfied}]"
         for amount in rule.restricted_amounts(selection):
             candidates += f"[{amount.unit} = ('', {literal(selection.currency)})]"
             values[""] = _Value("the currency is missing", f"not({amount.unit})")
@@ -106,8 +111,31 @@ def loss_filters(account: Account, rule: Rule) -> Iterator[tuple[str, Subscripti
             yield reason, Subscription("gap", query, "xpath3", _namespaces(rule, wide), selection.stream)
 
 
+def scope_filters(rule: Rule) -> Iterator[Subscription]:
+    """The filters for the documents in the formats that a rule reads, whatever their values."""
+    for selection in rule.selections:
+        types = selection.vocabulary.types if selection.vocabulary and selection.type else [""]
+        query = " | ".join(_filter(rule, replace(selection, type=name), ()) for name in types)
+        yield Subscription("scope", query, "xpath3", _namespaces(rule, selection), selection.stream)
+
+
 def _namespaces(rule: Rule, wide: Selection) -> Namespaces:
-    return {**rule.namespaces, **(wide.vocabulary.profile.prefixes() if wide.vocabulary else {})}
+    return {ANY: "*", **rule.namespaces, **(wide.vocabulary.profile.prefixes() if wide.vocabulary else {})}
+
+
+def _elsewhere(rule: Rule, selection: Selection) -> dict[str, str]:
+    """The reason and the filter for the documents that have suitable clicked fields, but not where a rule looks."""
+
+    def present(side: Selection) -> list[Condition]:
+        return [Condition(path, "present") for path in rule.paths(side)]
+
+    innermost = next(reversed(possible_records(rule, selection)), NAMED)
+    if innermost in (NAMED, selection.record):
+        return {}
+    read = " or ".join(_filter(rule, side, present(side)) for side in rule.selections)
+    suitable = _filter(rule, replace(selection, record=innermost), [*selection.conditions, *present(selection)])
+    label = selection.label(rule.paths(selection)[0])
+    return {f"{label} stands in another place than the rule reads": f"({suitable})[not({read})]"}
 
 
 def _other_syntax(selection: Selection) -> str:
@@ -121,9 +149,11 @@ def _expression(rule: Rule, selection: Selection) -> str:
 
 
 def _filter(rule: Rule, selection: Selection, conditions: Sequence[Condition]) -> str:
-    """Selects the root element of a selection's documents in any currency, if they satisfy some conditions."""
+    """Selects a selection's records or root elements in any currency, if they satisfy some conditions."""
     documents = f"/{selection.root if rule.is_bound_to_root(selection) else '*'}{selection.type_predicates}"
     narrowed = replace(selection, conditions=tuple(conditions), key="", currency="")
+    if selection.record:
+        return Rule("filter", narrowed, notation=rule.notation).selecting(narrowed)
     return f"{documents}[{_expression(rule, narrowed)}]" if conditions else documents
 
 
@@ -166,6 +196,9 @@ def _needed_values(rule: Rule, selection: Selection, conditions: Sequence[Condit
             readable = f"self::node()[exists(sx:parse-dateTime({named.time_text if named else '.'}))]"
         else:
             readable = named.nodes if named else "normalize-space()"
-        is_unreadable = f"not({readable})" if named else f"not({path}) or {path}[not({readable})]"
+        nodes = selection.from_record(path) or f"/*/{path}"
+        # Under another root, an element with the record's name may be a mere reference to a record.
+        is_missing = f"not({nodes})" + (f" and /{in_any_namespace(selection.root)}" if selection.is_anywhere else "")
+        is_unreadable = f"not({readable})" if named else f"{is_missing} or {nodes}[not({readable})]"
         values[path] = _Value(f"{selection.label(path)} is missing or unreadable", is_unreadable)
     return values

@@ -12,6 +12,7 @@ from dataclasses import replace
 from sardonyx.service.accounts.account import Account
 from sardonyx.service.accounts.rules import (
     AGGREGATES,
+    ANY,
     COMPARISONS,
     NOTATIONS,
     PATH,
@@ -64,7 +65,8 @@ def rule_of(account: Account, known: StoredSubscription) -> Rule | None:
     if rule is None or rule.language != stored.language:
         return None
     is_once = Formats.of(account.profile(rule.stream)).is_article_key(known.once_per)
-    return replace(rule, namespaces=stored.namespaces or {}, area=known.area, is_once=is_once)
+    namespaces = {prefix: uri for prefix, uri in (stored.namespaces or {}).items() if (prefix, uri) != (ANY, "*")}
+    return replace(rule, namespaces=namespaces, area=known.area, is_once=is_once)
 
 
 def rule_in(query: str, stream: str | None = None) -> Rule | None:
@@ -106,8 +108,9 @@ def _commented_selection(account: Account, comment: SelectionComment, stream: st
     vocabulary = next((candidate for candidate in candidates if candidate.profile.name == comment.profile), None)
     conditions = tuple(Condition(*condition) for condition in comment.conditions)
     return Selection(
-        comment.root, stream, conditions, comment.key, vocabulary, comment.type, comment.currency, comment.labels
-    )
+        comment.root, stream, conditions, comment.key, vocabulary, comment.type, comment.currency, comment.labels,
+        comment.record,
+    )  # fmt: skip
 
 
 def _is_valid(rule: Rule, selection: Selection) -> bool:

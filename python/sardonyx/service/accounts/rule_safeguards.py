@@ -160,7 +160,8 @@ def _other_currencies(total: Rule) -> _Safeguard | None:
     documents = total.documents
     if documents.vocabulary is None or not (amounts := total.restricted_amounts(documents)):
         return None
-    other = Condition(documents.vocabulary.currency_of(amounts[0]), "is_not", documents.currency)
+    currency = next(name for name, named in documents.fields.items() if named.paths == amounts[0].unit_paths)
+    other = Condition(currency, "is_not", documents.currency)
     left_out = replace(documents, conditions=(other, *documents.conditions)[:MOST_CONDITIONS], key="", currency="")
     rule = Rule("filter", left_out, notation=total.notation, namespaces=total.namespaces, area=total.area)
     return _Safeguard(f"Left out of the total in {documents.currency}", rule)

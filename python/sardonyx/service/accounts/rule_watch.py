@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import time
 from collections import defaultdict
+from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import replace
 from datetime import datetime, timedelta
@@ -16,7 +17,7 @@ from sardonyx.errors import SardonyxError, SubscriptionError
 from sardonyx.model import Document
 from sardonyx.service.accounts import rule_safeguards
 from sardonyx.service.accounts.account import Account
-from sardonyx.service.accounts.rule_coverage import loss_filters
+from sardonyx.service.accounts.rule_coverage import loss_filters, scope_filters
 from sardonyx.service.accounts.rule_queries import rule_of
 from sardonyx.service.notices.condition_texts import ALERT_GONE
 from sardonyx.store.reading.history import last_document
@@ -41,6 +42,7 @@ class _Check(NamedTuple):
 
     rule: Candidate
     reason: str
+    """Why the rule cannot read the documents that the filter matches; empty for one of its `scope_filters`."""
     stream: str | None
     since: datetime
 
@@ -86,6 +88,25 @@ class RuleWatch:
             except BaseException:
                 self._follower = DocumentFollower(self._store)
                 raise
+
+    async def why_unread(self, account: Account, documents: Sequence[Document]) -> dict[int, str]:
+        """By position, why none of an account's rules can read a document. Empty if the account has no rules."""
+        async with self._running:
+            await self._refresh()
+            return await asyncio.to_thread(self._why_unread, account, documents)
+
+    def _why_unread(self, account: Account, documents: Sequence[Document]) -> dict[int, str]:
+        prefix, found = account.scope.prefix, {}
+        own = {name: check for name, check in self._checks.items() if check.rule.subscription_id.startswith(prefix)}
+        with account.metered():
+            matched = self._broker.match_batch(documents, threads=1).ids() if own else []
+        for position, names in enumerate(matched):
+            checks = [own[name] for name in names if name in own]
+            reasons = {check.rule: f"a rule leaves it out, because {check.reason}" for check in checks if check.reason}
+            if all(check.rule in reasons for check in checks):
+                unknown = f"no rule reads its format in the stream {documents[position].stream}"
+                found[position] = next(iter(reasons.values()), unknown)
+        return found
 
     async def _refresh(self) -> None:
         if (version := await asyncio.to_thread(lambda: self._store.version)) == self._version:
@@ -135,8 +156,8 @@ class RuleWatch:
         known = owner.subscription(owner.scope.shown(candidate.subscription_id))
         if known is None or not known.is_active or (rule := rule_of(owner, known)) is None:
             return
-        drafts = []
-        for position, (reason, draft) in enumerate(loss_filters(owner, rule)):
+        drafts, scopes = [], [("", draft) for draft in scope_filters(rule)]
+        for position, (reason, draft) in enumerate([*loss_filters(owner, rule), *scopes]):
             name, stream = f"{candidate.number} {position}", draft.stream and owner.scope.stored_stream(draft.stream)
             drafts.append(replace(draft, subscription_id=name, stream=stream))
             self._checks[name] = _Check(candidate, reason, stream, known.changed_at.replace(microsecond=0))
@@ -161,7 +182,8 @@ class RuleWatch:
     def _scan(self, cursor: int, end: int) -> tuple[int, _Found]:
         """Check some documents after the cursor. Returns the new cursor too."""
         found: _Found = defaultdict(dict)
-        streams, deadline = {check.stream for check in self._checks.values()}, time.monotonic() + _SECONDS
+        streams = {check.stream for check in self._checks.values() if check.reason}
+        deadline = time.monotonic() + _SECONDS
         while cursor < end and time.monotonic() < deadline and (arrivals := self._follower.next_arrivals(cursor)):
             after, cursor = cursor, min(end, max(arrival.last for arrival in arrivals))
             for row in rule_checks.documents_between(self._store, after, cursor, streams):
@@ -173,7 +195,7 @@ class RuleWatch:
                 for name in report.ids()[0]:
                     check = self._checks[name]
                     visible = self._operator.stages.tenants.owner_of(check.rule.subscription_id).scope.streams
-                    if row.received_at >= check.since and (visible is None or row.stream in visible):
+                    if check.reason and row.received_at >= check.since and (visible is None or row.stream in visible):
                         found[check.rule].setdefault(
                             row.number, _Skipped(row.document_id[:200], check.reason, row.received_at)
                         )

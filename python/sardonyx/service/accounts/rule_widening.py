@@ -41,7 +41,7 @@ def named_path(vocabulary: Vocabulary | None, root: str, path: str, namespaces: 
 
 
 def _widened(account: Account, selection: Selection, role: str, namespaces: Namespaces) -> Selection:
-    if selection.type or (skeleton := _skeleton(selection.root, ".", namespaces)) is None:
+    if selection.type or selection.record or (skeleton := _skeleton(selection.root, ".", namespaces)) is None:
         return selection
     candidates = vocabularies(account.profile(selection.stream))
     vocabulary = next((candidate for candidate in candidates if candidate.types_of(skeleton)), None)

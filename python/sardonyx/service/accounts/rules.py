@@ -9,10 +9,12 @@ from __future__ import annotations
 import re
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
+from itertools import dropwhile
 from typing import Literal, NamedTuple
 
 from sardonyx.model import Language, Subscription
 from sardonyx.profiles.display import formatted
+from sardonyx.profiles.rule_terms import Record
 from sardonyx.quoting import literal
 from sardonyx.service.accounts.account import Account
 from sardonyx.service.accounts.searches import Formats
@@ -21,6 +23,8 @@ from sardonyx.service.joins.details.rule_comments import NAMED, RuleComment, Sel
 
 __all__ = [
     "AGGREGATES",
+    "ANY",
+    "AT_ROOT",
     "COMPARISONS",
     "NOTATIONS",
     "PATH",
@@ -30,6 +34,7 @@ __all__ = [
     "Condition",
     "Rule",
     "Selection",
+    "in_any_namespace",
     "label_of",
     "prefixes_in",
 ]
@@ -37,6 +42,10 @@ __all__ = [
 STEP = r"@?(?:(?!->)[^\s/\[\]()@'\"=<>!,|*$+{}])+"
 """The pattern of an element or attribute in a path."""
 PATH = re.compile(rf"\.|{STEP}(?:/{STEP}){{0,99}}")
+ANY = "any"
+"""The prefix that a rule binds to all namespaces, and to none."""
+AT_ROOT = "/"
+"""As the record of a selection: its root element, where that is the root of a document."""
 
 
 class Check(NamedTuple):
@@ -113,11 +122,53 @@ class Selection:
     """The unit that the named amounts must have; empty for any."""
     labels: Mapping[str, str] = field(default_factory=dict)
     """The names that the user has given to paths."""
+    record: str = ""
+    """The element that must satisfy the conditions; empty for the root element with exactly these paths.
+
+    `NAMED` stands for each record of the profile. With `AT_ROOT` or a path, namespaces are ignored. The last step of
+    that path, which leads to all fields, may stand anywhere in a document.
+    """
 
     @property
     def noun(self) -> str:
-        """The display name of one such document."""
-        return self.type or label_of(self.root)
+        """The display name of one such document or record."""
+        return self.type or label_of(self.element)
+
+    @property
+    def element(self) -> str:
+        """The step of the element from which its paths are looked for."""
+        return self.root if self.record in ("", NAMED, AT_ROOT, ".") else self.record.rpartition("/")[2]
+
+    @property
+    def ignores_namespaces(self) -> bool:
+        """Whether its paths are compared by their local names."""
+        return self.record not in ("", NAMED)
+
+    @property
+    def is_anywhere(self) -> bool:
+        """Whether `element` counts under any root."""
+        return self.ignores_namespaces and self.record != AT_ROOT
+
+    @property
+    def profile_record(self) -> Record | None:
+        """The profile's record, if it tests each of these."""
+        return self.vocabulary.profile.record if self.vocabulary and self.record == NAMED else None
+
+    @property
+    def fields(self) -> Mapping[str, NamedField]:
+        """The named fields that it can use."""
+        if self.vocabulary is None:
+            return {}
+        return self.vocabulary.record_fields if self.record == NAMED else self.vocabulary.fields
+
+    def from_record(self, path: str) -> str | None:
+        """The XPath from the record to a field, which is `.` for a named field; None if the field lies outside."""
+        if named := self.named(path):
+            return "." if named.record_step else None
+        if (record := self.profile_record) is not None:
+            below = list(dropwhile(lambda step: step not in record.elements, path.split("/")))
+            return "/".join(below[1:]) or None
+        return in_any_namespace(path.removeprefix(f"{self.record}/")) if self.ignores_namespaces else path
 
     @property
     def type_predicates(self) -> str:
@@ -127,7 +178,7 @@ class Selection:
 
     def named(self, path: str) -> NamedField | None:
         """The named field that a path stands for, if any."""
-        return None if self.vocabulary is None else self.vocabulary.fields.get(path)
+        return self.fields.get(path)
 
     def label(self, path: str) -> str:
         """The display name of a field."""
@@ -223,6 +274,7 @@ class Rule:
         if self._finds_repeats:
             return f"More than one {own} has the same {own.label(own.key)} {within}"
         what = AGGREGATES[self.aggregate] + ("" if self.aggregate == "count" else f" of {own.label(self.summand)}")
+        what = f"number of {own.noun} elements" if self.aggregate == "count" and own.is_anywhere else what
         group = f" for one {own.label(own.key)}" if own.key else ""
         return f"{_capitalised(what)}{group} {self._limit} {within}, counting every {own}"
 
@@ -237,7 +289,9 @@ class Rule:
                 if paths := self._plain_paths(selection):
                     label, root = selection.label(paths[0]), label_of(selection.root)
                     found.append(f"Only the syntax <{root}> counts, because {label} was picked from it.")
-            fields = self._named_fields(selection)
+            if selection.is_anywhere:
+                found.append(f"Every <{selection.noun}> counts, under any root element and in any namespace.")
+            fields = self.named_fields(selection)
             found += [named.caveat for named in fields]
             if selection.currency:
                 found.append(f"Only amounts in {selection.currency} count; nothing is converted.")
@@ -264,8 +318,8 @@ class Rule:
 
     @property
     def has_names(self) -> bool:
-        """Whether it uses the terms of a profile, or names that the user has given."""
-        return any(self._uses_vocabulary(selection) or self._labels(selection) for selection in self.selections)
+        """Whether it uses the terms of a profile, names that the user has given, or a record."""
+        return any(self._uses_vocabulary(side) or self._labels(side) or side.record for side in self.selections)
 
     @property
     def query(self) -> str:
@@ -291,8 +345,8 @@ class Rule:
         """The fields that must have a selection's currency: the amounts that it reads, or else the format's first."""
         if selection.vocabulary is None or not selection.currency:
             return []
-        amounts = [named for named in selection.vocabulary.fields.values() if named.has_unit]
-        return [named for named in amounts if named in self._named_fields(selection)] or amounts[:1]
+        amounts = [named for named in selection.fields.values() if named.has_unit]
+        return [named for named in amounts if named in self.named_fields(selection)] or amounts[:1]
 
     def currency_tests(self, selection: Selection) -> list[str]:
         """The XPaths that test for a selection's currency."""
@@ -302,6 +356,10 @@ class Rule:
     def number_of(self, named: NamedField | None) -> str:
         """The XPath 3.1 that reads a named field as a number, or without a field the context node."""
         return _as_number(self.notation, "." if named is None else named.nodes)
+
+    def selecting(self, selection: Selection, path: str = "") -> str:
+        """For a filter, the XPath of the records that satisfy a selection, or of a clicked field in these records."""
+        return self._pattern(selection, {}, (path and selection.from_record(path)) or ".")
 
     def _expression(self) -> str:
         own, window = self.documents, f"{self.window} {self.unit}"
@@ -327,6 +385,8 @@ class Rule:
         for selection in self.selections:
             if selection.vocabulary is not None and self._uses_vocabulary(selection):
                 used |= selection.vocabulary.profile.prefixes()
+            if selection.ignores_namespaces:
+                used[ANY] = "*"
         # Lists, as the store returns them.
         namespaces = {prefix: uri if isinstance(uri, str) else list(uri) for prefix, uri in (bound | used).items()}
         return account.complete(Subscription(name, self.query, self.language, namespaces or None, self.stream))
@@ -345,11 +405,12 @@ class Rule:
     def _plain_paths(self, selection: Selection) -> list[str]:
         return [path for path in self.paths(selection) if not path.startswith(NAMED)]
 
-    def _named_fields(self, selection: Selection) -> list[NamedField]:
+    def named_fields(self, selection: Selection) -> list[NamedField]:
+        """The named fields that it reads of one of its selections."""
         return list(filter(None, map(selection.named, self.paths(selection))))
 
     def _uses_vocabulary(self, selection: Selection) -> bool:
-        return bool(selection.type or selection.currency or self._named_fields(selection))
+        return bool(selection.type or selection.currency or self.named_fields(selection))
 
     def _labels(self, selection: Selection) -> dict[str, str]:
         paths = self._plain_paths(selection)
@@ -366,6 +427,7 @@ class Rule:
                 key=selection.key,
                 currency=selection.currency,
                 labels=self._labels(selection),
+                record=selection.record,
             )
             for selection in self.selections
         )
@@ -380,24 +442,37 @@ class Rule:
 
     def _block(self, selection: Selection, **variables: str) -> str:
         stream = "" if selection.stream is None else literal(selection.stream)
-        return stream + self._pattern(selection, variables)
+        return stream + self._pattern(selection, variables, ".")
 
-    def _pattern(self, selection: Selection, variables: Mapping[str, str]) -> str:
-        root = _Node(tests={test: [test] for test in self.currency_tests(selection)})
+    def _pattern(self, selection: Selection, variables: Mapping[str, str], target: str | None = None) -> str:
+        """`target` is as in `_Node.written`."""
+        record = _Node(tests={test: [test] for test in self.currency_tests(selection)})
+        root = _Node() if selection.profile_record else record
+
+        def place(path: str) -> tuple[_Node, str]:
+            inner = selection.from_record(path)
+            return (record, inner) if inner else (root, "." if selection.named(path) else path)
+
         for condition in dict.fromkeys(selection.conditions):
-            test, named = TESTS[condition.test], selection.named(condition.path)
-            text, path = self._test(condition, named), "." if named else condition.path
+            test, text = TESTS[condition.test], self._test(condition, selection.named(condition.path))
+            node, path = place(condition.path)
             if test.is_negated:
-                root.negations.append(f"not({text})" if path == "." else f"not({path}[{text}])")
+                node.negations.append(f"not({text})" if path == "." else f"not({path}[{text}])")
             else:
-                root.at(path).tests.setdefault(condition[:2] if test.is_exclusive else text, []).append(text)
+                node.at(path).tests.setdefault(condition[:2] if test.is_exclusive else text, []).append(text)
         for variable, path in variables.items():
+            node, steps = place(path)
             if named := selection.named(path):
-                root.tests[variable] = [named.binding(variable)]
+                node.tests[variable] = [named.binding(variable)]
             elif path:
-                root.at(path).variable = variable
-        step = selection.root if self.is_bound_to_root(selection) else "*"
-        return "/" + root.written(step + selection.type_predicates, is_kept=self.kind != "filter")
+                node.at(steps).variable = variable
+        if selection.ignores_namespaces:
+            return ("//" if selection.is_anywhere else "/") + root.written(in_any_namespace(selection.element), target)
+        step = (selection.root if self.is_bound_to_root(selection) else "*") + selection.type_predicates
+        if selection.profile_record is None:
+            return f"/{root.written(step, target)}"
+        documents, records = root.written(step, "."), record.written(selection.profile_record.step, ".")
+        return f"/{documents}//{records}" if self.kind == "filter" else f"/{documents}[.//{records}]"
 
     def _test(self, condition: Condition, named: NamedField | None) -> str:
         """The XPath of a condition without its negation: for the node of its path, or for a named field anywhere."""
@@ -430,13 +505,15 @@ class _Node:
             node = node.children.setdefault(step, _Node())
         return node
 
-    def written(self, step: str, *, is_kept: bool = False) -> str:
-        """`is_kept` makes this step the last of its path."""
-        inner = [child.written(name) for name, child in self.children.items()]
-        if len(inner) == 1 and not (is_kept or self.tests or self.negations or self.variable):
+    def written(self, step: str, target: str | None = None) -> str:
+        """The XPath from this step on. `target` is the path of the nodes that it must select, or `.` for this step."""
+        following, _, rest = (target or ".").partition("/")
+        inner = [child.written(name) for name, child in self.children.items() if name != following]
+        if len(inner) == 1 and not (target or self.tests or self.negations or self.variable):
             return f"{step}/{inner[0]}"
         predicates = (*map(" or ".join, self.tests.values()), *inner, *self.negations)
-        return step + (self.variable and f"->{self.variable}") + "".join(f"[{each}]" for each in predicates)
+        own = step + (self.variable and f"->{self.variable}") + "".join(f"[{each}]" for each in predicates)
+        return own if following == "." else f"{own}/{self.at(following).written(following, rest or '.')}"
 
 
 def _as_number(notation: str, node: str) -> str:
@@ -452,6 +529,16 @@ def label_of(path: str) -> str:
     if path.startswith(NAMED):
         return path.removeprefix(NAMED)
     return "text" if path == "." else path.rpartition("/")[2].rpartition(":")[2].removeprefix("@")
+
+
+def in_any_namespace(path: str) -> str:
+    """A path that compares only local names.
+
+    >>> in_any_namespace("ns:line/amount/@currency")
+    'any:line/any:amount/@any:currency'
+    """
+    steps = (f"{'@' * step.startswith('@')}{ANY}:{label_of(step)}" for step in path.split("/"))
+    return path if path in ("", ".") else "/".join(steps)
 
 
 def prefixes_in(paths: Iterable[str]) -> set[str]:

@@ -9,7 +9,7 @@ from dataclasses import dataclass, replace
 from sardonyx import _core
 from sardonyx.errors import InvalidFieldError
 from sardonyx.profiles import Profile
-from sardonyx.profiles.rule_terms import DocumentType
+from sardonyx.profiles.rule_terms import DocumentType, RuleField
 from sardonyx.service.joins.details.rule_comments import NAMED
 
 __all__ = ["NamedField", "Vocabulary", "vocabularies"]
@@ -35,6 +35,9 @@ class NamedField:
     caveat: str = ""
     is_currency: bool = False
     """Whether it is the unit of another field. Only conditions can use it."""
+    negative_paths: tuple[str, ...] = ()
+    record_step: str = ""
+    """Selects the records from which its paths start; empty if they start from the document."""
 
     @property
     def has_unit(self) -> bool:
@@ -48,8 +51,16 @@ class NamedField:
 
     @property
     def nodes(self) -> str:
-        """Selects the node that the console displays, or every node of a field that repeats."""
-        return f"({' | '.join(self.paths)})" if self.repeats else _first_with_text(self.paths)
+        """Selects the node that the console displays, or every node of a field that repeats.
+
+        In the place of a node with a negative amount, it gives a text with the sign.
+        """
+        if self.repeats:
+            return f"({' | '.join(self.paths)})"
+        first = self._first_with_text(self.paths)
+        if self.negative_paths:
+            return f"({first}, {self._first_with_text(self.negative_paths)} ! concat('-', normalize-space()))[1]"
+        return first
 
     @property
     def text(self) -> str:
@@ -64,24 +75,46 @@ class NamedField:
     @property
     def unit(self) -> str:
         """Its currency or unit."""
-        return f"normalize-space({_first_with_text(self.unit_paths)})"
+        return f"normalize-space({self._first_with_text(self.unit_paths)})"
 
     def binding(self, variable: str) -> str:
-        """A condition on the root element that binds a variable of a join to the field. Raises `InvalidFieldError`.
+        """A condition on the root or record that binds a join's variable to the field. Raises `InvalidFieldError`.
 
         XSCL binds no variable inside a union, so the condition looks for the field's node among all nodes.
         """
+        if self.negative_paths:
+            raise InvalidFieldError(f"the sign of {self.label} stands apart from it, so only a condition can use it")
         steps = {"@*" if _ENDS_IN_ATTRIBUTE.search(path) else "*" for path in self.paths}
         steps = {"text()"} if all(path.endswith("/text()") for path in self.paths) else steps
         if len(steps) > 1:
             raise InvalidFieldError(f"{self.label} may be an element or an attribute, so only a condition can use it")
-        return f".//{steps.pop()}[. {'intersect' if self.repeats else 'is'} {self.nodes}]->{variable}"
+        nodes = f"//{self.record_step}/{self.nodes}" if self.record_step else self.nodes
+        return f".//{steps.pop()}[. {'intersect' if self.repeats or self.record_step else 'is'} {nodes}]->{variable}"
+
+    def _first_with_text(self, paths: Sequence[str]) -> str:
+        """The rule of `Profile.facts`: of the first node of each path, the first that is not blank."""
+        anchored = (path if self.record_step or path.lstrip("(").startswith("/") else f"/({path})" for path in paths)
+        return f"({', '.join(f'({path})[1]' for path in anchored)})[normalize-space()][1]"
 
 
-def _first_with_text(paths: Sequence[str]) -> str:
-    """The rule of `Profile.facts`: of the first node of each path, the first that is not blank."""
-    first_nodes = (f"({path})[1]" if path.lstrip("(").startswith("/") else f"(/({path}))[1]" for path in paths)
-    return f"({', '.join(first_nodes)})[normalize-space()][1]"
+def _named(fields: Sequence[RuleField], record_step: str = "") -> dict[str, NamedField]:
+    return {
+        NAMED + field.label: NamedField(
+            field.label, field.path, field.type, field.unit, field.repeats, field.caveat,
+            negative_paths=field.negative, record_step=record_step,
+        )
+        for field in fields
+    }  # fmt: skip
+
+
+def _with_currencies(stated: dict[str, NamedField]) -> dict[str, NamedField]:
+    fields = dict(stated)
+    for amount in (named for named in stated.values() if named.has_unit):
+        if all(named.paths != amount.unit_paths for named in fields.values()):
+            label = f"Currency of {amount.label}" if f"{NAMED}Currency" in fields else "Currency"
+            currency = NamedField(label, amount.unit_paths, is_currency=True, record_step=amount.record_step)
+            fields[NAMED + label] = currency
+    return fields
 
 
 @dataclass(frozen=True, slots=True)
@@ -92,6 +125,8 @@ class Vocabulary:
     fields: dict[str, NamedField]
     """By `NAMED` and the label."""
     types: dict[str, DocumentType]
+    record_fields: dict[str, NamedField]
+    """Replaces `fields` in a rule that tests each of the profile's records."""
 
     @classmethod
     def of(cls, profile: Profile) -> Vocabulary | None:
@@ -107,22 +142,14 @@ class Vocabulary:
             if shown.in_rules and shown.path:
                 known = fields.get(NAMED + shown.label, NamedField(shown.label, (), shown.type))
                 paths, unit_paths = known.paths + shown.path, known.unit_paths + shown.unit
+                known = replace(known, negative_paths=known.negative_paths + shown.negative)
                 fields[NAMED + shown.label] = replace(known, paths=paths, unit_paths=unit_paths)
-        for extra in profile.rule_fields:
-            fields[NAMED + extra.label] = NamedField(
-                extra.label, extra.path, repeats=extra.repeats, caveat=extra.caveat
-            )
-        for amount in [named for named in fields.values() if named.has_unit]:
-            if all(named.paths != amount.unit_paths for named in fields.values()):
-                label = f"Currency of {amount.label}" if f"{NAMED}Currency" in fields else "Currency"
-                fields[NAMED + label] = NamedField(label, amount.unit_paths, is_currency=True)
+        fields |= _named(profile.rule_fields)
+        in_record = fields | (_named(profile.record.fields, profile.record.step) if profile.record else {})
         marks = profile.document.root or profile.document.id
         types = profile.types or (DocumentType(name="document", test=(_any_of(marks),)),)
-        return cls(profile, fields, {entry.name: entry for entry in types}) if fields else None
-
-    def currency_of(self, amount: NamedField) -> str:
-        """The key in `fields` of an amount's currency."""
-        return next(name for name, named in self.fields.items() if named.paths == amount.unit_paths)
+        by_name = {entry.name: entry for entry in types}
+        return cls(profile, _with_currencies(fields), by_name, _with_currencies(in_record)) if fields else None
 
     def default_type(self, role: str) -> str:
         """The type that the form preselects for a kind of rule, or for a `reply`."""

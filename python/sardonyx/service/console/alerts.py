@@ -186,7 +186,7 @@ class Form:
     def saved(self, name: str, *, widen: bool = False) -> Fields:
         """The fields of an alert or a rule, or of a filter that was meant as an alert.
 
-        `widen` proposes the rule that covers all syntaxes.
+        `widen` proposes the rule that covers all syntaxes, namespaces and records.
         """
         known, alert = self._known(name)
         proposed = widened(self._account, alert) if widen and isinstance(alert, Rule) else alert
@@ -200,7 +200,7 @@ class Form:
             name="" if is_named_after(known.shown_name, alert.words) else known.shown_name,
             changes=name,
             safeguard="on" if widen or second_of(self._account, name) else "",
-            rule=RuleFields.saved(proposed) if isinstance(proposed, Rule) else None,
+            rule=RuleFields.saved(proposed, widen=widen) if isinstance(proposed, Rule) else None,
         )
         endpoint = None if known.endpoint is None else self._account.endpoint(known.endpoint)
         if endpoint is None:

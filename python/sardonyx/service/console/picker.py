@@ -18,6 +18,7 @@ from sardonyx.broker import QuietBroker
 from sardonyx.errors import SardonyxError
 from sardonyx.model import MatchedNode, Namespaces
 from sardonyx.profiles import Profile
+from sardonyx.service.accounts.rules import ANY
 from sardonyx.service.accounts.searches import Formats
 from sardonyx.service.console.source_text import Line
 from sardonyx.settings import BrokerSettings
@@ -54,7 +55,7 @@ class Prefixes:
         alike = (prefix for prefix, uris in listed.items() if any(_covers(each, uri) for each in uris))
         if (known := next(exact, None) or next(alike, None)) is not None:
             return known
-        own = "ns" if own in ("sx", "xs", "fn") else own  # the query languages bind these
+        own = "ns" if own in ("sx", "xs", "fn", ANY) else own  # the query languages and rules bind these
         free = next(
             each for each in (f"{own}{number if number > 1 else ''}" for number in count(1)) if each not in listed
         )

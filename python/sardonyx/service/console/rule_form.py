@@ -8,6 +8,7 @@ from dataclasses import replace
 from sardonyx.errors import InvalidFieldError
 from sardonyx.service.accounts.account import Account
 from sardonyx.service.accounts.rule_queries import MOST_CONDITIONS
+from sardonyx.service.accounts.rule_records import FEED_ROOTS, likely_record, possible_records
 from sardonyx.service.accounts.rule_widening import named_path
 from sardonyx.service.accounts.rules import (
     AGGREGATES,
@@ -25,8 +26,8 @@ from sardonyx.service.accounts.rules import (
 from sardonyx.service.accounts.vocabulary import NamedField
 from sardonyx.service.console.picker import Picker, Prefixes
 from sardonyx.service.console.rule_clocks import clock_warnings
-from sardonyx.service.console.rule_inputs import ONE_SYNTAX, Naming, RuleFields, Side
-from sardonyx.service.console.rule_samples import FEED_ROOTS, Sample, Samples
+from sardonyx.service.console.rule_inputs import NO_RECORD, ONE_SYNTAX, Naming, RuleFields, Side
+from sardonyx.service.console.rule_samples import Sample, Samples
 from sardonyx.service.console.rule_values import notations_of, read_day, read_number
 
 __all__ = ["CHOICES", "IncompleteError", "RuleForm"]
@@ -58,6 +59,8 @@ class RuleForm:
         """By the prefix of a side."""
         self.namings: dict[str, Naming] = {}
         """By the prefix of a side, the clicked value that waits for its name."""
+        self.records: dict[str, dict[str, str]] = {}
+        """By the prefix of a side, the options of its menu of records. `rule` fills them in."""
         self._prefixes = Prefixes(fields.namespaces, *(account.profile(side.stream) for side in fields.sides))
         self._lost: list[str] = []
         self._numbers: dict[str, str] = {}
@@ -189,6 +192,29 @@ class RuleForm:
 
     def rule(self, area: str | None, *, is_once: bool) -> Rule:
         """Raises `InvalidFieldError`, and its subclass `IncompleteError`."""
+        rule = self._without_records(area, is_once=is_once)
+        own, *replies = (
+            self._with_record(rule, *pair) for pair in zip(self.fields.sides, rule.selections, strict=True)
+        )
+        return replace(rule, documents=own, replies=next(iter(replies), None))
+
+    def _with_record(self, rule: Rule, side: Side, selection: Selection) -> Selection:
+        values = self.samples[side.prefix].values
+        if possible := possible_records(rule, selection):
+            options = {record or NO_RECORD: phrase for record, phrase in possible.items()}
+            self.records[side.prefix] = {"": "the likeliest place", **options}
+            record = side.record if side.record in options else likely_record(rule, selection, values)
+            selection = replace(selection, record="" if record == NO_RECORD else record)
+        for path, name, _ in selection.conditions:
+            repeated, test = self._repeated(side, path), TESTS[name]
+            # Each record is tested by itself, also for a negated condition.
+            if repeated and not f"{selection.record}/".startswith(f"{values[path].repeated}/"):
+                for_all = f"“{selection.label(path)} {test.words}” must hold for all"
+                how = for_all if test.is_negated else "One that meets all its conditions is enough"
+                self._notes.append(f"A document may have several {repeated} elements. {how}.")
+        return selection
+
+    def _without_records(self, area: str | None, *, is_once: bool) -> Rule:
         fields, self._notes, self._numbers = self.fields, [], {}
         for menu, chosen in zip(
             ("units", "aggregates", "comparisons", "notations"),
@@ -305,13 +331,6 @@ class RuleForm:
             row = row._replace(test=_AS_NUMBERS[row.test])
             self._notes.append(f"{name} is compared as a number, so zeros in front or after the point do not count.")
         test = TESTS[row.test]
-        if repeated := self._repeated(side, row.path):
-            how = (
-                f"“{name} {test.words}” must hold for all"
-                if test.is_negated
-                else "One that meets all its conditions is enough"
-            )
-            self._notes.append(f"A document may have several {repeated} elements. {how}.")
         if test.operand is None:
             return row._replace(value="")
         if not row.value:

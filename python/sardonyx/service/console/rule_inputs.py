@@ -11,15 +11,18 @@ from starlette.datastructures import ImmutableMultiDict
 
 from sardonyx.service.accounts.account import Account
 from sardonyx.service.accounts.rule_queries import MOST_CONDITIONS
+from sardonyx.service.accounts.rule_records import possible_records
 from sardonyx.service.accounts.rules import PATH, TESTS, Condition, Rule, Selection
 from sardonyx.service.console.rule_samples import likely_request
 from sardonyx.store.scope import NOTICES, prefix_in
 
-__all__ = ["KINDS", "ONE_SYNTAX", "Naming", "RuleFields", "Side"]
+__all__ = ["KINDS", "NO_RECORD", "ONE_SYNTAX", "Naming", "RuleFields", "Side"]
 
 KINDS = {"filter": "Field values", "absence": "Missing reply", "total": "Total"}
 ONE_SYNTAX = "-"
 """As the type of a side: the documents with its root element."""
+NO_RECORD = "-"
+"""As the record of a side: none, as in the rules that release 0.5.0 has saved."""
 _LABEL_CHARACTERS = 40
 _MOST_LABELS = 100
 
@@ -55,6 +58,8 @@ class Side:
     currency: str = ""
     labels: dict[str, str] = field(default_factory=dict)
     """The names that the user has given to paths."""
+    record: str = ""
+    """As `Selection.record`, or `NO_RECORD`; empty for the default."""
     clicked: str = ""
     """The offset of the value that has just been clicked."""
     named: Naming | None = None
@@ -78,13 +83,14 @@ class Side:
             prefix, text("stream"), text("document"), text("pasted"), text("root"), text("key"),
             rows[: MOST_CONDITIONS + 1], text("profile"), text("type"), _label(text("currency")),
             labels={path: label for path, label in pairs if label and PATH.fullmatch(path)},
+            record=text("record"),
             clicked=text("pick") or text("pick_menu") if prefix + "pick" in given else "",
             named=naming if prefix + "use" in given else None,
             unconfirmed=naming if naming.path and given.get("do") == "save" else None,
         )  # fmt: skip
 
     @classmethod
-    def saved(cls, selection: Selection | None, prefix: str) -> Side:
+    def saved(cls, rule: Rule, selection: Selection | None, prefix: str, *, widen: bool) -> Side:
         """The side of a saved rule."""
         if selection is None:
             return cls(prefix)
@@ -92,6 +98,7 @@ class Side:
             prefix, selection.stream or "", "", "", selection.root, selection.key, list(selection.conditions),
             selection.vocabulary.profile.name if selection.vocabulary else "", selection.type or ONE_SYNTAX,
             selection.currency, dict(selection.labels),
+            selection.record or (NO_RECORD if not widen and possible_records(rule, selection) else ""),
         )  # fmt: skip
 
 
@@ -136,10 +143,11 @@ class RuleFields:
         return cls(kind, Side("", stream, number), Side("reply_", reply_stream))
 
     @classmethod
-    def saved(cls, rule: Rule) -> RuleFields:
-        """The fields of a saved rule."""
+    def saved(cls, rule: Rule, *, widen: bool) -> RuleFields:
+        """The fields of a saved rule. `widen` proposes records for a rule that has none."""
         return cls(
-            rule.kind, Side.saved(rule.documents, ""), Side.saved(rule.replies, "reply_"), rule.window, rule.unit,
+            rule.kind, Side.saved(rule, rule.documents, "", widen=widen),
+            Side.saved(rule, rule.replies, "reply_", widen=widen), rule.window, rule.unit,
             rule.aggregate, rule.summand, rule.comparison, rule.threshold,
             rule.notation if _reads_numbers(rule) else "", json.dumps(dict(rule.namespaces)), rule.earlier or "0",
         )  # fmt: skip

@@ -14,6 +14,7 @@ from sardonyx.inputs.envelopes import root_name
 from sardonyx.profiles.display import formatted
 from sardonyx.service.accounts.account import Account
 from sardonyx.service.accounts.backtesting import holding
+from sardonyx.service.accounts.rule_records import FEED_ROOTS
 from sardonyx.service.accounts.rules import label_of
 from sardonyx.service.accounts.vocabulary import Vocabulary, vocabularies
 from sardonyx.service.console.picker import MOST_PATHS, Choice, Occurrence, Picker, Prefixes, occurrences
@@ -23,9 +24,8 @@ from sardonyx.service.joins.details.wording import short
 from sardonyx.store.records import StoredDocument
 from sardonyx.store.scope import NOTICES, prefix_in
 
-__all__ = ["FEED_ROOTS", "Sample", "Samples", "likely_request"]
+__all__ = ["Sample", "Samples", "likely_request"]
 
-FEED_ROOTS = ("rss", "RDF", "Channel", "feed")
 _OFFERED = 30
 _LISTED_PATHS = 40
 """With more paths than this, the menus list only the values that the user has picked."""

@@ -225,6 +225,8 @@ class TransportContext:
     """The display name of a subscription of a tenant or the operator, if it has one. It blocks."""
     links_for: Callable[[Endpoint], Callable[[StoredNotification], ReaderLinks | None]] = lambda _: lambda _: None
     """For one message, a blocking function that gives a notification's reader links, or None if they are off."""
+    excerpt_of: Callable[[str | None, StoredNotification], str] = lambda *_: ""
+    """The records that a rule over clicked fields has matched, as lines of names and values. It blocks."""
 
 
 class Transport(ABC):

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import replace
+from itertools import pairwise
 
 from shapely.errors import GEOSException
 
@@ -18,8 +19,9 @@ from sardonyx.model import Document
 from sardonyx.profiles import Facts, Profile
 from sardonyx.profiles.display import written
 from sardonyx.profiles.prose import with_bullets
+from sardonyx.profiles.rule_terms import Record
 from sardonyx.publishing.areas.geometry import read_area
-from sardonyx.publishing.areas.parts import PartSelector
+from sardonyx.publishing.areas.parts import PartPath, PartSelector
 from sardonyx.publishing.areas.selection import document_area, relevant_parts
 from sardonyx.publishing.references import References
 from sardonyx.publishing.subscriptions import LiveSubscriptions
@@ -187,11 +189,13 @@ class FactsReader:
 
     def _of_parts(self, queries: Queries, notification: StoredNotification, profile: Profile, payload: bytes) -> Facts:
         """The facts of the parts that the subscription is about: one may warn of drizzle, another of a flood."""
-        if not profile.document.part:
+        if not (profile.document.part or profile.record):
             return profile.facts(payload)
         # Pieces of bytes would have to keep the declared encoding, and pieces of JSON their keys and commas.
         is_json = _core.is_json(payload)
         text = json_as_xml(payload, self._population.broker.settings.limits) if is_json else _core.decode(payload)
+        if profile.record is not None:
+            return self._of_records(queries, notification, profile, profile.record, text)
         parts = document_area(profile, text, self._population.streams.geocodes.get(notification.stream)).parts
         every = shown = sorted(span for part in parts for span in part.spans)
         if len(every) < 2:
@@ -221,6 +225,30 @@ class FactsReader:
             link=next((each.link for each in found if each.link), None),
             end=None if None in ends else max(filter(None, ends)),
         )
+
+    def _of_records(
+        self, queries: Queries, notification: StoredNotification, profile: Profile, record: Record, text: str
+    ) -> Facts:
+        """The facts of the first record that the subscription selects, with a line for each further record."""
+        broker, path = self._population.broker, PartPath(f"//{record.step}", profile.prefixes())
+        every = list(filter(None, _core.Document.parse(text, broker.settings.limits.for_core()).extents(*path)))
+        shown = list(range(len(every)))
+        if len(every) < 2:
+            return profile.facts(text)
+        if known := queries.subscription(notification.subscription_id):
+            selector = PartSelector(lambda _: known.subscription, self._tenants.budget, broker)
+            document = Document("", text, notification.stream, arrival=notification.notified_at)
+            groups = selector(document, path, [queries.scope.stored(notification.subscription_id)], len(every)).groups
+            shown = sorted({position for positions, _ in groups for position in positions or ()} & {*shown}) or shown
+        around = [text[end:start] for (_, end), (start, _) in pairwise([(0, 0), *every, (len(text), 0)])]
+        copies = ("".join([*around[: at + 1], text[slice(*every[at])], *around[at + 1 :]]) for at in shown[:_PARTS])
+        first, *others = map(profile.facts, copies)
+        labels = {field.label for field in record.fields}
+        lines = [
+            "Also " + ", ".join(": ".join(field) for field in other.fields if field[0] in labels) for other in others
+        ]
+        lines += [f"And {len(shown) - _PARTS:,} more."] if len(shown) > _PARTS else []
+        return replace(first, paragraphs=(*first.paragraphs, *lines))
 
 
 def _recognised(payload: bytes) -> Profile | None:
@@ -264,7 +292,7 @@ def _labelled(facts: Facts) -> Facts:
 
 
 def summary(facts: Facts) -> str:
-    """The text of a document or else the fields behind its headline, and until when it is valid."""
+    """The fields behind a document's headline, its text, and until when it is valid."""
     end = [] if facts.end is None else [f"Until {written(facts.end)}"]
     fields = map(": ".join, facts.fields if facts.headline else ())
-    return "\n".join((*(facts.paragraphs or fields), *end))
+    return "\n".join((*fields, *facts.paragraphs, *end))

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Sequence
 from contextlib import suppress
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import Annotated, Literal, NamedTuple
 
 from fastapi import APIRouter, Form, Request, UploadFile
@@ -16,13 +16,14 @@ from sardonyx.errors import DocumentError, EvaluationError, SardonyxError
 from sardonyx.inputs.encoding import as_bytes
 from sardonyx.model import Document
 from sardonyx.profiles import Profile
-from sardonyx.publishing.identity import causal_order, content_id, has_stated_id, shortened
+from sardonyx.publishing.identity import Incoming, causal_order, content_id, has_stated_id, shortened
 from sardonyx.publishing.intake.deduplication import with_final_ids
 from sardonyx.publishing.intake.policy import FILES
 from sardonyx.publishing.references import References
 from sardonyx.service.access.rules import Caller
 from sardonyx.service.accounts.account import Account
 from sardonyx.service.accounts.placement import make_streams, open_streams, stream_of_upload
+from sardonyx.service.accounts.rule_watch import RuleWatch
 from sardonyx.service.api.models import Number
 from sardonyx.service.api.uploads import FormUpload
 from sardonyx.service.console.rendering import Pages, place, route_class
@@ -62,6 +63,8 @@ class _Report:
     """The name of each file that was not stored, and why."""
     revised: list[tuple[str, int]] = field(default_factory=list)
     """The file name and the number of each document that was stored beside an earlier version."""
+    unread: list[tuple[str, int, str]] = field(default_factory=list)
+    """The file name and the number of each published document that no rule can read, with the reason."""
     warnings: list[str] = field(default_factory=list)
 
     def count(self, stream: str, number: int, *, is_known: bool, has_matched: bool = False) -> None:
@@ -131,15 +134,19 @@ class _Uploading:
 
     def _sample(self, file_name: str, document: Document) -> samples.Sample:
         stream, payload = document.stream or "", bytes(as_bytes(document.payload))
-        name = document.document_id if has_stated_id(document) else file_name
-        name = shortened(charset_of(self._account.store.engine.dialect).escaped(name))
+        name = self._as_id(document.document_id if has_stated_id(document) else file_name)
         search_key, day = self._account.stages.document_index.keys_of(stream, payload)
         return samples.Sample(stream, content_id(payload), name, search_key, day, payload)
 
-    async def publish(self, named: Sequence[tuple[str, Document]]) -> None:
+    def _as_id(self, name: str) -> str:
+        return shortened(charset_of(self._account.store.engine.dialect).escaped(name))
+
+    async def publish(self, named: Sequence[tuple[str, Document]], rules: RuleWatch) -> None:
         ordered = [named[position] for position in causal_order([document for _, document in named])]
         revisions = await asyncio.to_thread(self._revisions, [document for _, document in ordered])
-        documents = [revisions.get(position, document) for position, (_, document) in enumerate(ordered)]
+        renamed = revisions | await asyncio.to_thread(self._named_after_files, ordered)
+        documents = [renamed.get(position, document) for position, (_, document) in enumerate(ordered)]
+        reasons = await rules.why_unread(self._account, documents)
         results = await self._account.publish_many(documents)
         for position, ((name, _), result) in enumerate(zip(ordered, results, strict=True)):
             if result.refused is not None:
@@ -149,6 +156,28 @@ class _Uploading:
                 self.report.count(stream, number, is_known=result.is_duplicate, has_matched=has_matched)
                 if position in revisions and not result.is_duplicate:
                     self.report.revised.append((name, number))
+                if position in reasons and not (has_matched or result.is_duplicate):
+                    self.report.unread.append((name, number, reasons[position]))
+
+    def _named_after_files(self, named: Sequence[tuple[str, Document]]) -> dict[int, Document]:
+        """By position, each document whose id is only a hash, with the name of its file as its id.
+
+        A copy gets the id of its original, whatever its file is called, so that it stays a duplicate.
+        """
+        stages, lookup = self._account.stages, Lookup(self._account.store)
+        unnamed, keys = dict[int, tuple[Document, int]](), []
+        for position, (name, document) in enumerate(named):
+            digest, stream = content_id(document.payload or b""), document.stream or ""
+            if name and document.document_id == digest and not lookup.known_ids(stream, [digest]):
+                keys.append(samples.upload_key(digest, stream))
+                read = document if isinstance(document, Incoming) else Incoming(name, document.payload, stream)
+                unnamed[position] = replace(read, document_id=self._as_id(name), repeat_key=keys[-1]), 0
+        ids, references = lookup.repeated_ids(keys), References(stages.publishing.population.streams, lookup)
+        identified = zip(unnamed, keys, with_final_ids([*unnamed.values()], FILES, references), strict=True)
+        return {
+            position: replace(final.document, document_id=ids.setdefault(key, final.document.document_id))
+            for position, key, final in identified
+        }
 
     def _revisions(self, documents: Sequence[Document]) -> dict[int, Document]:
         """By position, each document whose stated id is taken, with the longer id that a folder source would give it.
@@ -200,7 +229,7 @@ def router(service: Service, pages: Pages) -> APIRouter:
                 if mode == "samples":
                     await asyncio.to_thread(uploading.store_samples, named)
                 elif named:
-                    await uploading.publish(named)
+                    await uploading.publish(named, service._rule_watch)
             status = 200 if uploading.report.streams else 422
         except (Problem, SardonyxError, BusyError, OSError) as failure:
             problem = problem_of(failure)

@@ -32,6 +32,7 @@ class SelectionComment(BaseModel, frozen=True):
     key: str = ""
     currency: str = ""
     labels: dict[str, str] = {}
+    record: str = ""
 
     def label(self, path: str) -> str | None:
         """The name that the profile or the user has given to a field."""
