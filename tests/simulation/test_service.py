@@ -33,6 +33,11 @@ def test_business_dates_make_no_invoice_late():
     check_switch(ServiceRunner(), "business_dates", [0], size=10)
 
 
+@pytest.mark.parametrize("seed", [0, 1])
+def test_downtime_moves_no_due_time_and_retried_transfers_count(seed):
+    check_together(ServiceRunner(), {"business_dates", "downtime"}, seed, size=10)
+
+
 @pytest.mark.soak
 @pytest.mark.parametrize("seed", range(20))
 def test_a_backlog_does_not_fill_a_tight_state(seed):

@@ -209,6 +209,13 @@ class _ProcessSettings(Settings, frozen=True):
         description="The documents that may wait in the store until a slower source has caught up, for the joins of "
         "the operator and of each tenant. With 0, none waits.",
     )
+    publisher_retry_seconds: float = Field(
+        default=3600,
+        ge=0,
+        le=365 * 86_400,
+        description="After an outage, overdue absences wait for publishers' retries for as long as the outage has "
+        "lasted, but at most this long.",
+    )
     log_format: LogFormat = Field(
         default="text",
         description="The log of `sardonyx serve`. With `json`, each line is an object with `time`, `level`, `logger`, "

@@ -53,7 +53,7 @@ def test_shuffled_invoices_all_count_across_a_crash_and_a_backlog(past, way, ten
         connection.exec_driver_sql("UPDATE document SET received_at = timestamp")
     rig.crash()
     rig.clock.move(timedelta(minutes=10))
-    poll = start_polling(rig)
+    poll = start_polling(rig, publisher_retry_seconds=60)
     deliver(*invoices[5:])
     rig.publish(Document("paid", invoices[0].payment, "payments", at(-999)))
     rig.idle(GRACE + 1, poll)
@@ -63,7 +63,7 @@ def test_shuffled_invoices_all_count_across_a_crash_and_a_backlog(past, way, ten
     assert kinds(rig) == []
 
 
-def test_an_outage_extends_the_window_although_the_stream_was_dated_before(past):
+def test_a_retried_reply_counts_although_the_stream_was_dated_before(past):
     rig, depot = past, Depot()
     sources = [Given(label="depot", make=lambda _: depot, interval=5)]
     rig.start()
@@ -79,7 +79,7 @@ def test_an_outage_extends_the_window_although_the_stream_was_dated_before(past)
     depot.is_up = True
     rig.idle(9, poll)
     depot.waiting = [Message(ship(2, 0).payload, "s2", timestamp=at(-999))]
-    rig.idle(81, poll)
+    rig.idle(99, poll)
     assert (rig.absent(), kinds(rig)) == (["o1"], [])
 
 

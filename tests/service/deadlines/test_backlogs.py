@@ -171,7 +171,7 @@ def test_an_absence_is_uncertain_if_its_request_may_have_been_sent_again_after_i
 
 
 def test_a_dated_reply_may_also_come_after_a_request_that_was_sent_again(past):
-    past.start()
+    past.start(publisher_retry_seconds=60)
     past.subscribe()
     restart(past, end=Rig.stop)
     past.idle(9)

@@ -215,7 +215,7 @@ def test_derived_streams_wait_and_a_held_absence_is_not_late_for_its_readers(pas
     assert (sorted(past.absent()), len(past.told("counted")), past.service.dead_letters()) == (["o1", "o3"], 2, [])
 
 
-def test_packed_deadlines_are_held_and_paused(past):
+def test_packed_deadlines_are_held_through_an_outage(past):
     start(past, depot := Feed(past, "depot"), broker={"joins": {"state_bytes": 400_000}})
     past.subscribe()
     depot.poll()
@@ -225,10 +225,10 @@ def test_packed_deadlines_are_held_and_paused(past):
     past.idle(90, lambda: (depot.poll(), other(past)))
     stats = past.service.stages.publishing.deadlines.broker("").stats()
     assert stats["join_state_documents"] < stats["join_deadlines"] == 200
-    assert round((past.service.deadlines().next_due - began).total_seconds()) == 150
+    assert round((past.service.deadlines().next_due - began).total_seconds()) == 60
     depot.is_up = True
     depot.poll(*(undated(ship(name, 0)) for name in range(2, 200)))
-    past.idle(72, depot.poll)
+    past.idle(90, depot.poll)
     assert sorted(past.absent()) == ["o0", "o1"]
 
 
@@ -243,7 +243,7 @@ def test_deadlines_behind_a_held_watermark_are_packed_before_the_state_is_full(p
     past.idle(90, lambda: (depot.poll(), other(past)))
     depot.is_up = True
     depot.poll(*(undated(ship(name, 0)) for name in range(2, 1500)))
-    past.idle(72, depot.poll)
+    past.idle(120, depot.poll)
     assert (sorted(pairs(past)), past.account.dead_letters()) == ([("o0", None), ("o1", None)], [])
 
 

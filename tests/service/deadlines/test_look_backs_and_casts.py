@@ -40,6 +40,7 @@ def causes(rig, name):
     ("tenant", "disturbance"), [(None, None), ("acme", None), (None, "restart"), (None, "rebuild"), (None, "failure")]
 )
 def test_a_predecessor_that_waits_in_another_source_counts(past, tenant, disturbance):
+    past.settings["publisher_retry_seconds"] = 0
     shop, depot = start_by_arrival(past)
     past.become(tenant)
     past.subscribe(UNORDERED)
@@ -124,7 +125,7 @@ def test_a_predecessor_that_waits_in_a_source_gives_a_mark_or_counts(past, monke
         shop.is_up = True
     past.idle(27, depot.poll)
     shop.poll(order(2), replace(order(2, 1), document_id="again"))
-    past.idle(18 + GRACE, lambda: (shop.poll(), depot.poll()))
+    past.idle(36 + GRACE, lambda: (shop.poll(), depot.poll()))
     marked = causes(past, "watch")
     assert (sorted(marked), marked["s2"][0]) == (["s2", "s3"], "backlog")
     assert (past.absent("advised"), sorted(past.absent("first"))) == (["s3"], ["o1", "o2"])

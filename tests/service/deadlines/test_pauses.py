@@ -1,4 +1,4 @@
-"""Where documents are stamped with their arrival, the time of an outage does not count towards an absence."""
+"""An outage delays an absence until sources and publishers have caught up, but does not lengthen its window."""
 
 import shutil
 import signal
@@ -40,11 +40,11 @@ def test_a_reply_that_waited_in_a_failing_source_is_in_time(past, tenant, is_bus
     assert (rig.absent(), sorted(rig.absent("unpaid"))) == ([], ["o1", "o2"])
     depot.is_up = True
     poll()
-    rig.idle(41, step)
+    rig.idle(197, step)
     assert rig.absent() == []
-    rig.idle(2 + GRACE, step)
+    rig.idle(1, step)
     ((name, due, outages),) = certain(rig)
-    assert (name, round((due - began).total_seconds(), 3), outages) == ("o1", 60 + 198, ())
+    assert (name, round((due - began).total_seconds(), 3), outages) == ("o1", 60, ())
     assert (rig.told("shipped"), rig.service.dead_letters()) == ([], [])
 
 
@@ -52,6 +52,7 @@ def test_a_reply_that_waited_in_a_failing_source_is_in_time(past, tenant, is_bus
 @on_both
 @for_both_owners
 def test_replies_that_waited_for_the_service_are_in_time_also_through_further_restarts(past, tenant):
+    past.settings["publisher_retry_seconds"] = 60
     rig, poll = past, start_with(past, depot := Depot())
     rig.become(tenant)
     rig.subscribe()
@@ -70,15 +71,16 @@ def test_replies_that_waited_for_the_service_are_in_time_also_through_further_re
         send(rig, ship(name, 0))
         poll()
         rig.idle(9, poll)
-    assert rig.account.pending("watch").next_due == (due := began + seconds(60 + 3 * 3609))
-    rig.idle(14, poll)
+    assert rig.account.pending("watch").next_due == (due := began + seconds(60))
+    rig.idle(5, poll)
     assert rig.absent() == []
     rig.idle(2 + GRACE, poll)
-    assert certain(rig) == [("o1", due, ())]
+    # Publishers have had their whole minute only after the first outage.
+    assert [(*row[:2], [outage.cause for outage in row[2]]) for row in certain(rig)] == [("o1", due, 2 * ["down"])]
     broker, name = Broker(), f"@{tenant}:watch" if tenant else "watch"
     broker.register_many([(name, UNSHIPPED, "xscl")])
     broker.publish(replace(order(1), timestamp=began))
-    assert rig.told()[0].notification_id == broker.advance(due).notifications[0].notification_id
+    assert rig.told()[0].notification_id == broker.advance(due + seconds(1)).notifications[0].notification_id
 
 
 @for_both_owners
@@ -98,8 +100,76 @@ def test_a_rebuilt_state_has_the_pauses(rig, tenant):
     shutil.rmtree(data / "joins", ignore_errors=True)
     rig.start()
     assert [(each.documents, each.due) for each in rig.account.pending("watch").pending] == [
-        (("o1",), began + seconds(160))
+        (("o1",), began + seconds(60))
     ]
+
+
+@pytest.mark.parametrize(
+    ("down", "settings", "wait"), [(100, {}, 100), (864_000, {}, 3600), (5000, {"publisher_retry_seconds": 3700}, 3700)]
+)
+def test_an_overdue_deadline_waits_for_retries_as_long_as_the_outage_up_to_a_limit(past, down, settings, wait):
+    past.clock.move(timedelta(days=-10))
+    past.start(**settings)
+    past.subscribe()
+    past.subscribe(UNSHIPPED.replace("1 min", "20 s TO 1 min"), "bounded")
+    due = past.clock.now() + seconds(60)
+    send(past, order(1), order(2))
+    past.idle(9)
+    past.stop()
+    past.clock.move(seconds(down))
+    past.start()
+    past.idle(wait - 1)
+    send(past, ship(2, 0))
+    waiting = past.account.pending("watch")
+    assert (past.absent(), waiting.next_due, [outage.cause for outage in waiting.held]) == ([], due, ["down"])
+    past.idle(1)
+    assert certain(past) == certain(past, "bounded") == [("o1", due, ())]
+
+
+@pytest.mark.parametrize("is_dated", [False, True])
+def test_nights_without_the_service_do_not_add_up(past, is_dated):
+    past.start(publisher_retry_seconds=18)
+    past.subscribe(UNSHIPPED.replace("1 min", "3 d"))
+    began = past.clock.now()
+    past.publish(replace(order(1), timestamp=began if is_dated else None, arrival=began))
+    for day in (1, 2, 3):
+        past.idle(27)
+        past.stop()
+        past.clock.move(began + timedelta(days=day, seconds=-45) - past.clock.now())
+        past.start()
+    past.idle(45 + GRACE)
+    assert past.absent() == []
+    past.idle(1)
+    assert [due for _, due, _ in certain(past)] == [began + timedelta(days=3)]
+
+
+def test_the_wait_for_retries_outlasts_a_crash_before_the_first_tick(past):
+    past.start()
+    past.subscribe()
+    send(past, *map(order, (1, 2, 3)))
+    past.idle(9)
+    past.stop()
+    past.clock.move(seconds(100))
+    for name in (2, 3):
+        past.start()
+        send(past, ship(name, 0))
+        past.crash()
+        past.clock.move(seconds(1))
+    past.start()
+    past.idle(102)
+    assert past.absent() == ["o1"]
+
+
+def test_an_outage_without_an_open_deadline_excuses_no_later_reply(past):
+    past.start()
+    past.subscribe()
+    past.stop()
+    past.clock.move(timedelta(hours=8))
+    past.start()
+    send(past, order(1))
+    past.idle(61)
+    send(past, ship(1, 0))
+    assert past.absent() == ["o1"]
 
 
 def test_each_window_is_reported_once_although_a_pause_is_announced_late(past):
@@ -120,7 +190,7 @@ def test_each_window_is_reported_once_although_a_pause_is_announced_late(past):
     poll()
     rig.service.stages.publishing._publisher.on_timed = (counts := []).append
     rig.idle(130, lambda: (poll(), other(rig)))
-    assert (counts, certain(rig, "longer")) == ([1], [("o1", began + seconds(120 + 45), ())])
+    assert (counts, certain(rig, "longer")) == ([1], [("o1", began + seconds(120), ())])
 
 
 def test_a_pause_does_not_excuse_a_reply_whose_own_time_is_too_late(past):
@@ -131,7 +201,7 @@ def test_a_pause_does_not_excuse_a_reply_whose_own_time_is_too_late(past):
     past.idle(9)
     past.crash()
     past.clock.move(timedelta(hours=1))
-    past.start()
+    past.start(publisher_retry_seconds=60)
     past.publish(*(replace(ship(name, 0), timestamp=began + seconds(gap)) for name, gap in ((2, 59), (1, 61))))
     past.idle(61 + GRACE)
     assert [(each.document_id, [it.cause for it in each.details.outages]) for each in past.told()] == [("o1", ["down"])]
@@ -174,6 +244,7 @@ def test_after_a_kill_only_the_unanswered_request_is_reported(tmp_path):
 
     (folder := tmp_path / "in").mkdir()
     settings = {"broker": {"joins": {"grace": "200 ms"}}, "streams": {"depot": {"sources": [{"folder": str(folder)}]}}}
+    settings["publisher_retry_seconds"] = 30
     with serving(tmp_path, **settings) as process:
         call("PUT", "subscriptions/watch", json={"query": UNSHIPPED.replace("1 min", "30 s"), "language": "xscl"})
         for name in (1, 2, 3):

@@ -6,7 +6,7 @@ The steps are computed, so a scenario stays valid when events or disturbances ar
 from collections import Counter
 from dataclasses import dataclass
 
-from tests.support.simulator.disturbances import Backlog, Batching, Edit, Outage, Restart, Retry
+from tests.support.simulator.disturbances import Backlog, Batching, Downtime, Edit, Outage, Restart, Retry
 from tests.support.simulator.model import ARRIVAL_STREAMS, Event
 
 PROBE_SECONDS = 5
@@ -31,13 +31,18 @@ def steps(scenario):
     batching = next(iter(scenario.all(Batching)), None)
     ends = [each.end for each in scenario.all(Backlog | Outage)]
     ends += [each.second for each in scenario.all(Retry | Restart | Edit)]
-    last = max([world.end, *ends])
+    downtime = scenario.all(Downtime)
+    last = max([world.end, *ends, *(each.retried for each in downtime)])
     for second in range(last + 1):
+        yield from (each for each in downtime if each.start == second)
+        if any(each.start <= second < each.end for each in downtime):
+            continue
         yield from (each for each in scenario.all(Restart | Edit) if each.second == second)
         for retry in scenario.all(Retry):
             if retry.second == second and (events := reader.again(retry)):
                 yield reader.batch(second, events)
-        yield from (reader.batch(second, (event,)) for event in reader.arrivals(second))
+        if not any(each.start <= second < each.retried for each in downtime):
+            yield from (reader.batch(second, (event,)) for event in reader.arrivals(second))
         is_polled = batching is None or second % batching.interval == 0 or second == last
         while is_polled and (events := reader.take(second, batching)):
             yield reader.batch(second, events)
@@ -61,7 +66,7 @@ class _Reader:
 
     def arrivals(self, second):
         """Read the new events of the streams whose clock is arrival."""
-        events = [event for event in self._unread if event.stream in ARRIVAL_STREAMS and event.written == second]
+        events = [event for event in self._unread if event.stream in ARRIVAL_STREAMS and event.written <= second]
         for event in events:
             self._unread.remove(event)
         return events

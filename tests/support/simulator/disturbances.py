@@ -62,6 +62,20 @@ class Restart:
 
 
 @dataclass(frozen=True)
+class Downtime:
+    """The runner is off from `start` until `end`. Publishers of undated documents send them again at `retried`."""
+
+    start: int
+    end: int
+    retried: int
+    is_crash: bool
+
+    @property
+    def second(self):
+        return self.start
+
+
+@dataclass(frozen=True)
 class Edit:
     """A subscription that is not part of the world is registered or replaced, or else removed."""
 
@@ -113,6 +127,13 @@ def _restarts(random, world):
     return [Restart(random.randint(0, world.end), random.random() < 0.5) for _ in range(random.randint(1, 2))]
 
 
+def _downtime(random, world):
+    """It follows the last undated request, which would otherwise get another time than the oracle gives it."""
+    invoices = [event.written for event in world.events if event.stream == "invoices"]
+    start, length = max(invoices, default=random.randint(0, world.end)) + 1, random.randint(15, 50)
+    return [Downtime(start, start + length, start + length + random.randrange(length), random.random() < 0.5)]
+
+
 def _edits(random, world):
     return [Edit(random.randint(0, world.end), queries.bystander(random), random.random() < 0.3) for _ in range(4)]
 
@@ -127,6 +148,7 @@ DISTURBANCES = {
     "restarts": _restarts,
     "edits": _edits,
     "open_transactions": _open_transactions,
+    "downtime": _downtime,
 }
 
 

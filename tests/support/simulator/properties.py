@@ -1,7 +1,6 @@
 """What every runner promises about time. Each check yields the violations that it finds."""
 
 import logging
-import math
 import re
 from collections import Counter
 from contextlib import contextmanager
@@ -9,7 +8,7 @@ from dataclasses import replace
 from typing import NamedTuple
 
 from tests.support.simulator import delivery
-from tests.support.simulator.disturbances import HOLD_TIMEOUT, Outage, Restart
+from tests.support.simulator.disturbances import HOLD_TIMEOUT, Outage
 from tests.support.simulator.model import CLOCK_SKEW
 from tests.support.simulator.oracle import Oracle
 
@@ -25,7 +24,7 @@ class Violation(NamedTuple):
 def violations(scenario, runner):
     """Play a scenario, and check all properties."""
     run = _Run(runner.adapted(scenario), runner)
-    checks = (_equals_the_sorted_whole, _is_independent, _admits_uncertainty, _only_postpones, _drains)
+    checks = (_equals_the_sorted_whole, _is_independent, _admits_uncertainty, _drains)
     return [violation for check in checks for violation in check(run)]
 
 
@@ -38,7 +37,6 @@ class _Run:
             self.outcome = runner.run(scenario)
         self.oracle = Oracle(world)
         self.queries = [query for query in world.queries if runner.has_clock or not _is_hurried(query, world)]
-        self.queries = [query for query in self.queries if not _gets_extra_time(query, scenario)]
         names = {query.id for query in self.queries}
         self.found = [(each, answer) for each, answer in self.outcome.answers(world) if each.query in names]
         self.expected = Counter(self.shown(each) for each in self.oracle.answers().elements() if each.query in names)
@@ -70,12 +68,6 @@ def _is_hurried(query, world):
     """Without a clock, a document of a stream that is ahead fires the deadlines of the other streams."""
     skew = CLOCK_SKEW["archive" if "archive/" in query.text else "shop"]
     return query.waits and any(CLOCK_SKEW[stream] > skew for each in world.inputs for stream in each.streams)
-
-
-def _gets_extra_time(query, scenario):
-    """A restart lengthens the window of an absence whose replies may be undated. The oracle does not model that."""
-    awaits_undated = "business_dates" in scenario.switches and query.id in ("invoice-unpaid", "unshipped-anywhere")
-    return awaits_undated and bool(scenario.all(Restart))
 
 
 def _outlasts_holds(query):
@@ -136,17 +128,6 @@ def _admits_uncertainty(run):
 
 def _crossing(answer):
     return answer.query, answer.kind, answer.due, *re.findall("<key .*?</key>", answer.result or "")
-
-
-def _only_postpones(run):
-    """Extra time may postpone an absence or admit a further reply, but gives no false, repeated or early absence."""
-    world = run.scenario.world
-    if not (names := {query.id for query in world.queries if _gets_extra_time(query, run.scenario)}):
-        return
-    due_times = {run.shown(answer)._replace(due=None): answer.due for answer in run.oracle.answers()}
-    for _, answer in run.outcome.answers(world):
-        if answer.query in names and answer.due < due_times.pop(answer._replace(due=None), math.inf):
-            yield Violation("false notification", str(answer))
 
 
 def _drains(run):

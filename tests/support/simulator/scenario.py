@@ -14,6 +14,7 @@ _LAST = (
     "catching_up",
     "open_transactions",
     "preceded_by",
+    "downtime",
 )
 SWITCHES = (*(name for name in (*world.FEATURES, *disturbances.DISTURBANCES) if name not in _LAST), *_LAST)
 """A mix draws them in this order, so a new one at the end keeps the mixes of known seeds."""

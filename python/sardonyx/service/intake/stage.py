@@ -80,7 +80,9 @@ class Publishing:
         self.joins = OperatorJoins(store, population.index, settings.data / "joins", population.keep_days, clock.now)
         self.joins.restore()
         self.deadlines = Deadlines(self.joins, self.tenant_joins, population.broker.settings)
-        self.timekeeper = Timekeeper(store, self.deadlines, population.broker.settings.joins, clock)
+        self.timekeeper = Timekeeper(
+            store, self.deadlines, population.broker.settings.joins, clock, settings.publisher_retry_seconds
+        )
         self._pacing = Pacing(store, settings, self.deadlines, self.timekeeper, self.conditions)
         self.read_order = ReadOrder(population, tenants, self.deadlines, self.timekeeper, self.conditions, clock)
         self.tenant_joins.is_excused = self._pacing.is_excused

@@ -15,7 +15,7 @@ class Runner(Protocol):
     """Whether a notification names all joined documents, or only the last."""
     stores_backlog = False
     """Whether an input that is ahead waits outside the join state. Otherwise a backlog may fill a tight state."""
-    unsupported = frozenset({"business_dates"})
+    unsupported = frozenset({"business_dates", "downtime"})
     """The switches that it cannot play. Arrival times are known only with a simulated clock."""
 
     def adapted(self, scenario):

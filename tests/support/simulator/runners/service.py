@@ -2,13 +2,15 @@
 
 import asyncio
 import tempfile
+from contextlib import closing
 from datetime import timedelta
 from pathlib import Path
 
 from sardonyx import Document
+from sardonyx.store import Store, tables
 from tests.service.clock import SimulatedClock
 from tests.support.simulator import delivery
-from tests.support.simulator.disturbances import Edit, Restart
+from tests.support.simulator.disturbances import Downtime, Edit, Restart
 from tests.support.simulator.model import ARRIVAL_STREAMS, GRACE, HORIZON, moment
 from tests.support.simulator.outcome import left_over
 from tests.support.simulator.runners.hosting import Host
@@ -38,6 +40,7 @@ class _Run:
         self._scenario, self._world, self._clock = scenario, scenario.world, SimulatedClock()
         self._clock.move(moment(0) - self._clock.now())
         self._host = Host(scenario.world, folder, self._clock)
+        self._database = folder / "data" / "sardonyx.db"
         self._sources, self._bystanders = {}, set()
 
     async def play(self):
@@ -50,11 +53,19 @@ class _Run:
                     case Restart():
                         await self._stop(step.is_crash)
                         await self._start()
+                    case Downtime():
+                        await self._stop(step.is_crash)
+                        self._backdate_arrivals()
+                        self._clock.move(moment(step.end) - self._clock.now())
+                        await self._start()
                     case Edit():
                         self._edit(step.query, step.is_removal)
                     case _:
                         await self._read(step)
-            return await self._finish(step.second + HORIZON + 2 * GRACE)
+            # After a crash, all time since the last heartbeat counts as downtime, and is waited for again.
+            waits = [2 * each.end for each in self._scenario.all(Downtime)]
+            waits += [2 * each.second for each in self._scenario.all(Restart)]
+            return await self._finish(max([step.second + HORIZON, *waits]) + 2 * GRACE)
         finally:
             await self._stop()
 
@@ -72,6 +83,12 @@ class _Run:
         for source in self._sources.values():
             await source.interrupt()
         await self._host.stop(is_crash)
+
+    def _backdate_arrivals(self):
+        """The store stamps some documents with the machine's time, which would hide the downtime at a start."""
+        now, document = self._clock.now(), tables.document
+        with closing(Store(self._database)) as store, store.writing() as connection:
+            connection.execute(document.update().where(document.c.received_at > now).values(received_at=now))
 
     def _edit(self, query, is_removal):
         if not is_removal:
@@ -91,7 +108,7 @@ class _Run:
                 await source.fail()
                 continue
             await (self._arrive(source, events) if name in ARRIVAL_STREAMS else source.deliver(events))
-            if name not in batch.behind:
+            if name not in batch.behind or name in ARRIVAL_STREAMS:  # a source cannot see a publisher's retries
                 await source.complete()
 
     async def _arrive(self, source, events):
@@ -118,7 +135,7 @@ class _Run:
         outcome = self._host.outcome()
         # The state of a bystander would stay for its longer window.
         if not self._scenario.all(Edit):
-            if self._scenario.all(Restart):
+            if self._scenario.all(Restart | Downtime):
                 end += _RETRIES
             for second in (end, end + GRACE):
                 await self._wait_until(second, polls=True)

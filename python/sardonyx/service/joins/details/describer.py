@@ -210,6 +210,10 @@ class Describer:
         return self._timekeeper.all_outages()
 
     @cached_property
+    def _holds(self) -> list[Outage]:
+        return [*self._timekeeper.outages.downtime(), *self._timekeeper.outages.holds(_EPOCH)]
+
+    @cached_property
     def _feeds_of_tenants(self) -> Sequence[SourceProgress]:
         return self._timekeeper.outages.of_tenants()
 
@@ -246,7 +250,8 @@ class Describer:
             wording = Wording(broker[subscription_id], outline, broker.settings.limits)
         except UnknownSubscriptionError:  # it has just been suspended
             return None
-        paused = PausedWindow(broker.joins, outline, self._timekeeper.pauses.dated)
+        dated = [name for name in self._timekeeper.pauses.dated if streams is None or name in streams]
+        paused = PausedWindow(broker.joins, outline, dated, self._holds)
         return _JoinFacts(outline, stream, candidates, owner, awaited, outages, opened, wording, paused)
 
     def _streams(self, timed: Sequence[Notification]) -> set[str] | None:

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from datetime import datetime, timedelta
+from itertools import takewhile
 from typing import NamedTuple
 
 from sardonyx.store.details import Outage
@@ -16,6 +17,8 @@ __all__ = ["Input", "Outages", "SourceProgress", "unread_by_stream", "visible_ou
 _MAX_OUTAGES = 100
 """The most outages kept for one source and stream. Beyond that, the oldest two are merged."""
 _RETENTION = timedelta(days=400)
+_HOLD = "\nhold"
+"""Follows a source's name in the origin of its holds. It is stored, so it must not change."""
 
 
 @dataclass(eq=False, slots=True)
@@ -88,7 +91,7 @@ class Outages:
         """As `progress`, for the feeds of all tenants, whether or not these have joins."""
         self._history: dict[Origin, list[Outage]] = {}
         self._losses: dict[Origin, list[Outage]] = {}
-        """Kept apart from other outages, because a longer window cannot compensate for a loss."""
+        """Kept apart from other outages, because waiting cannot compensate for a loss."""
         self._unsaved: set[Origin] = set()
 
     def resume(self, stored: Mapping[Origin, Sequence[Outage]], now: datetime) -> None:
@@ -128,16 +131,32 @@ class Outages:
             if not losses or (loss.until or loss.since) > (losses[-1].until or losses[-1].since):
                 self.add(loss)
 
-    def follow(self, progress: Sequence[SourceProgress], now: datetime) -> None:
-        """Begin and end the outages of sources."""
+    def follow(self, progress: Sequence[SourceProgress], holds: Sequence[Outage], now: datetime) -> None:
+        """Begin and end the outages of sources. `holds` are the parts of them for which deadlines wait."""
         self.note_losses(progress)
         lasting = {(source.source, source.stream) for source in progress if source.outage is not None}
+        for hold in holds:
+            self.add(replace(hold, source=(name := f"{hold.source}{_HOLD}")))
+            lasting.add((name, hold.stream))
         for source in progress:
             if source.outage is not None and not source.is_starting:
                 self.add(source.outage)
         for origin, history in self._history.items():  # including removed feeds
             if origin[0] and origin not in lasting and history and history[-1].until is None:
                 self.add(replace(history[-1], until=now))
+
+    def downtime(self) -> list[Outage]:
+        """The service's downtime, oldest first."""
+        return [outage for outage in self._history.get((None, None), ()) if outage.cause == "down"]
+
+    def holds(self, after: datetime) -> list[Outage]:
+        """The periods in which sources have held deadlines, if they end after a moment."""
+        return [
+            replace(hold, source=source.removesuffix(_HOLD))
+            for (source, _), history in self._history.items()
+            if source and source.endswith(_HOLD)
+            for hold in takewhile(lambda hold: hold.until is None or hold.until > after, reversed(history))
+        ]
 
     def lasting(self) -> list[Outage]:
         """The current outages of sources."""
@@ -157,6 +176,7 @@ class Outages:
         past = (
             outage
             for origin, history in self._history.items()
+            if not (origin[0] or "").endswith(_HOLD)
             for outage in history
             if outage.until or origin not in origins
         )

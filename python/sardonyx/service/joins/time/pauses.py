@@ -1,8 +1,9 @@
-"""Turns outages into pauses: periods that do not count towards the window of an absence."""
+"""Reports to the engines how far the sources have been read, and tells which outages an absence has waited for."""
 
 from __future__ import annotations
 
 from collections.abc import Collection, Mapping, Sequence
+from dataclasses import replace
 from datetime import datetime
 from functools import cache
 
@@ -39,8 +40,8 @@ class Pauses:
         self.is_outdated = True
         """Whether every engine needs a report before its next document."""
         self._unreported_downtime: list[tuple[int, int]] = []
-        self._outage_starts_us: dict[str, dict[str | None, int]] = {}
-        """The start of the earliest current outage, by the owner of the sources and by stream."""
+        self._held_up: set[tuple[str, str | None]] = set()
+        """The owner and the stream of each source that holds deadlines."""
         self._read_at: dict[Origin, datetime] = {}
         self._read_by_owner: dict[str, dict[str | None, datetime | None]] = {}
         self._sharing: set[str | None] = set()
@@ -68,9 +69,9 @@ class Pauses:
             return bool(self._is_dated) and not any(self._is_dated.values())
         return self._is_dated.get(stream) is False
 
-    def add_downtime(self, since: datetime, until: datetime) -> None:
-        """Record a period in which the service accepted no documents."""
-        self._unreported_downtime.append((to_microseconds(since), to_microseconds(until)))
+    def add_downtime(self, until: datetime) -> None:
+        """Record the end of downtime. The engines get an empty period: they expect retries, but lengthen no window."""
+        self._unreported_downtime.append((to_microseconds(until), to_microseconds(until)))
         self.is_outdated = True
 
     def note_reading(self, progress: Sequence[SourceProgress]) -> None:
@@ -104,42 +105,33 @@ class Pauses:
             if stream is None or streams is None or stream in streams
         }
 
-    def follow(self, progress: Sequence[SourceProgress], started_at: datetime) -> None:
-        """Record which sources delay their streams now.
+    def follow(self, progress: Sequence[SourceProgress], started_at: datetime) -> list[Outage]:
+        """Record which sources delay their streams now, and return their outages, except for their start-up.
 
         An outage counts from `started_at` at the earliest: the time before was downtime, or part of an earlier run.
         """
         self.note_reading(progress)
-        self._outage_starts_us = {}
+        self._held_up, holds = set(), []
         for source in progress:
             origin = (source.source, source.stream)
             if source.outage is not None and source.holds:
                 # Single entries may have been failing for much longer than the source.
-                since_us = to_microseconds(max(source.outage.since, started_at, self._read_at.get(origin, started_at)))
-                lasting = self._outage_starts_us.setdefault(source.owner, {})
-                lasting[source.stream] = min(since_us, lasting.get(source.stream, since_us))
+                since = max(source.outage.since, started_at, self._read_at.get(origin, started_at))
+                holds += [] if source.is_starting else [replace(source.outage, since=since)]
+                self._held_up.add((source.owner, source.stream))
+        return holds
 
     def is_held_up(self, owner: str, stream: str | None) -> bool:
         """Whether a source of a stream had an outage at the last `follow`."""
-        return any(stream in self._outage_starts_us.get(prefix, ()) for prefix in ("", owner))
+        return any((prefix, stream) in self._held_up for prefix in ("", owner))
 
     def for_streams(
-        self, owner: str, streams: Collection[str] | None, read: Sequence[tuple[str | None, int | None]], *,
-        documents_follow: bool,
-    ) -> Pause:  # fmt: skip
-        """The report for an engine whose joins read `streams` (None for all), with the frontiers `read`.
-
-        A source does not pause a dated stream, whose timestamps show whether a document is in time.
-        """
+        self, streams: Collection[str] | None, read: Sequence[tuple[str | None, int | None]], *, documents_follow: bool
+    ) -> Pause:
+        """The report for an engine whose joins read `streams` (None for all), with the frontiers `read`."""
         dated = [name for name in self.dated if streams is None or name in streams]
-        lasting = [
-            (name, since_us)
-            for prefix in dict.fromkeys(("", owner))
-            for name, since_us in self._outage_starts_us.get(prefix, {}).items()
-            if (not dated if name is None else name not in dated and (streams is None or name in streams))
-        ]
         separate = [name for name, _ in read if name is not None and name not in self._sharing]
-        return Pause(self._unreported_downtime, lasting, dated, read, documents_follow, separate)
+        return Pause(self._unreported_downtime, (), dated, read, documents_follow, separate)
 
     def mark_reported(self) -> None:
         """Record that the reports to all engines are committed."""
@@ -152,18 +144,22 @@ def _earlier(first: datetime | None, second: datetime | None) -> datetime | None
 
 
 class PausedWindow:
-    """The window of one subscription, extended by the pauses of the stream of its replies.
+    """The window of one subscription, and the outages for which its deadlines have waited.
 
-    `Describer` uses it to decide whether an outage makes a notification uncertain. Only the windows of absences with
-    undated replies are extended.
+    `Describer` uses it to decide whether an outage makes a notification uncertain. A state of release 0.5.0 or earlier
+    may still have pauses, by which that release has extended the windows of absences with undated replies.
     """
 
-    def __init__(self, engine: JoinEngine, outline: JoinOutline, dated: Collection[str]) -> None:
+    def __init__(
+        self, engine: JoinEngine, outline: JoinOutline, dated: Collection[str], holds: Sequence[Outage]
+    ) -> None:
         *self._left, right = outline.streams
         self._has_any_left = None in self._left or outline.reads_derived
         self._window_us = outline.window_us or 0
         self._dated, self._pauses = dated, cache(engine.pauses)
         self._spans = [] if right in dated or not outline.is_absence else self._pauses(right)
+        self._holds, self._right = holds, None if outline.reads_derived else right
+        self._awaits_undated = outline.is_absence and not (dated if self._right is None else right in dated)
 
     def opened(self, due: datetime) -> datetime:
         """The start of the window that ends at `due`."""
@@ -177,9 +173,9 @@ class PausedWindow:
         return opened_us
 
     def compensates_for(self, outage: Outage, due: datetime) -> bool:
-        """Whether the window was extended by an outage, so that the outage has hidden no reply.
+        """Whether undated replies have counted until an outage was made up for, so that it has hidden none.
 
-        An extension does not suffice if the outage may have delayed the request too: within one stream, the reply may
+        That does not suffice if the outage may have delayed the request too: within one stream, the reply may
         then have overtaken the request.
         """
         if outage.until is None or outage.cause in _NEVER_JOINED:
@@ -188,17 +184,26 @@ class PausedWindow:
         is_left = outage.stream is None or self._has_any_left or outage.stream in self._left
         if is_left and since_us <= self._opened_us(due_us):
             return False
-        return any(start_us <= since_us and until_us <= end_us <= due_us for start_us, end_us in self._spans)
+        is_awaited = self._awaits_undated and (self._right is None or outage.stream in (None, self._right))
+        return is_awaited and since_us <= due_us and (outage.cause == "down" or self._was_held(outage, until_us))
+
+    def _was_held(self, outage: Outage, until_us: int) -> bool:
+        """Whether the frontier of an outage's stream stood still from the outage's start until some time."""
+        own = (hold for hold in self._holds if hold.stream in (None, outage.stream))
+        spans = [(to_microseconds(hold.since), to_microseconds(hold.until) if hold.until else until_us) for hold in own]
+        held_us = to_microseconds(outage.since)
+        for start_us, end_us in sorted([*spans, *self._pauses(outage.stream)]):
+            if start_us <= held_us and (held_us := max(held_us, end_us)) >= until_us:
+                return True
+        return False
 
     def may_have_delayed_request(self, outage: Outage, due: datetime) -> bool:
         """Whether an outage of the request's stream may have delayed the request without holding a frontier.
 
-        That happens if only some entries failed: the source then counts as read, and there is no pause.
+        That happens if only some entries failed: the source then counts as read.
         """
         since_us, opened_us = to_microseconds(outage.since), self._opened_us(to_microseconds(due))
         if outage.cause in _NEVER_JOINED or outage.stream in self._dated or opened_us < since_us:
             return False
         until_us = opened_us if outage.until is None else min(to_microseconds(outage.until), opened_us)
-        spans = self._pauses(outage.stream)
-        is_paused = any(start_us <= since_us and until_us <= end_us for start_us, end_us in spans)
-        return not is_paused and opened_us - until_us <= _CATCHING_UP_US
+        return opened_us - until_us <= _CATCHING_UP_US and not self._was_held(outage, until_us)

@@ -19,6 +19,7 @@ from sardonyx.service.joins.time.input_reports import Arrivals, InputReports
 from sardonyx.service.joins.time.outages import Input, Outages, SourceProgress, visible_outages
 from sardonyx.service.joins.time.pauses import Pauses
 from sardonyx.service.joins.time.queues import JoinQueues
+from sardonyx.service.joins.time.recovery import Recovery
 from sardonyx.settings import JoinSettings, microseconds
 from sardonyx.store import Store, uptime
 from sardonyx.store.details import Outage
@@ -33,6 +34,8 @@ _HEARTBEAT_US = (1_000_000, 60_000_000)
 """The shortest and longest uptime between two heartbeats. A crash delays a deadline by at most one such interval."""
 _STARTING = timedelta(seconds=30)
 """For this long after its start, a source that has supplied nothing is assumed to have a backlog."""
+_OLD_DATA = timedelta(days=1)
+"""How far dated documents must be behind the wall clock to count as a replay."""
 _LAST_US = to_microseconds(datetime(9999, 1, 1, tzinfo=UTC))
 
 
@@ -64,19 +67,21 @@ class Timekeeper:
     """Converts the service's uptime and the progress of its sources into the event time of each stream set.
 
     The publishing stage calls `tick` about once a second, and then fires the deadlines that `due` returns. Time
-    advances by the rule of `sardonyx.joins.idle`: downtime does not count, and neither does the time since the slowest
-    source caught up. Before documents are joined, `pauses_for` and `progress_for` give the reports that each engine
+    advances by the rule of `sardonyx.joins.idle`, without the time since the slowest source caught up. `Recovery` adds
+    the downtime. Before documents are joined, `pauses_for` and `progress_for` give the reports that each engine
     needs. The timekeeper itself changes no engine.
 
     While deadlines are open, it saves the uptime in heartbeats, more often as the next deadline comes near. Use it on
     the publishing thread, except for methods that are marked as thread-safe.
     """
 
-    def __init__(self, store: Store, deadlines: Deadlines, settings: JoinSettings, clock: Clock) -> None:
+    def __init__(
+        self, store: Store, deadlines: Deadlines, settings: JoinSettings, clock: Clock, retry_seconds: float
+    ) -> None:
         self._store, self._deadlines, self._settings, self._clock = store, deadlines, settings, clock
         self.outages, self.pauses, self.frontiers = Outages(), Pauses(settings.timestamps or ()), FrontierSchedule()
         self.bypassed, self._inputs = BypassDetector(store), InputReports(settings)
-        self.queues = JoinQueues(store)
+        self.queues, self._recovery = JoinQueues(store), Recovery(timedelta(seconds=retry_seconds))
         self._backlogs = InputReports(settings)
         """Follows only the sources that read a backlog."""
         self._catching_up: dict[str, dict[str | None, int]] = {}
@@ -113,7 +118,8 @@ class Timekeeper:
         self.pauses.resume(uptime.load_dated(self._store))
         if beat.running_at is not None and beat.running_at < now and self._deadlines.is_used:
             self.outages.add(Outage("down", beat.running_at, now))
-            self.pauses.add_downtime(beat.running_at, now)
+            self.pauses.add_downtime(now)
+        self._recovery.follow(self.outages, now, self._uptime.total_us)
 
     @property
     def is_started(self) -> bool:
@@ -150,6 +156,8 @@ class Timekeeper:
             self.tick(now, self.outages.progress())
         self._joined_at = now
         if self.pauses.is_outdated:
+            if self.outages.unsaved():  # after a crash, the documents would hide the downtime before them
+                self.heartbeat()
             self.frontiers.expire()
         if self.frontiers.renew(now) and self._deadlines.has_joins:
             self.pauses.note_reading(progress := self.outages.progress())
@@ -165,13 +173,45 @@ class Timekeeper:
             if is_needed or not streams or self.pauses.is_outdated:
                 read = self.pauses.read_up_to(owner, readable).items()
                 frontiers = [
-                    (stream, self._frontier_us(owner, broker.joins, stream, read_at) if read_at else None)
-                    for stream, read_at in read
+                    (stream, self._frontier_us(owner, stream, read_at) if read_at else None) for stream, read_at in read
                 ]
                 if owner in self._catching_up or self.queues.of(owner):
                     frontiers = list(self._within_backlog(owner, frontiers))
-                reports[owner] = self.pauses.for_streams(owner, readable, frontiers, documents_follow=is_needed)
+                frontiers = self._before_retries(owner, broker.joins, dict(frontiers))
+                reports[owner] = self.pauses.for_streams(readable, frontiers, documents_follow=is_needed)
         return reports
+
+    def _before_retries(
+        self, owner: str, engine: JoinEngine, frontiers: dict[str | None, int | None]
+    ) -> list[tuple[str | None, int | None]]:
+        """Keep frontiers before the outages after which publishers may still retry. Downtime concerns all streams."""
+        self._recovery.note_deadline(owner, engine.next_deadline_us)
+        for outage in self._awaited_retries(owner, engine):
+            since_us = to_microseconds(outage.since)
+            if outage.cause == "down":  # the deadlines of this margin had not fired yet
+                since_us -= microseconds(self._settings.lateness + self._settings.grace)
+                frontiers.setdefault(None, since_us)
+            if (frontier_us := frontiers.get(outage.stream)) is not None:
+                frontiers[outage.stream] = min(frontier_us, since_us)
+        return list(frontiers.items())
+
+    def _awaited_retries(self, owner: str, engine: JoinEngine) -> list[Outage]:
+        if not self._recovery.is_waiting:
+            return []
+        waiting = [stream_set for stream_set in engine.stream_sets() if stream_set.has_absences]
+        dated = [name for name in self.pauses.dated if any(stream_set.reads(name) for stream_set in waiting)]
+        return [
+            outage
+            for outage in self._recovery.awaited(owner, dated)
+            if not all(self._replays_before(owner, stream_set, outage.since) for stream_set in waiting)
+        ]
+
+    def _replays_before(self, owner: str, stream_set: StreamSet, moment: datetime) -> bool:
+        """Whether a stream set reads old data, whose time and deadlines are long before a moment of the wall clock."""
+        idle = self._idle_of(owner, stream_set).seeing(stream_set.clock_us, self._uptime.total_us)
+        if (time_us := self._idle_time_us(idle)) is None or not any(map(stream_set.reads, self.pauses.dated)):
+            return False
+        return max(time_us, stream_set.next_deadline_us or time_us) < to_microseconds(moment - _OLD_DATA)
 
     def follow_backlog(self, owner: str) -> None:
         """Move an owner's frontiers with each batch of a large backlog, instead of at its end.
@@ -247,7 +287,7 @@ class Timekeeper:
     ) -> list[InputProgress]:
         if inputs.is_empty or (engine := self._deadlines.engine(owner)) is None:
             return []
-        time_at, stream_sets = partial(self._time_at, owner, engine), self._stream_sets(owner, engine)
+        time_at, stream_sets = partial(self._time_at, owner), self._stream_sets(owner, engine)
         return inputs.report(owner, engine, self._deadlines.readable(owner), time_at, arrivals, until_us, stream_sets)
 
     def _stream_sets(self, owner: str, engine: JoinEngine) -> list[StreamSet]:
@@ -268,7 +308,7 @@ class Timekeeper:
         inputs = self._inputs.holding(owner, self._deadlines.readable(owner))
         return all(source.caught_up_at is not None and source.caught_up_at > moment for source in inputs)
 
-    def _frontier_us(self, owner: str, engine: JoinEngine, stream: str | None, read_at: datetime) -> int | None:
+    def _frontier_us(self, owner: str, stream: str | None, read_at: datetime) -> int | None:
         """The event time up to which a stream has been read, for an owner's absences; None if that is unknown.
 
         The clocks of the absences may differ. The latest one usually applies, because the progress report holds back
@@ -278,18 +318,16 @@ class Timekeeper:
             return to_microseconds(read_at)
         waiting = (stream_set for stream_set in self._sets_at_tick.get(owner, ()) if stream_set.has_absences)
         readers = (stream_set for stream_set in waiting if stream is None or stream_set.reads(stream))
-        times = [
-            time_us for reader in readers if (time_us := self._time_at(owner, engine, reader, read_at)) is not None
-        ]
+        times = [time_us for reader in readers if (time_us := self._time_at(owner, reader, read_at)) is not None]
         choose = min if self.pauses.is_held_up(owner, stream) else max
         return choose(times) - microseconds(self._settings.lateness) if times else None
 
-    def _time_at(self, owner: str, engine: JoinEngine, stream_set: StreamSet, moment: datetime) -> int | None:
+    def _time_at(self, owner: str, stream_set: StreamSet, moment: datetime) -> int | None:
         """The time of a stream set at a moment, before `lateness` is subtracted; None if it had no document then."""
         lag_us = max(microseconds((self._running_at or moment) - moment), 0)
         history = self._histories.get((owner, stream_set.stream_set_id))
         idle = Idle() if history is None else history.before(self._uptime.total_us - lag_us)
-        if idle.clock_us is None or (time_us := self._idle_time_us(engine, idle, lag_us)) is None:
+        if idle.clock_us is None or (time_us := self._idle_time_us(idle, lag_us)) is None:
             return None
         # `grace` is for the time that passes without documents, not for the watermark that documents have set.
         return max(time_us + microseconds(self._settings.lateness), idle.clock_us)
@@ -305,7 +343,7 @@ class Timekeeper:
             self.outages.add(Outage("bypassed", min(self._running_at or now, now), now, stream=stream or None))
         for outage in self._downtime(now):
             self.outages.add(outage)
-            self.pauses.add_downtime(outage.since, now)
+            self.pauses.add_downtime(now)
         before_us = self._uptime.total_us
         self._uptime.tick(to_microseconds(now))
         self._running_at, self._is_interrupted = now, False
@@ -323,8 +361,8 @@ class Timekeeper:
                 self._histories[key] = history = histories.get(key) or ClockHistory()
                 if stream_set.clock_us is not None:
                     history.add(self._idle_of(owner, stream_set))
-        self.outages.follow(progress, now)
-        self.pauses.follow(progress, self._started_at)
+        self.outages.follow(progress, self.pauses.follow(progress, self._started_at), now)
+        self._recovery.follow(self.outages, now, self._uptime.total_us)
         self.frontiers.expire()  # `progress` may be older than the last report before documents
         self._follow_inputs(progress, now)
         for owner in list(self._catching_up):
@@ -340,7 +378,7 @@ class Timekeeper:
         """The deadlines that may fire. Call `tick` with the same arguments first, and report its pauses."""
         lags = self._lags(progress, now)
         due: list[DueDeadlines] = []
-        for owner, engine, stream_set, next_us, time_us in self._sets_with_deadlines():
+        for owner, stream_set, next_us, time_us in self._sets_with_deadlines():
             owner_lags = [lags[prefix] for prefix in {"", owner} if prefix in lags]
             # A deadline that documents have passed during a hold fires as soon as the hold allows, without `grace`.
             clock_us = stream_set.clock_us
@@ -350,7 +388,7 @@ class Timekeeper:
                 if next_us < max(time_us, passed_us)
                 else None
             )
-            read_us = None if lag_us is None else self._idle_time_us(engine, self._idle_of(owner, stream_set), lag_us)
+            read_us = None if lag_us is None else self._idle_time_us(self._idle_of(owner, stream_set), lag_us)
             if read_us is not None and next_us < max(read_us, passed_us):
                 due.append(DueDeadlines(owner, max(read_us, passed_us), [stream_set.stream_set_id]))
         return due
@@ -392,7 +430,7 @@ class Timekeeper:
     def overdue(self) -> dict[str, list[Outage]]:
         """By owner, the outages that delay deadlines which would otherwise be due. Call it after `tick`."""
         found: dict[str, list[Outage]] = {}
-        for owner, _, stream_set, next_us, time_us in self._sets_with_deadlines():
+        for owner, stream_set, next_us, time_us in self._sets_with_deadlines():
             if next_us < time_us and (held := self._holding_outages(owner, self._streams_of(owner, stream_set))):
                 found[owner] = list(dict.fromkeys((*found.get(owner, ()), *held)))
         return found
@@ -401,19 +439,21 @@ class Timekeeper:
         """The streams of a stream set that an owner may read; None for all."""
         return self._deadlines.readable(owner) if None in stream_set.streams else {*filter(None, stream_set.streams)}
 
-    def _sets_with_deadlines(self) -> Iterator[tuple[str, JoinEngine, StreamSet, int, int]]:
-        """Each stream set with an open deadline: its owner and engine, its first due time, and its idle time."""
+    def _sets_with_deadlines(self) -> Iterator[tuple[str, StreamSet, int, int]]:
+        """Each stream set with an open deadline: its owner, its first due time, and its idle time."""
         for owner, broker in self._deadlines.brokers():
             for stream_set in broker.joins.stream_sets() if broker.joins.next_deadline_us is not None else ():
-                time_us = self._idle_time_us(broker.joins, self._idle_of(owner, stream_set))
+                time_us = self._idle_time_us(self._idle_of(owner, stream_set))
                 if stream_set.next_deadline_us is not None and time_us is not None:
-                    yield owner, broker.joins, stream_set, stream_set.next_deadline_us, time_us
+                    yield owner, stream_set, stream_set.next_deadline_us, time_us
 
-    def _idle_time_us(self, engine: JoinEngine, idle: Idle, lag_us: int = 0) -> int | None:
-        """The time to advance to. It skips downtime, by which the state has postponed its absences."""
+    def _idle_time_us(self, idle: Idle, lag_us: int = 0) -> int | None:
+        """The time to advance to. Downtime does not carry it beyond the present."""
         if idle.clock_us is None or (time_us := idle.time_us(self._settings, self._uptime.total_us)) is None:
             return None
-        return engine.after_uptime(idle.clock_us, time_us - lag_us - idle.clock_us)
+        margin_us = lag_us + microseconds(self._settings.lateness + self._settings.grace)
+        latest_us = to_microseconds(self._running_at or self._started_at) - margin_us
+        return max(time_us - lag_us, min(self._recovery.with_downtime(idle, time_us - lag_us), latest_us))
 
     def heartbeat(self, *, is_last: bool = False) -> None:
         """Save the uptime if that is due, and the outages if they have changed."""
@@ -421,7 +461,7 @@ class Timekeeper:
             return
         (least_us, most_us), total_us = _HEARTBEAT_US, self._uptime.total_us
         changed, intervals = {}, []
-        for owner, _, _, next_us, time_us in self._sets_with_deadlines():
+        for owner, _, next_us, time_us in self._sets_with_deadlines():
             intervals.append(most_us if next_us < time_us else min(max((next_us - time_us) // 10, least_us), most_us))
             if self._idle[key := tenant_key(owner)] != self._saved_idle.get(key):
                 changed[key] = self._idle[key]
@@ -455,10 +495,13 @@ class Timekeeper:
         """The open deadlines of a join, by its stored id; None if it uses no timers. Thread-safe and blocking."""
         if (found := self._deadlines.find(subscription_id)) is None:
             return None
-        owner, broker, _ = found
+        owner, broker, outline = found
         count, first = broker.joins.pending(subscription_id, limit)
         pending = tuple(Pending(tuple(documents), _moment(due_us)) for documents, due_us in first)
-        held = self._holding_outages(owner, self._deadlines.streams_of(subscription_id))
+        held = self._holding_outages(owner, streams := self._deadlines.streams_of(subscription_id))
+        if outline.is_absence and pending and not held:
+            due, retried = pending[0].due, visible_outages(self._awaited_retries(owner, broker.joins), streams, owner)
+            held = tuple(outage for outage in retried if outage.since <= due <= self._clock.now())
         return OpenDeadlines(count, pending[0].due if pending else None, held, pending)
 
     def _awaited_streams(self, owner: str, engines: Sequence[JoinEngine]) -> Collection[str] | None:
