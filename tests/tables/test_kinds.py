@@ -213,21 +213,26 @@ def test_splitting_the_files_of_one_root_renames_no_column_of_another():
 
 
 @pytest.mark.parametrize(
-    ("others", "options", "is_marked"),
+    ("others", "options", "has_plain_id", "has_file_keys"),
     [
-        ([], {}, False),
-        ([], {"record": "post", "linked": True}, False),
-        ([], {"linked": True}, True),
-        (["<note n='1'/>"], {}, True),
-        (["<note n='1'/>"], {"record": "/posts/*|/note with ancestors"}, False),
-        (["<note n='1'/>"], {"record": "/posts/*|/note with ancestors", "linked": True}, True),
-        (["<note n='1'/>"], {"record": "/posts/*|/note with ancestors", "names": "path"}, True),
+        ([], {}, False, False),
+        ([], {"record": "post", "linked": True}, False, False),
+        ([], {"linked": True}, False, True),
+        (["<note n='1'/>"], {}, True, False),
+        (["<note n='1'/>"], {"linked": True}, True, True),
+        (["<note n='1'/>"], {"record": "/posts/*|/note with ancestors"}, False, False),
+        (["<note n='1'/>"], {"record": "/posts/*|/note with ancestors", "linked": True}, False, True),
+        (["<note n='1'/>"], {"record": "/posts/*|/note with ancestors", "names": "path"}, True, False),
     ],
 )
-def test_a_draft_has_record_kinds_only_if_its_tables_need_it(others, options, is_marked):
+def test_a_draft_has_only_the_options_that_its_tables_need(others, options, has_plain_id, has_file_keys):
     paths = files("<posts><head n='0'/><post n='1'/><post n='2'/></posts>", *others)
     (tables := read_tables(paths, **options)).save_fields("draft.yaml")
-    assert ("record_kinds: true" in Path("draft.yaml").read_text()) == is_marked
+    assert ("record_kinds: true" in Path("draft.yaml").read_text()) == has_file_keys
+    assert ("whole_files: true" in Path("draft.yaml").read_text()) == has_plain_id
+    assert any("file_offset" in schema.names for schema in tables.schemas.values()) == has_file_keys
+    if others:
+        assert tables["documents"]["document_id"][-1].as_py() == f"{paths[-1]}{'' if has_plain_id else '@0'}"
     for fields in ("draft.yaml", pickle.loads(pickle.dumps(tables.fields))):
         assert dict(read_tables(paths, fields, record=tables.record, linked="linked" in options)) == dict(tables)
 

@@ -45,8 +45,9 @@ class Fields:
     parameter `fields` also takes the plain mapping. Raises `SettingsError`, which names the field, for a wrong one.
     A path that probably does not mean what it seems to gets a Python warning, as a filter does.
 
-    Drafts of dumps set `record_kinds`. The linked table of each kind of record then ends in `file_id` and
-    `file_offset`, and a file that the `record` keeps whole, as `/a/*|/b with ancestors` does, keeps its plain id.
+    Drafts of dumps set two options. With `record_kinds`, the linked table of each kind of record ends in `file_id` and
+    `file_offset`. With `whole_files`, a file that the `record` keeps whole, as `/a/*|/b with ancestors` does, keeps its
+    plain id.
 
     >>> from sardonyx import Broker
     >>> fields = Fields({"total": ("/s:order/s:total", "decimal(12,2)")}, namespaces={"s": "urn:shop"})
@@ -67,9 +68,12 @@ class Fields:
         language: Literal["xpath", "xpath3"] = "xpath",
         *,
         record_kinds: bool = False,
+        whole_files: bool = False,
     ) -> None:
         """Check and compile the fields."""
-        index = self._compile(fields, with_empty_prefix(namespaces), ignore_namespaces, language, record_kinds)
+        index = self._compile(
+            fields, with_empty_prefix(namespaces), ignore_namespaces, language, record_kinds, whole_files
+        )
         every = [field for field in each_field(self._columns) if not field.is_rescued]
         paths, names = [each.path for each in every], pa.array([each.full_name for each in every], pa.string())
         found = [(row, reason) for row, path in enumerate(paths) if (reason := typography.warning(path, language))]
@@ -98,12 +102,12 @@ class Fields:
         return self
 
     def _whole_files(self, record: str | None) -> Callable[[Stream], bool] | None:
-        """`FileReader.is_whole` for these fields. Without `record_kinds`, it only spares some files a dead letter."""
-        if record is None or not (self._record_kinds or (self.rescued is not None and record == self._record)):
+        """`FileReader.is_whole` for these fields. Without `whole_files`, it only spares some files a dead letter."""
+        if record is None or not (self._has_plain_ids or (self.rescued is not None and record == self._record)):
             return None
         from sardonyx.fields.drafts.dumps import WholeFiles  # most programs start without drafts
 
-        return WholeFiles(record, includes_unknown_roots=False, includes_named_roots=self._record_kinds)
+        return WholeFiles(record, includes_unknown_roots=False, includes_named_roots=self._has_plain_ids)
 
     def _surveying(self, survey: Literal["rescued", "exact"], tentative: Sequence[str] = ()) -> Fields:
         """A copy whose errors also name the documents from which a draft may learn."""
@@ -119,6 +123,7 @@ class Fields:
         ignore_namespaces: bool,
         language: Language,
         record_kinds: bool = False,
+        whole_files: bool = False,
     ) -> _core.Index:
         if not isinstance(fields, Mapping) or not fields:
             raise SettingsError(f"fields is {fields!r}; it must map at least one name to a path, or to (path, type)")
@@ -142,7 +147,7 @@ class Fields:
         index.compact()
         specs = {each.name: each.spec for each in self._columns}
         self._arguments = (specs, None if namespaces is None else dict(namespaces), ignore_namespaces, language)
-        self._record_kinds = record_kinds
+        self._record_kinds, self._has_plain_ids = record_kinds, whole_files
         self._details = LostDetails(self._columns)  # kept here, so that a loop over batches logs each loss once
         self._schema = pa.schema([each.column for each in self._columns])
         bindings = [(prefix, as_list(uris)) for prefix, uris in (namespaces or {}).items()]
@@ -171,7 +176,7 @@ class Fields:
 
     def __getstate__(self) -> tuple[Any, ...]:
         """What the fields were made of."""
-        return *self._arguments, self._record_kinds
+        return *self._arguments, self._record_kinds, self._has_plain_ids
 
     def __setstate__(self, arguments: tuple[Any, ...]) -> None:
         """Another process compiles the fields again, without repeating their warnings."""

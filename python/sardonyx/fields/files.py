@@ -12,7 +12,7 @@ from sardonyx.errors import SettingsError
 
 __all__ = ["read_fields"]
 
-_OPTIONS = {"namespaces": dict, "ignore_namespaces": bool, "language": str, "record_kinds": bool}
+_OPTIONS = {"namespaces": dict, "ignore_namespaces": bool, "language": str, "record_kinds": bool, "whole_files": bool}
 _QUOTING = '\nPut a path in quotes if it has brackets or commas, or begins with @ or *, as in {path: "(//a)[1]"}'
 _PASTING = {
     "character '\\t'": "\nIndent with spaces, not tabs",
@@ -50,8 +50,8 @@ def read_fields(path: str | os.PathLike[str]) -> tuple[dict[Any, Any], dict[str,
         isinstance(each, _OPTIONS.get(key, ())) for key, each in options.items()
     ):
         raise SettingsError(
-            f"{name}: field_options is {options!r}; it may have namespaces (a mapping), ignore_namespaces and "
-            "record_kinds (true or false), and language"
+            f"{name}: field_options is {options!r}; it may have namespaces (a mapping), ignore_namespaces, "
+            "record_kinds and whole_files (true or false), and language"
         )
     if not isinstance(record, str | None):
         raise SettingsError(f"{name}: record is {record!r}; it must be a pattern such as /posts/row")

@@ -69,7 +69,7 @@ class Drafter:
             and reader.has_ancestors
             and (self._is_exact or (naming.linked and whole_roots(reader.record)))
         ):
-            reader = replace(reader, is_whole=WholeFiles(reader.record, False))
+            reader = replace(reader, is_whole=WholeFiles(reader.record, False, includes_named_roots=self._is_exact))
         self._reader, self._naming, self._draft = reader, naming, new_draft(reader.limits, naming)
         documents = self._to_learn(each_document(source.sample(reader)))
         letters = self._draft.sample(documents, samples)

@@ -227,13 +227,13 @@ def test_a_pipeline_names_the_option_for_what_it_does_not_read(spark, inbox, tmp
 
 
 @pytest.mark.parametrize("record_kinds", [False, True])
-def test_only_record_kinds_gives_file_keys_and_plain_ids(spark, tmp_path, record_kinds):
+def test_only_the_field_options_give_file_keys_and_plain_ids(spark, tmp_path, record_kinds):
     for name, content in {"a.xml": "<a><x n='1'/></a>", "b.xml": "<b/>", "c.xml": "<a n='0'/>"}.items():
         (tmp_path / name).write_text(content)
     (fields := tmp_path / "fields.yaml").write_text(
         "record: /a/*|/b with ancestors\n"
         "fields: {x: {each: /a/x, fields: {n: '@n'}}, total: /a/@n, rest: {type: rescued}}\n"
-        + "field_options: {record_kinds: true}"
+        + "field_options: {record_kinds: true, whole_files: true}"
         * record_kinds
     )
     ids = ["a.xml@3", "b.xml" if record_kinds else "b.xml@0", "c.xml"]

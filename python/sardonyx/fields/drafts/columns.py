@@ -80,17 +80,20 @@ class Columns:
 
     def fields(self) -> Fields:
         """The fields that `yaml` writes."""
-        fields = Fields(self.specs(), self.outline.namespaces or None, record_kinds=self._needs_record_kinds())
+        kinds, whole = self._needs_record_kinds(), self._needs_whole_files()
+        fields = Fields(self.specs(), self.outline.namespaces or None, record_kinds=kinds, whole_files=whole)
         return fields._for_records(self.outline.record)
 
     def _needs_record_kinds(self) -> bool:
-        """Whether whole files have plain ids, or linked tables have file keys."""
-        naming, record = self._naming, self.outline.record
-        if whole_roots(record):  # in one table with short names, the user's own pattern keeps the ids of release 0.5.0
-            return naming.dump is not None or naming.style == "path" or naming.linked
-        return naming.linked and any(
-            each.is_array and is_kind(each.full_path, record) for each in declared(self.specs())
+        """Whether linked tables have file keys."""
+        return self._naming.linked and any(
+            each.is_array and is_kind(each.full_path, self.outline.record) for each in declared(self.specs())
         )
+
+    def _needs_whole_files(self) -> bool:
+        """Whether whole files have plain ids. With short names, the user's own pattern keeps the ids of 0.5.0."""
+        naming = self._naming
+        return bool(whole_roots(self.outline.record)) and (naming.dump is not None or naming.style == "path")
 
     def specs(self) -> dict[str, FieldSpec]:
         """The declarations of the fields."""
@@ -99,7 +102,7 @@ class Columns:
     def yaml(self, *, with_record: bool = True) -> str:
         """A file for `Fields.read`, with the notes and remarks as comments."""
         outline = self.outline if with_record else replace(self.outline, record=None)
-        return yaml_text(outline, self._columns, self._needs_record_kinds())
+        return yaml_text(outline, self._columns, self._needs_record_kinds(), self._needs_whole_files())
 
     def names(self) -> dict[tuple[Steps, Role], str]:
         """The names, for `Naming.known`."""

@@ -17,15 +17,17 @@ RESCUED = "rescued"
 _YAML_WORDS = ("y", "n", "yes", "no", "on", "off", "true", "false", "null")
 
 
-def yaml_text(outline: Outline, columns: list[DraftedField], record_kinds: bool) -> str:
+def yaml_text(outline: Outline, columns: list[DraftedField], record_kinds: bool, whole_files: bool) -> str:
     """The named columns and the rescued column, with the record, namespaces and notes of their outline."""
     lines = [_comment(note) for note in outline.notes]
     if outline.record is not None:
         lines.append(f"record: {_quoted(outline.record)}")
-    if outline.namespaces or record_kinds:
+    if outline.namespaces or record_kinds or whole_files:
         lines.append("field_options:")
     if record_kinds:
-        lines.append("  record_kinds: true  # whole files keep their ids; linked records get file_id and file_offset")
+        lines.append("  record_kinds: true  # linked records get file_id and file_offset")
+    if whole_files:
+        lines.append("  whole_files: true  # a file that is not split has no offset in its id")
     if outline.namespaces:
         lines.append("  namespaces:")
     for prefix, uris in outline.namespaces.items():

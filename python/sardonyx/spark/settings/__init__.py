@@ -230,7 +230,8 @@ class FieldOptions(Settings, frozen=True):
     )
     ignore_namespaces: bool = Field(default=False, description="Whether the paths compare only local names.")
     language: Literal["xpath", "xpath3"] = Field(default="xpath", description="The language of the paths.")
-    record_kinds: bool = Field(default=False, description="Set by drafts of dumps, for file keys and whole files' ids.")
+    record_kinds: bool = Field(default=False, description="Set by drafts of dumps, for file keys in linked tables.")
+    whole_files: bool = Field(default=False, description="Set by drafts of dumps, for plain ids of unsplit files.")
 
 
 def _with_fields_file(given: dict[str, Any], file: Path) -> dict[str, Any]:

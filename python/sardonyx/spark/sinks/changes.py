@@ -159,7 +159,7 @@ def definitions(settings: PipelineSettings, fields: Fields | None) -> dict[str, 
     options = settings.field_options
     rows: _Properties = {"explode": settings.explode, "linked": settings.linked}
     rows |= {"source.record": settings.source.record, **options.model_dump(exclude={"namespaces"})}
-    rows["record_kinds"] = options.record_kinds or None  # the sinks of release 0.5.0 lack it
+    rows |= {name: rows[name] or None for name in ("record_kinds", "whole_files")}  # the sinks of 0.5.0 lack these
     namespaces = {"": [""]} | {prefix: as_list(uris) for prefix, uris in settings._namespaces().items()}
     by_names = {field.names: field for field in each_field(fields._columns)}
     exploded = {step.names for step in settings.explosion().steps}
