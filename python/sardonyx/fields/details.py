@@ -37,11 +37,21 @@ class LostDetails:
         self._judged_details = 0
         self._logged: set[str] = set()
 
+    @property
+    def topic(self) -> str:
+        """A text that is equal for the details of equal fields."""
+        return " ".join(field.full_path for field in self._columns)
+
     def add(self, key: str) -> None:
         """Note a detail by its key."""
         field, name, example = key.removeprefix(DETAIL).rsplit("\0", 2)
         if example or len(self.examples) < _MOST_DETAILS:  # only the pairs of siblings, without examples, can be many
             self.examples.setdefault((field, name), example)
+
+    def merge(self, other: LostDetails) -> None:
+        """Add the details of another task. Losses that it has logged are not logged again."""
+        self.examples = other.examples | self.examples
+        self._logged |= other._logged
 
     def log(self) -> None:
         """Log each loss that has not been logged yet."""

@@ -21,7 +21,9 @@ from sardonyx.spark.portability import is_connect
 if TYPE_CHECKING:
     from pyspark import SparkContext
 
-__all__ = ["collector", "logging_on_driver", "relaying", "task_log", "warnings_of"]
+    from sardonyx.fields.details import LostDetails
+
+__all__ = ["collector", "logging_on_driver", "relay_details", "relaying", "task_log", "warnings_of"]
 
 TASK_WARNINGS = 20
 """How many warnings of one task the driver repeats; the others are counted."""
@@ -65,19 +67,24 @@ def warnings_of(context: SparkContext) -> Accumulator[Any]:
 class _DriverLog:
     """Logs each warning once, although Spark may evaluate a DataFrame several times.
 
-    Warnings with the same attribute `sardonyx_topic` count as equal.
+    Warnings with the same attribute `sardonyx_topic` count as equal. The `LostDetails` of a scope's tasks are merged,
+    since a loss such as a varying order may show only across tasks.
     """
 
     def __init__(self) -> None:
-        self._recent: OrderedDict[tuple[str, str], None] = OrderedDict()
+        self._recent: OrderedDict[tuple[str, str], Any] = OrderedDict()
 
-    def extend(self, warnings: Iterable[tuple[str, str, str]]) -> None:
-        for scope, topic, message in warnings:
-            if (scope, topic) not in self._recent:
+    def extend(self, warnings: Iterable[tuple[str, str, str | LostDetails]]) -> None:
+        for scope, topic, content in warnings:
+            if not isinstance(content, str):
+                details = self._recent.setdefault((scope, topic), content)
+                details.merge(content)
+                details.log()
+            elif (scope, topic) not in self._recent:
                 self._recent[scope, topic] = None
-                _LOG.warning("%s", message)
-                if len(self._recent) > _REMEMBERED:
-                    self._recent.popitem(last=False)
+                _LOG.warning("%s", content)
+            if len(self._recent) > _REMEMBERED:
+                self._recent.popitem(last=False)
 
 
 class _TaskLog(logging.Handler):
@@ -87,6 +94,7 @@ class _TaskLog(logging.Handler):
         self.topics: dict[str, str] = {}
         """The topic of each message."""
         self.omitted = 0
+        self.details: list[LostDetails] = []
 
     def emit(self, record: logging.LogRecord) -> None:
         if len(self.messages) < TASK_WARNINGS:
@@ -107,6 +115,14 @@ def relaying(warnings: Accumulator[Any], scope: str) -> Iterator[None]:
     with task_log() as log:
         yield
     warnings.add([(scope, log.topics.get(message, message), message) for message in log.messages])
+    warnings.add([(scope, details.topic, details) for details in log.details])
+
+
+def relay_details(details: LostDetails) -> None:
+    """Inside `relaying`: also send the details that a task's fields have lost."""
+    for handler in _LOG.handlers:
+        if isinstance(handler, _TaskLog):
+            handler.details.append(details)
 
 
 @contextmanager

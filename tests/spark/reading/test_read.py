@@ -69,6 +69,15 @@ def test_a_small_file_with_a_large_result_is_not_broadcast(spark, tmp_path, opti
     assert ("Broadcast" in joined._jdf.queryExecution().sparkPlan().toString()) == is_broadcast
 
 
+def test_an_order_that_varies_only_between_tasks_is_logged_once(spark, tmp_path, caplog):
+    for number, children in enumerate(["<a>1</a><b>2</b>", "<b>2</b><a>1</a>"] * 2):
+        (tmp_path / f"{number}.xml").write_text(f"<r>{children}</r>")
+    with configured(spark, {"spark.sql.files.maxPartitionBytes": "1"}):
+        rows = read(tmp_path, {"a": "/r/a", "b": "/r/b", "rest": {"type": "rescued"}})
+    assert len(set(rows.selectExpr("spark_partition_id()").collect())) == 4
+    assert caplog.text.count("varying order in <r>") == 1
+
+
 def test_arguments_outrank_columns_and_faults_of_the_job_raise(spark, tmp_path, caplog):
     table = pa.table({"body": ["<all><order/><order/></all>"], "stream": ["stdout"], "timestamp": [True]})
     pq.write_table(table, file := tmp_path / "_a.parquet")
