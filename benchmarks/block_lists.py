@@ -22,6 +22,7 @@ _RULES = {
     "absence": _ORDER + " NOT FOLLOWED BY{{a = b {where}, 7 d}} /refund[order->b]",
     "chain": _ORDER + " JOIN{{a = b {where}, 7 d}} /ship[ref->b] FOLLOWED BY{{b = c, 7 d}} /refund[order->c]",
     "total": _ORDER + " GROUP{{u, 7 d}} HAVING sum(t) > 1000000",
+    "quiet pair": _ORDER + " FOLLOWED BY{{a = b {where}, 7 d}} /refund[order->b] QUIET{{u, 1 d}}",
 }
 
 
@@ -32,6 +33,7 @@ def _listed(random: Random, prefix: str, values: int) -> str:
 _CONDITIONS: dict[str, tuple[Callable[[Random], str], str]] = {
     "lists": (lambda random: f"[cat = {_listed(random, 'c', 20)}]", "k = ('c1', 'c2')"),
     "negated lists of customers": (lambda random: f"[not(customer = {_listed(random, 'u', 5000)})]", "u != 'u1'"),
+    "thresholds": (lambda random: f"[total > {random.uniform(0, 900):.2f}]", "t > 5"),
     "lists and thresholds": (
         lambda random: f"[cat = {_listed(random, 'c', 20)}][total > {random.uniform(0, 900):.2f}]",
         "k = ('c1', 'c2') and t > 5",

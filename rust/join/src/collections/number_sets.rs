@@ -2,16 +2,27 @@
 //!
 //! Searches of k-d trees ask whether a set has all numbers of a range or none, so each representation answers that
 //! without visiting the members.
+//!
+//! Conditions on numbers, such as `total > 500 or weight > 20`, give nearly every node a set of its own. But nodes with
+//! similar values have similar sets, so the pool stores a large bitmap as its differences from an earlier bitmap.
 
 use foldhash::fast::FixedState;
 use hashbrown::HashMap;
 use sardonyx_index::bytes::{Malformed, Read, Reader, Writer};
 use std::cmp::Ordering;
+use std::collections::VecDeque;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::sync::{Arc, Weak};
 use xxhash_rust::xxh3::xxh3_128;
 
 pub(crate) const WORD_BITS: usize = u64::BITS as usize;
+
+/// Bitmaps are compared by a *sample* of this many evenly spaced words.
+const SAMPLE_WORDS: usize = 8;
+/// A shorter bitmap takes less memory than its tuple, and the positions in a longer bitmap exceed 16 bits.
+const PATCHED_WORDS: std::ops::RangeInclusive<usize> = 32..=1024;
+/// A new bitmap is compared with this many of the latest whole bitmaps.
+const MAX_BASES: usize = 512;
 
 /// A hash of the encoding of a set. Saved states refer to sets by their digests.
 pub(crate) type SetDigest = [u8; 16];
@@ -47,6 +58,8 @@ enum Members {
     Listed { distances: Box<[u16]>, are_missing: bool },
     /// The start of each run of members, followed by its exclusive end.
     Runs(Box<[i64]>),
+    /// The bitmap of `base` with these bits flipped. Only a pool makes such a set, and it is encoded as a bitmap.
+    Patched { base: Arc<SetData>, flipped: Box<[u16]> },
 }
 
 #[derive(Debug)]
@@ -60,12 +73,29 @@ struct SetData {
 }
 
 impl SetData {
+    /// Returns `None` unless the set is a whole bitmap.
+    fn words(&self) -> Option<&[u64]> {
+        if let Members::Bits(words) = &self.members { Some(words) } else { None }
+    }
+
+    /// The words of a whole or patched bitmap.
+    fn bitmap(&self) -> Vec<u64> {
+        let Members::Patched { base, flipped } = &self.members else {
+            return self.words().unwrap_or_default().to_vec();
+        };
+        let mut words = base.bitmap();
+        words.resize(self.last as usize / WORD_BITS - self.first as usize / WORD_BITS + 1, 0);
+        flipped.iter().for_each(|position| flip(&mut words, usize::from(*position)));
+        words
+    }
+
     /// Includes 48 bytes for the counters of the `Arc` and the entry in a pool.
     fn memory_bytes(&self) -> usize {
         let members = match &self.members {
             Members::Bits(words) => size_of_val(&words[..]),
             Members::Listed { distances, .. } => size_of_val(&distances[..]),
             Members::Runs(ends) => size_of_val(&ends[..]),
+            Members::Patched { flipped, .. } => size_of_val(&flipped[..]),
         };
         size_of::<SetData>() + 48 + members
     }
@@ -77,8 +107,8 @@ impl SetData {
             Members::Listed { distances, are_missing } => {
                 (u8::from(*are_missing), distances.iter().flat_map(|distance| distance.to_le_bytes()).collect())
             }
-            Members::Bits(words) => {
-                (2, words.iter().map(|word| word.to_le_bytes()).collect::<Vec<_>>().into_flattened())
+            Members::Bits(_) | Members::Patched { .. } => {
+                (2, self.bitmap().iter().map(|word| word.to_le_bytes()).collect::<Vec<_>>().into_flattened())
             }
             Members::Runs(ends) => (3, ends.iter().flat_map(|end| end.to_le_bytes()).collect()),
         };
@@ -168,10 +198,18 @@ impl NumberSet {
         if low < *first || *last < high {
             return None;
         }
+        let position = |number: i64| (number - (first & !(WORD_BITS as i64 - 1))) as usize;
         match members {
-            Members::Bits(words) => {
-                let start = first & !(WORD_BITS as i64 - 1);
-                common_bit(words, (low - start) as usize, (high - start) as usize)
+            Members::Bits(words) => common_bit(words, position(low), position(high)),
+            Members::Patched { base, flipped } => {
+                let (low, high) = (position(low), position(high));
+                let in_base = common_bit(base.words()?, low, high)?;
+                let next = flipped.get(flipped.partition_point(|bit| usize::from(*bit) < low));
+                if next.is_none_or(|bit| usize::from(*bit) > high) {
+                    Some(in_base)
+                } else {
+                    (low == high).then_some(!in_base)
+                }
             }
             Members::Listed { distances, are_missing } => {
                 let (low, high) = ((low - first) as u16, (high - first) as u16);
@@ -192,7 +230,9 @@ impl NumberSet {
     pub(crate) fn add_to(&self, words: &mut [u64]) {
         let (first, last) = (self.0.first as usize, self.0.last as usize);
         match &self.0.members {
-            Members::Bits(own) => words[first / WORD_BITS..].iter_mut().zip(own).for_each(|(word, bits)| *word |= bits),
+            Members::Bits(_) | Members::Patched { .. } => {
+                words[first / WORD_BITS..].iter_mut().zip(self.0.bitmap()).for_each(|(word, bits)| *word |= bits);
+            }
             Members::Listed { distances, are_missing } => {
                 let mut start = first;
                 for number in distances.iter().map(|distance| first + usize::from(*distance)) {
@@ -271,7 +311,7 @@ pub(crate) fn fill(words: &mut [u64], bits: std::ops::Range<usize>) {
 #[inline]
 fn common_bit(words: &[u64], low: usize, high: usize) -> Option<bool> {
     let expected = if is_set(words, low) { u64::MAX } else { 0 };
-    let agrees = |word: usize| (words[word] ^ expected) & mask(word, low, high) == 0;
+    let agrees = |word: usize| (words.get(word).unwrap_or(&0) ^ expected) & mask(word, low, high) == 0;
     (low == high || (low / WORD_BITS..high / WORD_BITS + 1).all(agrees)).then_some(expected != 0)
 }
 
@@ -282,9 +322,32 @@ pub(crate) struct SetPool {
     bytes: Arc<AtomicUsize>,
     /// The entries of dropped sets are removed when the table has this length.
     sweep_at: usize,
+    /// The latest whole bitmaps, each with its sample.
+    bases: VecDeque<(Sample, Weak<SetData>)>,
+}
+
+type Sample = [u64; SAMPLE_WORDS];
+
+/// Returns `None` for a set that is not worth patching.
+fn sample_of(set: &SetData) -> Option<Sample> {
+    let words = set.words().filter(|words| PATCHED_WORDS.contains(&words.len()))?;
+    Some(std::array::from_fn(|at| words[at * (words.len() / SAMPLE_WORDS)]))
 }
 
 impl SetPool {
+    /// Describes a bitmap by its differences from the most similar base, if that saves at least half of its memory.
+    fn patch(&self, set: &SetData) -> Option<Members> {
+        let (sample, words) = (sample_of(set)?, set.words()?);
+        let distance = |other: &Sample| sample.iter().zip(other).map(|(a, b)| (a ^ b).count_ones()).sum::<u32>();
+        let live = self.bases.iter().filter(|(_, base)| base.strong_count() > 0);
+        let base = live.min_by_key(|(other, _)| distance(other))?.1.upgrade()?;
+        let padded = base.words()?.iter().chain(std::iter::repeat(&0));
+        let differences: Vec<u64> = words.iter().zip(padded).map(|(a, b)| a ^ b).collect();
+        let is_aligned = base.first as usize / WORD_BITS == set.first as usize / WORD_BITS;
+        (is_aligned && count_bits(&differences) * size_of::<u16>() <= size_of_val(words) / 2)
+            .then(|| Members::Patched { base, flipped: set_bits(differences).map(|bit| bit as u16).collect() })
+    }
+
     pub(crate) fn intern(&mut self, set: &NumberSet) -> NumberSet {
         if let Some(known) = self.get(set.digest()) {
             return known;
@@ -293,7 +356,12 @@ impl SetPool {
             self.sets.retain(|_, set| set.strong_count() > 0);
             self.sweep_at = 2 * self.sets.len() + 64;
         }
-        let copy = Arc::new(SetData { members: set.0.members.clone(), pool_bytes: Some(self.bytes.clone()), ..*set.0 });
+        let members = self.patch(&set.0).unwrap_or_else(|| set.0.members.clone());
+        let copy = Arc::new(SetData { members, pool_bytes: Some(self.bytes.clone()), ..*set.0 });
+        if let Some(sample) = sample_of(&copy) {
+            self.bases.truncate(MAX_BASES - 1);
+            self.bases.push_front((sample, Arc::downgrade(&copy)));
+        }
         self.bytes.fetch_add(copy.memory_bytes(), Relaxed);
         self.sets.insert(copy.digest, Arc::downgrade(&copy));
         NumberSet(copy)
