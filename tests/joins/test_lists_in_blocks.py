@@ -162,3 +162,37 @@ def test_a_total_counts_a_repeated_document_only_if_its_own_list_has_it():
     broker.register("comes", query.replace("#", "b"), language="xscl")
     broker.publish(document)
     assert [item.subscription_id for item in broker.advance(NOW + timedelta(days=1))] == ["stays"]
+
+
+def test_a_malformed_value_is_reported_only_to_the_subscribers_whose_blocks_accept_it():
+    broker = Broker(SETTINGS)
+    query = "/o[@k->a][l[@c = ('#', 'x')]/@p->p] FOLLOWED BY{a = b WHERE q > p, 1 h} /s[@k->b][@p->q]"
+    broker.register_many((name, query.replace("#", name), "xscl") for name in "abc")
+    for category, warned in (("a", "a"), ("b", "ab")):
+        broker.publish(f"<o k='1'><l c='c' p='1'/><l c='{category}' p='1,5'/></o>", timestamp=NOW)
+        assert broker.joins.for_owners == {("unreadable_value", name) for name in warned}
+
+
+def test_similar_sets_of_subscribers_share_their_memory_and_keep_their_members():
+    random, query = Random(3), "/o[@t > {} or @w > {}][@k->a] FOLLOWED BY{{a = b, 1 h}} /s[@k->b]"
+    limits = [(random.randrange(1000), random.randrange(1000)) for _ in range(2400)]
+    orders = [(500 + n % 10, 500 + n // 10) for n in range(100)]
+    broker = Broker(SETTINGS)
+    broker.register_many((str(number), query.format(*limit), "xscl") for number, limit in enumerate(limits))
+    empty = broker.joins.save()
+
+    def state_bytes(orders):
+        broker.joins.restore(empty)
+        broker.publish_many(
+            Document(str(n), f"<o k='{n}' t='{t}' w='{w}'/>", timestamp=NOW) for n, (t, w) in enumerate(orders)
+        )
+        return broker.stats()["join_state_bytes"]
+
+    scattered = state_bytes((t % 10 * 80, w % 10 * 80) for t, w in orders)
+    assert scattered - state_bytes(orders) > len(orders) * len(limits) / 8 / 2
+    broker.joins.restore(broker.joins.save())
+    for n, (t, w) in list(enumerate(orders))[::33]:
+        found = {
+            int(item.subscription_id) for item in broker.publish(f"<s k='{n}'/>", timestamp=NOW + timedelta(seconds=1))
+        }
+        assert found == {number for number, (total, weight) in enumerate(limits) if t > total or w > weight}

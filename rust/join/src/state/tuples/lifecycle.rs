@@ -64,7 +64,7 @@ impl State {
         let mut bindings = self.binding_pool.take(witness.bindings.len());
         bindings.extend_from_slice(&witness.bindings);
         let mut cells = self.cell_pool.take(witness.values.len());
-        for WitnessValue { operand, binding, value } in &witness.values {
+        for found @ WitnessValue { operand, binding, value } in &witness.values {
             let Some(Operand { pattern_node, .. }) = population.parts().operands.get(*operand) else {
                 continue;
             };
@@ -73,7 +73,7 @@ impl State {
                 continue;
             }
             if value.starts_with(VERBATIM_MARK) {
-                self.unreadable.check(population, *operand, value, arrived.time);
+                self.unreadable.check(population, witness, found, arrived.time);
             }
             let value = match value {
                 ValueText::Set(_) => self.values.acquire_measure(&value.measure()),

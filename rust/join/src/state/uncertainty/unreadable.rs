@@ -5,10 +5,13 @@
 //! forms or subscriptions are amortised over the checked values, so that bad data or frequent edits do not slow down
 //! joining.
 
+use crate::extract::witnesses::{Witness, WitnessValue};
 use crate::plan::conditions::{Conversion, ExpectedTexts, Form};
 use crate::plan::parts::{OperandId, QueryId, SourceKind};
+use crate::plan::patterns::bounds::Bound;
 use crate::plan::patterns::verbatim::{typed_parts, verbatim_texts};
 use crate::plan::population::Population;
+use crate::plan::subscription::Subscription;
 use foldhash::fast::FixedState;
 use hashbrown::{HashMap, HashSet};
 use sardonyx_query::eval::Evaluator;
@@ -45,6 +48,10 @@ struct LastWarning {
     version: u64,
     /// [`UnreadableValues::checked_count`] at the time of the warning.
     checked_count: usize,
+    /// The subscriptions that apply the conversion, but whose blocks have accepted no such value since then.
+    unwarned: Vec<Arc<str>>,
+    /// How often one of those has been tested against a value.
+    test_count: usize,
 }
 
 /// Checks values as their tuples are created, and collects the warnings for the engine. It is not saved.
@@ -113,20 +120,62 @@ fn copied_from(population: &Population, step: QueryId, operand: OperandId) -> Op
     origin.operands.iter().copied().find(|candidate| parts.operands[*candidate].reading == reading)
 }
 
+/// Whether a block of the subscription accepts the node of `value`. The witness also serves blocks with other constants.
+fn accepts(
+    population: &Population,
+    subscription: &Subscription,
+    witness: &Witness<'_>,
+    value: &WitnessValue<'_>,
+) -> bool {
+    let binding = |position: u32| &witness.bindings[position as usize];
+    let operands = &population.parts().operands;
+    let admits = |bound: &Bound| {
+        let operand = bound.dimension.operand;
+        let mut ancestors = std::iter::successors(Some(value.binding), |at| (*at > 0).then(|| binding(*at).parent));
+        let ancestor = ancestors.find(|at| binding(*at).pattern_node == operands[operand].pattern_node);
+        let first =
+            witness.values.partition_point(|other| (other.operand, other.binding) < (operand, ancestor.unwrap_or(0)));
+        witness.values[first..]
+            .iter()
+            .take_while(|other| other.operand == operand && ancestor.is_none_or(|at| other.binding == at))
+            .any(|other| other.value.measure().admits(bound.min))
+    };
+    subscription.steps.iter().map(|step| &population.queries()[*step].key).any(|key| {
+        key.sides().any(|(is_left, source)| source == witness.source && key.bounds_of(is_left).iter().all(admits))
+    })
+}
+
 impl UnreadableValues {
-    /// Checks a verbatim value of a document with the timestamp `time`.
-    pub(crate) fn check(&mut self, population: &Population, operand: OperandId, value: &str, time: i64) {
+    /// Checks a verbatim value of a witness with the timestamp `time`.
+    pub(crate) fn check(
+        &mut self,
+        population: &Population,
+        witness: &Witness<'_>,
+        value: &WitnessValue<'_>,
+        time: i64,
+    ) {
         self.checked_count += 1;
         if self.version != Some(population.version()) {
             self.sync_with(population);
         }
-        let Some(conversions) = self.conversions.get(&operand) else { return };
+        let Some(conversions) = self.conversions.get(&value.operand) else { return };
         let found = conversions.iter().filter_map(|conversion| {
-            let found = verbatim_texts(value).find_map(|text| misreading(*conversion, text));
+            let found = verbatim_texts(&value.value).find_map(|text| misreading(*conversion, text));
             found.map(|misreading| (*conversion, misreading))
         });
         for (conversion, misreading) in found.collect::<Vec<_>>() {
-            self.warn(population, (operand, conversion), misreading, time);
+            let conversion = (value.operand, conversion);
+            self.renew_warning(population, conversion, misreading, time);
+            let Some(last) = self.warned.get_mut(&(conversion, misreading)) else { continue };
+            if last.test_count > SUBSCRIPTIONS_PER_VALUE * (population.len() + self.checked_count - last.checked_count)
+            {
+                continue;
+            }
+            last.test_count += last.unwarned.len();
+            let affected = last.unwarned.extract_if(.., |id| {
+                population.find(id).is_some_and(|subscription| accepts(population, subscription, witness, value))
+            });
+            self.unreported.extend(affected.map(|id| (misreading, id)));
         }
     }
 
@@ -151,7 +200,14 @@ impl UnreadableValues {
         self.warned.retain(|((operand, _), _), _| self.conversions.contains_key(operand));
     }
 
-    fn warn(&mut self, population: &Population, conversion: OperandConversion, misreading: Misreading, time: i64) {
+    /// Lists the subscriptions that apply a conversion, if a further warning is due.
+    fn renew_warning(
+        &mut self,
+        population: &Population,
+        conversion: OperandConversion,
+        misreading: Misreading,
+        time: i64,
+    ) {
         if let Some(last) = self.warned.get(&(conversion, misreading)) {
             let is_due = misreading == Misreading::Unreadable && time >= last.time.saturating_add(WARNING_INTERVAL_US);
             let is_paid = self.checked_count - last.checked_count >= population.len() / SUBSCRIPTIONS_PER_VALUE;
@@ -159,8 +215,6 @@ impl UnreadableValues {
                 return;
             }
         }
-        let warned = LastWarning { time, version: population.version(), checked_count: self.checked_count };
-        self.warned.insert((conversion, misreading), warned);
         // Many subscriptions share a form, which is analysed once.
         let mut forms: HashMap<*const Form, Vec<OperandConversion>, FixedState> = HashMap::default();
         let mut converts = |steps: &[QueryId]| {
@@ -171,7 +225,10 @@ impl UnreadableValues {
                 of_form.iter().any(|(operand, applied)| (steps.iter().rfold(*operand, trace), *applied) == conversion)
             })
         };
-        let affected = population.subscriptions().iter().filter(|(_, subscription)| converts(&subscription.steps));
-        self.unreported.extend(affected.map(|(_, subscription)| (misreading, subscription.id.clone())));
+        let converting = population.subscriptions().iter().filter(|(_, subscription)| converts(&subscription.steps));
+        let unwarned = converting.map(|(_, subscription)| subscription.id.clone()).collect();
+        let (version, checked_count) = (population.version(), self.checked_count);
+        self.warned
+            .insert((conversion, misreading), LastWarning { time, version, checked_count, unwarned, test_count: 0 });
     }
 }
