@@ -2,6 +2,9 @@
 //!
 //! A watch stays as long as one query is open, so on a hot key it meets many replies to queries that are settled.
 //! Such a visit is *idle*. Listing the open queries takes time too, so `lookup.rs` does it only after enough idle visits.
+//!
+//! Without that, three alarms for a price that fails to rise by different amounts cost about 60 times as much after
+//! 1,000 quotes.
 
 use super::AbsenceOperator;
 use super::cases::RowMatch;

@@ -8,7 +8,6 @@
 
 use super::condition_index::ConditionIndex;
 use crate::plan::budget::ResourceBudget;
-use crate::plan::pairs::step_groups::StepNumber;
 use crate::plan::parts::{EdgeId, QueryId, SourceId};
 use crate::plan::patterns::bounds::{Bound, BoundIndex};
 use crate::plan::population::Population;
@@ -21,7 +20,6 @@ use foldhash::fast::FixedState;
 use hashbrown::HashMap;
 use smallvec::SmallVec;
 use std::collections::BTreeMap;
-use std::num::NonZeroU8;
 use std::sync::Arc;
 
 pub(super) const NO_EDGES: EdgeSetId = 0;
@@ -60,9 +58,6 @@ pub(super) struct CandidateQuery {
     pub(super) query: QueryId,
     pub(super) since: u64,
     pub(super) needs_proof: bool,
-    /// For a grouped step whose previous step is not grouped: a position in [`Decision::step_kinds`], counted from 1.
-    pub(super) step_kind: Option<NonZeroU8>,
-    pub(super) step_number: StepNumber,
 }
 
 /// The candidate queries for one set of edges, two classes and a scope.
@@ -88,8 +83,6 @@ pub(crate) struct Decision {
     /// Results can then be counted without being built.
     pub(super) is_countable: bool,
     pub(super) count: usize,
-    /// A step of each kind. Candidates of one kind that need no proof make the same partial match of a pair.
-    step_kinds: Vec<QueryKey>,
     log_position: LogPosition,
 }
 
@@ -158,27 +151,7 @@ impl Decision {
         self.is_countable &= query.key.quiet.is_none();
         self.has_look_backs |= query.key.is_look_back();
         (self.max_since, self.count) = (self.max_since.max(query.since), self.count + 1);
-        CandidateQuery {
-            window: query.key.max_distance(),
-            query: id,
-            since: query.since,
-            needs_proof,
-            step_kind: self.step_kind(&query.key),
-            step_number: query.step_number,
-        }
-    }
-
-    fn step_kind(&mut self, step: &QueryKey) -> Option<NonZeroU8> {
-        // A decision of one query would gain nothing.
-        step.step_group.filter(|_| step.after.is_none() && self.count > 1)?;
-        let twin_rule = |key: &QueryKey| (key.min_gap == STRICTLY_LATER, key.is_look_back(), key.is_reflexive);
-        let known = self.step_kinds.iter().position(|other| {
-            (other.step_group, &other.edges, &other.outputs, twin_rule(other))
-                == (step.step_group, &step.edges, &step.outputs, twin_rule(step))
-        });
-        let kind = NonZeroU8::new(u8::try_from(known.unwrap_or(self.step_kinds.len()) + 1).ok()?);
-        self.step_kinds.extend(known.is_none().then(|| step.clone()));
-        kind
+        CandidateQuery { window: query.key.max_distance(), query: id, since: query.since, needs_proof }
     }
 
     fn insert(&mut self, population: &Population, id: QueryId, slots: [&[u32]; 2]) {
@@ -263,7 +236,6 @@ impl Decision {
         let indexes = self.bounded.iter().map(BoundIndex::memory_bytes);
         let indexes: usize = indexes.chain(self.conditioned.iter().map(ConditionIndex::memory_bytes)).sum();
         (self.forward.len() + self.two_way.len()) * size_of::<CandidateQuery>()
-            + size_of_val(&self.step_kinds[..])
             + indexes
             + self.quiet.iter().map(|(_, of_class)| of_class.memory_bytes()).sum::<usize>()
             + 160

@@ -3,7 +3,6 @@
 //! Several pairs of tuples can have the same documents and nodes, so the partial matches are queued only after all
 //! waiting tuples are joined.
 
-use super::decisions::CandidateQuery;
 use super::{BLOCK_COST, JoinRun, PairOperator, TUPLE_COST};
 use crate::operators::partial_match::{MatchKey, PartialMatch};
 use crate::plan::budget::Payer;
@@ -16,12 +15,9 @@ use crate::state::tuples::tuple::Tuple;
 use foldhash::fast::FixedState;
 use hashbrown::HashMap;
 use std::collections::BTreeMap;
-use std::num::NonZeroU8;
 
 /// The cost of finding a query, and of setting the bit of its step.
 pub(super) const STEP_COST: u64 = 3;
-/// The same without loading the query.
-const KNOWN_KIND_COST: u64 = 1;
 /// The cost of looking up a [`MatchKey`].
 const LOOKUP_COST: u64 = 10;
 /// Steps are charged together, in batches of about this cost.
@@ -37,19 +33,17 @@ pub(super) struct GroupedMatches<'p> {
     recent_pair: (u64, u64),
     /// The positions of that pair's partial matches, each with a query that has found it.
     recent: Vec<(&'p Query, usize)>,
-    /// The same positions, for the kinds of candidates that have passed all checks.
-    pub(super) by_kind: Vec<(NonZeroU8, usize)>,
     /// A source, and the cost of the steps that it has not paid for.
     unpaid: (SourceId, u64),
 }
 
 impl<'p> JoinRun<'p> {
     #[inline]
-    pub(super) fn charge_step(&mut self, source: SourceId, cost: u64) {
+    pub(super) fn charge_step(&mut self, source: SourceId) {
         if self.grouped.unpaid.0 != source || self.grouped.unpaid.1 >= MAX_UNPAID_COST {
             self.pay_for_steps();
         }
-        self.grouped.unpaid = (source, self.grouped.unpaid.1 + cost);
+        self.grouped.unpaid = (source, self.grouped.unpaid.1 + STEP_COST);
     }
 
     #[inline]
@@ -59,29 +53,11 @@ impl<'p> JoinRun<'p> {
         }
     }
 
-    /// Adds a candidate to the partial match of an earlier candidate of its kind. Returns false if there is none.
-    #[inline]
-    pub(super) fn add_by_kind(&mut self, candidate: &CandidateQuery) -> bool {
-        let known = self.grouped.by_kind.iter().find(|(kind, _)| Some(*kind) == candidate.step_kind);
-        let Some((_, position)) = known.filter(|_| !candidate.needs_proof) else { return false };
-        let partial_match = &mut self.grouped.matches[*position];
-        partial_match.steps.insert(candidate.step_number);
-        let source = partial_match.key.source;
-        self.charge_step(source, KNOWN_KIND_COST);
-        true
-    }
-
     /// Adds a step that needs no proof to the partial match that another step has just made of the same pair. Returns
     /// false if there is none.
     #[inline]
-    pub(super) fn add_to_recent_match(
-        &mut self,
-        candidate: &CandidateQuery,
-        query: &Query,
-        left: &Tuple,
-        right: &Tuple,
-    ) -> bool {
-        let GroupedMatches { matches, recent_pair, recent, by_kind, .. } = &mut self.grouped;
+    pub(super) fn add_to_recent_match(&mut self, query: &Query, left: &Tuple, right: &Tuple) -> bool {
+        let GroupedMatches { matches, recent_pair, recent, .. } = &mut self.grouped;
         let Some(source) = query.key.step_group else { return false };
         if *recent_pair != (left.serial, right.serial) || needs_deduplication(query, left) {
             return false;
@@ -89,8 +65,7 @@ impl<'p> JoinRun<'p> {
         let is_alike = |other: &Query| other.key.step_group == Some(source) && other.key.outputs == query.key.outputs;
         let Some((_, position)) = recent.iter().find(|(other, _)| is_alike(other)) else { return false };
         matches[*position].steps.insert(query.step_number);
-        by_kind.extend(candidate.step_kind.map(|kind| (kind, *position)));
-        self.charge_step(source, STEP_COST);
+        self.charge_step(source);
         true
     }
 

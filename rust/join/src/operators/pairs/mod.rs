@@ -498,9 +498,8 @@ impl PairOperator<'_> {
         other: TupleId,
         is_left: bool,
     ) {
-        run.grouped.by_kind.clear();
         for candidate in candidates {
-            if candidate.since <= version && !run.add_by_kind(&candidate) {
+            if candidate.since <= version {
                 self.check_candidate(run, &candidate, tuple, other, is_left);
             }
         }
@@ -599,7 +598,7 @@ impl PairOperator<'_> {
                 return;
             }
         }
-        if !candidate.needs_proof && run.add_to_recent_match(candidate, query, left, right) {
+        if !candidate.needs_proof && run.add_to_recent_match(query, left, right) {
             return;
         }
         let owns_pair = self

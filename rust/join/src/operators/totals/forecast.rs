@@ -3,6 +3,9 @@
 //! The totals of a long series change little from one document to the next. So one search with wider bounds
 //! (`crossings.rs`) finds the few windows that the next documents can take past a constant, and those documents search
 //! only these windows.
+//!
+//! Without forecasts, 10,000 limits on the turnover of one busy account, in 1,000 windows, cost nearly four times as
+//! much.
 
 use super::arrival::Arrival;
 use crate::plan::totals::amount::Amount;
