@@ -429,6 +429,10 @@ class Index:
     @property
     def separate_join_patterns(self) -> int:
         """How many blocks with lists or similar conditions store their own copies of the nodes that they select."""
+    def join_placements(self) -> bytes:
+        """The numbers that the joins have given their lists and steps. Restoring a state can change them."""
+    def placed_joins(self, placements: bytes) -> Index:
+        """An index of the joins alone, with the `join_placements` of another index from the same file."""
     @property
     def has_deadlines(self) -> bool:
         """Whether a registered join has answers that are known only once time has passed."""
@@ -486,12 +490,13 @@ class Index:
         strategy: Strategy = "shared",
         dtd: Schema | None = None,
         recompile: bool = False,
-        shares_constants: bool = False,
+        shares_constants: bool = True,
     ) -> Index:
         """Open an index of this or an earlier release; `IndexFormatError` if it is foreign, newer or damaged.
 
         Filters are mapped, unless their layout is outdated or `recompile` is set: then the file is verified, and they
-        are compiled again. Query limits apply to later registrations only.
+        are compiled again. Query limits apply to later registrations only. Without `shares_constants`, joins share
+        only their thresholds, as they did on Spark up to release 0.5.0.
         """
     def stats(self) -> dict[str, int]:
         """Counters and sizes, summed over segments; docs/internals/how-it-works.md describes each.
@@ -651,6 +656,8 @@ class JoinPlan:
     """How the joins of an index are partitioned, after a `former` plan. `settings` are empty states. Thread-safe."""
 
     def __new__(cls, index: Index, former: bytes | None, may_change: bool, lost: int = 0) -> JoinPlan: ...
+    def placed_joins(self, index: Index) -> Index:
+        """An index of the joins alone, with the limits of `index`. `route` takes only the witnesses of this index."""
     @property
     def saved(self) -> bytes:
         """The plan, as `former` for this index or the next."""

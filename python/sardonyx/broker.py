@@ -229,7 +229,6 @@ class Broker(BrokerInternals):
             settings.xpush.for_core(),
             settings.strategy,
             _schema(settings),
-            shares_constants=True,
         )
         broker._adopt(index, settings, None, naming)
         return broker

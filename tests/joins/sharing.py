@@ -22,10 +22,10 @@ def rows_of(shape: Shape, count: int) -> list[tuple[str, str, str]]:
 
 
 def broker_without_sharing(folder: Path, settings: BrokerSettings = SETTINGS) -> Broker:
-    """An empty broker with an index as Spark loads it."""
+    """An empty broker whose joins share only their thresholds."""
     broker = Broker(settings)
     broker.save(folder / "empty.sdx")
-    broker._adopt(_core.Index.load(str(folder / "empty.sdx")), settings, None)
+    broker._adopt(_core.Index.load(str(folder / "empty.sdx"), shares_constants=False), settings, None)
     return broker
 
 

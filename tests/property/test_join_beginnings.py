@@ -1,5 +1,6 @@
 """Joins that begin at different times, among duplicates and late documents: together, in buckets, and each alone."""
 
+import re
 from collections import Counter
 from datetime import UTC, datetime, timedelta
 from random import Random
@@ -34,12 +35,18 @@ TEMPLATES = [
     "S//m[k->a][@v->v] GROUP{a, # s} HAVING avg(v) > # or count() < 2",
     LEFT,
 ]
+CHAINS = [
+    f"S//m[k->a] {first}{{a = b, # s}} S//n[k->b][@v->v] {second}{{{key}, # s}} S//m[k->c][@v->w]"
+    for first in ("JOIN", "FOLLOWED BY", "NEXT")
+    for second in ("FOLLOWED BY", "NEXT", "NOT FOLLOWED BY")
+    for key in ("b = c", "v = w")
+]
 
 
-def scenario(random):
+def scenario(random, templates=TEMPLATES):
     """Returns the subscriptions and the documents of each batch."""
     choice, batches, subscriptions, documents = random.choice, [], {}, []
-    templates = [template + choice(["", "", " QUIET{a, # s}"]) for template in random.sample(TEMPLATES, 3)]
+    templates = [template + choice(["", "", " QUIET{a, # s}"]) for template in random.sample(templates, 3)]
 
     def element():
         name, keys = choice("mmn"), "".join(f"<k>{choice('1123')}</k>" for _ in range(choice([1, 1, 2])))
@@ -108,6 +115,45 @@ def test_a_join_answers_as_if_it_were_alone(tmp_path, count):
         assert expected
         for actual in (together(batches), in_buckets(tmp_path / str(seed), batches)):
             assert (actual - expected, expected - actual) == ({}, {}), seed
+
+
+def with_lists(batches):
+    """Gives each join three subscribers with their own lists. The last one publishes, in the serial bucket."""
+
+    def copies(subscription):
+        random = Random(subscription.subscription_id)
+
+        def listed(match):
+            return f"{match[0]}[@v = {tuple(random.sample('3579x', random.randint(2, 4)))}]"
+
+        for number, end in enumerate(["", "", " PUBLISH U" * ("PUBLISH" not in subscription.query)]):
+            query = re.sub("S//[mn]", listed, subscription.query) + end
+            yield Subscription(f"{subscription.subscription_id}.{number}", query, "xscl")
+
+    return [
+        ([copy for each in subscriptions for copy in copies(each)], documents) for subscriptions, documents in batches
+    ]
+
+
+@pytest.mark.parametrize("templates", [TEMPLATES, CHAINS], ids=["all", "chains"])
+@rounds(6, 150)
+def test_buckets_keep_the_lists_and_steps_of_changing_subscribers(tmp_path, count, templates):
+    for seed in range(SEED, SEED + count):
+        batches = with_lists(scenario(Random(seed), templates))
+        actual, expected = in_buckets(tmp_path / str(seed), batches), together(batches)
+        assert (actual - expected, expected - actual) == ({}, {}), seed
+
+
+@pytest.mark.parametrize("tied_key", "12")
+@pytest.mark.parametrize("left", ["<m><k>1</k></m><m><k>2</k></m>", "<m><k>1</k><k>2</k></m>"])
+@pytest.mark.parametrize("quiet", ["", " QUIET{c, 1 s}"])
+def test_a_pair_of_several_keys_is_marked_if_any_key_has_a_tie(tmp_path, tied_key, left, quiet):
+    query = "SELECT <r/> FROM S//m[k->a] NEXT{a = b, # s} S//n[k->b][@c->c]" + quiet
+    subscriptions = [Subscription(window, query.replace("#", window), "xscl") for window in "456"]
+    contents = [(0, f"<d>{left}</d>"), (1, "<n c='1'><k>1</k><k>2</k></n>"), (1, f"<n c='2'><k>{tied_key}</k></n>")]
+    batches = [(subscriptions, [Document(xml, xml, "S", START + timedelta(seconds=at)) for at, xml in contents])]
+    for found in (together(batches), in_buckets(tmp_path, batches)):
+        assert [mark for *_, mark in found.elements()] == ["tie"] * 6
 
 
 @pytest.mark.parametrize("window", ["-1 s TO 4 s", "4 s"])

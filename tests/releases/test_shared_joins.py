@@ -105,3 +105,15 @@ def test_a_join_that_buckets_get_with_the_upgrade_knows_its_beginning(name: str,
     cluster.publish([event("ship", 20, id=1), event("ship", 29, id=2), event("bill", 40, id=0)])
     marks = {row["document_id"]: row["uncertainty"] for row in cluster.rows if row["subscription_id"] == "new"}
     assert marks == {"ship 1 at 20": "before_start", "ship 2 at 29": None}
+
+
+@pytest.mark.parametrize("name", IN_BUCKETS)
+def test_buckets_share_the_nodes_of_newcomers_beside_their_earlier_joins(
+    name: str, folder: Path, tmp_path: Path
+) -> None:
+    pytest.importorskip("pyspark")
+    newcomers, alone = [subscription(name, number) for number in range(28, 36)], Broker(SETTINGS)
+    assert not alone.register_many(newcomers).refused
+    found = shared_joins.resume_buckets(name, shutil.copytree(folder / "buckets", tmp_path / "buckets"), newcomers)
+    expected = json.loads((folder / "expected.json").read_text())["buckets"] + play(alone, AFTER)
+    assert sorted(row[3] for row in found) == sorted(row[3] for row in expected)

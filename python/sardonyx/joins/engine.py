@@ -21,14 +21,13 @@ _FOR_OWNERS = ("tie", "same_id", "belated_reply", "date_as_number", "hot_key", "
 _MANY_PATTERNS = 100
 
 
-def warn_of_separate_patterns(index: _core.Index) -> None:
-    """Log that the joins of an index store many copies of a node, which registration could not know."""
-    if (count := index.separate_join_patterns) >= _MANY_PATTERNS:
+def warn_of_separate_patterns(before: int, index: _core.Index) -> None:
+    """Log if an earlier state has left an index with many separate patterns, and with more than it had `before`."""
+    if (count := index.separate_join_patterns) >= _MANY_PATTERNS and count > before:
         logging.getLogger("sardonyx").warning(
             "%s blocks of joins have lists or similar conditions, and each stores its own copy of the nodes that it "
-            "selects, which can fill the join state. Such blocks are not shared on Spark, nor in the state of an "
-            "earlier release until their joins are replaced. For JOIN and FOLLOWED BY, move the conditions to WHERE "
-            "(docs/internals/joins.md)",
+            "selects, which can fill the join state. These joins continue the state of an earlier release. To share "
+            "their nodes, remove them and register them again, which empties their state (docs/internals/joins.md)",
             f"{count:,}",
         )
 
@@ -231,8 +230,7 @@ class JoinEngine:
         separate = self.index.separate_join_patterns
         dropped = self._state.restore(self.index, saved)
         self.has_joined = self.clock_us is not None
-        if self.index.separate_join_patterns > separate:
-            warn_of_separate_patterns(self.index)
+        warn_of_separate_patterns(separate, self.index)
         return dropped
 
     def _output(self, answer: Mapping[str, Any]) -> JoinOutput:

@@ -16,7 +16,7 @@ use self::matching::Named;
 use crate::arrivals::Arrivals;
 use crate::arrow::{Batches, Chunks, strings, to_pyarrow};
 use crate::document::node_list;
-use crate::errors::{Failed, work};
+use crate::errors::{Failed, malformed, work};
 use crate::fields::FieldReader;
 use crate::joins_explained::{self, Given, explained, explanation_dict};
 use crate::matchers::{Matcher, Matchers};
@@ -115,6 +115,19 @@ impl Index {
             documents: AtomicU64::new(0),
         }
     }
+
+    /// An index with the same limits that has only these joins.
+    pub(crate) fn with_only_joins(&self, joins: sardonyx_join::Population) -> PyResult<Index> {
+        let cost_limit = joins.cost_limit();
+        let subscriptions = Subscriptions::new(compiling("shared", None, self.limits.query)?, cost_limit);
+        let index =
+            Index::of(subscriptions, Matchers::new(cost_limit, xpush_settings(None)?), self.limits.clone(), None);
+        let mut change = index.subscriptions.joins().change();
+        change.replace(joins);
+        change.publish();
+        drop(change);
+        Ok(index)
+    }
 }
 
 #[pymethods]
@@ -138,7 +151,7 @@ impl Index {
     #[staticmethod]
     #[pyo3(signature = (
         path, verify=true, cost_limit=None, limits=None, xpush=None, strategy="shared", dtd=None, recompile=false,
-        shares_constants=false
+        shares_constants=true
     ))]
     #[allow(clippy::too_many_arguments)] // they are Python's, all but one with a default
     fn load(
@@ -183,6 +196,15 @@ impl Index {
     #[getter]
     fn separate_join_patterns(&self) -> usize {
         self.subscriptions.view().joins.separate_pattern_count()
+    }
+
+    fn join_placements(&self) -> Vec<u8> {
+        self.subscriptions.view().joins.save_placements()
+    }
+
+    fn placed_joins(&self, py: Python<'_>, placements: &[u8]) -> PyResult<Index> {
+        let joins = self.subscriptions.view().joins;
+        self.with_only_joins(work(py, || joins.with_saved_placements(placements).map_err(malformed))?)
     }
 
     #[getter]

@@ -180,6 +180,10 @@ impl JoinPlan {
         })
     }
 
+    fn placed_joins(&self, index: &Index) -> PyResult<Index> {
+        index.with_only_joins(self.plan.population().clone())
+    }
+
     #[getter]
     fn saved(&self) -> &[u8] {
         &self.plan.saved

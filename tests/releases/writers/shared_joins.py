@@ -11,6 +11,7 @@ import pickle
 import shutil
 import sys
 import tempfile
+from collections.abc import Sequence
 from datetime import timedelta
 from pathlib import Path
 from typing import Any, NamedTuple
@@ -164,10 +165,10 @@ def restored_buckets(folder: Path) -> Any:
     return cluster
 
 
-def resume_buckets(name: str, folder: Path) -> list[list[Any]]:
+def resume_buckets(name: str, folder: Path, newcomers: Sequence[Any] = ()) -> list[list[Any]]:
     """What the executors' tasks report for two batches and a tick; each row begins with the number of its batch."""
     cluster = restored_buckets(folder)
-    cluster.change(subscriptions(name))
+    cluster.change([*subscriptions(name), *newcomers])
     reports = [cluster.publish(AFTER[:6]), cluster.publish(AFTER[6:-1]), cluster.advance(to_microseconds(AFTER[-1]))]
     return [[number, *row] for number, rows in enumerate(reports) for row in sorted(rows.elements(), key=str)]
 

@@ -161,7 +161,10 @@ class Driver:
             self.told.rows[number] = pa.schema(list(arrow_type(JOINED))).empty_table()
             return
         index = IndexReference(LIMITS, generation.path, generation.content_hash)
-        task = WitnessTask(index, {"cost_limit": LIMITS.cost_limit, **self.settings.for_core()}, self.now_us)
+        placements = self.joins.placements(number, generation)
+        task = WitnessTask(
+            index, {"cost_limit": LIMITS.cost_limit, **self.settings.for_core()}, self.now_us, placements
+        )
         columns = [documents[name] for name in ("payload", "document_id", "stream", "timestamp")]
         columns.append(pa.nulls(documents.num_rows, pa.string()))
         parts = pa.chunked_array(list(task([tuple(columns)])), arrow_type(WITNESSES)).combine_chunks()

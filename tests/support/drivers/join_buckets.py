@@ -54,7 +54,8 @@ def counted(rows):
 def first_copies(rows):
     """As `results.evaluate` chooses them. Copies of a notification that differ are all kept, and fail a comparison."""
     first = {}
-    for row in sorted(rows, key=lambda row: row["error"]["message"] if row["error"] else ""):
+    marked_first = sorted(rows, key=lambda row: row.get("uncertainty") or "", reverse=True)
+    for row in sorted(marked_first, key=lambda row: row["error"]["message"] if row["error"] else ""):
         (told,) = counted([row])
         first.setdefault((*told[:3], row["mark"]) if row["error"] else told, row)
     return list(first.values())
@@ -118,7 +119,7 @@ class Cluster:
     def change(self, subscriptions):
         broker = Broker(BrokerSettings(limits=self.limits))
         assert not broker.register_many(self.random.sample(subscriptions, len(subscriptions))).refused
-        with TemporaryDirectory() as folder:  # Spark's indexes come from files, and have no split blocks
+        with TemporaryDirectory() as folder:  # Spark's indexes come from files
             broker.save(path := f"{folder}/joins.sdx")
             self.index = _core.Index.load(path, cost_limit=self.limits.cost_limit, limits=self.limits.for_core())
         self.plan = _core.JoinPlan(self.index, self.saved, may_change=True)

@@ -6,7 +6,7 @@ import logging
 import time
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
-from functools import partial
+from functools import lru_cache, partial
 from typing import TYPE_CHECKING, Any, Protocol
 
 import numpy as np
@@ -14,6 +14,7 @@ import pyarrow as pa
 import pyarrow.compute as pc
 from pyspark.sql.types import StructType
 
+from sardonyx import _core
 from sardonyx.errors import SettingsError
 from sardonyx.fields import Fields, FieldTally
 from sardonyx.inputs.repair import Repairer
@@ -228,25 +229,31 @@ class WitnessTask:
     """The settings of an `Extractor`."""
     arrival_us: int
     """The timestamp of documents that have none, and whose stream declares none."""
+    placements: bytes | None = None
+    """`Index.join_placements` of the engine that gets the witnesses, if that engine continues a state."""
     kind = WITNESSES
 
     def __call__(self, columns: Iterable[tuple[pa.Array, ...]]) -> Iterator[pa.Array]:
         """Take all documents of one task apart."""
-        for part, witnesses, errors in self.portions(columns):
+        index = self.index.index()
+        joins = index if self.placements is None else _placed_joins(index, self.placements)
+        for part, witnesses, errors in self.portions(joins, columns):
             places = pc.index_in(nested.row_numbers(len(part)), value_set=witnesses.column("document").cast(pa.int32()))
             parts = [witnesses.column(name).take(places) for name in ("timestamp_us", "witnesses")]
             parts.append(nested.lists(nested.starts(part.num_rows, errors), errors, _WITNESSES["errors"].type))
             yield structs(pa.record_batch(parts, WITNESSES.names), _WITNESSES)
 
-    def portions(self, columns: Iterable[tuple[pa.Array, ...]]) -> Iterator[tuple[pa.RecordBatch, ...]]:
-        """Portions of the documents, each with the core's tables of witnesses and errors."""
-        index, extractor, repairer = self.index.index(), Extractor(self.state), Repairer(self.index.limits)
+    def portions(
+        self, joins: _core.Index, columns: Iterable[tuple[pa.Array, ...]]
+    ) -> Iterator[tuple[pa.RecordBatch, ...]]:
+        """Portions of the documents, each with the core's tables of witnesses and errors for these joins."""
+        extractor, repairer = Extractor(self.state), Repairer(self.index.limits)
 
         def ask(documents: pa.RecordBatch) -> tuple[pa.RecordBatch, pa.RecordBatch]:
             payloads, ids, streams = (documents.column(name) for name in ("payload", "document_id", "stream"))
             times = self._timestamps(documents)
             (witnesses, errors), _, repairs = repairer.answer(
-                payloads, lambda column: extractor.witnesses(index, column, ids, times, streams)
+                payloads, lambda column: extractor.witnesses(joins, column, ids, times, streams)
             )
             repairer.count(repairs, ids)
             return witnesses, errors
@@ -258,6 +265,11 @@ class WitnessTask:
         """Given, or null where the document itself says it, or when it arrived."""
         given, arrival = documents.column("timestamp").cast(pa.int64()), pa.scalar(self.arrival_us, pa.int64())
         return pc.if_else(are_undated(documents, self.state["timestamps"]), arrival, given)
+
+
+@lru_cache(2)
+def _placed_joins(index: _core.Index, placements: bytes) -> _core.Index:
+    return index.placed_joins(placements)
 
 
 def notification_columns(

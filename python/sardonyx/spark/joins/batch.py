@@ -18,8 +18,8 @@ import pyarrow.compute as pc
 from pyspark.sql import Column, DataFrame
 from pyspark.sql import functions as sf
 
-from sardonyx import _core, compat
-from sardonyx.joins.engine import JoinEngine, warn_of_separate_patterns
+from sardonyx import compat
+from sardonyx.joins.engine import JoinEngine
 from sardonyx.joins.output import JOIN_ERRORS, JoinOutput, JoinWarning, WarningLog
 from sardonyx.joins.undated import are_undated
 from sardonyx.model import to_microseconds
@@ -132,9 +132,6 @@ def join(
         message = "until has no effect, because no subscription has NOT FOLLOWED BY, NEXT or GROUP"
         warnings.warn(message, stacklevel=compat.caller_level())
 
-    if joins_on == "executors":
-        warn_of_separate_patterns(_core.Index.load(population.generation.path, verify=False))
-
     def run(lateness_us: int) -> tuple[DataFrame, int, int | None, Counter[JoinWarning]]:
         """The rows, the number of open deadlines, the largest timestamp, and the warnings about uncertain rows."""
         own = replace(task, state={**state, "lateness_us": lateness_us})
@@ -236,7 +233,8 @@ class BatchJoins:
     ) -> DataFrame:
         """The rows of `schemas.JOINED_IN_FULL` for a batch; `columns` are payload, id, stream and timestamp."""
         arrival_us, timing = time.time_ns() // 1000, timing or Timing()
-        task = WitnessTask(index.reference(), self._settings, arrival_us)
+        placements = self._durable.placements(batch_id, index.generation)
+        task = WitnessTask(index.reference(), self._settings, arrival_us, placements)
         parts = _witnesses(batch.select(*witness_columns(*columns)), task).persist()
         try:
             rows = _errors(parts)

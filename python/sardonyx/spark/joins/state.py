@@ -30,7 +30,7 @@ import pyarrow as pa
 from sardonyx import _core
 from sardonyx.errors import GenerationError, IndexFormatError, JoinStateError
 from sardonyx.generations import Generation, pinned
-from sardonyx.joins.engine import JoinEngine, warn_of_separate_patterns
+from sardonyx.joins.engine import JoinEngine
 from sardonyx.joins.outage import InputOutage, frontier_us, outage_of
 from sardonyx.joins.output import JoinOutput
 from sardonyx.joins.restarts import dropped_state_warnings
@@ -57,9 +57,10 @@ _WITNESSES = pa.schema(
 )
 _METADATA = b"sardonyx"
 _HASH_BYTES = 16
-_NUMBERING = 3
+_NUMBERING = 4
 """How a logged batch numbers pattern nodes. Releases up to 0.2.0 name none, and have a node for each threshold.
-Release 0.3.0 names 2, and has such nodes for totals."""
+Release 0.3.0 names 2, and has such nodes for totals. Releases up to 0.5.0 name 3, and have a node for each list."""
+_UNSHARED_NUMBERING = 3
 
 
 def witness_table(rows: pa.Table) -> pa.Table:
@@ -73,20 +74,29 @@ def oldest_batch(checkpoint: Location) -> int | None:
     return min((open_folder(checkpoint, "checkpoint") / FOLDER).numbers("state-", ".bin"), default=None)
 
 
-def engine_of(generation: Generation, settings: Mapping[str, Any], limits: Limits) -> JoinEngine:
+def engine_of(
+    generation: Generation, settings: Mapping[str, Any], limits: Limits, numbering: int = _NUMBERING
+) -> JoinEngine:
     """An engine with an empty state; `settings` are those of `JoinSettings.for_core`. Raises what loading raises."""
-    index = _core.Index.load(generation.path, verify=False, cost_limit=limits.cost_limit, limits=limits.for_core())
+    index = _core.Index.load(
+        generation.path,
+        verify=False,
+        cost_limit=limits.cost_limit,
+        limits=limits.for_core(),
+        shares_constants=numbering > _UNSHARED_NUMBERING,
+    )
     if index.content_hash != generation.content_hash:
         raise GenerationError(f"{generation.path} holds a different index than generation {generation.number} did")
-    warn_of_separate_patterns(index)
     return JoinEngine(index, settings, limits.cost_limit)
 
 
-def moved(engine: JoinEngine, generation: Generation, settings: Mapping[str, Any], limits: Limits) -> JoinEngine:
+def moved(
+    engine: JoinEngine, generation: Generation, settings: Mapping[str, Any], limits: Limits, numbering: int = _NUMBERING
+) -> JoinEngine:
     """The same state with another generation or other settings; the same engine if they are the same."""
     if (generation.content_hash, settings) == (engine.index.content_hash, engine.settings):
         return engine
-    _restore(later := engine_of(generation, settings, limits), engine.save())
+    _restore(later := engine_of(generation, settings, limits, numbering), engine.save())
     return later
 
 
@@ -171,6 +181,19 @@ class DurableJoins:
         """That of the batch before it."""
         self._folder.sweep(re.compile(r"state-[0-9]+\.bin|batch-[0-9]+\.arrow").fullmatch)
 
+    def placements(self, batch_id: int, generation: Generation) -> bytes:
+        """Prepare a batch, and return the `Index.join_placements` with which its documents must be taken apart."""
+        return self._prepared(batch_id, generation)[0].index.join_placements()
+
+    def _prepared(self, batch_id: int, generation: Generation) -> tuple[JoinEngine, int]:
+        """The state before a batch with the joins of its generation, and the numbering of its witnesses."""
+        # A join that first appears in a batch of an earlier release must stay as that release has compiled it.
+        logged = self._read(batch_id)
+        numbering = _NUMBERING if logged is None else max(logged.numbering, _UNSHARED_NUMBERING)
+        engine = self._before(batch_id, generation, numbering)
+        self._engine, self._next = moved(engine, generation, engine.settings, self._limits, numbering), batch_id
+        return self._engine, numbering
+
     def join(
         self, batch_id: int, generation: Generation, arrival_us: int, rows: pa.Table, timing: Timing = UNTIMED
     ) -> JoinedBatch:
@@ -180,9 +203,9 @@ class DurableJoins:
         then is used again, provided that it is of the same documents: as if they arrived when they did first, with
         the `timing` of that time.
         """
-        engine = self._before(batch_id, generation)
+        engine, numbering = self._prepared(batch_id, generation)
         self._engine = None
-        new = _Written(generation.content_hash, self._settings, arrival_us, witness_table(rows), timing=timing)
+        new = _Written(generation.content_hash, self._settings, arrival_us, witness_table(rows), numbering, timing)
         streams = new.witnesses["stream"].unique().to_pylist()
         outage = outage_of(engine, self._outage, timing.progress, new.frontier_us, streams)
         written = self._written(batch_id, replace(new, outage=outage))
@@ -190,22 +213,22 @@ class DurableJoins:
         self._engine, self._next, self._outage = joined.engine, batch_id + 1, written.outage
         return joined
 
-    def _before(self, batch_id: int, generation: Generation) -> JoinEngine:
+    def _before(self, batch_id: int, generation: Generation, numbering: int) -> JoinEngine:
         """The state before a batch; what is no longer needed is dropped, and what will be is written."""
         if self._engine is not None and self._next == batch_id:
             engine = self._engine
         elif self._numbers("state", "bin"):
-            engine = self._rebuilt(batch_id, generation)
+            engine = self._rebuilt(batch_id, generation, numbering)
             self._outage = None if (last := self._read(batch_id - 1)) is None else last.outage
         else:
-            engine = engine_of(generation, self._settings, self._limits)
+            engine = engine_of(generation, self._settings, self._limits, numbering)
         # Also after a restart: a scheduled job may never run two batches in one process.
         states = self._numbers("state", "bin")
         if not states or batch_id - states[-1] >= SNAPSHOT_BATCHES:
             self._write_state(batch_id, engine)
         return engine
 
-    def _rebuilt(self, batch_id: int, generation: Generation) -> JoinEngine:
+    def _rebuilt(self, batch_id: int, generation: Generation, numbering: int) -> JoinEngine:
         start = max((number for number in self._numbers("state", "bin") if number <= batch_id), default=None)
         if start is None:
             raise JoinStateError(
@@ -226,15 +249,15 @@ class DurableJoins:
                     f"cannot rebuild the join state before batch {batch_id}: batch {number} is missing, or its pin is",
                 )
             engine = (
-                self._restored(start, used, written.settings)
+                self._restored(start, used, written.settings, written.numbering)
                 if engine is None
-                else moved(engine, used, written.settings, self._limits)
+                else moved(engine, used, written.settings, self._limits, written.numbering)
             )
             written.run(engine)
-        return self._restored(start, generation, self._settings) if engine is None else engine
+        return self._restored(start, generation, self._settings, numbering) if engine is None else engine
 
-    def _restored(self, number: int, generation: Generation, settings: Mapping[str, Any]) -> JoinEngine:
-        engine = engine_of(generation, settings, self._limits)
+    def _restored(self, number: int, generation: Generation, settings: Mapping[str, Any], numbering: int) -> JoinEngine:
+        engine = engine_of(generation, settings, self._limits, numbering)
         name = f"state-{number}.bin"
         try:
             _restore(engine, self._folder.read(name) or b"")
@@ -264,7 +287,7 @@ class DurableJoins:
             "content_hash": written.content_hash,
             "settings": written.settings,
             "arrival_us": written.arrival_us,
-            "numbering": _NUMBERING,
+            "numbering": written.numbering,
             **written.timing.logged(),
             "outage": written.outage,
         }

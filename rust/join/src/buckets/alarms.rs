@@ -20,6 +20,7 @@ use super::keys::total_key;
 use super::partition::{shard_of, take_shard};
 use super::record::{self, NoteKind};
 use super::segment::{Segment, SegmentWriter};
+use super::sets::{lost_measures_note, read_lost_measures};
 use super::shard::{DEADLINE_ROLE, Shard, index_key};
 use super::timelines::timeline_key;
 use super::{Map, Set};
@@ -30,6 +31,7 @@ use crate::plan::population::Population;
 use crate::plan::streams::stream_sets::StreamSetId;
 use crate::state::partition::Partition;
 use crate::state::results::failure::{Failure, FailureReason};
+use crate::state::uncertainty::lost_measures::LostMeasures;
 use crate::state::uncertainty::possible_losses::PossibleLoss;
 use crate::time::timers::TimerTask;
 use crate::time::watermarks::Watermarks;
@@ -39,6 +41,8 @@ use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed, xxh3_128};
 
 /// An arbitrary index key, under which a segment lists its possible losses.
 const POSSIBLE_LOSSES_KEY: u64 = 0xd0b7_d0b7_d0b7_d0b7;
+/// The same for the measures of the lost nodes.
+const LOST_MEASURES_KEY: u64 = POSSIBLE_LOSSES_KEY + 1;
 
 /// How far the deadlines of one stream set have fired after a batch.
 #[derive(Clone, Copy, Debug)]
@@ -100,6 +104,8 @@ pub(super) struct Alarms {
     pub(super) emitted: Vec<([u8; 16], StreamSetId, i64, Option<u64>)>,
     /// The records of the possible losses that were loaded.
     possible_losses: Set<Vec<u8>>,
+    /// The measures that were loaded with them.
+    lost_measures: LostMeasures,
 }
 
 impl Alarms {
@@ -333,6 +339,10 @@ impl Shard {
         {
             builder.add([POSSIBLE_LOSSES_KEY], &record);
         }
+        let lost = engine.state.lost_measures.without(&self.alarms.lost_measures);
+        if let Some(note) = lost_measures_note(&lost, &self.plan.names) {
+            builder.add([LOST_MEASURES_KEY], &note);
+        }
         next
     }
 }
@@ -375,6 +385,11 @@ impl Engine {
         for loss in live.filter_map(|record| PossibleLoss::read(&mut Reader::new(record::content(record))).ok()) {
             self.state.possible_losses.insert(loss);
         }
+        for note in shard.notes(NoteKind::PossibleLoss, LOST_MEASURES_KEY).filter(|note| record::expiry(note) >= done) {
+            read_lost_measures(note, &shard.plan.names, &mut self.state.values.sets, &mut self.state.lost_measures)
+                .expect("a record of a verified segment");
+        }
+        shard.alarms.lost_measures = self.state.lost_measures.clone();
         shard.alarms.possible_losses = self.state.possible_losses.iter().map(loss_record).collect();
     }
 }

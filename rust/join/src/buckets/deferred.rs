@@ -129,7 +129,7 @@ impl Shard {
             keys.chain([index_key(None, DEFERRED_ROLE)]).filter(|key| !self.deferred.fetched.contains(key)).collect();
         let loaded = self.load(population, state, wanted.clone(), false, room)?;
         for record in wanted.iter().flat_map(|key| self.tuple_records(*key)) {
-            let hash = record::tuple_hash(record).expect("a record of a verified segment");
+            let hash = self.plan.names.record_hash(record);
             let Some(id) = self.loaded_hashes.get(&hash).copied().flatten() else { continue };
             let stored = &state.tuples[id];
             if let Some(unstored) =
@@ -179,7 +179,7 @@ impl Shard {
                 let Some(source) = record::source(&self.plan, record) else { continue };
                 let time = record::time(record).expect("a record of a verified segment");
                 let Some(until) = held_until(population, source, time) else { continue };
-                let hash = record::tuple_hash(record).expect("a record of a verified segment");
+                let hash = self.plan.names.record_hash(record);
                 if record::expiry(record) >= until {
                     held.insert(hash);
                 } else if record::expiry(record) >= state.retained_from(population, source) {
@@ -191,7 +191,7 @@ impl Shard {
             }
         }
         for (record, until, keys) in copies.into_values() {
-            builder.add(keys, &[&until.to_le_bytes(), &record[8..]].concat());
+            builder.add_copy(keys, &[&until.to_le_bytes(), &record[8..]].concat(), &self.segments);
         }
     }
 }

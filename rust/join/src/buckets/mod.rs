@@ -27,6 +27,7 @@ mod reported_absences;
 mod retention;
 mod route;
 mod segment;
+mod sets;
 mod shard;
 mod timelines;
 

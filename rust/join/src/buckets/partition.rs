@@ -229,11 +229,13 @@ impl Partition for Shard {
         }
     }
 
-    fn is_new_partial_match(&mut self, source: SourceId, pair: &QueryResult, set: StreamSetId, due: i64) -> bool {
-        let id = notification_id(&format!("\0{}", self.plan.names.source(source)), pair);
+    fn is_new_partial_match(&mut self, source: SourceId, pair: &QueryResult, due: i64) -> bool {
+        let query = &self.plan.population().queries()[pair.query];
+        let step = query.key.step_group.map(|_| format!(" {}", query.step_number)).unwrap_or_default();
+        let id = notification_id(&format!("\0{}{step}", self.plan.names.source(source)), pair);
         let is_new = !self.was_emitted(&id);
         if is_new {
-            self.record_emitted(id, set, due);
+            self.record_emitted(id, query.stream_set, due);
         }
         is_new
     }

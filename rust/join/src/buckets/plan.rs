@@ -1,20 +1,21 @@
 //! Decides where each subscription runs, by which partition key, and since which version.
 //!
 //! A subscription runs in the hash buckets if all documents of a result share a key, and otherwise in the serial
-//! bucket. Stored tuples lie where earlier plans have put them, so each plan inherits the keys and versions of its
-//! predecessor. A subscription can move to the serial bucket, but never back.
+//! bucket. Stored tuples lie where earlier plans have put them, so each plan inherits the keys, versions and
+//! placements of its predecessor. A subscription can move to the serial bucket, but never back.
 
 use super::floors::StreamComponents;
 use super::key_plan::KeyPlan;
 use super::quiet::{SettledResults, stays_in_bucket};
 use super::quiet_names::{NamedMember, QuietNames};
-use super::record::{self, PartNames, short_name};
+use super::record::{self, NoteKind, PartNames, short_name};
 use super::retention::Retention;
 use super::segment::{Segment, SegmentWriter};
 use super::timelines::SettledEntries;
 use super::{Map, Set};
 use crate::engine::saved::upgrade::Upgrade;
 use crate::plan::identity::meaning::meaning_with;
+use crate::plan::identity::placements::Placement;
 use crate::plan::identity::stable_names::StableNames;
 use crate::plan::parts::{EdgeId, QueryId};
 use crate::plan::patterns::paths::SharedThresholds;
@@ -29,9 +30,11 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
 use xxhash_rust::xxh3::xxh3_128;
 
-/// For a plan with `QUIET`. It also has the names of quiet groups, whose notes earlier releases cannot read.
-const MAGIC_WITH_QUIET: &[u8; 8] = b"SDXPLAN3";
-const MAGIC: &[u8; 8] = b"SDXPLAN2";
+const MAGIC: &[u8; 8] = b"SDXPLAN4";
+/// Format 3 has no placements.
+const MAGIC_UNPLACED: &[u8; 8] = b"SDXPLAN3";
+/// Format 2 also lacks the names of quiet groups.
+const MAGIC_WITHOUT_QUIET: &[u8; 8] = b"SDXPLAN2";
 /// The same layout, but the stable names of edges include thresholds.
 const MAGIC_AS_WRITTEN: &[u8; 8] = b"SDXPLAN1";
 
@@ -133,7 +136,8 @@ fn chain_keys(
     (!classes.is_empty()).then(|| (0..chain.steps.len()).map(key).collect())
 }
 
-/// The saved placement of one subscription.
+/// What a plan saves of one subscription.
+#[derive(Default)]
 struct PlanEntry {
     since: u64,
     is_serial: bool,
@@ -144,9 +148,33 @@ struct PlanEntry {
     meaning: u128,
     /// See [`NamedMember::names`].
     quiet_names: Vec<u64>,
+    placement: Placement,
 }
 
 type PlanEntries = BTreeMap<[u8; 16], PlanEntry>;
+
+/// A subscription's key among the [`PlanEntries`], its [`PlanEntry::meaning`], and its entry in the former plan.
+type Recognised<'f> = ([u8; 16], u128, Option<&'f PlanEntry>);
+
+/// Finds each subscription in the former plan, by its text or else by its meaning.
+fn recognise<'f>(population: &Population, former: &'f PlanEntries, may_change: bool) -> Map<Arc<str>, Recognised<'f>> {
+    let by_meaning: Map<u128, &PlanEntry> = former.values().map(|entry| (entry.meaning, entry)).collect();
+    let (mut names, mut recognised) = (StableNames::new(population), Map::default());
+    for (_, subscription) in population.subscriptions().iter() {
+        let identity = identity(subscription);
+        // The meaning of a placed subscription takes a compilation, which each worker would repeat.
+        let meaning = match former.get(&identity) {
+            Some(entry) if entry.placement != Placement::default() => entry.meaning,
+            None if !may_change && former.is_empty() => 0,
+            _ => xxh3_128(
+                &[&meaning_with(&mut names, population, subscription)[..], subscription.id.as_bytes()].concat(),
+            ),
+        };
+        let before = former.get(&identity).or_else(|| by_meaning.get(&meaning).copied());
+        recognised.insert(subscription.id.clone(), (identity, meaning, before));
+    }
+    recognised
+}
 
 /// The stable names that releases without shared thresholds have stored (`engine/saved/upgrade.rs`).
 #[derive(Debug)]
@@ -214,6 +242,9 @@ impl PartitionPlan {
         let has_legacy_names = former.is_some_and(|saved| saved.starts_with(MAGIC_AS_WRITTEN));
         let (former_version, legacy_version, former) =
             former.map(decode).transpose()?.unwrap_or((lost_plans + 1, 0, PlanEntries::new()));
+        let recognised = recognise(&population, &former, may_change);
+        let placement = |number| Some(recognised[&population.subscriptions()[number].id].2?.placement.clone());
+        let population = population.with_placements(placement).map_or(population, Arc::new);
         let next_version = former_version.max(population.version()) + 1;
         let mut version = former_version.max(population.version() + 1);
         let mut names = StableNames::new(&population);
@@ -224,16 +255,15 @@ impl PartitionPlan {
             None => edge_names[&edge],
         };
         let streams = StreamUse::of(&population);
-        let by_meaning: Map<u128, &PlanEntry> = former.values().map(|entry| (entry.meaning, entry)).collect();
         let (mut serial, mut moved, mut placed) = (Vec::new(), Vec::new(), Vec::new());
         let (mut quiet_members, mut cohorts) = (Vec::new(), Set::default());
         for (number, subscription) in population.subscriptions().iter() {
-            let identity = identity(subscription);
-            let meaning = meaning_with(&mut names, &population, subscription);
-            let meaning = xxh3_128(&[&meaning[..], subscription.id.as_bytes()].concat());
-            let before = former.get(&identity).or_else(|| by_meaning.get(&meaning).copied());
+            let (identity, meaning, before) = recognised[&subscription.id];
             let is_chain = subscription.steps.len() > 1;
-            let chain = is_chain.then(|| chain_keys(&population, subscription, legacy_name)).flatten();
+            let name = |query, edge| {
+                if population.is_placed(subscription) { edge_names[&edge] } else { legacy_name(query, edge) }
+            };
+            let chain = is_chain.then(|| chain_keys(&population, subscription, name)).flatten();
             let reason = streams.reason(&population, subscription, !is_chain || chain.is_some());
             let reason = reason.filter(|reason| may_change || *reason != SerialReason::MayBeRead);
             // A reader stays with its state when its publisher is gone.
@@ -287,7 +317,8 @@ impl PartitionPlan {
             let since = since.unwrap_or(version);
             cohorts.extend(cohort_of(&population, subscription).map(|(set, _)| (set, since)));
             key_plan.add(&population, subscription, since, &keys);
-            entries.insert(identity, PlanEntry { since, is_serial, key, meaning, quiet_names: Vec::new() });
+            let placement = population.placement(subscription);
+            entries.insert(identity, PlanEntry { since, is_serial, key, meaning, quiet_names: Vec::new(), placement });
         }
         let quiet_names = QuietNames::assign(&mut quiet_members);
         for member in quiet_members {
@@ -315,6 +346,7 @@ impl PartitionPlan {
         })
     }
 
+    /// The subscriptions with their inherited placements. Documents must be extracted with this population.
     pub fn population(&self) -> &Population {
         &self.population
     }
@@ -364,7 +396,7 @@ impl PartitionPlan {
                     && !results.take(retention, record)
                     && !entries.take(self, retention, record)
                 {
-                    builder.add(keys, record);
+                    builder.add_copy(keys, record, std::slice::from_ref(segment));
                 }
             }
         }
@@ -376,8 +408,9 @@ impl PartitionPlan {
     /// Estimates from a sample the share of a segment's bytes that [`Self::merge`] would keep.
     pub fn live_share(&self, is_serial: bool, retention: &Retention, segment: &Segment) -> f64 {
         let is_live = |record: &&[u8]| record::is_live(self, is_serial, retention.cutoff(self, record, &[]), record);
-        let live = segment.sample().filter(is_live);
-        live.map(<[u8]>::len).sum::<usize>() as f64 / segment.sample().map(<[u8]>::len).sum::<usize>().max(1) as f64
+        let sample = || segment.sample().filter(|record| record::kind(record) != Some(NoteKind::Set));
+        sample().filter(is_live).map(<[u8]>::len).sum::<usize>() as f64
+            / sample().map(<[u8]>::len).sum::<usize>().max(1) as f64
     }
 }
 
@@ -394,8 +427,7 @@ fn identity(subscription: &Subscription) -> [u8; 16] {
 }
 
 fn encode(version: u64, legacy_version: u64, entries: &PlanEntries) -> Vec<u8> {
-    let has_quiet = entries.values().any(|entry| !entry.quiet_names.is_empty());
-    let mut writer = Writer { bytes: if has_quiet { MAGIC_WITH_QUIET } else { MAGIC }.to_vec() };
+    let mut writer = Writer { bytes: MAGIC.to_vec() };
     writer.write_u64(version);
     writer.length(entries.len());
     for (identity, entry) in entries {
@@ -406,18 +438,19 @@ fn encode(version: u64, legacy_version: u64, entries: &PlanEntries) -> Vec<u8> {
         entry.key.iter().for_each(|name| writer.write_u64(*name));
     }
     entries.values().for_each(|entry| writer.bytes.extend(entry.meaning.to_le_bytes()));
-    for entry in entries.values().filter(|_| has_quiet) {
+    for entry in entries.values() {
         writer.length(entry.quiet_names.len());
         entry.quiet_names.iter().for_each(|name| writer.write_u64(*name));
     }
     writer.write_u64(legacy_version);
+    entries.values().for_each(|entry| writer.block(&entry.placement.encode(&[])));
     writer.bytes
 }
 
 fn decode(bytes: &[u8]) -> Read<(u64, u64, PlanEntries)> {
     const FOREIGN: Malformed = Malformed("the saved join plan is damaged, or from a newer release of Sardonyx");
     let mut reader = Reader::new(
-        [MAGIC_WITH_QUIET, MAGIC, MAGIC_AS_WRITTEN]
+        [MAGIC, MAGIC_UNPLACED, MAGIC_WITHOUT_QUIET, MAGIC_AS_WRITTEN]
             .iter()
             .find_map(|magic| bytes.strip_prefix(*magic))
             .ok_or(FOREIGN)?,
@@ -426,19 +459,19 @@ fn decode(bytes: &[u8]) -> Read<(u64, u64, PlanEntries)> {
     let mut entries = reader.list(|reader| {
         let identity: [u8; 16] = reader.take(16)?.try_into().map_err(|_| FOREIGN)?;
         let (since, is_serial) = (reader.read_u64()?, reader.take(1)?[0] != 0);
-        Ok((
-            identity,
-            PlanEntry { since, is_serial, key: reader.list(Reader::read_u64)?, meaning: 0, quiet_names: Vec::new() },
-        ))
+        Ok((identity, PlanEntry { since, is_serial, key: reader.list(Reader::read_u64)?, ..PlanEntry::default() }))
     })?;
     if !reader.is_empty() {
         for (_, entry) in &mut entries {
             entry.meaning = u128::from_le_bytes(reader.take(16)?.try_into().map_err(|_| FOREIGN)?);
         }
     }
-    for (_, entry) in entries.iter_mut().filter(|_| bytes.starts_with(MAGIC_WITH_QUIET)) {
+    for (_, entry) in entries.iter_mut().filter(|_| bytes.starts_with(MAGIC) || bytes.starts_with(MAGIC_UNPLACED)) {
         entry.quiet_names = reader.list(Reader::read_u64)?;
     }
     let legacy_version = if reader.is_empty() { version } else { reader.read_u64()? };
+    for (_, entry) in entries.iter_mut().filter(|_| bytes.starts_with(MAGIC)) {
+        entry.placement = Placement::decode(reader.block()?)?.0;
+    }
     Ok((version, legacy_version, entries.into_iter().collect()))
 }

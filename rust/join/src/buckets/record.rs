@@ -6,12 +6,12 @@
 //!
 //! Parts of the plan are written as shortened stable names, so any later population can read a record.
 
-use super::Map;
 use super::plan::{LegacyNames, PartitionPlan};
+use super::{Map, Set};
 use crate::engine::saved::witnesses::{read_text, write_text};
 use crate::extract::witnesses::Binding;
 use crate::plan::identity::stable_names::{StableName, StableNames};
-use crate::plan::parts::{Parts, SourceId};
+use crate::plan::parts::{OperandId, Parts, Reading, SourceId};
 use crate::plan::patterns::verbatim::VERBATIM_MARK;
 use crate::plan::population::Population;
 use crate::plan::streams::stream_sets::StreamSetId;
@@ -23,7 +23,7 @@ use crate::state::tuples::values::key_text;
 use crate::time::MOMENTS;
 use sardonyx_index::bytes::{Read, Reader, Writer};
 use smallvec::SmallVec;
-use xxhash_rust::xxh3::Xxh3Default;
+use xxhash_rust::xxh3::{Xxh3Default, xxh3_128};
 
 /// The kinds of note. Their numbers stand where a tuple has the name of its source.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -46,9 +46,11 @@ pub(super) enum NoteKind {
     QuietResult = 7,
     /// A quiet group has had a result.
     QuietEntry = 8,
+    /// Tuples of the segment use a set of variants or steps.
+    Set = 9,
 }
 
-const KINDS: [NoteKind; 9] = [
+const KINDS: [NoteKind; 10] = [
     NoteKind::Seen,
     NoteKind::Alarm,
     NoteKind::Emitted,
@@ -58,6 +60,7 @@ const KINDS: [NoteKind; 9] = [
     NoteKind::Absence,
     NoteKind::QuietResult,
     NoteKind::QuietEntry,
+    NoteKind::Set,
 ];
 /// A reserved operand name, whose cell holds [`Tuple::since`].
 const SINCE: u64 = 0;
@@ -97,11 +100,17 @@ pub(super) struct PartNames {
     sources: NameTable,
     pattern_nodes: NameTable,
     operands: NameTable,
+    /// The names of the operands under which partial matches list their steps.
+    step_lists: Set<u64>,
 }
 
 impl PartNames {
     pub(super) fn new(parts: &Parts, names: &mut StableNames<'_>) -> PartNames {
+        let step_lists = parts.operands.iter().filter(|(_, operand)| {
+            operand.reading == Reading::Members(0) && parts.pattern_nodes[operand.pattern_node].absolute_path.is_none()
+        });
         PartNames {
+            step_lists: step_lists.map(|(id, _)| short_name(names.operand(id))).collect(),
             sources: NameTable::new(parts.sources.iter().map(|(id, _)| (id, names.source(id)))),
             pattern_nodes: NameTable::new(parts.pattern_nodes.iter().map(|(id, _)| (id, names.pattern_node(id)))),
             operands: NameTable::new(parts.operands.iter().map(|(id, _)| (id, names.operand(id)))),
@@ -110,6 +119,20 @@ impl PartNames {
 
     pub(super) fn source(&self, id: SourceId) -> u64 {
         self.sources.names[&id]
+    }
+
+    pub(super) fn operand(&self, id: OperandId) -> u64 {
+        self.operands.names[&id]
+    }
+
+    pub(super) fn operand_named(&self, name: u64) -> Option<OperandId> {
+        self.operands.ids.get(&name).copied()
+    }
+
+    /// Like [`tuple_hash`], but tells apart the partial matches that list different steps.
+    pub(super) fn record_hash(&self, record: &[u8]) -> u128 {
+        let steps = cells(record).find(|(name, _)| self.step_lists.contains(name));
+        tuple_hash(record).expect("a record of a verified segment") ^ steps.map_or(0, |(_, key)| xxh3_128(key))
     }
 }
 
@@ -175,7 +198,7 @@ pub(super) fn source(plan: &PartitionPlan, record: &[u8]) -> Option<SourceId> {
     let name = word(record, 1);
     plan.names.sources.ids.get(&name).copied().or_else(|| {
         let LegacyNames { upgrade, names, .. } = plan.legacy()?;
-        upgrade.stored_sources(plan.population(), *names.sources.ids.get(&name)?, is_of_total(record).ok()?).next()
+        upgrade.stored_sources(plan.population(), *names.sources.ids.get(&name)?, is_of_total(record)).next()
     })
 }
 
@@ -190,19 +213,26 @@ fn at_bindings(record: &[u8]) -> Read<Reader<'_>> {
     Ok(reader)
 }
 
+/// Returns the operand's name and the value's key for each cell of a tuple. A note has no cells.
+pub(super) fn cells(record: &[u8]) -> impl Iterator<Item = (u64, &[u8])> {
+    let at_cells = |record| {
+        let mut reader = at_bindings(record).ok()?;
+        let bindings = reader.length().ok()?;
+        reader.take(bindings * BINDING_BYTES).ok().and(Some(reader))
+    };
+    let mut reader = is_tuple(record).then_some(record).and_then(at_cells);
+    let all = std::iter::from_fn(move || {
+        let reader = reader.as_mut()?;
+        let (name, _binding) = (reader.read_u64().ok()?, reader.read_u32().ok()?);
+        Some((name, reader.block().ok()?))
+    });
+    all.filter(|(name, _)| ![SINCE, LATE, UNCERTAIN].contains(name))
+}
+
 /// Whether a legacy tuple belongs to a total. The keys of totals are verbatim values, which the releases that wrote
 /// such records for other joins did not have.
-pub(super) fn is_of_total(record: &[u8]) -> Read<bool> {
-    let mut reader = at_bindings(record)?;
-    let bindings = reader.length()?;
-    reader.take(bindings * BINDING_BYTES)?;
-    while !reader.is_empty() {
-        let (name, _, key) = (reader.read_u64()?, reader.read_u32()?, reader.block()?);
-        if ![SINCE, LATE].contains(&name) && key_text(key).is_some_and(|text| text.starts_with(VERBATIM_MARK)) {
-            return Ok(true);
-        }
-    }
-    Ok(false)
+pub(super) fn is_of_total(record: &[u8]) -> bool {
+    cells(record).any(|(_, key)| key_text(key).is_some_and(|text| text.starts_with(VERBATIM_MARK)))
 }
 
 /// Returns the legacy names if a tuple comes from a release whose stable names included thresholds.

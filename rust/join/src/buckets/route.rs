@@ -11,6 +11,7 @@ use super::record::{IdentityRef, read_identity, write_identity};
 use crate::engine::outcome::Refusal;
 use crate::engine::publish::{ExtractedDocument, check_timestamp};
 use crate::engine::saved::witnesses::write_witnesses;
+use crate::extract::value_text::ValueText;
 use crate::extract::witnesses::{Witness, Witnesses};
 use crate::plan::parts::SourceId;
 use crate::state::StateFull;
@@ -202,7 +203,8 @@ fn encode_roots(witnesses: &Witnesses<'_>) -> Vec<u8> {
 
 /// Estimates the size of one copy of a witness.
 fn copy_bytes(tuple: &Witness<'_>) -> usize {
-    let values: usize = tuple.values.iter().map(|value| value.value.len() + 16).sum();
+    let bytes = |value: &ValueText<'_>| if let ValueText::Set(set) = value { set.memory_bytes() } else { value.len() };
+    let values: usize = tuple.values.iter().map(|value| bytes(&value.value) + 16).sum();
     values + size_of_val(&tuple.bindings[..]) + tuple.text.as_ref().map_or(0, |text| text.xml.len())
 }
 

@@ -193,12 +193,21 @@ pub(super) struct SegmentWriter {
     tuples: u64,
     until: i64,
     latest_seen: i64,
+    /// The sets that have been added (`sets.rs`).
+    pub(super) set_digests: Set<[u64; 2]>,
 }
 
 impl Default for SegmentWriter {
     fn default() -> SegmentWriter {
         let writer = Writer { bytes: MAGIC.to_vec() };
-        SegmentWriter { writer, pairs: Vec::new(), tuples: 0, until: i64::MIN, latest_seen: i64::MIN }
+        SegmentWriter {
+            writer,
+            pairs: Vec::new(),
+            tuples: 0,
+            until: i64::MIN,
+            latest_seen: i64::MIN,
+            set_digests: Set::default(),
+        }
     }
 }
 
@@ -216,7 +225,7 @@ impl SegmentWriter {
 
     /// Appends the index, and returns the bytes of the segment, or `None` if it has no records.
     pub(super) fn finish(self) -> Option<Vec<u8>> {
-        let SegmentWriter { mut writer, mut pairs, tuples, until, latest_seen } = self;
+        let SegmentWriter { mut writer, mut pairs, tuples, until, latest_seen, .. } = self;
         if pairs.is_empty() {
             return None;
         }

@@ -17,6 +17,7 @@ use super::record::{self, NoteKind};
 use super::reported_absences::StoredAbsences;
 use super::retention::Retention;
 use super::segment::{Segment, SegmentWriter};
+use super::sets::{keep_new_steps, steps_cell};
 use super::timelines::{CertainTimelines, copy_entry_to_serial, names_of_moved};
 use super::{Map, Set, bucket_of};
 use crate::engine::saved::upgrade::{TupleMerger, upgrade_tuple};
@@ -27,6 +28,7 @@ use crate::plan::streams::flows::last_stream;
 use crate::state::admission::Sighting;
 use crate::state::partition::{FIRST_NEW_SERIAL, Partition};
 use crate::state::settings::Settings;
+use crate::state::tuples::step_sets::StepSet;
 use crate::state::tuples::tuple::Tuple;
 use crate::state::tuples::values::Values;
 use crate::state::{State, StateFull};
@@ -120,6 +122,7 @@ pub fn copy_to_serial(
         }
         let is_wanted = record::source(plan, record).is_some_and(|source| sources.contains(&source));
         if is_wanted && record::is_live(plan, true, watermark, record) {
+            let _sets = segment.load_sets(record, &mut state.values.sets)?;
             let tuple = match record::source(plan, record).zip(record::legacy_names(plan, record)?) {
                 None => record::read_tuple(record, &plan.names, population, &mut state)?,
                 Some((source, legacy)) => {
@@ -133,7 +136,7 @@ pub fn copy_to_serial(
                 (keys.contains(&ALL_DEFERRED_KEY), serial.index_keys(&(&tuple, &state.values)));
             if !keys.is_empty() {
                 keys.extend(is_deferred.then(|| serial.deferred_keys(&(&tuple, &state.values))).into_iter().flatten());
-                builder.add(keys, record);
+                builder.add_copy(keys, record, std::slice::from_ref(segment));
                 // The keys of a chain differ here, so all of them get an alarm that cannot be too late.
                 for key in serial.deadline_keys(&(&tuple, &state.values)) {
                     let (index_keys, record) = alarm_record(tuple.time.max(watermark), key, None);
@@ -168,9 +171,11 @@ pub(super) struct Shard {
     pub(super) loaded: Set<Location>,
     /// Caches [`tuples_by_document`], so that a batch scans a key for twins only once.
     possible_twins: Map<Option<u64>, Map<(i64, u64), Locations>>,
-    /// The loaded tuples by [`record::tuple_hash`], where records can have copies: in the serial bucket, or as partners
+    /// The loaded tuples by their `record_hash`, where records can have copies: in the serial bucket, or as partners
     /// of deferred tuples. Legacy records are merged, and have no tuple id.
     pub(super) loaded_hashes: Map<u128, Option<TupleId>>,
+    /// In the serial bucket, the steps of the loaded partial matches, by [`record::tuple_hash`].
+    loaded_steps: Map<u128, StepSet>,
     /// Merges the tuples of earlier releases.
     pub(super) merger: TupleMerger,
     /// Whether there are wide tuples to load, by role.
@@ -217,6 +222,7 @@ impl Shard {
             loaded,
             possible_twins: Map::default(),
             loaded_hashes: Map::default(),
+            loaded_steps: Map::default(),
             merger: TupleMerger::default(),
             has_wide,
             all_bytes,
@@ -370,7 +376,7 @@ impl Shard {
         if is_serial || self.deferred.has_copies {
             let mut known = Set::default();
             found.retain(|location| {
-                let hash = record::tuple_hash(record(*location)).expect("a record of a verified segment");
+                let hash = self.plan.names.record_hash(record(*location));
                 let is_new = !self.loaded_hashes.contains_key(&hash) && known.insert(hash);
                 hashes.extend(is_new.then_some(hash));
                 is_new
@@ -392,18 +398,26 @@ impl Shard {
         let record = |(number, offset): Location| self.segments[number].record(offset);
         for (number, location) in found.iter().copied().enumerate() {
             let legacy = record::legacy_names(plan, record(location)).expect("a record of a verified segment");
-            let read = match legacy {
+            let sets = self.segments[location.0].load_sets(record(location), &mut state.values.sets);
+            let read = sets.and_then(|_sets| match legacy {
                 None => record::read_tuple(record(location), &plan.names, population, state),
                 Some(legacy) => record::read_tuple(record(location), &legacy.names, &legacy.upgrade.legacy, state),
-            };
+            });
             self.loaded.insert(location);
             let mut tuple = read.expect("a record of a verified segment");
+            if self.is_serial()
+                && legacy.is_none()
+                && let Some(cell) = steps_cell(population.parts(), &tuple)
+            {
+                let hash = record::tuple_hash(record(location)).expect("a record of a verified segment");
+                keep_new_steps(&mut tuple, cell, self.loaded_steps.entry(hash).or_default(), &mut state.values);
+            }
             if state.uncertain.remove(&std::mem::replace(&mut tuple.serial, self.loaded.len() as u64)) {
                 state.uncertain.insert(tuple.serial);
             }
             match legacy {
                 None => loaded.push(state.store_until(population, tuple, i64::MAX)),
-                Some(legacy) if record::is_of_total(record(location)).expect("a record of a verified segment") => {
+                Some(legacy) if record::is_of_total(record(location)) => {
                     let source = record::source(plan, record(location)).expect("a live record");
                     loaded.push(self.merger.store_unmerged(&legacy.upgrade, population, state, tuple, source));
                 }
@@ -450,6 +464,7 @@ impl Shard {
                 let tentative =
                     self.alarms.tentative.filter(|(_, serial)| tuple.serial > *serial).map(|(mark, _)| mark);
                 builder.add(keys.into_iter().chain(marks).chain(tentative), &scratch.bytes);
+                builder.add_sets(&scratch.bytes, |digest| state.values.sets.get(digest));
             }
         }
         for ((time, stream, id), sighting) in state.seen() {

@@ -125,8 +125,12 @@ fn fire_tied_timers(
     outcome: &mut Outcome,
 ) {
     let (mut chains, mut unpinned, time) = (TimerOutput::default(), Vec::new(), due.timer.due);
+    let is_next = matches!(due.timer.task(), TimerTask::Next(_));
+    if is_next {
+        engine.absence_operator().collect_pair_marks(population, due.set, due.timer);
+    }
     // An unread document at the time of a `NEXT` pair's partner would not be a nearer partner.
-    let last_relevant = time - i64::from(matches!(due.timer.task(), TimerTask::Next(_)));
+    let last_relevant = time - i64::from(is_next);
     let is_unread = engine.state.watermarks.is_unread(due.set, last_relevant);
     let mut silences = SilenceBatch::default();
     loop {
@@ -147,7 +151,7 @@ fn fire_tied_timers(
         } else {
             silences.add(population, &engine.absence_operator(), due.set, time, fired);
         }
-        let tied = engine.state.timers.first_tie(due.set, due.timer);
+        let tied = engine.state.timers.ties(due.set, due.timer).next();
         let Some(next) = tied.or_else(|| silences.next_timer(&engine.absence_operator(), due.set)) else { break };
         due.timer = next;
     }

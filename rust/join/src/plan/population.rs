@@ -184,8 +184,8 @@ impl Population {
         Cow::Owned(written)
     }
 
-    /// Lets the subscriptions that are added from now on share the constants of their blocks and steps. The ids and stable names of their parts then
-    /// depend on other subscriptions, so buckets and stored witnesses cannot use such a population.
+    /// Lets the subscriptions that are added from now on share the constants of their blocks and steps. Stored data must
+    /// then record their placements (`identity/placements.rs`).
     pub fn with_shared_constants(self) -> Population {
         Population { shares_constants: true, ..self }
     }
@@ -382,7 +382,7 @@ impl Population {
         self.matcher.match_within(&mut worker.caches, &worker.snapshot, document, stream, remaining)
     }
 
-    pub(crate) fn cost_limit(&self) -> u64 {
+    pub fn cost_limit(&self) -> u64 {
         self.matcher.settings().cost_limit
     }
 }

@@ -114,7 +114,7 @@ pub(crate) trait Partition: std::any::Any + std::fmt::Debug + Send + Sync {
     fn record_emitted(&mut self, id: [u8; 16], set: StreamSetId, until: i64);
 
     /// Whether a due pair of `NEXT` continues its chain for the first time. If so, the pair is recorded as emitted.
-    fn is_new_partial_match(&mut self, source: SourceId, pair: &QueryResult, set: StreamSetId, due: i64) -> bool;
+    fn is_new_partial_match(&mut self, source: SourceId, pair: &QueryResult, due: i64) -> bool;
 
     /// `values` has the keys of a quiet period, as one verbatim value.
     fn owns_quiet_key(&self, query: QueryId, values: &str) -> bool;

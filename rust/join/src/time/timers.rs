@@ -142,9 +142,10 @@ impl Timers {
         self.queues.iter().flat_map(move |(set, queue)| queue.range(from..to).map(move |timer| (set, *timer)))
     }
 
-    /// Returns the first timer with the same due time and order as `timer`, which need not be set itself.
-    pub(crate) fn first_tie(&self, set: StreamSetId, timer: Timer) -> Option<Timer> {
-        self.queues.queue(set)?.range(Timer { task: 0, ..timer }..=Timer { task: u32::MAX, ..timer }).next().copied()
+    /// Returns the timers with the same due time and order as `timer`, which need not be set itself.
+    pub(crate) fn ties(&self, set: StreamSetId, timer: Timer) -> impl Iterator<Item = Timer> {
+        let tied = Timer { task: 0, ..timer }..=Timer { task: u32::MAX, ..timer };
+        self.queues.queue(set).map(|queue| queue.range(tied)).unwrap_or_default().copied()
     }
 
     /// Frees the queues of the stream sets that have no timer.

@@ -2,7 +2,8 @@
 
 sardonyx-buckets/batch-N.json    generation, plan, settings, number of buckets, arrival time and `Timing` of batch N,
                                  the repairs of the state that are `due` before it, and those it has `left`
-sardonyx-buckets/plan-HASH.bin   each join's key, and since when it has run; a plan inherits from the one before
+sardonyx-buckets/plan-HASH.bin   each join's key and placement, and since when it has run; a plan
+                                 inherits from the one before
 
 Repairs are `moved`, the joins whose state goes to the serial bucket, and `void`, the marks of duplicates whose units
 are dropped, in hexadecimal.
@@ -72,7 +73,7 @@ class BatchLog:
         elif plan and not self._has_planned:
             # A plan of release 0.4.0 lacks the names under which buckets store quiet periods.
             index = _core.Index.load(generation.path, verify=False)
-            plan = self._store(_core.JoinPlan(index, self.plan(plan), may_change=True), plan)
+            plan = self._store(index, _core.JoinPlan(index, self.plan(plan), may_change=True), plan)
         self._has_planned = True
         record = {"plan": plan, "buckets": before.get("buckets", buckets), "settings": self._settings, **identity}
         record |= {"arrival_us": time.time_ns() // 1000, "due": due, **timing.logged()}
@@ -95,7 +96,6 @@ class BatchLog:
     def _next_plan(self, former: str | None, generation: Generation, batch_id: int) -> tuple[str, list[str]]:
         """The name of the plan for a generation, and the joins that it moves to the serial bucket."""
         index = _core.Index.load(generation.path, verify=False)
-        warn_of_separate_patterns(index)
         saved = None if former is None else self.plan(former)
         earlier = None if saved is None else self._index_of(batch_id - 1)
         if earlier is not None:
@@ -108,10 +108,11 @@ class BatchLog:
         if new := [(name, reason) for name, reason in plan.serial if name not in self._serial]:
             _LOG.warning("joins that run in one task: %s; the first, %r, because %s", len(new), *new[0])
         self._serial = {name for name, _ in plan.serial}
-        return self._store(plan, former), plan.moved
+        return self._store(index, plan, former), plan.moved
 
-    def _store(self, plan: _core.JoinPlan, former: str | None) -> str:
+    def _store(self, index: _core.Index, plan: _core.JoinPlan, former: str | None) -> str:
         """Write a plan unless it equals the former one, and return its name."""
+        warn_of_separate_patterns(index.separate_join_patterns, plan.placed_joins(index))
         if (name := _plan_name(plan.saved)) != former:
             self._folder.write(name, plan.saved)
         return name

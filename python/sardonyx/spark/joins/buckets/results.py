@@ -37,9 +37,12 @@ _AT_ONCE_US = -(2**63)
 
 _COPY = """row_number() OVER (
     PARTITION BY document_id, subscription_id, notification_id, error.kind, mark
-    ORDER BY error.message, uncertainty NULLS LAST
+    ORDER BY error.message, uncertainty DESC NULLS LAST
 )"""
-"""Numbers the rows that several buckets give for one notification or dead letter. A `Broker` gives the first."""
+"""Numbers the rows that several buckets give for one notification or dead letter. A `Broker` gives the first.
+
+The keys of one `NEXT` pair may differ in their marks. `unread_input` then prevails over `tie`, and both over no mark.
+"""
 
 
 def bucket_count(spark: SparkSession) -> int:

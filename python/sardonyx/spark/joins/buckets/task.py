@@ -66,7 +66,7 @@ SPILL_BYTES = 256 * 1024 * 1024
 
 Packet = tuple[int, int, bytes]
 
-_PLANS: dict[tuple[_core.Index, str | None], _core.JoinPlan] = {}
+_PLANS: dict[tuple[_core.Index, str | None], tuple[_core.JoinPlan, _core.Index]] = {}
 _CACHED_PLANS = 2
 _REPORTED = ("units", "hot_keys", "clock_us", "next_deadline_us", "stream_sets", "open_deadlines")
 _MARKS = pa.field("marks", pa.list_(pa.uint64()))
@@ -101,7 +101,7 @@ class BucketTask:
 
     def route(self, batches: Iterable[pa.RecordBatch]) -> Iterator[pa.RecordBatch]:
         """Stage 1: from the columns of `WitnessTask` to packets."""
-        plan, settings = self._plan(), Extractor(self.witnesses.state).compiled
+        (plan, joins), settings = self._plan(), Extractor(self.witnesses.state).compiled
         pending = {label: bytearray() for label in labels(self.buckets)}
         extremes: dict[bytes, tuple[int, bytes]] = {}
 
@@ -111,7 +111,7 @@ class BucketTask:
                 yield _batch(full)
 
         arrival_us, has_dated, has_undated = self.witnesses.arrival_us, False, False
-        for documents, witnesses, errors in self.witnesses.portions(tuple(batch.columns) for batch in batches):
+        for documents, witnesses, errors in self.witnesses.portions(joins, (tuple(each.columns) for each in batches)):
             readable, failures = documents.select(["stream", "timestamp"]).take(witnesses["document"]), [errors]
             lacks = are_undated(readable, self.witnesses.state["timestamps"])
             has_dated |= readable["timestamp"].null_count < len(readable)
@@ -153,7 +153,8 @@ class BucketTask:
     def join(self, label: int, packets: Iterable[Packet], state: BucketState | None) -> Iterator[Packet]:
         """Stage 2: join all packets of one bucket, with the `state` of a stream."""
         parcels, signs = yield from _gather(packets)
-        plan, number, lateness_us = self._plan(), labels(self.buckets).index(label), self.witnesses.state["lateness_us"]
+        plan, _ = self._plan()
+        number, lateness_us = labels(self.buckets).index(label), self.witnesses.state["lateness_us"]
         if not len(parcels) and not signs & {DATED, TICK}:  # otherwise all buckets run
             return
         void = self.skipped if self.void is None else self.void.value
@@ -197,7 +198,7 @@ class BucketTask:
 
     def carry(self, state: BucketState, moved: list[str]) -> Iterator[bytes]:
         """What a hash bucket has of the joins that have `moved` to the serial bucket, as segments for that bucket."""
-        plan, settings = self._plan(), Extractor(self.witnesses.state).compiled
+        (plan, _), settings = self._plan(), Extractor(self.witnesses.state).compiled
         time = state.time(plan, self.witnesses.state["lateness_us"])
         void = b"" if self.void is None else self.void.value
         for segment in state.segments():
@@ -214,15 +215,17 @@ class BucketTask:
             origins = pc.index_in(derived["document_id"], notifications["notification_id"])
             yield _marked(derived, pc.take(output.marks, origins))
 
-    def _plan(self) -> _core.JoinPlan:
+    def _plan(self) -> tuple[_core.JoinPlan, _core.Index]:
+        """The plan, and the index whose witnesses it routes."""
         key = (self.witnesses.index.index(), self.plan_name)
-        if (plan := _PLANS.pop(key, None)) is None:
+        if (planned := _PLANS.pop(key, None)) is None:
             saved = None if self.saved_plan is None else self.saved_plan.value
             plan = _core.JoinPlan(key[0], saved, may_change=saved is not None)
-        _PLANS[key] = plan
+            planned = plan, plan.placed_joins(key[0])
+        _PLANS[key] = planned
         if len(_PLANS) > _CACHED_PLANS:
             del _PLANS[next(iter(_PLANS))]
-        return plan
+        return planned
 
 
 def unpack(batches: Iterable[pa.RecordBatch], void: bytes, with_mark: bool = False) -> Iterator[pa.RecordBatch]:

@@ -19,13 +19,11 @@ use crate::operators::absences::saved::IdKind;
 use crate::operators::absences::silences::ReportedSilences;
 use crate::operators::totals::upgrade::LegacySeries;
 use crate::plan::identity::meaning::matches_saved_identity;
+use crate::plan::identity::placements::Placement;
 use crate::plan::identity::stable_names::{StableName, StableNames};
-use crate::plan::pairs::step_groups::StepPlace;
 use crate::plan::parts::{Reading, SourceKind};
 use crate::plan::patterns::paths::SharedThresholds;
-use crate::plan::patterns::split::SplitLevel;
 use crate::plan::population::Population;
-use crate::plan::subscription::{BlockLayout, Subscription, TablePlace};
 use crate::state::admission::{Sighting, UNKNOWN_CONTENT};
 use crate::state::tuples::documents::name_hash;
 use crate::state::tuples::lifecycle::WITHOUT_POSTINGS;
@@ -207,7 +205,7 @@ pub(crate) fn save(engine: &Engine, population: &Population) -> Vec<u8> {
     out.length(population.len());
     for (_, subscription) in population.subscriptions().iter() {
         out.block(subscription.id.as_bytes());
-        out.block(&[encode_step_places(population, subscription), identity_with_layout(subscription)].concat());
+        out.block(&population.placement(subscription).encode(&subscription.identity()));
         out.write_u64(subscription.since);
     }
     let seen = engine.state.seen();
@@ -251,73 +249,6 @@ pub(crate) fn save(engine: &Engine, population: &Population) -> Vec<u8> {
     let (head, content) = out.bytes.split_at_mut(MAGIC.len() + CHECKSUM_BYTES);
     head[MAGIC.len()..].copy_from_slice(&xxh3_128_with_seed(content, SEED).to_le_bytes());
     out.bytes
-}
-
-/// The identity of a subscription has no control characters. These bytes introduce the parts of its layout.
-const TABLE_PLACE_TAG: u8 = 0;
-const VARIANTS_TAG: u8 = 2;
-
-fn identity_with_layout(subscription: &Subscription) -> Vec<u8> {
-    let mut writer = Writer { bytes: subscription.identity() };
-    match &subscription.layout {
-        BlockLayout::Whole => {}
-        BlockLayout::Split { levels, numbers } => {
-            writer.bytes.push(VARIANTS_TAG);
-            writer.block(&Vec::from_iter(levels.iter().map(|level| *level as u8)));
-            writer.length(numbers.len());
-            numbers.iter().for_each(|number| writer.write_u32(*number));
-        }
-        BlockLayout::Tables(places) => {
-            for place in places {
-                writer.bytes.push(TABLE_PLACE_TAG);
-                writer.write_u32(place.block as u32);
-                writer.write_u64(place.table);
-                writer.write_i64(place.number);
-            }
-        }
-    }
-    writer.bytes
-}
-
-fn split_identity(bytes: &[u8]) -> Read<(&[u8], BlockLayout)> {
-    let Some(end) = bytes.iter().position(|byte| matches!(*byte, TABLE_PLACE_TAG | VARIANTS_TAG)) else {
-        return Ok((bytes, BlockLayout::Whole));
-    };
-    let (mut reader, mut places) = (Reader::new(&bytes[end..]), Vec::new());
-    while !reader.is_empty() {
-        if reader.take(1)?[0] == VARIANTS_TAG {
-            let all = [SplitLevel::Lists, SplitLevel::Thresholds, SplitLevel::Equalities];
-            let levels = reader.block()?.iter().filter_map(|level| all.get(usize::from(*level)).copied()).collect();
-            return Ok((&bytes[..end], BlockLayout::Split { levels, numbers: reader.list(Reader::read_u32)? }));
-        }
-        places.push(TablePlace {
-            block: reader.read_u32()? as usize,
-            table: reader.read_u64()?,
-            number: reader.read_i64()?,
-        });
-    }
-    Ok((&bytes[..end], BlockLayout::Tables(places)))
-}
-
-/// Each place in a step group precedes the identity of its subscription, after this byte. No identity starts with it.
-const STEP_PLACE_TAG: u8 = 1;
-
-fn encode_step_places(population: &Population, subscription: &Subscription) -> Vec<u8> {
-    let mut writer = Writer::default();
-    for place in population.step_places(subscription) {
-        writer.bytes.push(STEP_PLACE_TAG);
-        place.write(&mut writer);
-    }
-    writer.bytes
-}
-
-/// Passes the places at the start of `bytes` to `add`, and returns the remaining bytes.
-fn decode_step_places(mut bytes: &[u8], mut add: impl FnMut(StepPlace)) -> Read<&[u8]> {
-    while let [STEP_PLACE_TAG, rest @ ..] = bytes {
-        add(StepPlace::read(&mut Reader::new(rest))?);
-        bytes = &rest[StepPlace::ENCODED_BYTES..];
-    }
-    Ok(bytes)
 }
 
 /// Checks the magic string and the checksum, and returns the bytes after them.
@@ -365,7 +296,8 @@ pub struct DroppedSubscriptions {
     pub missing: Vec<String>,
 }
 
-/// Decodes [`save`] into an empty engine. Subscriptions with an unchanged meaning get their saved versions and layouts back, and so see the restored tuples. Other subscriptions see only future documents.
+/// Decodes [`save`] into an empty engine. Subscriptions with an unchanged meaning get their saved versions and
+/// placements back, and so see the restored tuples. Other subscriptions see only future documents.
 ///
 /// # Errors
 /// If the bytes are malformed. The population and the engine must then be dropped.
@@ -379,12 +311,8 @@ pub(crate) fn restore(
     let clock = reader.option(Reader::read_i64)?;
     let is_current = [MAGIC, MAGIC_WITHOUT_BEGINNINGS, MAGIC_UNSHARED].iter().any(|magic| bytes.starts_with(*magic));
     let watermarks = if is_current { Some(reader.block()?) } else { None };
-    let mut step_places: HashMap<&str, Vec<StepPlace>, FixedState> = HashMap::default();
-    let saved_subscriptions = reader.list(|reader| {
-        let id = reader.text()?;
-        let identity = decode_step_places(reader.block()?, |place| step_places.entry(id).or_default().push(place))?;
-        Ok((id, split_identity(identity)?, reader.read_u64()?))
-    })?;
+    let saved_subscriptions =
+        reader.list(|reader| Ok((reader.text()?, Placement::decode(reader.block()?)?, reader.read_u64()?)))?;
     let seen = reader.list(|reader| {
         let time = reader.read_i64()?;
         let stream = reader.option(Reader::text)?;
@@ -394,25 +322,22 @@ pub(crate) fn restore(
         Ok((identity, Sighting { digest, version }))
     })?;
     let mut dropped = DroppedSubscriptions::default();
-    let mut restored: HashMap<&str, (u64, BlockLayout), FixedState> = HashMap::default();
-    for (id, (identity, layout), version) in saved_subscriptions {
+    let mut restored: HashMap<&str, (u64, Placement), FixedState> = HashMap::default();
+    for (id, (placement, identity), version) in saved_subscriptions {
         match population.find(id) {
             Some(found) if matches_saved_identity(population, found, identity) => {
-                _ = restored.insert(id, (version, layout))
+                _ = restored.insert(id, (version, placement))
             }
             Some(_) => dropped.changed.push(id.to_owned()),
             None => dropped.missing.push(id.to_owned()),
         }
     }
-    let layout = |subscription: &Subscription| match restored.get(&*subscription.id) {
-        Some((_, layout)) => Some(layout),
+    let placement = |number| match restored.get(&*population.subscriptions()[number].id) {
+        Some((_, placement)) => Some(placement.clone()),
         // The upgrades of older formats know no split paths.
-        None => (!is_current).then_some(&BlockLayout::Whole),
+        None => (!is_current).then(Placement::default),
     };
-    let fixed_steps = |Subscription { id, .. }: &Subscription| {
-        (restored.contains_key(&**id) || !is_current).then(|| step_places.get(&**id).map_or(&[][..], Vec::as_slice))
-    };
-    if let Some(placed) = population.with_placements(layout, fixed_steps) {
+    if let Some(placed) = population.with_placements(placement) {
         *population = placed;
     }
     let has_all_subscriptions = dropped.changed.is_empty() && dropped.missing.is_empty();

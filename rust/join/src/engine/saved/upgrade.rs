@@ -48,7 +48,8 @@ impl Upgrade {
         let mut current = population.clone().with_limits(QueryLimits::STORED);
         let legacy = Population::with_shared_thresholds(shared_thresholds, population.cost_limit());
         let mut upgrade = Upgrade { legacy, pattern_nodes: UpgradeMap::default(), edges: UpgradeMap::default() };
-        for (_, subscription) in population.subscriptions().iter() {
+        // A subscription with a placement is newer than all legacy data.
+        for (_, subscription) in population.subscriptions().iter().filter(|(_, each)| !population.is_placed(each)) {
             let registration = subscription.registration();
             let [before, after] = [&mut upgrade.legacy, &mut current].map(|target| target.parts_of(&registration));
             for ((before, after), step) in before.iter().zip(&after).zip(&subscription.steps) {

@@ -3,6 +3,7 @@
 //! Parts of the plan are written as ids, so both processes need the same population. Spark's checkpoints contain these
 //! bytes, which makes them a stored format.
 
+use crate::collections::number_sets::NumberSet;
 use crate::engine::publish::ExtractedDocument;
 use crate::extract::doubts::Doubt;
 use crate::extract::value_text::ValueText;
@@ -16,6 +17,8 @@ use sardonyx_index::bytes::{Malformed, Read, Reader, Writer};
 const DIGEST_BYTES: usize = 8;
 /// Appended to the list of unsearched pattern nodes to announce that doubts follow the witnesses.
 const HAS_DOUBTS: u32 = u32::MAX;
+/// Stands in place of the text of a value, and announces a set. UTF-8 does not have this byte.
+const SET_FOLLOWS: &[u8] = &[0xff];
 
 /// Encodes the witnesses and the digest of a document.
 pub fn encode_witnesses(ExtractedDocument { witnesses, digest, .. }: &ExtractedDocument<'_>) -> Vec<u8> {
@@ -52,7 +55,12 @@ pub(crate) fn write_witnesses<'w>(
         for value in &tuple.values {
             writer.write_u32(value.operand);
             writer.write_u32(value.binding);
-            writer.block(value.value.as_bytes());
+            if let ValueText::Set(set) = &value.value {
+                writer.block(SET_FOLLOWS);
+                set.write(writer);
+            } else {
+                writer.block(value.value.as_bytes());
+            }
         }
         writer.option(tuple.text.as_ref(), write_text);
     }
@@ -93,7 +101,11 @@ fn read_witnesses<'b>(population: &Population, reader: &mut Reader<'b>) -> Read<
         })?;
         let values = reader.list(|reader| {
             let (operand, binding) = (reader.read_u32()?, reader.read_u32()?);
-            Ok(WitnessValue { operand, binding, value: ValueText::Borrowed(reader.text()?) })
+            let value = match reader.block()? {
+                SET_FOLLOWS => ValueText::Set(NumberSet::read(reader)?),
+                text => ValueText::Borrowed(str::from_utf8(text).map_err(|_| Malformed("a value is not UTF-8"))?),
+            };
+            Ok(WitnessValue { operand, binding, value })
         })?;
         let text = reader.option(read_text)?;
         let is_known = parts.sources.get(source).is_some()

@@ -12,7 +12,7 @@ use super::arrival::shapes_of;
 use super::belated::value_hash;
 use super::cases::{Case, RowMatch};
 use super::rows::TupleRow;
-use super::watches::{Partner, Watch, WatchId};
+use super::watches::{Partner, ResultKey, Watch, WatchId};
 use crate::ids::{TupleId, ValueId};
 use crate::operators::partial_match::{MatchKey, PartialMatch};
 use crate::operators::timer_output::{Silence, TimerOutput};
@@ -48,14 +48,14 @@ pub(super) struct DueResult {
     pub(super) right: Option<TupleId>,
     pub(super) nodes: OutputNodes,
     /// The earliest and the newest version of the subscriptions to which the result applies.
-    since: u64,
+    pub(super) since: u64,
     newest: u64,
     /// The values that the edges of an absence compare.
     pub(super) key: SmallVec<[ValueId; 2]>,
     /// Whether a reply came just before the request, or another document ties with the partner of `NEXT`.
-    is_tied: bool,
+    pub(super) is_tied: bool,
     /// Whether a late document may have been a nearer partner of `NEXT`, or a partner of the absence.
-    has_late_rival: bool,
+    pub(super) has_late_rival: bool,
     /// A possible reply for which `WHERE` raised an error.
     unknown: Option<UnknownPartner>,
     /// Whether a cast failed in the block of a possible reply.
@@ -93,8 +93,8 @@ fn merge_versions(results: &mut Vec<DueResult>) {
     results.sort_unstable();
     results.dedup_by(|next, kept| is_same(next, kept) && (next.since == kept.since || kept.member.is_intermediate));
     results.dedup_by(|next, kept| {
-        let has_other_reasons =
-            (next.is_tied, next.has_doubt, &next.unknown) != (kept.is_tied, kept.has_doubt, &kept.unknown);
+        let has_other_reasons = (next.is_tied, next.has_late_rival, next.has_doubt, &next.unknown)
+            != (kept.is_tied, kept.has_late_rival, kept.has_doubt, &kept.unknown);
         if is_same(next, kept) && has_other_reasons {
             kept.newest = next.since - 1;
         }
@@ -184,6 +184,22 @@ impl AbsenceOperator<'_> {
         due: i64,
         elapsed: i64,
     ) -> WatchVerdict {
+        let mut verdict = self.evaluate_rows(population, shapes, watch, due, elapsed);
+        self.apply_pair_marks(watch.left, &mut verdict.results);
+        verdict.shared.sort_by(|(a, _), (b, _)| (&a.key, a.is_tied).cmp(&(&b.key, b.is_tied)));
+        merge_versions(&mut verdict.results);
+        verdict
+    }
+
+    /// Like [`Self::evaluate_watch`], but with a result for each row and each subscription version.
+    pub(super) fn evaluate_rows(
+        &self,
+        population: &Population,
+        shapes: &[Arc<Shape>],
+        watch: &Watch,
+        due: i64,
+        elapsed: i64,
+    ) -> WatchVerdict {
         let (left, mut verdict) = (&self.state.tuples[watch.left], WatchVerdict::default());
         let id = || self.watches.find(watch.left, watch.awaited);
         let waited = (!self.watches.waited.is_empty()).then(id).flatten().and_then(|id| self.watches.waited_since(id));
@@ -263,8 +279,6 @@ impl AbsenceOperator<'_> {
             }
             Some(())
         });
-        verdict.shared.sort_by(|(a, _), (b, _)| (&a.key, a.is_tied).cmp(&(&b.key, b.is_tied)));
-        merge_versions(&mut verdict.results);
         verdict
     }
 
@@ -505,6 +519,12 @@ impl AbsenceOperator<'_> {
         subjects.find_map(find).or_else(|| of_values().flatten()).map(|loss| loss.exceeded_limit(&self.state.settings))
     }
 
+    pub(super) fn result_key(&self, left: TupleId, result: &DueResult) -> ResultKey {
+        let tuples = || [left].into_iter().chain(result.right).map(|id| &self.state.tuples[id]);
+        let documents = tuples().flat_map(|tuple| &tuple.roots).map(|root| root.document).collect();
+        (result.member, documents, result.nodes.clone(), tuples().map(|tuple| tuple.since).fold(0, u64::max))
+    }
+
     /// Adds a due result to `fired`, as a partial match or as a result for subscriptions. Versions that another tuple
     /// has already given the same result are left out.
     fn report(
@@ -516,20 +536,18 @@ impl AbsenceOperator<'_> {
         (due_result, for_group): (DueResult, Option<Arc<(QuietId, Audience)>>),
         fired: &mut TimerOutput,
     ) {
+        let query = &population.queries()[due_result.member.query];
+        // A timeline notifies only one of several equal results.
+        let repeatable = (query.may_repeat && for_group.is_none()).then(|| self.result_key(left, &due_result));
         let DueResult { member, right, nodes, since, mut newest, key, is_tied, has_late_rival, unknown, has_doubt } =
             due_result;
-        let query = &population.queries()[member.query];
         let sides = [Some(&self.state.tuples[left]), right.map(|right| &self.state.tuples[right])];
-        let visible_since = sides.iter().flatten().map(|tuple| tuple.since).fold(0, u64::max);
-        let since = since.max(visible_since);
+        let since = sides.iter().flatten().map(|tuple| tuple.since).fold(since, u64::max);
         if sides.iter().flatten().map(|tuple| tuple.version).fold(newest, u64::min) < since {
             return;
         }
-        // A timeline notifies only one of several equal results.
-        if query.may_repeat && for_group.is_none() {
-            let documents = sides.iter().flatten().flat_map(|tuple| &tuple.roots).map(|root| root.document).collect();
-            let reported =
-                self.watches.reported.entry((member, documents, nodes.clone(), visible_since)).or_insert(u64::MAX);
+        if let Some(result_key) = repeatable {
+            let reported = self.watches.reported.entry(result_key).or_insert(u64::MAX);
             if *reported <= since {
                 return;
             }
@@ -543,9 +561,13 @@ impl AbsenceOperator<'_> {
                 (key.version, key.since) = (key.version.min(newest), if is_for_all { key.since } else { since });
                 key.is_uncertain |= has_late_rival;
                 let pair = self.state.partition.is_some().then(|| self.state.query_result(member.query, sides, nodes));
-                if self.state.partition.as_mut().zip(pair).is_none_or(|(partition, pair)| {
-                    partition.is_new_partial_match(source, &pair, query.stream_set, due)
-                }) {
+                if self
+                    .state
+                    .partition
+                    .as_mut()
+                    .zip(pair)
+                    .is_none_or(|(partition, pair)| partition.is_new_partial_match(source, &pair, due))
+                {
                     let mut recent = fired.partial_matches.iter_mut().rev().take(MAX_RECENT_MATCHES);
                     match query.key.step_group.and_then(|_| recent.find(|known| known.key == key)) {
                         Some(known) => known.steps.insert(query.step_number),

@@ -17,6 +17,7 @@
 mod arrival;
 mod belated;
 mod cases;
+mod equal_pairs;
 mod fire;
 mod kept_replies;
 pub(crate) mod late_documents;

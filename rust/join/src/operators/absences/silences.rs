@@ -109,7 +109,7 @@ impl SilenceBatch {
     /// Returns another timer that may report one of the collected silences.
     pub(crate) fn next_timer(&mut self, operator: &AbsenceOperator<'_>, set: StreamSetId) -> Option<Timer> {
         std::iter::from_fn(|| self.related_timers.pop_first())
-            .find_map(|timer| operator.state.timers.first_tie(set, timer))
+            .find_map(|timer| operator.state.timers.ties(set, timer).next())
     }
 
     /// Returns the results, with `only_for` set so that each subscription gets each silence once. `is_final` says that

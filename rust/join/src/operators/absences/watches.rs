@@ -4,6 +4,7 @@
 //! the results under construction may still refer to the tuple.
 
 use super::AbsenceOperator;
+use super::equal_pairs::PairMarks;
 use super::late_documents::LateRequests;
 use super::packed::PackedWatches;
 use super::silences::ReportedSilences;
@@ -120,10 +121,12 @@ pub(crate) struct Watches {
     /// The results so far of the timers that are firing together, each with the earliest version that got it. Only
     /// queries that may repeat results are listed.
     pub(super) reported: HashMap<ResultKey, u64, FixedState>,
+    /// Set while timers fire whose equal pairs may differ in their marks.
+    pub(super) pair_marks: Option<PairMarks>,
 }
 
 /// A result's query, documents and output nodes, and the first version that sees its tuples.
-type ResultKey = (ShapeMember, SmallVec<[DocumentId; 2]>, OutputNodes, u64);
+pub(super) type ResultKey = (ShapeMember, SmallVec<[DocumentId; 2]>, OutputNodes, u64);
 
 impl Watches {
     pub(super) fn find(&self, left: TupleId, awaited: Awaited) -> Option<WatchId> {
@@ -219,6 +222,7 @@ impl Watches {
 
     /// Called after each group of tied timers. Tuples that can give the same result always have tied timers.
     pub(crate) fn forget_reported(&mut self) {
+        self.pair_marks = None;
         if !self.reported.is_empty() {
             self.reported.clear();
             self.reported.shrink_to(16);

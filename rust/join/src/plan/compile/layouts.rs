@@ -41,8 +41,9 @@ impl Population {
                 return Ok((splits, levels));
             }
         };
+        let mut is_sorted = false;
         for block in blocks.reduced.iter_mut().filter(|block| block.nodes.len() > 2 && blocks.query.total.is_none()) {
-            self.sort_nodes(block, context)?;
+            is_sorted |= self.sort_nodes(block, context)?;
         }
         for (number, block) in blocks.reduced.iter().enumerate() {
             // A series stores only the measures of the root.
@@ -71,15 +72,20 @@ impl Population {
                 }
             }
         }
+        if is_sorted && splits.is_empty() {
+            // The parts must get the ids that the layout `Whole` gives them.
+            *blocks = ReducedBlocks::new(blocks.query, blocks.stream);
+        }
         Ok((splits, levels))
     }
 
-    /// Sorts the branches of a block by their paths, so that a saved layout fits every wording of the same join.
-    fn sort_nodes(&mut self, block: &mut ReducedBlock, context: &StaticContext<'_>) -> Result<(), XPathError> {
+    /// Sorts the branches of a block by their paths, so that a saved layout fits every wording of the same join. Returns
+    /// false if they need no sorting.
+    fn sort_nodes(&mut self, block: &mut ReducedBlock, context: &StaticContext<'_>) -> Result<bool, XPathError> {
         let paths = block.nodes[1..].iter().map(|node| Ok(self.paths.intern(&node.path, context)?.0));
         let paths = paths.collect::<Result<Vec<PathId>, XPathError>>()?;
         if !paths.iter().any(|path| self.paths.get(*path).has_unindexed_constants()) {
-            return Ok(());
+            return Ok(false);
         }
         let mut keys: Vec<Vec<String>> = vec![Vec::new()];
         for (node, path) in block.nodes[1..].iter().zip(paths) {
@@ -92,7 +98,7 @@ impl Population {
         for position in block.nodes.iter_mut().map(|node| &mut node.parent).chain(&mut block.positions).flatten() {
             *position = moved[position];
         }
-        Ok(())
+        Ok(true)
     }
 
     /// `whole` is the path that the node has without a split.

@@ -47,7 +47,7 @@ pub(super) struct ReducedBlocks<'q> {
     pub(super) reduced: Vec<ReducedBlock>,
     /// For each block and node, whether the node is compared or output.
     used: Vec<Vec<bool>>,
-    stream: Option<&'q Arc<str>>,
+    pub(super) stream: Option<&'q Arc<str>>,
 }
 
 /// Maps a position in the syntax tree (block and node) to the shared pattern node.

@@ -4,7 +4,6 @@
 
 use super::stable_names::StableNames;
 use crate::plan::population::Population;
-use crate::plan::subscription::BlockLayout;
 use crate::plan::subscription::{Registration, ResultTemplate, Subscription};
 use blake2::digest::consts::U16;
 use blake2::{Blake2b, Digest};
@@ -28,8 +27,7 @@ pub(crate) fn meaning_with(
     population: &Population,
     subscription: &Subscription,
 ) -> Meaning {
-    if subscription.layout != BlockLayout::Whole || !population.step_places(subscription).is_empty() {
-        // The numbers of variants and of grouped steps depend on other subscriptions.
+    if population.is_placed(subscription) {
         return meaning_alone(subscription.registration()).expect("a query that was compiled before");
     }
     let mut digest = Blake2b::<U16>::new();

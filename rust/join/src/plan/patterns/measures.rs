@@ -73,13 +73,16 @@ impl Measure {
             return Measure::UpTo(limit);
         }
         let mut words = vec![0; limit as usize / WORD_BITS + 1];
-        for measure in measures {
-            match measure {
-                Measure::UpTo(limit) => fill(&mut words, 0..(limit + 1).max(0) as usize),
-                Measure::Among(set) => set.add_to(&mut words),
-            }
-        }
+        measures.iter().for_each(|measure| measure.add_to(&mut words));
         Measure::from_words(&words).unwrap_or(Measure::NONE)
+    }
+
+    /// Sets the bits of the admitted bounds that are not negative. `words` must have a bit for each.
+    pub(crate) fn add_to(&self, words: &mut [u64]) {
+        match self {
+            Measure::UpTo(limit) => fill(words, 0..(limit + 1).max(0) as usize),
+            Measure::Among(set) => set.add_to(words),
+        }
     }
 
     /// The points whose coordinate on `axis` the measure admits.

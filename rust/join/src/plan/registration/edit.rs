@@ -20,7 +20,6 @@ use foldhash::fast::FixedState;
 use hashbrown::{HashMap, HashSet};
 use sardonyx_index::SegmentBuilder;
 use sardonyx_query::ir::cells::{Cell, Constant, QueryBuilder};
-use sardonyx_query::syntax::xpath::parser::QueryLimits;
 use sardonyx_query::syntax::xscl::ast::{Normal, OperatorKind, Select};
 use sardonyx_transform::evaluate::StandaloneProgram;
 use smallvec::SmallVec;
@@ -123,33 +122,7 @@ impl Population {
         self.recount_versions();
     }
 
-    /// Compiles all subscriptions again with the given layouts and places. Returns `None` if they have those already.
-    /// [`Self::adopt_versions`] must follow.
-    pub(crate) fn with_placements<'s>(
-        &self,
-        layout: impl Fn(&Subscription) -> Option<&'s BlockLayout>,
-        step_places: impl Fn(&Subscription) -> Option<&'s [StepPlace]>,
-    ) -> Option<Population> {
-        let all = || self.subscriptions.iter().map(|(_, subscription)| (subscription, layout(subscription)));
-        all().find(|(known, wanted)| {
-            wanted.is_some_and(|layout| *layout != known.layout)
-                || step_places(known).is_some_and(|places| places != self.step_places(known))
-        })?;
-        let mut placed = Population::new(QueryLimits::STORED, self.cost_limit());
-        (placed.version, placed.shares_constants) = (self.version, self.shares_constants);
-        // Fixed places come first, so that no other subscription takes their numbers.
-        let (fixed, others): (Vec<_>, Vec<_>) = all().partition(|(_, wanted)| wanted.is_some());
-        for (subscription, layout) in fixed.into_iter().chain(others) {
-            placed
-                .insert(subscription.registration(), layout, step_places(subscription))
-                .expect("a query that was compiled before");
-            placed.set_warning(&subscription.id, subscription.warning.clone());
-        }
-        placed.finish_edits();
-        Some(placed.with_limits(self.limits))
-    }
-
-    pub(super) fn insert(
+    pub(crate) fn insert(
         &mut self,
         registration: Registration,
         layout: Option<&BlockLayout>,

@@ -27,6 +27,15 @@ impl StepSet {
         self.0.iter_mut().zip(&other.0).for_each(|(word, bits)| *word |= bits);
     }
 
+    /// Adds the steps that a measure lists, and returns those that were missing.
+    pub(crate) fn insert_new(&mut self, steps: &Measure) -> Measure {
+        let mut new = StepSet(SmallVec::from_elem(0, steps.limit().max(0) as usize / WORD_BITS + 1));
+        steps.add_to(&mut new.0);
+        new.0.iter_mut().zip(&self.0).for_each(|(word, known)| *word &= !known);
+        self.insert_all(&new);
+        Measure::from_words(&new.0).unwrap_or(Measure::NONE)
+    }
+
     pub(crate) fn contains(&self, number: StepNumber) -> bool {
         is_set(&self.0, number.into())
     }

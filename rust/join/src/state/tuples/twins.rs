@@ -22,8 +22,13 @@ const CROWDED_TUPLES: usize = 64;
 const MAX_PATTERN_NODES: usize = 16;
 
 /// Whether `tuple` belongs to the left `source` and comes from the document of `partner`. The caller compares the keys.
+///
+/// An older copy of a repeated document does not count, because its numbers of variants may have been reused since.
 pub(crate) fn is_twin(tuple: &Tuple, source: SourceId, partner: &Tuple) -> bool {
-    tuple.source == source && tuple.roots.len() == 1 && tuple.roots[0].document == partner.roots[0].document
+    tuple.source == source
+        && tuple.roots.len() == 1
+        && tuple.roots[0].document == partner.roots[0].document
+        && tuple.version >= partner.version
 }
 
 impl State {

@@ -172,7 +172,7 @@ impl Values {
         self.entries[id].ref_count += 1;
     }
 
-    pub(super) fn release(&mut self, id: ValueId) {
+    pub(crate) fn release(&mut self, id: ValueId) {
         let entry = &mut self.entries[id];
         entry.ref_count -= 1;
         if entry.ref_count == 0 {

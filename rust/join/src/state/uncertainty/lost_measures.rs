@@ -21,14 +21,14 @@ const MAX_RECORDS_OF_SUBJECT: usize = 64;
 /// New sets are recorded only while all sets take less than `state_bytes` divided by this.
 const STATE_DIVISOR: usize = 8;
 
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 struct LostNode {
     measures: Vec<(OperandId, Measure)>,
     /// The last watermark at which a loss with these measures matters.
     until: i64,
 }
 
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct LostMeasures {
     /// By subject and derived subject.
     records: BTreeMap<(u64, u64), LostNode>,
@@ -76,6 +76,22 @@ impl LostMeasures {
         self.next_sweep = self.next_sweep.or((node.until < i64::MAX).then_some(node.until));
         node.until = self.records.get(&subjects).map_or(node.until, |known| known.until.max(node.until));
         self.records.insert(subjects, node);
+    }
+
+    /// Returns the records that `known` lacks, or has with an earlier expiry.
+    pub(crate) fn without(&self, known: &LostMeasures) -> LostMeasures {
+        let mut new = self.clone();
+        new.records.retain(|subjects, node| known.records.get(subjects).is_none_or(|other| other.until < node.until));
+        new
+    }
+
+    /// The last watermark at which any record matters.
+    pub(crate) fn until(&self) -> Option<i64> {
+        self.records.values().map(|node| node.until).max()
+    }
+
+    pub(crate) fn measures(&self) -> impl Iterator<Item = &(OperandId, Measure)> {
+        self.records.values().flat_map(|node| &node.measures)
     }
 
     /// `translate` maps an operand to its saved id, or to `None` if it is gone.

@@ -1,0 +1,125 @@
+"""Joins on Spark store a node once for all lists, and keep the numbers of the lists from one generation to the next."""
+
+from datetime import UTC, datetime, timedelta
+from itertools import combinations
+from random import Random
+
+import pyarrow.parquet as pq
+import pytest
+
+pytest.importorskip("pyspark")
+from pyspark.sql import functions as sf
+
+from sardonyx import Broker, Document, JoinSettings, Subscription
+from sardonyx.generations import publish_generation
+from sardonyx.spark import join, match_each_batch
+from sardonyx.spark.joins import state as join_state
+from sardonyx.spark.joins.buckets.stream import STATE_STORE
+from sardonyx.spark.portability import SPARK
+from tests.spark.joins.join_support import Driver
+from tests.spark.spark_support import configured
+from tests.support.drivers.join_buckets import Cluster, Oracle, counted, table_of
+
+START = datetime(2026, 5, 1, tzinfo=UTC)
+SETTINGS = JoinSettings(lateness="0 s")
+PAIR = "/order[@c = #][@k->a] FOLLOWED BY{a = b, 1 h} /ship[@k->b]"
+CHAIN = PAIR + " FOLLOWED BY{b = c, 1 h} /bill[@k->c]"
+
+
+def subscribers(query):
+    return [
+        Subscription(f"{len(query)} {each}", query.replace("#", str(each)), "xscl")
+        for each in combinations("012345", 3)
+    ]
+
+
+def documents(batch):
+    """Six orders, the shipments for the batch before, and the bills for the batch before that."""
+    return [
+        Document(
+            f"{name} {batch}.{n}", f"<{name} k='{batch - age}.{n}' c='{n}'/>", "S", START + timedelta(seconds=batch)
+        )
+        for age, name in enumerate(("order", "ship", "bill"))
+        for n in range(6)
+    ]
+
+
+def test_buckets_store_an_order_once(tmp_path):
+    cluster = Cluster(tmp_path, SETTINGS, 2)
+    cluster.change(subscribers(PAIR))
+    cluster.publish(documents(0)[:6])
+    assert cluster.counts["join_state_units"] == 6
+    assert cluster.publish(documents(1)).total() == 60
+
+
+def test_a_table_gives_each_list_its_own_pairs(tmp_path):
+    cluster, library = Cluster(tmp_path, SETTINGS, 2), Oracle(SETTINGS)
+    for runner in (cluster, library):
+        runner.change(subscribers(PAIR) + subscribers(CHAIN))
+    table = [each for batch in range(3) for each in documents(batch)]
+    assert cluster.publish(table, as_table=True) == library.publish(table) != {}
+
+
+@pytest.mark.parametrize(("operator", "count"), [("FOLLOWED BY", 1), ("NOT FOLLOWED BY", 0)])
+def test_a_repeated_reply_is_no_request_by_the_list_of_a_former_subscriber(tmp_path, operator, count):
+    """The list of `b` gets the number that the list of `a` had."""
+    query = "/o[@c = ('#', 'x')][@k->a] " + operator + "{a = b, -1 h TO 1 h} /o[@k->b]"
+    cluster = Cluster(tmp_path, JoinSettings(lateness="1 min"), 2)
+    for names in (["stays"], ["stays", "a"], ["stays", "b"]):
+        cluster.change([Subscription(name, query.replace("#", name), "xscl") for name in names])
+        cluster.publish([Document("reply", "<o c='a' k='1'/>", "S", START)])
+    found = cluster.publish([Document("request", "<o c='b' k='1'/>", "S", START + timedelta(seconds=1))])
+    found += cluster.publish([Document("tick", "<tick/>", "S", START + timedelta(days=1))])
+    assert [row[1] for row in found.elements()] == ["b"] * count
+
+
+@pytest.mark.parametrize("unshared_batches", [0, 2])
+@pytest.mark.parametrize("restarts", [False, True])
+def test_the_driver_follows_subscribers_that_come_and_go(tmp_path, monkeypatch, unshared_batches, restarts):
+    """The first batches may be numbered as by release 0.5.0. A restart repeats the last batch."""
+    random, driver, library = Random(1), Driver(tmp_path, SETTINGS, monkeypatch), Oracle(SETTINGS)
+    for batch in range(7):
+        wanted, broker = random.sample(subscribers(PAIR) + subscribers(CHAIN), 30), Broker()
+        broker.register_many(wanted)
+        driver.publish(broker)
+        library.change(wanted)
+        expected = sorted(row[2] for row in library.publish(documents(batch)).elements())
+        (rows,) = table_of(documents(batch)).to_batches()
+        with monkeypatch.context() as earlier:
+            if batch < unshared_batches:
+                earlier.setattr(join_state, "_NUMBERING", 3)
+            driver.batch(batch, rows)
+        if restarts:
+            driver.restart()
+            driver.batch(batch, rows)
+        assert sorted(driver.told.rows[batch]["notification_id"].to_pylist()) == expected
+        assert bool(driver.joins._engine.index.separate_join_patterns) == bool(unshared_batches)
+
+
+@pytest.mark.parametrize("joins_on", ["executors", "driver"])
+def test_workers_number_the_lists_as_the_state_does(spark, tmp_path, joins_on):
+    if joins_on == "executors" and SPARK < (4, 0):
+        pytest.skip("streams join on the executors from Spark 4.0 on")
+    columns = {name: name for name in ("payload", "document_id", "stream")}
+    options = {"timestamp": sf.timestamp_micros("timestamp"), "joins_on": joins_on, **columns}
+    schema = "payload string, document_id string, stream string, timestamp long"
+    random, library, found = Random(1), Oracle(SETTINGS), []
+
+    def collect(joined, _batch_id=None):
+        found.append(counted(row.asDict(True) for row in joined.collect()))
+
+    (folder := tmp_path / "in").mkdir()
+    for batch in range(3):
+        library.change(random.sample(subscribers(PAIR) + subscribers(CHAIN), 30))
+        publish_generation(library.broker, tmp_path / "g")
+        pq.write_table(table_of(documents(batch)), folder / f"{batch}.parquet")
+        with configured(spark, STATE_STORE | {"spark.sql.shuffle.partitions": "2"}):
+            each = match_each_batch(
+                tmp_path / "g", tmp_path / "state", lambda *_: None, joins=SETTINGS, write_joined=collect, **options
+            )
+            source = spark.readStream.schema(schema).parquet(str(folder))
+            each.attach(source).trigger(availableNow=True).start().awaitTermination()
+        assert found[batch] == library.publish(documents(batch))
+    collect(join(spark.read.parquet(str(folder)), library.subscriptions, **options))
+    (at_once := Oracle(SETTINGS)).change(library.subscriptions)
+    assert found[-1] == at_once.publish([each for batch in range(3) for each in documents(batch)]) != {}
