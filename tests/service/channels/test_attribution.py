@@ -91,13 +91,17 @@ def test_a_busy_or_full_mailbox_is_not_gone(mailbox, reply, fault):
     assert asyncio.run(send(channel(mailbox.url()), "ana@example.org", is_urgent=True)).fault is fault
 
 
-def test_only_a_reply_about_its_content_can_give_a_mail_up(mailbox):
+def test_a_permanent_refusal_can_give_a_mail_up_unless_it_names_a_quota(mailbox):
     verdicts = {
         "554 5.2.0 STOREDRV.Submission.Exception:SubmissionQuotaExceededException": "retry",
         "550 5.4.5 Daily user sending limit exceeded": "retry",
         "554 5.7.1 Spam protection: at most 100 messages per hour": "retry",
         "550 5.7.1 Too many messages from this sender, spam is suspected": "retry",
-        "554 Transaction failed": "retry",
+        "550 5.7.0 Account limit reached": "retry",
+        "554 Not now, try again later": "retry",
+        "554 Transaction failed": "refused",
+        "550 5.7.1 Rejected by a rule of the organisation": "refused",
+        "550 Spam score exceeds the limit": "refused",
         "451 4.7.1 The spam filter is unavailable": "retry",
         "552 5.3.4 Fixed limit exceeded": "refused",
         "552 Message size exceeds the limit": "refused",

@@ -37,12 +37,13 @@ _FOR_NOW = re.compile(
     re.IGNORECASE,
 )
 """A quota of the sender or of the mailbox. Servers report it under any code, even that of a disabled mailbox."""
-_ABOUT_THE_CONTENT = re.compile(
-    r"\A5\.(2\.3|3\.4|6\.\d+)\b|too (large|big|long)|\b(size|content|attachments?|urls?)\b"
-    r"|spam|unsolicited|virus|malware|phishing",
+_LIMIT = re.compile(r"limit|exceed|too (many|much|fast|often)|\b(later|credits?)\b", re.IGNORECASE)
+"""After DATA, these words mean a quota too, unless the limit is one `_OF_THE_MESSAGE`."""
+_OF_THE_MESSAGE = re.compile(
+    r"\A5\.(2\.3|3\.4|6\.\d+)\b|too (large|big|long)|\b(size|length|content|score|attachments?|urls?|links)\b",
     re.IGNORECASE,
 )
-"""The codes of RFC 3463 for size and content, and the words of content filters, which have no code of their own."""
+"""The codes of RFC 3463 for size and content, and the words for what servers measure in a message."""
 _NO_CHAT = re.compile(
     r"channel_not_found|is_archived|\busers?_not_found"  # Slack
     r"|chat not found|bot was (blocked|kicked)|user is deactivated|chat was (deleted|upgraded)"  # Telegram
@@ -127,7 +128,7 @@ def _smtp_fault(error: BaseException | None, code: int, text: str) -> Fault:
     if isinstance(error, smtplib.SMTPDataError):
         if may_be_recipient and _NO_MAILBOX_CODE.match(text):
             return Fault.RECIPIENT
-        return Fault.CONTENT if _ABOUT_THE_CONTENT.search(words) else Fault.UNKNOWN
+        return Fault.UNKNOWN if _LIMIT.search(words) and not _OF_THE_MESSAGE.search(words) else Fault.CONTENT
     if isinstance(error, smtplib.SMTPRecipientsRefused) and may_be_recipient:
         is_described = _VAGUE_CODE.match(text) and _NO_MAILBOX_WORDS.search(words)
         if _NO_MAILBOX_CODE.match(text) or (is_described and not _ABOUT_THE_CLIENT.search(words)):
