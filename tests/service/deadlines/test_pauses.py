@@ -172,6 +172,43 @@ def test_an_outage_without_an_open_deadline_excuses_no_later_reply(past):
     assert past.absent() == ["o1"]
 
 
+@for_both_owners
+@pytest.mark.parametrize("has_deadline", [False, True])
+def test_the_owner_is_told_of_windows_that_are_shorter_than_the_wait_for_retries(past, tenant, has_deadline):
+    past.start()
+    past.become(tenant)
+    past.subscribe()
+    past.subscribe(UNSHIPPED.replace("1 min", "1 d"), "longer")
+    if has_deadline:
+        send(past, order(1))
+    past.stop()
+    past.clock.move(timedelta(hours=8))
+    publishing = past.start().stages.publishing
+    past.idle(18, publishing.read_order.report)
+    told = [
+        (key.subject, condition.events, "may lose absences: 'watch'." in condition.text)
+        for key, condition in publishing.conditions.all().items()
+        if key.kind == "join-order"
+    ]
+    assert told == [(past.account.scope.prefix, 1, True)] * has_deadline
+
+
+def test_a_retried_reply_counts_without_a_dead_letter_if_its_stream_lags_behind_the_clock(past):
+    past.start()
+    past.subscribe()
+    began = past.clock.now() - timedelta(minutes=10)
+    past.publish(*(replace(order(name), timestamp=began, arrival=past.clock.now()) for name in (1, 2)))
+    past.idle(9)
+    past.stop()
+    past.clock.move(seconds(100))
+    past.start()
+    past.publish(replace(order(3), timestamp=began + seconds(109)))
+    past.idle(9)
+    past.publish(replace(ship(2, 0), timestamp=began + seconds(30)))
+    past.idle(100)
+    assert (past.absent(), past.service.dead_letters()) == (["o1", "o3"], [])
+
+
 def test_each_window_is_reported_once_although_a_pause_is_announced_late(past):
     rig, poll = past, start_with(past, depot := Depot(), interval=300)
     rig.subscribe()

@@ -7,11 +7,11 @@ parsing them all would stall publishing. After a crash the former inputs are unk
 from __future__ import annotations
 
 import threading
-from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from datetime import datetime, timedelta
 from functools import cache, partial
-from itertools import chain
+from itertools import chain, islice
 from typing import NamedTuple
 from weakref import WeakKeyDictionary
 from zlib import crc32
@@ -28,6 +28,8 @@ from sardonyx.service.joins.time.read_notes import ReadNotes, Wait, span
 from sardonyx.service.joins.time.timekeeper import Timekeeper
 from sardonyx.service.notices.conditions import Conditions
 from sardonyx.service.tenants.registry import Tenants
+from sardonyx.settings import microseconds
+from sardonyx.store.details import Outage
 from sardonyx.store.reading.queries import Queries
 
 __all__ = ["ReadOrder"]
@@ -50,6 +52,12 @@ _NOTICE = (
     "{until:%Y-%m-%d %H:%M} UTC. They were stamped when they were read, which can change their order and the gaps "
     "between them, so these joins may have lost pairs or absences, or reported wrong ones: {joins}. "
     "Check the documents of that period. "
+)
+_RETRY_NOTICE = (
+    "After an outage, absences wait for publishers' retries from {since:%Y-%m-%d %H:%M} until about "
+    "{until:%Y-%m-%d %H:%M} UTC. Meanwhile an undated reply counts even if it is too late, also for a new request, so "
+    "these joins with shorter windows may lose absences: {joins}. "
+    "Give the replies timestamps, or lower publisher_retry_seconds"
 )
 _WARNING = (
     "{joins} may lose pairs or absences: the documents of {streams} are stamped when they are read, so one that "
@@ -96,12 +104,15 @@ class ReadOrder:
         self._examined_at: datetime | None = None
         self._reported: dict[str, dict[str, Wait]] = {}
         """By owner and stream, the latest reported backlog."""
+        self._examined_retries: set[tuple[str, Outage]] = set()
+        """The owner and the outage of each current wait for retries that has been examined."""
         self._limits: WeakKeyDictionary[Broker, tuple[int, _JoinsByLimit]] = WeakKeyDictionary()
         """By an owner's broker, the generation that was examined, and the result."""
 
     def report(self, *, is_last: bool = False) -> None:
         """Report backlogs and new risks to the owners of the affected joins. Call it every few seconds."""
         with self._reporting:
+            self._report_waits_for_retries()
             now, waits = self._clock.now(), self.notes.waits()
             is_due = is_last or self._examined_at is None or abs(now - self._examined_at) >= _REPORT_INTERVAL
             if not (is_due and (waits or self.notes.undated_streams())):
@@ -116,6 +127,29 @@ class ReadOrder:
                 self.notes.mark_reported(waits)  # after the events, so that every save has the one or the other
                 self._conditions.save()
             self._examined_at = now
+
+    def _report_waits_for_retries(self) -> None:
+        """An engine cannot hold the deadlines from before an outage without holding the later ones too."""
+        recovery = self._timekeeper.recovery
+        owners = [owner for owner, _ in self._deadlines.brokers()] if recovery.is_waiting else []
+        waits = {(owner, outage): end for owner in owners for outage, end in recovery.waits_of(owner).items()}
+        for owner, outage in waits.keys() - self._examined_retries:
+            since, until = outage.until or outage.since, waits[owner, outage]
+            if joins := list(islice(self._short_absences(owner, outage.stream, until - since), _LISTED + 1)):
+                text = _RETRY_NOTICE.format(since=since, until=until, joins=_listed(joins))
+                self._conditions.about(owner).event("join-order", text, cause="retries")
+        self._examined_retries = set(waits)
+
+    def _short_absences(self, owner: str, stream: str | None, wait: timedelta) -> Iterator[str]:
+        """An owner's absences whose window is shorter than a wait for undated replies of a stream (None for all)."""
+        dated = self._timekeeper.pauses.dated
+        for join in Queries(self._population.store, scope=self._tenants.owner_of(owner).scope).all_joins():
+            found = self._deadlines.find(owner + join.subscription_id)
+            if found is not None and found[0] == owner and (outline := found[2]).is_absence:
+                replies = None if outline.reads_derived else outline.streams[-1]
+                is_held = replies not in dated and (replies is None or stream in (None, replies))
+                if is_held and 0 < (outline.window_us or 0) < microseconds(wait):
+                    yield join.subscription_id
 
     def _warn_of_new_inputs(self, inputs: Mapping[str | None, set[Input]]) -> None:
         """Registration cannot warn of a later source or publisher, or of a stream that turns out to be undated."""

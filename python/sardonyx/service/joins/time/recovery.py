@@ -8,7 +8,7 @@ from datetime import datetime, timedelta
 from typing import NamedTuple
 
 from sardonyx.joins.idle import Idle
-from sardonyx.model import to_microseconds
+from sardonyx.model import from_microseconds, to_microseconds
 from sardonyx.service.joins.time.outages import Outages
 from sardonyx.settings import microseconds
 from sardonyx.store.details import Outage
@@ -29,6 +29,8 @@ class _Wait:
     """By the wall clock; None while the outage lasts."""
     exempt: set[str] = field(default_factory=set)
     """The owners that have no open deadline from before the outage's end which is due before `end_us`."""
+    frontiers_us: dict[str, int] = field(default_factory=dict)
+    """By owner, the frontier that it has kept since it began to wait."""
 
 
 class Recovery:
@@ -82,6 +84,18 @@ class Recovery:
             is_dated = bool(dated) if outage.stream is None else outage.stream in dated
             if outage.cause == "down" if is_dated else owner not in wait.exempt:
                 yield outage
+
+    def keep_frontier(self, owner: str, outage: Outage, frontier_us: int) -> int:
+        """The first frontier that was given for an owner and an `awaited` outage."""
+        return self._waits[outage].frontiers_us.setdefault(owner, frontier_us)
+
+    def waits_of(self, owner: str) -> dict[Outage, datetime]:
+        """The ended outages for which an owner has kept a frontier, each with the end of its wait. Thread-safe."""
+        return {
+            outage: from_microseconds(wait.end_us)
+            for outage, wait in self._waits.items()
+            if wait.end_us is not None and owner in wait.frontiers_us
+        }
 
     def with_downtime(self, idle: Idle, time_us: int) -> int:
         """An idle time, moved on by the downtime that it reaches. Old data that is replayed later skips none."""

@@ -81,7 +81,7 @@ class Timekeeper:
         self._store, self._deadlines, self._settings, self._clock = store, deadlines, settings, clock
         self.outages, self.pauses, self.frontiers = Outages(), Pauses(settings.timestamps or ()), FrontierSchedule()
         self.bypassed, self._inputs = BypassDetector(store), InputReports(settings)
-        self.queues, self._recovery = JoinQueues(store), Recovery(timedelta(seconds=retry_seconds))
+        self.queues, self.recovery = JoinQueues(store), Recovery(timedelta(seconds=retry_seconds))
         self._backlogs = InputReports(settings)
         """Follows only the sources that read a backlog."""
         self._catching_up: dict[str, dict[str | None, int]] = {}
@@ -119,7 +119,7 @@ class Timekeeper:
         if beat.running_at is not None and beat.running_at < now and self._deadlines.is_used:
             self.outages.add(Outage("down", beat.running_at, now))
             self.pauses.add_downtime(now)
-        self._recovery.follow(self.outages, now, self._uptime.total_us)
+        self.recovery.follow(self.outages, now, self._uptime.total_us)
 
     @property
     def is_started(self) -> bool:
@@ -185,24 +185,37 @@ class Timekeeper:
         self, owner: str, engine: JoinEngine, frontiers: dict[str | None, int | None]
     ) -> list[tuple[str | None, int | None]]:
         """Keep frontiers before the outages after which publishers may still retry. Downtime concerns all streams."""
-        self._recovery.note_deadline(owner, engine.next_deadline_us)
+        self.recovery.note_deadline(owner, engine.next_deadline_us)
         for outage in self._awaited_retries(owner, engine):
-            since_us = to_microseconds(outage.since)
-            if outage.cause == "down":  # the deadlines of this margin had not fired yet
-                since_us -= microseconds(self._settings.lateness + self._settings.grace)
+            since_us = self.recovery.keep_frontier(owner, outage, self._read_before(outage, engine))
+            if outage.cause == "down":
                 frontiers.setdefault(None, since_us)
             if (frontier_us := frontiers.get(outage.stream)) is not None:
                 frontiers[outage.stream] = min(frontier_us, since_us)
         return list(frontiers.items())
 
+    def _read_before(self, outage: Outage, engine: JoinEngine) -> int:
+        """The event time up to which documents had arrived before an outage. Dated ones may lag behind the clock."""
+        since_us = to_microseconds(outage.since)
+        if outage.cause != "down":
+            return since_us
+        since_us -= microseconds(self._settings.lateness + self._settings.grace)  # these deadlines had not fired yet
+        watermarks_us = [
+            stream_set.watermark_us
+            for stream_set in engine.stream_sets()
+            if stream_set.has_absences and any(map(stream_set.reads, self.pauses.dated))
+        ]
+        latest_us = max(filter(None, watermarks_us), default=since_us)
+        return latest_us if since_us - microseconds(_OLD_DATA) <= latest_us < since_us else since_us
+
     def _awaited_retries(self, owner: str, engine: JoinEngine) -> list[Outage]:
-        if not self._recovery.is_waiting:
+        if not self.recovery.is_waiting:
             return []
         waiting = [stream_set for stream_set in engine.stream_sets() if stream_set.has_absences]
         dated = [name for name in self.pauses.dated if any(stream_set.reads(name) for stream_set in waiting)]
         return [
             outage
-            for outage in self._recovery.awaited(owner, dated)
+            for outage in self.recovery.awaited(owner, dated)
             if not all(self._replays_before(owner, stream_set, outage.since) for stream_set in waiting)
         ]
 
@@ -362,7 +375,7 @@ class Timekeeper:
                 if stream_set.clock_us is not None:
                     history.add(self._idle_of(owner, stream_set))
         self.outages.follow(progress, self.pauses.follow(progress, self._started_at), now)
-        self._recovery.follow(self.outages, now, self._uptime.total_us)
+        self.recovery.follow(self.outages, now, self._uptime.total_us)
         self.frontiers.expire()  # `progress` may be older than the last report before documents
         self._follow_inputs(progress, now)
         for owner in list(self._catching_up):
@@ -453,7 +466,7 @@ class Timekeeper:
             return None
         margin_us = lag_us + microseconds(self._settings.lateness + self._settings.grace)
         latest_us = to_microseconds(self._running_at or self._started_at) - margin_us
-        return max(time_us - lag_us, min(self._recovery.with_downtime(idle, time_us - lag_us), latest_us))
+        return max(time_us - lag_us, min(self.recovery.with_downtime(idle, time_us - lag_us), latest_us))
 
     def heartbeat(self, *, is_last: bool = False) -> None:
         """Save the uptime if that is due, and the outages if they have changed."""
