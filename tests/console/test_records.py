@@ -99,13 +99,17 @@ def test_all_conditions_hold_in_one_statement(site):
     assert set(left_out(site)) == {"low", "deep", "high", "not of A", "euros"}
 
 
-def test_a_total_sees_each_account_and_refuses_to_drop_a_sign(site):
+def test_a_total_sees_each_account_and_a_sum_of_balances_says_what_it_leaves_out(site):
     user = site.start()
     for name in "ab":
         user.publish("bank", name, message(statement(9000, name), statement(-5, "B")))
     form = Form(user, "/alerts/new?kind=total&stream=bank").send(key="$Account", threshold="1")
     assert "given 1 notification" in copy(form).send(LOW, aggregate="count").text()
-    assert "sign of Closing balance stands apart" in form.send(summand="$Closing balance").text()
+    assert "given 2 notifications" in form.send(summand="$Closing balance").text()
+    assert "an overdraft does not count" in form.text()
+    form.save()
+    assert "an overdraft does not count" in form.text(COVERAGE)
+    assert not form.page.xpath("//a[@id = 'widen']")
 
 
 def test_a_mail_names_the_statements_that_matched(site, mailbox):
@@ -214,6 +218,8 @@ def test_uploaded_files_keep_their_names_and_copies_stay_duplicates(site):
     upload(user, {"monday.xml": "<a/>", "copy.xml": "<a/>", "posted.xml": "<posted/>"})
     upload(user, {"monday.xml": "<b/>", "later copy.xml": "<a/>"})
     assert "1 was there already" in upload(user, {"monday.xml": "<b/>"}).text_content()
+    user.ok("POST", "/v1/streams/uploads/documents", "<a/>")
+    user.ok("POST", "/v1/streams/uploads/documents", "<b/>")
     assert [name[:11] for name in user.told("all")] == ["monday.xml", "monday.xml#"]
     assert user.get("/v1/dead-letters") == []
 

@@ -49,7 +49,11 @@ display:
 
 # Saved rules without a record must keep their queries, so these paths stay as they are.
 rule_fields:
-  - {label: Closing balance, path: *credit, type: number, unit: *currency}
+  - label: Closing balance
+    path: *credit
+    type: number
+    unit: *currency
+    caveat: Closing balance is that of a message's first statement, and an overdraft does not count.
   - label: Payment reference
     path: >-
       //camt:Ntry[not(camt:Sts[normalize-space() != 'BOOK'] or camt:RvslInd[. = 'true' or . = '1'])]//camt:TxDtls[not(camt:RtrInf)]

@@ -24,6 +24,9 @@ def possible_records(rule: Rule, selection: Selection) -> dict[str, str]:
     if (vocabulary := selection.vocabulary) is not None:
         if (record := vocabulary.profile.record) is None:
             return {}
+        bound = (selection.key, rule.summand if rule.kind == "total" and rule.aggregate != "count" else "")
+        if any(field.negative and NAMED + field.label in bound for field in record.fields):
+            return {}  # a join can bind the node of an amount, but not its sign
         # A key that repeats is read in all records anyway.
         tested = {condition.path for condition in selection.conditions}
         depends = any(NAMED + field.label in (tested if field.repeats else paths) for field in record.fields)

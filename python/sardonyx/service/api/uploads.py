@@ -24,7 +24,7 @@ from sardonyx.inputs.encoding import as_bytes
 from sardonyx.inputs.items import Item, Records, each_item, joined_bytes
 from sardonyx.inputs.messages import Message
 from sardonyx.model import Document, to_microseconds
-from sardonyx.publishing.identity import was_wrapped
+from sardonyx.publishing.identity import content_id, has_stated_id, was_wrapped
 from sardonyx.publishing.intake.events import event_name
 from sardonyx.publishing.intake.policy import UPLOADS
 from sardonyx.publishing.intake.reader import whole
@@ -34,6 +34,7 @@ from sardonyx.service.api import lines
 from sardonyx.service.problems import Problem
 from sardonyx.service.service import Service
 from sardonyx.settings import Limits
+from sardonyx.store.samples import upload_key
 from sardonyx.system.memory import release_memory
 
 __all__ = ["FormUpload", "Upload"]
@@ -145,6 +146,20 @@ class Upload:
                 self.items.append(found)
                 if is_watched and not document.document_id:
                     self.unnamed += found
+        if not (self._document_id or self._record or self.is_lines):
+            self._name_copies_of_files()
+
+    def _name_copies_of_files(self) -> None:
+        """Give each copy of a file that the console has published the id of that file, so that it is a duplicate."""
+        hashed = [
+            (upload_key(document.document_id, self.stream), document)
+            for document in chain.from_iterable(self.items)
+            if not has_stated_id(document) and document.document_id == content_id(document.payload or b"")
+        ]
+        if hashed and (ids := self._service.intake.references.lookup.repeated_ids(key for key, _ in hashed)):
+            renamed = {id(document): replace(document, document_id=ids[key]) for key, document in hashed if key in ids}
+            for documents in (*self.items, self.unnamed):  # these must keep sharing their objects
+                documents[:] = [renamed.get(id(document), document) for document in documents]
 
     def _payloads(self, body: bytes) -> Iterator[bytes]:
         """The documents of the body, or its files of lines; nothing if they are in `columns`."""
