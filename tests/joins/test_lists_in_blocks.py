@@ -173,6 +173,20 @@ def test_a_malformed_value_is_reported_only_to_the_subscribers_whose_blocks_acce
         assert broker.joins.for_owners == {("unreadable_value", name) for name in warned}
 
 
+def test_repeated_malformed_values_do_not_hide_those_of_other_subscribers():
+    broker = Broker(SETTINGS)
+    query = "/o[@c = ('#', 'x')][@k->a][@p->p] FOLLOWED BY{a = b WHERE q > p, 1 h} /s[@k->b][@p->q]"
+    broker.register_many((str(number), query.replace("#", str(number)), "xscl") for number in range(200))
+
+    def warned(categories):
+        for category in categories:
+            broker.publish(f"<o k='1' c='{category}' p='1,5'/>", timestamp=NOW)
+        return {int(name) for _, name in broker.joins.for_owners}
+
+    assert warned([0] * 30 + [1, 2, 3]) == {0, 1, 2, 3}
+    assert warned(range(60)) >= set(range(60))
+
+
 def test_similar_sets_of_subscribers_share_their_memory_and_keep_their_members():
     random, query = Random(3), "/o[@t > {} or @w > {}][@k->a] FOLLOWED BY{{a = b, 1 h}} /s[@k->b]"
     limits = [(random.randrange(1000), random.randrange(1000)) for _ in range(2400)]

@@ -52,6 +52,25 @@ def test_buckets_store_an_order_once(tmp_path):
     assert cluster.publish(documents(1)).total() == 60
 
 
+@pytest.mark.parametrize(
+    "operator",
+    ["NOT FOLLOWED BY{a = b, #} /ship[@k->b]", "NEXT{a = b, #} /ship[@k->b]", "GROUP{a, #} HAVING count() > 5"],
+)
+def test_a_long_window_keeps_only_the_orders_of_its_own_list(tmp_path, operator):
+    joins = [
+        Subscription(window, f"/order[@c = {tuple(categories)}][@k->a] {operator.replace('#', window)}", "xscl")
+        for categories, window in (("ab", "1 min"), ("xy", "30 d"))
+    ]
+    alone, together = (Cluster(tmp_path / name, SETTINGS, 1) for name in ("alone", "together"))
+    alone.change(joins[:1])
+    together.change(joins)
+    for hour in range(12):
+        time = START + timedelta(hours=hour)
+        orders = [Document(f"{hour}.{n}", f"<order c='a' k='{hour}.{n}'/>", "S", time) for n in range(10)]
+        assert together.publish(orders) == alone.publish(orders)
+    assert together.counts["join_state_units"] == alone.counts["join_state_units"] < 60
+
+
 def test_a_table_gives_each_list_its_own_pairs(tmp_path):
     cluster, library = Cluster(tmp_path, SETTINGS, 2), Oracle(SETTINGS)
     for runner in (cluster, library):

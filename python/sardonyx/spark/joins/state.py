@@ -59,7 +59,8 @@ _METADATA = b"sardonyx"
 _HASH_BYTES = 16
 _NUMBERING = 4
 """How a logged batch numbers pattern nodes. Releases up to 0.2.0 name none, and have a node for each threshold.
-Release 0.3.0 names 2, and has such nodes for totals. Releases up to 0.5.0 name 3, and have a node for each list."""
+Release 0.3.0 names 2, and has such nodes for totals. Releases up to 0.5.0 name 3, and have a node for each list.
+A replay places new joins again, so a change to how the core splits blocks or shares steps needs a new number."""
 _UNSHARED_NUMBERING = 3
 
 

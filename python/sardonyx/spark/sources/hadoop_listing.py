@@ -99,7 +99,7 @@ def walk(entries: Iterable[Entry], children: Callable[[str], list[Entry]], depth
         if not entry.is_folder:
             kind = "hidden" if is_hidden else "unreadable" if entry.error else "file"
             yield Listed(kind, max(depth, 0), entry.size, entry.modified_ns // 10**6, path)
-        elif is_hidden and depth >= 0 and name not in ("_metadata", "_common_metadata"):
+        elif is_hidden and depth >= 0 and not re.fullmatch("_(common_)?metadata", name):
             yield Listed("hidden_folder", depth, 0, 0, path)
         else:
             with suppress(FileNotFoundError):  # removed since its parent was listed

@@ -160,8 +160,10 @@ impl Shard {
             let is_new = |key: &PartitionKey| tuple.time < floor(*key, component) && !self.is_below(*key, tuple);
             for key in keys(tuple).filter(|key| self.is_loaded(*key) && is_new(key)).flatten() {
                 let (count, until) = settled.entry((key, component)).or_insert((0, i64::MIN));
-                (*count, *until) =
-                    (*count + 1, self.needed_for_deadlines_until(tuple).map_or(*until, |expiry| expiry.max(*until)));
+                (*count, *until) = (
+                    *count + 1,
+                    self.needed_for_deadlines_until(tuple, &state.values).map_or(*until, |expiry| expiry.max(*until)),
+                );
             }
         }
         for ((key, component), (_, until)) in settled.into_iter().filter(|(_, (count, _))| *count >= MIN_SETTLED_TUPLES)

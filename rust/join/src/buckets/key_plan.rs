@@ -7,6 +7,7 @@
 //! the buckets of a tuple. Its *roles* say how segments list the tuple: as the left side of a pair (0), as the right
 //! side (1), or for a query with deadlines (`DEADLINE_ROLE`).
 
+use super::deadline_windows::DeadlineWindows;
 use super::keys::{KeySide, Keyed};
 use super::quiet::quiet_key_positions;
 use super::shard::DEADLINE_ROLE;
@@ -49,7 +50,7 @@ pub(super) struct KeyPlan {
     /// For each pair query that is a last step, the positions in `sides` of its left and right key.
     pub(super) result_sides: Map<QueryId, [usize; 2]>,
     /// For each source of queries with deadlines, how far back from a due time they read its tuples.
-    pub(super) deadline_windows: Map<SourceId, i64>,
+    pub(super) deadline_windows: Map<SourceId, DeadlineWindows>,
     /// The keys of `NEXT` and absence queries, as positions among their edges. The flag is true where the query is an
     /// earlier step of a chain, and false where it is the last step. A query can have several keys, because each chain
     /// is partitioned by the values that all its blocks share.
@@ -124,11 +125,10 @@ impl KeyPlan {
             }
             // A partner that is not later counts only if its document does not match the left block too.
             let needs_twins = query.kind == OperatorKind::FollowedBy && query.min_gap <= 0;
-            for source in query.left.into_iter().chain([query.right]) {
+            for (is_left, source) in query.sides() {
                 self.sources.entry(source).and_modify(|known| *known = since.min(*known)).or_insert(since);
                 if query.has_deadlines() {
-                    let longest = self.deadline_windows.entry(source).or_insert(0);
-                    *longest = query.history().max(*longest);
+                    self.deadline_windows.entry(source).or_default().add(*step, query, is_left);
                 }
                 if query.left.is_some() && (needs_twins || population.queries()[last].may_repeat) {
                     self.repeating_sources.insert(source);

@@ -12,6 +12,7 @@
 mod alarms;
 mod batch;
 mod bucket;
+mod deadline_windows;
 mod deferred;
 mod floors;
 mod hot_keys;

@@ -162,9 +162,10 @@ impl Partition for Shard {
         self.evaluates(set, total_key(key), time)
     }
 
-    fn needed_for_deadlines_until(&self, tuple: &Tuple) -> Option<i64> {
-        let window =
+    fn needed_for_deadlines_until(&self, tuple: &Tuple, values: &Values) -> Option<i64> {
+        let windows =
             self.plan.key_plan(self.is_serial()).deadline_windows.get(&tuple.source).filter(|_| !self.is_table)?;
+        let window = windows.longest_for(tuple, self.plan.population().parts(), values);
         let span = window.saturating_add(self.look_back(tuple.source));
         Some(if span == i64::MAX { span } else { tuple.time.saturating_add(span) })
     }

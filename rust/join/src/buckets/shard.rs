@@ -447,8 +447,11 @@ impl Shard {
         let unstored = state.deferred.unstored.as_ref();
         let is_stored = |serial| serial > FIRST_NEW_SERIAL && unstored.is_none_or(|pairs| !pairs.contains(serial));
         for (_, tuple) in state.tuples.iter().filter(|(_, tuple)| is_stored(tuple.serial)) {
-            let mut until =
-                self.plan.population().needed_until(tuple, &state.values).max(self.needed_for_deadlines_until(tuple));
+            let mut until = self
+                .plan
+                .population()
+                .needed_until(tuple, &state.values)
+                .max(self.needed_for_deadlines_until(tuple, &state.values));
             let mut keys = self.index_keys(&(tuple, &state.values));
             let is_deferred = !keys.is_empty() && unstored.is_some_and(|pairs| pairs.was_deferred(tuple.serial));
             if is_deferred || keys.iter().any(|key| held_keys.binary_search(key).is_ok()) {

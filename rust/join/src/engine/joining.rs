@@ -278,8 +278,11 @@ impl Engine {
 
     /// Stores a tuple for as long as any query needs it, or discards it. `siblings` is the number of tuples in its run.
     fn store_if_needed(&mut self, population: &Population, tuple: Tuple, siblings: usize) {
-        let stored_until =
-            self.state.partition.as_ref().and_then(|partition| partition.needed_for_deadlines_until(&tuple));
+        let stored_until = self
+            .state
+            .partition
+            .as_ref()
+            .and_then(|partition| partition.needed_for_deadlines_until(&tuple, &self.state.values));
         let until = population.needed_until(&tuple, &self.state.values).max(stored_until);
         let held = (!self.state.deferred.is_empty()).then(|| {
             let watermark = self.state.retained_from(population, tuple.source).max(self.state.horizon);

@@ -105,7 +105,7 @@ pub(crate) trait Partition: std::any::Any + std::fmt::Debug + Send + Sync {
     fn evaluates_total(&self, set: StreamSetId, key: &str, time: i64) -> bool;
 
     /// The last watermark at which a later batch needs the tuple to derive its deadlines again.
-    fn needed_for_deadlines_until(&self, tuple: &Tuple) -> Option<i64>;
+    fn needed_for_deadlines_until(&self, tuple: &Tuple, values: &Values) -> Option<i64>;
 
     /// Whether a timer of an earlier batch has emitted the result with this id.
     fn was_emitted(&self, id: &[u8; 16]) -> bool;

@@ -42,6 +42,13 @@ pub(crate) struct Bound {
     pub(crate) min: i64,
 }
 
+impl Bound {
+    /// Returns the bound for the measures of a single tuple, which counts as the right side.
+    pub(crate) fn on_right_side(&self) -> Bound {
+        Bound { dimension: Dimension { is_left: false, ..self.dimension }, ..*self }
+    }
+}
+
 /// Encodes a measure as text, so that a tuple can store it like any other value.
 pub(crate) fn measure_text(measure: i64) -> String {
     itoa::Buffer::new().format(measure).to_owned()

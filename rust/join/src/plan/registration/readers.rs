@@ -8,7 +8,7 @@ use super::change_log::ChangeLog;
 use crate::collections::persistent::{IdList, add_sorted, remove_sorted};
 use crate::plan::absences::shapes::{ShapeMember, WatchPlan};
 use crate::plan::parts::{FOLLOWER_RETENTION, QueryId, Source, SourceId};
-use crate::plan::patterns::bounds::{Bound, BoundIndex, Dimension};
+use crate::plan::patterns::bounds::{Bound, BoundIndex};
 use crate::plan::population::Population;
 use crate::plan::query::QueryKey;
 use crate::plan::streams::flows::streams_of;
@@ -37,9 +37,7 @@ fn pair_entries(key: &QueryKey, source: SourceId) -> impl Iterator<Item = (i64, 
         .filter(move |(is_left, side_source)| is_pair && *side_source == source && !key.bounds_of(*is_left).is_empty());
     sides.map(|(is_left, _)| {
         let window = if is_left { key.max_distance() } else { key.look_back().unwrap_or(FOLLOWER_RETENTION) };
-        let as_right_side =
-            |bound: &Bound| Bound { dimension: Dimension { is_left: false, ..bound.dimension }, ..*bound };
-        (window, key.bounds_of(is_left).iter().map(as_right_side))
+        (window, key.bounds_of(is_left).iter().map(Bound::on_right_side))
     })
 }
 

@@ -9,6 +9,7 @@ use crate::extract::witnesses::{Witness, WitnessValue};
 use crate::plan::conditions::{Conversion, ExpectedTexts, Form};
 use crate::plan::parts::{OperandId, QueryId, SourceKind};
 use crate::plan::patterns::bounds::Bound;
+use crate::plan::patterns::measures::Measure;
 use crate::plan::patterns::verbatim::{typed_parts, verbatim_texts};
 use crate::plan::population::Population;
 use crate::plan::subscription::Subscription;
@@ -20,6 +21,7 @@ use sardonyx_query::library::{AtomicType, parse_double};
 use sardonyx_query::lint::converter::Converter;
 use smallvec::SmallVec;
 use std::collections::VecDeque;
+use std::hash::{BuildHasher, Hash, Hasher};
 use std::sync::Arc;
 
 /// After an edit, the forms are scanned again only once one value has been checked for every this many forms.
@@ -29,6 +31,7 @@ const WARNING_INTERVAL_US: i64 = 3_600_000_000;
 /// A warning scans all subscriptions, so it is repeated only once one value has been checked for every this many
 /// subscriptions.
 const SUBSCRIPTIONS_PER_VALUE: usize = 16;
+const MAX_TESTED: usize = 1024;
 
 const NOT_A_NUMBER: &str = "NaN";
 
@@ -50,8 +53,10 @@ struct LastWarning {
     checked_count: usize,
     /// The subscriptions that apply the conversion, but whose blocks have accepted no such value since then.
     unwarned: Vec<Arc<str>>,
-    /// How often one of those has been tested against a value.
+    /// How often an unwarned subscription has been tested against a value. Hashing a large witness counts too.
     test_count: usize,
+    /// The [`acceptance_hash`] of some values that no unwarned subscription accepts.
+    tested: HashSet<u64, FixedState>,
 }
 
 /// Checks values as their tuples are created, and collects the warnings for the engine. It is not saved.
@@ -145,6 +150,21 @@ fn accepts(
     })
 }
 
+/// Hashes everything that [`accepts`] reads of a witness.
+fn acceptance_hash(population: &Population, witness: &Witness<'_>, value: &WitnessValue<'_>) -> u64 {
+    let (mut hasher, operands) = (FixedState::default().build_hasher(), &population.parts().operands);
+    value.binding.hash(&mut hasher);
+    witness.bindings.iter().for_each(|binding| (binding.pattern_node, binding.parent).hash(&mut hasher));
+    for other in witness.values.iter().filter(|other| operands[other.operand].reading.measure_number().is_some()) {
+        (other.operand, other.binding).hash(&mut hasher);
+        match other.value.measure() {
+            Measure::UpTo(limit) => limit.hash(&mut hasher),
+            Measure::Among(set) => set.digest().hash(&mut hasher),
+        }
+    }
+    hasher.finish()
+}
+
 impl UnreadableValues {
     /// Checks a verbatim value of a witness with the timestamp `time`.
     pub(crate) fn check(
@@ -167,13 +187,24 @@ impl UnreadableValues {
             let conversion = (value.operand, conversion);
             self.renew_warning(population, conversion, misreading, time);
             let Some(last) = self.warned.get_mut(&(conversion, misreading)) else { continue };
-            if last.test_count > SUBSCRIPTIONS_PER_VALUE * (population.len() + self.checked_count - last.checked_count)
-            {
+            if last.tested.len() == MAX_TESTED {
+                last.tested.clear();
+            }
+            if last.unwarned.is_empty() {
+                continue;
+            }
+            // When telling the subscriptions apart becomes too costly, all are warned.
+            let budget = SUBSCRIPTIONS_PER_VALUE * (population.len() + self.checked_count - last.checked_count);
+            let warns_all = last.test_count > budget;
+            last.test_count += witness.values.len() / SUBSCRIPTIONS_PER_VALUE;
+            if !warns_all && !last.tested.insert(acceptance_hash(population, witness, value)) {
                 continue;
             }
             last.test_count += last.unwarned.len();
             let affected = last.unwarned.extract_if(.., |id| {
-                population.find(id).is_some_and(|subscription| accepts(population, subscription, witness, value))
+                population
+                    .find(id)
+                    .is_some_and(|subscription| warns_all || accepts(population, subscription, witness, value))
             });
             self.unreported.extend(affected.map(|id| (misreading, id)));
         }
@@ -228,7 +259,9 @@ impl UnreadableValues {
         let converting = population.subscriptions().iter().filter(|(_, subscription)| converts(&subscription.steps));
         let unwarned = converting.map(|(_, subscription)| subscription.id.clone()).collect();
         let (version, checked_count) = (population.version(), self.checked_count);
-        self.warned
-            .insert((conversion, misreading), LastWarning { time, version, checked_count, unwarned, test_count: 0 });
+        self.warned.insert(
+            (conversion, misreading),
+            LastWarning { time, version, checked_count, unwarned, test_count: 0, tested: HashSet::default() },
+        );
     }
 }
