@@ -133,9 +133,9 @@ def test_a_failing_feed_shows_why_and_holds_no_deadline_once_it_is_removed(site,
     poll_again(operator, source)
     assert polled(operator, source, "failing")["error"] == f"{web.url}/feed returned 503 Service Unavailable"
     outages, now = site.service.stages.publishing.timekeeper.outages, site.service.clock.now()
-    outages.follow(outages.progress(), now)
+    outages.follow(outages.progress(), [], now)
     operator.ok("DELETE", f"/v1/sources/{source['id']}")
-    outages.follow(outages.progress(), now)
+    outages.follow(outages.progress(), [], now)
     assert [each.until for each in outages.all(now + timedelta(days=1)) if each.source] == [now]
 
 
