@@ -136,7 +136,7 @@ fn chain_keys(
     (!classes.is_empty()).then(|| (0..chain.steps.len()).map(key).collect())
 }
 
-/// What a plan saves of one subscription.
+/// The saved entry of one subscription in a plan.
 #[derive(Default)]
 struct PlanEntry {
     since: u64,

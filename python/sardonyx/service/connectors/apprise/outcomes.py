@@ -43,7 +43,7 @@ _OF_THE_MESSAGE = re.compile(
     r"\A5\.(2\.3|3\.4|6\.\d+)\b|too (large|big|long)|\b(size|length|content|score|attachments?|urls?|links)\b",
     re.IGNORECASE,
 )
-"""The codes of RFC 3463 for size and content, and the words for what servers measure in a message."""
+"""The codes of RFC 3463 for size and content, and the words for a message's measured properties."""
 _NO_CHAT = re.compile(
     r"channel_not_found|is_archived|\busers?_not_found"  # Slack
     r"|chat not found|bot was (blocked|kicked)|user is deactivated|chat was (deleted|upgraded)"  # Telegram

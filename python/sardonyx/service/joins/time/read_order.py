@@ -129,7 +129,7 @@ class ReadOrder:
             self._examined_at = now
 
     def _report_waits_for_retries(self) -> None:
-        """An engine cannot hold the deadlines from before an outage without holding the later ones too."""
+        """An engine cannot hold the deadlines from before an outage without holding later deadlines too."""
         recovery = self._timekeeper.recovery
         owners = [owner for owner, _ in self._deadlines.brokers()] if recovery.is_waiting else []
         waits = {(owner, outage): end for owner in owners for outage, end in recovery.waits_of(owner).items()}

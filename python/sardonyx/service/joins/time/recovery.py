@@ -1,4 +1,4 @@
-"""What follows an outage: the time of joins catches up, and absences wait for publishers to retry."""
+"""Recovery from an outage: the time of joins catches up, and absences wait for publishers to retry."""
 
 from __future__ import annotations
 

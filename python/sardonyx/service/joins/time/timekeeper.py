@@ -195,7 +195,7 @@ class Timekeeper:
         return list(frontiers.items())
 
     def _read_before(self, outage: Outage, engine: JoinEngine) -> int:
-        """The event time up to which documents had arrived before an outage. Dated ones may lag behind the clock."""
+        """The event time up to which documents had arrived before an outage. Timestamps may lag behind the clock."""
         since_us = to_microseconds(outage.since)
         if outage.cause != "down":
             return since_us

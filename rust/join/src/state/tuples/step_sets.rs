@@ -27,7 +27,7 @@ impl StepSet {
         self.0.iter_mut().zip(&other.0).for_each(|(word, bits)| *word |= bits);
     }
 
-    /// Adds the steps that a measure lists, and returns those that were missing.
+    /// Adds the steps that a measure lists, and returns the steps that were missing.
     pub(crate) fn insert_new(&mut self, steps: &Measure) -> Measure {
         let mut new = StepSet(SmallVec::from_elem(0, steps.limit().max(0) as usize / WORD_BITS + 1));
         steps.add_to(&mut new.0);
