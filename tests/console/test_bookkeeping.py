@@ -52,8 +52,6 @@ def test_three_rules_give_the_alarms_of_lxml(site, tmp_path, monkeypatch):
             site.client.portal.call(week.clock.move, timedelta(minutes=minutes))
             site.client.portal.call(site.service.fire_deadlines)
         assert alarms_in(user.get("/v1/notifications?limit=1000"), books.published) == books.alarms()
-        standings = Form(user, "/subscriptions/total").text("*[@class = 'standings']")
-        assert ("Both Ltd 6,000.50 EUR" in standings, "Below Ltd 4,000.00 EUR" in standings) == (True, True)
         assert user.get("/v1/dead-letters") == []
 
 

@@ -2,13 +2,10 @@
 
 import shutil
 from datetime import UTC, datetime, timedelta
-from decimal import Decimal
 
-import pytest
 import sqlalchemy as sa
 from lxml import html
 
-from sardonyx.service.accounts import standings
 from sardonyx.service.console import alert_list, consent, digests, faults
 from sardonyx.store import tables
 from sardonyx.store.service import histograms
@@ -191,59 +188,6 @@ def test_charts_count_only_what_the_account_sees_and_say_where_counting_ends(sit
     for span, count in {"hour": "0", "day": "3", "week": "3", "month": "3"}.items():
         assert texts(tenant, f"/?range={span}", "//td[5]//b") == [count]
         assert texts(tenant, f"/subscriptions/all?range={span}", "//figcaption//b") == [count]
-
-
-@pytest.mark.parametrize(
-    ("having", "expected"),
-    [
-        ("sum(v) > 50", {"A": "60.5", "<B>": "40"}),
-        ("count() >= 50", {"A": "2", "<B>": "1"}),
-        ("avg(v) < 50", {"A": "30.25", "<B>": "40"}),
-    ],
-)
-def test_a_total_shows_how_near_each_key_is(site, monkeypatch, having, expected):
-    def publish(stream, key, amount):
-        operator.publish(stream, f"{key[0]}{amount}", f"<bill><from>{key}</from><sum>{amount}</sum></bill>")
-
-    operator, user = site.start(), site.tenant("acme")
-    publish("shop", "Earlier", 1)
-    user.subscribe("t", f"shop/bill[from->k][sum->v] GROUP{{k, 1 d}} HAVING {having}", language="xscl")
-    for stream, key, amount in (("shop", "A", 30), ("shop", "&lt;B>", 40), ("hr", "A", 9), ("shop", "A", 30.5)):
-        publish(stream, key, amount)
-    sample = {"files": ("a.xml", "<bill><from>A</from><sum>7</sum></bill>")}
-    operator.ok("POST", "/upload", data={"stream": "shop"}, files=sample)
-    keys, totals = (texts(user, "/subscriptions/t", f"//*[@class = 'standings']//{name}") for name in ("bdi", "b"))
-    assert (keys, list(map(Decimal, totals))) == (list(expected), list(map(Decimal, expected.values())))
-    assert "are incomplete" not in user.get("/subscriptions/t")
-    monkeypatch.setattr(standings, "_DOCUMENTS", 2)
-    assert "are incomplete" in user.get("/subscriptions/t")
-    for action in ("pause", "resume"):
-        user.ok("POST", f"/v1/subscriptions/t/{action}")
-        assert "<meter" not in user.get("/subscriptions/t")
-
-
-@pytest.mark.parametrize("has_tenant", [False, True])
-def test_totals_do_not_silently_differ_from_the_join(site, has_tenant):
-    def publish(stream, hours):
-        when = {"timestamp": (datetime.now(UTC) - timedelta(hours=hours)).isoformat()}
-        operator.ok("PUT", f"/v1/streams/{stream}/documents/{hours}", f"<a>{hours}</a>", params=when)
-
-    def shown(name):
-        path = f"/subscriptions/{name}"
-        return texts(user, path, "//*[@class = 'standings']//b"), "are incomplete" in user.get(path)
-
-    operator = site.start(streams={"shop": {"keep_days": 1}})
-    user = site.tenant("acme", streams=("shop", "old")) if has_tenant else operator
-    user.subscribe("source", "SELECT <a/> FROM shop/b PUBLISH derived", language="xscl")
-    for stream in ("shop", "old", "derived"):
-        user.subscribe(stream, f"{stream}/a GROUP{{30 h}} HAVING count() > 5", language="xscl")
-    for stream, hours in (("old", 100), ("shop", 0), ("shop", 20)):
-        publish(stream, hours)
-    assert shown("shop") == (["1"], False), "the second document was late"
-    assert shown("old") == ([], True)
-    assert "How near" not in user.get("/subscriptions/derived")
-    change(site, tables.subscription, {}, changed_at=datetime.now(UTC) - timedelta(days=2))
-    assert shown("shop") == (["1"], True), "the window outlasts retention"
 
 
 def test_an_open_deadline_has_the_title_of_its_document(site):

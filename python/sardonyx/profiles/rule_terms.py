@@ -23,6 +23,11 @@ class DocumentType(Settings, frozen=True):
         default=(), description="Where the form preselects it: `filter`, `total`, `absence` (the request) or `reply`."
     )
     caveats: dict[_Role, str] = Field(default={}, description="By the same words, a sentence on what does not count.")
+    states: dict[Literal["answered", "waiting", "overdue"], str] = Field(
+        default={},
+        description="What pages call a request that awaits this type of reply, if not `answered`, `waiting` and "
+        "`overdue`.",
+    )
 
 
 class RuleField(Settings, frozen=True):

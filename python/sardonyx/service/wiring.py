@@ -130,7 +130,9 @@ class Stages:
         gauge("sardonyx_tenants", "Tenants.", lambda: len(self.tenants))
         join_bytes = publishing.tenant_joins.state_bytes
         gauge("sardonyx_tenant_join_state_bytes", "The state of all tenants' joins.", join_bytes)
-        gauge("sardonyx_join_deadlines", "Open deadlines of all joins.", publishing.deadlines.count)
+        gauge(
+            "sardonyx_join_deadlines", "Open deadlines of all joins.", lambda: publishing.timekeeper.state_of("").open
+        )
         queued_bytes = publishing.timekeeper.queues.payload_bytes
         gauge("sardonyx_join_queue_bytes", "The documents that wait in the store for a slower source.", queued_bytes)
         held = "1 for each stream whose deadlines wait for a source."

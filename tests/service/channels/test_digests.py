@@ -98,7 +98,7 @@ def test_nothing_amid_its_release_splits_a_digest(request, tmp_path, settings, m
         await service.close()
 
     asyncio.run(run())
-    assert mailbox.subjects() == ["urgent: n1"] * (event == "notification") + ["a0 (and 49 more)"]
+    assert mailbox.subjects() == ["urgent: n1"] * (event == "notification") + ["a0 (and 49 more: odd, even)"]
     assert numbers(mailbox.mails[-1].text) == list(range(50))
 
 
@@ -125,7 +125,7 @@ def test_an_undelayed_notification_among_delayed_ones_leads_their_digest(tmp_pat
             assert seen == list(range(120))
 
     asyncio.run(run())
-    assert mailbox.subjects() == ["urgent: n0 (and 120 more)", "urgent: n60"]
+    assert mailbox.subjects() == ["urgent: n0 (and 120 more: even, odd)", "urgent: n60"]
 
 
 def test_a_tenants_long_backlog_is_one_mail_with_a_link(site, settings, mailbox):  # noqa: F811

@@ -117,7 +117,7 @@ def test_a_digest_has_the_fields_and_a_transformation_only_its_result(operator, 
     operator.publish_many("inbox", {"1": MACHINE, "2": rss(item("1", "Ferry"), title="Port News")})
     until(lambda: len(mailbox.mails) == 2)
     mail = mailbox.mails[1]
-    assert mail["Subject"] == f"{HEADLINE} (and 1 more)"
+    assert mail["Subject"] == f"{HEADLINE} (and 1 more: one, two)"
     assert mail.text.startswith(f"{HEADLINE}\n{' · '.join(FIELDS)}\n")
     assert "Ferry\nFeed: Port News\n" in mail.text
     assert re.findall(r'href="[^"]*/subscriptions/(\w+)">Open the alert (\w+)', mail.html) == [

@@ -92,6 +92,7 @@ types:
   - name: payment
     test: //camt:Ntry
     default_for: [reply]
+    states: {answered: paid}
     caveats:
       filter: &whole A bank message with several payments counts once.
       total: *whole

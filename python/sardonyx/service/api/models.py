@@ -239,13 +239,16 @@ class DeadlinesState(Model):
     next_due: datetime | None = Field(description="When the first is due, in the time of the documents.")
     held: list[OutageState] = Field(description="The outages for which deadlines wait now.")
     pending: list[PendingState] = Field(description="A subscription's first 20 deadlines; empty in `/v1/deadlines`.")
+    is_estimate: bool = Field(
+        description="Whether joins times deadlines exceed 400,000, so that `open` counts shared and dropped timers."
+    )
 
     @classmethod
     def of(cls, state: OpenDeadlines) -> Self:
         """The state of an account or a subscription."""
         held = [OutageState(**outage_fields(each)) for each in state.held]
         pending = [PendingState(documents=list(each.documents), due=each.due) for each in state.pending]
-        return cls(open=state.open, next_due=state.next_due, held=held, pending=pending)
+        return cls(open=state.open, next_due=state.next_due, held=held, pending=pending, is_estimate=state.is_estimate)
 
 
 class TimedSubscriptionState(SubscriptionState):

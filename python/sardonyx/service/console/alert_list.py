@@ -55,7 +55,8 @@ def rows_of(account: Account, found: list[StoredSubscription], axis: TimeAxis, l
     histories = of_matches(account, axis.starts, names, limit)
     stops = readers.stopped(account.store, [account.scope.stored(name) for name in names])
     failures, since, rows = last_failures(account, names), account.clock.now() - RECENT, []
-    has_outage = any(known.subscription.language == "xscl" for known in found) and bool(account.deadlines().held)
+    has_joins = any(known.subscription.language == "xscl" for known in found)
+    has_outage = has_joins and bool(account.stages.publishing.timekeeper.held_for(account.scope.prefix))
     for known in found:
         name, endpoint = known.subscription.subscription_id, endpoints.get(known.endpoint or "")
         matches = counts.get(known.number, Matches(known.match_count, known.last_matched_at))
@@ -136,11 +137,14 @@ def router(service: Service, pages: Pages) -> APIRouter:
         if not (shown or is_search or after or following):
             return pages(request, "first-steps.html", faults=faults, **first_steps(account, request))
         axis = axis_of(account, span)
+        has_joins = any(known.subscription.language == "xscl" for known in shown)
+        counts = account.deadlines().by_subscription if has_joins else {}
         return pages(
             request,
             "subscriptions.html",
             rows=rows_of(account, shown, axis, SMALL_CHART_ROWS),
             axis=axis,
+            open_deadlines={account.scope.shown(name): count for name, count in counts.items()},
             faults=faults,
             has_documents=bool(account.documents(limit=1, with_samples=True)),
             total=account.subscription_count() if following or after else None,

@@ -15,6 +15,7 @@ from sardonyx.publishing.areas import selection as areas
 from sardonyx.service.access.rules import Caller
 from sardonyx.service.access.stored import download, turn_by_number
 from sardonyx.service.accounts.account import Account
+from sardonyx.service.accounts.request_states import states_of
 from sardonyx.service.console.drawing import drawn
 from sardonyx.service.console.reading import Reading, reading_of
 from sardonyx.service.console.rendering import HEADERS, Pages, place, route_class
@@ -23,6 +24,7 @@ from sardonyx.service.console.states import addresses
 from sardonyx.service.console.summary import facts_of, profile_of
 from sardonyx.service.delivery import timed
 from sardonyx.service.service import Service
+from sardonyx.service.tenants.throttle import ThrottledError
 
 __all__ = ["router"]
 
@@ -53,11 +55,15 @@ def router(service: Service, pages: Pages) -> APIRouter:
                 own = Document(story.document.document_id, payload, story.document.stream)
                 area, referenced = account.references.area(profile, own, number), account.references.of(own, number)
             reading = reading_of(payload, facts)
+        states = None
+        with suppress(ThrottledError), account.metered():  # the page says so
+            states = states_of(account, [story.document])
         text, left_out = lines(as_text(payload))
         return pages(
             request,
             "document.html",
             story=story,
+            states=states,
             is_withheld=bool(account.references.lookup.withheld([number])),
             suppressed=account.suppressed(number),
             timed=timed,

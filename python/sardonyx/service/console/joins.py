@@ -12,7 +12,7 @@ from sardonyx.joins.outline import outline_of
 from sardonyx.model import Subscription
 from sardonyx.service.accounts.account import Account
 from sardonyx.service.accounts.backtesting import alone, holding
-from sardonyx.service.joins.time.timekeeper import OpenDeadlines
+from sardonyx.service.joins.time.timekeeper import Pending
 from sardonyx.store.documents import is_storable
 from sardonyx.store.records import StoredDocument
 from sardonyx.store.service.activity import unique_numbers
@@ -55,9 +55,9 @@ def _number(account: Account, stream: str | None, document_id: str) -> int | Non
     return next(filter(None, numbers), None)
 
 
-def openers(account: Account, join: Subscription, deadlines: OpenDeadlines | None) -> dict[str, StoredDocument]:
+def openers(account: Account, join: Subscription, deadlines: Sequence[Pending]) -> dict[str, StoredDocument]:
     """By id, the first document of each pending deadline, if it is stored and its id is unambiguous."""
-    if deadlines is None or not deadlines.pending:
+    if not deadlines:
         return {}
     try:
         outline = outline_of(alone(account, join).index, join.subscription_id)
@@ -65,9 +65,9 @@ def openers(account: Account, join: Subscription, deadlines: OpenDeadlines | Non
         return {}
     assert outline is not None
     streams = ["", *account.stored_streams()] if outline.streams[0] is None else [outline.streams[0]]
-    ids = [name for pending in deadlines.pending for name in pending.documents[:1] if is_storable(name)]
+    ids = [name for pending in deadlines for name in pending.documents[:1] if is_storable(name)]
     numbers = unique_numbers(account, streams, ids)
-    return {document.document_id: document for document in account.documents(numbers=numbers)}
+    return {document.document_id: document for document in account.documents(numbers=numbers, limit=len(ids))}
 
 
 def ask(account: Account, subscription: Subscription, document_ids: Sequence[str]) -> JoinQuestion:

@@ -77,13 +77,13 @@ def ago(moment: datetime | None, now: datetime | None = None) -> str:
     return f"{moment:%-d %B %Y}"
 
 
-def counted(number: int, thing: str = "") -> str:
-    """A number with its thing; counting ends at 10,000.
+def counted(number: int, thing: str = "", *, is_exact: bool = False) -> str:
+    """A number with its thing; counting ends at 10,000, unless the number `is_exact`.
 
     >>> counted(1, "document"), counted(1204, "document"), counted(10_000, "document")
     ('1 document', '1,204 documents', '10,000+ documents')
     """
-    shown = f"{MANY:,}+" if number >= MANY else f"{number:,}"
+    shown = f"{MANY:,}+" if number >= MANY and not is_exact else f"{number:,}"
     return f"{shown} {thing}{'' if number == 1 else 's'}" if thing else shown
 
 

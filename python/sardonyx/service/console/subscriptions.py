@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from contextlib import suppress
+from dataclasses import replace
 from typing import Annotated
 
 from fastapi import APIRouter, Form, HTTPException, Request
@@ -19,7 +20,6 @@ from sardonyx.service.accounts.matches import match_page
 from sardonyx.service.accounts.rule_coverage import coverage_of
 from sardonyx.service.accounts.rule_queries import rule_of
 from sardonyx.service.accounts.rule_safeguards import first_of, second_of, with_second
-from sardonyx.service.accounts.standings import standings_of
 from sardonyx.service.api.keys import make_feed_url
 from sardonyx.service.console import joins
 from sardonyx.service.console.alert_list import rows_of
@@ -52,6 +52,7 @@ def _backtest(account: Account, known: StoredSubscription) -> tuple[Backtest | N
         return None, None
     try:
         backtest = account.backtest(known.subscription, area=known.area, payloads=False, with_samples=False)
+        backtest = replace(backtest, open_deadlines=None)  # the page shows those of the running join
         return backtest, why_none(account, known.subscription, known.area, backtest, with_samples=False)
     except ThrottledError as error:
         return None, f"No backtest: {error}"
@@ -75,15 +76,12 @@ def router(service: Service, pages: Pages) -> APIRouter:
     ) -> Response:
         known, axis = _known(account, subscription_id), axis_of(account, span)
         (row,) = rows_of(account, [known], axis, MANY)
-        deadlines = account.pending(subscription_id)
-        openers = joins.openers(account, known.subscription, deadlines)
+        deadlines = account.pending(subscription_id, _NEWEST)
+        openers = joins.openers(account, known.subscription, deadlines.pending if deadlines else ())
         pages.load_titles(openers.values())
         told = None
         with suppress(ThrottledError):  # the page must open, so that a costly subscription can be paused
             told = match_page(account, subscription_id, limit=_NEWEST)
-        standings = None
-        with suppress(ThrottledError, SubscriptionError):  # the notes below report these errors
-            standings = standings_of(account, known)
         area = None if known.area is None else read_area(known.area)
         # A saved index has the warnings of filters only.
         is_filter = known.subscription.language in ("xpath", "xpath3")
@@ -115,7 +113,6 @@ def router(service: Service, pages: Pages) -> APIRouter:
             matches=row.matches,
             window=duration(known.once_per_seconds or DEFAULT_SECONDS),
             row=row,
-            standings=standings,
             axis=axis,
             openers=openers,
             told=told,

@@ -6,6 +6,7 @@ import heapq
 from collections import Counter
 from collections.abc import Collection, Iterator, Sequence
 from datetime import datetime, timedelta
+from itertools import takewhile
 from operator import attrgetter
 from typing import Any
 
@@ -21,6 +22,11 @@ _INLINE_BYTES = 64 * 1024
 _document, _notification, _sample = tables.document.c, tables.notification.c, tables.sample.c
 _IS_OWN = ~sa.exists().where(tables.pipeline_document.c.document == _document.number)
 """Whether no pipeline has stored a document."""
+_PUBLISHED = sa.select(
+    *(column for column in _document if column.name != "payload"),
+    sa.func.length(_document.payload).label("size"),
+    sa.case((sa.func.length(_document.payload) <= _INLINE_BYTES, _document.payload)).label("payload"),
+)
 
 
 def newest_documents(store: Store, stream: str | None, scope: Scope = EVERYTHING) -> Iterator[Any]:
@@ -41,19 +47,31 @@ def _newest_samples(store: Store, stream: str | None, scope: Scope) -> Iterator[
         before = rows[-1].number
 
 
-def newest_published(store: Store, stream: str | None, scope: Scope) -> Iterator[Any]:
+def newest_published(store: Store, stream: str | None, scope: Scope, *conditions: Any) -> Iterator[Any]:
     """As `newest_documents`, without samples."""
-    size = sa.func.length(_document.payload)
-    payload = sa.case((size <= _INLINE_BYTES, _document.payload)).label("payload")
-    query = sa.select(*(each for each in _document if each.name != "payload"), size.label("size"), payload)
-    page = scope.newest_documents(query, stream, _PAGE_ROWS)
+    page = scope.newest_documents(_PUBLISHED, stream, _PAGE_ROWS, *conditions)
     while True:
         with store.reading() as connection:
             rows = connection.execute(page).all()
         yield from rows
         if len(rows) < _PAGE_ROWS:
             return
-        page = scope.newest_documents(query, stream, _PAGE_ROWS, _document.number < rows[-1].number)
+        page = scope.newest_documents(_PUBLISHED, stream, _PAGE_ROWS, _document.number < rows[-1].number)
+
+
+def published_around(store: Store, stream: str | None, scope: Scope, number: int, since: datetime) -> Iterator[Any]:
+    """Rows as in `newest_published`: those from a number on, oldest first, and then back to the arrival `since`."""
+    is_wanted = sa.true() if stream is None else _document.stream == scope.stored_stream(stream)
+    query, first = _PUBLISHED.where(is_wanted, scope.documents()).order_by(_document.number).limit(_PAGE_ROWS), number
+    while True:
+        with store.reading() as connection:
+            rows = connection.execute(query.where(_document.number >= first)).all()
+        yield from rows
+        if len(rows) < _PAGE_ROWS:
+            break
+        first = rows[-1].number + 1
+    earlier = newest_published(store, stream, scope, _document.number < number)
+    yield from takewhile(lambda row: row.received_at >= since, earlier)
 
 
 def documents_after(store: Store, number: int, streams: Collection[str] | None) -> Iterator[tuple[int, Document]]:

@@ -35,7 +35,7 @@ from sardonyx.store.sizes import PART_BYTES, bytes_of
 from sardonyx.store.status import IS_PAUSED, IS_SUSPENDED, PAUSED
 from sardonyx.store.tenants import as_subscription
 
-__all__ = ["MANY", "Queries", "as_endpoint", "next_stream"]
+__all__ = ["MANY", "Queries", "as_endpoint", "is_matched", "next_stream", "notified_of"]
 
 MANY = 10_000
 """Counting ends here: a page that says "10,000+" does not wait for millions of rows."""
@@ -57,12 +57,6 @@ _DOCUMENT = (
     _document.timestamp,
     _document.received_at,
     sa.func.length(_document.payload).label("size"),
-)
-_NOTIFIED = (
-    sa.select(sa.func.count())
-    .select_from(tables.notification)
-    .where(_notification.document == _document.number)
-    .correlate(tables.document)
 )
 _BACKLOG = (
     sa.select(_notification.number)
@@ -92,13 +86,23 @@ _ENDPOINT_BYTES = bytes_of(_endpoint.url, _endpoint.secret, _endpoint.headers, _
 _IS_FAILING, _IS_PAUSED = _endpoint.attempts > 0, _endpoint.paused_at.is_not(None)
 
 
-def _notified_of(document: int) -> sa.CompoundSelect[tuple[int]]:
-    """The numbers of a document's notifications. Those that time has made name it only in their details."""
-    numbers, details = sa.select(_notification.number).correlate(None), _notification.details
-    name = sa.select(_document.document_id).where(_document.number == document).correlate(None).scalar_subquery()
-    is_named = sa.or_(*(details.contains(f'"document":{document}{end}') for end in ",}"))
-    timed = numbers.where(details.is_not(None), _notification.document_id == name, is_named)
-    return numbers.where(_notification.document == document).union_all(timed)
+def notified_of(number: Any, document_id: Any) -> tuple[sa.ColumnElement[bool], sa.ColumnElement[bool]]:
+    """The two disjoint conditions for the notifications of a document, each of which has its own index.
+
+    The arguments are SQL expressions. Notifications that time has made name their document only in their details.
+    """
+    member = sa.literal('"document":') + sa.cast(number, sa.Text)
+    is_named = sa.or_(*(_notification.details.contains(member + end) for end in ",}"))
+    is_timed = _notification.details.is_not(None) & (_notification.document_id == document_id)
+    # `IS NULL` would let the database choose the index on `document`, and scan all notifications of that kind.
+    return _notification.document == number, is_timed & is_named & (sa.func.coalesce(_notification.document, 0) == 0)
+
+
+def is_matched(scope: Scope) -> sa.ColumnElement[bool]:
+    """Whether a row of `document` has a notification in a scope."""
+    is_own = scope.owns_row(_notification.subscription_id)
+    kinds = notified_of(_document.number, _document.document_id)
+    return sa.or_(*(sa.exists().where(kind, is_own).correlate(tables.document) for kind in kinds))
 
 
 class Queries:
@@ -119,8 +123,10 @@ class Queries:
         return sa.select(*columns or [tables.endpoint, _WAITING]).where(self.scope.owns(_endpoint.endpoint_id))
 
     def _document_columns(self) -> tuple[Any, ...]:
-        notified = _NOTIFIED.where(self.scope.owns_row(_notification.subscription_id))
-        return (*_DOCUMENT, notified.scalar_subquery().label("notifications"))
+        own = sa.select(sa.func.count()).select_from(tables.notification).correlate(tables.document)
+        own = own.where(self.scope.owns_row(_notification.subscription_id))
+        direct, timed = (own.where(kind) for kind in notified_of(_document.number, _document.document_id))
+        return (*_DOCUMENT, (direct.scalar_subquery() + timed.scalar_subquery()).label("notifications"))
 
     def _as_subscription(self, row: Any) -> StoredSubscription:
         fields = {name: getattr(row, name) for name in _SUBSCRIPTION_FIELDS}
@@ -258,8 +264,7 @@ class Queries:
         if numbers is not None:
             conditions.append(_document.number.in_(numbers))
         if only_matched:
-            is_own = self.scope.owns_row(_notification.subscription_id)
-            conditions.append(sa.exists().where(_notification.document == _document.number, is_own))
+            conditions.append(is_matched(self.scope))
         asked = self.scope.newest_documents(sa.select(*self._document_columns()), stream, limit, *conditions)
         with self.store.reading() as connection:
             found = [self.scope.record(_as_document(row)) for row in connection.execute(asked)]
@@ -413,7 +418,10 @@ class Queries:
         if endpoint is not None:
             asked = asked.where(_notification.endpoint == self.scope.stored(endpoint))
         if document is not None:
-            asked = asked.where(_notification.number.in_(_notified_of(document)))
+            name = sa.select(_document.document_id).where(_document.number == document).correlate(None)
+            kinds = notified_of(sa.literal(document, sa.BigInteger), name.scalar_subquery())
+            parts = (sa.select(_notification.number).where(kind).correlate(None) for kind in kinds)
+            asked = asked.where(_notification.number.in_(sa.union_all(*parts)))
         if subscription_id is None:
             asked = asked.order_by(_notification.number.desc() if newest else _notification.number).limit(limit)
         else:

@@ -3,16 +3,18 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from datetime import datetime, timedelta
+from datetime import datetime
 from typing import NamedTuple
 
 import sqlalchemy as sa
 
 from sardonyx.store import tables
+from sardonyx.store.details import Details
 from sardonyx.store.prefixes import has_prefix, prefix_of
 from sardonyx.store.reading.queries import MANY, Queries
 from sardonyx.store.records import Attempt
 
+_IDS = 500
 _document, _notification, _letter = tables.document.c, tables.notification.c, tables.dead_letter.c
 
 
@@ -46,15 +48,28 @@ def last_failures(queries: Queries, subscription_ids: Sequence[str]) -> dict[str
         return {queries.scope.shown(stored_id): Failures(*times) for stored_id, *times in connection.execute(query)}
 
 
-def untimely_documents(queries: Queries, stored_id: str, owner: str, since: datetime) -> set[int]:
-    """The numbers of up to 10,000 documents that a join has refused for their timestamps. `owner` is its prefix."""
-    query = sa.select(_letter.document).where(
-        _letter.kind.in_(("late_document", "future_timestamp")),
-        _letter.refused_at >= since - timedelta(seconds=1),  # SQLite stores whole seconds
-        sa.func.coalesce(_letter.subscription_id, "").in_((stored_id, owner)),
+def possible_absences(queries: Queries, limit: int, *, only_stopped: bool) -> list[str]:
+    """The ids of the oldest joins that may have `NOT FOLLOWED BY`. The operator does not get those of tenants."""
+    known = tables.subscription.c
+    is_own = queries.scope.owns(known.subscription_id) if queries.scope.prefix else ~has_prefix(known.subscription_id)
+    query = sa.select(known.subscription_id).where(
+        is_own, known.language == "xscl", known.query.ilike("%not%followed%")
     )
+    query = query.where(known.suspended_at.is_not(None)) if only_stopped else query
     with queries.store.reading() as connection:
-        return set(connection.scalars(query.order_by(_letter.refused_at.desc()).limit(MANY)))
+        # With a plain `number`, the database would scan the table in that order instead of using an index.
+        return list(map(queries.scope.shown, connection.scalars(query.order_by(known.number + 0).limit(limit))))
+
+
+def reported_requests(queries: Queries, subscription_id: str, document_ids: Sequence[str]) -> set[int]:
+    """The numbers of the documents with some ids that have a notification of one absence."""
+    # The concatenation keeps the database from reading all notifications of the subscription.
+    is_own = _notification.subscription_id + "" == queries.scope.stored(subscription_id)
+    query = sa.select(_notification.details).where(_notification.details.is_not(None), is_own)
+    with queries.store.reading() as connection:
+        parts = (document_ids[start : start + _IDS] for start in range(0, len(document_ids), _IDS))
+        texts = (text for ids in parts for text in connection.scalars(query.where(_notification.document_id.in_(ids))))
+        return {details.document or 0 for details in map(Details.of, texts) if details.kind == "absence"}
 
 
 def channels_in_use(queries: Queries) -> list[tuple[str, str]]:

@@ -28,12 +28,12 @@ _DOCUMENTS = sa.select(
 
 
 class Candidate(NamedTuple):
-    """A document, a sample or a notification that a search has to examine."""
+    """A document, a sample, a notification or an open deadline that a search has to examine."""
 
     position: int
-    """The cursor of pages: the number of the document, or that of the notification."""
+    """The cursor of pages: the number of the document or notification, or one that falls as `due` rises."""
     number: int | None
-    """None for a notification whose document is not stored."""
+    """None for a notification or deadline whose document is not stored."""
     document_id: str
     stream: str
     received_at: datetime
@@ -44,6 +44,8 @@ class Candidate(NamedTuple):
     details: Details | None = None
     is_repeat: bool = False
     """Whether a later notification has the same document."""
+    due: datetime | None = None
+    """For an open deadline, its time."""
 
 
 class DocumentReads:
@@ -87,7 +89,7 @@ class DocumentReads:
         """Up to `limit` indexed documents with a search key, and as many samples, in no order."""
         is_visible = sa.select(self._is_visible(_document.stream)).where(_document.number == _key.document)
         query = sa.select(_key.document).where(_key.search_key == search_key, is_visible.scalar_subquery()).limit(limit)
-        published = self._by_number([number for (number,) in self._rows(query)])
+        published = self.by_number([number for (number,) in self._rows(query)])
         return [*published.values(), *self._samples(None, limit, _sample.search_key == search_key)]
 
     def with_id(self, document_id: str, streams: Collection[str]) -> list[Candidate]:
@@ -100,7 +102,8 @@ class DocumentReads:
         )
         return [Candidate(row[0], *row) for row in self._rows(query)]
 
-    def _by_number(self, numbers: Collection[int]) -> dict[int, Candidate]:
+    def by_number(self, numbers: Collection[int]) -> dict[int, Candidate]:
+        """The visible published documents with some numbers."""
         # With the streams in the query, SQLite might prefer their index.
         rows = self._rows(_DOCUMENTS.where(_document.number.in_(numbers))) if numbers else ()
         streams = self._scope.streams
@@ -128,7 +131,7 @@ class DocumentReads:
             row.document or (details.document if details else None) or 0
             for row, details in zip(rows, all_details, strict=True)
         ]
-        documents, found = self._by_number(set(numbers)), []
+        documents, found = self.by_number(set(numbers)), []
         for row, details, number in zip(rows, all_details, numbers, strict=True):
             stream = (details.stream if details else None) or ""
             candidate = documents.get(number) or Candidate(0, None, row.document_id, stream, row.notified_at)

@@ -13,7 +13,7 @@ import sqlalchemy as sa
 
 from sardonyx.store import tables
 from sardonyx.store.reading.by_subscription import by_subscription
-from sardonyx.store.reading.queries import MANY, Queries
+from sardonyx.store.reading.queries import MANY, Queries, is_matched
 from sardonyx.store.scope import NOTICES, TENANT_NOTICES
 
 __all__ = ["Histogram", "of_attempts", "of_documents", "of_matches"]
@@ -41,9 +41,7 @@ def of_documents(
     queries: Queries, starts: Sequence[datetime], stream: str | None = None, limit: int = MANY
 ) -> Histogram:
     """The visible documents of one stream or of all streams by their arrival, without notices."""
-    is_own = queries.scope.owns_row(_notification.subscription_id)
-    has_matched = sa.exists().where(_notification.document == _document.number, is_own)
-    rows = _rows(_document.received_at, starts, _IS_NO_NOTICE, has_matched)
+    rows = _rows(_document.received_at, starts, _IS_NO_NOTICE, is_matched(queries.scope))
     with queries.store.reading() as connection:
         groups = connection.execute(_grouped(queries.scope.newest_documents(rows, stream, limit + 1)))
         return _histogram(groups.all(), len(starts), limit)

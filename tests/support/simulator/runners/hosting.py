@@ -94,7 +94,9 @@ class RealTimeHost(Host):
 
     def _has_work(self):
         """A tenant's documents may still wait in the store when the operator's sentinel has fired."""
-        return self.service.stages.publishing.timekeeper.queues.owners() or self.service.deadlines().open
+        publishing = self.service.stages.publishing
+        has_timers = any(engine.open_deadlines for _, engine in publishing.deadlines.engines())
+        return publishing.timekeeper.queues.owners() or has_timers
 
 
 def _notified(stored):

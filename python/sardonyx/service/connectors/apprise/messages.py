@@ -25,6 +25,8 @@ _HIT_CHARACTERS = 300
 """The most that a digest shows of a search hit's text, beside its passage."""
 _ALERT_LINKS = 10
 """Subscriptions whose pages one mail links to."""
+_NAMES_CHARACTERS = 80
+"""The most that the names of alerts add to a mail's subject."""
 _REPEAT_CHARACTERS = 10
 """What a further notification of a document counts when a digest is gathered, so that their number is bounded."""
 
@@ -223,7 +225,7 @@ class _Draft:
             for item, names in merged
         ]
         heading = f"{len(merged) + left_out:,} notifications"
-        first, suffix = (merged[0][0].title, f" (and {len(merged) + left_out - 1:,} more)") if merged else (heading, "")
+        first, suffix = (merged[0][0].title, self._others(merged, left_out)) if merged else (heading, "")
         title = self._title(first, suffix) if self._layout.title_size else ""
         more = f"{f'And {left_out:,} more' if merged else heading}: {link}" if left_out else ""
         note = _SHORTENED if any(_is_cut(item, _room(item, characters)) for item, _ in merged) else ""
@@ -235,6 +237,13 @@ class _Draft:
         links += self._stop_links(items)
         html = self._page(heading, blocks, more, note, links) if self._layout.has_html else ""
         return Message(title, _join("\n\n", self._safe(text), more, note, "\n".join(links), self._footer), html)
+
+    def _others(self, merged: Sequence[tuple[Item, list[str]]], left_out: int) -> str:
+        """The end of a digest's title. If a mail is for several alerts, it names the alerts of the other items."""
+        others = dict.fromkeys(name for _, names in merged[1:] for name in names if name)
+        is_mixed = self._layout.is_plain and others and len({*others, *merged[0][1]}) > 1
+        names = f": {cut(one_line(', '.join(others)), _NAMES_CHARACTERS)}" if is_mixed else ""
+        return f" (and {len(merged) + left_out - 1:,} more{names})"
 
     def single(self, items: Sequence[Item]) -> Message:
         """The notifications of one document. Its HTML part is left out before any of its text is."""

@@ -9,6 +9,7 @@ import json
 import re
 from collections.abc import Iterator
 from contextlib import suppress
+from datetime import datetime
 from functools import cache, partial
 from itertools import islice
 from tempfile import SpooledTemporaryFile
@@ -19,10 +20,12 @@ from sardonyx.profiles import Profile
 from sardonyx.profiles.listing import ValueReader, day_of
 from sardonyx.profiles.profile import read_time
 from sardonyx.service.accounts.account import Account
+from sardonyx.service.accounts.request_states import RequestStates, states_of
 from sardonyx.service.console.listing.filters import Filters
 from sardonyx.service.console.listing.rows import Row, add_outcomes, row_of
 from sardonyx.service.console.listing.search import Budget, Search
 from sardonyx.service.problems import Problem
+from sardonyx.store.records import StoredDocument
 from sardonyx.store.service.document_search import Candidate
 from sardonyx.tables.formats import spreadsheet_text
 
@@ -31,8 +34,12 @@ __all__ = ["as_csv"]
 _BUDGET = Budget(rows=2_000_000, payloads=100_000, payload_bytes=2**31)
 _MOST_BYTES = 64 * 2**20
 _AT_A_TIME = 200
+_STATES_AT_A_TIME = 1000
+"""The replies are read again for each such part."""
 _NUMBER = re.compile(r"[+-]?([0-9]+(\.[0-9]*)?|\.[0-9]+)")
 _LAST_COLUMNS = ("Received (UTC)", "Stream", "Document id", "Outcome")
+_STATE_COLUMNS = ("Reply status", "Reply due (UTC)")
+"""Only an export that has requests of an absence gets these."""
 
 
 def as_csv(account: Account, filters: Filters) -> bytes:
@@ -41,19 +48,31 @@ def as_csv(account: Account, filters: Filters) -> bytes:
     Raises `Problem` rather than return a part of them, and `QuotaError` when a tenant's CPU time is used up.
     """
     labels: dict[str, None] = {}
+    documents: list[StoredDocument] = []
     # The columns are known only after the last row.
     with SpooledTemporaryFile(2**20, dir=str(account.settings.data)) as spool:
         for row, cells in _rows(account, filters):
             labels.update(dict.fromkeys(cells))
-            received = f"{row.candidate.received_at:%Y-%m-%d %H:%M:%S}"
-            texts = (row.name, received, row.stream, row.candidate.document_id, _outcome(row))
-            spool.write(json.dumps([cells, *map(spreadsheet_text, texts)]).encode() + b"\n")
+            candidate = row.candidate
+            documents += [row.document] if row.document else []
+            received = "" if candidate.due and not candidate.number else _time(candidate.received_at)
+            texts = map(spreadsheet_text, (row.name, received, row.stream, candidate.document_id, _outcome(row)))
+            spool.write(json.dumps([cells, candidate.number, _time(candidate.due), *texts]).encode() + b"\n")
             if spool.tell() > _MOST_BYTES:
                 raise _too_large()
+        states = RequestStates({}, has_more_alerts=False)
+        for start in range(0, len(documents), _STATES_AT_A_TIME):
+            with account.metered():
+                states.by_number.update(states_of(account, documents[start : start + _STATES_AT_A_TIME]).by_number)
+        state_columns = _STATE_COLUMNS if states.by_number or filters.waiting else ()
         spool.seek(0)
         writer = csv.writer(codecs.getwriter("utf-8-sig")(output := io.BytesIO()))
-        writer.writerow(["Document", *map(spreadsheet_text, labels), *_LAST_COLUMNS])
-        for cells, name, *last in map(json.loads, spool):
+        writer.writerow(["Document", *map(spreadsheet_text, labels), *_LAST_COLUMNS, *state_columns])
+        for cells, number, due, name, *last in map(json.loads, spool):
+            if (state := states.first(number)) is not None:
+                last += [spreadsheet_text(state.word), due or _time(state.due)]
+            elif state_columns:
+                last += ["waiting" if due else "", due]
             writer.writerow([name, *(cells.get(label, "") for label in labels), *last])
     return output.getvalue()
 
@@ -81,10 +100,15 @@ def _too_large() -> Problem:
     return Problem(422, "too_large", "these are too many documents for one export; choose a stream or fewer days")
 
 
+def _time(moment: datetime | None) -> str:
+    return "" if moment is None else f"{moment:%Y-%m-%d %H:%M:%S}"
+
+
 def _outcome(row: Row) -> str:
     if row.candidate.is_sample:
         return "sample"
-    return row.event or ("matched" if row.notifications or row.candidate.number is None else "no match")
+    is_notification = row.candidate.number is None and row.candidate.due is None
+    return row.event or ("matched" if row.notifications or is_notification else "no match")
 
 
 @cache

@@ -12,7 +12,7 @@ from sardonyx.service.api.models import Number
 
 __all__ = ["Filters"]
 
-_ALERT = "alert:"
+_ALERT, _WAITING = "alert:", "waiting:"
 _LABEL = re.compile(r"^(invoice|credit note|order|document|bank message)\s+(no\.\s*|#)?(?=\S*\d)", re.IGNORECASE)
 _Day = Annotated[date | None, BeforeValidator(lambda value: value or None)]
 
@@ -25,9 +25,11 @@ class Filters(BaseModel):
     since: _Day = None
     until: _Day = None
     dates: Literal["received", "stated"] = "received"
-    show: str = Field(default="", pattern=f"^(|matched|samples)$|^{_ALERT}")
-    """The form's one menu sends a `subscription` as `alert:ID`."""
+    show: str = Field(default="", pattern=f"^(|matched|samples)$|^{_ALERT}|^{_WAITING}")
+    """The form's one menu sends a `subscription` as `alert:ID`, or with `waiting` as `waiting:ID`."""
     subscription: str = ""
+    waiting: bool = False
+    """Whether to list the open deadlines of `subscription`, the earliest first, instead of its matches."""
     matched: bool = False
     """The same as `show=matched`."""
     in_text: bool = False
@@ -37,8 +39,10 @@ class Filters(BaseModel):
 
     @model_validator(mode="after")
     def _normalise(self) -> Self:
-        if self.show.startswith(_ALERT):
-            self.subscription = self.show.removeprefix(_ALERT)
+        if self.show.startswith((_ALERT, _WAITING)):
+            self.subscription, self.waiting = self.show.partition(":")[2], self.show.startswith(_WAITING)
+        self.waiting &= bool(self.subscription)
+        self.live &= not self.waiting
         self.show = "" if self.subscription else "matched" if self.matched else self.show
         self.q, self.matched = self.q.strip(), False
         return self
@@ -51,7 +55,7 @@ class Filters(BaseModel):
     @property
     def lists_matches(self) -> bool:
         """Whether the list follows the log of notifications, so that `before` is the number of a notification."""
-        return bool(self.subscription) or self.show == "matched"
+        return bool(self.subscription and not self.waiting) or self.show == "matched"
 
     @property
     def days(self) -> range | None:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import time
 from collections.abc import AsyncGenerator
 from functools import partial
 from itertools import islice
@@ -17,6 +18,7 @@ from sardonyx.service.access.event_streams import EventStream
 from sardonyx.service.access.rules import Caller
 from sardonyx.service.access.stored import download
 from sardonyx.service.accounts.account import Account
+from sardonyx.service.accounts.request_states import states_of
 from sardonyx.service.api.models import Number
 from sardonyx.service.console.listing.export import as_csv
 from sardonyx.service.console.listing.filters import Filters
@@ -51,6 +53,7 @@ class _Page(NamedTuple):
     rows: list[Row]
     next_before: int | None
     """None on the last page."""
+    has_more_alerts: bool
 
 
 def _page(account: Account, filters: Filters, after: int = 0) -> _Page:
@@ -59,8 +62,11 @@ def _page(account: Account, filters: Filters, after: int = 0) -> _Page:
         found = list(islice(search.rows(partial(row_of, account)), PAGE_ROWS + 1))
         rows = found[:PAGE_ROWS]
         add_outcomes(account, rows, are_matches=filters.lists_matches, subscription_id=filters.subscription)
+        states = states_of(account, [row.document for row in rows if row.document])
+    for row in rows:
+        row.state = states.first(row.candidate.number)
     last = rows[-1].candidate if len(found) > PAGE_ROWS else search.stopped_at
-    return _Page(search, rows, None if last is None else last.position)
+    return _Page(search, rows, None if last is None else last.position, states.has_more_alerts)
 
 
 def _check(filters: Filters) -> None:
@@ -98,6 +104,7 @@ def router(pages: Pages) -> APIRouter:
             gaps=gaps,
             names=sorted(names.items(), key=lambda item: item[1].casefold()),
             known=known,
+            deadlines=account.pending(filters.subscription, 0) if filters.subscription else None,
             streams=streams(account, filters.stream),
         )
 
@@ -107,7 +114,7 @@ def router(pages: Pages) -> APIRouter:
 
     @routes.get("/live")
     def live(account: Caller, request: Request, filters: Annotated[Filters, Query()]) -> Response:
-        return documents(account, request, filters.model_copy(update={"live": True}))
+        return documents(account, request, filters.model_copy(update={"live": not filters.waiting}))
 
     @routes.get("/documents.csv")
     def export(account: Caller, filters: Annotated[Filters, Query()]) -> Response:
@@ -122,7 +129,7 @@ def router(pages: Pages) -> APIRouter:
         filters: Annotated[_LiveFilters, Query()],
         last_event_id: Annotated[Number | None, Header()] = None,
     ) -> Response:
-        filters.live = True
+        filters.live, filters.waiting = True, False
 
         def rows_after(last: int) -> tuple[int, str]:
             try:
@@ -142,7 +149,9 @@ def router(pages: Pages) -> APIRouter:
             # After an interruption, the browser sends the id of its last event.
             last, quiet = filters.after if last_event_id is None else last_event_id, 0
             while not account.stages.log.is_closed:
+                started = time.monotonic()
                 last, text = await asyncio.to_thread(rows_after, last)
+                seconds = time.monotonic() - started  # the states of requests can keep the joins waiting
                 if not request.state.is_authorized():
                     return
                 if text:
@@ -150,7 +159,7 @@ def router(pages: Pages) -> APIRouter:
                 quiet = 0 if text else quiet + 1
                 if quiet % _QUIET_LOOKS == 1:
                     yield ": still here\n\n"
-                await asyncio.sleep(_LOOK_SECONDS)
+                await asyncio.sleep(max(_LOOK_SECONDS, 3 * seconds))
 
         return EventStream(account, new_rows(), "text/event-stream", HEADERS)
 

@@ -13,9 +13,11 @@ from sardonyx.profiles import Facts, Profile
 from sardonyx.profiles.display import DisplayField
 from sardonyx.service.accounts.account import Account
 from sardonyx.service.accounts.matches import Match, match_page
+from sardonyx.service.accounts.request_states import RequestState
 from sardonyx.service.console.summary import facts_of, notice_title, profile_of
 from sardonyx.service.delivery import timed
 from sardonyx.service.delivery.text import cut
+from sardonyx.store.records import StoredDocument
 from sardonyx.store.scope import NOTICES, prefix_in
 from sardonyx.store.service.document_search import Candidate
 
@@ -38,8 +40,14 @@ class Row:
     profile: Profile | None = None
     fields: dict[str, str] = field(default_factory=dict)
     """By label, the values that are not part of `name`."""
-    notifications: int = 0
+    document: StoredDocument | None = None
     match: Match | None = None
+    state: RequestState | None = None
+
+    @property
+    def notifications(self) -> int:
+        """How many notifications the document has."""
+        return self.document.notifications if self.document else 0
 
     @property
     def event(self) -> str:
@@ -76,19 +84,18 @@ def _read(account: Account, stream: str, payload: bytes) -> tuple[Profile, Facts
 
 
 def add_outcomes(account: Account, rows: Sequence[Row], *, are_matches: bool, subscription_id: str = "") -> None:
-    """Fill in `notifications`, and for the rows of notifications also `match`."""
+    """Fill in `document`, and for the rows of notifications also `match`."""
     if not rows:
         return
     numbers = [row.candidate.number for row in rows if row.candidate.number]
-    documents = account.documents(numbers=numbers, limit=len(numbers))
-    counts = {document.number: document.notifications for document in documents}
+    documents = {document.number: document for document in account.documents(numbers=numbers, limit=len(numbers))}
     matches = {}
     if are_matches:
         positions = [row.candidate.position for row in rows]
         page = match_page(account, subscription_id or None, limit=len(rows), numbers=positions)
         matches = {match.number: match for match in page.matches}
     for row in rows:
-        row.notifications, row.match = counts.get(row.candidate.number or 0, 0), matches.get(row.candidate.position)
+        row.document, row.match = documents.get(row.candidate.number or 0), matches.get(row.candidate.position)
 
 
 def columns_of(rows: Sequence[Row]) -> list[DisplayField]:

@@ -14,6 +14,7 @@ from typing import NamedTuple, TypeVar
 
 from sardonyx.service.accounts.account import Account
 from sardonyx.service.accounts.backtesting import holding
+from sardonyx.service.console.listing.deadlines import open_deadlines
 from sardonyx.service.console.listing.filters import Filters
 from sardonyx.service.console.listing.words import Words
 from sardonyx.service.intake.indexing import search_key
@@ -58,7 +59,9 @@ class Search:
         """The greatest position that was examined."""
         self.is_index_behind = False
         """Whether the search by number has left out documents that are not indexed yet."""
-        may_be_number = bool(filters.q) and not (filters.in_text or filters.lists_matches or filters.live)
+        may_be_number = bool(filters.q) and not (
+            filters.in_text or filters.lists_matches or filters.waiting or filters.live
+        )
         numbered = self._with_number(filters.q) if may_be_number else None
         self._numbered = list(filter(self._may_be_wanted, numbered or ()))
         self.is_by_number = bool(self._numbered)
@@ -70,7 +73,8 @@ class Search:
     @property
     def awaits_index(self) -> bool:
         """Whether the search would get further if all documents were indexed."""
-        if self._days is None or self.stopped_at is None or self._filters.lists_matches or self.stopped_at.is_sample:
+        follows_documents = not (self._filters.lists_matches or self._filters.waiting)
+        if self._days is None or self.stopped_at is None or not follows_documents or self.stopped_at.is_sample:
             return self.is_index_behind
         return self.is_index_behind or self.stopped_at.position > self._indexed_up_to
 
@@ -122,6 +126,8 @@ class Search:
         filters, after, before = self._filters, self._after, self._before
         if self.is_by_number:
             return (candidate for candidate in self._numbered if after < candidate.position < before)
+        if filters.waiting:
+            return open_deadlines(self._account, self._reads, filters.subscription, before)
         if filters.lists_matches:
             return _windows(partial(self._reads.notifications, filters.subscription or None), after, before)
         samples = _windows(self._reads.samples, after, before)

@@ -115,10 +115,6 @@ class Deadlines:
         """Whether any join uses timers. Thread-safe."""
         return next(self.brokers(), None) is not None
 
-    def count(self) -> int:
-        """How many deadlines are open. Thread-safe."""
-        return sum(broker.joins.open_deadlines for _, broker in self.brokers())
-
     def find(self, subscription_id: str) -> tuple[str, Broker, JoinOutline] | None:
         """The owner, broker and outline of a join with timers, by its stored id. Thread-safe."""
         for owner in dict.fromkeys((prefix_in(subscription_id), OPERATOR)):

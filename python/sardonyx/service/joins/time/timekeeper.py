@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Iterator, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from datetime import UTC, datetime, timedelta
 from functools import partial
 
@@ -14,6 +14,7 @@ from sardonyx.model import from_microseconds, to_microseconds
 from sardonyx.service.clock import Clock
 from sardonyx.service.joins.engines.deadlines import Deadlines, DueDeadlines
 from sardonyx.service.joins.time.bypassed import BypassDetector
+from sardonyx.service.joins.time.deadline_counts import count_deadlines
 from sardonyx.service.joins.time.frontiers import ClockHistory, FrontierSchedule
 from sardonyx.service.joins.time.input_reports import Arrivals, InputReports
 from sardonyx.service.joins.time.outages import Input, Outages, SourceProgress, visible_outages
@@ -26,8 +27,10 @@ from sardonyx.store.details import Outage
 from sardonyx.store.scope import NOTICES
 from sardonyx.store.service.join_state import tenant_key
 
-__all__ = ["OpenDeadlines", "Pending", "Timekeeper"]
+__all__ = ["MOST_LISTED", "OpenDeadlines", "Pending", "Timekeeper"]
 
+MOST_LISTED = 250_000
+"""The most deadlines of one subscription that a page may load."""
 _MIN_DOWNTIME = timedelta(seconds=5)
 """A pause of the service counts as downtime if it is longer than this and than `grace`."""
 _HEARTBEAT_US = (1_000_000, 60_000_000)
@@ -61,6 +64,10 @@ class OpenDeadlines:
     """The outages that currently keep time from advancing in some of the streams."""
     pending: tuple[Pending, ...] = ()
     """For a subscription, the first deadlines."""
+    by_subscription: Mapping[str, int] = field(default_factory=dict)
+    """For an account, the count of each join by its stored id. If `is_estimate`, some joins are missing."""
+    is_estimate: bool = False
+    """Whether there were too many joins and deadlines to count, so that `open` includes shared and dropped timers."""
 
 
 class Timekeeper:
@@ -489,20 +496,18 @@ class Timekeeper:
 
     def state_of(self, owner: str) -> OpenDeadlines:
         """The open deadlines of a tenant or, for the operator, of all owners. Thread-safe and blocking."""
-        tenant_broker = self._deadlines.broker(owner) if owner else None
-        brokers = (
-            [broker for _, broker in self._deadlines.brokers()]
-            if not owner
-            else [tenant_broker]
-            if tenant_broker
-            else []
-        )
-        engines = [broker.joins for broker in brokers]
-        times = (engine.next_due_us() for engine in engines)
-        first_us = min((due_us for due_us in times if due_us is not None), default=None)
-        held = self._holding_outages(owner, self._awaited_streams(owner, engines)) if engines else ()
-        count = sum(engine.open_deadlines for engine in engines)
-        return OpenDeadlines(count, None if first_us is None else _moment(first_us), held)
+        total, first_us, counts, is_estimate = count_deadlines(self._visible_engines(owner))
+        first = None if first_us is None else _moment(first_us)
+        return OpenDeadlines(total, first, self.held_for(owner), (), counts, is_estimate)
+
+    def held_for(self, owner: str) -> tuple[Outage, ...]:
+        """The `held` of `state_of`, without the cost of counting. Thread-safe and blocking."""
+        engines = self._visible_engines(owner)
+        return self._holding_outages(owner, self._awaited_streams(owner, engines)) if engines else ()
+
+    def _visible_engines(self, owner: str) -> list[JoinEngine]:
+        brokers = [self._deadlines.broker(owner)] if owner else [broker for _, broker in self._deadlines.brokers()]
+        return [broker.joins for broker in brokers if broker is not None]
 
     def state_of_subscription(self, subscription_id: str, limit: int) -> OpenDeadlines | None:
         """The open deadlines of a join, by its stored id; None if it uses no timers. Thread-safe and blocking."""
