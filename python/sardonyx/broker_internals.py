@@ -48,7 +48,13 @@ class BrokerInternals(OldBroker):
     ) -> None:
         self._index, self._settings, self._naming = index, settings, naming
         self._refused: tuple[DeadLetter, ...] = ()
-        self._joins = JoinEngine(index, settings.joins.for_core(), settings.limits.cost_limit)
+        limits = settings.limits
+        self._joins = JoinEngine(
+            index,
+            settings.joins.for_core(),
+            limits.cost_limit,
+            lambda: _core.Index(limits.for_core(), limits.cost_limit),
+        )
         self.notification_ids = NotificationIds(settings.notification_ids)
         self._matcher: MatcherName = settings.matcher if matcher is None else matcher
         if self._matcher not in get_args(MatcherName):

@@ -220,13 +220,13 @@ def test_a_saved_rule_keeps_its_query_and_its_page_offers_the_wider_rule(site):
         assert Form(user, f"/subscriptions/{name}").text(COVERAGE) == (narrow if name == "unpaid" else "")
     user.publish("in", "missed", UBL.sample("crane-cii.xml"))
     for name, (query, wider) in released.items():
-        (page := Form(user, f"/alerts/new?alert={name}")).save(drop_state="yes")
+        (page := Form(user, f"/alerts/new?alert={name}")).save()
         assert user.get(f"/v1/subscriptions/{name}")["query"] == query
         assert "1 of the last 2 documents, because it reads only the syntax <Invoice>" in page.text(COVERAGE)
         offers = page.page.xpath("//a[@id = 'widen']/@href")
         assert len(offers) == (wider is not None)
         for offer in offers:
-            (form := Form(user, offer)).save(drop_state="yes")
+            (form := Form(user, offer)).save()
             assert (wider in form.text("main"), "leaves out" in form.text(COVERAGE)) == (True, False)
     user.publish("in", "found", invoice("cii", "2", "A", "1001"))
     assert user.told("large") == ["found"]

@@ -157,7 +157,7 @@ def test_a_missing_reply_and_a_total(site, is_tenant):  # noqa: F811
     Form(user, f"/alerts/new?alert={name}").save()
     form = Form(user, f"/alerts/new?alert={name}").send(window="1,5", unit="h", do="save")
     assert (form.status, "lose its 1 open deadline" in form.text("main")) == (409, True)
-    form.save(drop_state="yes")
+    form.save()
     assert "0 s TO 1.5 h" in user.get(f"/v1/subscriptions/{name}")["query"]
 
     total = {"summand": "ns:line/ns:price", "key": "ns:line/ns:sku", "threshold": "1000"}

@@ -27,7 +27,7 @@ def add_total(user, name="a", address="ana@example.org"):
 
 
 def change(user, **fields):
-    Form(user, "/alerts/new?alert=a").save(drop_state="yes", **fields)
+    Form(user, "/alerts/new?alert=a").save(**fields)
     assert WARNING not in user.get("/subscriptions")
 
 

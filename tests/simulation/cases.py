@@ -16,6 +16,7 @@ _SHARES = {
     **dict.fromkeys(("tight_state", "unequal_density", "business_dates", "catching_up", "preceded_by"), 0.2),
     "open_transactions": 0.3,
     "downtime": 0.3,
+    "rebuilds": 0.3,
 }
 """The share of mixes with a switch, if not half. The rarer ones are costly, or exempt some joins from the checks."""
 _COMPANIONS = {

@@ -38,6 +38,11 @@ def test_downtime_moves_no_due_time_and_retried_transfers_count(seed):
     check_together(ServiceRunner(), {"business_dates", "downtime"}, seed, size=10)
 
 
+@pytest.mark.parametrize("others", [("rules", "tenants", "backlogs"), ("business_dates", "downtime", "look_backs")])
+def test_killed_replays_of_edited_joins_lose_and_repeat_nothing(others):
+    check_together(ServiceRunner(), {"rebuilds", *others}, SEED, SMALL)
+
+
 @pytest.mark.soak
 @pytest.mark.parametrize("seed", range(20))
 def test_a_backlog_does_not_fill_a_tight_state(seed):

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import logging
 from collections import Counter
-from collections.abc import Collection, Iterable, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from typing import Any, NamedTuple
 
 import pyarrow as pa
@@ -12,6 +12,7 @@ import pyarrow as pa
 from sardonyx import _core
 from sardonyx.joins.output import JoinOutput, JoinWarning, WarningLog
 from sardonyx.joins.progress import InputProgress
+from sardonyx.joins.rebuilt import RebuiltState, combined, pack, unpack
 from sardonyx.joins.reception import Arrived
 from sardonyx.joins.small_times import SmallTimes
 
@@ -19,6 +20,7 @@ __all__ = ["JoinEngine", "Matching", "Pause", "StreamSet", "join_in_step", "warn
 
 _FOR_OWNERS = ("tie", "same_id", "belated_reply", "date_as_number", "hot_key", "unreadable_value", "uncertain_result")
 _MANY_PATTERNS = 100
+_UNLIMITED = 2**62
 
 
 def warn_of_separate_patterns(before: int, index: _core.Index) -> None:
@@ -83,7 +85,7 @@ class JoinEngine:
 
     Each set of streams that a join reads has its own watermark. A runner feeds the engine with documents, reports how
     far its inputs have been read, and stores what comes out. All times are microseconds. Thread-safe; the properties
-    and `stats` do not wait for documents that are being joined.
+    and `stats` do not wait for documents that are being joined. All calls include the `rebuilt` states.
 
     >>> from sardonyx import Broker, Document
     >>> broker = Broker()
@@ -93,9 +95,18 @@ class JoinEngine:
     [['7']]
     """
 
-    def __init__(self, index: _core.Index, settings: Mapping[str, Any], cost_limit: int) -> None:
-        """An empty state; `settings` are those of `JoinSettings.for_core`. Raises `SettingsError`."""
-        self.index, self.settings = index, dict(settings)
+    def __init__(
+        self, index: _core.Index, settings: Mapping[str, Any], cost_limit: int,
+        new_index: Callable[[], _core.Index] = _core.Index,
+    ) -> None:  # fmt: skip
+        """An empty state; `settings` are those of `JoinSettings.for_core`. Raises `SettingsError`.
+
+        `new_index` makes an empty index with the limits of `index`.
+        """
+        self.index, self.settings, self._cost_limit, self._new_index = index, dict(settings), cost_limit, new_index
+        self.rebuilt: Sequence[RebuiltState] = ()
+        """The states that answer for some edited joins. Only the service has any, and changes them on one thread."""
+        self._followed_generation = -1
         self.has_joined = False
         """Whether it gets the documents of a `Broker`: it does from the first on that is published to a join."""
         self.for_owners: set[JoinWarning] = set()
@@ -104,6 +115,41 @@ class JoinEngine:
         """Whether it has given a warning `conflict`. A runner that reports this sets it back."""
         self._state = _core.JoinState(cost_limit=cost_limit, **settings)
         self._small_times, self._warnings = SmallTimes(), WarningLog()
+
+    def new_engine(self) -> JoinEngine:
+        """An engine with the same settings and limits, which has no joins and is advanced by a clock."""
+        engine = JoinEngine(self._new_index(), self.settings, self._cost_limit, self._new_index)
+        engine.use_clock()
+        return engine
+
+    def attach(self, state: RebuiltState) -> None:
+        """Let a state answer for its joins from now on. It must have had all documents so far."""
+        for earlier in self.rebuilt:
+            earlier.joins = {name: settled for name, settled in earlier.joins.items() if name not in state.joins}
+        self.rebuilt, self._followed_generation = (*self.rebuilt, state), -1
+        self.follow_index()
+
+    def follow_index(self) -> Sequence[RebuiltState]:
+        """Take edited and removed joins out of the rebuilt states, and return the states that remain."""
+        if self.rebuilt and self._followed_generation != (generation := self.index.generation):
+            for state in self.rebuilt:
+                state.follow(self.index)
+            self.rebuilt, self._followed_generation = [state for state in self.rebuilt if state.joins], generation
+        return self.rebuilt
+
+    def _with_rebuilt(self, output: JoinOutput, outputs: Sequence[JoinOutput]) -> JoinOutput:
+        """Merge the `outputs` of the rebuilt states into that of the main state."""
+        for state in self.rebuilt:
+            output = state.other_part(output)
+        return combined([output, *(state.own_part(own) for state, own in zip(self.rebuilt, outputs, strict=True))])
+
+    def _joined(self, answers: Sequence[Mapping[str, Any]]) -> JoinOutput:
+        """The output of some documents, given the core's answers for the main state and for each rebuilt state."""
+        output, *outputs = map(JoinOutput.of, answers)
+        if outputs:
+            output = self._with_rebuilt(output, outputs)
+            self.rebuilt = [state for state in self.rebuilt if state.is_needed()]
+        return self._noted(output)
 
     def use_clock(self, has_clock: bool = True) -> None:
         """Declare whether the runner advances each stream set by a clock.
@@ -121,7 +167,13 @@ class JoinEngine:
         `matched` reports what cannot be parsed, and a document with a null id is not joined.
         """
         given = (*arrived.columns, together, threads, arrived.arrivals_us, arrived.now_us, arrived.trees, matching)
-        return self._output(self._state.publish(self.index, *given))
+        answers = [self._state.publish(self.index, *given)]
+        if (states := _core_states(self.follow_index())) and (count := len(arrived.payloads)):
+            readers = [list(range(len(states)))] * count
+            documents = (*arrived.columns, arrived.arrivals_us, arrived.now_us, arrived.trees)
+            _, found = _core.join_in_step(states, readers, *documents, _UNLIMITED, _UNLIMITED)
+            answers += (found[number] for number in range(len(states)))
+        return self._joined(answers)
 
     def join_witnesses(
         self, witnesses: pa.Table, arrival_us: int | None, *, numbering: int | None = None
@@ -131,7 +183,7 @@ class JoinEngine:
         `numbering` is for the witnesses of earlier releases, which kept thresholds in the paths of blocks: 1 up to
         release 0.2.0, and 2 for release 0.3.0.
         """
-        return self._output(self._state.hear(self.index, witnesses, arrival_us=arrival_us, numbering=numbering))
+        return self._joined([self._state.hear(self.index, witnesses, arrival_us=arrival_us, numbering=numbering)])
 
     def report_progress(self, inputs: Iterable[InputProgress]) -> bool:
         """Replace the list of the inputs that are not caught up; returns whether that is a change.
@@ -139,7 +191,9 @@ class JoinEngine:
         The report is part of the saved state. It holds from the next document or advance on, and may count the
         documents of the next batch if these are joined `together`.
         """
-        return self._state.report_progress(self.index, list(inputs))
+        inputs = list(inputs)
+        changes = [state.engine.report_progress(inputs) for state in self.rebuilt]
+        return self._state.report_progress(self.index, inputs) or any(changes)
 
     def advance(
         self, time_us: int, now_us: int, held: Sequence[str] = (), limit: int | None = None,
@@ -151,7 +205,17 @@ class JoinEngine:
         that are not of the `stream_sets`, if these are given. No further deadline fires once there are `limit`
         notifications, errors and derived documents.
         """
-        return self._output(self._state.advance(self.index, time_us, now_us, list(held), limit, stream_sets))
+        given = (time_us, now_us, list(held), limit, stream_sets)
+        if not (rebuilt := self.follow_index()):
+            return self._noted(JoinOutput.of(self._state.advance(self.index, *given)))
+        states, rounds, count = [(self._state, self.index), *_core_states(rebuilt)], list[JoinOutput](), 0
+        while True:  # results that are left out must not look like the end of what is due
+            outputs = [JoinOutput.of(state.advance(index, *given)) for state, index in states]
+            if not (output := self._with_rebuilt(outputs[0], outputs[1:])).is_empty or output.warnings or not rounds:
+                rounds.append(output)
+            count += output.row_count
+            if limit is None or count >= limit or all(each.row_count < limit for each in outputs):
+                return self._noted(combined(rounds))
 
     def pause(self, now_us: int, pause: Pause) -> bool:
         """Begin and end pauses, and move frontiers; returns whether anything has changed.
@@ -159,7 +223,8 @@ class JoinEngine:
         Pauses do not count towards the windows of absences, and absences wait for the frontiers. After the first call,
         late documents can still open and end absences.
         """
-        return self._state.pause(self.index, now_us, *pause)
+        changes = [state.engine.pause(now_us, pause) for state in self.rebuilt]
+        return self._state.pause(self.index, now_us, *pause) or any(changes)
 
     def pauses(self, stream: str | None) -> list[tuple[int, int]]:
         """The starts and ends of the pauses of a stream (None: of any), oldest first; none if the stream is dated."""
@@ -171,7 +236,13 @@ class JoinEngine:
 
     def stream_sets(self) -> list[StreamSet]:
         """The time of each set of streams that a join reads."""
-        return [StreamSet(*each) for each in self._state.stream_sets(self.index)]
+        found = {each[0]: StreamSet(*each) for each in self._state.stream_sets(self.index)}
+        for other in (each for state in self.rebuilt for each in state.engine.stream_sets()):
+            if (own := found.get(other.stream_set_id)) is not None:
+                next_us = _earliest([own.next_deadline_us, other.next_deadline_us])
+                clock_us = other.clock_us if own.clock_us is None else own.clock_us
+                found[own.stream_set_id] = own._replace(clock_us=clock_us, next_deadline_us=next_us)
+        return list(found.values())
 
     def stream_sets_reading(self, streams: Collection[str | None]) -> list[int]:
         """The ids of the stream sets whose time the documents of some streams move."""
@@ -179,6 +250,11 @@ class JoinEngine:
 
     def pending(self, subscription_id: str, limit: int) -> tuple[int, list[tuple[list[str], int]]]:
         """How many things a subscription waits for, and the document ids and due times of the `limit` earliest."""
+        for state in self.rebuilt:
+            if state.answers_for(self.index, subscription_id):
+                _, listed = state.engine.pending(subscription_id, state.engine.pending(subscription_id, 0)[0])
+                listed = [each for each in listed if state.notifies(subscription_id, "".join(each[0][-1:]), each[1])]
+                return len(listed), listed[:limit]
         return self._state.pending(self.index, subscription_id, limit)
 
     def warn_of_uncertain(self, subscription_ids: Iterable[str]) -> None:
@@ -188,16 +264,17 @@ class JoinEngine:
 
     def due_before(self, time_us: int, most: int, stream_sets: Sequence[int] | None = None) -> int:
         """How many deadlines an `advance` would fire, counted up to `most`."""
-        return self._state.due_before(time_us, most, stream_sets)
+        others = sum(state.engine.due_before(time_us, most, stream_sets) for state in self.rebuilt)
+        return min(self._state.due_before(time_us, most, stream_sets) + others, most)
 
     def next_due_us(self) -> int | None:
         """As `next_deadline_us`, but postponed by the pauses so far."""
-        return self._state.next_due_us(self.index)
+        return _earliest([self._state.next_due_us(self.index), *(state.engine.next_due_us() for state in self.rebuilt)])
 
     @property
     def next_deadline_us(self) -> int | None:
         """The earliest due time; None if nothing is pending."""
-        return self._state.next_deadline_us
+        return _earliest([self._state.next_deadline_us, *(state.engine.next_deadline_us for state in self.rebuilt)])
 
     @property
     def open_deadlines(self) -> int:
@@ -216,11 +293,15 @@ class JoinEngine:
 
     def stats(self) -> dict[str, int]:
         """Counters and sizes, all named `join_...`; docs/internals/joins.md describes each."""
-        return self._state.stats()
+        stats = self._state.stats()
+        for other in (state.engine.stats() for state in self.rebuilt):
+            for name in ("join_deadlines", "join_state_bytes"):
+                stats[name] += other[name]
+        return stats
 
     def save(self) -> bytes:
         """The state as bytes, for an engine of the same index or of a later generation."""
-        return self._state.save(self.index)
+        return pack(self._state.save(self.index), self.follow_index())
 
     def restore(self, saved: bytes) -> tuple[list[str], list[str]]:
         """Continue with what `save` gave. Raises `IndexFormatError`, and then nothing has changed.
@@ -228,19 +309,28 @@ class JoinEngine:
         Returns the ids of the saved joins whose state is dropped: those that have changed, and those that are missing.
         """
         separate = self.index.separate_join_patterns
+        saved, rebuilt = unpack(saved, self.index, self.new_engine)
         dropped = self._state.restore(self.index, saved)
+        self.rebuilt, self._followed_generation = rebuilt, -1
         self.has_joined = self.clock_us is not None
         warn_of_separate_patterns(separate, self.index)
         return dropped
 
-    def _output(self, answer: Mapping[str, Any]) -> JoinOutput:
-        output = JoinOutput.of(answer)
+    def _noted(self, output: JoinOutput) -> JoinOutput:
         self._small_times.see(self._state.clock_us)
         if output.warnings:
             self._warnings.add(Counter(output.warnings))
             self.for_owners.update(each for each in output.warnings if each.kind in _FOR_OWNERS)
             self.has_conflict |= any(each.kind == "conflict" for each in output.warnings)
         return output
+
+
+def _earliest(times_us: Iterable[int | None]) -> int | None:
+    return min((time_us for time_us in times_us if time_us is not None), default=None)
+
+
+def _core_states(rebuilt: Iterable[RebuiltState]) -> list[tuple[_core.JoinState, _core.Index]]:
+    return [(state.engine._state, state.engine.index) for state in rebuilt]
 
 
 def join_in_step(
@@ -254,6 +344,13 @@ def join_in_step(
     its place the output of each engine that got any.
     """
     states = [(each._state, each.index) for each in engines]
+    further: dict[int, range] = {}
+    for at, engine in enumerate(engines):
+        if engine.rebuilt:
+            further[at] = range(len(states), len(states := states + _core_states(engine.follow_index())))
+    if further:
+        readers = [[*own, *(place for at in own for place in further.get(at, ()))] for own in readers]
     given = (*arrived.columns, arrived.arrivals_us, arrived.now_us, arrived.trees)
     count, answers = _core.join_in_step(states, readers, *given, size_limit, follow_up_limit)
-    return count, {at: engines[at]._output(answer) for at, answer in answers.items()}
+    places = {at: (at, *further.get(at, ())) for at in answers if at < len(engines)}
+    return count, {at: engines[at]._joined([answers[place] for place in own]) for at, own in places.items()}

@@ -222,6 +222,11 @@ class JoinOutput(NamedTuple):
         return cls(**{**answer, "warnings": [JoinWarning(*each) for each in answer["warnings"]]})
 
     @property
+    def row_count(self) -> int:
+        """How many notifications, derived documents and errors it has; the `limit` of an advance counts these."""
+        return int(self.notifications.num_rows + self.derived.num_rows + self.errors.num_rows)
+
+    @property
     def is_empty(self) -> bool:
         """Whether it has no notification, derived document or error."""
         return not (self.notifications.num_rows or self.derived.num_rows or self.errors.num_rows)

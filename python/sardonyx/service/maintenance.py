@@ -81,6 +81,7 @@ class Maintenance:
             every(2, "reporting conditions", self.report_conditions, longest_pause=10),
             every(5, "matching delayed subscriptions", self.match_waiting),
             every(1, "firing deadlines", self.fire_deadlines, longest_pause=5),
+            every(1, "rebuilding joins", self.rebuild_joins),
             every(1, "checking the lock", keep_claim),
             every(15, "retrying confirmation requests", retry_confirmations),
             every(15, "watching rules", watch_rules),
@@ -114,6 +115,12 @@ class Maintenance:
         """Make the notifications of joins that are due because time has passed."""
         if not self._stages.is_displaced:
             await self._publishing.pass_time(partial(asyncio.get_running_loop().call_soon_threadsafe, self._log.look))
+
+    async def rebuild_joins(self) -> None:
+        """Rebuild the state of edited joins, as far as their tenants' CPU time allows."""
+        publishing, has_more = self._publishing, True
+        while has_more and publishing.has_joins and not self._stages.is_displaced:
+            has_more = await asyncio.to_thread(publishing.rebuild_joins)
 
     async def index_documents(self) -> None:
         """Extend the index of the page Documents, unless the room that is left is needed for publishing."""

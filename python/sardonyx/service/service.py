@@ -182,7 +182,11 @@ class Service(Account, OldService):
         await self._maintenance.match_waiting()
 
     async def fire_deadlines(self) -> None:
-        """Report the absences and totals that are due; after `start`, that also happens once a second."""
+        """Rebuild edited joins, and report the absences and totals that are due.
+
+        After `start`, that also happens once a second.
+        """
+        await self._maintenance.rebuild_joins()
         await self._maintenance.fire_deadlines()
 
     async def report_conditions(self) -> None:

@@ -14,7 +14,17 @@ from sardonyx.joins.progress import InputProgress
 from sardonyx.store import tables
 from sardonyx.store.db.database import Database
 
-__all__ = ["Advance", "Logged", "after", "delete_old", "last", "last_in", "last_with_single_watermark", "write"]
+__all__ = [
+    "Advance",
+    "Logged",
+    "after",
+    "delete_old",
+    "last",
+    "last_in",
+    "last_with_single_watermark",
+    "recent",
+    "write",
+]
 
 _PAGE_ROWS = 500
 _advance, _document = tables.join_advance.c, tables.document.c
@@ -107,6 +117,13 @@ def after(database: Database, number: int, document: int, tenants: Collection[st
         if len(rows) < _PAGE_ROWS:
             return
         number = rows[-1].number
+
+
+def recent(database: Database, number: int, tenant: str) -> list[Advance]:
+    """A tenant's last hundred advances up to a number, oldest first."""
+    asked = tables.join_advance.select().where(_advance.tenant == tenant, _advance.number <= number)
+    with database.reading() as connection:
+        return list(map(_advance_of, connection.execute(asked.order_by(_advance.number.desc()).limit(100))))[::-1]
 
 
 def delete_old(database: Database, before: datetime) -> None:

@@ -26,10 +26,18 @@ from sardonyx.errors import InvalidFieldError, SardonyxError, SettingsError, Sub
 from sardonyx.joins.restarts import meanings
 from sardonyx.model import FILTER_LANGUAGES, DeadLetter, Namespaces
 from sardonyx.reports import RegisterReport
-from sardonyx.store import chained_pauses, notifications, status, tables
+from sardonyx.store import chained_pauses, join_rebuilds, notifications, status, tables
 from sardonyx.store.changes import ROWS, as_tables
 from sardonyx.store.db import bulk
-from sardonyx.store.db.database import Database, has_former_areas, has_once_per, has_stops, has_tenants, is_in_force
+from sardonyx.store.db.database import (
+    Database,
+    has_former_areas,
+    has_once_per,
+    has_rebuilds,
+    has_stops,
+    has_tenants,
+    is_in_force,
+)
 from sardonyx.store.documents import LONGEST_NAME, is_storable
 from sardonyx.store.orphans import Orphans
 from sardonyx.store.prefixes import prefix_of
@@ -126,6 +134,10 @@ class RegistrationPolicy:
     """Whether to report queries that are tried one by one. A caller with an index of all subscriptions asks that."""
     before_commit: Callable[[sa.Connection], None] | None = None
     """Writes what must change in the same transaction as the rows. It is also called if they are all refused."""
+    rebuilds_joins: bool = False
+    """Whether the caller is the service, in which an edited join starts from the stored documents."""
+    replays_new_joins: bool = False
+    """Whether new joins do so too."""
 
 
 class Registration:
@@ -384,7 +396,7 @@ class Registration:
                         table = table.filter([row not in errors for row in range(table.num_rows)])
                 ids = table["subscription_id"]
                 orphans.note(ids.to_pylist(), ids.filter(pc.equal(table["language"], "xscl")).to_pylist())
-                restarted = _upsert(connection, incoming, table, version, self._options, self._policy.judge)
+                restarted = _upsert(connection, incoming, table, version, self._options, self._policy)
                 self._restarted += map(shown, restarted)
                 self._write_sizes(connection, table)
                 status.write(connection, table, version, self._status.at)
@@ -578,12 +590,20 @@ def _upsert(
     table: pa.Table,
     version: int,
     options: Mapping[str, Any],
-    judge: Callable[[], _core.Index],
+    policy: RegistrationPolicy,
 ) -> list[str]:
     """Write staged rows with distinct ids; `options` apply where they have none. Returns the joins that lose state."""
     table = table.select([*FIELDS, *(name for name in OPTIONS.names if table[name].null_count < table.num_rows)])
     bulk.append(connection.connection.driver_connection, incoming.name, table, incoming.schema)
-    restarted = _reword_joins(connection, incoming, table, judge)
+    restarted, replayed = _reword_joins(connection, incoming, table, policy.judge), []
+    if has_rebuilds(connection):
+        joins = set(table["subscription_id"].filter(pc.equal(table["language"], "xscl")).to_pylist())
+        join_rebuilds.forget(connection, incoming)
+        join_rebuilds.request(connection, [name for name in restarted if name in joins])
+        restarted = [name for name in restarted if name not in joins or not policy.rebuilds_joins]
+        if policy.replays_new_joins:
+            stored = _stored(connection, list(joins), ["language"])
+            replayed = list(joins - {name for name, language in stored if language == "xscl"})
     insert = sqlite.insert if connection.dialect.name == "sqlite" else postgresql.insert
     keep_delayed(connection, version, tables.subscription.c.subscription_id.in_(sa.select(incoming.c.subscription_id)))
     # What was known of the former subscription of an id does not hold for the new one.
@@ -619,6 +639,7 @@ def _upsert(
     connection.execute(statement.on_conflict_do_update(index_elements=["subscription_id"], set_=replacing))
     if can_isolate and pc.any(pc.starts_with(table["subscription_id"], "@")).as_py():
         _isolate(connection, version)
+    join_rebuilds.request(connection, replayed, are_new=True)
     connection.execute(sa.delete(incoming))
     return restarted
 

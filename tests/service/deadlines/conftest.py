@@ -94,9 +94,9 @@ class Rig:
 def rig(tmp_path, request, monkeypatch):
     """Not started. On SQLite, unless the test is marked `on_both`.
 
-    Deadlines fire, and the warnings of joins are reported, only when the test says so.
+    Deadlines fire, long replays go on, and the warnings of joins are reported, only when the test says so.
     """
-    stop_jobs(monkeypatch, "firing deadlines", "reporting the warnings of joins")
+    stop_jobs(monkeypatch, "firing deadlines", "rebuilding joins", "reporting the warnings of joins")
     store = request.getfixturevalue("store_database") if getattr(request, "param", None) == "postgresql" else None
     with asyncio.Runner() as runner:
         made = Rig(tmp_path, store, runner)

@@ -1,4 +1,4 @@
-"""Open deadlines and totals survive an edit that changes no meaning; before any other edit, the console asks."""
+"""Open deadlines and totals survive an edit that changes no meaning, and the console saves any other edit at once."""
 
 import pytest
 import sqlalchemy as sa
@@ -53,15 +53,16 @@ def test_an_import_while_the_service_is_down(rig):
     assert warning.startswith("subscription 'changed' is registered, but note: it replaces a different join")
     rig.start()
     assert [rig.account.pending(name).open for name in ("watch", "changed")] == [1, 0]
+    rig.idle(61 + GRACE)
+    assert (rig.absent(), rig.absent("changed"), rig.account.pending("changed").open) == (["o1"], [], 1)
 
 
 @for_both_owners
-def test_the_console_asks_before_it_drops_state(site, tenant):
+def test_the_console_and_the_api_keep_open_deadlines(site, tenant):
     operator = site.start()
     user = site.tenant(tenant, ["shop", "depot"]) if tenant else operator
     user.ok("PUT", "/v1/endpoints/ops", {"url": "http://127.0.0.1:9/"})
     user.subscribe("watch", RULE + "\n", language="xscl")
-    user.subscribe("spent", SPENT, language="xscl")
     for number in range(3):
         operator.publish("shop", number, order(number).payload)
 
@@ -74,12 +75,18 @@ def test_the_console_asks_before_it_drops_state(site, tenant):
     assert user.get("/v1/subscriptions/watch").items() >= {"endpoint": "ops", "query": RULE + "\n"}.items()
     assert save(reworded(RULE), format="rss") == (303, 3, "")
     longer = RULE.replace("1 h", "2 h")
-    assert save(longer, subscription_id="copy") == (303, 3, "")
-    for status, count, page in (save(longer), save("/order", language="xpath", stream="shop")):
-        assert (status, count) == (409, 3)
-        assert 'name="drop_state" value="yes"> Drop its 3 open deadlines' in page
-    assert "lose its running totals" in save(SPENT + "0", "spent")[2]
+    assert save(longer) == (303, 3, "")
     assert save(RULE + "[")[:2] == (422, 3)
-    assert save(longer, drop_state="yes") == (303, 0, "")
-    warnings = user.subscribe("watch", RULE, language="xscl")["warnings"]
+    assert save(RULE, drop_state="yes") == (303, 3, "")  # the field of a form that an earlier release has served
+    assert "no longer join" not in str(user.subscribe("watch", longer, language="xscl")["warnings"])
+
+    def open_deadlines(name):
+        return user.get(f"/v1/subscriptions/{name}")["deadlines"]["open"]
+
+    assert 'name="replay"' in user.ask("GET", "/try?language=xscl").text
+    save(RULE, "empty", changes="")
+    save(RULE, "form", changes="", replay="yes")
+    user.ok("PUT", "/v1/subscriptions/api?replay=true", {"query": RULE, "language": "xscl"})
+    assert list(map(open_deadlines, ("watch", "empty", "form", "api"))) == [3, 0, 3, 3]
+    warnings = user.subscribe("watch", "/order", stream="shop")["warnings"]
     assert "it replaces a different join, so the documents published before no longer join" in warnings

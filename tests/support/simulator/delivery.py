@@ -6,7 +6,7 @@ The steps are computed, so a scenario stays valid when events or disturbances ar
 from collections import Counter
 from dataclasses import dataclass
 
-from tests.support.simulator.disturbances import Backlog, Batching, Downtime, Edit, Outage, Restart, Retry
+from tests.support.simulator.disturbances import Backlog, Batching, Downtime, Edit, Outage, Rebuild, Restart, Retry
 from tests.support.simulator.model import ARRIVAL_STREAMS, Event
 
 PROBE_SECONDS = 5
@@ -30,14 +30,14 @@ def steps(scenario):
     world, reader = scenario.world, _Reader(scenario)
     batching = next(iter(scenario.all(Batching)), None)
     ends = [each.end for each in scenario.all(Backlog | Outage)]
-    ends += [each.second for each in scenario.all(Retry | Restart | Edit)]
+    ends += [each.second for each in scenario.all(Retry | Restart | Edit | Rebuild)]
     downtime = scenario.all(Downtime)
     last = max([world.end, *ends, *(each.retried for each in downtime)])
     for second in range(last + 1):
         yield from (each for each in downtime if each.start == second)
         if any(each.start <= second < each.end for each in downtime):
             continue
-        yield from (each for each in scenario.all(Restart | Edit) if each.second == second)
+        yield from (each for each in scenario.all(Restart | Edit | Rebuild) if each.second == second)
         for retry in scenario.all(Retry):
             if retry.second == second and (events := reader.again(retry)):
                 yield reader.batch(second, events)

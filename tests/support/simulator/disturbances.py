@@ -84,6 +84,14 @@ class Edit:
     is_removal: bool = False
 
 
+@dataclass(frozen=True)
+class Rebuild:
+    """The world's joins get queries with the same answers but another meaning, and their replay is slow until `end`."""
+
+    second: int
+    end: int
+
+
 def _span(random, world):
     start = random.choice((0, random.randint(0, world.end // 2)))
     return start, start + random.randint(world.end // 3, world.end) + 1
@@ -138,6 +146,14 @@ def _edits(random, world):
     return [Edit(random.randint(0, world.end), queries.bystander(random), random.random() < 0.3) for _ in range(4)]
 
 
+def _rebuilds(random, world):
+    """Each replay is killed, and the second edit may interrupt the first. A tight state has no room for a replay."""
+    first, length = random.randint(world.end // 4, world.end), random.randint(2, 12)
+    edits = [Rebuild(second, second + length) for second in (first, first + random.randint(1, 20))]
+    kills = [Restart(edit.second + random.randint(1, length), is_crash=True) for edit in edits]
+    return [] if world.state_bytes else [*edits, *kills]
+
+
 DISTURBANCES = {
     "catching_up": _catching_up,
     "batches": _batches,
@@ -149,6 +165,7 @@ DISTURBANCES = {
     "edits": _edits,
     "open_transactions": _open_transactions,
     "downtime": _downtime,
+    "rebuilds": _rebuilds,
 }
 
 

@@ -15,6 +15,7 @@ _LAST = (
     "open_transactions",
     "preceded_by",
     "downtime",
+    "rebuilds",
 )
 SWITCHES = (*(name for name in (*world.FEATURES, *disturbances.DISTURBANCES) if name not in _LAST), *_LAST)
 """A mix draws them in this order, so a new one at the end keeps the mixes of known seeds."""

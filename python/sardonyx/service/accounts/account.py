@@ -256,6 +256,7 @@ class Account(Queries):
         display_name: str | None = None,
         paused: bool | None = None,
         before_commit: Callable[[Any], None] | None = None,
+        replay: bool = False,
     ) -> Registered:
         """Register a subscription, or replace the one of its id; documents published from now on are matched with it.
 
@@ -263,11 +264,14 @@ class Account(Queries):
         or a join's block that no stored document matches. A join with `PUBLISH` is refused unless `may_publish`, and
         always if it names the stream `notices`. None keeps the `display_name` and whether it is `paused`, except
         that a search which is named after its words gets the name of its new words. An empty name is none.
-        `before_commit` gets the connection, to write what must change together with the subscription.
+        `before_commit` gets the connection, to write what must change together with the subscription. An edited join
+        starts from the stored documents, and with `replay` so does a new join.
         """
         status = Status(display_name, paused, self.clock.now())
         with self.metered():
-            return self._register(self.complete(subscription), wishes, delay, may_publish, status, before_commit)
+            return self._register(
+                self.complete(subscription), wishes, delay, may_publish, status, before_commit, replay
+            )
 
     def _register(
         self,
@@ -277,6 +281,7 @@ class Account(Queries):
         may_publish: bool,
         status: Status,
         before_commit: Callable[[Any], None] | None,
+        replay: bool,
     ) -> Registered:
         name = subscription.subscription_id
         known = self.subscription(name)
@@ -291,7 +296,7 @@ class Account(Queries):
             raise exceeded("cost_limit", self.quotas.cost_limit, f"it costs too much on {documents} recent documents")
         if known is not None and known.delay_seconds is not None and delay is None:
             self._publishing.delayed.catch_up()  # or the next publisher would wait for that
-        report = self._registration(wishes, delay, may_publish, status, before_commit).run([subscription])
+        report = self._registration(wishes, delay, may_publish, status, before_commit, replay).run([subscription])
         for letter in report.refused:
             raise _error(self._hinted(letter, subscription))
         self.stages.tenants.strikes.forgive(self.scope.stored(name))
@@ -303,6 +308,7 @@ class Account(Queries):
         warnings += self._publishing.population.undecidable(self.scope.stored(name), self.scope)
         area = None if wishes is None else wishes.area
         if subscription.language == "xscl":
+            self._publishing.begin_rebuilds()
             warnings += join_backtests.warnings(self, self.settings.limits, subscription)
             if (found := self._publishing.deadlines.find(self.scope.stored(name))) is not None:
                 readable, dated = (
@@ -368,6 +374,7 @@ class Account(Queries):
             report = registration.run(subscriptions, defaults, _PART_ROWS, max_refused=max_refused)
         self.stages.tenants.strikes.forgive_all(self.scope.prefix)
         self._publishing.refresh()
+        self._publishing.begin_rebuilds()
         population = self._publishing.population
         lag = population.update_database()
         undecidable = population.undecidable(None, self.scope)
@@ -387,7 +394,7 @@ class Account(Queries):
 
     def _registration(
         self, wishes: Wishes | None, delay: timedelta | None, may_publish: bool, status: Status,
-        before_commit: Callable[[Any], None] | None = None,
+        before_commit: Callable[[Any], None] | None = None, replay: bool = False,
     ) -> Registration:  # fmt: skip
         def publish_refusal(stream: str) -> str | None:
             is_tenants = self.tenant_id is None and self.stages.tenants.owner_of(stream).tenant_id is not None
@@ -412,6 +419,8 @@ class Account(Queries):
             measure=admission.measure,
             lookups=self.store.lookups,
             before_commit=before_commit,
+            rebuilds_joins=True,
+            replays_new_joins=replay,
         )
         return Registration(self.store, policy, wishes, delay, status)
 

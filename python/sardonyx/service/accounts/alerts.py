@@ -99,11 +99,12 @@ async def save(
     *,
     replaces: bool = False,
     display_name: str | None = None,
+    replay: bool = False,
 ) -> str:
     """Register an alert or a rule, with a new endpoint if none fits, and return its id: by default, its words.
 
     An alert that it `replaces` stays paused, and its undelivered matches follow it to a new endpoint. `display_name`
-    is that of `Account.register`.
+    and `replay` are those of `Account.register`.
     Saving the same again changes nothing. No other subscription's schedule changes, and a refusal leaves nothing
     behind. Calls for one account must take turns. Raises `SubscriptionError`, `SettingsError` and `QuotaError`.
     """
@@ -112,7 +113,7 @@ async def save(
     wishes = replace(_wishes(account, alert, endpoint, known), expect_every_seconds=target.expect_every_seconds)
     if not replaces:
         name = await asyncio.to_thread(_name_for, account, alert, wishes, target.delay, name)
-    status = {"display_name": display_name, "paused": None if replaces else False}
+    status = {"display_name": display_name, "paused": None if replaces else False, "replay": replay}
     write_links = partial(set_links, subscription_ids=[account.scope.stored(name)], has_links=target.has_reader_links)
     async with AsyncExitStack() as undo:
         state = None

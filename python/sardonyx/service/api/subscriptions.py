@@ -36,15 +36,18 @@ def router() -> APIRouter:
         responses={**documented(), 201: {"model": RegisteredState, "description": "Created"}},
     )
     def register(
-        account: Caller, subscription_id: Name, fields: SubscriptionFields, request: Request, response: Response
-    ) -> Any:
+        account: Caller, subscription_id: Name, fields: SubscriptionFields, request: Request, response: Response,
+        replay: bool = False,
+    ) -> Any:  # fmt: skip
         """Register a subscription, or replace the one of this id.
 
         Documents that are published after the response are matched with it. An invalid query gets an error with line
         and column. `warnings` says if no stored document would have matched. It ends a suspension, but no pause.
+        An edited join starts from the stored documents of its window. With `replay=true`, a new join does so too.
         """
         subscription, may_publish = fields.subscription(subscription_id), request.state.key.allows("publish")
-        made = account.register(subscription, fields.wishes(), fields.delay, may_publish=may_publish, **fields.status())
+        options = {"may_publish": may_publish, "replay": replay, **fields.status()}
+        made = account.register(subscription, fields.wishes(), fields.delay, **options)
         response.status_code = 201 if made.is_new else 200
         return made
 

@@ -31,7 +31,6 @@ from sardonyx.service.accounts.rule_widening import widened
 from sardonyx.service.accounts.rules import Rule
 from sardonyx.service.accounts.searches import Formats, read_words, surprises
 from sardonyx.service.console.hints import ignored_area, remarks, why_none
-from sardonyx.service.console.joins import loss_by
 from sardonyx.service.console.previews import Preview, previews
 from sardonyx.service.console.rendering import Pages, place, route_class
 from sardonyx.service.console.rule_form import CHOICES, IncompleteError, RuleForm
@@ -81,8 +80,8 @@ class Fields:
     name: str = ""
     changes: str = ""
     """The subscription that is being changed."""
-    drop_state: str = ""
-    """Not empty once the user has agreed that a changed join starts with an empty state."""
+    replay: str = ""
+    """Not empty if a new join is to start from the stored documents."""
     safeguard: str = ""
     """Not empty to save the second alert of `rule_safeguards` too, where the form offers it."""
     rule: RuleFields | None = None
@@ -141,13 +140,11 @@ def router(pages: Pages) -> APIRouter:
         try:
             async with saving[account.scope.prefix]:  # a double click sends the form twice
                 alert, target = await asyncio.to_thread(form.read, fields)
-                if loss := await asyncio.to_thread(form.loss, fields, alert):
-                    return await asyncio.to_thread(form.page, request, fields, loss=loss)
                 if fields.changes:
                     shown = await asyncio.to_thread(form.display_name, fields, alert)
                     name = await alerts.save(account, alert, target, fields.changes, replaces=True, display_name=shown)
                 else:
-                    name = await alerts.save(account, alert, target, fields.name)
+                    name = await alerts.save(account, alert, target, fields.name, replay=bool(fields.replay))
                 await follow(account, name, is_wanted=form.wants_safeguard(fields), is_new=not fields.changes)
         except SardonyxError as error:
             return await asyncio.to_thread(form.page, request, fields, error)
@@ -252,17 +249,8 @@ class Form:
         name = fields.name or name_of_words(alert.words)
         return None if name == known.shown_name else "" if name == fields.changes else name
 
-    def loss(self, fields: Fields, alert: Alert | Rule) -> str | None:
-        """What saving would drop of a join, unless the user has agreed. Raises `SubscriptionError`."""
-        if not fields.changes or fields.drop_state:
-            return None
-        with self._account.metered():
-            return loss_by(self._account, alert.subscription(self._account, fields.changes))
-
-    def page(
-        self, request: Request, fields: Fields, error: SardonyxError | None = None, loss: str | None = None
-    ) -> Response:
-        """The form with its preview; `error` is why it could not be saved, and `loss` what saving would drop."""
+    def page(self, request: Request, fields: Fields, error: SardonyxError | None = None) -> Response:
+        """The form with its preview; `error` is why it could not be saved."""
         account, endpoints = self._account, self._endpoints()
         kind, _, name = fields.to.partition(":")
         if kind == "endpoint" and name not in (each.endpoint_id for each in endpoints):
@@ -280,7 +268,7 @@ class Form:
         return self._pages(
             request,
             "alert.html",
-            status=409 if loss else 200 if error is None else 429 if isinstance(error, ThrottledError) else 422,
+            status=200 if error is None else 429 if isinstance(error, ThrottledError) else 422,
             fields=self._with_options(fields),
             changed=account.subscription(fields.changes) if fields.changes else None,
             streams=self._streams(fields.stream, *(each.stream for each in sides)),
@@ -288,7 +276,6 @@ class Form:
             pickers=pickers,
             kinds={"": "Words", **KINDS},
             choices=CHOICES,
-            loss=loss,
             channels=self._channels(),
             local_url=None if account.settings.public_url else account.stages.channels.base_url,
             endpoints=endpoints,

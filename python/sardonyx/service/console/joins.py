@@ -1,9 +1,8 @@
-"""What the console says of a join: its explanation with stored documents, and what an edit would lose."""
+"""What the console says of a join: its explanation with stored documents."""
 
 from __future__ import annotations
 
 from collections.abc import Sequence
-from contextlib import suppress
 from dataclasses import dataclass
 
 from sardonyx.errors import SardonyxError, SubscriptionError
@@ -17,7 +16,7 @@ from sardonyx.store.documents import is_storable
 from sardonyx.store.records import StoredDocument
 from sardonyx.store.service.activity import unique_numbers
 
-__all__ = ["JoinQuestion", "ask", "loss_by", "openers"]
+__all__ = ["JoinQuestion", "ask", "openers"]
 
 
 @dataclass(slots=True)
@@ -28,25 +27,6 @@ class JoinQuestion:
     """Each block with the id that was typed for it."""
     explanation: Explanation | None = None
     error: str | None = None
-
-
-def loss_by(account: Account, draft: Subscription) -> str | None:
-    """What the join of a draft's id loses if the draft replaces it; None if nothing. Raises `SubscriptionError`."""
-    known = account.subscription(name := draft.subscription_id)
-    if known is None or known.subscription.language != "xscl" or not known.is_active:
-        return None
-    if known.matches_like(draft := account.complete(draft)):
-        return None
-    meaning = alone(account, draft).index.join_meaning(name)
-    with suppress(SubscriptionError):  # the limits may have been lowered since
-        former = alone(account, known.subscription).index
-        if former.join_meaning(name) == meaning:
-            return None
-        if (outline := outline_of(former, name)) is not None and outline.having:
-            return "its running totals"
-    if (deadlines := account.pending(name, 1)) is not None and deadlines.open:
-        return f"its {deadlines.open:,} open deadline{'s' if deadlines.open > 1 else ''}"
-    return "the documents that it has seen so far"
 
 
 def _number(account: Account, stream: str | None, document_id: str) -> int | None:

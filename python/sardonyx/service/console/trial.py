@@ -40,7 +40,6 @@ from sardonyx.service.console.clauses import essential
 from sardonyx.service.console.conditions import conditions_of, marks, with_condition
 from sardonyx.service.console.drawing import Drawing, drawn
 from sardonyx.service.console.hints import Offer, ignored_area, offer_of, search_instead, why_none
-from sardonyx.service.console.joins import loss_by
 from sardonyx.service.console.picker import Choice, Picker
 from sardonyx.service.console.rendering import Pages, place, route_class
 from sardonyx.service.console.source_text import Mark, as_text, lines
@@ -83,8 +82,8 @@ class Fields:
     condition: str = ""
     changes: str = ""
     """The subscription that is being changed; what the page does not show of it stays."""
-    drop_state: str = ""
-    """Not empty once the user has agreed that a changed join starts with an empty state."""
+    replay: str = ""
+    """Not empty if a new join is to start from the stored documents."""
 
     @classmethod
     def of(cls, given: Mapping[str, Any]) -> Fields:
@@ -176,10 +175,8 @@ class Trial:
         self._account = account
         self._pages = pages
 
-    def page(
-        self, request: Request, fields: Fields, error: SardonyxError | None = None, loss: str | None = None
-    ) -> Response:
-        """The page with an answer; `error` is why it could not be saved, and `loss` what saving would drop."""
+    def page(self, request: Request, fields: Fields, error: SardonyxError | None = None) -> Response:
+        """The page with an answer; `error` is why it could not be saved."""
         if self._account.tenant_id is not None and not fields.stream and fields.language != "xscl":
             # A tenant's subscription needs a stream; the blocks of a join name their own.
             fields.stream = self.likely_stream(fields.document) or NOTICES
@@ -201,8 +198,7 @@ class Trial:
         return self._pages(
             request,
             "try.html",
-            loss=loss,
-            status=409 if loss else 200 if error is None else 422,
+            status=200 if error is None else 422,
             fields=fields,
             profile=profile,
             has_own_profile=self._account.profile(fields.stream) is not None,
@@ -259,17 +255,16 @@ class Trial:
     async def save(self, request: Request, fields: Fields) -> Response:
         """Register what was typed, and show the subscription."""
         try:
-            checked = await asyncio.to_thread(self._checked, request, fields)
-            if isinstance(checked, Response):
-                return checked
-            saved = await edit(self._account, *checked, may_publish=request.state.key.allows("publish"))
+            checked = await asyncio.to_thread(self._checked, fields)
+            may_publish = request.state.key.allows("publish")
+            saved = await edit(self._account, *checked, may_publish=may_publish, replay=bool(fields.replay))
             await follow(self._account, checked[0].subscription_id, is_new=saved.is_new)
         except SardonyxError as error:
             return await asyncio.to_thread(self.page, request, fields, error)
         return RedirectResponse(place("subscriptions", fields.subscription_id.strip()), 303)
 
-    def _checked(self, request: Request, fields: Fields) -> tuple[Subscription, Delivery, timedelta | None] | Response:
-        """What to register, or the page that asks first."""
+    def _checked(self, fields: Fields) -> tuple[Subscription, Delivery, timedelta | None]:
+        """What to register."""
         name = fields.subscription_id.strip()
         if not name:
             raise InvalidFieldError("the subscription needs a name")
@@ -286,13 +281,7 @@ class Trial:
             wishes = replace(wishes, once_per=key, once_per_seconds=None if window is None else window.total_seconds())
         kept = None if known is None else known.delay_seconds
         delay = _delay(str(kept or "") if fields.delay is None else fields.delay)
-        draft = self._draft(fields)
-        if known is not None and not fields.drop_state:
-            with self._account.metered():
-                loss = loss_by(self._account, draft)
-            if loss is not None:
-                return self.page(request, fields, loss=loss)
-        return draft, wishes, delay
+        return self._draft(fields), wishes, delay
 
     def with_condition(self, fields: Fields) -> Fields:
         """The fields with the chosen condition in the query."""

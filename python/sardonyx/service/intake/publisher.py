@@ -19,7 +19,7 @@ from sardonyx.document_batches import documents_at_once
 from sardonyx.inputs.batch import DocumentList, as_batch, in_parts
 from sardonyx.joins.extraction import with_tree_for_time
 from sardonyx.joins.output import Joined
-from sardonyx.model import Document, Notification
+from sardonyx.model import DeadLetter, Document, Notification
 from sardonyx.publishing.delayed import DelayedMatching
 from sardonyx.publishing.intake.columns import as_objects
 from sardonyx.publishing.recipients import Recipients
@@ -38,10 +38,11 @@ from sardonyx.service.joins.time.pacing import Pacing
 from sardonyx.service.joins.time.timekeeper import Timekeeper
 from sardonyx.service.joins.transaction import JoinTransaction
 from sardonyx.service.tenants.registry import Tenants
-from sardonyx.store import join_advances, uptime
+from sardonyx.store import join_advances, join_rebuilds, uptime
 from sardonyx.store.columns import concatenated, last_number
 from sardonyx.store.db.failures import is_disconnect, retried
 from sardonyx.store.db.fence import fence_of
+from sardonyx.store.details import Details
 from sardonyx.store.documents import key, runs
 from sardonyx.store.lookup import Lookup
 from sardonyx.store.matching import Matches
@@ -290,6 +291,21 @@ class Publisher:
         matches.extend(Matches(advances=self.deadlines.note_joined(joined_numbers, now)))
         return count, joining.logged_with(matches)
 
+    def write_joined(self, owner: str, documents: Sequence[Document], numbers: Sequence[int], joined: Joined) -> None:
+        """Write what a replay has found in stored documents with distinct ids. Call it within `run_exclusively`."""
+
+        def write() -> int:
+            self.repair()
+            with self._restoring_on_error():
+                matches = self._complete(owner, joined)
+                matches.mark_earlier(self.deadlines.join_broker(owner) or self._population.broker, documents)
+                with self._transaction(is_replay=True) as transaction:
+                    return self._transactions.joined(transaction, documents, numbers, matches)
+
+        notified = retried(partial(around_refusals, write))
+        self._committed(0)
+        self.on_timed(notified)
+
     def pause(self, now: datetime, streams: Collection[str] = ()) -> None:
         """Report `Timekeeper.pauses_for` to the engines, and log the changes. Call it within `run_exclusively`."""
         reports = self.timekeeper.pauses_for(streams)
@@ -388,12 +404,15 @@ class Publisher:
             raise
 
     @contextmanager
-    def _transaction(self) -> Iterator[Transaction]:
+    def _transaction(self, *, is_replay: bool = False) -> Iterator[Transaction]:
         """The publish transaction. `_committed` must follow."""
         with self._transactions.begin() as transaction:
             describer = self._describer(transaction.connection)
             displaced = References(self._population.streams, Lookup(transaction)).displaced
-            yield transaction._replace(policy=transaction.policy._replace(describe=describer, displaced=displaced))
+            # A process that does not serve the store runs no replays, and so leaves nothing to them.
+            is_direct = is_replay or not self.timekeeper.is_started
+            describe = describer if is_direct else partial(_without_rebuilding, transaction.connection, describer)
+            yield transaction._replace(policy=transaction.policy._replace(describe=describe, displaced=displaced))
             self._last_advance = join_advances.last_in(transaction.connection) if self.deadlines.has_fired else 0
         if describer.count:
             self.on_timed(describer.count)
@@ -519,6 +538,21 @@ class Publisher:
             documents = list(takewhile(lambda document: skips_joins(document) == only_filters, documents))
         matches = (self._match_filters if only_filters else self._fair)(documents, size_limit)
         return len(documents) - matches.postponed, matches
+
+
+def _without_rebuilding(
+    connection: Any, describer: Describer, found: Sequence[Notification], new: Collection[str],
+    letters: list[DeadLetter], earlier: Collection[str],
+) -> dict[str, Details | None]:  # fmt: skip
+    """As the describer, but leave out what edited joins have found without their earlier documents.
+
+    Their replay finds the true results. The store is asked because any thread or process may have edited a join.
+    """
+    names = join_rebuilds.due_ids(connection)
+    ids = {each.notification_id for each in found if each.subscription_id in names}
+    ids |= {each.notification_id for each in found if not each.documents and each.document_id in ids}
+    kept = [each for each in found if each.notification_id not in ids]
+    return describer(kept, new, letters, earlier) | dict.fromkeys(ids)
 
 
 def _new_numbers(published: Sequence[Published]) -> Iterator[tuple[tuple[str, str], int]]:

@@ -22,6 +22,7 @@ from sardonyx.publishing.intake.columns import as_objects
 from sardonyx.publishing.subscriptions import LiveSubscriptions
 from sardonyx.service.clock import Clock
 from sardonyx.service.intake.publisher import OnCommit, Publisher
+from sardonyx.service.intake.rebuilds import Rebuilds
 from sardonyx.service.joins.engines.deadlines import Deadlines
 from sardonyx.service.joins.engines.tenant_joins import TenantJoins
 from sardonyx.service.joins.time.input_reports import BatchProgress
@@ -48,6 +49,8 @@ ROOM_BYTES = 100 * 1024 * 1024
 """Nothing is published while the disk has less free space than this."""
 _FILLING_BYTES = 10**10
 """No disk fills by more than this in a second."""
+_REBUILD_SECONDS = 0.5
+"""How long a registration waits for replays, so that a small one is finished when the caller gets its answer."""
 _CONFLICT = (
     "joins have ignored a document with the stream, id and timestamp of another that retention had deleted. The log "
     "names the document. Give each event its own id"
@@ -90,6 +93,7 @@ class Publishing:
             population, tenants, self.joins, self.tenant_joins, self.delayed, clock, on_commit, self.deadlines,
             self.timekeeper, self._pacing,
         )  # fmt: skip
+        self._rebuilds = Rebuilds(store, tenants, self._publisher, self.conditions)
         self._passing_time, self._has_due = asyncio.Lock(), False
         self._warnings: set[JoinWarning] = set()
         self._stalled: Sequence[Outage] = ()
@@ -142,6 +146,26 @@ class Publishing:
                 self.timekeeper.interrupt()
                 raise
             await self.notices.about_stalled_sources(self._stalled)
+
+    def rebuild_joins(self, seconds: float = 0) -> bool:
+        """Run the replays of edited joins for one turn, or for about `seconds`. Returns whether more can be done."""
+        until, has_more = time.monotonic() + seconds, self.timekeeper.is_started
+
+        def take_turn() -> None:
+            nonlocal has_more
+            has_more = self._rebuilds.take_turn(self._followed)
+
+        while has_more:
+            self._publisher.run_exclusively(take_turn)
+            if time.monotonic() >= until:
+                break
+        return has_more
+
+    def begin_rebuilds(self) -> None:
+        """After joins were registered, give their replays a moment."""
+        if self.has_joins and _REBUILD_SECONDS:
+            with suppress(OSError, *DATABASE_ERRORS):  # the change is stored, and the background job tries again
+                self.rebuild_joins(_REBUILD_SECONDS)
 
     @property
     def last_document(self) -> int | None:

@@ -233,6 +233,12 @@ def has_stops(connection: sa.Connection) -> bool:
     return connection.get_execution_options().get("has_tenants") or sa.inspect(connection).has_table(tables.stop.name)
 
 
+def has_rebuilds(connection: sa.Connection) -> bool:
+    """Whether the table of joins' rebuilds exists. A store of a release is usable without an upgrade."""
+    is_current = connection.get_execution_options().get("has_tenants")
+    return is_current or sa.inspect(connection).has_table(tables.join_rebuild.name)
+
+
 def _has_column(connection: sa.Connection, table: str, column: str) -> bool:
     return column in connection.exec_driver_sql(f"SELECT * FROM {table} LIMIT 0").keys()  # noqa: SIM118
 

@@ -12,13 +12,15 @@ from typing import Any
 
 import sqlalchemy as sa
 
-from sardonyx.model import Document
+from sardonyx.model import Document, from_microseconds
 from sardonyx.store import Store, samples, tables
 from sardonyx.store.reading.by_subscription import by_subscription
 from sardonyx.store.scope import EVERYTHING, TENANT_NOTICES, Scope
 
 _PAGE_ROWS = 50
 _INLINE_BYTES = 64 * 1024
+_FIRST_US = -62_000_000_000_000_000
+"""A time in the year 5, which every time zone can show."""
 _document, _notification, _sample = tables.document.c, tables.notification.c, tables.sample.c
 _IS_OWN = ~sa.exists().where(tables.pipeline_document.c.document == _document.number)
 """Whether no pipeline has stored a document."""
@@ -74,14 +76,45 @@ def published_around(store: Store, stream: str | None, scope: Scope, number: int
     yield from takewhile(lambda row: row.received_at >= since, earlier)
 
 
-def documents_after(store: Store, number: int, streams: Collection[str] | None) -> Iterator[tuple[int, Document]]:
-    """The documents after a number that no pipeline has stored, with their numbers, oldest first.
-
-    Without `streams`, all but tenants' notices.
-    """
+def _is_in(streams: Collection[str] | None) -> sa.ColumnElement[bool]:
     # Through the index on `stream`, each page would sort all that is left.
-    is_wanted = _document.stream.not_like(TENANT_NOTICES) if streams is None else (_document.stream + "").in_(streams)
-    query = tables.document.select().where(is_wanted, _IS_OWN).order_by("number").limit(_PAGE_ROWS)
+    return _document.stream.not_like(TENANT_NOTICES) if streams is None else (_document.stream + "").in_(streams)
+
+
+def previous_document(connection: sa.Connection, streams: Collection[str] | None, number: int) -> int:
+    """The number of the last document of some streams before a number; 0 if there is none."""
+    asked = sa.select(sa.func.max(_document.number)).where(_document.number < number)
+    conditions = [_is_in(None)] if streams is None else [_document.stream == stream for stream in streams]
+    return max((connection.scalar(asked.where(condition)) or 0 for condition in conditions), default=0)
+
+
+def first_since(
+    store: Store, streams: Collection[str] | None, numbers: range, since_us: int, arrived_us: int
+) -> tuple[int | None, bool]:
+    """The first number of the documents in a range that are dated from `since_us` and have arrived from `arrived_us`.
+
+    Also returns whether the documents before the range have arrived earlier than that, or do not exist.
+    """
+    since, arrived = (from_microseconds(max(time_us, _FIRST_US)) for time_us in (since_us, arrived_us))
+    is_dated = _document.timestamp.is_(None) | (_document.timestamp >= since)
+    in_range = _document.number.between(numbers.start, numbers.stop - 1)
+    first = sa.select(sa.func.min(_document.number)).where(in_range, _is_in(streams), is_dated)
+    before = sa.select(_document.received_at).where(_document.number < numbers.start).order_by(_document.number.desc())
+    with store.reading() as connection:
+        arrival = connection.scalar(before.limit(1))
+        return connection.scalar(first.where(_document.received_at >= arrived)), arrival is None or arrival < arrived
+
+
+def documents_after(
+    store: Store, number: int, streams: Collection[str] | None, last: int | None = None, *, with_pipelines: bool = False
+) -> Iterator[tuple[int, Document]]:
+    """The documents after a number and up to `last`, with their numbers, oldest first.
+
+    Without `streams`, all but tenants' notices. Those that a pipeline has stored come only `with_pipelines`.
+    """
+    query = tables.document.select().where(_is_in(streams)).order_by("number").limit(_PAGE_ROWS)
+    query = query if with_pipelines else query.where(_IS_OWN)
+    query = query if last is None else query.where(_document.number <= last)
     while True:
         with store.reading() as connection:
             rows = connection.execute(query.where(_document.number > number)).all()

@@ -9,7 +9,7 @@ import sqlalchemy as sa
 
 from sardonyx.store import Store, tables
 
-__all__ = ["Entry", "Summary", "add", "discard", "earliest", "mark_joined", "queued_between", "summaries"]
+__all__ = ["Entry", "Summary", "add", "discard", "earliest", "mark_joined", "queued_between", "summaries", "unjoined"]
 
 _queue = tables.join_queue.c
 _JOINED = sa.update(tables.join_queue).values(stream=None, time_us=None, payload_bytes=None)
@@ -65,6 +65,14 @@ def discard(store: Store, tenant: str) -> None:
     """End the wait of all documents of a tenant that has no joins any more."""
     with store.writing() as connection:
         connection.execute(_JOINED.where(_queue.tenant == tenant, _queue.stream.is_not(None)))
+
+
+def unjoined(store: Store, tenant: str) -> set[int]:
+    """The numbers of the documents that wait for a tenant's joins, in its queue or in that of a pipeline."""
+    piped = tables.pipeline_document.c
+    own = sa.select(_queue.document).where(_queue.tenant == tenant, _queue.stream.is_not(None))
+    with store.reading() as connection:
+        return set(connection.scalars(own.union_all(sa.select(piped.document).where(piped.source_id.is_not(None)))))
 
 
 def queued_between(store: Store, first: int, last: int) -> set[tuple[str, int]]:

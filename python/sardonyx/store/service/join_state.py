@@ -9,7 +9,7 @@ from collections import deque
 from collections.abc import Callable, Collection, Container, Iterable, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager
 from dataclasses import replace
-from datetime import UTC, datetime
+from datetime import UTC, datetime, timedelta
 from functools import partial
 from itertools import groupby, islice
 from operator import attrgetter, itemgetter
@@ -21,10 +21,11 @@ from sardonyx.joins.engine import JoinEngine, Pause
 from sardonyx.joins.outline import outline_of
 from sardonyx.joins.output import Joined
 from sardonyx.joins.progress import InputProgress
+from sardonyx.joins.rebuilt import RebuiltState
 from sardonyx.joins.reception import Reception
 from sardonyx.model import DeadLetter, Document, to_microseconds
 from sardonyx.settings import JoinSettings
-from sardonyx.store import Store, join_advances
+from sardonyx.store import Store, join_advances, join_rebuilds
 from sardonyx.store.db.fence import fence_of
 from sardonyx.store.documents import write_letters
 from sardonyx.store.join_advances import Advance, Logged
@@ -71,7 +72,7 @@ class JoinMemory(ABC):
     def __init__(
         self, store: Store, settings: JoinSettings, keep_days: Mapping[str, float | None], now: Callable[[], datetime]
     ) -> None:
-        self._store, self._settings, self._keep_days, self._now = store, settings, keep_days, now
+        self._store, self._settings, self._keep_days, self.now = store, settings, keep_days, now
         self._covered = history.last_document(store)
         """The number of the last document that the state reflects."""
         self._last_advance = join_advances.last(store)
@@ -104,6 +105,14 @@ class JoinMemory(ABC):
     def changed_owners(self) -> Collection[str]:
         """The owners whose state the next `commit` is about."""
         return self._uncommitted
+
+    def join_ids(self, owner: str) -> set[str]:
+        """The ids of an owner's stored joins that are in force."""
+        return {each.subscription.subscription_id for each in self._registrations(owner)}
+
+    @abstractmethod
+    def attach(self, owner: str, state: RebuiltState) -> None:
+        """Add a state that reflects all stored documents to an owner's engine, and save the engine."""
 
     @abstractmethod
     def _broker_of(self, owner: str) -> Broker | None:
@@ -259,7 +268,10 @@ class JoinMemory(ABC):
             self._report_deleted(owner, joins[owner])
             if owner in full:
                 message = "the joins' state was rebuilt from the stored documents, but its limit had no room for some"
-                self._report(DeadLetter("join_state", message, subscription_id=owner or None))
+                self.report(DeadLetter("join_state", message, subscription_id=owner or None))
+        if first:
+            with self._store.writing() as connection:  # edited joins have just started at their edit
+                join_rebuilds.repeat(connection, set().union(*map(self.join_ids, first)))
         self._unsaved.update(owners)
         self._save(owners)
 
@@ -365,16 +377,20 @@ class JoinMemory(ABC):
         self._covered = max(self._covered, stored[-1][0])
         return full
 
+    def complete_since(self, streams: Collection[str] | None) -> dict[str, datetime]:
+        """For those of some streams (None: all) that have a retention, since when it has deleted no document."""
+        now, found = self.now(), {}
+        for stream, days in dict(self._keep_days).items():  # another thread may add a stream
+            if days is not None and (streams is None or stream in streams):
+                oldest = history.first_arrival(self._store, stream) or now
+                found[stream] = min(now - timedelta(days=min(days, now.timestamp() / 86_400)), oldest)
+        return found
+
     def _report_deleted(self, owner: str, joins: Sequence[Registration]) -> None:
         """Tell the owner if retention has deleted documents that the windows of its rebuilt joins reach back to."""
         if (broker := self._broker_of(owner)) is None:
             return
-        now, allowed = self._now().timestamp(), self._streams([owner])
-        complete_since: dict[str, float] = {}
-        for stream, days in dict(self._keep_days).items():  # another thread may add a stream
-            if days is not None and (allowed is None or stream in allowed):
-                oldest = history.first_arrival(self._store, stream)
-                complete_since[stream] = min(now - days * 86_400, oldest.timestamp() if oldest else math.inf)
+        complete_since = {name: kept.timestamp() for name, kept in self.complete_since(self._streams([owner])).items()}
         for name, reads, since in _needs(broker, joins):
             if cut := [it for it, kept in complete_since.items() if since < kept and (reads is None or it in reads)]:
                 kept_since = _shown(datetime.fromtimestamp(complete_since[cut[0]], UTC))
@@ -384,9 +400,9 @@ class JoinMemory(ABC):
                 )
                 if (outline := outline_of(broker.index, name)) is not None and outline.is_absence:
                     message += ", and may report them as absent"
-                self._report(DeadLetter("join_state", message, subscription_id=name))
+                self.report(DeadLetter("join_state", message, subscription_id=name))
 
-    def _report(self, letter: DeadLetter) -> None:
+    def report(self, letter: DeadLetter) -> None:
         """Tell the operator in the log, and the owner of the subscription by a dead letter."""
         _log.error("%s", letter)
         with self._store.writing() as connection:

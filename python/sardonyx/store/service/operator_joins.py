@@ -12,6 +12,7 @@ from pathlib import Path
 from sardonyx.broker import Broker, QuietBroker
 from sardonyx.document_batches import processors
 from sardonyx.joins.output import Joined
+from sardonyx.joins.rebuilt import RebuiltState
 from sardonyx.joins.reception import Reception
 from sardonyx.model import Document
 from sardonyx.store import SavedIndex, Store, join_advances
@@ -62,7 +63,7 @@ class OperatorJoins(JoinMemory):
     def is_outdated(self) -> bool:
         """Whether joins changed since the last `save`; after a restart, new ones would meet earlier documents."""
         if not self.is_used:
-            return self._is_shared and self._written is not None
+            return bool(self._index.broker.joins.rebuilt) or (self._is_shared and self._written is not None)
         return self._saved_version != self._index.joins_version or self._is_local
 
     @property
@@ -83,10 +84,16 @@ class OperatorJoins(JoinMemory):
         """Write the state, if there are joins."""
         version = self._index.joins_version
         self.repair()
+        self._index.broker.joins.follow_index()
         self._covered = last_document(self._store)
         self._unsaved.add(OPERATOR)
         self._save([OPERATOR])
         self._saved_version = version
+
+    def attach(self, _owner: str, state: RebuiltState) -> None:
+        """See `JoinMemory.attach`."""
+        self._index.broker.joins.attach(state)
+        self.save()
 
     def restore(self) -> None:
         """Bring the state to what it was after the last document of the store."""

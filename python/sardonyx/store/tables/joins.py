@@ -106,3 +106,22 @@ Index(
     sqlite_where=_is_waiting,
     postgresql_where=_is_waiting,
 )
+
+join_rebuild = Table(
+    "sardonyx_join_rebuild",
+    metadata,
+    Column("subscription", NUMBER, primary_key=True, autoincrement=False),
+    Column("version", NUMBER, nullable=False),
+    Column("began_us", NUMBER),
+    *(Column(name, Text) for name in ("former", "settled")),
+    *(Column(name, NUMBER) for name in ("document", "advance", "notification")),
+)
+"""The joins that the change `version` has edited, or has registered to start from the stored documents.
+
+Until the service has rebuilt a join, the last three columns have the newest numbers at that change, and `former` has
+the fields from before it as JSON. Documents that arrived before `began_us` are not replayed. `settled` is JSON that the
+last rebuild has left for the next.
+"""
+
+_is_due = join_rebuild.c.document.is_not(None)
+Index("sardonyx_join_rebuild_due", join_rebuild.c.subscription, sqlite_where=_is_due, postgresql_where=_is_due)

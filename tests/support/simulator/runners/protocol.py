@@ -15,8 +15,9 @@ class Runner(Protocol):
     """Whether a notification names all joined documents, or only the last."""
     stores_backlog = False
     """Whether an input that is ahead waits outside the join state. Otherwise a backlog may fill a tight state."""
-    unsupported = frozenset({"business_dates", "downtime"})
-    """The switches that it cannot play. Arrival times are known only with a simulated clock."""
+    unsupported = frozenset({"business_dates", "downtime", "rebuilds"})
+    """The switches that it cannot play. Arrival times are known only with a simulated clock.
+    Only the service rebuilds edited joins."""
 
     def adapted(self, scenario):
         """The nearest scenario that it can play, which the oracle gets too."""

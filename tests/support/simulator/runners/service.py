@@ -1,16 +1,21 @@
 """The service with a simulated clock, one source for each input, and tenants."""
 
 import asyncio
+import re
 import tempfile
 from contextlib import closing
+from dataclasses import replace
 from datetime import timedelta
 from pathlib import Path
+from unittest.mock import patch
 
 from sardonyx import Document
+from sardonyx.service.intake import rebuilds, stage
+from sardonyx.service.maintenance import Maintenance
 from sardonyx.store import Store, tables
 from tests.service.clock import SimulatedClock
 from tests.support.simulator import delivery
-from tests.support.simulator.disturbances import Downtime, Edit, Restart
+from tests.support.simulator.disturbances import Downtime, Edit, Rebuild, Restart
 from tests.support.simulator.model import ARRIVAL_STREAMS, GRACE, HORIZON, moment
 from tests.support.simulator.outcome import left_over
 from tests.support.simulator.runners.hosting import Host
@@ -21,6 +26,9 @@ _TICK = timedelta(seconds=GRACE - 1)
 """A longer gap between two looks at the deadlines counts as downtime."""
 _RETRIES = 15 * 60
 """For so many seconds after downtime, replies are kept for requests that their publishers repeat."""
+_SLOW_STEPS = 6
+"""The steps of a slow replay between two looks at the deadlines."""
+_BLOCK_ROOT = re.compile(r"(?<![\w<\[\]/:])\w*/[\w:*]+(?=[\[ ]|$)")
 STREAM_SETTINGS = {"invoices": {"profile": "ubl", "clock": "arrival"}, "bank": {"clock": "arrival"}}
 
 
@@ -32,7 +40,13 @@ class ServiceRunner(Runner):
 
     def run(self, scenario):
         with tempfile.TemporaryDirectory() as folder:
-            return asyncio.run(_Run(scenario, Path(folder)).play())
+            run = _Run(scenario, Path(folder))
+            with (
+                patch.object(stage, "_REBUILD_SECONDS", 0),
+                patch.object(rebuilds, "_TURN_SECONDS", (0, 0)),
+                patch.object(Maintenance, "rebuild_joins", run.rebuild_joins),
+            ):
+                return asyncio.run(run.play())
 
 
 class _Run:
@@ -42,11 +56,14 @@ class _Run:
         self._host = Host(scenario.world, folder, self._clock)
         self._database = folder / "data" / "sardonyx.db"
         self._sources, self._bystanders = {}, set()
+        self._slow_until = 0
 
     async def play(self):
         try:
             await self._start()
             await self._host.subscribe()
+            if self._scenario.all(Rebuild):
+                self._backdate_subscriptions()
             for step in delivery.steps(self._scenario):
                 await self._wait_until(step.second)
                 match step:
@@ -60,6 +77,8 @@ class _Run:
                         await self._start()
                     case Edit():
                         self._edit(step.query, step.is_removal)
+                    case Rebuild():
+                        self._reword(step)
                     case _:
                         await self._read(step)
             # After a crash, all time since the last heartbeat counts as downtime, and is waited for again.
@@ -89,6 +108,28 @@ class _Run:
         now, document = self._clock.now(), tables.document
         with closing(Store(self._database)) as store, store.writing() as connection:
             connection.execute(document.update().where(document.c.received_at > now).values(received_at=now))
+
+    def _backdate_subscriptions(self):
+        """A replay leaves out the documents that have arrived before a subscription, also once they are backdated."""
+        with self._host.service.store.writing() as connection:
+            connection.execute(tables.subscription.update().values(changed_at=moment(0)))
+
+    def _reword(self, edit):
+        """Add a true condition to each block. Publishers stay, since their readers would miss the rebuilt results."""
+        self._slow_until = edit.end
+        joins = [query for query in self._world.queries if query.language == "xscl" and "PUBLISH" not in query.text]
+        for owner in dict.fromkeys(query.tenant for query in joins):
+            own = (query for query in joins if query.tenant == owner)
+            edited = [replace(query, text=_BLOCK_ROOT.sub(rf"\g<0>[not(e{edit.second})]", query.text)) for query in own]
+            assert not self._host.service.account(owner).register_many(each.subscription for each in edited).refused
+
+    async def rebuild_joins(self):
+        """In place of the service's job, which would finish a replay before any document or kill could meet it."""
+        is_slow, steps = self._clock.now() < moment(self._slow_until), 0
+        while (service := self._host.service) is not None and (steps < _SLOW_STEPS or not is_slow):
+            if not service.stages.publishing.rebuild_joins():
+                break
+            steps += 1
 
     def _edit(self, query, is_removal):
         if not is_removal:
@@ -133,8 +174,8 @@ class _Run:
         """Time alone must fire all deadlines. Only documents move the watermark, which empties the state."""
         await self._wait_until(end, polls=True)
         outcome = self._host.outcome()
-        # The state of a bystander would stay for its longer window.
-        if not self._scenario.all(Edit):
+        # The state of a bystander would stay for its longer window, and a rebuilt state for another hour.
+        if not self._scenario.all(Edit | Rebuild):
             if self._scenario.all(Restart | Downtime):
                 end += _RETRIES
             for second in (end, end + GRACE):

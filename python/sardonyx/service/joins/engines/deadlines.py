@@ -67,7 +67,8 @@ class Deadlines:
         self.has_fired = False
         """Whether an advance has changed a state. The publisher resets it after a commit or a failure."""
 
-    def _memory(self, owner: str) -> JoinMemory:
+    def memory(self, owner: str) -> JoinMemory:
+        """What saves and restores an owner's state."""
         return self._tenant_joins if owner else self._joins
 
     def _owners(self) -> tuple[str, ...]:
@@ -86,7 +87,7 @@ class Deadlines:
 
     def join_broker(self, owner: str) -> Broker | None:
         """An owner's broker, if it has any join. Thread-safe."""
-        return self._memory(owner).broker(owner)
+        return self.memory(owner).broker(owner)
 
     def take_warnings(self) -> Iterator[JoinWarning]:
         """Remove and yield the engines' warnings about subscriptions. Only one thread may call this."""
@@ -107,7 +108,7 @@ class Deadlines:
 
     def broker(self, owner: str) -> Broker | None:
         """An owner's broker, if it has a join with timers. Thread-safe."""
-        broker = self._memory(owner).broker(owner)
+        broker = self.memory(owner).broker(owner)
         return broker if broker is not None and broker.index.has_deadlines else None
 
     @property
@@ -125,7 +126,7 @@ class Deadlines:
     def last_block_streams(self, subscription_id: str) -> Collection[str] | None:
         """The streams that may store the document of a join's last block, with or without timers; None for all."""
         for owner in dict.fromkeys((prefix_in(subscription_id), OPERATOR)):
-            if (broker := self._memory(owner).broker(owner)) is not None and subscription_id in broker:
+            if (broker := self.memory(owner).broker(owner)) is not None and subscription_id in broker:
                 if owner != prefix_in(subscription_id) and outline_of(broker.index, subscription_id) is None:
                     break  # the operator's broker also has the filters of tenants
                 stream, readable = broker.index.last_block_stream(subscription_id), self.readable(owner)
@@ -141,7 +142,7 @@ class Deadlines:
 
     def readable(self, owner: str) -> Collection[str] | None:
         """The streams of documents that an owner's joins may read; None for all."""
-        return self._memory(owner).readable(owner)
+        return self.memory(owner).readable(owner)
 
     def readers(self, documents: Sequence[Document]) -> dict[int, set[str]]:
         """By position, the owners for whose joins a document has a witness. No state changes. Thread-safe."""
@@ -151,7 +152,7 @@ class Deadlines:
             for document in documents
         ]
         for owner in self._owners():
-            broker, streams = self._memory(owner).broker(owner), self.readable(owner)
+            broker, streams = self.memory(owner).broker(owner), self.readable(owner)
             positions = [
                 position for position, document in enumerate(documents) if streams is None or document.stream in streams
             ]
@@ -177,7 +178,7 @@ class Deadlines:
         )
         matches, size, calls, has_more = Matches(), 0, 0, True
         while has_more and size < _TURN_SIZE:
-            if (joined := self._memory(owner).fire(owner, advance)) is None:
+            if (joined := self.memory(owner).fire(owner, advance)) is None:
                 has_more = False
                 break
             self.has_fired, calls = True, calls + 1
@@ -189,14 +190,14 @@ class Deadlines:
 
     def pause(self, owner: str, now: datetime, pause: Pause) -> list[Advance]:
         """Report pauses and frontiers to an owner's engine, and return the advances to log."""
-        if not self._memory(owner).pause(owner, now_us := to_microseconds(now), pause):
+        if not self.memory(owner).pause(owner, now_us := to_microseconds(now), pause):
             return []
         self.has_fired = True
         return [Advance(tenant_key(owner), now_us, (), 0, datetime.now(UTC), 0, pause)]
 
     def report_progress(self, owner: str, inputs: Sequence[InputProgress]) -> list[Advance]:
         """Report the progress of its inputs to an owner's engine, and return the advances to log."""
-        if not self._memory(owner).report_progress(owner, inputs):
+        if not self.memory(owner).report_progress(owner, inputs):
             return []
         self.has_fired = True
         return [Advance(tenant_key(owner), 0, (), 0, datetime.now(UTC), 0, progress=inputs)]
@@ -224,7 +225,7 @@ class Deadlines:
                     return 0, matches
             if broker is None or not self._fires_many(owner, broker, documents[:count]):
                 continue
-            positions = self._memory(owner).given_to(owner, documents[:count])
+            positions = self.memory(owner).given_to(owner, documents[:count])
             routed = [documents[position] for position in positions]
             taken = len(routed)
             while taken and self._fires_many(owner, broker, routed[:taken]):

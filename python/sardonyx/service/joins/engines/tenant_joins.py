@@ -14,6 +14,7 @@ import pyarrow as pa
 from sardonyx.broker import Broker, QuietBroker
 from sardonyx.joins.engine import join_in_step
 from sardonyx.joins.output import Joined
+from sardonyx.joins.rebuilt import RebuiltState
 from sardonyx.joins.reception import Reception
 from sardonyx.model import DeadLetter, Document
 from sardonyx.publishing.quotas import within
@@ -118,9 +119,9 @@ class TenantJoins(JoinMemory):
         if former is not None and engine is not former:
             # The state moves to the new quotas with the joins that it belongs to.
             held = [row for row in rows if former.subscriptions.get(row.subscription.subscription_id)]
-            engine.update(held, self._report)
+            engine.update(held, self.report)
             engine.broker.joins.restore(former.broker.joins.save())
-        if engine.update(rows, self._report) or engine is not former:
+        if engine.update(rows, self.report) or engine is not former:
             self._patterns.unregister(outdated)
             self._register_patterns(
                 [{"subscription_id": name, **pattern.row} for name, pattern in engine.patterns.items()]
@@ -277,6 +278,14 @@ class TenantJoins(JoinMemory):
         """Write the snapshots of some tenants, if they are outdated."""
         self._catch_up()
         self._save(prefixes)
+
+    def attach(self, owner: str, state: RebuiltState) -> None:
+        """See `JoinMemory.attach`."""
+        self._catch_up()
+        self._engines[owner].broker.joins.attach(state)
+        self._unsaved.add(owner)
+        self._unmeasured.add(owner)
+        self._save([owner])
 
     def advance(self) -> None:
         """Record that unchanged snapshots cover all documents so far, so that a restart replays fewer."""

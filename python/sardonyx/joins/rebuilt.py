@@ -1,0 +1,196 @@
+"""`RebuiltState`: the state that a replay has made for some joins, beside the state of the engine that has these joins.
+
+The core cannot add old documents to a running state, whose watermark has passed them. Replaying all joins instead would
+take from the others what retention has deleted. So a replay has its own engine, which then gets the same documents and
+reports as the main engine, and answers for its joins. The main engine has run those joins since their edit. It takes
+over once its own documents cover their windows.
+"""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Callable, Collection, Container, Mapping, Sequence
+from dataclasses import dataclass
+from typing import TYPE_CHECKING, Any, NamedTuple
+
+import pyarrow as pa
+import pyarrow.compute as pc
+
+from sardonyx import _core
+from sardonyx.errors import IndexFormatError
+from sardonyx.joins.output import JoinOutput
+from sardonyx.subscriptions import tabular
+
+if TYPE_CHECKING:
+    from sardonyx.joins.engine import JoinEngine
+
+__all__ = ["FOREVER_US", "RebuiltState", "Settled", "add_publishers", "combined", "copy_join", "pack", "unpack"]
+
+FOREVER_US = 2**62
+_MAGIC = b"SDXPARTS"
+"""Begins a saved state that has rebuilt states. A line of JSON follows, and then the core's saved states."""
+
+
+class Settled(NamedTuple):
+    """The results of a rebuilt join that notify nobody, and those that retention has made uncertain."""
+
+    until_us: int
+    """Results up to this time notify nobody."""
+    requests: Collection[str] = ()
+    """Neither do the absences of the replayed documents with these ids."""
+    uncertain_until_us: int = -FOREVER_US
+    """Earlier absences may have had a partner that is deleted."""
+
+
+@dataclass(slots=True)
+class RebuiltState:
+    """An engine with the rebuilt joins, and with those that publish the streams which they read."""
+
+    engine: JoinEngine
+    joins: Mapping[str, Settled]
+    """The joins that it answers for. The mapping is replaced whole, since other threads read it."""
+    reach_us: int
+    """The longest time from a document to a result that depends on it."""
+    replayed_us: int
+    """The largest timestamp of the replay."""
+    until_us: int = FOREVER_US
+    """The main engine answers after this time, which the first document after the replay decides."""
+
+    def follow(self, index: _core.Index) -> None:
+        """Give up the joins that the main engine's index has changed or removed, and adopt its publishers."""
+        own = self.engine.index
+        self.joins = {name: settled for name, settled in self.joins.items() if self.answers_for(index, name)}
+        needed = add_publishers(index, own, self.joins)
+        own.unregister([name for name in own.ids().to_pylist() if name not in needed])
+
+    def answers_for(self, index: _core.Index, name: str) -> bool:
+        """Whether it has rebuilt a join as that is in the main engine's index."""
+        return name in self.joins and self.engine.index.join_meaning(name) == index.join_meaning(name)
+
+    def is_needed(self) -> bool:
+        """Whether it has results to come. Call it after each batch of documents."""
+        engine = self.engine
+        if self.until_us == FOREVER_US and (clock_us := engine.clock_us) is not None and clock_us > self.replayed_us:
+            self.until_us = min(clock_us + self.reach_us, FOREVER_US)
+        if (engine.watermark_us or -FOREVER_US) <= self.until_us:
+            return True
+        times_us = (time_us for each in engine.stream_sets() for time_us in (each.watermark_us, each.next_deadline_us))
+        return any(time_us is not None and time_us <= self.until_us for time_us in times_us)
+
+    def notifies(self, name: str, document_id: str, time_us: int) -> bool:
+        """Whether a result of one of its joins is news, given its last document and its time."""
+        settled = self.joins[name]
+        is_settled_request = document_id in settled.requests and time_us <= self.replayed_us + self.reach_us
+        return time_us > settled.until_us and not is_settled_request
+
+    def own_part(self, output: JoinOutput, written: Container[str] = ()) -> JoinOutput:
+        """What it answers for in an output of its engine, without the notifications whose ids are `written`."""
+        if output.is_empty:
+            return output
+        columns = ["subscription_id", "notification_id", "document_ids", "timestamp_us", "kind", "uncertainty"]
+        is_kept, marks = [], []
+        for name, key, documents, time_us, kind, mark in zip(
+            *output.notifications.select(columns).to_pydict().values(), strict=True
+        ):
+            is_own = name in self.joins and time_us <= self.until_us and key not in written
+            is_kept.append(is_own and self.notifies(name, documents[-1], time_us))
+            is_uncertain = is_own and kind == "absence" and time_us < self.joins[name].uncertain_until_us
+            marks.append(mark or ("before_start" if is_uncertain else None))
+        table, errors = output.notifications, output.errors
+        table = table.set_column(
+            table.schema.get_field_index("uncertainty"), "uncertainty", pa.array(marks, pa.string())
+        )
+        has_error = pc.or_(self._is_about(errors), pc.equal(errors["kind"], "state_limit"))
+        return _filtered(output._replace(notifications=table), pa.array(is_kept, pa.bool_()), has_error)
+
+    def other_part(self, output: JoinOutput) -> JoinOutput:
+        """An output of the main engine without what this state answers for."""
+        if output.is_empty:
+            return output
+        table = output.notifications
+        is_own = pc.and_(self._is_about(table), pc.less_equal(table["timestamp_us"], self.until_us))
+        return _filtered(output, pc.invert(is_own), pc.invert(self._is_about(output.errors)))
+
+    def _is_about(self, table: pa.RecordBatch) -> pa.Array:
+        return pc.is_in(table["subscription_id"], pa.array(list(self.joins), pa.string()))
+
+
+def _filtered(output: JoinOutput, is_notified: pa.Array, has_error: pa.Array) -> JoinOutput:
+    notifications, derived = output.notifications.filter(is_notified), output.derived
+    derived = derived.filter(pc.is_in(derived["document_id"], notifications["notification_id"]))
+    return output._replace(notifications=notifications, derived=derived, errors=output.errors.filter(has_error))
+
+
+def combined(outputs: Sequence[JoinOutput]) -> JoinOutput:
+    """The first output with the rows and warnings of the others, in the order of their documents."""
+    derived, budgets = list[pa.RecordBatch](), 0
+    for table in filter(len, (output.derived for output in outputs)):
+        numbers = pc.add(table["budget"], pa.scalar(budgets, pa.uint32()))
+        derived.append(table.set_column(table.schema.get_field_index("budget"), table.field("budget"), numbers))
+        budgets = pc.max(numbers).as_py() + 1
+    return outputs[0]._replace(
+        notifications=_by_document([output.notifications for output in outputs]),
+        derived=_by_document([outputs[0].derived[:0], *derived] if derived else [outputs[0].derived]),
+        errors=_by_document([output.errors for output in outputs]),
+        warnings=list(dict.fromkeys(warning for output in outputs for warning in output.warnings)),
+    )
+
+
+def _by_document(tables: Sequence[pa.RecordBatch]) -> pa.RecordBatch:
+    if len(filled := list(filter(len, tables))) < 2:
+        return (filled or tables)[0]
+    return pa.Table.from_batches(filled).combine_chunks().sort_by("document").to_batches()[0]
+
+
+def copy_join(index: _core.Index, name: str, target: _core.Index, *, keep_state: bool = True) -> None:
+    """Register a join of an index in another one."""
+    if (join := index.get(name)) is not None:
+        row = join | {"subscription_id": name, "namespaces": json.dumps(join["namespaces"] or {})}
+        target.register(pa.Table.from_pylist([row], tabular.SCHEMA), stored=True, keep_state=keep_state)
+
+
+def add_publishers(index: _core.Index, target: _core.Index, names: Collection[str]) -> set[str]:
+    """Copy the joins of `index` whose results reach some joins of `target`. Returns the ids of both."""
+    found, readers, publishers = set(names), list(names), dict[str | None, list[str]]()
+    if any((index.join_outline(name) or {}).get("reads_derived") for name in names):
+        ids = index.ids()
+        for name in ids[len(ids) - index.joins :].to_pylist():  # the joins are last
+            publishers.setdefault(index.published_stream(name), []).append(name)
+    while publishers and readers:
+        streams, _ = target.join_extent(readers.pop()) or ((), None)
+        for name in {name for stream in streams for name in publishers.get(stream, ())} - found:
+            copy_join(index, name, target)
+            found.add(name)
+            readers.append(name)
+    return found
+
+
+def pack(main: bytes, states: Sequence[RebuiltState]) -> bytes:
+    """The saved state of a main engine together with its rebuilt states."""
+    saved = [state.engine.save() for state in states]
+    head = [
+        (len(content), state.joins, state.reach_us, state.replayed_us, state.until_us)
+        for state, content in zip(states, saved, strict=True)
+    ]
+    return b"".join([_MAGIC, json.dumps(head, default=sorted).encode(), b"\n", *saved, main]) if states else main
+
+
+def unpack(saved: bytes, index: _core.Index, new_engine: Callable[[], JoinEngine]) -> tuple[bytes, list[RebuiltState]]:
+    """The inverse of `pack`, for the joins of `index` that have not changed. Raises `IndexFormatError`."""
+    if saved[: len(_MAGIC)] != _MAGIC:
+        return saved, []
+    states, start = [], saved.find(b"\n") + 1
+    try:
+        head: list[Any] = json.loads(saved[len(_MAGIC) : start])
+        for size, joins, *times_us in head:
+            engine = new_engine()
+            for name in filter(index.join_meaning, joins):
+                copy_join(index, name, engine.index)
+            add_publishers(index, engine.index, joins)
+            changed, missing = engine.restore(saved[start : (start := start + size)])
+            kept = joins.keys() - {*changed, *missing}
+            settled = {name: Settled(joins[name][0], frozenset(joins[name][1]), joins[name][2]) for name in kept}
+            states.append(RebuiltState(engine, settled, *times_us))
+    except (ValueError, TypeError, LookupError) as error:
+        raise IndexFormatError(f"the saved state of joins is damaged: {error}") from error
+    return saved[start:], states

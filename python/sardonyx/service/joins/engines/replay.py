@@ -1,0 +1,303 @@
+"""`Replay`: rebuilds the state of some edited joins from the stored documents, in short steps."""
+
+from __future__ import annotations
+
+import heapq
+import json
+from collections.abc import Callable, Generator, Iterable, Iterator, Mapping, Sequence
+from dataclasses import replace
+from datetime import UTC, datetime
+from itertools import groupby, islice, takewhile
+from operator import itemgetter
+from typing import Any
+
+import pyarrow as pa
+
+from sardonyx import _core
+from sardonyx.broker import Broker
+from sardonyx.joins.engine import JoinEngine
+from sardonyx.joins.extraction import stated_times
+from sardonyx.joins.outline import outline_of
+from sardonyx.joins.output import Joined
+from sardonyx.joins.progress import InputProgress
+from sardonyx.joins.rebuilt import FOREVER_US, RebuiltState, Settled, add_publishers, copy_join
+from sardonyx.joins.reception import Reception
+from sardonyx.model import Document, to_microseconds
+from sardonyx.service.joins.engines.settling import EditTimes, fire_all, settle_absences, settle_others
+from sardonyx.settings import microseconds
+from sardonyx.store import Store, join_advances, join_rebuilds
+from sardonyx.store.documents import runs
+from sardonyx.store.join_advances import Advance
+from sardonyx.store.lookup import Lookup
+from sardonyx.store.reading import history
+from sardonyx.store.service import join_queue
+from sardonyx.store.service.join_state import JoinMemory, tenant_key
+from sardonyx.subscriptions import tabular
+
+__all__ = ["Replay", "WriteJoined"]
+
+WriteJoined = Callable[[Sequence[Document], Sequence[int], Joined], None]
+"""Writes the results of some stored documents, which are given with their numbers."""
+_Stored = Sequence[tuple[int, Document]]
+_PAGE_DOCUMENTS = 50
+_SCANNED_NUMBERS = 2000
+"""The range of document numbers that one statement searches."""
+_UNSETTLED = Settled(-FOREVER_US)
+_DAY_US = 86_400_000_000
+_LOGGED_US = 29 * _DAY_US
+"""For this long, retention leaves an absence in the log."""
+
+
+class Replay:
+    """Rebuilds joins of one owner that have the same streams and were edited together. For the publishing thread.
+
+    1. The documents before the edit are joined with the new and with the former queries. No time passes, so none of
+       them is late.
+    2. The deadlines of both, and the log, show which results are no news (see `settling`).
+    3. The documents since the edit are joined in the order in which the owner's engine got them, and their pairs are
+       written, unless the log has them.
+
+    Nothing else is stored, so a replay that is interrupted starts again. Its deadlines fire once `state` is attached.
+    """
+
+    def __init__(
+        self, store: Store, memory: JoinMemory, owner: str, broker: Broker, rebuilds: Sequence[Any], write: WriteJoined
+    ) -> None:
+        """`rebuilds` are rows of `join_rebuilds.due`, whose joins the `broker` has."""
+        self._store, self._memory, self._owner, self.broker, self._write = store, memory, owner, broker, write
+        self.rebuilds, self._edit = rebuilds, rebuilds[0]
+        self._reception = Reception(broker.settings.joins, is_replay=True)
+        self._engine, self._former = broker.joins.new_engine(), broker.joins.new_engine()
+        for row in rebuilds:
+            self._register(row)
+        names = [row.subscription_id for row in rebuilds]
+        self._reach_us, former_us = (_reach_us(broker.index, each.index, names) for each in self._engines)
+        self._longest_us = max(self._reach_us, former_us)
+        self._has_absences = any(each.has_absences for each in self._former.stream_sets())
+        read = {stream for engine in self._engines for each in engine.stream_sets() for stream in each.streams}
+        readable = memory.readable(owner)
+        named = [stream for stream in read if stream is not None and (readable is None or stream in readable)]
+        self._streams = readable if None in read else named
+        self._unbegun = sorted((row for row in rebuilds if row.began_us), key=lambda row: row.began_us, reverse=True)
+        self._written, settings = set[str](), broker.joins.settings
+        self._ahead_us = max([settings["ahead_us"], *settings["ahead_us_by_stream"].values()])
+        self.state = RebuiltState(self._engine, {}, self._reach_us + self._ahead_us, -FOREVER_US)
+        self.settled: dict[str, str] = {}
+        """By subscription id, what to store for its next rebuild."""
+        self.deleted: dict[str, tuple[str, datetime]] = {}
+        """The joins that reach back to deleted documents, each with such a stream and the time since it is whole."""
+        self.was_full = False
+        """Whether the state had no room for a document, or has let deadlines go to make room."""
+        self.slow_rounds = 0
+        """How often more documents were published during a round of catching up than that round has joined."""
+
+    @property
+    def _engines(self) -> tuple[JoinEngine, JoinEngine]:
+        return self._engine, self._former
+
+    def _register(self, row: Any) -> None:
+        """Let both queries of a join start empty."""
+        copy_join(self.broker.index, row.subscription_id, self._engine.index, keep_state=False)
+        if row.former is not None:
+            fields = json.loads(row.former)
+            fields["stream"] = fields["stream"] and fields["stream"].removeprefix(self._owner)
+            self._former.index.register(pa.Table.from_pylist([fields], tabular.SCHEMA), stored=True)
+
+    def steps(self) -> Iterator[None]:
+        """Do the work, and yield where other work may run. At the end, `state` reflects all stored documents."""
+        open_from_us, held_us, fired_us = self._former_progress()
+        earlier = {row.subscription_id: json.loads(row.settled) for row in self.rebuilds if row.settled}
+        # The overdue deadlines of a recent rebuild may not have fired yet.
+        recent_us = (until_us + 1 for edit_us, until_us, _ in earlier.values() if edit_us > open_from_us - _DAY_US)
+        from_us = min(open_from_us, *recent_us, FOREVER_US)
+        first = yield from self._first_document(from_us - self._longest_us)
+        yield from self._replay_past(first)
+        clock_us = self.state.replayed_us = self._engine.clock_us or -FOREVER_US
+        logged_from_us = to_microseconds(self._memory.now()) - _LOGGED_US
+        times = EditTimes(from_us, min(clock_us, held_us), fired_us, logged_from_us)
+        if self._engine.clock_us is None:  # without a document, no time has passed for these joins
+            times = EditTimes(*[-FOREVER_US] * 4)
+        yield from self._settle(first, times, {name: Settled(*fields[1:]) for name, fields in earlier.items()})
+        for name, settled in self.state.joins.items():
+            if settled.until_us > -FOREVER_US:
+                self.settled[name] = json.dumps([open_from_us, settled.until_us, sorted(settled.requests)])
+        yield from self._catch_up()
+        self._note_deleted(clock_us)
+        self.state.replayed_us = self._engine.clock_us or -FOREVER_US
+
+    def _replay_past(self, first: int) -> Iterator[None]:
+        """Join the documents from a number on that the owner's engine had got before the edit."""
+        edit, tenant = self._edit, tenant_key(self._owner)
+        waiting = join_queue.unjoined(self._store, tenant)
+        for logged in join_advances.after(self._store, edit.advance, 0, [tenant]):
+            waiting.update(logged.advance.documents or ())
+        for step in self._history((first - 1, 0), (edit.document, edit.advance), is_past=True):
+            if not isinstance(step, Advance):
+                self._join_past([stored for stored in step if stored[0] not in waiting], first)
+            elif step.pause is not None and self._has_absences:
+                for engine in self._engines:
+                    engine.pause(step.time_us, step.pause)
+            yield
+        while self._unbegun:
+            self._register(self._unbegun.pop())
+
+    def _settle(self, first: int, times: EditTimes, earlier: Mapping[str, Settled]) -> Iterator[None]:
+        former = yield from fire_all(self._former)
+        self._former = trial = self._engine.new_engine()  # a copy, since firing empties the state
+        for name in self._engine.index.ids().to_pylist():
+            copy_join(self._engine.index, name, trial.index)
+        trial.restore(self._engine.save())
+        new, joins = (yield from fire_all(trial)), {}
+        self._former = trial = self._engine.new_engine()
+        for row in self.rebuilds:
+            outline = outline_of(self._engine.index, name := row.subscription_id)
+            assert outline is not None
+            is_timed = outline.needs_time or outline.reads_derived
+            with self._store.reading() as connection:
+                reported, logged = join_rebuilds.notified(connection, row, first, is_timed=is_timed)
+            self._written |= logged
+            settle, known = (settle_absences, reported) if outline.is_absence else (settle_others, logged)
+            given = (former.get(name, ()), new.get(name, ()), known, earlier.get(name, _UNSETTLED), times)
+            joins[name] = settle(*given) if is_timed else _UNSETTLED
+            yield
+        self.state.joins = joins
+
+    def _former_progress(self) -> tuple[int, int, int]:
+        """`EditTimes.open_from_us`, the least progress of an input that was behind, and `EditTimes.fired_us`."""
+        settings, times_us, held_us, fired_us = self.broker.settings, [FOREVER_US], FOREVER_US, -FOREVER_US
+        with self._store.reading() as connection:
+            last = history.previous_document(connection, self._streams, self._edit.document + 1)
+            documents = [document for _, document in history.documents_in(connection, [last])]
+        times_us += stated_times(settings, documents).values()
+        times_us.append(to_microseconds(next((each.arrival for each in documents), None) or datetime.now(UTC)))
+        ids = {each.stream_set_id for engine in self._engines for each in engine.stream_sets()}
+        for each in self.broker.joins.stream_sets():
+            if each.stream_set_id in ids:
+                times_us += filter(None, (each.watermark_us, each.next_deadline_us))
+        recent = join_advances.recent(self._store, self._edit.advance, tenant_key(self._owner))
+        for advance in recent:
+            inputs = [each[:2] for each in advance.progress or (advance.pause.read if advance.pause else ())]
+            read_us = [time_us for stream, time_us in inputs if time_us is not None and self._reads(stream)]
+            if (recent[-1].advanced_at - advance.advanced_at).total_seconds() < 60:
+                times_us += read_us
+            if advance.progress is not None:
+                held_us = min(read_us, default=FOREVER_US)
+            if advance.calls and not ids.isdisjoint(advance.stream_sets or ids):
+                fired_us = max(fired_us, advance.time_us - 1)
+        return min(*times_us, held_us) - microseconds(settings.joins.lateness), held_us, fired_us
+
+    def _reads(self, stream: str | None) -> bool:
+        return stream is None or self._streams is None or stream in self._streams
+
+    def _first_document(self, since_us: int) -> Generator[None, None, int]:
+        """The number of the last document before a time, which shows the engine that the joins have run since then."""
+        began_us = min(row.began_us or -FOREVER_US for row in self.rebuilds)
+        arrived_us = max(since_us - self._ahead_us, began_us)
+        first = end = self._edit.document + 1
+        while end > 1:
+            start = max(end - _SCANNED_NUMBERS, 1)
+            found, is_start = history.first_since(self._store, self._streams, range(start, end), since_us, arrived_us)
+            first, end = found or first, 0 if is_start else start
+            yield
+        with self._store.reading() as connection:
+            return history.previous_document(connection, self._streams, first) or first
+
+    def _history(self, start: tuple[int, int], end: tuple[int, int], *, is_past: bool) -> Iterator[_Stored | Advance]:
+        """Pages of documents and the owner's advances between two pairs of a document's and an advance's number."""
+        logged = join_advances.after(self._store, start[1], start[0] if is_past else 0, [tenant_key(self._owner)])
+        advances = ((each.document, each.advance) for each in takewhile(lambda each: each.number <= end[1], logged))
+        steps: Iterable[Any] = heapq.merge(self._documents(start[0], end[0], is_past), advances, key=itemgetter(0))
+        for is_document, run in groupby(steps, lambda step: isinstance(step[1], Document)):
+            while page := list(islice(run, _PAGE_DOCUMENTS if is_document else 1)):
+                yield page if is_document else page[0][1]
+
+    def _documents(self, after: int, last: int, with_pipelines: bool) -> Iterator[tuple[int, Any]]:
+        """The documents with their numbers. An empty page after each range lets other work run."""
+        for start in range(after, last, _SCANNED_NUMBERS):
+            end = min(start + _SCANNED_NUMBERS, last)
+            yield from history.documents_after(self._store, start, self._streams, end, with_pipelines=with_pipelines)
+            yield end, ()
+
+    def _join_past(self, stored: _Stored, first: int) -> None:
+        def has_begun(row: Any, document: Document) -> bool:
+            return document.arrival is None or bool(row.began_us <= to_microseconds(document.arrival))
+
+        while stored:
+            while self._unbegun and has_begun(self._unbegun[-1], stored[0][1]):
+                self._register(self._unbegun.pop())
+            page = list(takewhile(lambda each: not (self._unbegun and has_begun(self._unbegun[-1], each[1])), stored))
+            stored, documents = stored[len(page) :], [document for _, document in page]
+            if len(self._unbegun) == len(self.rebuilds):
+                continue
+            routed = {*self._memory.given_to(self._owner, documents), *([0] if page[0][0] == first else ())}
+            for engine, given in zip(self._engines, ([documents[at] for at in sorted(routed)], documents), strict=True):
+                if given and len(engine.index):
+                    engine.report_progress([InputProgress(None, None)])
+                    output = engine.join(self._reception.receive(given, datetime.now(UTC)))
+                    kinds = {*output.errors["kind"].to_pylist(), *output.notifications["kind"].to_pylist()}
+                    self.was_full |= not kinds.isdisjoint(("state_limit", "absence"))
+
+    def _catch_up(self) -> Iterator[None]:
+        position, tenant, gap = (self._edit.document, self._edit.advance), tenant_key(self._owner), FOREVER_US
+        store = self._store
+        while (end := (max(history.last_document(store), position[0]), join_advances.last(store))) > position:
+            self.slow_rounds, gap = self.slow_rounds + (end[0] - position[0] >= gap), end[0] - position[0]
+            for step in self._history(position, end, is_past=False):
+                if isinstance(step, Advance):
+                    if step.pause is not None:
+                        self._engine.pause(step.time_us, step.pause)
+                    with self._store.reading() as connection:
+                        stored = history.documents_in(connection, step.documents or ())
+                    self._join_new([(number, replace(each, arrival=step.advanced_at)) for number, each in stored])
+                elif step:
+                    queued = join_queue.queued_between(self._store, step[0][0], step[-1][0])
+                    self._join_new([stored for stored in step if (tenant, stored[0]) not in queued])
+                yield
+            position = end
+
+    def _join_new(self, stored: _Stored) -> None:
+        if not stored:
+            return
+        stored = [stored[at] for at in self._memory.given_to(self._owner, [document for _, document in stored])]
+        withheld = Lookup(self._store).withheld([number for number, _ in stored])
+        for is_withheld, group in groupby(stored, lambda each: each[0] in withheld):
+            numbers, documents = zip(*group, strict=True)
+            for run in map(list, runs(list(documents))):
+                self._engine.report_progress([InputProgress(None, None)])
+                arrived = self._reception.receive(run, datetime.now(UTC))
+                joined = self.state.own_part(self._engine.join(arrived), self._written).objects(arrived)
+                self.was_full |= any(letter.kind == "state_limit" for letter in joined.dead_letters)
+                if joined.notifications and not is_withheld:  # the owner's engine has written the dead letters
+                    self._write(run, numbers[: len(run)], replace(joined, dead_letters=()))
+                numbers = numbers[len(run) :]
+
+    def _note_deleted(self, clock_us: int) -> None:
+        """Retention goes on during a replay, so this comes last."""
+        complete_since, joins = self._memory.complete_since(self._streams), dict(self.state.joins)
+        for row in self.rebuilds:
+            name, outline = row.subscription_id, outline_of(self._engine.index, row.subscription_id)
+            assert outline is not None
+            now_us = to_microseconds(self._memory.now()) if clock_us == -FOREVER_US else clock_us
+            needed_us = max(now_us - self._longest_us, row.began_us or -FOREVER_US)
+            for stream, since in sorted(complete_since.items(), key=itemgetter(1)):
+                if needed_us < to_microseconds(since):
+                    self.deleted[name] = (stream, since)
+                    if outline.reads_derived or outline.streams[-1] in (None, stream):
+                        lower_us, upper_us = outline.windows_us[-1] if outline.is_absence else (0, 0)
+                        until_us = to_microseconds(since) + (upper_us or 0) - (lower_us or 0)
+                        joins[name] = joins[name]._replace(uncertain_until_us=until_us)
+        self.state.joins = joins
+
+
+def _reach_us(source: _core.Index, index: _core.Index, names: Sequence[str]) -> int:
+    """Copy the publishers that some joins need into their index, and return how far back the joins reach."""
+
+    def reach_us(name: str) -> int:
+        if (extent := index.join_extent(name)) is None or (outline := outline_of(index, name)) is None:
+            return 0
+        spans_us = ((upper_us or 0) - min(lower_us or 0, 0) for lower_us, upper_us in outline.windows_us)
+        return FOREVER_US if extent[1] is None else max(extent[1], sum(spans_us))
+
+    found = add_publishers(source, index, names)
+    publishers = [name for name in found if len(found) > 1 and index.published_stream(name)]
+    return min(max(map(reach_us, names)) + sum(map(reach_us, publishers)), FOREVER_US)

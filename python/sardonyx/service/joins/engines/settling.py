@@ -1,0 +1,82 @@
+"""Decides which results of a replay are news, by comparing them with those of the former query and with the log."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Generator, Sequence
+from datetime import UTC, datetime
+from typing import NamedTuple
+
+from sardonyx.joins.engine import JoinEngine, Pause
+from sardonyx.joins.rebuilt import FOREVER_US, Settled
+from sardonyx.model import to_microseconds
+
+__all__ = ["EditTimes", "Result", "fire_all", "settle_absences", "settle_others"]
+
+_STEP_RESULTS = 200
+
+
+class EditTimes(NamedTuple):
+    """Where the time of a join stood when it was edited."""
+
+    open_from_us: int
+    """All deadlines before this time had fired."""
+    passed_us: int
+    """The largest timestamp, or the progress of an input that was behind."""
+    fired_us: int
+    """The latest time to which the clock had fired deadlines."""
+    logged_from_us: int
+    """Retention may have deleted earlier notifications."""
+
+
+class Result(NamedTuple):
+    """A result that a timer gives if no further document comes."""
+
+    document_id: str
+    time_us: int
+    notification_id: str
+
+
+def fire_all(engine: JoinEngine) -> Generator[None, None, dict[str, list[Result]]]:
+    """Fire all deadlines of an engine in steps, and return the results by subscription."""
+    found: dict[str, list[Result]] = {}
+    now_us, count = to_microseconds(datetime.now(UTC)), _STEP_RESULTS
+    engine.report_progress([])
+    engine.pause(now_us, Pause((), (), (), (), documents_follow=True))
+    while count >= _STEP_RESULTS:
+        output = engine.advance(FOREVER_US, now_us, limit=_STEP_RESULTS)
+        columns = output.notifications.select(["subscription_id", "document_ids", "timestamp_us", "notification_id"])
+        for name, documents, *fields in zip(*columns.to_pydict().values(), strict=True):
+            found.setdefault(name, []).append(Result(documents[-1], *fields))
+        count = output.row_count
+        yield
+    return found
+
+
+def settle_absences(
+    former: Sequence[Result], new: Sequence[Result], reported: Collection[str], earlier: Settled, times: EditTimes
+) -> Settled:
+    """An absence is news unless its request was reported, or it is overdue although its deadline was not open.
+
+    `reported` are the requests in the log, and `earlier` is from the join's previous rebuild.
+    """
+    open_from_us = max(times.open_from_us, earlier.until_us + 1, min(times.fired_us, times.logged_from_us))
+    requests = {*reported, *(result.document_id for result in former if result.time_us < open_from_us)}
+    requests |= {result.document_id for result in (*former, *new)}.intersection(earlier.requests)
+    still_open = {result.document_id for result in former} - requests
+    until_us = min([times.open_from_us, *(result.time_us for result in new if result.document_id in still_open)]) - 1
+    requests |= {result.document_id for result in new if until_us < result.time_us < times.passed_us} - still_open
+    return Settled(until_us, requests)
+
+
+def settle_others(
+    former: Sequence[Result], new: Sequence[Result], logged: Collection[str], earlier: Settled, times: EditTimes
+) -> Settled:
+    """Totals and pairs are news only after the edit, or from the first result that the former query still owed.
+
+    `logged` are the ids of the notifications in the log.
+    """
+    open_from_us = max(times.open_from_us, earlier.until_us + 1, min(times.fired_us, times.logged_from_us))
+    past_us = [result.time_us for result in new if result.time_us <= max(times.passed_us, times.fired_us)]
+    past_us += (result.time_us for result in former if result.notification_id in logged)
+    owed_us = (each.time_us for each in former if each.time_us >= open_from_us and each.notification_id not in logged)
+    return Settled(min(max(open_from_us - 1, *past_us, -FOREVER_US), min(owed_us, default=FOREVER_US) - 1))

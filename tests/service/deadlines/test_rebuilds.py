@@ -1,0 +1,316 @@
+"""An edited join starts from the stored documents."""
+
+from datetime import timedelta
+
+import pytest
+import sqlalchemy as sa
+
+from sardonyx import Document, Subscription
+from sardonyx.service.intake import rebuilds, stage
+from sardonyx.store import tables
+from tests.service.deadlines.conftest import (
+    GRACE,
+    SPENT,
+    UNSHIPPED,
+    at,
+    for_both_owners,
+    on_both,
+    order,
+    payment,
+    ship,
+)
+
+SHIPPED = "shop/order[id->a] FOLLOWED BY{a = b, 1 min} depot/ship[order->b]"
+UNORDERED = "depot/ship[order->b] NOT PRECEDED BY{b = a, 1 min} shop/order[id->a]"
+
+
+def within(seconds, query=UNSHIPPED):
+    return query.replace("1 min", f"{seconds} s")
+
+
+def tick(seconds):
+    """A document that only moves the time of all joins, also of a tenant's."""
+    return ship(f"at{seconds}", seconds)
+
+
+def waiting(rig, name="watch"):
+    return [each.documents[-1] for each in rig.account.pending(name).pending]
+
+
+def rebuilt_states(rig):
+    return len(rig.service.stages.publishing.deadlines.engine(rig.account.scope.prefix).rebuilt)
+
+
+def take_turns(rig, count):
+    """Returns whether the replay has more to do."""
+    return all(rig.service.stages.publishing.rebuild_joins() for _ in range(count))
+
+
+@pytest.fixture
+def stepwise(monkeypatch):
+    """A registration leaves the replay to the test, and each turn takes one step."""
+    monkeypatch.setattr(stage, "_REBUILD_SECONDS", 0)
+    monkeypatch.setattr(rebuilds, "_TURN_SECONDS", (0, 0))
+
+
+@pytest.mark.combinations_in_soak
+@on_both
+@for_both_owners
+@pytest.mark.parametrize("then", ["nothing", "crash", "lost snapshot"])
+def test_a_longer_window_keeps_open_deadlines_and_reports_no_request_again(rig, tenant, then):
+    rig.start()
+    rig.become(tenant)
+    rig.publish(order("earlier", 0))
+    rig.subscribe()
+    rig.publish(order("reported", 1), order("open", 30), order("shipped", 31), order("slow", 32), ship("shipped", 70))
+    rig.subscribe("SELECT <late>{$a}</late> FROM " + within(100))  # which also changes the ids
+    rig.publish(order("new", 71))
+    if then != "nothing":
+        with rig.service.store.writing() as connection:
+            connection.execute(sa.delete(tables.join_snapshot).where(sa.literal(then == "lost snapshot")))
+        rig.crash()
+        for file in rig.folder.rglob("*.state") if then == "lost snapshot" else ():
+            file.unlink()
+        rig.start()
+        rig.idle(0)
+    assert (rig.absent(), waiting(rig)) == (["oreported"], ["oopen", "oslow", "onew"])
+    rig.publish(ship("slow", 120), tick(135))
+    assert rig.absent() == ["oreported", "oopen"]
+    rig.idle(40 + GRACE)
+    assert rig.absent() == ["oreported", "oopen", "onew"]
+    assert not any(each.details.uncertainty for each in rig.told())
+
+
+@for_both_owners
+def test_a_shorter_window_fires_the_overdue_deadlines_once(rig, tenant):
+    rig.start()
+    rig.become(tenant)
+    rig.subscribe(within(100))
+    rig.publish(*(order(number, 0) for number in range(40)), order("overdue", 60), order("shipped late", 61))
+    rig.publish(order("open", 100), ship("shipped late", 110))
+    reported = rig.absent()
+    rig.subscribe(within(20))
+    rig.subscribe(within(30))  # before the overdue deadline has fired
+    rig.idle(0)
+    assert (len(reported), rig.absent(), waiting(rig)) == (40, [*reported, "ooverdue"], ["oopen"])
+    rig.subscribe(within(200))
+    rig.idle(200 + GRACE)
+    assert rig.absent() == [*reported, "ooverdue", "oopen"]
+
+
+def test_a_request_is_not_reported_again_after_its_notification_is_deleted(rig):
+    rig.start()
+    rig.subscribe()
+    rig.publish(order(1), tick(70))
+    with rig.service.store.writing() as connection:
+        assert connection.execute(sa.delete(tables.notification)).rowcount == 1
+    rig.subscribe(within(100))
+    rig.subscribe(within(200))
+    rig.publish(tick(300))
+    assert rig.absent() == []
+
+
+def test_an_edit_after_downtime_keeps_the_deadlines_that_wait_for_retries(past):
+    rig = past
+    rig.start()
+    rig.subscribe()
+    rig.publish(Document("o1", order(1).payload, "shop"), Document("o2", order(2).payload, "shop"))
+    rig.idle(1)
+    rig.stop()
+    with rig.start().store.writing() as connection:
+        connection.execute(tables.document.update().values(received_at=rig.clock.now()))
+        connection.execute(tables.subscription.update().values(changed_at=rig.clock.now() - timedelta(minutes=1)))
+    rig.stop()
+    rig.clock.move(timedelta(seconds=200))
+    rig.start()
+    rig.publish(Document("s1", ship(1, 0).payload, "depot"))
+    rig.subscribe(within(61))
+    rig.idle(100)
+    assert rig.absent() == []
+    rig.idle(100 + 2 * GRACE)
+    assert rig.absent() == ["o2"]
+
+
+@for_both_owners
+def test_replayed_pairs_and_totals_notify_nobody_but_count(rig, tenant):
+    rig.start()
+    rig.become(tenant)
+    rig.subscribe(within(10, SHIPPED), "pairs")
+    rig.subscribe(SPENT + "0", "spent")
+    rig.publish(order(1, 0), order(2, 0), payment("p1", 600, 1), payment("p2", 600, 2), ship(1, 30))
+    rig.account.register_many([("pairs", SHIPPED, "xscl"), ("spent", SPENT, "xscl")])
+    rig.idle(2 * GRACE)
+    assert rig.told("pairs") == rig.told("spent") == []
+    rig.subscribe(SPENT.replace("1000", "1500"), "spent")
+    rig.publish(ship(2, 40), payment("p3", 600, 41))
+    rig.idle(2 * GRACE)
+    assert (rig.absent("pairs"), [each.details.total for each in rig.told("spent")]) == (["s2"], ["1800"])
+
+
+def test_a_total_that_was_about_to_be_notified_still_is(rig):
+    rig.start()
+    rig.subscribe(SPENT)
+    rig.publish(payment("p1", 600, 1), payment("p2", 600, 2))
+    rig.subscribe(SPENT.replace("1000", "1100"))
+    rig.idle(2 * GRACE)
+    assert rig.absent() == ["p2"]
+
+
+def test_a_quiet_period_continues(rig):
+    query = "shop/payment[card->c][amount > 100] QUIET{c, 1 min}"
+    rig.start()
+    rig.subscribe(query)
+    rig.publish(payment("p1", 600, 0), payment("p2", 600, 50))
+    rig.subscribe(query.replace("100", "200"))
+    rig.publish(payment("p3", 600, 100), payment("p4", 600, 200), payment("p5", 0, 300))
+    assert rig.absent() == ["p1", "p4"]
+
+
+@for_both_owners
+def test_a_look_back_is_right_and_certain_until_the_main_state_takes_over(rig, tenant):
+    rig.start()
+    rig.become(tenant)
+    rig.subscribe(UNORDERED)
+    rig.publish(order(0, 0), order(1, 1000))
+    rig.subscribe(within(100, UNORDERED))
+    rig.publish(ship(1, 1010))
+    rig.publish(ship(2, 1020), order(3, 4700), ship(4, 4710))
+    assert rebuilt_states(rig) == 1
+    rig.publish(ship(3, 4790), ship(5, 4800), order(6, 4900))
+    assert rebuilt_states(rig) == 0
+    assert [(each.document_id, each.details.uncertainty) for each in rig.told()] == [(f"s{n}", None) for n in (2, 4, 5)]
+
+
+@pytest.mark.combinations_in_soak
+@on_both
+@for_both_owners
+@pytest.mark.parametrize("then", ["nothing", "crash", "edit"])
+def test_documents_that_arrive_during_a_replay_notify_once(rig, stepwise, tenant, then):
+    rig.start()
+    rig.become(tenant)
+    rig.subscribe(SHIPPED)
+    rig.subscribe(SHIPPED, "unchanged")
+    rig.publish(order(1, 0), order(2, 0), order(3, 0), ship(1, 1))
+    rig.subscribe(within(100, SHIPPED))
+    rig.publish(order(4, 2), ship(4, 3), ship(2, 4))
+    assert (rig.absent(), rig.absent("unchanged")) == (["s1"], ["s1", "s4", "s2"])
+    while rig.absent() == ["s1"]:
+        assert take_turns(rig, 1)
+    rig.publish(order(5, 5), ship(5, 6))
+    if then == "crash":
+        rig.crash()
+        rig.start()
+    elif then == "edit":
+        rig.subscribe(within(200, SHIPPED))
+    rig.idle(0)
+    rig.publish(ship(3, 90))
+    assert rig.absent() == ["s1", "s4", "s2", "s5", "s3"]
+
+
+def test_a_second_edit_during_a_replay_reaches_back_as_far_as_the_first_query(rig, stepwise):
+    rig.start()
+    rig.subscribe(within(1000))
+    rig.publish(order("first", 0), order("second", 1), tick(900))
+    rig.subscribe(within(10))
+    assert take_turns(rig, 2)
+    rig.subscribe(within(20))
+    rig.idle(0)
+    assert rig.absent() == ["ofirst", "osecond"]
+
+
+@pytest.mark.parametrize("how", ["removed", "paused"])
+def test_a_join_that_was_removed_or_paused_has_no_past(rig, how):
+    rig.start()
+    rig.subscribe()
+    rig.publish(order(1))
+    rig.subscribe(within(100))
+    join = Subscription("watch", within(100), "xscl")
+    rig.account.unregister("watch") if how == "removed" else rig.account.register(join, paused=True)
+    rig.account.register(join, paused=False)
+    rig.publish(order(2, 1))
+    assert waiting(rig) == ["o2"]
+    rig.subscribe(within(200))
+    assert waiting(rig) == ["o2"]
+
+
+def test_an_import_lets_each_join_begin_at_its_own_time(rig):
+    rig.start()
+    for name in "ab":
+        rig.subscribe(name=name)
+        rig.publish(order(name))
+    rig.account.register_many([(name, within(100), "xscl") for name in "ab"])
+    assert (waiting(rig, "a"), waiting(rig, "b"), rebuilt_states(rig)) == (["oa", "ob"], ["ob"], 1)
+
+
+@for_both_owners
+def test_a_new_join_replays_on_request_and_reports_nothing_that_is_overdue(rig, tenant):
+    rig.start()
+    rig.become(tenant)
+    rig.publish(order("overdue", 0), order("open", 50), order("shipped", 51), ship("shipped", 70))
+    rig.account.register(Subscription("watch", UNSHIPPED, "xscl"), replay=True)
+    assert waiting(rig) == ["oopen"]
+    rig.idle(60 + GRACE)
+    assert rig.absent() == ["oopen"]
+
+
+def test_retention_marks_absences_and_takes_nothing_from_other_joins(rig):
+    rig.clock.move(at(200) - rig.clock.now() + timedelta(days=1))
+    rig.start(streams={"shop": {"keep_days": None}, "depot": {"keep_days": 1}})
+    rig.subscribe(within(1000))
+    rig.subscribe(within(1000), "unchanged")
+    rig.publish(order(1, 100), ship(1, 150), order(2, 300))
+    with rig.service.store.writing() as connection:
+        connection.execute(tables.subscription.update().values(changed_at=at(0)))
+        connection.execute(tables.document.delete().filter_by(stream="depot"))
+    rig.subscribe(within(1001))
+    rig.publish(tick(2000))
+    assert [(each.document_id, each.details.uncertainty) for each in rig.told()] == [
+        ("o1", "before_start"),
+        ("o2", None),
+    ]
+    assert rig.absent("unchanged") == ["o2"]
+    ((key, condition),) = rig.service.stages.publishing.conditions.all().items()
+    assert (key.subject, key.kind) == ("watch", "subscription-rebuilt")
+    assert "of the stream 'depot' from before 2025-05-01 00:03 UTC are past keep_days" in condition.text
+
+
+@for_both_owners
+def test_derived_streams(rig, tenant):
+    unpaid = "late/result[order/id->a] NOT FOLLOWED BY{a = c, 1 min} shop/payment[card->c]"
+    rig.start()
+    rig.become(tenant)
+    rig.subscribe(UNSHIPPED + " PUBLISH late")
+    rig.subscribe(unpaid, "reader")
+    rig.account.register(Subscription("filter", "/result", stream="late"))
+    rig.publish(order(1, 0), order(2, 70), tick(130.5))
+    rig.subscribe(within(100, unpaid), "reader")
+    rig.publish(order(3, 200), tick(240))
+    assert rig.absent("reader") == rig.absent("filter")[:2] != []
+    rig.subscribe(within(100) + " PUBLISH late")
+    rig.publish(tick(310))
+    assert (rig.absent(), len(rig.told("filter"))) == (["o1", "o2", "o3"], 3)
+    assert [(each.subscription_id, each.kind) for each in rig.account.dead_letters()] == [("reader", "join_state")]
+
+
+def test_a_tenants_replay_waits_for_its_cpu_time(rig, stepwise):
+    rig.start()
+    rig.become("acme", cpu_seconds_per_minute=6)
+    rig.subscribe()
+    rig.publish(order(1))
+    rig.subscribe(within(1000))
+    rig.account.throttle.charge(8)
+    rig.idle(1)
+    assert waiting(rig) == []
+    rig.idle(60)
+    assert waiting(rig) == ["o1"]
+
+
+def test_a_replay_that_does_not_fit_is_reported(rig):
+    rig.start()
+    rig.become("acme", join_state_bytes=50_000)
+    rig.subscribe(within(1))
+    rig.publish(*(order(number, number) for number in range(1000)))
+    assert rig.account.dead_letters() == []
+    rig.subscribe(within(10_000))
+    rig.idle(0)
+    assert ["had no room" in each.message for each in rig.account.dead_letters()] == [True]
