@@ -155,6 +155,18 @@ def test_the_form_opens_the_saved_rules_and_keeps_their_queries(tmp_path):
         assert session.pending("unpaid") == waiting != []
 
 
+def test_an_edit_keeps_the_open_invoices_of_a_saved_rule(tmp_path):
+    extract(INVOICES / "service.tar.xz", tmp_path)
+    keys = json.loads((tmp_path / "keys.json").read_text())
+    with invoices.serving(tmp_path / "data", keys, invoices.RESUMED_S) as session:
+        waiting = session.pending("unpaid")
+        Form(session.operator, "/alerts/new?alert=unpaid").save(window="45")
+        session.step(shop=[], depot=[])
+        edited = session.pending("unpaid")
+    assert [each["documents"] for each in edited] == [each["documents"] for each in waiting] != []
+    assert min(each["due"] for each in edited) > max(each["due"] for each in waiting)
+
+
 def test_the_links_of_a_readers_mail_work(tmp_path):
     extract(INVOICES / "service.tar.xz", tmp_path)
     keys = json.loads((tmp_path / "keys.json").read_text())

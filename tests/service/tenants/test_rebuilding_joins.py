@@ -132,7 +132,7 @@ def test_a_document_from_the_future_stays_refused(site, owner, monkeypatch):
 
 @for_each_owner
 @pytest.mark.parametrize("is_rebuilt", [False, True])
-def test_a_join_keeps_its_state_unless_its_query_changes(site, owner, is_rebuilt):
+def test_a_join_keeps_its_documents_when_it_is_registered_again(site, owner, is_rebuilt):
     operator = site.start()
     user = user_of(site, owner)
     fields = {"language": "xscl", "stream": "shop", "namespaces": {"p": "urn:p", "a": "urn:a"}}
@@ -142,12 +142,13 @@ def test_a_join_keeps_its_state_unless_its_query_changes(site, owner, is_rebuilt
     kept = user.subscribe("option", JOIN, expect_every_seconds=3600, **fields)
     user.load([{"id": "imported", "query": JOIN, **fields}])
     changed = user.subscribe("changed", JOIN.replace("1 h", "2 h"), **fields)
-    assert ["no longer join" in str(each.get("warnings")) for each in (kept, changed)] == [False, True]
+    assert ["no longer join" in str(each.get("warnings")) for each in (kept, changed)] == [False, False]
     if is_rebuilt:
         lose_snapshots(site)
         site.start()
     operator.publish("shop", "s", SHIP)
-    assert [user.told(name) for name in ("option", "imported", "changed")] == [["s"], ["s"], []]
+    wait_until(lambda: user.told("changed"))  # without a snapshot, the edited join is replayed in the background
+    assert [user.told(name) for name in ("option", "imported", "changed")] == [["s"], ["s"], ["s"]]
 
 
 def test_a_rebuild_keeps_to_the_quotas_and_streams_of_a_tenant(site):
