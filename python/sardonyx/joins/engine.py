@@ -104,7 +104,7 @@ class JoinEngine:
         `new_index` makes an empty index with the limits of `index`.
         """
         self.index, self.settings, self._cost_limit, self._new_index = index, dict(settings), cost_limit, new_index
-        self.rebuilt: Sequence[RebuiltState] = ()
+        self.rebuilt: Sequence[RebuiltState[JoinEngine]] = ()
         """The states that answer for some edited joins. Only the service has any, and changes them on one thread."""
         self._followed_generation = -1
         self.has_joined = False
@@ -122,14 +122,14 @@ class JoinEngine:
         engine.use_clock()
         return engine
 
-    def attach(self, state: RebuiltState) -> None:
+    def attach(self, state: RebuiltState[JoinEngine]) -> None:
         """Let a state answer for its joins from now on. It must have had all documents so far."""
         for earlier in self.rebuilt:
             earlier.joins = {name: settled for name, settled in earlier.joins.items() if name not in state.joins}
         self.rebuilt, self._followed_generation = (*self.rebuilt, state), -1
         self.follow_index()
 
-    def follow_index(self) -> Sequence[RebuiltState]:
+    def follow_index(self) -> Sequence[RebuiltState[JoinEngine]]:
         """Take edited and removed joins out of the rebuilt states, and return the states that remain."""
         if self.rebuilt and self._followed_generation != (generation := self.index.generation):
             for state in self.rebuilt:
@@ -329,7 +329,7 @@ def _earliest(times_us: Iterable[int | None]) -> int | None:
     return min((time_us for time_us in times_us if time_us is not None), default=None)
 
 
-def _core_states(rebuilt: Iterable[RebuiltState]) -> list[tuple[_core.JoinState, _core.Index]]:
+def _core_states(rebuilt: Iterable[RebuiltState[JoinEngine]]) -> list[tuple[_core.JoinState, _core.Index]]:
     return [(state.engine._state, state.engine.index) for state in rebuilt]
 
 

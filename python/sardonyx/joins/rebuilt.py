@@ -11,7 +11,7 @@ from __future__ import annotations
 import json
 from collections.abc import Callable, Collection, Container, Mapping, Sequence
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Any, NamedTuple
+from typing import Any, Generic, NamedTuple, Protocol, TypeVar
 
 import pyarrow as pa
 import pyarrow.compute as pc
@@ -21,14 +21,28 @@ from sardonyx.errors import IndexFormatError
 from sardonyx.joins.output import JoinOutput
 from sardonyx.subscriptions import tabular
 
-if TYPE_CHECKING:
-    from sardonyx.joins.engine import JoinEngine
-
 __all__ = ["FOREVER_US", "RebuiltState", "Settled", "add_publishers", "combined", "copy_join", "pack", "unpack"]
 
 FOREVER_US = 2**62
 _MAGIC = b"SDXPARTS"
 """Begins a saved state that has rebuilt states. A line of JSON follows, and then the core's saved states."""
+
+
+class _Engine(Protocol):
+    """The members of `JoinEngine` that this module uses."""
+
+    index: _core.Index
+
+    @property
+    def clock_us(self) -> int | None: ...
+    @property
+    def watermark_us(self) -> int | None: ...
+    def stream_sets(self) -> Sequence[Any]: ...
+    def save(self) -> bytes: ...
+    def restore(self, saved: bytes) -> tuple[list[str], list[str]]: ...
+
+
+_E = TypeVar("_E", bound=_Engine)
 
 
 class Settled(NamedTuple):
@@ -43,10 +57,10 @@ class Settled(NamedTuple):
 
 
 @dataclass(slots=True)
-class RebuiltState:
+class RebuiltState(Generic[_E]):
     """An engine with the rebuilt joins, and with those that publish the streams which they read."""
 
-    engine: JoinEngine
+    engine: _E
     joins: Mapping[str, Settled]
     """The joins that it answers for. The mapping is replaced whole, since other threads read it."""
     reach_us: int
@@ -165,7 +179,7 @@ def add_publishers(index: _core.Index, target: _core.Index, names: Collection[st
     return found
 
 
-def pack(main: bytes, states: Sequence[RebuiltState]) -> bytes:
+def pack(main: bytes, states: Sequence[RebuiltState[_E]]) -> bytes:
     """The saved state of a main engine together with its rebuilt states."""
     saved = [state.engine.save() for state in states]
     head = [
@@ -175,7 +189,7 @@ def pack(main: bytes, states: Sequence[RebuiltState]) -> bytes:
     return b"".join([_MAGIC, json.dumps(head, default=sorted).encode(), b"\n", *saved, main]) if states else main
 
 
-def unpack(saved: bytes, index: _core.Index, new_engine: Callable[[], JoinEngine]) -> tuple[bytes, list[RebuiltState]]:
+def unpack(saved: bytes, index: _core.Index, new_engine: Callable[[], _E]) -> tuple[bytes, list[RebuiltState[_E]]]:
     """The inverse of `pack`, for the joins of `index` that have not changed. Raises `IndexFormatError`."""
     if saved[: len(_MAGIC)] != _MAGIC:
         return saved, []

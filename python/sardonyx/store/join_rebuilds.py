@@ -11,7 +11,6 @@ import sqlalchemy as sa
 from sardonyx.model import to_microseconds
 from sardonyx.store import tables
 from sardonyx.store.details import Details
-from sardonyx.store.reading.by_subscription import by_subscription
 from sardonyx.subscriptions.tabular import FIELDS
 
 __all__ = ["due", "due_ids", "finish", "forget", "notified", "repeat", "request"]
@@ -97,7 +96,7 @@ def notified(
         is_wanted |= _notification.document.is_(None) | (_notification.document >= first_document)
     query = sa.select(_notification.notification_id, _notification.document_id, _notification.details).where(is_wanted)
     requests, notifications = set(), set()
-    for name, document_id, text in connection.execute(by_subscription(query, rebuild.subscription_id, newest=False)):
+    for name, document_id, text in connection.execute(query.filter_by(subscription_id=rebuild.subscription_id)):
         details = None if text is None else Details.of(text)
         if details is not None and details.kind == "absence" and (details.document or first_document) >= first_document:
             requests.add(document_id)

@@ -147,7 +147,9 @@ def test_a_join_keeps_its_documents_when_it_is_registered_again(site, owner, is_
         lose_snapshots(site)
         site.start()
     operator.publish("shop", "s", SHIP)
-    wait_until(lambda: user.told("changed"))  # without a snapshot, the edited join is replayed in the background
+    site.client.portal.call(
+        site.service.fire_deadlines
+    )  # without a snapshot, the edited join is replayed in the background
     assert [user.told(name) for name in ("option", "imported", "changed")] == [["s"], ["s"], ["s"]]
 
 

@@ -79,7 +79,8 @@ class Rebuilds:
             extent = None if broker is None else broker.index.join_extent(row.subscription_id)
             key = (row.document, row.advance, extent and tuple(extent[0]))
             groups.setdefault(owner, {}).setdefault(key, []).append(row)
-        self._due, self._version = {owner: next(iter(own.values())) for owner, own in groups.items()}, version
+        owners = [owner for owner in dict.fromkeys([*self._due, *groups]) if owner in groups]
+        self._due, self._version = {owner: next(iter(groups[owner].values())) for owner in owners}, version
         self._running = {owner: run for owner, run in self._running.items() if run[0].rebuilds == self._due.get(owner)}
 
     def _continue(self, owner: str, rows: Sequence[Any], started: float) -> None:

@@ -111,7 +111,7 @@ class JoinMemory(ABC):
         return {each.subscription.subscription_id for each in self._registrations(owner)}
 
     @abstractmethod
-    def attach(self, owner: str, state: RebuiltState) -> None:
+    def attach(self, owner: str, state: RebuiltState[JoinEngine]) -> None:
         """Add a state that reflects all stored documents to an owner's engine, and save the engine."""
 
     @abstractmethod

@@ -11,6 +11,7 @@ from pathlib import Path
 
 from sardonyx.broker import Broker, QuietBroker
 from sardonyx.document_batches import processors
+from sardonyx.joins.engine import JoinEngine
 from sardonyx.joins.output import Joined
 from sardonyx.joins.rebuilt import RebuiltState
 from sardonyx.joins.reception import Reception
@@ -90,7 +91,7 @@ class OperatorJoins(JoinMemory):
         self._save([OPERATOR])
         self._saved_version = version
 
-    def attach(self, _owner: str, state: RebuiltState) -> None:
+    def attach(self, _owner: str, state: RebuiltState[JoinEngine]) -> None:
         """See `JoinMemory.attach`."""
         self._index.broker.joins.attach(state)
         self.save()

@@ -12,7 +12,7 @@ from datetime import UTC, datetime
 import pyarrow as pa
 
 from sardonyx.broker import Broker, QuietBroker
-from sardonyx.joins.engine import join_in_step
+from sardonyx.joins.engine import JoinEngine, join_in_step
 from sardonyx.joins.output import Joined
 from sardonyx.joins.rebuilt import RebuiltState
 from sardonyx.joins.reception import Reception
@@ -279,7 +279,7 @@ class TenantJoins(JoinMemory):
         self._catch_up()
         self._save(prefixes)
 
-    def attach(self, owner: str, state: RebuiltState) -> None:
+    def attach(self, owner: str, state: RebuiltState[JoinEngine]) -> None:
         """See `JoinMemory.attach`."""
         self._catch_up()
         self._engines[owner].broker.joins.attach(state)
