@@ -155,9 +155,10 @@ def test_a_missing_reply_and_a_total(site, is_tenant):  # noqa: F811
     assert user.get(f"/v1/subscriptions/{name}")["namespaces"] == {"ns": "urn:shop", "ns2": "urn:depot", "any": "*"}
     send("shop", "o4", order("04"), 31)
     Form(user, f"/alerts/new?alert={name}").save()
-    form = Form(user, f"/alerts/new?alert={name}").send(window="1,5", unit="h", do="save")
-    assert (form.status, "lose its 1 open deadline" in form.text("main")) == (409, True)
-    form.save()
+    Form(user, f"/alerts/new?alert={name}").save(window="1,5", unit="h")
+    assert [each["documents"] for each in user.get(f"/v1/subscriptions/{name}")["deadlines"]["pending"]][-1:] == [
+        ["o4"]
+    ]
     assert "0 s TO 1.5 h" in user.get(f"/v1/subscriptions/{name}")["query"]
 
     total = {"summand": "ns:line/ns:price", "key": "ns:line/ns:sku", "threshold": "1000"}

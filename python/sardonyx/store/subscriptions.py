@@ -33,10 +33,10 @@ from sardonyx.store.db.database import (
     Database,
     has_former_areas,
     has_once_per,
-    has_rebuilds,
     has_stops,
     has_tenants,
     is_in_force,
+    may_rebuild,
 )
 from sardonyx.store.documents import LONGEST_NAME, is_storable
 from sardonyx.store.orphans import Orphans
@@ -596,7 +596,7 @@ def _upsert(
     table = table.select([*FIELDS, *(name for name in OPTIONS.names if table[name].null_count < table.num_rows)])
     bulk.append(connection.connection.driver_connection, incoming.name, table, incoming.schema)
     restarted, replayed = _reword_joins(connection, incoming, table, policy.judge), []
-    if has_rebuilds(connection):
+    if may_rebuild(connection):
         joins = set(table["subscription_id"].filter(pc.equal(table["language"], "xscl")).to_pylist())
         join_rebuilds.forget(connection, incoming)
         join_rebuilds.request(connection, [name for name in restarted if name in joins])

@@ -30,6 +30,10 @@ _FEW_PAGES = 500
 """So many pages of SQLite's log are moved while others wait."""
 _ROUNDS = 5
 _EXTRAS = (tables.held_notification, tables.shared_result, tables.derived_document)
+_TO_REBUILD = (
+    (tables.join_rebuild, ("SELECT", "INSERT", "DELETE")),
+    *((log, ("SELECT",)) for log in (tables.document, tables.join_advance, tables.notification)),
+)
 _TO_DRAIN = {
     tables.notification_batch: ("SELECT", "DELETE"),
     tables.held_notification: ("SELECT", "DELETE"),
@@ -92,6 +96,7 @@ class Database:
             self.engine.update_execution_options(
                 has_extras=is_upgraded and all(_may(connection, table, "SELECT") for table in _EXTRAS),
                 has_tenants=is_upgraded,
+                may_rebuild=is_upgraded and all(_may(connection, table, *needed) for table, needed in _TO_REBUILD),
                 drains=frozenset(table.name for table, needed in _TO_DRAIN.items() if _may(connection, table, *needed)),
             )
             is_ours = is_own_file(Catalog.of(connection, self.namespace))
@@ -233,10 +238,9 @@ def has_stops(connection: sa.Connection) -> bool:
     return connection.get_execution_options().get("has_tenants") or sa.inspect(connection).has_table(tables.stop.name)
 
 
-def has_rebuilds(connection: sa.Connection) -> bool:
-    """Whether the table of joins' rebuilds exists. A store of a release is usable without an upgrade."""
-    is_current = connection.get_execution_options().get("has_tenants")
-    return is_current or sa.inspect(connection).has_table(tables.join_rebuild.name)
+def may_rebuild(connection: sa.Connection) -> bool:
+    """Whether this role can ask the service to rebuild an edited join. One that cannot still registers joins."""
+    return bool(connection.get_execution_options().get("may_rebuild"))
 
 
 def _has_column(connection: sa.Connection, table: str, column: str) -> bool:

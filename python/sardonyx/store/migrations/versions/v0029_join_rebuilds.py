@@ -25,4 +25,4 @@ def upgrade() -> None:
     op.create_index(
         "sardonyx_join_rebuild_due", table.name, ["subscription"], sqlite_where=is_due, postgresql_where=is_due
     )
-    copy_privileges((table.name, "unregistered"))
+    copy_privileges((table.name, "subscription"))
