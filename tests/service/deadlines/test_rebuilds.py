@@ -314,3 +314,29 @@ def test_a_replay_that_does_not_fit_is_reported(rig):
     rig.subscribe(within(10_000))
     rig.idle(0)
     assert ["had no room" in each.message for each in rig.account.dead_letters()] == [True]
+
+
+@pytest.mark.parametrize(("tenant", "quiet"), [(None, ""), ("acme", " QUIET{n, 0 s}")])
+def test_undated_requests_with_two_keys_are_reported_once_through_several_edits(past, tenant, quiet):
+    """Each second brings an invoice. A payment comes before it, soon after it, between the two windows, or never."""
+    rig, delays, count = past, [-3, 4, 25, None], 120
+    query = "shop/bill[id->n][key->a] NOT FOLLOWED BY{{a = b WHERE v > 0, -5 s TO {} s}} depot/pay[key->b][sum->v]"
+    edits = {40: 30, 70: 20, 100: 30}
+    rig.start()
+    rig.become(tenant)
+    rig.subscribe(query.format(20) + quiet)
+    for second in range(-3, count + 45):
+        if second in edits:
+            rig.subscribe(query.format(edits[second]) + quiet)
+        keys = {number: f"<key>a{number}</key><key>b{number}</key>" for number in range(count)}
+        paid = [number for number in keys if delays[number % 4] == second - number]
+        documents = [Document(f"p{number}", f"<pay>{keys[number]}<sum>1</sum></pay>", "depot") for number in paid]
+        if second in keys:
+            documents.append(Document(str(second), f"<bill><id>{second}</id>{keys[second]}</bill>", "shop"))
+        rig.publish(*documents, Document(f"t{second}", "<pay><key/><sum/></pay>", "depot"))
+        rig.clock.move(timedelta(seconds=1))
+        rig.idle(0)
+    # A slow payment is too late if the short window ends while it applies, or has ended for an invoice that is open.
+    slow = [number for number in range(2, count, 4) if number + 20 < 39 or (number + 25 >= 70 and number + 20 < 99)]
+    expected = [*range(3, count, 4), *slow]
+    assert sorted(map(int, rig.absent())) == sorted(expected * (1 if quiet else 2))
