@@ -181,6 +181,7 @@ impl KeyPlan {
         let known = self.partitions.entry(step).or_default();
         if !known.contains(&positions) {
             known.push(positions);
+            self.side(parts, side_operands(parts, &query.edges, 0)).is_wide |= query.has_alternative_keys(parts);
             for role in 0..2 {
                 self.side(parts, side_operands(parts, key, role)).is_routed = true;
                 self.side(parts, side_operands(parts, &query.edges, role)).roles[DEADLINE_ROLE] = true;

@@ -126,6 +126,8 @@ pub(super) struct KeySide {
     pub(super) needs_twins: bool,
     /// Whether the next step of a chain in the serial bucket finds the pairs of a tuple by these values.
     pub(super) is_next_key: bool,
+    /// Whether its tuples count as wide, because a deadline depends on the partners under all of a tuple's keys.
+    pub(super) is_wide: bool,
     root: KeyNode,
 }
 
@@ -154,11 +156,22 @@ impl KeySide {
             }
             node.operands.push(index);
         }
-        KeySide { operands, is_routed: false, roles: [false; 3], needs_twins: false, is_next_key: false, root }
+        KeySide {
+            operands,
+            is_routed: false,
+            roles: [false; 3],
+            needs_twins: false,
+            is_next_key: false,
+            is_wide: false,
+            root,
+        }
     }
 
     /// One key for each choice of nodes that the pattern allows: `line[sku][count]` has one for each line.
     pub(super) fn keys(&self, tuple: &impl Keyed) -> TupleKeys {
+        if self.is_wide {
+            return None;
+        }
         let rows = if let [operand] = self.operands[..] {
             tuple.hashes(operand)
         } else {

@@ -44,6 +44,9 @@ pub enum SerialReason {
     /// A chain without a common key.
     #[error("no compared value is the same in all its blocks")]
     KeyChanges,
+    /// The replies to one request would be in several buckets.
+    #[error("an absence with sx:mentions has several keys for one request")]
+    AlternativeKeys,
     /// The results of one quiet period would be in several buckets.
     #[error("QUIET lacks a key of its last operator, or there is no operator")]
     QuietKey,
@@ -73,6 +76,9 @@ impl<'p> StreamUse<'p> {
             return Some(SerialReason::KeyChanges);
         }
         let last = &population.queries()[subscription.last_step()].key;
+        if last.has_alternative_keys(population.parts()) {
+            return Some(SerialReason::AlternativeKeys);
+        }
         if !stays_in_bucket(population, last, subscription.total.as_ref().map(|names| names.keys.len())) {
             return Some(SerialReason::QuietKey);
         }

@@ -327,6 +327,14 @@ impl Explainer<'_, '_> {
             | Reading::Measure(_)
             | Reading::Verbatim(_)
             | Reading::Members(_) => path.to_owned(),
+            Reading::Mention(paths) => {
+                let path = &self.population.paths().get(paths.path).text;
+                format!(
+                    "the {} in {}",
+                    if paths.has_texts { "words" } else { "names" },
+                    path.replace("self::node()/", "")
+                )
+            }
             Reading::Text(Normal::Spaces) => format!("normalize-space({path})"),
             Reading::Text(Normal::Lower) => format!("lower-case({path})"),
             Reading::Text(Normal::SpacesLower) => format!("lower-case(normalize-space({path}))"),

@@ -14,7 +14,7 @@ use sardonyx_query::lint::converter::number_advice;
 use sardonyx_query::lint::join_conditions::numeric_references;
 use sardonyx_query::syntax::xscl::ast::{Condition, OperatorKind};
 use std::cell::OnceCell;
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 use std::rc::Rc;
 
 /// The limit on the requests that are shown for an absence, and on the documents for each request.
@@ -107,9 +107,20 @@ impl<'o> OperatorExplainer<'o, '_, '_> {
         }
         let rights: Vec<_> =
             (0..explainer.documents.len()).map(|other| explainer.choices(self.step + 1, other)).collect();
-        let mut seen = BTreeSet::new();
-        let witnesses = rows.iter().filter(|row| seen.insert(self.compared_nodes(row)));
-        let mut requests: Vec<_> = witnesses.map(|left| (left, self.nearest_partner(left, &rights))).collect();
+        // With `sx:mentions`, a request has a row for each of its keys.
+        let (mut positions, mut groups) = (BTreeMap::new(), Vec::<Vec<&ChoiceRow<'_>>>::new());
+        for row in rows {
+            let position = *positions.entry(self.compared_nodes(row)).or_insert(groups.len());
+            groups.resize_with(groups.len().max(position + 1), Vec::new);
+            groups[position].push(row);
+        }
+        if !explainer.query(self.step).key.has_mention(explainer.population.parts()) {
+            groups.iter_mut().for_each(|group| group.truncate(1));
+        }
+        let mut requests: Vec<_> = groups
+            .iter()
+            .map(|group| (group, group.iter().find_map(|left| self.nearest_partner(left, &rights))))
+            .collect();
         requests.sort_by_key(|(_, partner)| partner.is_some());
         let absent = requests.iter().filter(|(_, partner)| partner.is_none()).count();
         let deadline = explainer.time_of(&rows[0]).saturating_add(explainer.query(self.step).key.window);
@@ -122,8 +133,8 @@ impl<'o> OperatorExplainer<'o, '_, '_> {
         };
         let mut lines = vec![Line::new(0, text, absent > 0, reason)];
         let misses = vec![OnceCell::new(); rights.len()];
-        for (left, partner) in requests.iter().take(MAX_SHOWN) {
-            let text = format!("no partner for the key {}", self.left_key_text(left));
+        for (group, partner) in requests.iter().take(MAX_SHOWN) {
+            let text = format!("no partner for the key {}", self.left_key_text(group[0]));
             if let Some(pair) = partner {
                 let (id, gap) = (explainer.documents[pair.right.document].id, format_duration(self.gap(*pair)));
                 let values =
@@ -144,7 +155,7 @@ impl<'o> OperatorExplainer<'o, '_, '_> {
                         &format!("it does not match block {}: {miss}", self.step + 2),
                     );
                 }
-                Line::without_verdict(2, text, &self.why_no_partner(left, &rights[other]))
+                Line::without_verdict(2, text, &self.why_no_partner(group, &rights[other]))
             }));
         }
         lines
@@ -171,9 +182,9 @@ impl<'o> OperatorExplainer<'o, '_, '_> {
         in_time.filter(|pair| self.keys_match(*pair) && self.condition_holds(*pair)).min_by_key(|pair| self.gap(*pair))
     }
 
-    fn why_no_partner(&self, left: &ChoiceRow<'_>, rights: &[Rc<BlockChoice<'_>>]) -> String {
-        let pairs = || rights.iter().map(|right| ChoicePair { left, right });
-        let Some(pair) = pairs().find(|pair| self.keys_match(*pair)) else {
+    fn why_no_partner(&self, lefts: &[&ChoiceRow<'_>], rights: &[Rc<BlockChoice<'_>>]) -> String {
+        let mut pairs = lefts.iter().flat_map(|left| rights.iter().map(|right| ChoicePair { left, right }));
+        let Some(pair) = pairs.find(|pair| self.keys_match(*pair)) else {
             let edges = &self.explainer.population.parts().edges;
             let operands = || self.explainer.query(self.step).key.edges.iter().map(|edge| edges[*edge].right);
             let keys = rights.iter().map(|right| key_text(operands().map(|id| self.explainer.right_value(right, id))));
@@ -218,7 +229,7 @@ impl<'o> OperatorExplainer<'o, '_, '_> {
         key.min_gap <= 0
             && gap <= 0
             && (pair.left.iter().any(|choice| choice.document == document)
-                || (key.excludes_twins_at(gap) && matches_left()))
+                || (key.excludes_twins_at(gap) && !key.has_mention(explainer.population.parts()) && matches_left()))
     }
 
     fn keys_match(&self, pair: ChoicePair<'_>) -> bool {

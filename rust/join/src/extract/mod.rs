@@ -4,6 +4,7 @@
 //! It needs the plan but no state, so documents are extracted in parallel. Start at `witnesses.rs`.
 
 pub(crate) mod doubts;
+mod mentions;
 mod search;
 pub mod shared_witnesses;
 pub mod value_text;

@@ -6,12 +6,13 @@
 //! allowance, so an expensive path fails alone. A node is dropped if no variant of a test accepts it (`variants.rs`).
 
 use super::doubts::find_doubts;
+use super::mentions::mention_keys;
 use super::value_text::ValueText;
 use super::variants::TestSearch;
 use super::witnesses::{Binding, PublishedDocument, RootTexts, Witness, WitnessValue, Witnesses, normalized};
 use crate::collections::cache_lines::prefetch;
 use crate::plan::absences::doubts::DOUBT_FILTER_BIT;
-use crate::plan::parts::{OperandId, PatternNode, PatternNodeId, Reading, SourceKind};
+use crate::plan::parts::{MentionPaths, OperandId, PatternNode, PatternNodeId, Reading, SourceKind};
 use crate::plan::patterns::measures::Measure;
 use crate::plan::patterns::paths::{CompiledPath, PathId};
 use crate::plan::patterns::thresholds::AncestorMeasures;
@@ -266,12 +267,16 @@ impl<'s> DocumentSearch<'s> {
         // Only these operands copy the text of the node.
         let reads_text = |id: &&OperandId| match population.parts().operands[**id].reading {
             Reading::Text(normal) => normal != Normal::Constant,
-            Reading::Measure(_) | Reading::Members(_) => false,
+            Reading::Measure(_) | Reading::Members(_) | Reading::Mention(_) => false,
             Reading::Verbatim(expression) => &*population.paths().get(expression).text == ".",
         };
         let values = pattern_node.operands.len();
-        let text_values =
-            if has_many_targets { pattern_node.operands.iter().filter(reads_text).count() } else { values };
+        let mention = pattern_node.operands.iter().find_map(|id| match population.parts().operands[*id].reading {
+            Reading::Mention(paths) => Some(paths),
+            _ => None,
+        });
+        let counts_texts = has_many_targets || mention.is_some();
+        let text_values = if counts_texts { pattern_node.operands.iter().filter(reads_text).count() } else { values };
         let mut known = AncestorMeasures::default();
         let above = parent.map_or(0..1, |parent| self.buffers.targets[parent].nodes());
         for (position, from) in (0..).zip(above) {
@@ -281,6 +286,7 @@ impl<'s> DocumentSearch<'s> {
             } else {
                 self.buffers.selected.push(document.root_element());
             }
+            let keys = mention.map_or(Some(Vec::new()), |paths| self.select_for_each_key(paths))?;
             let mut tests = tested.map_or_else(Vec::new, |path| self.measure_tests(pattern_node, path));
             for at in 0..self.buffers.selected.len() {
                 if tests.iter().any(|measures| measures[at].is_none()) {
@@ -309,14 +315,15 @@ impl<'s> DocumentSearch<'s> {
                     self.buffers.measures.extend(tests.iter_mut().filter_map(|measures| measures[at].take()));
                 }
                 for operand in &pattern_node.operands {
-                    if let Reading::Verbatim(expression) = population.parts().operands[*operand].reading {
-                        let value = if is_copy {
-                            self.cached_verbatim_value(expression, node)?
-                        } else {
+                    let value = match population.parts().operands[*operand].reading {
+                        Reading::Verbatim(expression) if is_copy => self.cached_verbatim_value(expression, node)?,
+                        Reading::Verbatim(expression) => {
                             self.verbatim_value(population.paths().get(expression), node)?
-                        };
-                        self.buffers.verbatim_values.push(value);
-                    }
+                        }
+                        Reading::Mention(_) => keys[at].clone(),
+                        _ => continue,
+                    };
+                    self.buffers.verbatim_values.push(value);
                 }
                 if parent.is_none() {
                     self.charge(root_cost)?;
@@ -334,6 +341,24 @@ impl<'s> DocumentSearch<'s> {
             }
         }
         Some(())
+    }
+
+    /// Repeats each node in the buffer `selected` for each of its keys. Returns the range of each key in
+    /// `SearchBuffers::verbatim_text`.
+    #[inline(never)]
+    fn select_for_each_key(&mut self, paths: MentionPaths) -> Option<Vec<Range<usize>>> {
+        let (document, symbols, mut ranges) = (self.document, self.symbols, Vec::new());
+        for node in self.buffers.selected.split_off(0) {
+            let evaluator = self.evaluator.get_or_insert_with(|| Evaluator::new(document, symbols, 0));
+            let keys = mention_keys(self.population.paths(), paths, evaluator, node, &mut self.remaining);
+            for key in keys.or_else(|| self.charge(u64::MAX).and(None))? {
+                let text = &mut self.buffers.verbatim_text;
+                ranges.push(text.len()..text.len() + key.len());
+                text.push_str(&key);
+                self.buffers.selected.push(node);
+            }
+        }
+        Some(ranges)
     }
 
     fn cached_verbatim_value(&mut self, expression: PathId, node: NodeId) -> Option<Range<usize>> {
@@ -509,7 +534,7 @@ impl<'s> DocumentSearch<'s> {
                             let measures = &self.buffers.measures[found.measures.start + at * width..][..width];
                             ValueText::of_measure(measures.get(number as usize).unwrap_or(&Measure::ALL))
                         }
-                        Reading::Verbatim(_) => {
+                        Reading::Verbatim(_) | Reading::Mention(_) => {
                             let verbatim_values = &self.buffers.verbatim_values[found.verbatim_values.clone()];
                             let range = &verbatim_values[at * (verbatim_values.len() / nodes.len()) + verbatim_index];
                             ValueText::copy_of(&self.buffers.verbatim_text[range.clone()])
@@ -517,7 +542,7 @@ impl<'s> DocumentSearch<'s> {
                     };
                     values.push(WitnessValue { operand: *operand, binding, value });
                 }
-                verbatim_index += usize::from(matches!(reading, Reading::Verbatim(_)));
+                verbatim_index += usize::from(matches!(reading, Reading::Verbatim(_) | Reading::Mention(_)));
             }
             ranges[position] = (range, start);
         }

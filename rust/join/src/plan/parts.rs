@@ -176,6 +176,18 @@ pub(crate) enum Reading {
     ///
     /// Release 0.5.0 stored both ends of such a list, so its tables and all step groups have a second measure.
     Members(u32),
+    /// One key of `sx:mentions`. The node is bound once for each of its keys (`extract/mentions.rs`).
+    Mention(MentionPaths),
+}
+
+/// The compiled arguments of `sx:mentions` that read one block.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub(crate) struct MentionPaths {
+    pub(crate) is_left: bool,
+    /// Whether `path` selects the texts, and not the names.
+    pub(crate) has_texts: bool,
+    pub(crate) path: PathId,
+    pub(crate) structured: Option<PathId>,
 }
 
 impl Reading {
@@ -196,6 +208,12 @@ pub struct Operand {
     /// The later steps of chains that compare this operand with partial matches.
     pub(crate) continuations: Continuations,
     ref_count: u32,
+}
+
+impl Operand {
+    pub(crate) fn is_mention(&self) -> bool {
+        matches!(self.reading, Reading::Mention(_))
+    }
 }
 
 impl Operand {

@@ -89,6 +89,16 @@ pub struct QuietOperand {
 }
 
 impl QueryKey {
+    /// Whether `sx:mentions` is the key. Its sides are read differently, so a partner has no twins.
+    pub(crate) fn has_mention(&self, parts: &Parts) -> bool {
+        self.edges.first().is_some_and(|edge| parts.operands[parts.edges[*edge].left].is_mention())
+    }
+
+    /// Whether this is an absence with `sx:mentions`, which a partner under any key of the request answers.
+    pub(crate) fn has_alternative_keys(&self, parts: &Parts) -> bool {
+        self.kind == OperatorKind::Absence && self.has_mention(parts)
+    }
+
     /// Whether the operator's results are known only after time has passed.
     pub(crate) fn has_deadlines(&self) -> bool {
         self.total.is_some() || matches!(self.kind, OperatorKind::Next | OperatorKind::Absence)

@@ -87,6 +87,7 @@ pub fn root(block: &Block) -> Root {
 pub fn node(query: &JoinQuery, at: NodeAt) -> Node {
     let nodes = &query.blocks[usize::from(at.block)].nodes;
     let above = std::iter::successors(Some(at.node), |own| nodes[usize::from(*own)].parent).filter(|own| *own > 0);
+    let above = above.filter(|own| !nodes[usize::from(*own)].path.starts_with(Reference::HOLDER));
     let mut below: Vec<&str> = above.map(|own| &nodes[usize::from(own)].path[1..]).collect();
     below.reverse();
     let path = format!(".{}", below.concat());

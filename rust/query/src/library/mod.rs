@@ -14,6 +14,7 @@ mod fragment;
 mod function;
 mod functions;
 pub mod key;
+pub mod mentions;
 mod moment;
 mod name;
 pub mod number;

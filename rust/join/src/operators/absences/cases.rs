@@ -69,6 +69,8 @@ pub(super) struct Case<'c> {
     pub(super) shape: &'c Shape,
     /// `None` if expanding the rows exceeded the allowance. The case then stands for all queries, which are undecided.
     pub(super) row: Option<&'c TupleRow>,
+    /// `row`, and with `sx:mentions` a row for each further key. The matches of all these rows count.
+    rows: &'c [TupleRow],
     pub(super) matches: &'c [RowMatch<'c>],
     is_next: bool,
     /// Reaches the queries whose left block the row satisfies.
@@ -77,6 +79,11 @@ pub(super) struct Case<'c> {
 }
 
 impl Case<'_> {
+    /// The keys under which a partner would be found.
+    pub(super) fn keys(&self) -> impl Iterator<Item = &[ValueId]> {
+        self.rows.iter().map(|row| self.shape.left.key(row))
+    }
+
     /// Visits the open queries that have a window of at least `from`, and are within `limits`. Only the matches that
     /// pass `is_counted` settle queries. `visit` gets a member, its window and its version, and returns the maximum
     /// window for the rest of the search.
@@ -238,6 +245,7 @@ impl AbsenceOperator<'_> {
                 visit(&mut Case {
                     shape,
                     row: None,
+                    rows: &[],
                     matches: &matches,
                     is_next,
                     left_point,
@@ -257,7 +265,7 @@ impl AbsenceOperator<'_> {
         allowance: &mut Allowance,
         visit: &mut impl FnMut(&mut Case<'_>) -> Option<()>,
     ) -> Option<()> {
-        let left_rows = shape.left.rows(left, allowance)?;
+        let mut left_rows = shape.left.rows(left, allowance)?;
         let mut right_rows: SmallVec<[(usize, TupleRow); 2]> = SmallVec::new();
         for (position, partner) in partners.iter().enumerate().filter(|_| !left_rows.is_empty()) {
             for row in &mut shape.right.rows(&self.state.tuples[partner.tuple], allowance)? {
@@ -267,21 +275,24 @@ impl AbsenceOperator<'_> {
         right_rows.sort_unstable_by(|(_, a), (_, b)| shape.right.key(a).cmp(shape.right.key(b)));
         let first_right = FIRST_BOUND_AXIS + shape.left.measure_count();
         let first_constant = shape.first_condition_axis();
-        for row in &left_rows {
-            let key = shape.left.key(row);
+        for rows in shape.left.requests(&mut left_rows) {
+            let row = &rows[0];
             if self
                 .state
                 .partition
                 .as_ref()
-                .is_some_and(|partition| !partition.may_decide(key, &self.state.values, left))
+                .is_some_and(|partition| !partition.may_decide(shape.left.key(row), &self.state.values, left))
             {
                 continue;
             }
             let mut left_point = unrestricted_point(shape, 0, left.version);
             left_point.restrict(FIRST_BOUND_AXIS, shape.left.measures(row, &self.state.values));
-            let from = right_rows.partition_point(|(_, right)| shape.right.key(right) < key);
+            let with_same_key = rows.iter().map(|row| shape.left.key(row)).flat_map(|key| {
+                let from = right_rows.partition_point(|(_, right)| shape.right.key(right) < key);
+                right_rows[from..].iter().take_while(move |(_, right)| shape.right.key(right) == key)
+            });
             let mut matches: SmallVec<[RowMatch<'_>; 2]> = SmallVec::new();
-            for (partner, right) in right_rows[from..].iter().take_while(|(_, right)| shape.right.key(right) == key) {
+            for (partner, right) in with_same_key {
                 allowance.charge(MATCH_COST)?;
                 let tuple = &self.state.tuples[partners[*partner].tuple];
                 let mut gap = tuple.time - left.time - partners[*partner].credit;
@@ -295,7 +306,7 @@ impl AbsenceOperator<'_> {
                 let twins = if gap > 0 || (gap < 0 && shape.is_look_back) {
                     Vec::new()
                 } else {
-                    self.twin_points(shape, left, tuple, partners, key, allowance)?
+                    self.twin_points(shape, left, tuple, partners, shape.right.key(right), allowance)?
                 };
                 if twins.iter().any(|twin| twin.reaches_all(shape.members.corners())) {
                     continue;
@@ -365,7 +376,7 @@ impl AbsenceOperator<'_> {
                 matches.push(row_match);
             }
 
-            visit(&mut Case { shape, row: Some(row), matches: &matches, is_next, left_point, allowance })?;
+            visit(&mut Case { shape, row: Some(row), rows, matches: &matches, is_next, left_point, allowance })?;
         }
         Some(())
     }
@@ -382,6 +393,7 @@ impl AbsenceOperator<'_> {
         allowance: &mut Allowance,
     ) -> Option<Vec<Reach>> {
         let mut points = Vec::new();
+        let partners = if shape.left.mention_position.is_some() { &[] } else { partners };
         for twin in partners
             .iter()
             .map(|partner| &self.state.tuples[partner.tuple])

@@ -445,13 +445,17 @@ impl AbsenceOperator<'_> {
         query: &QueryKey,
         times: &RangeInclusive<i64>,
     ) -> bool {
-        let Some(row) = case.row.filter(|_| !self.state.possible_losses.is_empty()) else { return false };
+        if self.state.possible_losses.is_empty() {
+            return false;
+        }
         let [_, operands] = case.shape.stable_names(population);
-        operands.iter().zip(case.shape.left.key(row)).all(|(name, value)| {
-            let (losses, subject) =
-                (&self.state.possible_losses, late_subject(name, Some(self.state.values.key(*value))));
-            losses.find(late_subject(name, None), times.clone()).is_some()
-                || self.state.find_loss(population, subject, query.bounds_of(false), times).is_some()
+        case.keys().any(|key| {
+            operands.iter().zip(key).all(|(name, value)| {
+                let (losses, subject) =
+                    (&self.state.possible_losses, late_subject(name, Some(self.state.values.key(*value))));
+                losses.find(late_subject(name, None), times.clone()).is_some()
+                    || self.state.find_loss(population, subject, query.bounds_of(false), times).is_some()
+            })
         })
     }
 
@@ -496,7 +500,7 @@ impl AbsenceOperator<'_> {
         query: Option<&Query>,
         due: i64,
     ) -> Option<ExceededLimit> {
-        let row = case.row.filter(|_| !self.state.possible_losses.is_empty())?;
+        case.row.filter(|_| !self.state.possible_losses.is_empty())?;
         let min_gap = query.map_or(case.shape.min_gap(), |query| query.key.min_gap);
         let earliest = self.state.tuples[watch.left].time.saturating_add(min_gap);
         let find = |subject: u64| self.state.possible_losses.find(subject, earliest..=due);
@@ -510,13 +514,16 @@ impl AbsenceOperator<'_> {
             .chain(variants.map(|id| variant_subject(population, id)));
         let bounds = query.map_or(&[][..], |query| query.key.bounds_of(false));
         let find_value = |subject| self.state.find_loss(population, subject, bounds, &(earliest..=due));
-        let values = operands.iter().zip(case.shape.left.key(row));
-        let of_values = || {
-            values
-                .map(|(name, value)| find_value(value_subject(name, self.state.values.key(*value))))
-                .reduce(Option::and)
+        let of_key = |key| {
+            let values = operands.iter().zip(key);
+            let losses = values
+                .map(|(name, value): (_, &ValueId)| find_value(value_subject(name, self.state.values.key(*value))));
+            losses.reduce(Option::and)?
         };
-        subjects.find_map(find).or_else(|| of_values().flatten()).map(|loss| loss.exceeded_limit(&self.state.settings))
+        subjects
+            .find_map(find)
+            .or_else(|| case.keys().find_map(of_key))
+            .map(|loss| loss.exceeded_limit(&self.state.settings))
     }
 
     pub(super) fn result_key(&self, left: TupleId, result: &DueResult) -> ResultKey {

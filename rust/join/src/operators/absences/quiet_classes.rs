@@ -194,6 +194,7 @@ impl AbsenceOperator<'_> {
             (row_match.map(|row_match| watch.partners[row_match.partner].tuple), case.shape.left.key(row));
         if !self.state.shares_quiet_class(class)
             || query.key.reports_silences()
+            || case.shape.left.mention_position.is_some()
             || (self.watches.pair_marks.is_some() && !outputs_its_key(population, &query.key))
             || self.may_lack_partner(population, case, watch, &query.key, (key, right))
         {

@@ -41,6 +41,20 @@ impl RowLayout {
         &row.values[..self.key_count]
     }
 
+    /// Divides rows into requests. The rows of one request differ only in a key of `sx:mentions`, and keep their order.
+    pub(super) fn requests<'r>(&self, rows: &'r mut [TupleRow]) -> impl Iterator<Item = &'r [TupleRow]> {
+        let position = self.mention_position;
+        let others = |row: &TupleRow, position: usize| {
+            let mut bindings = row.bindings.clone();
+            bindings.remove(position);
+            bindings
+        };
+        if let Some(position) = position {
+            rows.sort_by_cached_key(|row| others(row, position));
+        }
+        rows.chunk_by(move |a, b| position.is_some_and(|position| others(a, position) == others(b, position)))
+    }
+
     pub(super) fn measures(&self, row: &TupleRow, values: &Values) -> impl Iterator<Item = Measure> {
         row.values[self.key_count..][..self.measure_count].iter().map(|value| values.measure(*value))
     }

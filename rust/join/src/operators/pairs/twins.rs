@@ -49,10 +49,10 @@ impl PairOperator<'_> {
         left: &Tuple,
         right: &Tuple,
     ) -> Option<BTreeSet<OutputNodes>> {
-        if left.roots.len() > 1 {
+        let (parts, query) = (run.population.parts(), &run.population.queries()[id]);
+        if left.roots.len() > 1 || query.key.has_mention(parts) {
             return None;
         }
-        let (parts, query) = (run.population.parts(), &run.population.queries()[id]);
         let operands: Vec<OperandId> = query.key.edges.iter().map(|edge| parts.edges[*edge].right).collect();
         let twins = self.twins_of(run.population, run.done.iter().chain(&run.waiting), query, left, right);
         let partition = self.state.partition.as_ref().and_then(|shard| Some((shard, shard.partition_edges(id)?)));

@@ -16,6 +16,8 @@ pub(crate) struct RowLayout {
     pub(crate) operands: SmallVec<[(OperandId, u32); 3]>,
     pub(crate) key_count: usize,
     pub(crate) measure_count: usize,
+    /// The position of the pattern node whose bindings are the keys of `sx:mentions`.
+    pub(crate) mention_position: Option<usize>,
 }
 
 impl RowLayout {
@@ -29,6 +31,9 @@ impl RowLayout {
             operands: all.map(|operand| (*operand, position(Some(parts.operands[*operand].pattern_node)))).collect(),
             key_count: operands[0].len(),
             measure_count: operands[1].len(),
+            mention_position: parts.operands[operands[0][0]]
+                .is_mention()
+                .then(|| position(Some(parts.operands[operands[0][0]].pattern_node)) as usize),
         }
     }
 

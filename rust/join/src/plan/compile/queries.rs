@@ -12,7 +12,7 @@ use crate::collections::persistent::IdList;
 use crate::plan::conditions::{Condition, ConditionInput, Expression, InputSpec};
 use crate::plan::pairs::step_groups::{GroupedStep, StepNumber};
 use crate::plan::parts::{
-    NO_PATH, OperandId, Parts, PatternNodeId, PatternNodeKey, QueryId, Reading, SourceId, SourceKind,
+    MentionPaths, NO_PATH, OperandId, Parts, PatternNodeId, PatternNodeKey, QueryId, Reading, SourceId, SourceKind,
 };
 use crate::plan::patterns::bounds::{Bound, Dimension};
 use crate::plan::patterns::graph_minor::{ReducedBlock, ReducedNode, reduce};
@@ -26,7 +26,9 @@ use foldhash::fast::FixedState;
 use hashbrown::{HashMap, HashSet};
 use sardonyx_query::syntax::xpath::error::XPathError;
 use sardonyx_query::syntax::xpath::parser::StaticContext;
-use sardonyx_query::syntax::xscl::ast::{self, Aggregate, JoinQuery, NodeAt, Normal, Operator, OperatorKind, Select};
+use sardonyx_query::syntax::xscl::ast::{
+    self, Aggregate, JoinQuery, MentionSide, NodeAt, Normal, Operator, OperatorKind, Select,
+};
 use smallvec::SmallVec;
 use std::sync::Arc;
 
@@ -87,6 +89,8 @@ impl CompiledSide {
 /// An operator whose `WHERE` has been compiled. This can fail, so it happens before any part is acquired.
 pub(super) struct PreparedOperator<'q> {
     operator: &'q Operator,
+    /// With `sx:mentions`, what its equality reads on the left and on the right.
+    mentions: Option<[Reading; 2]>,
     /// The expression, and for each of its inputs the node and the value to read there.
     condition: Option<(Expression, Vec<(NodeAt, Reading)>)>,
     /// Whether every partner also matches the left block, with the same key (`reflexive.rs`).
@@ -111,18 +115,27 @@ impl<'q> PreparedOperator<'q> {
     ) -> Result<PreparedOperator<'q>, XPathError> {
         let operator = &blocks.query.operators[number];
         let may_look_back = operator.kind == OperatorKind::Absence || operator.lower_us.is_some();
+        let mut mention = |side: &MentionSide, is_left| {
+            let mut intern = |path: &str| paths.intern_as_written(path, context);
+            let (path, structured) = (intern(&side.path)?, side.structured.as_deref().map(intern).transpose()?);
+            Ok(Reading::Mention(MentionPaths { is_left, has_texts: side.has_texts, path, structured }))
+        };
+        let mentions =
+            operator.mentions.as_ref().map(|[left, right]| Ok([mention(left, true)?, mention(right, false)?]));
+        let mentions = mentions.transpose()?;
         let may_be_reflexive = may_look_back && blocks.stream(number) == blocks.stream(number + 1);
         let is_reflexive_after = |earlier| may_be_reflexive && is_reflexive(blocks.query, number, earlier, context);
         let is_reflexive_as_written = is_reflexive_after(&[]);
         let is_reflexive =
             is_reflexive_as_written || (number > 0 && is_reflexive_after(&blocks.query.operators[..number]));
         let Some((expression, needs)) = operator.condition.as_ref().map(Expression::new) else {
-            return Ok(PreparedOperator { operator, condition: None, is_reflexive, is_reflexive_as_written });
+            return Ok(PreparedOperator { operator, mentions, condition: None, is_reflexive, is_reflexive_as_written });
         };
         let read = |need: &InputSpec| Ok((need.at, Reading::Verbatim(paths.intern_as_written(&need.path, context)?)));
         let readings = needs.iter().map(read).collect::<Result<_, XPathError>>()?;
         Ok(PreparedOperator {
             operator,
+            mentions,
             condition: Some((expression, readings)),
             is_reflexive,
             is_reflexive_as_written,
@@ -401,7 +414,7 @@ fn acquire_operand(
 
 /// Compiles any operator with two sides: `JOIN`, `FOLLOWED BY`, `NEXT` or an absence.
 pub(super) fn compile_pair(
-    PreparedOperator { operator, condition, is_reflexive, is_reflexive_as_written }: PreparedOperator<'_>,
+    PreparedOperator { operator, mentions, condition, is_reflexive, is_reflexive_as_written }: PreparedOperator<'_>,
     left: &CompiledSide,
     right: &CompiledSide,
     output_nodes: &[NodeAt],
@@ -411,11 +424,12 @@ pub(super) fn compile_pair(
 ) -> CompiledStep {
     let mut searched_nodes = IdList::new();
     for equality in &operator.equalities {
-        let sides = [(left, equality.left), (right, equality.right)];
-        let [a, b] = sides.map(|(compiled_side, side)| {
+        let readings = mentions.unwrap_or([equality.left, equality.right].map(|side| Reading::Text(side.normal)));
+        let sides = [(left, equality.left, readings[0]), (right, equality.right, readings[1])];
+        let [a, b] = sides.map(|(compiled_side, side, reading)| {
             let pattern_node = compiled_side.nodes[&side.at];
             searched_nodes.push(pattern_node);
-            acquire_operand(pattern_node, Reading::Text(side.normal), parts, earlier, &mut references)
+            acquire_operand(pattern_node, reading, parts, earlier, &mut references)
         });
         references.edges.push(parts.acquire_edge(a, b));
     }

@@ -40,6 +40,8 @@ pub(crate) fn reading_name(paths: &Paths, reading: Reading) -> String {
         Reading::Text(normal) => format!("{normal:?}"),
         Reading::Measure(number) | Reading::Members(number) => format!("measure {number}"),
         Reading::Verbatim(expression) => format!("whole {}", paths.full_text(expression)),
+        // The path of its pattern node contains the arguments.
+        Reading::Mention(_) => "mention".to_owned(),
     }
 }
 

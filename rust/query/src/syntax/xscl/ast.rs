@@ -82,6 +82,8 @@ pub struct Operator {
     pub kind: OperatorKind,
     /// What must be equal; at least one. An absence without a key compares the roots as [`Normal::Constant`].
     pub equalities: Vec<Equality>,
+    /// The arguments of `sx:mentions` on the left and on the right. Their holders are then the only equality.
+    pub mentions: Option<[MentionSide; 2]>,
     /// Its `WHERE`.
     pub condition: Option<Condition>,
     /// The lower bound of its window, which is included, in microseconds.
@@ -108,6 +110,17 @@ impl Operator {
     fn references(&self) -> impl Iterator<Item = &Reference> {
         self.condition.iter().flat_map(|condition| &condition.references)
     }
+}
+
+/// The arguments of `sx:mentions` that read one block. Their paths start at a holder, like those of a [`Reference`].
+#[derive(Debug)]
+pub struct MentionSide {
+    /// Whether `path` selects the texts, and not the names.
+    pub has_texts: bool,
+    /// XPath 1.0 text of the texts or names.
+    pub path: Box<str>,
+    /// XPath 1.0 text of the structured references beside the texts.
+    pub structured: Option<Box<str>>,
 }
 
 /// The `WHERE` of an operator.

@@ -17,11 +17,11 @@ pub(super) struct OpenCondition<'t> {
     references: Vec<OpenReference<'t>>,
 }
 
-struct OpenReference<'t> {
-    variable: &'t str,
-    path: String,
+pub(super) struct OpenReference<'t> {
+    pub(super) variable: &'t str,
+    pub(super) path: String,
     text: String,
-    offset: usize,
+    pub(super) offset: usize,
 }
 
 impl<'t> Parser<'t> {
@@ -132,7 +132,7 @@ impl<'t> Parser<'t> {
 
     /// Checks the syntax and types of a condition, by reading its variables as the names of elements. Gives whether it has
     /// operands in `xpath3`.
-    fn check_condition(&mut self, from: usize, to: usize, own_names: &HashSet<usize>) -> Outcome<bool> {
+    pub(super) fn check_condition(&mut self, from: usize, to: usize, own_names: &HashSet<usize>) -> Outcome<bool> {
         let start = self.token(from).start;
         let mut text = self.clean_text(from, to).to_owned();
         let mut brackets = 0;
@@ -171,7 +171,7 @@ impl<'t> Parser<'t> {
     }
 
     /// The token behind the node-set that begins at `at`, if all its paths start from variables. Adds their tokens.
-    fn node_set_end(&self, mut at: usize, variables: &mut Vec<usize>) -> Option<usize> {
+    pub(super) fn node_set_end(&self, mut at: usize, variables: &mut Vec<usize>) -> Option<usize> {
         loop {
             let token = self.token(at);
             if token.kind == Kind::Open {
@@ -214,7 +214,7 @@ impl<'t> Parser<'t> {
     }
 
     /// The reference from the current token up to `end`, whose paths start from the tokens `variables`.
-    fn reference(&self, end: usize, variables: &[usize]) -> Outcome<OpenReference<'t>> {
+    pub(super) fn reference(&self, end: usize, variables: &[usize]) -> Outcome<OpenReference<'t>> {
         let variable = self.text_of(variables[0]);
         if let Some(other) = variables.iter().find(|other| self.text_of(**other) != variable) {
             let message = format!(

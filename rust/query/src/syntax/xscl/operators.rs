@@ -4,6 +4,7 @@ use super::ast::{Equality, NodeAt, Normal, Operand, Operator, OperatorKind};
 use super::conditions::OpenCondition;
 use super::error::{Outcome, XsclErrorKind};
 use super::lexer::{Kind, is_keyword};
+use super::mentions::{MENTIONS, OpenMentions};
 use super::parser::Parser;
 use std::collections::HashMap;
 
@@ -13,8 +14,9 @@ pub(super) type MadeNodes = HashMap<(NodeAt, String), u16>;
 /// An operator whose operands are not resolved yet: the block right of it has to be read first.
 pub(super) struct OpenOperator<'t> {
     kind: OperatorKind,
-    /// Empty in an absence without a key.
+    /// Empty in an absence without a key, and with `mentions`.
     equalities: Vec<OpenEquality<'t>>,
+    mentions: Option<OpenMentions<'t>>,
     condition: Option<OpenCondition<'t>>,
     lower_us: Option<i64>,
     window_us: Option<i64>,
@@ -53,8 +55,17 @@ impl<'t> Parser<'t> {
             );
             return Err(self.error(XsclErrorKind::Syntax, message, self.offset()));
         }
-        let (equalities, condition) =
-            if has_only_window && kind == OperatorKind::Absence { (Vec::new(), None) } else { self.predicate()? };
+        let (mut equalities, mut mentions, mut condition) = (Vec::new(), None, None);
+        if !(has_only_window && kind == OperatorKind::Absence) {
+            mentions = (self.text() == MENTIONS).then(|| self.mentions()).transpose()?;
+            if mentions.is_none() {
+                equalities = self.equalities()?;
+            }
+            condition = self.keyword("WHERE").then(|| self.where_clause()).transpose()?;
+            let expected =
+                if condition.is_some() { "a comma and a window" } else { "WHERE, AND, or a comma and a window," };
+            self.expect(Kind::Comma, expected)?;
+        }
         let offset = self.offset();
         let (lower_us, window_us) = match kind {
             _ if is_preceded => {
@@ -71,11 +82,10 @@ impl<'t> Parser<'t> {
             return Err(self.error(XsclErrorKind::Unsupported, message, offset));
         }
         self.expect(Kind::CloseBrace, "}")?;
-        Ok(OpenOperator { kind, equalities, condition, lower_us, window_us })
+        Ok(OpenOperator { kind, equalities, mentions, condition, lower_us, window_us })
     }
 
-    /// The equalities and the `WHERE` of an operator, with the comma behind them.
-    fn predicate(&mut self) -> Outcome<(Vec<OpenEquality<'t>>, Option<OpenCondition<'t>>)> {
+    fn equalities(&mut self) -> Outcome<Vec<OpenEquality<'t>>> {
         // A variable may have that name.
         if is_keyword(self.text(), "WHERE")
             && !matches!(self.kind_after(), Kind::Equal | Kind::Slash | Kind::SlashSlash)
@@ -94,14 +104,9 @@ impl<'t> Parser<'t> {
             self.at += 1;
             equalities.push((first, self.operand()?));
             if !self.keyword("AND") {
-                break;
+                return Ok(equalities);
             }
         }
-        let condition = if self.keyword("WHERE") { Some(self.where_clause()?) } else { None };
-        let expected =
-            if condition.is_some() { "a comma and a window" } else { "WHERE, AND, or a comma and a window," };
-        self.expect(Kind::Comma, expected)?;
-        Ok((equalities, condition))
     }
 
     /// A variable, perhaps with a path, in any number of functions; these are idempotent and can be exchanged.
@@ -112,6 +117,7 @@ impl<'t> Parser<'t> {
             match self.text() {
                 "normalize-space" => spaces = true,
                 "lower-case" => lower = true,
+                MENTIONS => return Err(self.misplaced_mentions(self.offset())),
                 name => {
                     let message = format!(
                         "operands of a join can be put in normalize-space() and lower-case(), not {name}(): convert \
@@ -140,7 +146,7 @@ impl<'t> Parser<'t> {
 
     /// Finds the nodes of all operands, making those of paths.
     pub(super) fn resolve(&mut self, operators: Vec<OpenOperator<'t>>, made: &mut MadeNodes) -> Outcome<Vec<Operator>> {
-        let mut resolved = Vec::new();
+        let (mut resolved, is_chain) = (Vec::new(), operators.len() > 1);
         for (number, operator) in operators.into_iter().enumerate() {
             let mut equalities = Vec::new();
             for (first, second) in operator.equalities {
@@ -162,13 +168,19 @@ impl<'t> Parser<'t> {
                 };
                 equalities.push(Equality { left, right });
             }
+            let mut mentions = None;
+            if let Some(open) = operator.mentions {
+                let (equality, sides) = self.resolve_mentions(open, is_chain || operator.kind == OperatorKind::Next)?;
+                equalities.push(equality);
+                mentions = Some(sides);
+            }
             if equalities.is_empty() {
                 let root = |block| Operand { at: NodeAt { block: block as u16, node: 0 }, normal: Normal::Constant };
                 equalities.push(Equality { left: root(number), right: root(number + 1) });
             }
             let condition = operator.condition.map(|open| self.resolve_condition(open, number + 1)).transpose()?;
             let OpenOperator { kind, lower_us, window_us, .. } = operator;
-            resolved.push(Operator { kind, equalities, condition, lower_us, window_us });
+            resolved.push(Operator { kind, equalities, mentions, condition, lower_us, window_us });
         }
         Ok(resolved)
     }

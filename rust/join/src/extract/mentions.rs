@@ -1,0 +1,54 @@
+//! Reads the keys of `sx:mentions` at a node.
+//!
+//! The holder of the arguments is bound once for each key, always to the same node. So operators treat the keys like
+//! the values of a repeated element, except that one key with a partner answers an absence (`absences/cases.rs`).
+
+use super::witnesses::normalized;
+use crate::plan::parts::MentionPaths;
+use crate::plan::patterns::paths::{PathId, Paths};
+use sardonyx_document::NodeId;
+use sardonyx_query::eval::{Evaluator, NodeRef, Value};
+use sardonyx_query::library::mentions::{name_keys, structured_key, text_keys};
+use sardonyx_query::syntax::xscl::ast::Normal;
+
+/// The budget units for each byte of a text, which pay for the runs of words that contain it.
+const BYTE_COST: u64 = 8;
+
+/// Returns the distinct keys, or `None` if they cost more than `remaining`.
+///
+/// On the left, the first key is the first value as it is written, or empty. Notifications show that key, and a request
+/// without any words still has a deadline. It equals a key of the right side only if it is canonical already.
+pub(super) fn mention_keys<'s>(
+    paths: &'s Paths,
+    MentionPaths { is_left, has_texts, path, structured }: MentionPaths,
+    evaluator: &mut Evaluator<'s>,
+    node: NodeId,
+    remaining: &mut u64,
+) -> Option<Vec<String>> {
+    let (mut keys, mut written) = (Vec::new(), None);
+    let mut read = |path: PathId, add_keys: fn(&str, &mut Vec<String>)| {
+        let path = paths.get(path);
+        evaluator.allow(*remaining);
+        let value = evaluator.value(path.query(), &path.constants(&[]), NodeRef::tree(node));
+        *remaining = remaining.checked_sub(evaluator.cost())?;
+        let Value::Nodes(nodes) = value.ok()? else { return Some(()) };
+        for text in nodes.into_iter().map(|node| evaluator.string_value(node)) {
+            *remaining = remaining.checked_sub(BYTE_COST * text.len() as u64)?;
+            add_keys(text, &mut keys);
+            if is_left && !keys.is_empty() {
+                written.get_or_insert_with(|| normalized(text, Normal::Spaces).into_owned());
+            }
+        }
+        Some(())
+    };
+    read(path, if has_texts { text_keys } else { name_keys })?;
+    structured.map_or(Some(()), |path| read(path, structured_key))?;
+    keys.sort_unstable();
+    keys.dedup();
+    if is_left {
+        let written = written.unwrap_or_default();
+        keys.retain(|key| *key != written);
+        keys.insert(0, written);
+    }
+    Some(keys)
+}

@@ -1,0 +1,212 @@
+//! The keys by which a join finds out whether a text mentions a name, for `sx:mentions`.
+//!
+//! A name has one *canonical form*, and a text has one for each run of its words. The text mentions the name exactly if
+//! they share a form, so a join needs only look-ups.
+//! ```text
+//! name   R-15                      r-15
+//! text   Re R - 15 of 1.12.2026    re, r, 15, r-15, re r-15, r-15 of, of, 1.12.2026, and so on
+//! ```
+//! Join states store these keys, so they must not change.
+
+use std::ops::Range;
+
+/// A name with more words is found only as a whole text. The keys of a text grow with this number.
+const MAX_WORDS: usize = 8;
+/// Begins a key without blanks. No canonical form begins with punctuation.
+const COMPACT_MARK: char = '=';
+/// The least number of digits that makes a number a structured reference in any text, as a Swiss QR reference is.
+const STRUCTURED_DIGITS: usize = 20;
+
+const CURRENCY_SIGNS: &str = "€$£¥₹";
+const CURRENCIES: &str = "aud cad chf cny czk dkk eur euro euros gbp huf inr jpy nok nzd pln ron sek sgd usd zar";
+const MONTHS: &str = "january february march april may june july august september october november december \
+    jan feb mar apr jun jul aug sep sept oct nov dec januar februar märz maerz mrz mai juni juli oktober okt dezember dez \
+    janvier février fevrier mars avril juin juillet août aout septembre octobre novembre décembre decembre";
+
+/// The keys of a name: its canonical form, and that form without blanks for structured references.
+pub fn name_keys(name: &str, keys: &mut Vec<String>) {
+    let text = Canonical::of(name);
+    if !text.words.is_empty() {
+        keys.extend([compact(&text.form), text.form]);
+    }
+}
+
+/// The key of a structured reference, in which blanks do not count.
+pub fn structured_key(reference: &str, keys: &mut Vec<String>) {
+    let text = Canonical::of(reference);
+    keys.extend((!text.words.is_empty()).then(|| compact(&text.form)));
+}
+
+/// The keys of a free text: the whole text, and each short run of words that has a digit or no blank.
+pub fn text_keys(text: &str, keys: &mut Vec<String>) {
+    let text = Canonical::of(text);
+    let bounds: Vec<usize> = (0..=text.words.len()).filter(|at| !text.continues_word(*at)).collect();
+    for (position, first) in bounds.iter().enumerate() {
+        for end in bounds[position + 1..].iter().take(MAX_WORDS).filter(|end| !text.words[**end - 1].is_whole_amount) {
+            let run = &text.form[text.words[*first].range.start..text.words[end - 1].range.end];
+            if !run.contains(' ') || run.contains(|letter: char| letter.is_ascii_digit()) {
+                keys.push(run.to_owned());
+                keys.extend(is_structured(run).then(|| compact(run)));
+            }
+        }
+    }
+    keys.extend((bounds.len() > 2).then_some(text.form));
+}
+
+fn compact(form: &str) -> String {
+    std::iter::once(COMPACT_MARK).chain(form.chars().filter(|letter| *letter != ' ')).collect()
+}
+
+/// Whether some words are a creditor reference of ISO 11649, or a very long number.
+fn is_structured(run: &str) -> bool {
+    matches!(run.as_bytes(), [b'r', b'f', b'0'..=b'9', b'0'..=b'9', _, ..])
+        || (run.bytes().all(|byte| byte == b' ' || byte.is_ascii_digit())
+            && run.bytes().filter(u8::is_ascii_digit).count() >= STRUCTURED_DIGITS)
+}
+
+/// A run of letters and digits, or a single sign of a currency or of percent.
+struct Word {
+    range: Range<usize>,
+    /// Whether the original text has a blank between this word and the word before it.
+    has_blank_before: bool,
+    /// Whether `,-` or `.-` follows, as in `100,-`.
+    is_whole_amount: bool,
+}
+
+/// A text in lower case, without punctuation at its ends, and with a single blank only between two words.
+struct Canonical {
+    form: String,
+    words: Vec<Word>,
+}
+
+impl Canonical {
+    fn of(text: &str) -> Canonical {
+        let (mut form, mut words) = (String::with_capacity(text.len()), Vec::<Word>::new());
+        let (mut punctuation, mut has_blank, mut is_open) = (String::new(), false, false);
+        // Upper case comes first, so that `ß` equals `SS`.
+        for letter in text.chars().flat_map(char::to_uppercase).flat_map(char::to_lowercase) {
+            let is_sign = letter == '%' || CURRENCY_SIGNS.contains(letter);
+            if letter.is_whitespace() {
+                (has_blank, is_open) = (true, false);
+            } else if !is_sign && !letter.is_alphanumeric() {
+                punctuation.push(if matches!(letter, '\u{2010}'..='\u{2015}' | '\u{2212}') { '-' } else { letter });
+                if let Some(last) = words.last_mut().filter(|_| !has_blank && matches!(&*punctuation, ",-" | ".-")) {
+                    last.is_whole_amount = is_number(&form[last.range.clone()]);
+                }
+                is_open = false;
+            } else {
+                if is_sign || !is_open {
+                    if !words.is_empty() {
+                        form.push_str(if punctuation.is_empty() && has_blank { " " } else { &punctuation });
+                    }
+                    let range = form.len()..form.len();
+                    words.push(Word { range, has_blank_before: has_blank, is_whole_amount: false });
+                }
+                form.push(letter);
+                words.last_mut().expect("a word has begun").range.end = form.len();
+                (has_blank, is_open) = (false, !is_sign);
+                punctuation.clear();
+            }
+        }
+        Canonical { form, words }
+    }
+
+    /// The word at a position; empty outside the text.
+    fn word(&self, at: usize) -> &str {
+        self.words.get(at).map_or("", |word| &self.form[word.range.clone()])
+    }
+
+    /// The canonical text between the word at a position and the word before it; empty outside the text.
+    fn gap(&self, at: usize) -> &str {
+        let both = self.words.get(at.wrapping_sub(1)).zip(self.words.get(at));
+        both.map_or("", |(before, word)| &self.form[before.range.end..word.range.start])
+    }
+
+    /// The punctuation before a position, if it stands between two digits without a blank.
+    fn between_digits(&self, at: usize) -> &str {
+        let is_digit = |letter: char| letter.is_ascii_digit();
+        let has_digits = self.word(at.wrapping_sub(1)).ends_with(is_digit) && self.word(at).starts_with(is_digit);
+        if has_digits && !self.words[at].has_blank_before { self.gap(at) } else { "" }
+    }
+
+    /// Whether the word at a position belongs to the word before it, as the parts of a number, an amount or a date do.
+    fn continues_word(&self, at: usize) -> bool {
+        if at == 0 || at == self.words.len() {
+            return false;
+        }
+        let (before, word) = (self.word(at - 1), self.word(at));
+        match self.between_digits(at) {
+            "." | "-" | ":" | "'" | "’" => true,
+            // Otherwise a comma separates a list, as in `1002,1003`.
+            "," => {
+                let ends_amount = self.between_digits(at + 1) == "." || self.has_currency_after(at);
+                is_number(word) && (word.len() <= 2 || (word.len() == 3 && ends_amount))
+            }
+            "/" => self.is_slashed_date(at - 1) || self.is_slashed_date(at.wrapping_sub(2)) || is_month(before, word),
+            _ if word == "%" => is_number(before),
+            _ if is_number(before) && is_listed(MONTHS, word) => before.len() <= 2 && self.stands_alone(at - 1),
+            _ if is_number(word) && is_listed(MONTHS, before) => word.len() <= 2 || is_year(word),
+            _ if is_year(word) && is_number(before) => {
+                before.len() <= 2 && is_listed(MONTHS, self.word(at.wrapping_sub(2)))
+            }
+            _ => {
+                self.has_currency_after(at - 1)
+                    || (self.is_currency_of_next(at - 1) && !self.has_decimals(at.wrapping_sub(2)))
+            }
+        }
+    }
+
+    /// Whether no punctuation attaches a word to the word before it, as in `R-15`.
+    fn stands_alone(&self, at: usize) -> bool {
+        at == 0 || self.words[at].has_blank_before
+    }
+
+    fn is_currency(&self, at: usize) -> bool {
+        let word = self.word(at);
+        !word.is_empty() && (CURRENCY_SIGNS.contains(word) || is_listed(CURRENCIES, word))
+    }
+
+    fn is_currency_of_next(&self, at: usize) -> bool {
+        self.is_currency(at) && matches!(self.gap(at + 1), "" | " " | ".") && is_number(self.word(at + 1))
+    }
+
+    /// Whether a word is the decimal places of an amount.
+    fn has_decimals(&self, at: usize) -> bool {
+        matches!(self.between_digits(at), "." | ",") && self.word(at).len() <= 2 && self.between_digits(at - 1) != "."
+    }
+
+    /// Whether the currency after a number belongs to that number, and not to the next one as in `1002 EUR 50`.
+    fn has_currency_after(&self, at: usize) -> bool {
+        is_number(self.word(at))
+            && self.is_currency(at + 1)
+            && matches!(self.gap(at + 1), "" | " ")
+            && (self.has_decimals(at) || (!self.is_currency_of_next(at + 1) && self.gap(at) != "-"))
+    }
+
+    /// Whether three words from a position on are a date such as `1/12/26` or `2026/12/01`.
+    fn is_slashed_date(&self, at: usize) -> bool {
+        let is_short = |word: &str| is_number(word) && word.len() <= 2;
+        let [first, second, third] = [0, 1, 2].map(|offset| self.word(at.saturating_add(offset)));
+        is_short(second)
+            && [1, 2].iter().all(|offset| self.between_digits(at + offset) == "/")
+            && ((is_short(first) && (is_short(third) || is_year(third))) || (is_year(first) && is_short(third)))
+    }
+}
+
+fn is_number(word: &str) -> bool {
+    !word.is_empty() && word.bytes().all(|byte| byte.is_ascii_digit())
+}
+
+fn is_year(word: &str) -> bool {
+    word.len() == 4 && matches!(word.parse(), Ok(1900..2100_u32))
+}
+
+fn is_month(month: &str, year: &str) -> bool {
+    month.len() <= 2 && matches!(month.parse(), Ok(1..=12_u32)) && is_year(year)
+}
+
+fn is_listed(list: &str, word: &str) -> bool {
+    word.len() >= 3
+        && !word.starts_with(|letter: char| letter.is_ascii_digit())
+        && list.split(' ').any(|entry| entry == word)
+}

@@ -1,0 +1,129 @@
+"""`sx:mentions`: a join by the names that a text contains."""
+
+from datetime import UTC, datetime, timedelta
+from xml.sax.saxutils import escape
+
+import pytest
+
+from sardonyx import Broker, Document
+from sardonyx.errors import SubscriptionError
+
+START = datetime(2026, 5, 1, tzinfo=UTC)
+KEY = "sx:mentions(p/text | p/ref, i/number | i/reference, p/ref)"
+UNPAID = f"/invoice->i NOT FOLLOWED BY{{{KEY}, -1 h TO 1 h}} /payment->p"
+
+MENTIONED = {
+    "R-14": ["R-14", "r-14", "R - 14", "Rechnung R-14 vom 01.12.2026", "R-13,R-14", "(R–14)", "R-14 May rent"],
+    "R-15": ["R-15 EUR"],
+    "1002": [
+        "Invoices 1002 and 977", "Nr.1002", "RE-1002", "1001/1002", "1001,1002,1003", "#1002.", "1002 EUR 50,00",
+        "50,00 EUR 1002", "Rechnung\xa01002", "1002 Mai", "2% Skonto 1002", "1002, 50 EUR",
+    ],
+    "2026-118": ["Inv 2026-118, thanks", "2026 - 118"],
+    "12/2026": ["FV 12/2026"],
+    "RE 2026 118": ["re  2026 118 vom Mai"],
+    "Deb. 12345 / Fact. 9876543": ["DEB.12345/FACT.9876543 danke"],
+    "Straße-1": ["STRASSE-1"],
+    "ABC-DEF": ["for abc-def only"],
+    "RF18 5390 0754 7034": ["RF18539007547034", "Ref RF185390 07547034 thanks"],
+    "210000000003139471430009017": ["QR 21 00000 00003 13947 14300 09017"],
+    "please quote a b c d e f g h 7": ["Please quote a b c d e f g h 7."],
+}  # fmt: skip
+NOT_MENTIONED = {
+    "R-1": ["R-14", "R-1-2", "XR-1", "R1", "R 1", "R-1.5"],
+    "1002": ["10 02", "11002", "1002A", "1002,50", "1002.50", "1002 EUR", "EUR 1002", "€1002", "1002€"],
+    "1003": ["1003,-", "2026-1003"],
+    "2026": ["01.12.2026", "2026-12-01", "1/12/2026", "Rent 05/2026", "May 2026", "1. Dezember 2026", "Dec 1, 2026"],
+    "12": ["01.12.2026", "2026/12/01", "12:30", "12 May 2026", "May 12", "12%", "12 %", "3,12"],
+    "13": ["13,500 EUR", "13,500.00"],
+    "-": ["-", ""],
+}  # fmt: skip
+
+
+def element(name, **children):
+    texts = ((tag, text) for tag, value in children.items() for text in ([value] if isinstance(value, str) else value))
+    return f"<{name}>{''.join(f'<{tag}>{escape(text)}</{tag}>' for tag, text in texts)}</{name}>"
+
+
+def notifications(query, *payloads):
+    broker = Broker()
+    broker.register("s", query, language="xscl")
+    documents = [Document(str(at), payload, None, START + timedelta(seconds=at)) for at, payload in enumerate(payloads)]
+    return [*broker.publish_many(documents), *broker.advance(START + timedelta(days=1))]
+
+
+def is_paid(invoice, payment):
+    """Also checks that the order of the documents, the side of the texts and the operator do not matter."""
+    documents = element("invoice", **invoice), element("payment", **payment)
+    answers = {
+        not notifications(UNPAID, *documents),
+        not notifications(UNPAID, *documents[::-1]),
+        not notifications(f"/payment->p NOT PRECEDED BY{{{KEY}, 1 h}} /invoice->i", *documents),
+        len(notifications(f"/invoice->i JOIN{{{KEY}, 1 h}} /payment->p", *documents)) == 1,
+    }
+    assert len(answers) == 1, documents
+    return answers.pop()
+
+
+@pytest.mark.parametrize("number", MENTIONED)
+def test_a_text_mentions_a_name_as_whole_words(number):
+    assert [text for text in MENTIONED[number] if not is_paid({"number": number}, {"text": text})] == []
+
+
+@pytest.mark.parametrize("number", NOT_MENTIONED)
+def test_a_part_of_a_word_a_date_or_an_amount_is_no_mention(number):
+    assert [text for text in NOT_MENTIONED[number] if is_paid({"number": number}, {"text": text})] == []
+
+
+def test_blanks_do_not_count_in_a_structured_reference():
+    assert is_paid({"number": "12345 67897"}, {"ref": "1234567897"})
+    assert is_paid({"number": "AB123"}, {"ref": " ab 123"})
+    assert not is_paid({"number": "12345 67897"}, {"text": "1234567897"})
+
+
+def test_any_name_answers_the_one_deadline_of_a_request():
+    invoice = {"number": " R-17 ", "reference": ["RF471004", "K 9"]}
+    assert [is_paid(invoice, {"text": ["x", text]}) for text in ("R-17", "RF471004", "k 9", "K")] == [1, 1, 1, 0]
+    (absence,) = notifications(UNPAID, element("invoice", **invoice))
+    assert absence.key == ("R-17",)
+    assert [absence.key for absence in notifications(UNPAID, "<invoice/>")] == [("",)]
+
+
+def test_each_node_of_a_variable_has_its_own_deadline_and_condition():
+    query = (
+        "SELECT <r>{string($l/@n)}</r> FROM /order[line->l] "
+        "NOT FOLLOWED BY{sx:mentions(t, l/@n | l/@alias) WHERE v >= l/@v, 1 h} /note[@v->v][text->t]"
+    )
+    order = "<order><line n='a1' alias='x1' v='5'/><line n='a2' alias='x2' v='5'/><line n='a3' v='9'/></order>"
+    note = "<note v='7'><text>x1 and a3</text></note>"
+    assert sorted(absence.result for absence in notifications(query, order, note)) == ["<r>a2</r>", "<r>a3</r>"]
+
+
+def test_an_explanation_names_the_partner_or_the_words():
+    broker = Broker()
+    broker.register("s", UNPAID, language="xscl")
+    invoice = Document("i", element("invoice", number="R-1", reference="K9"), None, START)
+    paid, other = (Document("p", element("payment", text=text), None, START) for text in ("for k9", "R-14"))
+    assert '"p" is its partner' in str(broker.explain("s", invoice, paid))
+    assert '"p" is no partner' in str(broker.explain("s", invoice, other))
+
+
+@pytest.mark.parametrize(
+    ("query", "message"),
+    [
+        ("/a->a NEXT{sx:mentions(b, a), 1 h} /b->b", "whole key"),
+        ("/a->a JOIN{sx:mentions(b, a), 1 h} /b->b JOIN{b = c, 1 h} /c->c", "whole key"),
+        ("/a->a JOIN{sx:mentions(b, a) AND a = b, 1 h} /b->b", "whole key"),
+        ("/a->a JOIN{a = b AND sx:mentions(b, a), 1 h} /b->b", "whole key"),
+        ("/a->a GROUP{sx:mentions(a, a), 1 h} HAVING count() > 1", "whole key"),
+        ("/a->a JOIN{sx:mentions(a/x, a/y), 1 h} /b->b", "different blocks"),
+        ("/a->a JOIN{sx:mentions(b, a, a), 1 h} /b->b", "same variable"),
+        ("/a->a JOIN{sx:mentions(b/upper-case(.), a), 1 h} /b->b", "XPath 1.0"),
+        ("/a->a JOIN{sx:mentions(b, 'R-1'), 1 h} /b->b", "a variable, or a path"),
+        ("/a->a JOIN{sx:mentions(b), 1 h} /b->b", "the names"),
+        ("/a->a JOIN{sx:mentions(c, a), 1 h} /b->b", "nothing binds the variable c"),
+    ],
+)
+def test_refusals_name_their_cause(query, message):
+    with pytest.raises(SubscriptionError, match=message):
+        Broker().register("s", query, language="xscl")
