@@ -42,7 +42,8 @@ def test_three_rules_give_the_alarms_of_lxml(site, tmp_path, monkeypatch):
         new = "/alerts/new?stream=ubl&kind="
         Form(user, new + "filter").save(("$Amount", "above", LARGE), name="large")
         Form(user, new + "total").save(summand="$Amount", key="$Supplier", threshold=LIMIT, window=30, name="total")
-        Form(user, new + "absence").save(key="$Number", reply_key="$Payment reference", unit="h", name="unpaid")
+        equal_fields = {"direction": "-", "key": "$Number", "reply_key": "$Payment reference"}
+        Form(user, new + "absence").save(**equal_fields, window=1, unit="h", name="unpaid")
         for name in ("large", "total"):  # samples do not count
             assert "has been received yet" in Form(user, f"/subscriptions/{name}").text("main")
         for document in books.published:
@@ -70,7 +71,7 @@ def make_rules(operator, files):
     browser.find("#files").send_keys("\n".join(map(str, files)))
     operator.press("#upload", "Next, make an alert")
     links = browser.driver.find_elements("xpath", "//*[@id = 'next']/*[contains(., 'stream ubl')]//a")
-    on_value, on_total, on_reply = (link.get_attribute("href") for link in links[:3])
+    on_value, on_total, on_reply = (link.get_attribute("href") for link in links if link.text.startswith("On a"))
 
     browser.open(on_value)
     browser.find("#pickers summary").click()
@@ -83,7 +84,8 @@ def make_rules(operator, files):
     operator.fill(summand="Amount", key="Supplier", threshold=str(LIMIT), window="30")
     save("total", "Sum of Amount for one Supplier is above 5,000 EUR within 30 days")
     browser.open(on_reply)
-    operator.fill(key="Number", reply_key="Payment reference", unit="hours")
+    operator.press("#direction-3", "This field of the request")
+    operator.fill(key="Number", reply_key="Payment reference", window="1", unit="hours")
     save("unpaid", "1 hour before, gets no payment whose Payment reference is its Number")
 
 

@@ -65,7 +65,7 @@ def test_an_invoice_is_paid_waiting_or_overdue(site, tmp_path, monkeypatch):
         user.publish("ubl", "earlier", dated_invoice("R-0", 1))
         user.publish("camt", "early", payment("early", "R-1"))
         wait(1)
-        fields = {"key": "$Number", "reply_key": "$Payment reference", "window": "30", "unit": "min"}
+        fields = {"direction": "-", "key": "$Number", "reply_key": "$Payment reference", "window": "30", "unit": "min"}
         Form(user, "/alerts/new?stream=ubl&kind=absence").save(**fields, name="unpaid", safeguard="")
         for number in ("R-2", "R-3", "R-4"):
             user.publish("ubl", number, dated_invoice(number, 1))

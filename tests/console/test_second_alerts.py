@@ -51,7 +51,7 @@ def test_each_second_alert_follows_its_own_address_and_currency(user, mailbox):
 def test_it_follows_the_window_the_schedule_and_the_page_try(user):
     user.publish("bank", "sample", payment("sample", "1"))
     form = Form(user, "/alerts/new?kind=absence&stream=in").send(reply_stream="bank")
-    form.save(key="$Number", reply_key="$Payment reference", name="a", address="ana@example.org")
+    form.save(direction="-", key="$Number", reply_key="$Payment reference", name="a", address="ana@example.org")
     user.ok("POST", "/rename-subscription/a~second-alert", data={"name": "Twice"})
     change(user, window="7", earlier="3", when="daily")
     assert "More than one payable invoice has the same Number within 10 days" in (page := user.get(SECOND))

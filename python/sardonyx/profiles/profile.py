@@ -27,7 +27,7 @@ from sardonyx.model import FILTER_LANGUAGES, Document, MatchedNode, parse_time
 from sardonyx.profiles.display import MOST_FIELDS, DisplayField, XPaths, displayed, places_of
 from sardonyx.profiles.prose import laid_out
 from sardonyx.profiles.regions import Region, regions_of
-from sardonyx.profiles.rule_terms import DocumentType, Record, RuleField
+from sardonyx.profiles.rule_terms import DocumentType, FinishedRule, Payable, Payments, Record, RuleField
 from sardonyx.settings import BrokerSettings, Limits, Settings
 from sardonyx.subscriptions.tabular import Defaults
 
@@ -179,6 +179,9 @@ class Profile(Settings, frozen=True):
     types: tuple[DocumentType, ...] = Field(
         (), description="The types of document that a rule can be about, the usual type first."
     )
+    payable: Payable | None = Field(None, description="For invoices: what a payment must name and cover.")
+    payments: Payments | None = Field(None, description="For bank messages: the transactions that can settle invoices.")
+    rules: tuple[FinishedRule, ...] = Field((), description="The rules that the console offers ready-made.")
     feed: Feed | None = Field(
         None, description="How `Profile.split` splits feeds. The service splits only RSS, Atom and JSON Feed."
     )

@@ -9,7 +9,7 @@ from pydantic import Field
 from sardonyx.profiles.display import XPaths
 from sardonyx.settings import Settings
 
-__all__ = ["DocumentType", "Record", "RuleField"]
+__all__ = ["DocumentType", "FinishedRule", "Payable", "Payments", "Record", "RuleField"]
 
 _Role = Literal["filter", "total", "absence", "reply"]
 
@@ -56,3 +56,44 @@ class Record(Settings, frozen=True):
     def step(self) -> str:
         """The XPath step that selects such elements."""
         return f"*[{' or '.join(f'self::{name}' for name in self.elements)}]"
+
+
+class Payable(Settings, frozen=True):
+    """Where an invoice says how it is to be paid. The paths are XPath 1.0, and start below the root element."""
+
+    references: XPaths = Field(min_length=1, description="What a payment may name. Messages show the first one.")
+    amount: str = Field(description="The label of the field with the amount due, which must have a `unit`.")
+    accounts: XPaths = Field(min_length=1, description="The accounts to which it may be paid.")
+
+
+class Payments(Settings, frozen=True):
+    """Where a bank message has its payments. Paths and tests are XPath 1.0, and start at a transaction."""
+
+    transaction: str = Field(description="The step that selects a transaction.")
+    transaction_or_entry: str = Field(description="The same, but also for a booking without details of transactions.")
+    booked: str = Field(description="The test that it is final.")
+    outgoing: str = Field(description="The test that money leaves the account.")
+    incoming: str = Field(description="The test that money enters the account.")
+    returned: str = Field(description="The test that it undoes an earlier payment.")
+    texts: XPaths = Field(min_length=1, description="The free texts that may name invoices.")
+    structured: XPaths = Field((), description="The structured references, in which blanks do not count.")
+    amounts: XPaths = Field(min_length=1, description="Its amounts; the first in the invoice's currency counts.")
+    currency: str = Field(description="The currency, from an amount.")
+    payee_accounts: XPaths = Field(min_length=1, description="The accounts that it names for the payee.")
+    own_accounts: XPaths = Field((), description="The accounts of the message, which are the payee's if money enters.")
+    shown: dict[str, XPaths] = Field(description="By label, the values that a message shows of a returned payment.")
+
+
+class FinishedRule(Settings, frozen=True):
+    """A rule that the console offers ready-made. Fields are named by their labels."""
+
+    title: str = Field(max_length=60, description="The text of its button.")
+    kind: Literal["filter", "absence", "total"] = Field(description="On a value, on a missing payment, or on a total.")
+    conditions: tuple[tuple[str, str, str], ...] = Field(
+        (), description="Field, test and value of each condition, such as `[Amount, at_least, '1000']`."
+    )
+    direction: Literal["", "outgoing", "incoming"] = Field(
+        "", description="Of the payments that an absence awaits, or whose returns a filter finds."
+    )
+    days: int = Field(30, ge=1, description="The window of an absence or a total.")
+    key: str = Field("", description="A total reports each value of this field that occurs more than once.")

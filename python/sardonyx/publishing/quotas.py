@@ -66,7 +66,7 @@ class Quotas(Settings, frozen=True):
         default=31 * 86_400, ge=0, le=10**12, description="The longest time for which `once_per` keeps a key."
     )
     join_window_seconds: float | None = Field(
-        default=7 * 86_400, ge=0, le=10**12, description="The longest window of a join. `null` allows `INF`."
+        default=90 * 86_400, ge=0, le=10**12, description="The longest window of a join. `null` allows `INF`."
     )
     join_state_bytes: int = Field(default=64 * _MIB, ge=1024, le=2**50, description="The state of all its joins.")
     subscription_bytes: int = Field(

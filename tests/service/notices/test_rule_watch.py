@@ -75,7 +75,7 @@ def test_each_kind_of_rule_reports_only_the_documents_that_could_have_counted(si
         name="total", address="ana@example.org"
     )
     form = Form(user, "/alerts/new?kind=absence&stream=in").send(reply_stream="bank")
-    form.save(key="$Number", reply_key="$Payment reference", name="unpaid", to="")
+    form.save(direction="-", key="$Number", reply_key="$Payment reference", name="unpaid", to="")
     optional = ("$Due", "before", "2020-01-01"), ("$Due", "present", "")
     Form(user, "/alerts/new?kind=filter&stream=in").save(*optional, name="optional", to="")
     user.publish_many("in", {document.name: document.payload.decode() for document in Books().invoices})

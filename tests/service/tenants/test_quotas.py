@@ -18,10 +18,10 @@ ORDER = order(60)
 def test_counts_and_windows_name_their_quota(site):
     operator = site.start(quotas={"subscriptions": 3})
     a = site.tenant("a", endpoints=1, keys=2)
-    assert "quotas.join_window_seconds allows 604,800" in a.cannot_subscribe(
+    assert "quotas.join_window_seconds allows 7,776,000" in a.cannot_subscribe(
         JOIN.replace("1 h", "INF"), language="xscl"
     )
-    assert "691,200 s is too long" in a.cannot_subscribe(JOIN.replace("1 h", "8 d"), language="xscl")
+    assert "7,862,400 s is too long" in a.cannot_subscribe(JOIN.replace("1 h", "91 d"), language="xscl")
     a.subscribe("0", "/a")
     report = a.load([{"id": str(n), "query": "/b"} for n in range(5)])
     assert [(each["subscription_id"], each["kind"]) for each in report["refused"]] == [("3", "quota"), ("4", "quota")]

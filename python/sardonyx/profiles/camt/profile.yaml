@@ -97,6 +97,50 @@ types:
       filter: &whole A bank message with several payments counts once.
       total: *whole
 
+# An entry is one booking. It may have the details of one transaction, of several, or of none.
+payments:
+  transaction: camt:TxDtls
+  transaction_or_entry: "*[self::camt:TxDtls or self::camt:Ntry[not(camt:NtryDtls/camt:TxDtls)]]"
+  booked: ancestor-or-self::camt:Ntry[not(camt:Sts[normalize-space() != 'BOOK'])]
+  outgoing: normalize-space((camt:CdtDbtInd | ancestor::camt:Ntry/camt:CdtDbtInd)[last()]) = 'DBIT'
+  incoming: normalize-space((camt:CdtDbtInd | ancestor::camt:Ntry/camt:CdtDbtInd)[last()]) = 'CRDT'
+  # The codes are those of a returned transfer, an unpaid direct debit or cheque, and a cancelled payment.
+  returned: >-
+    camt:RtrInf or ancestor-or-self::camt:Ntry/camt:RvslInd[normalize-space() = 'true' or . = 1]
+    or (. | ancestor::camt:Ntry)/camt:BkTxCd//camt:SubFmlyCd[. = 'RRTN' or . = 'UPDD' or . = 'UPCQ' or . = 'RPCR']
+  texts:
+    - camt:RmtInf/camt:Ustrd
+    - camt:RmtInf/camt:Strd/camt:AddtlRmtInf
+    # The payer chooses this id, so it may equal an invoice's number by chance.
+    - self::*[not(camt:RmtInf[normalize-space()])]/camt:Refs/camt:EndToEndId
+  structured: [camt:RmtInf/camt:Strd/camt:CdtrRefInf/camt:Ref, camt:RmtInf/camt:Strd/camt:RfrdDocInf/camt:Nb]
+  amounts:
+    - camt:Amt
+    - camt:AmtDtls/camt:TxAmt/camt:Amt
+    # The amount of the entry is that of its only transaction.
+    - ancestor::camt:Ntry[not(camt:NtryDtls[2] or camt:NtryDtls/camt:TxDtls[2] or camt:NtryDtls/camt:Btch[1]/camt:NbOfTxs > 1)]/camt:Amt
+    - camt:AmtDtls/camt:InstdAmt/camt:Amt
+  currency: "@Ccy"
+  payee_accounts: [camt:RltdPties/camt:CdtrAcct/camt:Id/camt:IBAN, camt:RltdPties/camt:CdtrAcct/camt:Id/camt:Othr/camt:Id]
+  own_accounts:
+    - ancestor::camt:Ntry/../camt:Acct[1]/camt:Id/camt:IBAN
+    - ancestor::camt:Ntry/../camt:Acct[1]/camt:Id/camt:Othr/camt:Id
+    # Swiss banks name the QR-IBAN here, which differs from the account's IBAN.
+    - ancestor::camt:Ntry/camt:NtryRef[starts-with(., 'CH') or starts-with(., 'LI')]
+  shown:
+    Returned: [camt:Amt, camt:AmtDtls/camt:TxAmt/camt:Amt, ancestor::camt:Ntry/camt:Amt]
+    Currency: [camt:Amt/@Ccy, camt:AmtDtls/camt:TxAmt/camt:Amt/@Ccy, ancestor::camt:Ntry/camt:Amt/@Ccy]
+    Reference: [camt:RmtInf//camt:Ref, camt:RmtInf//camt:Nb, "camt:Refs/camt:EndToEndId[. != 'NOTPROVIDED']"]
+    Text: [camt:RmtInf/camt:Ustrd, ancestor-or-self::camt:Ntry/camt:AddtlNtryInf]
+    Payer: camt:RltdPties/camt:Dbtr//camt:Nm
+    Payee: camt:RltdPties/camt:Cdtr//camt:Nm
+    Reason: [camt:RtrInf/camt:AddtlInf, camt:RtrInf/camt:Rsn/*]
+
+rules:
+  - {title: Overdrawn account, kind: filter, conditions: [[Closing balance, below, "0"]]}
+  - {title: Our payment came back, kind: filter, direction: outgoing}
+  - {title: A payment to us was taken back, kind: filter, direction: incoming}
+
 # A message with an element around header and document stays whole: the paths above look inside it.
 envelopes:
   - root: AppHdr

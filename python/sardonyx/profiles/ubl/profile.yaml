@@ -143,6 +143,19 @@ types:
     caveats:
       total: Credit notes count like invoices, so their amounts are added, not subtracted.
 
+payable:
+  references: [cbc:ID, cac:PaymentMeans/cbc:PaymentID, rsm:ExchangedDocument/ram:ID, "*/*/ram:PaymentReference"]
+  amount: Amount
+  accounts:
+    - cac:PaymentMeans/cac:PayeeFinancialAccount/cbc:ID
+    - "*/*/*/ram:PayeePartyCreditorFinancialAccount/*[self::ram:IBANID or self::ram:ProprietaryID]"
+
+rules:
+  - {title: Unpaid after 30 days, kind: absence, direction: outgoing}
+  - {title: Not paid by the customer after 30 days, kind: absence, direction: incoming}
+  - {title: "Amount of 10,000 or more", kind: filter, conditions: [[Amount, at_least, "10000"]]}
+  - {title: Same number twice, kind: total, key: Number, days: 90}
+
 envelopes:
   - root: StandardBusinessDocument
     namespace: http://www.unece.org/cefact/namespaces/StandardBusinessDocumentHeader

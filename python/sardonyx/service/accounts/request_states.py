@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
+from dataclasses import replace
 from datetime import datetime
 from typing import Literal, NamedTuple
 
@@ -16,6 +17,7 @@ from sardonyx.model import to_microseconds
 from sardonyx.service.accounts.account import Account
 from sardonyx.service.accounts.reply_search import Allowance, ReplySearch
 from sardonyx.service.accounts.rule_queries import rule_of
+from sardonyx.service.accounts.rules import Rule
 from sardonyx.service.joins.time.timekeeper import MOST_LISTED
 from sardonyx.store.records import StoredDocument, StoredSubscription
 from sardonyx.store.scope import NOTICES, prefix_in
@@ -24,8 +26,15 @@ from sardonyx.store.service import activity
 __all__ = ["RequestState", "RequestStates", "states_of"]
 
 _MOST_ALERTS = 20
-_Kind = Literal["overdue", "waiting", "answered", "unknown", "not watched"]
-_TONES = {"overdue": "bad", "waiting": "wait", "answered": "good", "unknown": "quiet", "not watched": "quiet"}
+_Kind = Literal["overdue", "returned", "waiting", "answered", "unknown", "not watched"]
+_TONES = {
+    "overdue": "bad",
+    "returned": "bad",
+    "waiting": "wait",
+    "answered": "good",
+    "unknown": "quiet",
+    "not watched": "quiet",
+}
 """The most urgent state is first."""
 
 
@@ -105,12 +114,20 @@ def _states(
     has_all_replies = is_complete and running is not None and not running[2].reads_derived
     is_held = deadlines is None or bool(deadlines.held or publishing.timekeeper.queues.of(account.scope.prefix))
     watched_since = max(known.changed_at, activity.resumed_at(account, name) or known.changed_at)
-    noun, words = _terms(account, known)
+    rule, returned = rule_of(account, known), set[int]()
+    noun, words = _terms(rule)
+    if rule is not None and rule.direction and answered:
+        returns = ReplySearch(account, replace(known.subscription, query=rule.awaiting_payment(is_returned=True)))
+        returned, _ = returns.answered(
+            {it: time_us for it, time_us in closed.items() if it.number in answered}, allowance
+        )
     for request, time_us in requests.items():
         due, is_reported = dues.get(request.document_id), request.number in reported
         is_past = time_us + (outline.window_us or 0) < to_microseconds(now)
         kind: _Kind
-        if request.number in answered:
+        if request.number in returned:
+            kind, reason = "returned", f"It was paid, but a {noun} that names it came back. It may be open again."
+        elif request.number in answered:
             kind, reason = (
                 "answered",
                 f"Its {noun} is stored.{' It had been reported as missing.' if is_reported else ''}",
@@ -134,9 +151,8 @@ def _states(
         yield request.number, RequestState(known, kind, words.get(kind, kind), reason, due)
 
 
-def _terms(account: Account, known: StoredSubscription) -> tuple[str, dict[str, str]]:
+def _terms(rule: Rule | None) -> tuple[str, dict[str, str]]:
     """The name of a rule's replies, and their profile's words for the states."""
-    rule = rule_of(account, known)
     if rule is None or (replies := rule.replies) is None or replies.vocabulary is None or not replies.type:
         return "reply", {}
     return replies.type, dict(replies.vocabulary.types[replies.type].states.items())

@@ -13,7 +13,7 @@ from sardonyx.quoting import literal
 from sardonyx.service.accounts.account import Account
 from sardonyx.service.accounts.rule_queries import rule_of
 from sardonyx.service.accounts.rule_records import possible_records
-from sardonyx.service.accounts.rule_widening import widened
+from sardonyx.service.accounts.rule_widening import can_settle, widened
 from sardonyx.service.accounts.rules import ANY, TESTS, Condition, Rule, Selection, in_any_namespace, label_of
 from sardonyx.service.joins.details.rule_comments import NAMED, without_comment
 from sardonyx.store.records import Backtest, StoredSubscription
@@ -44,6 +44,8 @@ class Coverage:
     gaps: list[Gap] = field(default_factory=list)
     is_outdated: bool = False
     """Whether the profile's paths have changed since the rule was saved."""
+    can_settle: bool = False
+    """Whether the rule for missing payments could replace it."""
     narrow_places: list[str] = field(default_factory=list)
     """Where the rule looks, for each selection that could have a record but has none."""
 
@@ -57,6 +59,7 @@ def coverage_of(account: Account, known: StoredSubscription) -> Coverage | None:
     coverage.narrow_places = [phrases[""] for phrases in choices if phrases]
     with suppress(SardonyxError):  # the page must open for a throttled tenant too, and its backtest says why
         coverage.is_outdated = rule.query.split() != known.subscription.query.split()
+        coverage.can_settle = can_settle(widened(account, rule))
         coverage.gaps = gaps_of(account, rule, with_samples=False) if known.is_active else []
     return coverage
 

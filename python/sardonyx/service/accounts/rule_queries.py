@@ -98,6 +98,8 @@ def _commented(account: Account, comment: RuleComment, stream: str | None) -> Ru
         rule.comparison in COMPARISONS,
         rule.notation in NOTATIONS,
         (rule.kind == "absence") == (replies is not None),
+        not rule.direction or rule.payments is not None,
+        re.fullmatch(f"({_NUMBER})?", rule.discount),
     )
     return rule if all(choices) and all(_is_valid(rule, selection) for selection in rule.selections) else None
 

@@ -30,7 +30,9 @@ __all__ = ["SUFFIX", "catch_up", "first_of", "follow", "mismatch", "second_of", 
 SUFFIX = "~second-alert"
 """Part of stored ids, so it must not change."""
 _SECONDS = {"min": 60, "h": 3600, "d": 86_400}
-_DEFAULT_NAME = re.compile(r"Left out of the total in \S+|Same .+ twice: check the payments by hand")
+_DEFAULT_NAME = re.compile(
+    r"Left out of the total in \S+|Same .+ twice: check the payments by hand|Returned payment (from|to) us"
+)
 
 
 class _Safeguard(NamedTuple):
@@ -153,6 +155,11 @@ def _owned(account: Account, subscription_id: str) -> tuple[Account, str]:
 def _safeguard_of(account: Account, rule: Rule) -> _Safeguard | None:
     if rule.kind == "filter":
         return None
+    if rule.direction and rule.replies is not None:
+        returned = Rule(
+            "filter", rule.replies, notation=rule.notation, namespaces=rule.namespaces, direction=rule.direction
+        )
+        return _Safeguard(returned.words, returned)
     return _repeated_keys(account, rule) if rule.kind == "absence" else _other_currencies(rule)
 
 

@@ -14,7 +14,7 @@ from sardonyx.service.accounts.rules import Rule, Selection
 from sardonyx.service.accounts.vocabulary import Vocabulary, vocabularies
 from sardonyx.service.joins.details.rule_comments import NAMED
 
-__all__ = ["named_path", "widened"]
+__all__ = ["can_settle", "named_path", "widened"]
 
 
 def widened(account: Account, rule: Rule) -> Rule:
@@ -23,6 +23,11 @@ def widened(account: Account, rule: Rule) -> Rule:
     replies = rule.replies and _widened(account, rule.replies, "reply", rule.namespaces)
     summand = named_path(documents.vocabulary, documents.root, rule.summand, rule.namespaces)
     return replace(rule, documents=_with_currency(documents, rule.namespaces), replies=replies, summand=summand)
+
+
+def can_settle(rule: Rule) -> bool:
+    """Whether a rule compares a field of invoices with one of bank messages, although it could await full payments."""
+    return rule.replies is not None and not rule.direction and replace(rule, direction="outgoing").payments is not None
 
 
 def named_path(vocabulary: Vocabulary | None, root: str, path: str, namespaces: Namespaces) -> str:

@@ -14,9 +14,18 @@ from typing import Literal, NamedTuple
 
 from sardonyx.model import Language, Subscription
 from sardonyx.profiles.display import formatted
-from sardonyx.profiles.rule_terms import Record
+from sardonyx.profiles.rule_terms import Payments, Record
 from sardonyx.quoting import literal
 from sardonyx.service.accounts.account import Account
+from sardonyx.service.accounts.payments import (
+    DIRECTIONS,
+    SETTLING_CAVEATS,
+    covers,
+    mention,
+    reaches_payee,
+    returns,
+    transactions,
+)
 from sardonyx.service.accounts.searches import Formats
 from sardonyx.service.accounts.vocabulary import NamedField, Vocabulary
 from sardonyx.service.joins.details.rule_comments import NAMED, RuleComment, SelectionComment, with_comment
@@ -238,6 +247,17 @@ class Rule:
     is_once: bool = False
     earlier: str = ""
     """How long before its request a reply still counts, in `unit`; empty if an earlier reply does not count."""
+    direction: str = ""
+    """A key of `DIRECTIONS` if an absence awaits payments instead of equal keys, or if a filter finds their returns."""
+    discount: str = ""
+    """The percentage by which such a payment may fall short; empty for none."""
+
+    @property
+    def payments(self) -> Payments | None:
+        """Where its bank messages have their payments, if it has a `direction` and its formats allow that."""
+        *invoices, bank = (side.vocabulary.profile if side.vocabulary else None for side in self.selections)
+        fits = self.direction in DIRECTIONS and self.kind != "total" and all(own and own.payable for own in invoices)
+        return bank.payments if bank and fits else None
 
     @property
     def stream(self) -> str | None:
@@ -253,6 +273,9 @@ class Rule:
     def words(self) -> str:
         """A few words that can be its name."""
         own = self.documents
+        if self.direction:
+            unpaid = f"{DIRECTIONS[self.direction].unpaid} after {self._duration(self.window)}"
+            return unpaid if self.replies else f"Returned payment {DIRECTIONS[self.direction].payment}"
         if self.kind == "filter":
             return str(own).partition(" whose ")[2] or f"Every {own}"
         if self.replies is not None:
@@ -264,12 +287,21 @@ class Rule:
     def sentence(self) -> str:
         """A sentence for people, without a full stop."""
         own, within = self.documents, f"within {self._duration(self.window)}"
+        within += f" or up to {self._duration(self.earlier)} before" if self.earlier else ""
+        if self.direction:
+            conditions = str(self.selections[-1]).partition(" whose ")[2]
+            payment = f"payment {DIRECTIONS[self.direction].payment}{conditions and f' whose {conditions}'}"
+            less = f", less {self.discount} %" if self.discount else ""
+            return (
+                f"Every {own} that, {within}, gets no full {payment}{less}"
+                if self.replies
+                else f"Every returned {payment}"
+            )
         if self.kind == "filter":
             return f"Every {own}"
         if self.replies is not None:
             word = "and" if self.replies.conditions else "whose"
             link = f"{word} {self.replies.label(self.replies.key)} is its {own.label(own.key)}"
-            within += f" or up to {self._duration(self.earlier)} before" if self.earlier else ""
             return f"Every {own} that, {within}, gets no {self.replies} {link}"
         if self._finds_repeats:
             return f"More than one {own} has the same {own.label(own.key)} {within}"
@@ -281,9 +313,9 @@ class Rule:
     @property
     def caveats(self) -> list[str]:
         """Sentences that complete `sentence`: what does not count, and what counts although it may surprise."""
-        own, found = self.documents, []
+        own, found = self.documents, list(SETTLING_CAVEATS if self.direction and self.replies else ())
         for role, selection in zip((self.kind, "reply"), self.selections, strict=False):
-            if selection.vocabulary and selection.type:
+            if selection.vocabulary and selection.type and not (self.direction and role == "filter"):
                 caveats = selection.vocabulary.types[selection.type].caveats
                 found += [text for use, text in caveats.items() if use == role]
                 if paths := self._plain_paths(selection):
@@ -359,16 +391,38 @@ class Rule:
 
     def selecting(self, selection: Selection, path: str = "") -> str:
         """For a filter, the XPath of the records that satisfy a selection, or of a clicked field in these records."""
+        if (payments := self.payments) is not None:
+            return self._pattern(selection, {}, ".") + returns(payments, self.direction)
         return self._pattern(selection, {}, (path and selection.from_record(path)) or ".")
+
+    def awaiting_payment(self, *, is_returned: bool = False) -> str:
+        """The absence of a full payment or, with `is_returned`, of a returned payment that names the invoice."""
+        invoices, payments = self.documents, self.payments
+        payable = invoices.vocabulary.profile.payable if invoices.vocabulary else None
+        assert payable
+        assert payments
+        assert self.replies
+        link = mention(payable, payments)
+        if not is_returned:
+            link += f"\nWHERE {covers(invoices.fields[NAMED + payable.amount], payments, self.discount)}"
+            link += f"\nAND {reaches_payee(payable, payments, self.direction)}"
+        bank = Rule("filter", self.replies, notation=self.notation)._block(self.replies)
+        steps = (returns if is_returned else transactions)(payments, self.direction)
+        return f"{self._block(invoices)}->invoice\nNOT FOLLOWED BY{{{link},\n{self._bounds}}}\n{bank}{steps}->payment"
+
+    @property
+    def _bounds(self) -> str:
+        """The window of an absence. It starts at 0 s at the latest, since a reply often has its request's timestamp."""
+        return f"{f'-{self.earlier} {self.unit}' if self.earlier else '0 s'} TO {self.window} {self.unit}"
 
     def _expression(self) -> str:
         own, window = self.documents, f"{self.window} {self.unit}"
         if self.kind == "filter":
-            return self._pattern(own, {})
+            return self.selecting(own) if self.direction else self._pattern(own, {})
+        if self.direction:
+            return self.awaiting_payment()
         if self.replies is not None:
-            # At least from 0 s, because a reply often has the timestamp of its request.
-            start = f"-{self.earlier} {self.unit}" if self.earlier else "0 s"
-            link = f"NOT FOLLOWED BY{{normalize-space(request) = normalize-space(reply), {start} TO {window}}}"
+            link = f"NOT FOLLOWED BY{{normalize-space(request) = normalize-space(reply), {self._bounds}}}"
             return "\n".join(
                 (self._block(own, request=own.key), link, self._block(self.replies, reply=self.replies.key))
             )
@@ -435,6 +489,7 @@ class Rule:
             kind=self.kind, documents=documents, replies=next(iter(replies), None), window=self.window, unit=self.unit,
             earlier=self.earlier, aggregate=self.aggregate, summand=self.summand, comparison=self.comparison,
             threshold=self.threshold, notation=self.notation, total_unit=self.documents.unit_of(self.summand),
+            direction=self.direction, discount=self.discount,
         )  # fmt: skip
 
     def _duration(self, count: str) -> str:

@@ -16,6 +16,7 @@ from starlette.datastructures import ImmutableMultiDict
 
 from sardonyx.errors import InvalidFieldError, SardonyxError, SubscriptionError
 from sardonyx.model import Document, Subscription
+from sardonyx.profiles import Profile
 from sardonyx.publishing.areas.geometry import as_geojson, as_written
 from sardonyx.service.access.rules import Caller
 from sardonyx.service.accounts import alerts
@@ -30,6 +31,7 @@ from sardonyx.service.accounts.rule_safeguards import follow, second_of
 from sardonyx.service.accounts.rule_widening import widened
 from sardonyx.service.accounts.rules import Rule
 from sardonyx.service.accounts.searches import Formats, read_words, surprises
+from sardonyx.service.accounts.vocabulary import vocabularies
 from sardonyx.service.console.hints import ignored_area, remarks, why_none
 from sardonyx.service.console.previews import Preview, previews
 from sardonyx.service.console.rendering import Pages, place, route_class
@@ -84,6 +86,8 @@ class Fields:
     """Not empty if a new join is to start from the stored documents."""
     safeguard: str = ""
     """Not empty to save the second alert of `rule_safeguards` too, where the form offers it."""
+    finished: str = ""
+    """The title of the profile's rule from which the form started. Its choices are then folded away."""
     rule: RuleFields | None = None
     """None for an alert that looks for words."""
 
@@ -121,10 +125,13 @@ def router(pages: Pages) -> APIRouter:
     def look(
         account: Caller, request: Request, words: str = "", stream: str = "", channel: str = "", alert: str = "",
         kind: str = "", document: Annotated[int | None, Query(ge=0, lt=2**63)] = None, widen: bool = False,
+        profile: str = "", finished: str = "",
     ) -> Response:  # fmt: skip
         form = Form(account, pages)
         fields = form.saved(alert, widen=widen) if alert else form.new(words, stream, channel)
-        if kind in KINDS and not alert:
+        if finished and not alert:
+            fields.finished, fields.rule = finished, _finished(account, profile, finished, fields.stream)
+        elif kind in KINDS and not alert:
             fields.rule = RuleFields.new(account, kind, stream, document)
             for side in fields.rule.sides:
                 fields.stream = side.stream = side.stream or fields.stream
@@ -151,6 +158,14 @@ def router(pages: Pages) -> APIRouter:
         return RedirectResponse(place("subscriptions", name), 303)
 
     return routes
+
+
+def _finished(account: Account, profile: str, title: str, stream: str) -> RuleFields:
+    for candidate in (vocabulary.profile for vocabulary in vocabularies(account.profile(stream))):
+        for rule in candidate.rules:
+            if (candidate.name, rule.title) == (profile, title):
+                return RuleFields.finished(account, candidate, rule, stream)
+    raise HTTPException(404, f"the profile {profile!r} has no rule {title!r}")
 
 
 def _seconds(text: str | None) -> float | None:
@@ -274,6 +289,7 @@ class Form:
             streams=self._streams(fields.stream, *(each.stream for each in sides)),
             rule=rule,
             pickers=pickers,
+            formats={} if fields.changes or fields.finished else self._formats(fields, rule),
             kinds={"": "Words", **KINDS},
             choices=CHOICES,
             channels=self._channels(),
@@ -284,6 +300,14 @@ class Form:
             answer=answer,
             error=None if error is None else error.message if isinstance(error, SubscriptionError) else str(error),
         )
+
+    def _formats(self, fields: Fields, rule: RuleForm | None) -> dict[str, Profile]:
+        """By stream, the profiles whose finished rules are offered."""
+        if rule is not None:
+            vocabulary = rule.samples[""].vocabulary
+            return {} if vocabulary is None else {rule.fields.documents.stream: vocabulary.profile}
+        names = [fields.stream] if fields.stream else self._streams()
+        return {name: profile for name in names if (profile := self._account.profile(name)) and profile.rules}
 
     def _with_options(self, fields: Fields) -> Fields:
         """Fill in `links` and `silence` where they are not given: as saved, or as for a new alert."""

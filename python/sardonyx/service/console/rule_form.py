@@ -7,6 +7,7 @@ from dataclasses import replace
 
 from sardonyx.errors import InvalidFieldError
 from sardonyx.service.accounts.account import Account
+from sardonyx.service.accounts.payments import DIRECTIONS
 from sardonyx.service.accounts.rule_queries import MOST_CONDITIONS
 from sardonyx.service.accounts.rule_records import FEED_ROOTS, likely_record, possible_records
 from sardonyx.service.accounts.rule_widening import named_path
@@ -26,7 +27,7 @@ from sardonyx.service.accounts.rules import (
 from sardonyx.service.accounts.vocabulary import NamedField
 from sardonyx.service.console.picker import Picker, Prefixes
 from sardonyx.service.console.rule_clocks import clock_warnings
-from sardonyx.service.console.rule_inputs import NO_RECORD, ONE_SYNTAX, Naming, RuleFields, Side
+from sardonyx.service.console.rule_inputs import EQUAL_FIELDS, NO_RECORD, ONE_SYNTAX, Naming, RuleFields, Side
 from sardonyx.service.console.rule_samples import Sample, Samples
 from sardonyx.service.console.rule_values import notations_of, read_day, read_number
 
@@ -37,11 +38,14 @@ CHOICES = {
     "comparisons": {name: TESTS[name].words for name in COMPARISONS},
     "aggregates": AGGREGATES,
     "units": {name: f"{word}s" for name, word in UNITS.items()},
+    "directions": {name: direction.choice for name, direction in DIRECTIONS.items()},
     "notations": {"": "as in the chosen document", **{each: each for each in NOTATIONS}},
 }
 """The options of the form's menus."""
 _VALUE_CHARACTERS = 300
 _AS_NUMBERS = {"is": "equals", "is_not": "differs"}
+_PAYMENT_KEYS = {"", "$Number", "$Payment reference"}
+"""A request without a direction asks for full payments if it has only these keys, as those of release 0.5.0 had."""
 _CURRENCY = re.compile("currency|ccy|unit", re.IGNORECASE)
 
 
@@ -66,21 +70,40 @@ class RuleForm:
         self._numbers: dict[str, str] = {}
         samples, other_root = Samples(account, self._prefixes), ""
         for side in fields.sides:
-            sample = self.samples[side.prefix] = samples.of(
-                side.stream, side.document, side.pasted, side.root, other_root
-            )
-            if not sample.root:
+            sample = samples.of(side.stream, side.document, side.pasted, side.root, other_root)
+            # In a stream of several formats, the newest document need not have the format of a finished rule.
+            is_chosen = side.root or side.document or side.pasted
+            if side.profile and not is_chosen and sample.root and sample.profile != side.profile:
+                sample = Sample(sample.offered, side.stream, roots=sample.roots)
+                samples.adopt_profile(sample, side.profile)
+            elif not sample.root:
                 profile = account.profile(side.stream)
                 samples.adopt_profile(sample, side.profile if side.root or profile is None else profile.name)
+            self.samples[side.prefix] = sample
             self._follow(side, sample)
             self._take_click(side, sample)
             self._take_name(side, sample)
             other_root = side.root
+        if self.has_payments and fields.kind == "absence" and not fields.direction:
+            is_usual = {side.key for side in fields.sides} <= _PAYMENT_KEYS
+            fields.direction = "outgoing" if is_usual else EQUAL_FIELDS
         offered = [path for each in self.samples.values() for path in each.values]
         chosen = [path for it in fields.sides for path in (it.root, it.key, *(row.path for row in it.rows))]
         fields.namespaces = self._prefixes.json(prefixes_in([*offered, *chosen, fields.summand]))
         streams = [side.stream for side in fields.sides]
         self.clock_warnings = [] if fields.kind == "filter" else clock_warnings(account, streams)
+
+    @property
+    def has_payments(self) -> bool:
+        """Whether the formats allow a `direction`: invoices that await bank messages, or bank messages alone."""
+        own, *replies = (Selection("", vocabulary=self.samples[side.prefix].vocabulary) for side in self.fields.sides)
+        is_typed = all(side.type != ONE_SYNTAX for side in self.fields.sides) and self.fields.kind != "total"
+        return is_typed and Rule("filter", own, next(iter(replies), None), direction="outgoing").payments is not None
+
+    @property
+    def direction(self) -> str:
+        """The `Rule.direction` that applies."""
+        return self.fields.direction if self.has_payments and self.fields.direction in DIRECTIONS else ""
 
     @property
     def awaits_payment(self) -> bool:
@@ -90,6 +113,8 @@ class RuleForm:
         of a rule that waits for the next invoice or the next payment.
         """
         requests, replies = self.fields.documents, self.fields.replies
+        if self.direction:
+            return True
         if requests.profile and requests.profile == replies.profile and ONE_SYNTAX not in (requests.type, replies.type):
             return False
         request, reply = (
@@ -131,7 +156,7 @@ class RuleForm:
             "absence": {"key": "to link request and reply"},
             "total": {"summand": "as the value of the total", "key": "for a separate total each"},
         }
-        return own.get(self.fields.kind, {}) | {"path": "in a condition"}
+        return own.get("" if self.direction else self.fields.kind, {}) | {"path": "in a condition"}
 
     def named(self, side: Side, path: str) -> NamedField | None:
         """The named field that a path stands for, if any."""
@@ -172,7 +197,7 @@ class RuleForm:
         if sample.error is not None:
             return
         vocabulary, former_profile = sample.vocabulary, side.profile
-        side.profile = "" if vocabulary is None else vocabulary.profile.name
+        side.profile = sample.profile
         former, side.root = side.root, sample.root or side.root
         is_other = former not in ("", side.root) or former_profile not in ("", side.profile)
         if side.type not in self.types(side) or (is_other and (side.type == ONE_SYNTAX or not sample.has_type)):
@@ -230,7 +255,7 @@ class RuleForm:
             "filter", replace(own, key=""), namespaces=self._prefixes.bound, area=area, notation=self._notation()
         )
         if fields.kind == "filter":
-            return replace(rule, is_once=is_once and self.is_about_articles)
+            return replace(rule, is_once=is_once and self.is_about_articles, direction=self.direction)
         window = self._number(fields.window, "the time")
         if float(window) <= 0:
             raise InvalidFieldError("the time must be more than 0")
@@ -239,6 +264,8 @@ class RuleForm:
             self._notes.append("A rule for all sources waits for the slowest of them. Choose a stream if you can.")
         if fields.kind == "total":
             return self._total(rule)
+        if self.direction:
+            return self._payment(replace(rule, kind="absence", earlier=self._earlier(window)), own, replies[0])
         if not (own.key and replies[0].key):
             raise IncompleteError("choose the field of the request and the field of the reply that have the same value")
         if repeated := self._repeated(fields.documents, own.key):
@@ -246,6 +273,19 @@ class RuleForm:
                 f"A request may have several {repeated} elements. Each {own.label(own.key)} needs a reply."
             )
         return replace(rule, kind="absence", replies=replies[0], earlier=self._earlier(window))
+
+    def _payment(self, rule: Rule, invoices: Selection, bank: Selection) -> Rule:
+        typed = self.fields.discount.removesuffix("%").strip()
+        discount = self._number(typed, "the discount") if typed else "0"
+        if not 0 <= float(discount) < 100:
+            raise InvalidFieldError("the discount must be at least 0 and less than 100 percent")
+        if not self.samples["reply_"].root:
+            where = f" in the stream {bank.stream}" if bank.stream else ""
+            self._notes.append(f"No bank statement was found{where}. Without statements, every invoice is reported.")
+        return replace(
+            rule, documents=replace(invoices, key=""), replies=replace(bank, key=""), direction=self.direction,
+            discount=discount if float(discount) else "",
+        )  # fmt: skip
 
     def _earlier(self, window: str) -> str:
         if not self.fields.earlier:

@@ -9,20 +9,26 @@ from typing import Any
 
 from starlette.datastructures import ImmutableMultiDict
 
+from sardonyx.profiles import Profile
+from sardonyx.profiles.rule_terms import FinishedRule
 from sardonyx.service.accounts.account import Account
 from sardonyx.service.accounts.rule_queries import MOST_CONDITIONS
 from sardonyx.service.accounts.rule_records import possible_records
+from sardonyx.service.accounts.rule_widening import can_settle
 from sardonyx.service.accounts.rules import PATH, TESTS, Condition, Rule, Selection
 from sardonyx.service.console.rule_samples import likely_request
+from sardonyx.service.joins.details.rule_comments import NAMED
 from sardonyx.store.scope import NOTICES, prefix_in
 
-__all__ = ["KINDS", "NO_RECORD", "ONE_SYNTAX", "Naming", "RuleFields", "Side"]
+__all__ = ["EQUAL_FIELDS", "KINDS", "NO_RECORD", "ONE_SYNTAX", "Naming", "RuleFields", "Side"]
 
 KINDS = {"filter": "Field values", "absence": "Missing reply", "total": "Total"}
 ONE_SYNTAX = "-"
 """As the type of a side: the documents with its root element."""
 NO_RECORD = "-"
 """As the record of a side: none, as in the rules that release 0.5.0 has saved."""
+EQUAL_FIELDS = "-"
+"""As the direction of a rule: none, so that a reply needs only an equal field."""
 _LABEL_CHARACTERS = 40
 _MOST_LABELS = 100
 
@@ -120,6 +126,9 @@ class RuleFields:
     """JSON."""
     earlier: str = ""
     """How long before its request a reply still counts. Empty: as long as the window for a payment, otherwise 0."""
+    direction: str = ""
+    """As `Rule.direction`, or `EQUAL_FIELDS`; empty for the default."""
+    discount: str = ""
 
     @classmethod
     def of(cls, given: ImmutableMultiDict[str, Any]) -> RuleFields | None:
@@ -139,17 +148,31 @@ class RuleFields:
         found = [each for each in found if each.stream != NOTICES and not prefix_in(each.stream)]
         first = (likely_request(account, found) if kind == "absence" else None) or next(iter(found), None)
         stream, number = (stream, "") if first is None else (first.stream or "", str(first.number))
-        reply_stream = _likely_reply_stream(account, stream) if kind == "absence" else stream
-        return cls(kind, Side("", stream, number), Side("reply_", reply_stream))
+        fields = cls(kind, Side("", stream, number), Side("reply_", stream))
+        if kind == "absence" and (profile := account.profile(stream)) is not None and profile.payable:
+            fields.replies, fields.window, fields.direction = _bank_side(account, stream), "30", "outgoing"
+        return fields
+
+    @classmethod
+    def finished(cls, account: Account, profile: Profile, rule: FinishedRule, stream: str) -> RuleFields:
+        """The fields of a rule that a profile offers, for a stream with documents of that format."""
+        rows = [Condition(NAMED + label, test, value) for label, test, value in rule.conditions]
+        documents = Side("", stream, key=rule.key and NAMED + rule.key, rows=rows, profile=profile.name)
+        replies = _bank_side(account, stream) if rule.kind == "absence" else Side("reply_", stream)
+        return cls(
+            rule.kind, documents, replies, str(rule.days), aggregate="count", threshold="1", direction=rule.direction
+        )
 
     @classmethod
     def saved(cls, rule: Rule, *, widen: bool) -> RuleFields:
-        """The fields of a saved rule. `widen` proposes records for a rule that has none."""
+        """The fields of a saved rule. `widen` proposes records for a rule that has none, and full payments."""
         return cls(
             rule.kind, Side.saved(rule, rule.documents, "", widen=widen),
             Side.saved(rule, rule.replies, "reply_", widen=widen), rule.window, rule.unit,
             rule.aggregate, rule.summand, rule.comparison, rule.threshold,
-            rule.notation if _reads_numbers(rule) else "", json.dumps(dict(rule.namespaces)), rule.earlier or "0",
+            rule.notation if _reads_numbers(rule) else "", json.dumps(dict(rule.namespaces)),
+            "" if rule.direction and rule.earlier == rule.window else rule.earlier or "0",
+            rule.direction or ("outgoing" if widen and can_settle(rule) else EQUAL_FIELDS), rule.discount,
         )  # fmt: skip
 
     @property
@@ -166,11 +189,13 @@ def _label(text: str) -> str:
     return "".join(filter(str.isprintable, " ".join(text[:_LABEL_CHARACTERS].split())))
 
 
-def _likely_reply_stream(account: Account, stream: str) -> str:
-    """For a stream of invoices, the first stream of bank messages. Otherwise the stream itself."""
-    formats = {name: profile.name for name in account.streams if (profile := account.profile(name))}
-    banks = (name for name, profile_name in formats.items() if profile_name == "camt")
-    return next(banks, stream) if formats.get(stream) == "ubl" else stream
+def _bank_side(account: Account, invoices: str) -> Side:
+    """The first stream of bank messages, or else the stream in which an upload would put them."""
+    for name in account.streams:
+        if (profile := account.profile(name)) is not None and profile.payments:
+            return Side("reply_", name, profile=profile.name)
+    included = next(name for name in Profile.names() if Profile.load(name).payments)
+    return Side("reply_", included if account.tenant_id is None else invoices, profile=included)
 
 
 def _reads_numbers(rule: Rule) -> bool:

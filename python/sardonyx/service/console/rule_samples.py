@@ -59,6 +59,11 @@ class Sample:
     roots: dict[int, str] = field(default_factory=dict)
     """By number, the local name of the root of each small document that is offered."""
 
+    @property
+    def profile(self) -> str:
+        """The name of the profile whose fields it has, if any."""
+        return "" if self.vocabulary is None else self.vocabulary.profile.name
+
     def name_of(self, document: StoredDocument, title: str) -> str:
         """What a menu calls a document. An id alone does not tell a request from its reply."""
         root = self.roots.get(document.number) if title == document.document_id else None

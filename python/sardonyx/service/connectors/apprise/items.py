@@ -54,7 +54,7 @@ def item_of(
     if not (has_link := bool(link)):
         link = "" if shown.document is None else f"{context.base_url}/documents/{shown.document}"
     title = facts.title or ": ".join(filter(None, (name, _name(shown, payload, text))))
-    if shown.result is None and not (searches or facts.fields) and (records := context.excerpt_of(tenant, shown)):
+    if shown.result is None and not searches and (records := context.excerpt_of(tenant, shown)):
         has_more = len(text.splitlines()) > len(records.splitlines())
         text = f"{records}\n\nThe document:\n{text}" if has_more else records
     fields = tuple((one_line(label), one_line(value)) for label, value in facts.fields)

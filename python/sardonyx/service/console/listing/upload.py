@@ -66,6 +66,8 @@ class _Report:
     unread: list[tuple[str, int, str]] = field(default_factory=list)
     """The file name and the number of each published document that no rule can read, with the reason."""
     warnings: list[str] = field(default_factory=list)
+    profiles: dict[str, dict[str, Profile]] = field(default_factory=dict)
+    """By stream and name, the formats that were recognised."""
 
     def count(self, stream: str, number: int, *, is_known: bool, has_matched: bool = False) -> None:
         stored = self.streams.setdefault(stream, _Stored(number))
@@ -117,6 +119,7 @@ class _Uploading:
         named = []
         for stream, files in by_stream.items():
             profile = self._account.profile(stream)
+            self.report.profiles[stream] = {file.profile.name: file.profile for file in files if file.profile}
             for file in files:
                 if profile is not None and profile is not file.profile and (warning := profile.mismatch(file.payload)):
                     self.report.warnings.append(f"{file.name}: {warning}")

@@ -53,6 +53,8 @@ class RuleComment(BaseModel, frozen=True):
     comparison: str = "above"
     threshold: str = "0"
     notation: str = "1234.50"
+    direction: str = ""
+    discount: str = ""
     total_unit: str = ""
     """The currency or unit in which messages state a total."""
 

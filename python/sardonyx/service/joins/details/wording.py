@@ -191,6 +191,7 @@ class Wording:
 def _with_labels(outline: JoinOutline, comment: RuleComment) -> JoinOutline:
     """The outline of a rule, with its document types and labels in the place of element names."""
     types = {0: comment.documents.type, 1: comment.replies.type if comment.replies else ""}
+    types |= {1: "full payment"} if comment.direction else {}
     blocks = tuple(block._replace(name=types.get(number) or block.name) for number, block in enumerate(outline.blocks))
 
     def labelled(node: Node, path: str) -> Node:

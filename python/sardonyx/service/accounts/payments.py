@@ -1,0 +1,89 @@
+"""The parts of a rule's query that decide whether a payment settles an invoice, or has been returned.
+
+Where the values stand is the knowledge of two profiles: `payable` describes the invoices, and `payments` the bank's
+messages. The join finds the transactions that mention an invoice by key, and `WHERE` then compares amount and account.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from decimal import Decimal
+from typing import NamedTuple
+
+from sardonyx.profiles.rule_terms import Payable, Payments
+from sardonyx.service.accounts.vocabulary import NamedField
+
+__all__ = ["DIRECTIONS", "SETTLING_CAVEATS", "covers", "mention", "reaches_payee", "returns", "transactions"]
+
+
+class Direction(NamedTuple):
+    """The words for invoices that are paid in one direction."""
+
+    choice: str
+    unpaid: str
+    payment: str
+
+
+DIRECTIONS = {
+    "outgoing": Direction("We pay these invoices", "Unpaid", "from us"),
+    "incoming": Direction("Our customers pay these invoices", "Not paid by the customer", "to us"),
+}
+SETTLING_CAVEATS = (
+    "A payment counts if it is booked, names the invoice's number or payment reference, and covers its amount.",
+    "The currencies must agree, and so must the payee's accounts if both documents name one. Names are not compared.",
+    "One payment may name several invoices. Each is compared with the whole payment. Instalments are not added up.",
+)
+_ACCOUNT = "[normalize-space()] ! upper-case(replace(., '[^0-9A-Za-z]', ''))"
+
+
+def transactions(payments: Payments, direction: str) -> str:
+    """The steps below a bank message to each payment in a direction."""
+    forward = payments.outgoing if direction == "outgoing" else payments.incoming
+    return f"//{payments.transaction}[{payments.booked}][{forward}][not({payments.returned})]"
+
+
+def returns(payments: Payments, direction: str) -> str:
+    """The steps below a bank message to each transaction that undoes a payment in a direction."""
+    backward = payments.incoming if direction == "outgoing" else payments.outgoing
+    return f"//{payments.transaction_or_entry}[{payments.booked}][{backward}][{payments.returned}]"
+
+
+def mention(payable: Payable, payments: Payments) -> str:
+    """The key that holds if the transaction `payment` names `invoice`."""
+    texts, structured = _union("payment", payments.texts), _union("payment", payments.structured)
+    names = _union("invoice", payable.references)
+    return (
+        f"sx:mentions({texts} | {structured}, {names}, {structured})"
+        if structured
+        else f"sx:mentions({texts}, {names})"
+    )
+
+
+def covers(amount: NamedField, payments: Payments, discount: str) -> str:
+    """The condition that `payment` has the currency of `invoice`, and covers its amount less a percentage, if any."""
+    due = f"invoice/xs:decimal({amount.nodes})"
+    if discount:  # rounded down to cents, since payers round either way
+        due = f"floor({due} * {100 - Decimal(discount):f}) div 100"
+    sums = f"payment/({_sequence(payments.amounts)} ! concat(normalize-space({payments.currency}), ' ', .))"
+    has_currency = f"starts-with($sum, invoice/concat(upper-case({amount.unit}), ' '))"
+    paid = f"for $sum in {sums} return if ({has_currency}) then xs:decimal(substring-after($sum, ' ')) else ()"
+    return f"head({paid}) >= {due}"
+
+
+def reaches_payee(payable: Payable, payments: Payments, direction: str) -> str:
+    """The condition that `invoice` and `payment` agree on the payee's account, unless one of them names none."""
+    own_accounts = payments.own_accounts if direction == "incoming" else ()
+    named = f"invoice/({_sequence(payable.accounts)}{_ACCOUNT})"
+    credited = f"payment/({_sequence((*payments.payee_accounts, *own_accounts))}{_ACCOUNT})"
+    agree = "contains($named, $credited) or contains($credited, $named)"  # an IBAN contains the national number
+    return (
+        f"(empty({named}) or empty({credited}) or (some $named in {named}, $credited in {credited} satisfies {agree}))"
+    )
+
+
+def _sequence(paths: Sequence[str]) -> str:
+    return f"({', '.join(paths)})"
+
+
+def _union(variable: str, paths: Sequence[str]) -> str:
+    return " | ".join(f"{variable}/{path}" for path in paths)

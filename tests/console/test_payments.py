@@ -1,0 +1,184 @@
+"""The rule for missing payments, and the other rules that profiles offer ready-made."""
+
+import csv
+import io
+from dataclasses import replace
+from datetime import UTC, datetime, timedelta
+from urllib.parse import urlencode
+
+import pytest
+from lxml import html
+
+from sardonyx import Broker, Document
+from sardonyx.profiles import Profile
+from sardonyx.service.accounts.rules import Rule, Selection
+from sardonyx.service.accounts.vocabulary import Vocabulary
+from tests.console.forms import Form
+from tests.console.ledger import OWN_ACCOUNT, entry, invoice, statement, transaction
+from tests.service.added_feeds.conftest import site, until
+from tests.service.channels.conftest import mailbox
+from tests.support.shared_data import DATA, needs_data
+
+__all__ = ["mailbox", "site"]
+
+START = datetime(2026, 5, 1, tzinfo=UTC)
+UBL, CAMT = Profile.load("ubl"), Profile.load("camt")
+BANK = Selection("", "camt", vocabulary=Vocabulary.of(CAMT), type="payment")
+INVOICES = Selection("", "ubl", vocabulary=Vocabulary.of(UBL), type="payable invoice")
+UNPAID = Rule("absence", INVOICES, BANK, "30", earlier="30", direction="outgoing")
+ACCOUNT, NAMED = "XX12 3456 0000 7890", transaction("Invoice R-1")
+RETURNED = transaction("R-1", more="<RtrInf><Rsn><Cd>AC04</Cd></Rsn></RtrInf>")
+
+
+def own_amount(amount, text="R-1"):
+    return transaction(text, more=f"<Amt Ccy='EUR'>{amount}</Amt>")
+
+
+def instructed(amount, currency):
+    return transaction("R-1", more=f"<AmtDtls><InstdAmt><Amt Ccy='{currency}'>{amount}</Amt></InstdAmt></AmtDtls>")
+
+
+def answers(rule, *documents):
+    broker = Broker()
+    broker.register("rule", rule.query, language=rule.language, namespaces=UBL.prefixes() | CAMT.prefixes())
+    report = broker.publish_many(Document(str(at), text, stream, START) for at, (stream, text) in enumerate(documents))
+    fired = broker.advance(START + timedelta(days=99))
+    assert not (report.dead_letters or fired.dead_letters)
+    return [*report, *fired]
+
+
+PAID = {
+    "words around the number": entry(NAMED),
+    "the payment reference": entry(transaction("see rf47 1004")),
+    "a structured reference": entry(transaction(structured="RF 471 004")),
+    "an id without any text": entry(transaction(end_to_end="R-1")),
+    "several invoices": entry(transaction("R-2, R-1"), amount="100.01"),
+    "one of a batch": entry(own_amount("5.00", "R-2"), own_amount("100"), amount="105"),
+    "the same account": entry(transaction("R-1", account="xx12345600007890")),
+    "its national number": entry(transaction("R-1", account="345600007890").replace("IBAN>", "Othr>").replace(
+        "<Othr>345600007890", "<Othr><Id>345600007890</Id>")),
+    "from an account in another currency": entry(instructed("100.00", "EUR"), amount="94.10", currency="CHF"),
+    "a status of a later version": entry(NAMED, status="<Cd>BOOK</Cd>"),
+}  # fmt: skip
+NOT_PAID = {
+    "another number": entry(transaction("R-14")),
+    "an id beside a text": entry(transaction("Rent", end_to_end="R-1")),
+    "a part": entry(NAMED, amount="99.99"),
+    "instalments": entry(NAMED, amount="50") * 2,
+    "a part in a batch": entry(own_amount("5.00"), own_amount("100", "R-2"), amount="105"),
+    "a batch without amounts": entry(NAMED, transaction("R-2"), amount="105"),
+    "less than was instructed": entry(instructed("100.00", "EUR"), amount="85.00"),
+    "another currency": entry(NAMED, currency="USD"),
+    "the other direction": entry(NAMED, direction="CRDT"),
+    "another account": entry(transaction("R-1", account="XX12345600007891")),
+    "not booked": entry(NAMED, status="PDNG"),
+    "a reversal": entry(NAMED, more="<RvslInd>true</RvslInd>"),
+    "a return": entry(RETURNED),
+}
+
+
+@pytest.mark.parametrize("syntax", ["ubl", "cii"])
+def test_a_payment_settles_an_invoice_as_a_bookkeeper_expects(syntax):
+    bill = invoice("R-1", reference="RF471004", accounts=["XX00OTHER", ACCOUNT], syntax=syntax)
+    cases = (PAID | NOT_PAID).items()
+    reported = {name: answers(UNPAID, ("ubl", bill), ("camt", statement("s", booked))) for name, booked in cases}
+    assert {name: [absence.key for absence in found] for name, found in reported.items() if found} == {
+        name: [("R-1",)] for name in NOT_PAID
+    }
+
+
+def test_a_discount_is_rounded_in_the_payers_favour():
+    rule, bill = replace(UNPAID, discount="2"), ("ubl", invoice("R-1", "33.33"))
+    amounts = ("32.65", "32.66", "33.33")
+    assert [len(answers(rule, bill, ("camt", statement("s", entry(NAMED, amount=it))))) for it in amounts] == [1, 0, 0]
+
+
+def test_a_customer_pays_into_the_account_of_the_statement():
+    rule = replace(UNPAID, direction="incoming")
+    credit, debit = (("camt", statement("s", entry(NAMED, direction=way))) for way in ("CRDT", "DBIT"))
+    cases = (([], credit), ([OWN_ACCOUNT], credit), ([ACCOUNT], credit), ([], debit))
+    assert [len(answers(rule, ("ubl", invoice("R-1", accounts=named)), bank)) for named, bank in cases] == [0, 0, 1, 1]
+
+
+def test_returns_are_found_in_the_opposite_direction():
+    code = "<BkTxCd><Domn><Fmly><SubFmlyCd>RRTN</SubFmlyCd></Fmly></Domn></BkTxCd>"
+    entries = (
+        entry(RETURNED, direction="CRDT"),
+        entry(direction="CRDT", more="<RvslInd>1</RvslInd>"),
+        entry(NAMED, direction="CRDT", more=code),
+        entry(RETURNED),
+        entry(RETURNED, direction="CRDT", status="PDNG"),
+        entry(NAMED, direction="CRDT"),
+    )
+    found = answers(Rule("filter", BANK, direction="outgoing"), *(("camt", statement("s", it)) for it in entries))
+    assert [match.document_id for match in found] == ["0", "1", "2"]
+
+
+@needs_data
+def test_real_remittance_texts_and_returns():
+    files = sorted((DATA / "docs" / "iso20022").glob("*camt*.xml"))
+    bank = [("camt", file.read_bytes()) for file in files]
+    numbers = {"123": "1000.01", "321": "10", "3900": "2000.02", "12": "1", "2009": "1", "32": "1"}
+    bills = [("ubl", invoice(number, amount)) for number, amount in numbers.items()]
+    bills += [("ubl", invoice("Q-1", "200", "CHF", reference="12 00000 00000 23447 89432 16899"))]
+    assert sorted(absence.key[0] for absence in answers(UNPAID, *bills, *bank)) == ["12", "2009", "32"]
+    returns = answers(Rule("filter", BANK, direction="outgoing"), *bank)
+    with_returns = [str(at) for at, file in enumerate(files) if "returns" in file.name]
+    assert [match.document_id for match in returns] == with_returns
+
+
+def offered(user, files):
+    """The links of the rules that an upload offers, by their titles."""
+    page = html.fromstring(user.ask("POST", "/upload", files=[("files", file) for file in files.items()]).text)
+    return {link.text: link.get("href") for link in page.xpath("//*[contains(@class, 'finished')]/a")}
+
+
+@pytest.mark.parametrize("is_tenant", [False, True])
+def test_each_finished_rule_needs_only_an_address(site, mailbox, is_tenant):
+    user = site.start(channels={"mail": {"url": mailbox.url(), "tenants": None}})
+    user = site.tenant("acme", ["books"], publish_streams=["books"]) if is_tenant else user
+    links = offered(user, {"a.xml": invoice("S-1")}) | offered(user, {"b.xml": statement("s", entry(NAMED))})
+    assert list(links) == [rule.title for profile in (UBL, CAMT) for rule in profile.rules]
+    for link in links.values():
+        Form(user, link).save(address="ana@example.org")
+    saved = {found["subscription_id"]: found["query"] for found in user.get("/v1/subscriptions")}
+    assert len(set(saved.values())) == len(links) + 2  # each rule for missing payments has a second alert
+    for name, query in saved.items():
+        assert Form(user, f"/alerts/new?{urlencode({'alert': name})}").query == query
+
+
+def test_the_reader_is_told_which_payments_came_back(site, mailbox):
+    user = site.start(channels={"mail": {"url": mailbox.url()}})
+    form = Form(user, offered(user, {"a.xml": invoice("S-1")})["Unpaid after 30 days"])
+    assert "No bank statement was found in the stream camt" in form.text()
+    form.save(address="ana@example.org", discount="2,5 %")
+    page = user.get("/subscriptions/Unpaid after 30 days")
+    assert "gets no full payment from us, less 2.5 %" in page
+    assert "Each is compared with the whole payment" in page
+    back = entry(RETURNED, direction="CRDT", amount="61.50")
+    user.publish_many("ubl", {number: invoice(number) for number in ("R-1", "R-7", "R-8")})
+    user.publish("camt", "s", statement("s", entry(transaction("R-7")), entry(NAMED), back))
+    rows = csv.DictReader(io.StringIO(user.get("/documents.csv?stream=ubl")))
+    states = {row["Invoice"]: row["Reply status"] for row in rows if row["Reply status"]}
+    assert states == {"R-1": "returned", "R-7": "paid", "R-8": "waiting"}
+    until(lambda: mailbox.mails)
+    assert all(line in mailbox.mails[0].html for line in ("Returned: 61.50", "Text: R-1", "Reason: AC04"))
+    assert "R-7" not in mailbox.mails[0].html
+
+
+def test_a_rule_over_equal_fields_keeps_its_query_and_offers_the_better_rule(site):
+    user = site.start()
+    offered(user, {"a.xml": invoice("S-1"), "b.xml": statement("s", entry(NAMED))})
+    form = Form(user, "/alerts/new?kind=absence&stream=ubl")
+    form.save(("$Amount", "above", "50"), direction="-", key="$Number", reply_key="$Payment reference", name="old")
+    query = user.get("/v1/subscriptions/old")["query"]
+    assert "normalize-space(request) = normalize-space(reply)" in query
+    assert Form(user, "/alerts/new?alert=old").query == query
+    (link,) = Form(user, "/subscriptions/old").page.xpath("//a[. = 'Review the better rule']/@href")
+    better = Form(user, link)
+    assert (
+        "whose Amount is above 50 that, within 30 days or up to 30 days before, gets no full payment" in better.text()
+    )
+    better.save()
+    assert "better rule" not in user.get("/subscriptions/old")
+    assert user.get("/v1/subscriptions/old~second-alert")["display_name"] == "Returned payment from us"

@@ -1,0 +1,132 @@
+"""The finished rule for unpaid invoices in a running service: from the upload to the mail, and through a year."""
+
+from datetime import timedelta
+
+import pytest
+
+from sardonyx.service.joins.time import timekeeper
+from tests.console.forms import Form
+from tests.console.ledger import Ledger, entry, invoice, statement, transaction
+from tests.console.operating import Operator
+from tests.console.week import simulated
+from tests.service.channels.conftest import mailbox
+from tests.service.tenants.conftest import site
+
+__all__ = ["mailbox", "site"]
+
+
+def test_from_the_upload_to_the_mail(browser, mailbox, tmp_path, monkeypatch):
+    def upload(mode, **files):
+        for name, text in files.items():
+            (tmp_path / f"{name}.xml").write_text(text, encoding="utf-8")
+        operator.open("/upload")
+        browser.find("#files").send_keys("\n".join(str(tmp_path / f"{name}.xml") for name in files))
+        browser.find(f"input[value={mode}]").click()
+        operator.press("#upload", "Next, make an alert")
+
+    with simulated(tmp_path, monkeypatch, []) as week:
+        week.start()
+        operator = Operator(browser, week, tmp_path)
+        operator.sign_in()
+        operator.open("/channels")
+        operator.fill(host="127.0.0.1", encryption="None", port=str(mailbox.port), sender_address="alerts@example.org")
+        operator.press("#new button[value=save]", "is saved")
+        upload("samples", sample=invoice("S-1"), bank=statement("s0", entry(transaction("S-1"))))
+        operator.look("upload")
+        operator.follow("Unpaid after 30 days")
+        operator.fill(address="books@example.org")
+        operator.look("form")
+        browser.find("#adjust summary").click()
+        operator.fill(window="1", unit="hours", discount="2")
+        browser.wait_for("within 1 hour or up to 1 hour before, gets no full payment from us, less 2 %", "#sentence")
+        operator.look("form-adjusted")
+        operator.press("button[value=save]", "Unpaid after 1 hour")
+
+        returned = transaction("R-19", more="<RtrInf><Rsn><Cd>AC04</Cd></Rsn></RtrInf>")
+        entries = (
+            entry(transaction("Rechnungen r-17, R-19 vom 01.12.2026"), amount="98.00"),
+            entry(transaction("R-18"), amount="50.00"),
+            entry(returned, amount="98.00", direction="CRDT"),
+        )
+        upload("publish", statement=statement("s1", *entries), **{f"r{n}": invoice(f"R-{n}") for n in (17, 18, 19)})
+        week.until("Mon 10:00")
+        came_back, unpaid = mailbox.mails
+        assert "Text: R-19" in came_back.html
+        assert "No full payment followed payable invoice R-18 within 1 hour" in unpaid.html
+        operator.open("/subscriptions/Unpaid after 1 hour")
+        operator.look("alert")
+        operator.open("/documents?stream=ubl")
+        rows = " ".join(browser.texts("#documents tbody tr"))
+        assert all(state in rows for state in ("paid", "overdue", "returned"))
+        operator.look("documents")
+        for name, mail in (("returned", came_back), ("unpaid", unpaid)):
+            operator.look_at_mail(f"mail-{name}", mail)
+
+
+class Year:
+    """A service with the finished rule, beside a bookkeeper who knows when each invoice and its payment came."""
+
+    def __init__(self, site, clock, ledger):
+        self.site, self.clock, self.ledger = site, clock, ledger
+        self.window, self.read_until, self.arrivals, self.overdue = 30, -1, {}, set()
+
+    def start(self):
+        streams = {name: {"profile": name, "clock": "arrival", "keep_days": None} for name in ("ubl", "camt")}
+        self.user = self.site.start(self.clock, streams=streams)
+
+    def save(self, link, window):
+        """Half a day keeps the deadlines away from the hour at which documents come."""
+        self.window = window
+        Form(self.user, link).save(window=window + 0.5, discount=2, name="unpaid")
+        while self.site.service.stages.publishing.rebuild_joins():
+            pass
+
+    def read(self, today):
+        for day in range(self.read_until + 1, today + 1):
+            for stream, name, payload in self.ledger.documents.get(day, ()):
+                self.user.publish(stream, name, payload)
+                self.arrivals[name] = today
+        self.read_until = today
+
+    def wait(self, today, hours):
+        self.site.client.portal.call(self.clock.move, timedelta(hours=hours))
+        self.site.client.portal.call(self.site.service.fire_deadlines)
+        for bill in self.ledger.bills:
+            is_paid = bill.paid_on is not None and bill.paid_on <= self.read_until
+            if not is_paid and today > self.arrivals.get(bill.name, today) + self.window:
+                self.overdue.add(bill.name)
+
+    def told(self, name):
+        found, path = [], f"/v1/notifications?limit=1000&subscription_id={name}&after="
+        while page := self.user.get(path + str(found[-1]["number"] if found else 0)):
+            found += page
+        return sorted(notification["document_id"] for notification in found)
+
+
+@pytest.mark.parametrize(("count", "days"), [(120, 90), pytest.param(5000, 365, marks=pytest.mark.soak)])
+def test_the_alarms_of_a_year_are_those_of_the_bookkeeper(site, tmp_path, monkeypatch, count, days):
+    """The window is lengthened after two fifths, and shortened after four. In between, the service stops."""
+    ledger, windows, stop = Ledger.generate(count, days), {2 * days // 5: 45, 4 * days // 5: 20}, 3 * days // 5
+    with simulated(tmp_path, monkeypatch, []) as week, site.running:
+        monkeypatch.setattr(timekeeper, "_MIN_DOWNTIME", timedelta(days=1))
+        week.clock.move(timedelta(days=-days - 60))  # a timestamp ahead of the machine's clock moves no join
+        year = Year(site, week.clock, ledger)
+        year.start()
+        year.save("/alerts/new?stream=ubl&profile=ubl&finished=Unpaid after 30 days", 30)
+        for day in (*range(stop), *range(stop + 10, days + 56)):
+            if day == stop + 10:
+                site.running.close()
+                week.clock.move(timedelta(days=10))
+                year.start()
+            else:
+                year.wait(day, 0)
+            year.read(day)
+            if day in windows:
+                year.save("/alerts/new?alert=unpaid", windows[day])
+            year.wait(day, 2)
+            year.wait(day, 1)
+            site.client.portal.call(week.clock.move, timedelta(hours=21))
+        assert count / 5 < len(year.overdue) < count / 2
+        assert year.told("unpaid") == sorted(year.overdue)
+        assert year.told("unpaid~second-alert") == sorted(ledger.returns)
+        assert year.user.get("/v1/dead-letters") == []
