@@ -7,11 +7,14 @@ import sqlalchemy as sa
 from lxml import html
 
 from sardonyx.service.accounts import request_states
-from sardonyx.service.joins.time import deadline_counts
+from sardonyx.service.intake import stage
+from sardonyx.service.joins.time import deadline_counts, timekeeper
 from sardonyx.store import tables
 from tests.console.bookkeeping import payment
 from tests.console.forms import Form
+from tests.console.ledger import entry, invoice, statement, transaction
 from tests.console.week import simulated
+from tests.service.conftest import stop_jobs
 from tests.service.documents.conftest import exported, names, pages
 from tests.service.tenants.conftest import on_both, site
 from tests.support.invoices import dated_invoice
@@ -84,6 +87,51 @@ def test_an_invoice_is_paid_waiting_or_overdue(site, tmp_path, monkeypatch):
 
 
 @on_both
+def test_the_pages_of_the_finished_rule_during_and_after_its_replays(site, tmp_path, monkeypatch):
+    def wait(minutes):
+        site.client.portal.call(week.clock.move, timedelta(minutes=minutes))
+        site.client.portal.call(site.service.fire_deadlines)
+
+    def shown():
+        """The states of the invoices, the number of open deadlines, and whether the pages tell of a replay."""
+        numbers = {row["Document id"]: row["Invoice"] for row in exported(user, "stream=ubl")}
+        own, total = user.get("/v1/subscriptions/unpaid")["deadlines"], user.get("/v1/deadlines")
+        listed = "/documents?subscription=unpaid&waiting=true"
+        assert own["open"] == total["open"] == len(exported(user, listed.partition("?")[2]))
+        told = ["still reading the stored documents" in user.get(path) for path in ("/subscriptions/unpaid", listed)]
+        assert {*told, total["is_rebuilding"]} == {own["is_rebuilding"]}
+        return (
+            [word for _, word in sorted((numbers[name], word) for name, word in states(user, "ubl").items())],
+            own["open"],
+            told[0],
+        )
+
+    monkeypatch.setattr(stage, "_REBUILD_SECONDS", 0)
+    stop_jobs(monkeypatch, "rebuilding joins")
+    with simulated(tmp_path, monkeypatch, []) as week, site.running:
+        monkeypatch.setattr(timekeeper, "_MIN_DOWNTIME", timedelta(days=1))
+        streams = {name: {"profile": name, "clock": "arrival", "keep_days": None} for name in ("ubl", "camt")}
+        user = site.start(week.clock, streams=streams)
+        user.publish("ubl", "R-1", invoice("R-1"))
+        wait(40)
+        user.publish_many("ubl", {number: invoice(number) for number in ("R-2", "R-3")})
+        user.publish("camt", "s", statement("s", entry(transaction("R-2"))))
+        form = Form(user, "/alerts/new?stream=ubl&profile=ubl&finished=Unpaid after 30 days")
+        assert form.page.xpath("//input[@id = 'replay'][not(ancestor::details)]")
+        form.save(window=30, unit="min", name="unpaid", replay="yes", safeguard="")
+        assert shown() == (["unknown", "paid", "unknown"], 0, True)
+        wait(0)
+        assert shown() == (["overdue", "paid", "waiting"], 1, False)
+        Form(user, "/alerts/new?alert=unpaid").save(window=35)
+        assert shown() == (["unknown", "paid", "unknown"], 0, True)
+        wait(0)
+        assert shown() == (["overdue", "paid", "waiting"], 1, False)
+        wait(40)
+        assert shown() == (["overdue", "paid", "overdue"], 0, False)
+        assert len(user.get("/v1/notifications?subscription_id=unpaid")) == 1
+        assert not Form(user, "/alerts/new?stream=ubl&kind=filter").page.xpath("//input[@id = 'replay']")
+
+
 def test_only_a_stored_reply_makes_a_request_answered(site):
     operator = site.start(streams={name: {"keep_days": None} for name in ("shop", "depot")})
     user, stranger = site.tenant("acme", ["shop", "depot"]), site.tenant("other", ["shop", "depot"])

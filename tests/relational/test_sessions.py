@@ -17,6 +17,7 @@ from sardonyx.errors import SettingsError
 from sardonyx.relational import Matcher, install, listen, update
 from sardonyx.relational.installation import Position
 from sardonyx.store import Store
+from sardonyx.store.subscriptions import Registration, RegistrationPolicy
 from tests.relational.waiting import SOON, make, told
 from tests.support.databases import ADVISORY_WAITS, empty_database, sql, store_in_encoding, unchanged
 from tests.support.stored_documents import insert, letters, notified
@@ -231,6 +232,24 @@ def test_roles_that_own_nothing(database: str) -> None:
     ):
         assert matcher.match_batch(["<a/>"]).ids() == [["a"]]
         assert [news.document_id for _, news in listen(store, timeout=0)] == ["1"]
+
+
+def test_a_role_that_cannot_ask_for_a_replay_is_told_that_its_joins_start_empty(database: str) -> None:
+    join = "/order[id->a] FOLLOWED BY{a = b, 1 h} /ship[id->b]"
+    with Store(database, schema="sardonyx") as store:
+        store.register_many([("edited", join, "xscl")])
+    sql(
+        database,
+        "CREATE ROLE join_editor LOGIN; GRANT USAGE ON SCHEMA sardonyx TO join_editor",
+        "GRANT SELECT, INSERT, UPDATE, DELETE ON ALL TABLES IN SCHEMA sardonyx TO join_editor",
+        "GRANT USAGE ON ALL SEQUENCES IN SCHEMA sardonyx TO join_editor",
+        "REVOKE ALL ON sardonyx.sardonyx_join_rebuild FROM join_editor",
+    )
+    with Store(database.replace("postgres@", "join_editor@"), schema="sardonyx") as store:
+        policy = RegistrationPolicy(lambda: Broker().index, rebuilds_joins=True, replays_new_joins=True)
+        edited = Registration(store, policy, None, None).run([("edited", join.replace("1 h", "2 h"), "xscl")])
+    assert "the documents published before no longer join" in str(edited.warnings)
+    assert "lacks the privileges to ask for a replay" in str(edited.warnings)
 
 
 def test_a_database_in_latin1(server: str) -> None:

@@ -4,16 +4,17 @@ from __future__ import annotations
 
 import json
 from collections.abc import Collection, Mapping, Sequence
+from datetime import datetime
 from typing import Any
 
 import sqlalchemy as sa
 
-from sardonyx.model import to_microseconds
+from sardonyx.model import from_microseconds, to_microseconds
 from sardonyx.store import tables
 from sardonyx.store.details import Details
 from sardonyx.subscriptions.tabular import FIELDS
 
-__all__ = ["due", "due_ids", "finish", "forget", "notified", "repeat", "request"]
+__all__ = ["beginning", "due", "due_ids", "finish", "forget", "notified", "repeat", "request"]
 
 _rebuild, _subscription, _notification = tables.join_rebuild.c, tables.subscription.c, tables.notification.c
 _IS_OWN = _rebuild.subscription == _subscription.number
@@ -74,6 +75,16 @@ def due(connection: sa.Connection) -> Sequence[Any]:
 def due_ids(connection: sa.Connection) -> set[str]:
     """The ids of the joins whose rebuild is due."""
     return set(connection.scalars(_DUE_IDS))
+
+
+def beginning(connection: sa.Connection, subscription_id: str) -> datetime | None:
+    """Since when a subscription has had the arriving documents, also through replays; None if it does not exist."""
+    query = sa.select(_subscription.changed_at, _rebuild.subscription, _rebuild.began_us)
+    query = query.outerjoin_from(tables.subscription, tables.join_rebuild, _IS_OWN)
+    row = connection.execute(query.where(_subscription.subscription_id == subscription_id)).first()
+    if row is None:
+        return None
+    return row.changed_at if row.subscription is None else from_microseconds(row.began_us or 0)
 
 
 def finish(connection: sa.Connection, rebuilds: Sequence[Any], settled: Mapping[str, str]) -> None:

@@ -13,7 +13,7 @@ from typing import Any, NamedTuple
 import sqlalchemy as sa
 
 from sardonyx.model import DeadLetter, Document
-from sardonyx.store import notifications, once, tables, withholding
+from sardonyx.store import join_rebuilds, notifications, once, tables, withholding
 from sardonyx.store.charsets import charset_of, json_parameter
 from sardonyx.store.contents import select_among
 from sardonyx.store.db import engines
@@ -294,16 +294,16 @@ class Lookup:
             return {name: at for name, at in select_among(connection, asked, subscription_ids)}  # noqa: C416
 
     def queued_before_registration(self, subscription_id: str, tenant: str, numbers: set[int]) -> dict[int, datetime]:
-        """Those of some documents that have waited for a tenant's joins and precede a join's query, with its time."""
-        queue, known = tables.join_queue.c, tables.subscription.c
-        changed_at = sa.select(known.changed_at).where(known.subscription_id == subscription_id).scalar_subquery()
-        asked = sa.select(queue.document, changed_at).join_from(tables.join_queue, tables.document)
-        asked = asked.where(queue.tenant == tenant, _document.received_at < changed_at)
-        ordered, found = sorted(numbers), dict[int, datetime]()
+        """The given documents that have waited for a tenant's joins and precede a join's beginning, with that time."""
+        queue, ordered, found = tables.join_queue.c, sorted(numbers), dict[int, datetime]()
         with self._connection() as connection:
+            if (began := join_rebuilds.beginning(connection, subscription_id)) is None:
+                return {}
+            asked = sa.select(queue.document).join_from(tables.join_queue, tables.document)
+            asked = asked.where(queue.tenant == tenant, _document.received_at < began)
             for start in range(0, len(ordered), _IDS):
                 rows = connection.execute(asked.where(queue.document.in_(ordered[start : start + _IDS])))
-                found.update((row[0], row[1]) for row in rows)
+                found.update((row[0], began) for row in rows)
         return found
 
     def has_queued(self, numbers: Collection[int]) -> bool:

@@ -75,6 +75,7 @@ _AREA_WARNINGS = {
     "patterns do not match",
 }
 _RESTARTED = "it replaces a different join, so the documents published before no longer join"
+_NO_REPLAY = "the join starts empty: the database role lacks the privileges to ask for a replay of stored documents"
 _STAYS_PAUSED = "it is paused, and matches nothing until it is resumed"
 _CHECKED_STREAMS = 100
 """Streams of one registration that may get a warning; each check can cost a query."""
@@ -385,6 +386,8 @@ class Registration:
             references = references if self._policy.checks_references else []
             checks = (self._wrong_once_per, *references, self._unfit_for_lookups, _chained_pauses)
             shown, orphans = self._policy.scope.shown, Orphans(connection)
+            if self._policy.replays_new_joins and not may_rebuild(connection):
+                self._warnings.append(_NO_REPLAY)
             if self._policy.checks_references and _missing_endpoints(connection, [self._options["endpoint"]]):
                 raise InvalidFieldError(f"there is no endpoint {shown(self._options['endpoint'])!r}")
             for part in parts:

@@ -93,7 +93,7 @@ def test_routes_and_pages_show_what_is_pending_and_explain_it(site, is_tenant):
         headers = {"Content-Type": "application/x-ndjson"}
         operator.ok("POST", f"/v1/streams/{each.stream}/documents", json.dumps(line), headers=headers)
     due = at(121).isoformat().replace("+00:00", "Z")
-    state = {"open": 1, "next_due": due, "held": [], "is_estimate": False}
+    state = {"open": 1, "next_due": due, "held": [], "is_estimate": False, "is_rebuilding": False}
     assert user.get("/v1/deadlines") == {**state, "pending": []}
     assert user.get("/v1/subscriptions/watch")["deadlines"] == {**state, "pending": [{"documents": ["o2"], "due": due}]}
     assert "deadlines" not in user.get("/v1/subscriptions/plain")

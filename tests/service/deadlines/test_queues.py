@@ -162,6 +162,15 @@ def test_an_absence_is_uncertain_if_its_request_was_waiting_when_the_join_was_ad
     assert {row.details.outages for row in rig.told()} == {()}
 
 
+def test_an_absence_is_certain_if_its_request_was_waiting_when_the_join_was_edited(rig):
+    shop, depot = set_up(rig)
+    shop.poll(*ORDERS[:6])
+    rig.subscribe(UNSHIPPED.replace("1 min", "59 s"))
+    catch_up(rig, shop, depot)
+    assert rig.absent()[:3] == ["o0", "o1", "o2"]
+    assert {row.details.outages for row in rig.told()} == {()}
+
+
 def test_a_full_queue_is_reported_and_suspends_no_join(rig):
     shop, _ = set_up(rig, "acme", join_queue_bytes=50_000)
     shop.poll(*(replace(document, timestamp=at(0)) for document in ORDERS))

@@ -58,6 +58,7 @@ from sardonyx.service.tenants.registry import Owner
 from sardonyx.service.tenants.sizes import too_long_to_explain
 from sardonyx.service.wiring import Stages
 from sardonyx.store import Delivery as Wishes
+from sardonyx.store import join_rebuilds
 from sardonyx.store.columns import PublishedColumns, concatenated, parts_of
 from sardonyx.store.lookup import Lookup
 from sardonyx.store.reading.queries import Queries
@@ -527,11 +528,23 @@ class Account(Queries):
 
     def deadlines(self) -> OpenDeadlines:
         """The open deadlines of its joins, and the outages for which they wait; for the operator, those of all."""
-        return self._publishing.timekeeper.state_of(self.scope.prefix)
+        return replace(self._publishing.timekeeper.state_of(self.scope.prefix), is_rebuilding=self.is_rebuilding())
 
     def pending(self, subscription_id: str, limit: int = 20) -> OpenDeadlines | None:
         """The open deadlines of a subscription, with the first ones; None unless it is a running join over time."""
-        return self._publishing.timekeeper.state_of_subscription(self.scope.stored(subscription_id), limit)
+        is_rebuilding = self.is_rebuilding(subscription_id)  # asked first, since the replay may end meanwhile
+        state = self._publishing.timekeeper.state_of_subscription(self.scope.stored(subscription_id), limit)
+        return state and replace(state, is_rebuilding=is_rebuilding)
+
+    def is_rebuilding(self, subscription_id: str | None = None) -> bool:
+        """Whether a join, or else any of its joins, waits for the replay of the stored documents."""
+        if not self._publishing.has_joins:
+            return False
+        with self.store.reading() as connection:
+            names = join_rebuilds.due_ids(connection)
+        if subscription_id is None:
+            return any(name.startswith(self.scope.prefix) for name in names)
+        return self.scope.stored(subscription_id) in names
 
     def explanation_refusal(self, subscription: Subscription) -> QuotaError | None:
         """Why a tenant may not have a subscription explained, if it may not."""

@@ -35,6 +35,8 @@ def losses_by_pause(account: Account, known: StoredSubscription) -> list[str]:
     if (deadlines := account.pending(join.subscription_id, 1)) is not None and deadlines.open:
         count = "1 open deadline is" if deadlines.open == 1 else f"{deadlines.open:,} open deadlines are"
         losses.append(f"{count} dropped, and never reported")
+    if account.is_rebuilding(join.subscription_id):
+        losses.append("its replay is unfinished, so the notifications that wait for it are dropped")
     if account.stages.publishing.timekeeper.queues.of(account.scope.prefix):
         losses.append("it misses the documents that now wait in the store for a slower source")
     with suppress(SubscriptionError):  # the limits may have been lowered since

@@ -19,6 +19,7 @@ from sardonyx.service.accounts.reply_search import Allowance, ReplySearch
 from sardonyx.service.accounts.rule_queries import rule_of
 from sardonyx.service.accounts.rules import Rule
 from sardonyx.service.joins.time.timekeeper import MOST_LISTED
+from sardonyx.store import join_rebuilds
 from sardonyx.store.records import StoredDocument, StoredSubscription
 from sardonyx.store.scope import NOTICES, prefix_in
 from sardonyx.store.service import activity
@@ -104,6 +105,7 @@ def _states(
     if not (requests := {document: time_us for document, time_us in times_us.items() if time_us is not None}):
         return
     # The deadlines are read before the notifications, so that one that fires meanwhile is not missed in both.
+    is_rebuilding = account.is_rebuilding(name)
     running = publishing.deadlines.find(account.scope.stored(name))
     can_list = running is not None and running[1].joins.open_deadlines <= MOST_LISTED
     deadlines = account.pending(name, MOST_LISTED) if can_list else None
@@ -113,7 +115,9 @@ def _states(
     answered, is_complete = search.answered(closed, allowance) if closed else (set(), True)
     has_all_replies = is_complete and running is not None and not running[2].reads_derived
     is_held = deadlines is None or bool(deadlines.held or publishing.timekeeper.queues.of(account.scope.prefix))
-    watched_since = max(known.changed_at, activity.resumed_at(account, name) or known.changed_at)
+    with account.store.reading() as connection:
+        began = join_rebuilds.beginning(connection, account.scope.stored(name)) or known.changed_at
+    watched_since = max(began, activity.resumed_at(account, name) or began)
     rule, returned = rule_of(account, known), set[int]()
     noun, words = _terms(rule)
     if rule is not None and rule.direction and answered:
@@ -144,8 +148,10 @@ def _states(
             kind, reason = "not watched", f"The alert is not running, and no {noun} was found."
         elif request.received_at < watched_since:
             kind, reason = "not watched", f"It came before the alert was saved or resumed, and no {noun} was found."
+        elif is_rebuilding:
+            kind, reason = "unknown", f"No {noun} was found, and the alert is still reading the stored documents."
         elif is_past and has_all_replies and not is_held and search.keeps_replies(time_us, now):
-            kind, reason = "overdue", f"No {noun} has come. Its notification was suppressed, or is no longer stored."
+            kind, reason = "overdue", f"No {noun} has come. It was not reported, or its notification is deleted."
         else:
             kind, reason = "unknown", f"It has no open deadline. Its {noun} may be deleted, or beyond this search."
         yield request.number, RequestState(known, kind, words.get(kind, kind), reason, due)

@@ -242,13 +242,17 @@ class DeadlinesState(Model):
     is_estimate: bool = Field(
         description="Whether joins times deadlines exceed 400,000, so that `open` counts shared and dropped timers."
     )
+    is_rebuilding: bool = Field(
+        description="Whether the replay of an edited join is unfinished, so that its earlier deadlines are missing."
+    )
 
     @classmethod
     def of(cls, state: OpenDeadlines) -> Self:
         """The state of an account or a subscription."""
         held = [OutageState(**outage_fields(each)) for each in state.held]
         pending = [PendingState(documents=list(each.documents), due=each.due) for each in state.pending]
-        return cls(open=state.open, next_due=state.next_due, held=held, pending=pending, is_estimate=state.is_estimate)
+        flags = {"is_estimate": state.is_estimate, "is_rebuilding": state.is_rebuilding}
+        return cls(open=state.open, next_due=state.next_due, held=held, pending=pending, **flags)
 
 
 class TimedSubscriptionState(SubscriptionState):

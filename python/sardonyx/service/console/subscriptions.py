@@ -117,6 +117,7 @@ def router(service: Service, pages: Pages) -> APIRouter:
             openers=openers,
             told=told,
             deadlines=deadlines,
+            is_rebuilding=account.is_rebuilding(subscription_id),
             losses=editing.losses_by_pause(account, known),
             question=question,
             backtest=backtest,

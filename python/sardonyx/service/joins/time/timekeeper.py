@@ -68,6 +68,8 @@ class OpenDeadlines:
     """For an account, the count of each join by its stored id. If `is_estimate`, some joins are missing."""
     is_estimate: bool = False
     """Whether there were too many joins and deadlines to count, so that `open` includes shared and dropped timers."""
+    is_rebuilding: bool = False
+    """Whether a replay has not caught up yet, so that the deadlines of the documents before an edit are missing."""
 
 
 class Timekeeper:
