@@ -21,7 +21,17 @@ from sardonyx.errors import IndexFormatError
 from sardonyx.joins.output import JoinOutput
 from sardonyx.subscriptions import tabular
 
-__all__ = ["FOREVER_US", "RebuiltState", "Settled", "add_publishers", "combined", "copy_join", "pack", "unpack"]
+__all__ = [
+    "FOREVER_US",
+    "RebuiltState",
+    "Settled",
+    "add_publishers",
+    "as_table",
+    "combined",
+    "copy_join",
+    "pack",
+    "unpack",
+]
 
 FOREVER_US = 2**62
 _MAGIC = b"SDXPARTS"
@@ -46,14 +56,14 @@ _E = TypeVar("_E", bound=_Engine)
 
 
 class Settled(NamedTuple):
-    """The results of a rebuilt join that notify nobody, and those that retention has made uncertain."""
+    """The results of a rebuilt join that notify nobody, and those that missing documents make uncertain."""
 
     until_us: int
-    """Results up to this time notify nobody."""
-    requests: Collection[str] = ()
-    """Neither do the absences of the replayed documents with these ids."""
+    """The results of the replayed documents up to this time notify nobody."""
+    requests: Collection[str] | None = None
+    """For an absence, the ids of the replayed requests that notify nobody. A late request can be due at any time."""
     uncertain_until_us: int = -FOREVER_US
-    """Earlier absences may have had a partner that is deleted."""
+    """Earlier absences may have had a partner that is not stored."""
 
 
 @dataclass(slots=True)
@@ -94,8 +104,9 @@ class RebuiltState(Generic[_E]):
     def notifies(self, name: str, document_id: str, time_us: int) -> bool:
         """Whether a result of one of its joins is news, given its last document and its time."""
         settled = self.joins[name]
-        is_settled_request = document_id in settled.requests and time_us <= self.replayed_us + self.reach_us
-        return time_us > settled.until_us and not is_settled_request
+        if settled.requests is None:
+            return time_us > settled.until_us
+        return document_id not in settled.requests or time_us > self.replayed_us + self.reach_us
 
     def own_part(self, output: JoinOutput, written: Container[str] = ()) -> JoinOutput:
         """What it answers for in an output of its engine, without the notifications whose ids are `written`."""
@@ -156,11 +167,18 @@ def _by_document(tables: Sequence[pa.RecordBatch]) -> pa.RecordBatch:
     return pa.Table.from_batches(filled).combine_chunks().sort_by("document").to_batches()[0]
 
 
+def as_table(index: _core.Index, name: str) -> pa.Table | None:
+    """A join of an index as a table of one subscription; None if the index lacks it."""
+    if (join := index.get(name)) is None:
+        return None
+    row = join | {"subscription_id": name, "namespaces": json.dumps(join["namespaces"] or {})}
+    return pa.Table.from_pylist([row], tabular.SCHEMA)
+
+
 def copy_join(index: _core.Index, name: str, target: _core.Index, *, keep_state: bool = True) -> None:
     """Register a join of an index in another one."""
-    if (join := index.get(name)) is not None:
-        row = join | {"subscription_id": name, "namespaces": json.dumps(join["namespaces"] or {})}
-        target.register(pa.Table.from_pylist([row], tabular.SCHEMA), stored=True, keep_state=keep_state)
+    if (table := as_table(index, name)) is not None:
+        target.register(table, stored=True, keep_state=keep_state)
 
 
 def add_publishers(index: _core.Index, target: _core.Index, names: Collection[str]) -> set[str]:
@@ -202,8 +220,11 @@ def unpack(saved: bytes, index: _core.Index, new_engine: Callable[[], _E]) -> tu
                 copy_join(index, name, engine.index)
             add_publishers(index, engine.index, joins)
             changed, missing = engine.restore(saved[start : (start := start + size)])
-            kept = joins.keys() - {*changed, *missing}
-            settled = {name: Settled(joins[name][0], frozenset(joins[name][1]), joins[name][2]) for name in kept}
+            settled = {
+                name: Settled(until_us, None if requests is None else frozenset(requests), uncertain_until_us)
+                for name, (until_us, requests, uncertain_until_us) in joins.items()
+                if name not in changed and name not in missing
+            }
             states.append(RebuiltState(engine, settled, *times_us))
     except (ValueError, TypeError, LookupError) as error:
         raise IndexFormatError(f"the saved state of joins is damaged: {error}") from error

@@ -97,19 +97,19 @@ def finish(connection: sa.Connection, rebuilds: Sequence[Any], settled: Mapping[
 
 def notified(
     connection: sa.Connection, rebuild: Any, first_document: int, *, is_timed: bool
-) -> tuple[set[str], set[str]]:
-    """For a row of `due`, the ids of the requests that were reported absent, and the ids of the notifications.
+) -> tuple[set[str], dict[str, int | None]]:
+    """For a row of `due`, the ids of the requests reported absent, and each notification's id with its document number.
 
     Notifications from before the edit count only if the join `is_timed`, and from the number `first_document` on.
     """
     is_wanted = _notification.number > rebuild.notification
     if is_timed:
         is_wanted |= _notification.document.is_(None) | (_notification.document >= first_document)
-    query = sa.select(_notification.notification_id, _notification.document_id, _notification.details).where(is_wanted)
-    requests, notifications = set(), set()
-    for name, document_id, text in connection.execute(query.filter_by(subscription_id=rebuild.subscription_id)):
+    query = sa.select(*_notification["notification_id", "document_id", "document", "details"]).where(is_wanted)
+    requests, notifications = set(), {}
+    for name, document_id, number, text in connection.execute(query.filter_by(subscription_id=rebuild.subscription_id)):
         details = None if text is None else Details.of(text)
         if details is not None and details.kind == "absence" and (details.document or first_document) >= first_document:
             requests.add(document_id)
-        notifications.add(name)
+        notifications[name] = number
     return requests, notifications

@@ -6,6 +6,7 @@ import pytest
 import sqlalchemy as sa
 
 from sardonyx import Document, Subscription
+from sardonyx.service.accounts import editing
 from sardonyx.service.intake import rebuilds, stage
 from sardonyx.store import tables
 from tests.service.deadlines.conftest import (
@@ -19,6 +20,7 @@ from tests.service.deadlines.conftest import (
     payment,
     ship,
 )
+from tests.service.deadlines.inputs import Feed, start
 
 SHIPPED = "shop/order[id->a] FOLLOWED BY{a = b, 1 min} depot/ship[order->b]"
 UNORDERED = "depot/ship[order->b] NOT PRECEDED BY{b = a, 1 min} shop/order[id->a]"
@@ -131,6 +133,24 @@ def test_an_edit_after_downtime_keeps_the_deadlines_that_wait_for_retries(past):
     assert rig.absent() == ["o2"]
 
 
+@pytest.mark.parametrize("has_crashed", [False, True])
+def test_a_request_that_has_waited_in_a_source_since_before_the_replay_is_reported_as_uncertain(rig, has_crashed):
+    start(rig, shop := Feed(rig, "shop"))
+    rig.subscribe()
+    shop.is_up = False
+    rig.idle(315, shop.poll)  # its hold ends
+    rig.publish(tick(0), tick(500))
+    rig.subscribe(within(61))
+    if has_crashed:
+        rig.crash()
+        start(rig, shop)
+    shop.is_up = True
+    shop.poll(order("late", 50), order("timely", 490))
+    rig.idle(400, shop.poll)
+    marks = {each.document_id: each.details.uncertainty for each in rig.told()}
+    assert marks == {"olate": "before_start", "otimely": None}
+
+
 @for_both_owners
 def test_replayed_pairs_and_totals_notify_nobody_but_count(rig, tenant):
     rig.start()
@@ -184,7 +204,7 @@ def test_a_look_back_is_right_and_certain_until_the_main_state_takes_over(rig, t
 @pytest.mark.combinations_in_soak
 @on_both
 @for_both_owners
-@pytest.mark.parametrize("then", ["nothing", "crash", "edit"])
+@pytest.mark.parametrize("then", ["nothing", "crash", "edit", "edit of the ids"])
 def test_documents_that_arrive_during_a_replay_notify_once(rig, stepwise, tenant, then):
     rig.start()
     rig.become(tenant)
@@ -202,6 +222,8 @@ def test_documents_that_arrive_during_a_replay_notify_once(rig, stepwise, tenant
         rig.start()
     elif then == "edit":
         rig.subscribe(within(200, SHIPPED))
+    elif then == "edit of the ids":
+        rig.subscribe("SELECT <shipped>{$a}</shipped> FROM " + within(100, SHIPPED))
     rig.idle(0)
     rig.publish(ship(3, 90))
     assert rig.absent() == ["s1", "s4", "s2", "s5", "s3"]
@@ -272,6 +294,55 @@ def test_retention_marks_absences_and_takes_nothing_from_other_joins(rig):
     ((key, condition),) = rig.service.stages.publishing.conditions.all().items()
     assert (key.subject, key.kind) == ("watch", "subscription-rebuilt")
     assert "of the stream 'depot' from before 2025-05-01 00:03 UTC are past keep_days" in condition.text
+
+
+def test_a_store_that_is_younger_than_its_retention_has_lost_nothing(rig):
+    rig.start(streams={"shop": {"keep_days": 1}, "depot": {"keep_days": 1}})
+    rig.publish(Document("o1", order(1).payload, "shop"))
+    rig.account.register(Subscription("watch", UNSHIPPED.replace("1 min", "-30 d TO 30 d"), "xscl"), replay=True)
+    assert (waiting(rig), rig.service.stages.publishing.conditions.all()) == (["o1"], {})
+
+
+@pytest.mark.parametrize(("tenant", "left_out_by"), [(None, "spark"), ("acme", "prefilter")])
+def test_a_join_that_wants_other_documents_is_told_if_only_wanted_ones_were_stored(rig, tenant, left_out_by):
+    def notices():
+        return [each.text for each in publishing.conditions.all().values()]
+
+    publishing, express = rig.start().stages.publishing, UNSHIPPED.replace("ship[", "ship[express][")
+    rig.become(tenant)
+    for name in ("watch", "longer"):
+        rig.subscribe(express, name)
+    rig.publish(order(1))
+    if left_out_by == "prefilter":
+        publishing.population.streams.filtered.add("depot")
+    else:
+        with rig.service.store.writing() as connection:
+            outline = {"stream": "depot", "document_id": "s1", "alias": "", "outline": "{}"}
+            connection.execute(tables.alert_outline.insert().values(**outline, received_at=rig.clock.now()))
+    rig.subscribe(within(100, express), "longer")
+    assert notices() == []
+    rig.clock.move(timedelta(minutes=5))
+    rig.subscribe(UNSHIPPED)
+    rig.subscribe(within(100))  # the mark outlasts an edit of the window
+    rig.publish(Document("later", "<ship><order>0</order><express/></ship>", "depot", at(200)))
+    assert [each.details.uncertainty for name in ("watch", "longer") for each in rig.told(name)] == [
+        "before_start",
+        None,
+    ]
+    assert ["were stored only if a subscription wanted them" in text for text in notices()] == [True]
+
+
+def test_an_unfinished_replay_is_shown_to_its_owner(rig, stepwise):
+    rig.start()
+    rig.become("other")
+    other = rig.account
+    rig.become("acme")
+    rig.subscribe()
+    rig.subscribe(within(100))
+    assert [each.deadlines().is_rebuilding for each in (rig.account, rig.service, other)] == [True, True, False]
+    assert "its replay is unfinished" in str(editing.losses_by_pause(rig.account, rig.account.subscription("watch")))
+    rig.idle(0)
+    assert not (rig.account.deadlines().is_rebuilding or rig.account.pending("watch").is_rebuilding)
 
 
 @for_both_owners

@@ -3,31 +3,37 @@
 from __future__ import annotations
 
 import time
-from collections.abc import Iterator, Sequence
+from collections.abc import Collection, Iterator, Sequence
 from functools import partial
 from typing import Any
 
 from sardonyx.broker import Broker
 from sardonyx.errors import QuotaError
 from sardonyx.model import DeadLetter
+from sardonyx.publishing.subscriptions import LiveSubscriptions
 from sardonyx.service.intake.publisher import Publisher
 from sardonyx.service.joins.engines.replay import Replay
 from sardonyx.service.notices.conditions import Conditions
 from sardonyx.service.tenants.registry import Tenants
-from sardonyx.store import Store, join_rebuilds
-from sardonyx.store.scope import prefix_in
+from sardonyx.store import join_rebuilds
+from sardonyx.store.scope import EVERYTHING, prefix_in
+from sardonyx.store.service.document_search import DocumentReads
 
 __all__ = ["Rebuilds"]
 
 _TURN_SECONDS = (0.05, 2.0)
 """How long a replay runs before documents have their turn. It gets longer turns while it falls behind them."""
-_DELETED = (
+_GAP = (
     "The join has started from the stored documents, but those of the stream {!r} from before {:%Y-%m-%d %H:%M} UTC "
-    "are past keep_days. Their deadlines, pairs and totals are lost, and absences that they may have answered are "
+    "{}. The deadlines, pairs and totals of missing documents are lost, and absences that they may have answered are "
     "marked as uncertain"
 )
+_DELETED, _UNWANTED = "are past keep_days", "were stored only if a subscription wanted them at the time"
 _FULL = "the join has started from the stored documents, but the limit of the join state had no room for all of them"
-_PUBLISHER = "the join that publishes {!r} was rebuilt; this join misses the results that need its earlier documents"
+_PUBLISHER = (
+    "the join that publishes {!r} was rebuilt, but this join gets its results without its earlier documents; for one "
+    "window, some may be missing or false"
+)
 
 
 class Rebuilds:
@@ -37,8 +43,11 @@ class Rebuilds:
     rebuilt, the publisher leaves out its notifications. Use it on the publishing thread.
     """
 
-    def __init__(self, store: Store, tenants: Tenants, publisher: Publisher, conditions: Conditions) -> None:
-        self._store, self._tenants, self._publisher, self._conditions = store, tenants, publisher, conditions
+    def __init__(
+        self, population: LiveSubscriptions, tenants: Tenants, publisher: Publisher, conditions: Conditions
+    ) -> None:
+        self._population, self._store = population, population.store
+        self._tenants, self._publisher, self._conditions = tenants, publisher, conditions
         self._deadlines = publisher.deadlines
         self._running: dict[str, tuple[Replay, Iterator[None]]] = {}
         self._due: dict[str, list[Any]] = {}
@@ -50,11 +59,8 @@ class Rebuilds:
         if version != self._version or not self._running:
             self._load(version)
         for owner, rows in self._due.items():
-            throttle, started, cpu_seconds = (
-                self._tenants.owner_of(owner).throttle,
-                time.monotonic(),
-                time.thread_time(),
-            )
+            throttle = self._tenants.owner_of(owner).throttle
+            started, cpu_seconds = time.monotonic(), time.thread_time()
             try:
                 if throttle is not None:
                     throttle.require_cpu()
@@ -90,7 +96,8 @@ class Rebuilds:
         settled = {}
         if broker is not None and broker.index.join_meaning(rows[0].subscription_id) is not None:
             if running is None or running[0].broker is not broker:
-                replay = Replay(self._store, memory, owner, broker, rows, partial(self._publisher.write_joined, owner))
+                write = partial(self._publisher.write_joined, owner)
+                replay = Replay(self._store, memory, owner, broker, rows, write, self._selective_streams)
                 running = (replay, replay.steps())
             replay, steps = running
             for _ in steps:
@@ -102,11 +109,19 @@ class Rebuilds:
         with self._store.writing() as connection:
             join_rebuilds.finish(connection, rows, settled)
 
+    def _selective_streams(self) -> Collection[str]:
+        """The streams in which Spark, a prefilter or a site has left out the documents that no subscription wanted."""
+        outlined = DocumentReads(self._store, EVERYTHING, None).outlined_streams()
+        return {*outlined, *(stream or "" for stream in self._population.streams.filtered.copy())}
+
     def _attach(self, owner: str, broker: Broker, replay: Replay) -> None:
         """Tell the owner what the state lacks, and then let the state answer for its joins."""
         memory, index, state = self._deadlines.memory(owner), broker.index, replay.state
-        for name, deleted in replay.deleted.items():
-            self._conditions.about(name).event("subscription-rebuilt", _DELETED.format(*deleted))
+        for name, gaps in replay.gaps.items():
+            for gap in {gap.is_deleted: gap for gap in gaps}.values():  # the latest gap of each cause
+                text = _GAP.format(gap.stream, gap.until, _DELETED if gap.is_deleted else _UNWANTED)
+                cause = "deleted" if gap.is_deleted else "unwanted"
+                self._conditions.about(name).event("subscription-rebuilt", text, cause=cause)
         self._conditions.save()
         others = (other for other in broker.joins.rebuilt if other.joins.keys() - state.joins.keys())
         size = sum(each.engine.stats()["join_state_bytes"] for each in (state, *others))

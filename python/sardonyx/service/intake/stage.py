@@ -93,7 +93,7 @@ class Publishing:
             population, tenants, self.joins, self.tenant_joins, self.delayed, clock, on_commit, self.deadlines,
             self.timekeeper, self._pacing,
         )  # fmt: skip
-        self._rebuilds = Rebuilds(store, tenants, self._publisher, self.conditions)
+        self._rebuilds = Rebuilds(population, tenants, self._publisher, self.conditions)
         self._passing_time, self._has_due = asyncio.Lock(), False
         self._warnings: set[JoinWarning] = set()
         self._stalled: Sequence[Outage] = ()

@@ -70,7 +70,7 @@ KINDS: Mapping[str, Kind] = {
     "rules-unchecked": Kind("", "Rules could leave out documents unnoticed", "All rules are checked again"),
     "subscription-repeat": Kind("subscription", "{} cannot recognise repeats", "{} recognises repeats again", _WEEK),
     "subscription-warning": Kind("subscription", "{} has a warning", "{} no longer has a warning", _WEEK),
-    "subscription-rebuilt": Kind("subscription", "{} lacks deleted documents", "{} has had no further losses", _WEEK),
+    "subscription-rebuilt": Kind("subscription", "{} lacks earlier documents", "{} has had no further losses", _WEEK),
     "endpoint-unreachable": Kind("endpoint", "{} gets no notifications", "{} no longer fails"),
     "endpoint-loss": Kind("endpoint", "{} has lost notifications", "{} has had no further losses", _WEEK),
     "endpoint-repeat": Kind("endpoint", "{} may have got a message twice", "{} has had no further repeats"),

@@ -4,12 +4,13 @@ from __future__ import annotations
 
 import heapq
 import json
-from collections.abc import Callable, Generator, Iterable, Iterator, Mapping, Sequence
+from collections import defaultdict
+from collections.abc import Callable, Collection, Generator, Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from datetime import UTC, datetime
 from itertools import groupby, islice, takewhile
-from operator import itemgetter
-from typing import Any
+from operator import attrgetter, itemgetter
+from typing import Any, NamedTuple
 
 import pyarrow as pa
 
@@ -18,11 +19,11 @@ from sardonyx.broker import Broker
 from sardonyx.joins.engine import JoinEngine
 from sardonyx.joins.extraction import stated_times
 from sardonyx.joins.outline import outline_of
-from sardonyx.joins.output import Joined
+from sardonyx.joins.output import Joined, JoinOutput
 from sardonyx.joins.progress import InputProgress
-from sardonyx.joins.rebuilt import FOREVER_US, RebuiltState, Settled, add_publishers, copy_join
+from sardonyx.joins.rebuilt import FOREVER_US, RebuiltState, Settled, add_publishers, as_table, copy_join
 from sardonyx.joins.reception import Reception
-from sardonyx.model import Document, to_microseconds
+from sardonyx.model import Document, from_microseconds, to_microseconds
 from sardonyx.service.joins.engines.settling import EditTimes, fire_all, settle_absences, settle_others
 from sardonyx.settings import microseconds
 from sardonyx.store import Store, join_advances, join_rebuilds
@@ -34,7 +35,7 @@ from sardonyx.store.service import join_queue
 from sardonyx.store.service.join_state import JoinMemory, tenant_key
 from sardonyx.subscriptions import tabular
 
-__all__ = ["Replay", "WriteJoined"]
+__all__ = ["Gap", "Replay", "WriteJoined"]
 
 WriteJoined = Callable[[Sequence[Document], Sequence[int], Joined], None]
 """Writes the results of some stored documents, which are given with their numbers."""
@@ -46,6 +47,15 @@ _UNSETTLED = Settled(-FOREVER_US)
 _DAY_US = 86_400_000_000
 _LOGGED_US = 29 * _DAY_US
 """For this long, retention leaves an absence in the log."""
+
+
+class Gap(NamedTuple):
+    """The documents of a stream before some time, which a join needs, but which may not be stored."""
+
+    stream: str
+    until: datetime
+    is_deleted: bool
+    """Whether retention is the cause. Otherwise no subscription wanted them when they arrived."""
 
 
 class Replay:
@@ -61,11 +71,15 @@ class Replay:
     """
 
     def __init__(
-        self, store: Store, memory: JoinMemory, owner: str, broker: Broker, rebuilds: Sequence[Any], write: WriteJoined
-    ) -> None:
-        """`rebuilds` are rows of `join_rebuilds.due`, whose joins the `broker` has."""
+        self, store: Store, memory: JoinMemory, owner: str, broker: Broker, rebuilds: Sequence[Any], write: WriteJoined,
+        selective_streams: Callable[[], Collection[str]],
+    ) -> None:  # fmt: skip
+        """`rebuilds` are rows of `join_rebuilds.due`, whose joins the `broker` has.
+
+        `selective_streams` gives the streams of which only the documents that some subscription wanted are stored.
+        """
         self._store, self._memory, self._owner, self.broker, self._write = store, memory, owner, broker, write
-        self.rebuilds, self._edit = rebuilds, rebuilds[0]
+        self.rebuilds, self._edit, self._selective_streams = rebuilds, rebuilds[0], selective_streams
         self._reception = Reception(broker.settings.joins, is_replay=True)
         self._engine, self._former = broker.joins.new_engine(), broker.joins.new_engine()
         for row in rebuilds:
@@ -79,13 +93,19 @@ class Replay:
         named = [stream for stream in read if stream is not None and (readable is None or stream in readable)]
         self._streams = readable if None in read else named
         self._unbegun = sorted((row for row in rebuilds if row.began_us), key=lambda row: row.began_us, reverse=True)
-        self._written, settings = set[str](), broker.joins.settings
+        self._written: set[str] = set()
+        """The ids of the notifications in the log."""
+        self._written_for = defaultdict[tuple[str, int | None], set[str]](set)
+        """The same, by subscription id and document number."""
+        self._widened_us: dict[str, int] = {}
+        """By subscription id, when the join last began to want other documents."""
+        settings = broker.joins.settings
         self._ahead_us = max([settings["ahead_us"], *settings["ahead_us_by_stream"].values()])
         self.state = RebuiltState(self._engine, {}, self._reach_us + self._ahead_us, -FOREVER_US)
         self.settled: dict[str, str] = {}
         """By subscription id, what to store for its next rebuild."""
-        self.deleted: dict[str, tuple[str, datetime]] = {}
-        """The joins that reach back to deleted documents, each with such a stream and the time since it is whole."""
+        self.gaps: dict[str, list[Gap]] = {}
+        """By subscription id, the parts of its window that the store lacks."""
         self.was_full = False
         """Whether the state had no room for a document, or has let deadlines go to make room."""
         self.slow_rounds = 0
@@ -107,8 +127,10 @@ class Replay:
         """Do the work, and yield where other work may run. At the end, `state` reflects all stored documents."""
         open_from_us, held_us, fired_us = self._former_progress()
         earlier = {row.subscription_id: json.loads(row.settled) for row in self.rebuilds if row.settled}
+        self._note_widened({name: each["widened_us"] for name, each in earlier.items()})
+        earlier = {name: each for name, each in earlier.items() if each["until_us"] > -FOREVER_US}
         # The overdue deadlines of a recent rebuild may not have fired yet.
-        recent_us = (until_us + 1 for edit_us, until_us, _ in earlier.values() if edit_us > open_from_us - _DAY_US)
+        recent_us = (each["until_us"] + 1 for each in earlier.values() if each["edit_us"] > open_from_us - _DAY_US)
         from_us = min(open_from_us, *recent_us, FOREVER_US)
         first = yield from self._first_document(from_us - self._longest_us)
         yield from self._replay_past(first)
@@ -117,13 +139,21 @@ class Replay:
         times = EditTimes(from_us, min(clock_us, held_us), fired_us, logged_from_us)
         if self._engine.clock_us is None:  # without a document, no time has passed for these joins
             times = EditTimes(*[-FOREVER_US] * 4)
-        yield from self._settle(first, times, {name: Settled(*fields[1:]) for name, fields in earlier.items()})
-        for name, settled in self.state.joins.items():
-            if settled.until_us > -FOREVER_US:
-                self.settled[name] = json.dumps([open_from_us, settled.until_us, sorted(settled.requests)])
+        settled_earlier = {name: Settled(each["until_us"], each["requests"]) for name, each in earlier.items()}
+        yield from self._settle(first, times, settled_earlier)
+        for name, (until_us, requests, _) in self.state.joins.items():
+            times_us = {"edit_us": open_from_us, "until_us": until_us, "widened_us": self._widened_us[name]}
+            self.settled[name] = json.dumps({**times_us, "requests": sorted(requests or ())})
         yield from self._catch_up()
-        self._note_deleted(clock_us)
+        self._note_gaps(clock_us, times.open_from_us - self._longest_us)
         self.state.replayed_us = self._engine.clock_us or -FOREVER_US
+
+    def _note_widened(self, earlier_us: Mapping[str, int]) -> None:
+        """An edit that keeps the documents which a join wants, such as one of its window, keeps the earlier time."""
+        for name in (row.subscription_id for row in self.rebuilds):
+            is_same = _wanted(self._engine.index, name) == _wanted(self._former.index, name)
+            now_us = to_microseconds(self._memory.now())
+            self._widened_us[name] = earlier_us.get(name, -FOREVER_US) if is_same else now_us
 
     def _replay_past(self, first: int) -> Iterator[None]:
         """Join the documents from a number on that the owner's engine had got before the edit."""
@@ -155,7 +185,9 @@ class Replay:
             is_timed = outline.needs_time or outline.reads_derived
             with self._store.reading() as connection:
                 reported, logged = join_rebuilds.notified(connection, row, first, is_timed=is_timed)
-            self._written |= logged
+            self._written.update(logged)
+            for notification_id, number in logged.items():
+                self._written_for[name, number].add(notification_id)
             settle, known = (settle_absences, reported) if outline.is_absence else (settle_others, logged)
             given = (former.get(name, ()), new.get(name, ()), known, earlier.get(name, _UNSETTLED), times)
             joins[name] = settle(*given) if is_timed else _UNSETTLED
@@ -265,28 +297,58 @@ class Replay:
             for run in map(list, runs(list(documents))):
                 self._engine.report_progress([InputProgress(None, None)])
                 arrived = self._reception.receive(run, datetime.now(UTC))
-                joined = self.state.own_part(self._engine.join(arrived), self._written).objects(arrived)
+                output = self._engine.join(arrived)
+                joined = self.state.own_part(output, self._already_written(output, numbers)).objects(arrived)
                 self.was_full |= any(letter.kind == "state_limit" for letter in joined.dead_letters)
                 if joined.notifications and not is_withheld:  # the owner's engine has written the dead letters
                     self._write(run, numbers[: len(run)], replace(joined, dead_letters=()))
                 numbers = numbers[len(run) :]
 
-    def _note_deleted(self, clock_us: int) -> None:
-        """Retention goes on during a replay, so this comes last."""
+    def _already_written(self, output: JoinOutput, numbers: Sequence[int]) -> set[str]:
+        """The ids of the notifications of some documents that the log has, under these ids or under others.
+
+        If the log has other ids for a document, an earlier query of the join has already answered that document.
+        """
+        made, written = defaultdict[tuple[str, int], set[str]](set), set[str]()
+        columns = output.notifications.select(["subscription_id", "document", "notification_id"])
+        for name, position, notification_id in zip(*columns.to_pydict().values(), strict=True):
+            made[name, numbers[position]].add(notification_id)
+        for key, ids in made.items():
+            written |= ids & self._written if self._written_for.get(key, set()) <= ids else ids
+        return written
+
+    def _note_gaps(self, clock_us: int, start_us: int) -> None:
+        """Find what the joins lack, also from before `start_us`. Retention goes on during a replay, so this is last."""
         complete_since, joins = self._memory.complete_since(self._streams), dict(self.state.joins)
+        deleted = [Gap(stream, since, is_deleted=True) for stream, since in complete_since.items()]
+        selective = sorted(filter(self._reads, self._selective_streams()))
+        now_us = to_microseconds(self._memory.now()) if clock_us == -FOREVER_US else clock_us
+        with (
+            self._store.reading() as connection
+        ):  # nothing can have been deleted from before the store's first document
+            first = next((each.arrival for _, each in history.documents_in(connection, [1])), None)
         for row in self.rebuilds:
             name, outline = row.subscription_id, outline_of(self._engine.index, row.subscription_id)
             assert outline is not None
-            now_us = to_microseconds(self._memory.now()) if clock_us == -FOREVER_US else clock_us
             needed_us = max(now_us - self._longest_us, row.began_us or -FOREVER_US)
-            for stream, since in sorted(complete_since.items(), key=itemgetter(1)):
-                if needed_us < to_microseconds(since):
-                    self.deleted[name] = (stream, since)
-                    if outline.reads_derived or outline.streams[-1] in (None, stream):
-                        lower_us, upper_us = outline.windows_us[-1] if outline.is_absence else (0, 0)
-                        until_us = to_microseconds(since) + (upper_us or 0) - (lower_us or 0)
-                        joins[name] = joins[name]._replace(uncertain_until_us=until_us)
+            gaps = [gap for gap in deleted if row.began_us or first is None or first < gap.until]
+            if (widened_us := self._widened_us[name]) > -FOREVER_US:
+                gaps += (Gap(stream, from_microseconds(widened_us), is_deleted=False) for stream in selective)
+            gaps = sorted((gap for gap in gaps if needed_us < to_microseconds(gap.until)), key=attrgetter("until"))
+            self.gaps[name] = gaps
+            lower_us, upper_us = outline.windows_us[-1] if outline.is_absence else (0, 0)
+            of_replies = (gap for gap in gaps if outline.reads_derived or outline.streams[-1] in (None, gap.stream))
+            # The window of a late request may begin before the replay does.
+            complete_us = max([start_us, *(to_microseconds(gap.until) for gap in of_replies)])
+            joins[name] = joins[name]._replace(uncertain_until_us=complete_us + (upper_us or 0) - (lower_us or 0))
         self.state.joins = joins
+
+
+def _wanted(index: _core.Index, name: str) -> object:
+    """A value that is equal for two joins which want the same documents; None if the index lacks the join."""
+    if (table := as_table(index, name)) is None or (extent := index.join_extent(name)) is None:
+        return None
+    return pa.record_batch(_core.conditions(table)).to_pylist(), extent[0]
 
 
 def _reach_us(source: _core.Index, index: _core.Index, names: Sequence[str]) -> int:

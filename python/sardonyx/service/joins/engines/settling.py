@@ -61,10 +61,11 @@ def settle_absences(
     """
     open_from_us = max(times.open_from_us, earlier.until_us + 1, min(times.fired_us, times.logged_from_us))
     requests = {*reported, *(result.document_id for result in former if result.time_us < open_from_us)}
-    requests |= {result.document_id for result in (*former, *new)}.intersection(earlier.requests)
+    requests |= {result.document_id for result in (*former, *new)}.intersection(earlier.requests or ())
     still_open = {result.document_id for result in former} - requests
     until_us = min([times.open_from_us, *(result.time_us for result in new if result.document_id in still_open)]) - 1
-    requests |= {result.document_id for result in new if until_us < result.time_us < times.passed_us} - still_open
+    overdue = {result.document_id for result in new if result.time_us < max(times.passed_us, until_us + 1)}
+    requests |= overdue - still_open
     return Settled(until_us, requests)
 
 
