@@ -151,7 +151,8 @@ def _states(
         elif is_rebuilding:
             kind, reason = "unknown", f"No {noun} was found, and the alert is still reading the stored documents."
         elif is_past and has_all_replies and not is_held and search.keeps_replies(time_us, now):
-            kind, reason = "overdue", f"No {noun} has come. It was not reported, or its notification is deleted."
+            why = "It was due before the alert was saved, or its notification was suppressed or deleted."
+            kind, reason = "overdue", f"No {noun} has come. {why}"
         else:
             kind, reason = "unknown", f"It has no open deadline. Its {noun} may be deleted, or beyond this search."
         yield request.number, RequestState(known, kind, words.get(kind, kind), reason, due)
