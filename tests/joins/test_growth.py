@@ -173,29 +173,6 @@ def test_a_narrow_band_leaves_room_in_the_cache_for_other_joins() -> None:
     assert late < 1.5 * early
 
 
-@pytest.mark.parametrize(
-    ("kind", "first", "rest"),
-    [
-        ("code", "FOLLOWED BY", "FOLLOWED BY{a = c WHERE v = 'void', 1 h}"),
-        ("code", "FOLLOWED BY", "FOLLOWED BY{a = c WHERE v = old, 1 h}"),
-        ("code", "FOLLOWED BY", "JOIN{b = c WHERE lower-case(v) = lower-case(new), 1 h}"),
-        ("number", "JOIN", "FOLLOWED BY{a = c WHERE 2 * v < old + new, 1 h}"),
-        ("number", "PRECEDED BY", "PRECEDED BY{a = c WHERE v > new + 5, 1 h}"),
-        ("number", "JOIN", "FOLLOWED BY{a = c, 30 min TO 1 h}"),
-        ("number", "FOLLOWED BY", "FOLLOWED BY{a = c, 0.5 s}"),
-        ("scattered", "FOLLOWED BY", "FOLLOWED BY{a = c WHERE abs(v - old) < 0.1, 1 h}"),
-        ("number", "FOLLOWED BY", "FOLLOWED BY{a = d, 1 h} /r[@k->d] FOLLOWED BY{a = c WHERE v < old, 1 h}"),
-    ],
-)
-def test_a_last_step_that_rejects_its_documents_needs_no_pairs(kind: str, first: str, rest: str) -> None:
-    broker = broker_with(f"{join(first, '', '1 h')} {rest} /l[@k->c][@v->v]")
-    work(broker, kind, 0, 100)
-    units = broker.stats()["join_state_units"]
-    early, late = work(broker, kind, 100, 300), work(broker, kind, 300, 900)
-    assert late < 1.5 * early
-    assert broker.stats()["join_state_units"] <= units + 2 * 800
-
-
 @pytest.mark.parametrize("seed", [28, 58, 70, 78, 79])
 def test_generated_joins_are_flat_on_a_busy_key(seed: int) -> None:
     assert_flat_on_busy_key(compose("xscl", seed))
@@ -210,6 +187,8 @@ def test_generated_joins_are_flat_on_a_busy_key(seed: int) -> None:
         (f"SELECT <up>{{$new - $old}}</up> FROM {join('JOIN', '', '1 h')}{QUIET}", "SELECT may fail"),
         (join("FOLLOWED BY", "", "1 h") + " QUIET{old, 1 h}", "more than 8 values"),
         (join("FOLLOWED BY", "", "1 h") + " QUIET{new, 1 h}", None),
+        ("/l[@k->a] JOIN{a = b, 1 h} /l[@k->b] FOLLOWED BY{a = c WHERE v > 5, 1 h} /r[@k->c][@v->v]", "last block"),
+        ("/l[@k->a] NEXT{a = b, 1 h} /l[@k->b] FOLLOWED BY{a = c WHERE v > 5, 1 h} /r[@k->c][@v->v]", None),
     ],
 )
 def test_registration_warns_of_a_join_that_needs_every_pair(rule: str, reason: str | None) -> None:
@@ -232,6 +211,7 @@ def test_suppressed_pairs_are_skipped_after_next() -> None:
         join("FOLLOWED BY", "", "270 s") + " NOT FOLLOWED BY{a = c, 1 h} /end[@k->c]",
         join("FOLLOWED BY", "", "270 s") + " NEXT{a = c, 1 h} /end[@k->c]",
         join("FOLLOWED BY", "", "270 s") + " FOLLOWED BY{old = c, 1 h} /end[@k->c]",
+        join("FOLLOWED BY", "", "270 s") + " FOLLOWED BY{a = c WHERE v = 'void', 1 h} /l[@k->c][@v->v]",
     ],
 )
 def test_only_the_join_that_is_slow_on_a_busy_key_is_warned_of(rule: str, caplog: pytest.LogCaptureFixture) -> None:

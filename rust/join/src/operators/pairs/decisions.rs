@@ -283,18 +283,8 @@ impl Decision {
     }
 
     /// Returns false only if no pair from the two summaries satisfies a query, or would do so but for equal timestamps.
+    /// The queries in [`Self::quiet`] are not tested.
     pub(super) fn may_hold(
-        &self,
-        population: &Population,
-        pairs: SummaryPair<'_>,
-        budget: &mut ResourceBudget,
-    ) -> bool {
-        self.may_hold_flat(population, pairs, budget)
-            || self.quiet.iter().any(|(_, of_class)| of_class.may_hold_flat(population, pairs, budget))
-    }
-
-    /// Like [`Self::may_hold`], without the queries in [`Self::quiet`].
-    pub(super) fn may_hold_flat(
         &self,
         population: &Population,
         pairs: SummaryPair<'_>,

@@ -92,11 +92,11 @@ impl PairOperator<'_> {
             };
             let (pairs, budget) = (search.new_tuple.with(self.state, node), &mut run.budget.cost);
             budget.charge(cursor.payer.clone(), 1)
-                && (decision.may_hold_flat(population, pairs, budget)
+                && (decision.may_hold(population, pairs, budget)
                     || decision.quiet.iter().any(|(class, of_class)| {
                         let is_covered = other.latest < tuple.time
                             && run.saturation.covers_class(population, *class, (tuple, other), pairs, budget);
-                        !is_covered && of_class.may_hold_flat(population, pairs, budget)
+                        !is_covered && of_class.may_hold(population, pairs, budget)
                     }))
         });
         self.state.return_index(key.0, index);

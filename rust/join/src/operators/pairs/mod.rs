@@ -26,7 +26,6 @@ mod hot_search;
 mod posting_lists;
 mod quiet_classes;
 mod saturation;
-mod semi_joins;
 mod ties;
 mod twins;
 

@@ -5,7 +5,7 @@
 //! if its functions combine both sides.
 
 use super::estimates::IntervalEvaluator;
-use super::intervals::{Interval, bit};
+use super::intervals::Interval;
 use super::{Conjunct, Coordinates, Form, ProjectedValues, reach};
 use crate::ids::ValueId;
 use sardonyx_query::library::AtomicType;
@@ -26,13 +26,6 @@ pub(crate) struct ValueSummary {
 impl ValueSummary {
     pub(crate) fn of(id: ValueId, value: &str, is_typed: bool) -> ValueSummary {
         ValueSummary { interval: Interval::of_verbatim(value, is_typed), listed: smallvec![id] }
-    }
-
-    pub(crate) fn unknown() -> ValueSummary {
-        ValueSummary {
-            interval: Interval { types: bit(AtomicType::Untyped), ..Interval::ANY },
-            listed: SmallVec::new(),
-        }
     }
 
     pub(crate) fn add(&mut self, other: &ValueSummary) {

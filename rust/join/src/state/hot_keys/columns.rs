@@ -7,7 +7,6 @@ use super::key_index::{FAN_OUT, IndexNode};
 use super::summaries::TupleSummary;
 use super::value_trees::ValueTree;
 use crate::plan::conditions::{Fingerprint, Fingerprints, ProjectionSummary};
-use crate::plan::pairs::last_steps::CopiedInputs;
 use foldhash::fast::FixedState;
 use hashbrown::HashMap;
 use std::collections::BTreeSet;
@@ -20,8 +19,8 @@ const MAX_SKIPS: usize = 16;
 const COLUMN_BYTES: usize = 1024;
 const FINGERPRINT_BYTES: usize = 64;
 
-/// The id of a projection and, if it is meant for partial matches, the operands that their inputs are copied from.
-pub(super) type ColumnKey = (u64, Option<CopiedInputs>);
+/// The id of a projection.
+pub(super) type ColumnKey = u64;
 /// By the address of a form, and whether the stored tuples are on its right.
 type ValueTrees = HashMap<(usize, bool), ValueTree, FixedState>;
 

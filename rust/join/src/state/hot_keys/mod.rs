@@ -3,7 +3,6 @@
 
 mod columns;
 pub(crate) mod key_index;
-pub(crate) mod origin_views;
 pub(crate) mod slow_searches;
 pub(crate) mod statistics;
 pub(crate) mod summaries;

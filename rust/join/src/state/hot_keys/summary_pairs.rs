@@ -1,8 +1,7 @@
 //! Tests a `WHERE` for all pairs of a new tuple with the tuples below one node of an index (`key_index.rs`).
 
-use super::columns::{ColumnKey, Columns};
+use super::columns::Columns;
 use super::key_index::IndexNode;
-use super::origin_views::OriginView;
 use super::summaries::TupleSummary;
 use super::value_scans::ValueScans;
 use super::value_trees::{Subtree, ValueTree};
@@ -31,8 +30,6 @@ const PROJECTION_COST: u64 = 10;
 /// The budget units for telling the queries of a form apart at one node: a base, and a share of each pair's cost.
 const REFINEMENT_COST: u64 = 64;
 const REFINEMENT_COST_PER_PAIR: u64 = 4;
-/// A tuple stands for at least so many partial matches, which makes all tests worthwhile.
-const MIN_PARTIAL_MATCHES: usize = 9;
 
 /// The tuple whose partners are being searched.
 pub(crate) struct NewTuple {
@@ -48,13 +45,8 @@ pub(crate) struct NewTuple {
 
 impl NewTuple {
     pub(crate) fn new(population: &Population, state: &State, tuple: &Tuple, is_left: bool) -> NewTuple {
-        NewTuple::of_summary(state.summary(population, tuple), is_left)
-    }
-
-    /// Searches for the partners of any tuple that `summary` describes.
-    pub(crate) fn of_summary(summary: TupleSummary, is_left: bool) -> NewTuple {
         NewTuple {
-            summary,
+            summary: state.summary(population, tuple),
             is_left,
             columns: Columns::default(),
             column_cost: Cell::new(0),
@@ -68,7 +60,7 @@ impl NewTuple {
         self.scans.take();
     }
 
-    pub(crate) fn as_node(&self) -> IndexNode<'_> {
+    fn as_node(&self) -> IndexNode<'_> {
         let NewTuple { summary, columns, .. } = self;
         IndexNode { summary, leaves: std::slice::from_ref(summary), columns, level: 0, position: 0 }
     }
@@ -76,20 +68,7 @@ impl NewTuple {
     pub(crate) fn with<'s>(&'s self, state: &'s State, stored: IndexNode<'s>) -> SummaryPair<'s> {
         let (left, right) =
             if self.is_left { (&self.summary, stored.summary) } else { (stored.summary, &self.summary) };
-        SummaryPair { left, right, new: self, stored, state, view: None, subtree: None }
-    }
-
-    /// Calls `visit` with the pairs of this tuple and the `stored` tuples or, given a view, their partial matches.
-    pub(crate) fn with_view<R>(
-        &self,
-        state: &State,
-        stored: IndexNode<'_>,
-        view: Option<OriginView<'_>>,
-        visit: impl FnOnce(SummaryPair<'_>) -> R,
-    ) -> R {
-        let (pairs, partial_matches) =
-            (self.with(state, stored), view.map(|view| view.partial_matches(stored.summary)));
-        visit(SummaryPair { left: partial_matches.as_ref().unwrap_or(pairs.left), view: view.as_ref(), ..pairs })
+        SummaryPair { left, right, new: self, stored, state, subtree: None }
     }
 }
 
@@ -101,21 +80,18 @@ pub(crate) struct SummaryPair<'s> {
     pub(super) new: &'s NewTuple,
     pub(super) stored: IndexNode<'s>,
     pub(super) state: &'s State,
-    /// Set if the stored tuples stand for their partial matches.
-    pub(super) view: Option<&'s OriginView<'s>>,
     /// Set if the stored tuples are a part of a value tree. The level and position of `stored` then mean nothing.
     pub(super) subtree: Option<(&'s ValueTree, Subtree)>,
 }
 
 impl SummaryPair<'_> {
     pub(crate) fn count(&self) -> usize {
-        let count = self.stored.summary.count as usize;
-        if self.view.is_some() { count.max(MIN_PARTIAL_MATCHES) } else { count }
+        self.stored.summary.count as usize
     }
 
-    /// Calls `visit` with the pairs for another node of the same index.
-    pub(super) fn at<R>(&self, stored: IndexNode<'_>, visit: impl FnOnce(SummaryPair<'_>) -> R) -> R {
-        self.new.with_view(self.state, stored, self.view.copied(), visit)
+    /// Returns the pairs for another node of the same index.
+    pub(super) fn at<'n>(&'n self, stored: IndexNode<'n>) -> SummaryPair<'n> {
+        self.new.with(self.state, stored)
     }
 
     /// Notes that the search enters this node for the sake of a query (`slow_searches.rs`).
@@ -136,11 +112,7 @@ impl SummaryPair<'_> {
         Some(InputSummaries {
             summaries: summaries.collect::<Option<_>>()?,
             verbatim,
-            pair_count: match (self.subtree, self.stored.level) {
-                (Some(_), _) => 1,
-                (None, 0) => self.count(),
-                (None, _) => self.stored.summary.count as usize,
-            },
+            pair_count: if self.subtree.is_some() { 1 } else { self.count() },
             admits_unknown: false,
             projected: None,
             lacks_projections: false,
@@ -211,11 +183,6 @@ impl SummaryPair<'_> {
         projection.is_left == Some(!self.new.is_left)
     }
 
-    /// The key of the column for a projection of the stored side.
-    fn column_key(&self, projection: &Projection) -> ColumnKey {
-        (projection.id, self.view.map(|view| view.origin.inputs.clone()))
-    }
-
     /// Evaluates a projection on the `tuple` that is one side of these pairs, unless a limit on columns is reached.
     fn evaluate(
         &self,
@@ -241,20 +208,12 @@ impl ProjectedValues for SummaryPair<'_> {
     fn summary(&self, form: &Form, projection: &Projection) -> Option<ProjectionSummary> {
         let bytes = &self.state.column_bytes;
         if !self.reads_stored(projection) {
-            return self
-                .new
-                .as_node()
-                .projected(&(projection.id, None), bytes, |tuple| self.evaluate(form, projection, tuple));
+            return self.new.as_node().projected(&projection.id, bytes, |tuple| self.evaluate(form, projection, tuple));
         }
-        if let Some(view) = self.view {
-            // A column cannot depend on the values of another origin.
-            let is_copied = |operand| view.origin.inputs.iter().any(|(input, _)| *input == operand);
-            projection.inputs.iter().all(|input| is_copied(form.inputs[*input].operand)).then_some(())?;
-        }
-        let key = self.column_key(projection);
+        let key = projection.id;
         let of_node = |node: IndexNode<'_>| {
             node.projected(&key, bytes, |summary| {
-                self.at(IndexNode { summary, ..node }, |pairs| pairs.evaluate(form, projection, summary))
+                self.at(IndexNode { summary, ..node }).evaluate(form, projection, summary)
             })
         };
         match self.subtree {
@@ -266,9 +225,9 @@ impl ProjectedValues for SummaryPair<'_> {
     fn may_contain(&self, projection: &Projection, range: RangeInclusive<Fingerprint>) -> bool {
         if self.reads_stored(projection) {
             let node = if self.subtree.is_some() { self.stored.with_all_positions() } else { self.stored };
-            node.may_contain(&self.column_key(projection), range)
+            node.may_contain(&projection.id, range)
         } else {
-            self.new.as_node().may_contain(&(projection.id, None), range)
+            self.new.as_node().may_contain(&projection.id, range)
         }
     }
 }

@@ -95,7 +95,7 @@ impl SummaryPair<'_> {
         for position in tree.end..self.stored.leaves.len() {
             let leaf = self.stored.leaf(position);
             if leaf.summary.count > 0 {
-                let range = self.at(leaf, |pairs| pairs.axis_range(form, tree.axis));
+                let range = self.at(leaf).axis_range(form, tree.axis);
                 self.may_extend_cache(TREE_MEMORY_DIVISOR).then_some(())?;
                 tree.insert(leaf.leaves, range.map_or(i64::MAX, |(min, _)| rank_of_number(min)), position);
                 tree.counted.add(BRANCH_BYTES, &self.state.column_bytes);
@@ -126,7 +126,7 @@ impl SummaryPair<'_> {
                 Subtree::Branch(number) => &tree.branches[number].summary,
             };
             let node = IndexNode { summary, ..self.stored };
-            let (may_hold, cost) = self.at(node, |pairs| test(SummaryPair { subtree: Some((tree, subtree)), ..pairs }));
+            let (may_hold, cost) = test(SummaryPair { subtree: Some((tree, subtree)), ..self.at(node) });
             total += 1 + cost;
             match subtree {
                 _ if !may_hold => {}
