@@ -1,32 +1,17 @@
 //! Tests a `WHERE` for all pairs of a new tuple with the tuples below one node of an index (`key_index.rs`).
 
-use super::columns::Columns;
 use super::key_index::IndexNode;
 use super::summaries::TupleSummary;
 use super::value_scans::ValueScans;
-use super::value_trees::{Subtree, ValueTree};
 use crate::collections::kd_tree::Corners;
-use crate::ids::ValueId;
-use crate::plan::conditions::{
-    Fingerprint, Fingerprints, Form, InputSummaries, ProjectedValues, Projection, ProjectionSummary, TermTable,
-};
+use crate::plan::conditions::{Form, InputSummaries, TermTable};
 use crate::plan::parts::QueryId;
 use crate::plan::population::Population;
 use crate::state::State;
 use crate::state::tuples::tuple::Tuple;
-use std::cell::{Cell, RefCell};
+use std::cell::RefCell;
 use std::collections::BTreeMap;
-use std::ops::RangeInclusive;
-use std::sync::atomic::Ordering::Relaxed;
 
-/// One search spends at most `cost_limit` divided by this on columns. Later searches continue them.
-const COLUMN_COST_DIVISOR: u64 = 32;
-/// All columns and value trees together take at most `state_bytes` divided by this.
-const COLUMN_MEMORY_DIVISOR: usize = 8;
-/// Value trees stop growing earlier, so that they leave room for the much smaller columns of other joins.
-pub(super) const TREE_MEMORY_DIVISOR: usize = 2 * COLUMN_MEMORY_DIVISOR;
-/// The cost of storing the result of a projection, in addition to evaluating it.
-const PROJECTION_COST: u64 = 10;
 /// The budget units for telling the queries of a form apart at one node: a base, and a share of each pair's cost.
 const REFINEMENT_COST: u64 = 64;
 const REFINEMENT_COST_PER_PAIR: u64 = 4;
@@ -35,9 +20,6 @@ const REFINEMENT_COST_PER_PAIR: u64 = 4;
 pub(crate) struct NewTuple {
     summary: TupleSummary,
     pub(super) is_left: bool,
-    columns: Columns,
-    /// The budget units that this search has spent on columns.
-    pub(super) column_cost: Cell<u64>,
     pub(super) scans: RefCell<ValueScans>,
     /// The stored tuples that were tested one by one, counted under the query that kept them from being ruled out.
     pub(super) tested: RefCell<BTreeMap<QueryId, usize>>,
@@ -48,8 +30,6 @@ impl NewTuple {
         NewTuple {
             summary: state.summary(population, tuple),
             is_left,
-            columns: Columns::default(),
-            column_cost: Cell::new(0),
             scans: RefCell::default(),
             tested: RefCell::default(),
         }
@@ -60,15 +40,10 @@ impl NewTuple {
         self.scans.take();
     }
 
-    fn as_node(&self) -> IndexNode<'_> {
-        let NewTuple { summary, columns, .. } = self;
-        IndexNode { summary, leaves: std::slice::from_ref(summary), columns, level: 0, position: 0 }
-    }
-
     pub(crate) fn with<'s>(&'s self, state: &'s State, stored: IndexNode<'s>) -> SummaryPair<'s> {
         let (left, right) =
             if self.is_left { (&self.summary, stored.summary) } else { (stored.summary, &self.summary) };
-        SummaryPair { left, right, new: self, stored, state, subtree: None }
+        SummaryPair { left, right, new: self, stored, state, is_subtree: false }
     }
 }
 
@@ -80,8 +55,8 @@ pub(crate) struct SummaryPair<'s> {
     pub(super) new: &'s NewTuple,
     pub(super) stored: IndexNode<'s>,
     pub(super) state: &'s State,
-    /// Set if the stored tuples are a part of a value tree. The level and position of `stored` then mean nothing.
-    pub(super) subtree: Option<(&'s ValueTree, Subtree)>,
+    /// Whether the stored tuples are a part of a value tree. The level and position of `stored` then mean nothing.
+    pub(super) is_subtree: bool,
 }
 
 impl SummaryPair<'_> {
@@ -99,32 +74,6 @@ impl SummaryPair<'_> {
         if self.stored.level == 1 {
             *self.new.tested.borrow_mut().entry(query()).or_default() += self.count();
         }
-    }
-
-    /// Returns the inputs of a form, or `None` if a side lacks one.
-    fn inputs<'i>(
-        &'i self,
-        form: &Form,
-        verbatim: &'i dyn Fn(ValueId) -> Option<&'i str>,
-    ) -> Option<InputSummaries<'i>> {
-        let side = |is_left| if is_left { self.left } else { self.right };
-        let summaries = form.inputs.iter().map(|input| side(input.is_left).values_of(input.operand));
-        Some(InputSummaries {
-            summaries: summaries.collect::<Option<_>>()?,
-            verbatim,
-            pair_count: if self.subtree.is_some() { 1 } else { self.count() },
-            admits_unknown: false,
-            projected: None,
-            lacks_projections: false,
-            max_bounds: None,
-            cost: 0,
-        })
-    }
-
-    /// Returns [`Form::axis_range`] for the stored tuples.
-    pub(super) fn axis_range(&self, form: &Form, axis: usize) -> Option<(f64, f64)> {
-        let inputs = InputSummaries { projected: Some(self), ..self.inputs(form, &|_| None)? };
-        form.axis_range(&inputs, !self.new.is_left, axis)
     }
 
     /// Like [`Self::may_satisfy`], for the conditions in one box of their tree. `spent` sums up the costs of one search of
@@ -154,80 +103,21 @@ impl SummaryPair<'_> {
         if self.left.has_unsummarised || self.right.has_unsummarised {
             return (true, 0);
         }
-        let may_hold = |inputs: &mut InputSummaries<'_>| match terms {
-            Some(terms) => terms.may_hold(inputs, bounds),
-            None => form.may_hold(inputs, bounds),
+        let side = |is_left| if is_left { self.left } else { self.right };
+        let summaries = form.inputs.iter().map(|input| side(input.is_left).values_of(input.operand));
+        let Some(summaries) = summaries.collect() else { return (false, 0) };
+        let mut inputs = InputSummaries {
+            summaries,
+            verbatim: &|id| self.state.values.try_verbatim(id),
+            pair_count: if self.is_subtree { 1 } else { self.count() },
+            admits_unknown,
+            max_bounds,
+            cost: 0,
         };
-        let column_cost = self.new.column_cost.get();
-        let verbatim = |id| self.state.values.try_verbatim(id);
-        let Some(mut inputs) = self.inputs(form, &verbatim) else { return (false, 0) };
-        (inputs.admits_unknown, inputs.max_bounds) = (admits_unknown, max_bounds);
-        // Columns are started only when the cheaper summaries of the inputs have failed.
-        if column_cost == 0 && self.stored.columns.is_empty() {
-            let is_possible = may_hold(&mut inputs);
-            if !is_possible || !inputs.lacks_projections {
-                return (is_possible, inputs.cost);
-            }
-        }
-        inputs.projected = Some(self);
-        (may_hold(&mut inputs), inputs.cost + self.new.column_cost.get() - column_cost)
-    }
-
-    pub(super) fn may_extend_cache(&self, memory_divisor: usize) -> bool {
-        let State { settings, column_bytes, .. } = self.state;
-        self.new.column_cost.get() <= settings.cost_limit / COLUMN_COST_DIVISOR
-            && column_bytes.load(Relaxed) <= settings.state_bytes / memory_divisor
-    }
-
-    fn reads_stored(&self, projection: &Projection) -> bool {
-        projection.is_left == Some(!self.new.is_left)
-    }
-
-    /// Evaluates a projection on the `tuple` that is one side of these pairs, unless a limit on columns is reached.
-    fn evaluate(
-        &self,
-        form: &Form,
-        projection: &Projection,
-        tuple: &TupleSummary,
-    ) -> Option<(ProjectionSummary, Fingerprints)> {
-        self.may_extend_cache(COLUMN_MEMORY_DIVISOR).then_some(())?;
-        if tuple.has_unsummarised {
-            return Some((ProjectionSummary::UNKNOWN, Fingerprints::new()));
-        }
-        let (verbatim, spent) = (|id| self.state.values.try_verbatim(id), &self.new.column_cost);
-        let result = self.inputs(form, &verbatim).map(|mut inputs| {
-            let result = projection.evaluate(form, &mut inputs);
-            spent.set(spent.get() + PROJECTION_COST + inputs.cost);
-            result
-        });
-        Some(result.unwrap_or((ProjectionSummary::EMPTY, Fingerprints::new())))
-    }
-}
-
-impl ProjectedValues for SummaryPair<'_> {
-    fn summary(&self, form: &Form, projection: &Projection) -> Option<ProjectionSummary> {
-        let bytes = &self.state.column_bytes;
-        if !self.reads_stored(projection) {
-            return self.new.as_node().projected(&projection.id, bytes, |tuple| self.evaluate(form, projection, tuple));
-        }
-        let key = projection.id;
-        let of_node = |node: IndexNode<'_>| {
-            node.projected(&key, bytes, |summary| {
-                self.at(IndexNode { summary, ..node }).evaluate(form, projection, summary)
-            })
+        let may_hold = match terms {
+            Some(terms) => terms.may_hold(&mut inputs, bounds),
+            None => form.may_hold(&mut inputs, bounds),
         };
-        match self.subtree {
-            Some((tree, subtree)) => tree.projected(subtree, &key, &|position| of_node(self.stored.leaf(position))),
-            None => of_node(self.stored),
-        }
-    }
-
-    fn may_contain(&self, projection: &Projection, range: RangeInclusive<Fingerprint>) -> bool {
-        if self.reads_stored(projection) {
-            let node = if self.subtree.is_some() { self.stored.with_all_positions() } else { self.stored };
-            node.may_contain(&projection.id, range)
-        } else {
-            self.new.as_node().may_contain(&projection.id, range)
-        }
+        (may_hold, inputs.cost)
     }
 }
