@@ -56,14 +56,6 @@ impl<'s> Arrival<'s> {
         Arrival { series, time, rows, versions, sums, last_positions }
     }
 
-    /// Returns the sum of the absolute changes that the rows can make to a total.
-    pub(super) fn movement(&self) -> Amount {
-        match self.series.column() {
-            SeriesColumn::Numbers(_) => self.sums.1 + self.sums.1 - self.sums.0,
-            _ => Amount::from_count(self.rows.len()),
-        }
-    }
-
     /// Returns the disputed positions. `starts` runs from the start of the longest window to that of the shortest, and
     /// `since` has the smallest and the largest version.
     pub(super) fn disputed(&self, starts: Range<usize>, since: (u64, u64)) -> Range<usize> {

@@ -9,7 +9,6 @@
 //! same way.
 
 use super::arrival::Arrival;
-use super::forecast::{Forecast, LONG_SERIES};
 use super::sliding::{SeriesView, SlidingTotals};
 use crate::plan::parts::QueryId;
 use crate::plan::patterns::bounds::NO_BOUNDS;
@@ -28,20 +27,14 @@ pub(super) struct CrossedCondition {
 }
 
 impl RisingIndex {
-    /// Appends the conditions that `arrival` crosses. `version` is that of the population. Returns the number of nodes
-    /// visited, and a new forecast for the series if it needed one.
+    /// Appends the conditions that `arrival` crosses, and returns the number of nodes visited.
     pub(super) fn find(
         &self,
         arrival: &Arrival<'_>,
-        version: u64,
         sliding: &mut SlidingTotals,
         crossed: &mut Vec<CrossedCondition>,
-    ) -> (u64, Option<Forecast>) {
-        let (mut visited, forecast) = if is_unfiltered(self.base.root(), arrival) {
-            self.base.find(arrival, version, crossed)
-        } else {
-            (self.base.search_filtered(self.base.root(), arrival, sliding, crossed), None)
-        };
+    ) -> u64 {
+        let mut visited = self.base.search_filtered(self.base.root(), arrival, sliding, crossed);
         crossed.retain(|entry| self.removed.binary_search(&entry.rank).is_err());
         if let Some(added) = &self.added {
             let first = crossed.len();
@@ -49,7 +42,7 @@ impl RisingIndex {
             // Leaves a gap, so that no added rank seems consecutive with a rank of the base.
             crossed[first..].iter_mut().for_each(|entry| entry.rank += self.base.conditions.len() as u32 + 1);
         }
-        (visited, forecast)
+        visited
     }
 }
 
@@ -59,51 +52,6 @@ fn is_unfiltered(node: &MergeSortNode, arrival: &Arrival<'_>) -> bool {
 }
 
 impl MergeSortTree {
-    /// Searches a tree whose block thresholds exclude no value. A long series starts from the nodes of its forecast.
-    fn find(
-        &self,
-        arrival: &Arrival<'_>,
-        version: u64,
-        crossed: &mut Vec<CrossedCondition>,
-    ) -> (u64, Option<Forecast>) {
-        let (all, root) = (0..arrival.series.len(), self.nodes.len() - 1);
-        let mut search = |nodes: &[u32]| -> u64 {
-            nodes.iter().map(|node| self.search(&self.nodes[*node as usize], arrival, all.clone(), crossed)).sum()
-        };
-        if all.len() < LONG_SERIES {
-            return (search(&[root as u32]), None);
-        }
-        let former = arrival.series.forecast.as_deref();
-        if let Some(forecast) = former.filter(|forecast| forecast.covers(arrival, version)) {
-            return (search(&forecast.nodes), None);
-        }
-        let mut forecast = Forecast::new(arrival, version, former);
-        let visited = self.look_ahead(root, arrival, &mut forecast);
-        forecast.adapt(visited);
-        if forecast.nodes.len() >= all.len() {
-            forecast.nodes = vec![root as u32];
-        }
-        (visited + search(&forecast.nodes), Some(forecast))
-    }
-
-    /// Adds the leaves that can be crossed while the forecast is valid. Returns the number of nodes visited.
-    fn look_ahead(&self, number: usize, arrival: &Arrival<'_>, forecast: &mut Forecast) -> u64 {
-        let node = &self.nodes[number];
-        let start = |time: i64, window: i64| {
-            arrival.series.first_at_or_after(time.saturating_sub(window), 0..arrival.series.len())
-        };
-        let starts = start(arrival.time, node.windows.1)..start(forecast.until, node.windows.0);
-        let (low, high) = arrival.bounds(arrival.disputed(starts, node.since), false);
-        if self.ranks_between(node, (low - forecast.slack, high + forecast.slack)).is_empty() {
-            return 1;
-        }
-        let Some(children) = node.children else {
-            forecast.nodes.push(number as u32);
-            return 1;
-        };
-        1 + children.into_iter().map(|child| self.look_ahead(child, arrival, forecast)).sum::<u64>()
-    }
-
     /// Returns the ranks of the conditions that the total `after` satisfies and `before` does not.
     fn ranks_between(&self, node: &MergeSortNode, (before, after): (Amount, Amount)) -> &[u32] {
         let is_reached = |rank: &u32, total: Amount| self.conditions[*rank as usize].0.min_total <= total;

@@ -115,20 +115,13 @@ impl TotalOperator<'_> {
         }
         let (entry, thresholds) = (&self.totals.entries[id], &self.totals.grouping(id).thresholds);
         let (arrival, mut crossed) = (Arrival::new(&entry.series, time, &moment.rows), Vec::new());
-        let (searches, forecast) = if is_evaluated {
-            thresholds.find(&arrival, self.totals.version, &mut sliding, &mut crossed)
-        } else {
-            (0, None)
-        };
+        let searches = if is_evaluated { thresholds.find(&arrival, &mut sliding, &mut crossed) } else { 0 };
         crossed.retain(|crossing| moment.reported.binary_search(&crossing.condition).is_err());
         let results = if crossed.is_empty() { Vec::new() } else { crossing_results(&arrival, &entry.key, &crossed) };
         drop(arrival);
         self.totals.searches += searches;
         if has_bounds {
             self.totals.edit_series(id, |series| series.swap_totals(&mut sliding));
-        }
-        if let Some(forecast) = forecast {
-            self.totals.entries[id].series.forecast = Some(Box::new(forecast));
         }
         self.totals.append(id, time, &moment);
         self.totals.close_moment(id, time, moment, crossed.iter().map(|crossing| crossing.condition), is_final);

@@ -28,7 +28,6 @@ mod enclosures;
 mod entry_series;
 mod extremes;
 mod fire;
-mod forecast;
 pub(crate) mod inspect;
 mod losses;
 mod moment;

@@ -6,7 +6,6 @@
 
 use super::distinct::{DistinctCounter, ValueKey};
 use super::entry_series::EntrySeries;
-use super::forecast::Forecast;
 use super::moment::SeriesRow;
 use super::prefix_sums::PrefixSums;
 use super::row_measures::RowMeasures;
@@ -95,8 +94,6 @@ pub(super) struct Series {
     measures: Option<Box<SeriesMeasures>>,
     /// For a general `HAVING`, this holds the values instead of `column`.
     table: Option<Box<ColumnTable>>,
-    /// A cache, which is not saved. It has fewer nodes than the series has values.
-    pub(super) forecast: Option<Box<Forecast>>,
 }
 
 impl Series {
@@ -107,7 +104,6 @@ impl Series {
             column: SeriesColumn::new(aggregate),
             measures: None,
             table: None,
-            forecast: None,
         }
     }
 
@@ -208,14 +204,9 @@ impl Series {
             (SeriesColumn::Numbers(sums), SeriesValue::Number(number)) => sums.push(*number),
             _ => unreachable!("a value is read for the aggregate of its series"),
         }
-        if let Some(mut forecast) = self.forecast.take() {
-            forecast.slack = forecast.slack - self.movement_from(self.len() - 1);
-            self.forecast = Some(forecast);
-        }
     }
 
     pub(super) fn truncate(&mut self, length: usize) {
-        self.forecast = None;
         if let Some((time, entries)) =
             self.time(length).zip(self.table.as_mut().and_then(|table| table.entry_series.as_mut()))
         {
@@ -272,13 +263,6 @@ impl Series {
             SeriesColumn::Texts(texts) => Amount::from_count(texts.count_from(start)),
             SeriesColumn::Numbers(sums) => sums.sum_from(start),
         }
-    }
-
-    /// Returns the sum of the absolute changes that the values from `start` on can make to a total.
-    pub(super) fn movement_from(&self, start: usize) -> Amount {
-        let SeriesColumn::Numbers(sums) = &self.column else { return Amount::from_count(self.len() - start) };
-        let negative = sums.negative_sum(start..self.len());
-        sums.sum_from(start) - negative - negative
     }
 
     pub(super) fn memory_bytes(&self) -> usize {

@@ -2,7 +2,8 @@
 //!
 //! Totals on `/payment[amount > 50]` and `/payment[amount > 90]` share a series, but count different values. Prefix
 //! sums cannot leave values out, so these totals are added up directly. For a long window, the series caches the last
-//! total, and slides it by adding and subtracting values at its ends.
+//! total, and slides it by adding and subtracting values at its ends. Without that cache, 300 limits on the turnover
+//! above an amount cost over 20 times as much on an account with a payment every second.
 
 use super::arrival::{Arrival, distinct_texts, numbers};
 use super::moment::SeriesRow;

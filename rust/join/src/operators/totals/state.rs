@@ -81,7 +81,7 @@ pub(crate) struct TotalState {
     /// A cache of the subjects under which release 0.3.0 recorded the possible losses of each query.
     pub(super) legacy_subjects: HashMap<QueryId, LossSubjects, FixedState>,
     /// The population version at the last `sync_with`.
-    pub(super) version: u64,
+    version: u64,
     log_position: LogPosition,
     bytes: usize,
     value_count: usize,
