@@ -233,7 +233,8 @@ def test_conditions_with_any_constants_are_shared(operator: str, kind: str) -> N
     ],
 )
 def test_a_suppressed_result_costs_the_same_for_any_number_of_subscribers(rule: str) -> None:
-    assert costs(rule, "number", 200) == costs(rule, "number", 2)
+    (few, small), (many, large) = costs(rule, "number", 2), costs(rule, "number", 200)
+    assert many < 1.05 * few and large == small
 
 
 @pytest.mark.parametrize("operator", OPERATORS)

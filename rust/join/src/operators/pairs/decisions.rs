@@ -505,18 +505,6 @@ impl DecisionCache {
         decision
     }
 
-    /// Builds a decision for [`Decision::may_hold`] without some queries. It is not cached.
-    pub(super) fn decide_without(
-        &mut self,
-        population: &Population,
-        set: EdgeSetId,
-        is_left_out: impl Fn(&QueryId) -> bool,
-    ) -> Decision {
-        let mut queries = self.queries(population, set);
-        queries.retain(|query| !is_left_out(query));
-        Decision::new(population, &queries, [&[]; 2])
-    }
-
     /// Returns the numbers of cached sets and decisions.
     pub(crate) fn counts(&self) -> (usize, usize) {
         (self.sets.len(), self.by_key.len())

@@ -328,7 +328,7 @@ impl PairOperator<'_> {
                 run.output.results.len() + run.waiting.len() + run.grouped.matches.len() + run.output.count as usize
             };
             let earlier_matches = match_count(run);
-            while let Some(mut partners) = self.next_round(run, &mut search, tuple, is_left) {
+            while let Some(mut partners) = self.next_round(run, &mut search, tuple) {
                 partners.retain(|id| {
                     let head = &mut self.state.heads[*id as usize];
                     head.edges = NO_EDGES;
@@ -574,9 +574,6 @@ impl PairOperator<'_> {
     ) {
         let population = run.population;
         let stored = &self.state.tuples[other];
-        if run.saturation.covers(candidate.query, tuple, stored) {
-            return;
-        }
         let query = &population.queries()[candidate.query];
         let (left, right) = if is_left { (tuple, stored) } else { (stored, tuple) };
         if self.state.is_late_for(left, query.stream_set) || self.state.is_late_for(right, query.stream_set) {
@@ -688,9 +685,6 @@ impl PairOperator<'_> {
                 let mut found = self.state.query_result(id, sides, nodes.clone());
                 if query.key.quiet.is_some() {
                     found.key = self.state.quiet_keys(&query.key, sides, &nodes);
-                    if let Some((partner, is_left)) = other {
-                        self.saturate(run, &found, [tuple, &self.state.tuples[partner]], is_left);
-                    }
                 }
                 run.output.results.push(found);
             }

@@ -197,7 +197,7 @@ impl PairOperator<'_> {
                 // Only later tuples can be partners, and most of the list is earlier.
                 || (is_left && decision.two_way.is_empty() && distances[1] < distances[0] / 2)
                 || distances[0].max(distances[1]) / 2 > decision.longest_window();
-            cursors.push(IndexCursor::new((list.value, operand), list.payer.clone(), edges, decision));
+            cursors.push(IndexCursor::new((list.value, operand), list.payer.clone(), decision));
         }
         if !is_selective {
             return;
