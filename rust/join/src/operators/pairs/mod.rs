@@ -321,7 +321,7 @@ impl PairOperator<'_> {
         let (first_pair, first_result, first_waiting) =
             (self.state.counters.pairs, run.output.results.len(), run.waiting.len());
         let first_grouped = run.grouped.matches.len();
-        self.add_skipped_edges(run, &mut lists, &touched, &payer);
+        self.add_skipped_edges(run, &lists, &touched, &payer);
         self.pair_with(run, tuple, is_left, &touched, &payer);
         if let Some(mut search) = lists.search.take() {
             let match_count = |run: &JoinRun<'_>| {
@@ -334,7 +334,7 @@ impl PairOperator<'_> {
                     head.edges = NO_EDGES;
                     std::mem::replace(&mut head.search_stamp, *self.search_stamp) != *self.search_stamp
                 });
-                self.add_skipped_edges(run, &mut lists, &partners, &payer);
+                self.add_skipped_edges(run, &lists, &partners, &payer);
                 self.pair_with(run, tuple, is_left, &partners, &payer);
             }
             self.state.slow_searches.check_tests(run.population, search.new_tuple, match_count(run) - earlier_matches);
