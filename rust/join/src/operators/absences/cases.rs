@@ -158,26 +158,6 @@ impl Case<'_> {
         self.allowance.charge(cost)
     }
 
-    /// Lowers `lowest` to the smallest lower bound of an open query with a window of at least `from`, by bisection. Bounds
-    /// that are not positive count as [`STRICTLY_LATER`].
-    pub(super) fn lower_to_first_open_gap(&mut self, from: i64, lowest: &mut i64) -> Option<()> {
-        let (min, max) = self.shape.members.corners();
-        let mut limits = Region::from(self.left_point.clone());
-        let (mut low, mut high) =
-            (min[MIN_GAP_AXIS].max(STRICTLY_LATER), max[MIN_GAP_AXIS].max(STRICTLY_LATER).min(*lowest - 1));
-        let mut gap = low;
-        while low <= high {
-            limits.point.limits[MIN_GAP_AXIS] = gap;
-            if self.has_open(from, Some(&limits), |row_match| !row_match.is_near_miss)? {
-                (*lowest, high) = (gap, gap - 1);
-            } else {
-                low = gap.checked_add(1)?;
-            }
-            gap = low.midpoint(high);
-        }
-        Some(())
-    }
-
     /// Whether [`Self::visit_open`] would visit any query. The window -1 ends that search at the first hit.
     pub(super) fn has_open(
         &mut self,

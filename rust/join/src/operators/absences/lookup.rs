@@ -11,7 +11,6 @@ use super::rows::Allowance;
 use super::watches::Partner;
 use crate::ids::{TupleId, ValueId};
 use crate::plan::absences::member_tree::FIRST_BOUND_AXIS;
-use crate::plan::absences::member_tree::MIN_GAP_AXIS;
 use crate::plan::absences::open_queries::OpenQueries;
 use crate::plan::absences::shapes::{Awaited, Shape, WatchPlan};
 use crate::plan::parts::{OperandId, SourceId};
@@ -247,10 +246,9 @@ impl AbsenceOperator<'_> {
         self.offer_to_watch(population, (left, queries.awaited), right);
         let (request, reply) = (&self.state.tuples[left], &self.state.tuples[right]);
         if is_watched(request, reply.time, reply.serial) {
-            let first = self.first_open_gap(left, queries).map_or(i64::MIN, |gap| request.time.saturating_add(gap));
-            let relevant_times = self.waits_until(left, queries).map(|until| (first, until));
-            index.narrow(position, relevant_times);
-            relevant_times.filter(|(first, until)| (*first..=*until).contains(&reply.time))?;
+            let until = self.waits_until(left, queries);
+            index.narrow(position, until.map(|until| (i64::MIN, until)));
+            until.filter(|until| reply.time <= *until)?;
         } else if let Some(gap) = self.min_relevant_gap(left, queries).filter(|_| self.watches.waited.is_empty()) {
             index.narrow(position, Some((request.time.saturating_add(gap), i64::MAX)));
         }
@@ -295,7 +293,6 @@ impl AbsenceOperator<'_> {
             if self.state.is_committed(right) {
                 self.offer_to_watch(population, (left, awaited), right);
                 let other = self.state.tuples[right].time;
-                shortest = self.first_open_gap(left, queries).map_or(shortest, |gap| gap.max(shortest));
                 if let Some(gap) = (other <= time).then(|| self.min_relevant_gap(left, queries)).flatten() {
                     shortest = shortest.max(gap);
                 }
@@ -309,22 +306,6 @@ impl AbsenceOperator<'_> {
         }
         self.state.slow_searches.check_tests(population, request, 0);
         self.state.return_index(key.0, index);
-    }
-
-    /// If all open queries of a left tuple have a positive lower bound, returns the smallest. No earlier reply matters,
-    /// because pauses only shorten gaps. A request that may have waited in an input can have longer gaps, and is left out.
-    fn first_open_gap(&self, left: TupleId, queries: &QueriesBetween<'_>) -> Option<i64> {
-        queries.absences.iter().find(|shape| shape.members.corners().1[MIN_GAP_AXIS] > STRICTLY_LATER)?;
-        let id = self.watches.find(left, queries.awaited)?;
-        if self.watches.waited_since(id).is_some() {
-            return None;
-        }
-        let (watch, tuple, mut lowest) = (&self.watches.by_id[id], &self.state.tuples[left], i64::MAX);
-        let from = watch.due.saturating_sub(tuple.time + self.watches.delay(id));
-        self.visit_cases(queries.absences, false, (tuple, None), &watch.partners, |case| {
-            case.lower_to_first_open_gap(from, &mut lowest)
-        });
-        (lowest > STRICTLY_LATER).then_some(lowest)
     }
 
     /// Returns the smallest gap that still matters to a watched left tuple. Returns `None` while a reply just before
