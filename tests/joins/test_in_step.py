@@ -1,4 +1,4 @@
-"""Engines that read the same documents share their parse and witnesses, and answer as each would alone."""
+"""Engines that read the same documents share their parse and texts, and answer as each would alone."""
 
 from __future__ import annotations
 

@@ -9,8 +9,7 @@ use super::outcome::Outcome;
 use super::prefetch::{PREFETCH_DOCUMENTS, prefetch_documents};
 use super::publish::{ExtractedDocument, OutputOptions, publish};
 use super::saved::state::{DroppedSubscriptions, RestoreError, restore, save};
-use crate::extract::shared_witnesses::SharedWitnesses;
-use crate::extract::witnesses::{PublishedDocument, Witnesses, extract_witnesses};
+use crate::extract::witnesses::{PublishedDocument, RootTexts, Witnesses, extract_witnesses};
 use crate::plan::population::{Population, Worker};
 use crate::plan::registration::registry::Joins;
 use crate::plan::streams::stream_sets::StreamSetId;
@@ -225,22 +224,21 @@ impl Session {
         document: &Document,
         stream: Option<&str>,
     ) -> Extraction {
-        let published = PublishedDocument { document, stream, is_derived: false };
-        let witnesses =
-            extract_witnesses(population, worker, published, self.results || population.publishes()).into_owned();
-        Extraction { time: self.timestamp_paths.read(document, stream, population.cost_limit()), witnesses }
+        self.extract_shared(population, worker, document, stream, &mut RootTexts::default())
     }
 
     /// Like [`Self::extract`], for a document that other sessions read too. `shared` must serve only this document.
     pub fn extract_shared(
         &self,
         population: &Population,
+        worker: &mut Worker,
         document: &Document,
         stream: Option<&str>,
-        shared: &mut SharedWitnesses,
+        shared: &mut RootTexts,
     ) -> Extraction {
         let published = PublishedDocument { document, stream, is_derived: false };
-        let witnesses = shared.get_or_extract(population, published, self.results || population.publishes());
+        let texts = (self.results || population.publishes()).then_some(shared);
+        let witnesses = extract_witnesses(population, worker, published, texts).into_owned();
         Extraction { time: self.timestamp_paths.read(document, stream, population.cost_limit()), witnesses }
     }
 

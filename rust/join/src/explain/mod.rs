@@ -146,7 +146,7 @@ fn extract_all<'d>(population: &Population, documents: &[GivenDocument<'d>]) -> 
         .map(|candidate| {
             let published =
                 PublishedDocument { document: candidate.document, stream: candidate.stream, is_derived: false };
-            extract_witnesses(population, &mut worker, published, false)
+            extract_witnesses(population, &mut worker, published, None)
         })
         .collect();
     population.return_worker(worker);

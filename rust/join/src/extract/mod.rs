@@ -6,7 +6,6 @@
 pub(crate) mod doubts;
 mod mentions;
 mod search;
-pub mod shared_witnesses;
 pub mod value_text;
 mod variants;
 pub mod witnesses;

@@ -52,7 +52,7 @@ pub struct Witness<'d> {
 
 /// Caches the serialised roots of one document, since many sources and populations may have the same root.
 #[derive(Debug, Default)]
-pub(super) struct RootTexts {
+pub struct RootTexts {
     /// Most documents have a single root, and need no hash table.
     first: Option<(NodeId, RootText)>,
     others: HashMap<NodeId, RootText, FixedState>,
@@ -149,20 +149,10 @@ pub(crate) struct PublishedDocument<'a> {
     pub(crate) is_derived: bool,
 }
 
-/// Extracts the witnesses of a document, with serialised roots if `texts` is set. Expensive pattern nodes are retried
-/// after all others have been searched; see [`Budget`].
+/// Extracts the witnesses of a document. Expensive pattern nodes are retried after all others have been searched; see
+/// [`Budget`]. With `texts`, the roots are serialised. Other populations may share that cache, and a cached text is
+/// charged like a new text, so that no answer depends on those populations.
 pub(crate) fn extract_witnesses<'d>(
-    population: &Population,
-    worker: &mut Worker,
-    published: PublishedDocument<'d>,
-    texts: bool,
-) -> Witnesses<'d> {
-    extract_with_texts(population, worker, published, texts.then_some(&mut RootTexts::default()))
-}
-
-/// Like [`extract_witnesses`], with a cache of roots that other populations share. A cached text is charged like a new
-/// text, so that no answer depends on those populations.
-pub(super) fn extract_with_texts<'d>(
     population: &Population,
     worker: &mut Worker,
     published: PublishedDocument<'d>,

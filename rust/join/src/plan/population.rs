@@ -4,7 +4,6 @@
 
 use super::conditions::Forms;
 use super::diagnostics::unselective_groups::UnselectiveJoins;
-use super::identity::stable_names::StableName;
 use super::pairs::set_trie::SetTrie;
 use super::pairs::step_groups::StepGroupId;
 use super::parts::{NO_PATH, Parts, PatternNodeId, QueryId, SourceId};
@@ -27,7 +26,7 @@ use sardonyx_query::syntax::xpath::parser::QueryLimits;
 use sardonyx_query::syntax::xscl::ast::OperatorKind;
 use std::borrow::Cow;
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::sync::{Arc, Mutex, PoisonError};
 
 /// The caches and buffers that one thread needs for extraction. It keeps the snapshot that its caches belong to,
 /// because a merge may replace the current snapshot meanwhile.
@@ -96,7 +95,6 @@ pub struct Population {
     pub(super) unselective: UnselectiveJoins,
     /// New subscriptions whose unselective group can be determined only after their filters exist.
     pub(super) unclassified: Vec<SubscriptionId>,
-    pub(crate) fingerprint: Fingerprint,
 }
 
 /// The state of the shared filter index that belongs to this version of the population.
@@ -158,7 +156,6 @@ impl Population {
             matcher: Arc::new(Inverted::new(Settings { cost_limit, ..Settings::default() })),
             unselective: UnselectiveJoins::default(),
             unclassified: Vec::new(),
-            fingerprint: Fingerprint::default(),
         }
     }
 
@@ -386,7 +383,3 @@ impl Population {
         self.matcher.settings().cost_limit
     }
 }
-
-/// A lazily computed hash of everything that extraction reads from a population (`extract/shared_witnesses.rs`).
-#[derive(Clone, Debug, Default)]
-pub(crate) struct Fingerprint(pub(crate) OnceLock<Option<StableName>>);

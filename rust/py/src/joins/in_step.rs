@@ -1,8 +1,7 @@
 //! Several join states that read the same documents, within one bound on what they make.
 //!
 //! A document is parsed once for all of its readers, and they share the text of each root, in their states too.
-//! Readers with the same patterns share all witnesses. Each reader pays as if it were alone, so its answers and its
-//! quotas do not depend on the others.
+//! Each reader pays as if it were alone, so its answers and its quotas do not depend on the others.
 
 use super::{Columns, JoinState, add_unreadable, outcome_dict, outcome_tables};
 use crate::arrivals::Arrivals;
@@ -20,7 +19,7 @@ use sardonyx_join::Population;
 use sardonyx_join::engine::outcome::Outcome;
 use sardonyx_join::engine::publish::OutputOptions;
 use sardonyx_join::engine::session::{BatchOptions, ExtractedBatch, ExtractionError, InputDocument};
-use sardonyx_join::extract::shared_witnesses::SharedWitnesses;
+use sardonyx_join::extract::witnesses::RootTexts;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -29,16 +28,20 @@ fn size_of_notifications(outcome: &Outcome) -> usize {
     outcome.notifications.iter().map(|(_, own)| ROW_SIZE + own.result.as_deref().map_or(0, str::len)).sum()
 }
 
-/// Gives a document to one reader; `shared` has what its earlier readers have found.
+/// Gives a document to one reader; `shared` has the roots that its earlier readers have serialised.
 fn join_one(
     state: &JoinState,
     index: &Index,
     given: &InputDocument<'_>,
-    shared: &mut SharedWitnesses,
+    shared: &mut RootTexts,
 ) -> (Vec<(u32, ExtractionError)>, Outcome) {
     let take_apart = |population: &Arc<Population>| {
         let extract = process_document(&given.input, index.document_limits(), |document| {
-            state.session.extract_shared(population, document, given.input.stream, shared)
+            let mut worker = population.worker();
+            let extraction =
+                state.session.extract_shared(population, &mut worker, document, given.input.stream, shared);
+            population.return_worker(worker);
+            extraction
         });
         let mut taken = ExtractedBatch::default();
         taken.add(population, given, extract);
@@ -85,7 +88,7 @@ pub(crate) fn join_in_step<'py>(
                 _ => None,
             };
             let input = DocumentInput { parsed: given.input.parsed.or(tree.as_ref()), ..given.input };
-            let (mut shared, mut needs_follow_up) = (SharedWitnesses::default(), false);
+            let (mut shared, mut needs_follow_up) = (RootTexts::default(), false);
             for reader in own {
                 let (state, index) = (states[*reader].0.get(), states[*reader].1.get());
                 let (_, all, errors) = found

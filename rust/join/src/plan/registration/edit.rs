@@ -12,7 +12,7 @@ use crate::plan::identity::meaning::is_spelling_of;
 use crate::plan::pairs::step_groups::StepPlace;
 use crate::plan::parts::{OperandId, PatternNodeId, QueryId, SourceId, SourceKind};
 use crate::plan::patterns::paths::PathId;
-use crate::plan::population::{FilterSnapshot, Fingerprint, Population};
+use crate::plan::population::{FilterSnapshot, Population};
 use crate::plan::query::{PartReferences, Query, SubscriptionId};
 use crate::plan::subscription::BlockLayout;
 use crate::plan::subscription::{RegisterError, Registration, ResultTemplate, Subscription, TotalNames};
@@ -303,7 +303,6 @@ impl Population {
     /// If there are more distinct pattern nodes than one index can number.
     pub fn finish_edits(&mut self) {
         self.is_changing = false;
-        self.fingerprint = Fingerprint::default();
         self.update_filters();
         for subscription in std::mem::take(&mut self.unclassified) {
             // The subscription may have been replaced within the same version.

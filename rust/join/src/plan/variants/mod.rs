@@ -98,10 +98,6 @@ impl Variants {
         self.by_id.get(id.checked_sub(VARIANT_BIT)?)
     }
 
-    pub(crate) fn iter(&self) -> impl Iterator<Item = (VariantId, &Variant)> {
-        self.by_id.iter().map(|(id, variant)| (id + VARIANT_BIT, variant))
-    }
-
     pub(crate) fn count(&self) -> usize {
         self.by_id.count()
     }
