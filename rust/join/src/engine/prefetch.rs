@@ -3,6 +3,8 @@
 //! With thousands of patterns, nearly every pointer that joining follows is a cache miss, and each miss waits for the
 //! one before. Here each *stage* follows one pointer for all documents, so the processor overlaps their loads.
 //! `black_box` keeps the compiler from removing unused reads.
+//!
+//! Prefetching serves the workload of the benchmark `esper`, in which each of 10,000 customers has a pattern.
 
 use super::Engine;
 use super::publish::ExtractedDocument;

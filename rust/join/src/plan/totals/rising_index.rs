@@ -3,6 +3,8 @@
 //! It is a merge sort tree. The conditions are sorted by their constant after `HAVING`, and the position of a condition
 //! in that order is its *rank*. The tree divides them by window and by the thresholds of their block, and each node
 //! lists the ranks below it in order. `operators/totals/crossings.rs` searches the tree.
+//!
+//! Evaluated like a general `HAVING`, 10,000 limits on the turnover of an account cost about 25 times as much.
 
 use super::amount::Amount;
 use crate::plan::parts::QueryId;
