@@ -9,4 +9,3 @@ pub(crate) mod persistent;
 pub(crate) mod point_sets;
 pub(crate) mod slab;
 pub(crate) mod slice_pool;
-pub(crate) mod small_map;

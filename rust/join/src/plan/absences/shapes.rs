@@ -9,7 +9,6 @@ use super::row_layout::RowLayout;
 use crate::collections::kd_subsets::KdSubset;
 use crate::collections::number_sets::NumberSet;
 use crate::collections::persistent::{Durations, IdList};
-use crate::collections::small_map::SmallMap;
 use crate::plan::conditions::{Form, TermTable};
 use crate::plan::identity::stable_names::{StableName, StableNames};
 use crate::plan::parts::Reading;
@@ -216,14 +215,14 @@ impl Awaited {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct WatchPlan {
     /// The queries that read the source on their left. A tuple opens one watch for each entry.
-    pub(crate) shapes: SmallMap<Awaited, SmallVec<[Arc<Shape>; 1]>>,
+    pub(crate) shapes: BTreeMap<Awaited, SmallVec<[Arc<Shape>; 1]>>,
     /// The first operand of the source's root that lists variants or steps.
     members_operand: Option<OperandId>,
     /// For each bound on that operand, the replies that its queries await, with their counts.
     awaited_by_bound: RedBlackTreeMapSync<(i64, Awaited), usize>,
     /// The distinct lists of key operands with their numbers of queries: at 0 for the right side, and at 1 for the
     /// left.
-    pub(crate) keys: [SmallMap<IdList, u32>; 2],
+    pub(crate) keys: [BTreeMap<IdList, u32>; 2],
     /// The streams of the requests that this source's tuples can answer, with their counts.
     pub(crate) request_streams: BTreeMap<StreamSelector, u32>,
     pub(crate) max_window: i64,
@@ -258,7 +257,7 @@ impl WatchPlan {
         }
         for members in groups.iter().filter(|members| !members.is_empty()) {
             let awaited = Awaited::by(&population.queries()[members[0].0.query].key);
-            watch_plan.shapes.get_or_default(awaited).push(Arc::new(Shape::new(population, members)));
+            watch_plan.shapes.entry(awaited).or_default().push(Arc::new(Shape::new(population, members)));
         }
         watch_plan
     }
@@ -290,7 +289,7 @@ impl WatchPlan {
         for (is_left, _) in key.sides().filter(|(_, side_source)| *side_source == source) {
             let keys = &mut self.keys[usize::from(is_left)];
             let operands = IdList::from_slice(&key_operands(population, key, is_left));
-            let count = keys.get_or_default(operands.clone());
+            let count = keys.entry(operands.clone()).or_default();
             *count = count.wrapping_add_signed(change as i32);
             if *count == 0 {
                 keys.remove(&operands);
@@ -309,7 +308,7 @@ impl WatchPlan {
     pub(crate) fn count_member(&mut self, population: &Population, member: ShapeMember, since: u64, is_added: bool) {
         let query_of = |member: ShapeMember| &population.queries()[member.query];
         let (awaited, member_key) = (Awaited::by(&query_of(member).key), shape_key(query_of(member)));
-        let shapes = self.shapes.get_or_default(awaited);
+        let shapes = self.shapes.entry(awaited).or_default();
         let point = point_of(population, member, since);
         match shapes
             .iter_mut()
