@@ -125,7 +125,7 @@ def test_the_metrics_and_settings_that_the_pages_name_exist(tmp_path: Path) -> N
     shown = r"^(?:# TYPE (?=sardonyx_pipeline_lag_))?(sardonyx_\w+)"
     assert named <= set(re.findall(shown, asyncio.run(scrape()), re.MULTILINE))
 
-    limits = manual.read("reference/limits.md") + manual.read("guides/delivery.md")
+    limits = "".join(map(manual.read, ("reference/limits.md", "guides/delivery.md", "guides/time.md")))
     settings = set(re.findall(r"`((?:broker|webhooks)\.[\w.]+)`", limits))
     settings |= {f"broker.{name}" for name in re.findall(r"`((?:joins|limits)\.[\w.]+)`", limits)}
     assert len(settings) > 5

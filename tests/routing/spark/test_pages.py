@@ -97,7 +97,7 @@ def test_the_kafka_source_replaces_the_folder(servers, tmp_path):
 def test_the_prefilter(servers, tmp_path):
     admin = Administrator(servers)
     admin.create("all-alerts", "wanted")
-    (pipeline,) = blocks(manual.read("reference/limits.md", "The prefilter"), "yaml", servers)
+    (pipeline,) = blocks(manual.read("guides/service-operations.md", "The prefilter"), "yaml", servers)
 
     def step():
         each = (alert(f"{kind}-{uuid.uuid4().hex}", "", severity=kind) for kind in ("Minor", "Severe"))

@@ -43,7 +43,7 @@ _Source: TypeAlias = str | os.PathLike[str] | bytes
 
 _MOST_FILES, _MOST_TAGS, _MOST_LEVELS = 8, 20_000, 6
 _MOST_MEMBERS = 1000
-"""Of so many files and members of archives, the root element is looked up."""
+"""The most files and members of archives whose root element is looked up: the largest files, and the first members."""
 _HEAD_BYTES = 4 * 1024 * 1024
 """A file with more bytes is large: as one row, it may exceed the limits."""
 _MANY_RECORDS, _VERY_MANY_RECORDS = 20, 500

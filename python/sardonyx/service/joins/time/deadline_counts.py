@@ -14,6 +14,7 @@ from sardonyx.joins.engine import JoinEngine
 __all__ = ["DeadlineCounts", "count_deadlines"]
 
 _MOST_VISITS = 400_000
+"""If joins times deadlines exceed this, timers are counted instead, and the sum is marked as an estimate."""
 _VISITS_PER_JOIN = 100
 """The fixed cost of asking for one join."""
 

@@ -36,7 +36,11 @@ from sardonyx.store.service.join_state import tenant_key
 __all__ = ["Pacing"]
 
 _SMALL_BYTES = 2**20
-"""While an input reads a backlog, a larger state gets no documents that are ahead of that input."""
+"""While an input reads a backlog, a larger state gets no documents that are ahead of that input.
+
+An eighth of the state's limit takes its place if that is less. If the slower input is only quiet or failing, documents
+wait from half to three quarters of the limit on, depending on the state's usual size; see `Pacing._thresholds`.
+"""
 _PAGE_ROWS, _PAGE_BYTES = 500, 2 * 2**20
 """The most documents that leave a queue in one transaction, and their `_estimated_bytes`."""
 _NEVER_US, _FOREVER_US = -(2**62), 2**62
@@ -120,6 +124,7 @@ class Pacing:
         """Whether an owner's state may be full because of a backlog or an outage, rather than because of its windows.
 
         The excuse lasts until the state has room again, since an undated backlog stays in the state for a whole window.
+        The state has room once a quarter of its limit is free.
         """
         is_new = owner not in self._excused and (owner in self._overflowed or self._timekeeper.is_held(owner))
         if is_new and (engine := self._deadlines.engine(owner)) is not None:
