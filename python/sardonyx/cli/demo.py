@@ -25,7 +25,7 @@ _ORDERS_PER_DAY = 800
 _NEXT_STEPS = {
     "sardonyx serve": "make an alert for a news feed in your browser",
     "sardonyx match --help": "match your own files",
-    "sardonyx demo --tour": "see real alerts from satellites, dead letters and an explanation",
+    "sardonyx demo --tour": "see real messages from satellites, dead letters and an explanation",
     "docs/tutorial.md": "learn the rest in ten minutes",
 }
 

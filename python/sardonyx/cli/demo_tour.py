@@ -37,21 +37,21 @@ def show_tour(keep: Path | None) -> None:
         results = local_path(keep, "--keep") if keep is not None else Path(scratch) / "results"
         if pipeline.has_results(data, results):
             out.print(Text(f"Replacing the results of an earlier demo in {results}"))
-        _head(out, "1. The pipeline: alerts -> one column more -> notifications")
+        _head(out, "1. The pipeline: documents -> one column more -> notifications")
         out.print(Syntax(inspect.getsource(pipeline.match_alerts), "python", background_color="default"))
         done = pipeline.run(local_session(), data, results)
         counts = done.counts
         out.print(
-            f"{counts['documents']} alerts, {counts['matched_documents']} of them matched: {counts['notifications']} "
+            f"{counts['documents']} documents, {counts['matched_documents']} of them matched: {counts['notifications']} "
             f"notifications, and {len(done.notifications) - counts['notifications']} of joins"
         )
         _head(out, "2. Who gets what")
         _show_notifications(out, data, done.notifications)
-        _head(out, "3. What transformations made of alerts, and a join of two: one result of each")
+        _head(out, "3. What transformations made of documents, and a join of two: one result of each")
         _show_results(out, done.notifications)
         _head(out, "4. What could not be processed, and why")
         out.print(common.refusals("Dead letters", done.dead_letters))
-        _head(out, "5. Why: one subscription and one alert, explained")
+        _head(out, "5. Why: one subscription and one document, explained")
         _explain(out, data)
         _head(out, "6. Where to go from here")
         _next_steps(out, data, pipeline.SENT, results if keep is not None else None)
@@ -68,7 +68,7 @@ def _show_notifications(out: Console, data: Path, rows: list[dict[str, Any]]) ->
     }
     table = Table(border_style="dim", header_style="bold")
     table.add_column("subscription", style="green", no_wrap=True)
-    table.add_column("alerts", justify="right")
+    table.add_column("documents", justify="right")
     table.add_column("wants", overflow="fold", ratio=1)
     table.add_column("for example", overflow="ellipsis", no_wrap=True, style="dim", max_width=34)
     for entry in yaml.safe_load((data / "subscriptions.yaml").read_text(encoding="utf-8"))["subscriptions"]:
@@ -81,7 +81,7 @@ def _show_results(out: Console, rows: list[dict[str, Any]]) -> None:
     table = Table(border_style="dim", header_style="bold", show_lines=True)
     table.add_column("subscription", style="green", no_wrap=True)
     table.add_column("result", overflow="fold", ratio=1)
-    table.add_column("of the alert", overflow="ellipsis", no_wrap=True, style="dim", max_width=34)
+    table.add_column("of the document", overflow="ellipsis", no_wrap=True, style="dim", max_width=34)
     made = [row for row in rows if row["result"] is not None and len(row["result"]) <= _RESULT_CHARACTERS]
     # The longest says most; of equally long ones the last by name.
     best = {row["subscription_id"]: row for row in sorted(made, key=lambda r: (len(r["result"]), r["document_id"]))}

@@ -46,9 +46,9 @@ def demo() -> None:
                 network.register(site, broker[name])
         alerts = [Document(file.name, file.read_bytes()) for file in sorted((data / "alerts").iterdir())]
         delivery = network.publish("greenbelt", *alerts)
-    out.print(f"{len(alerts)} alerts are published at greenbelt. Links: greenbelt - geneva - paranal\n")
+    out.print(f"{len(alerts)} documents are published at greenbelt. Links: greenbelt - geneva - paranal\n")
     carried = Counter((one, other) for one, other, _ in delivery.forwarded)
-    links = Table("link", "alerts that it carried", title="Forwarded to matching subscribers")
+    links = Table("link", "documents that it carried", title="Forwarded to matching subscribers")
     for one, other in LINKS:
         links.add_row(f"{one} -> {other}", f"{carried[one, other]} of {len(alerts)}")
     out.print(links)

@@ -380,7 +380,7 @@ def counted(counts: Mapping[str, int]) -> str:
         + (f" ({unjoined:,} of joins)" if unjoined else ""),
     ]
     if outlines := counts.get("outlines"):
-        parts.append(f"{common.counted(outlines, 'alert')} as id and area")
+        parts.append(f"{common.counted(outlines, 'public alert')} as id and area")
     if duplicates := counts.get("duplicates"):
         parts.append(common.counted(duplicates, "duplicate"))
     if undecided := counts.get("undecided_pairs"):

@@ -185,7 +185,9 @@ class Profile(Settings, frozen=True):
     feed: Feed | None = Field(
         None, description="How `Profile.split` splits feeds. The service splits only RSS, Atom and JSON Feed."
     )
-    search: Search | None = Field(None, description="Where alerts look for words; by default in the whole document.")
+    search: Search | None = Field(
+        None, description="Where the console's alerts look for words; by default in the whole document."
+    )
     envelopes: tuple[Envelope, ...] = Field((), description="Wrappers in which its documents travel.")
     examples: tuple[Example, ...] = Field((), description="Queries to start from.")
     filter_namespaces: dict[str, str | tuple[str, ...]] = Field(

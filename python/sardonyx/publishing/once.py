@@ -203,8 +203,8 @@ class KeyReader:
         for alert in (each for each in ended if isinstance(each, Outline)):
             unknown |= {name: alert.document_id for name, rule in rules if rule.path.name not in alert.keys}
         message = (
-            "this document ends the alert {!r}, which came before this once_per and was not stored. If that alert had "
-            "the key of a notified one, later alerts with the key stay suppressed until it expires"
+            "this document ends the public alert {!r}, which came before this once_per and was not stored. If that "
+            "public alert had the key of a notified one, later documents with the key stay suppressed until it expires"
         )
         return [DeadLetter("once_per", message.format(it), subscription_id=name) for name, it in unknown.items()]
 

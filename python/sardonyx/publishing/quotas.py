@@ -74,8 +74,8 @@ class Quotas(Settings, frozen=True):
         ge=0,
         le=2**50,
         description="The size of its subscriptions and endpoints. A query counts 32 times its text, for its compiled "
-        "form, so the default holds 10,000 queries of about 150 characters. One subscription or draft may take an "
-        "eighth.",
+        "form, so the default holds 10,000 queries of about 150 characters. One subscription may take an "
+        "eighth, even if it is only tried and not registered.",
     )
     notification_bytes_per_day: int = Field(
         default=512 * _MIB,

@@ -45,7 +45,7 @@ class StreamRules(Settings, frozen=True):
         "publishing keeps an SBDH whole, and any envelope for which the publisher gives an id.",
     )
     follow_references: bool = Field(
-        default=True, description="Whether updates and cancellations reach the recipients of their alert."
+        default=True, description="Whether updates and cancellations reach the recipients of their public alert."
     )
     follow_without_result: bool = Field(
         default=False, description="Whether they also reach a transformation whose result for them is empty."

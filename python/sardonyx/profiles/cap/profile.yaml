@@ -57,7 +57,7 @@ envelopes:
     documents: /*/env:content//*[local-name() = 'alert']
 
 examples:
-  - title: Severe and extreme alerts
+  - title: Severe and extreme public alerts
     query: //cap:info[cap:severity = 'Severe' or cap:severity = 'Extreme']
     matches: [flood.xml, storm.xml, wildfire-1.1.xml]
   - title: Act now
@@ -66,7 +66,7 @@ examples:
   - title: Floods, whatever the language
     query: //cap:info[contains(cap:event, 'lood') or contains(cap:event, 'ochwasser')]
     matches: [flood.xml]
-  - title: Real alerts only, no tests or exercises
+  - title: Real public alerts only, no tests or exercises
     query: /cap:alert[cap:status = 'Actual']
     matches: [flood.xml, storm.xml, storm-cancelled.xml, wildfire-1.1.xml]
   - title: What was cancelled

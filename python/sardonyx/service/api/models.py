@@ -40,7 +40,7 @@ class Model(BaseModel):
 
 
 class Draft(Model):
-    """A query, registered or not."""
+    """The query of a subscription, which need not be registered. It is unrelated to drafted fields."""
 
     query: str = Field(description="The text of the query.", examples=["//info[severity = 'Severe']"])
     language: str = Field(
@@ -464,7 +464,7 @@ class Question(Model):
     """A subscription and a document; for a join, several."""
 
     subscription_id: str | None = Field(default=None, description="A registered subscription.")
-    draft: Draft | None = Field(default=None, description="Or an unregistered one.")
+    draft: Draft | None = Field(default=None, description="Or a subscription that is not registered.")
     document: Number | None = Field(default=None, description="The number of a stored document.")
     payload: str | None = Field(default=None, description="Or any document.")
     stream: str | None = Field(default=None, description="The stream of `payload`.")

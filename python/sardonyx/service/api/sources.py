@@ -23,8 +23,8 @@ __all__ = ["LONGEST_SECONDS", "opml_response", "router"]
 LONGEST_SECONDS = 7 * 86_400
 _OPML = "text/x-opml"
 _BACKLOG = (
-    "Whether old entries notify, such as those of the first poll. If not, they are only stored, except alerts that are "
-    "in force."
+    "Whether old entries notify, such as those of the first poll. If not, they are only stored, except public alerts "
+    "that are in force."
 )
 Id = Annotated[str, Path(max_length=100, description="The id of the source.")]
 

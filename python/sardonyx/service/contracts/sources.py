@@ -91,7 +91,7 @@ class Batch:
     """Without `is_in_order`: whether the batch brings the source nearer to being caught up. If no batch does, the
     source's hold ends after `hold_timeout`."""
     is_backlog: bool | None = None
-    """Whether the documents are old, and are stored without notifying, except alerts that are still in force.
+    """Whether the documents are old, and are stored without notifying, except public alerts that are still in force.
 
     None means yes during the first poll of a source with `notify_backlog: false`, and otherwise no."""
 
@@ -237,7 +237,8 @@ class SourceSettings(ConnectorSettings, frozen=True):
     notify_backlog: bool = Field(
         default=True,
         description="Whether what the first poll of a new feed or folder finds notifies. If not, it is only stored, "
-        "except alerts that are still in force; so are a feed's old entries that appear later or get a new footer.",
+        "except public alerts that are still in force. A feed's old entries that appear later or get a new footer are "
+        "only stored too.",
     )
 
     @model_validator(mode="after")

@@ -64,7 +64,7 @@ class BatchReport:
     any, `repaired_documents`, `rescued_values`, `join_dead_letters` and `oversized_records`
     (counted results that were too large for Kafka, and were written as dead letters). A single run with deadlines has
     `open_deadlines`. With `prefilter`: `documents`, `handed_over`, `dead_letters` and, if there are any, `outlines`
-    (unwanted alerts of which only id and area were forwarded). Without subscriptions: `documents`, `rows` (of all
+    (unwanted public alerts, forwarded as only their id and area). Without subscriptions: `documents`, `rows` (of all
     tables but the dead letters), `dead_letters`, `field_errors`, and any repairs and rescued values."""
     refused_subscriptions: int
     """Subscriptions that could not be registered, and so match nothing."""

@@ -116,8 +116,8 @@ def _outlines() -> Any:
         from sardonyx.publishing import outlines
     except (ImportError, MissingExtraError):
         logging.getLogger("sardonyx").warning(
-            "a subscription has an area or once_per, so all alerts are forwarded whole; install the extra `service` on "
-            "the executors to forward only the ids, areas and keys of unwanted ones"
+            "a subscription has an area or once_per, so all public alerts are forwarded whole; install the extra "
+            "`service` on the executors to forward only the ids, areas and keys of unwanted ones"
         )
         return None
     return outlines
