@@ -42,8 +42,8 @@ def show_tour(keep: Path | None) -> None:
         done = pipeline.run(local_session(), data, results)
         counts = done.counts
         out.print(
-            f"{counts['documents']} documents, {counts['matched_documents']} of them matched: {counts['notifications']} "
-            f"notifications, and {len(done.notifications) - counts['notifications']} of joins"
+            f"{counts['documents']} documents, {counts['matched_documents']} of them matched: "
+            f"{counts['notifications']} notifications, and {len(done.notifications) - counts['notifications']} of joins"
         )
         _head(out, "2. Who gets what")
         _show_notifications(out, data, done.notifications)
