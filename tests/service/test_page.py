@@ -125,7 +125,8 @@ def test_the_metrics_and_settings_that_the_pages_name_exist(tmp_path: Path) -> N
     shown = r"^(?:# TYPE (?=sardonyx_pipeline_lag_))?(sardonyx_\w+)"
     assert named <= set(re.findall(shown, asyncio.run(scrape()), re.MULTILINE))
 
-    limits = "".join(map(manual.read, ("reference/limits.md", "guides/delivery.md", "guides/time.md")))
+    pages = ("reference/limits.md", "guides/delivery.md", "guides/time.md", "guides/service-operations.md")
+    limits = "".join(map(manual.read, pages))
     settings = set(re.findall(r"`((?:broker|webhooks)\.[\w.]+)`", limits))
     settings |= {f"broker.{name}" for name in re.findall(r"`((?:joins|limits)\.[\w.]+)`", limits)}
     assert len(settings) > 5
