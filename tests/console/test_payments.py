@@ -4,12 +4,14 @@ import csv
 import io
 from dataclasses import replace
 from datetime import UTC, datetime, timedelta
+from pathlib import Path
 from urllib.parse import urlencode
 
 import pytest
 from lxml import html
 
 from sardonyx import Broker, Document
+from sardonyx.errors import SettingsError
 from sardonyx.profiles import Profile
 from sardonyx.service.accounts.rules import Rule, Selection
 from sardonyx.service.accounts.vocabulary import Vocabulary
@@ -27,6 +29,7 @@ BANK = Selection("", "camt", vocabulary=Vocabulary.of(CAMT), type="payment")
 INVOICES = Selection("", "ubl", vocabulary=Vocabulary.of(UBL), type="payable invoice")
 UNPAID = Rule("absence", INVOICES, BANK, "30", earlier="30", direction="outgoing")
 ACCOUNT, NAMED = "XX12 3456 0000 7890", transaction("Invoice R-1")
+MARKER = "<RmtInf><Strd><AddtlRmtInf>?REJECT?0</AddtlRmtInf></Strd></RmtInf>"
 RETURNED = transaction("R-1", more="<RtrInf><Rsn><Cd>AC04</Cd></Rsn></RtrInf>")
 
 
@@ -58,6 +61,10 @@ PAID = {
     "its national number": entry(transaction("R-1", account="345600007890").replace("IBAN>", "Othr>").replace(
         "<Othr>345600007890", "<Othr><Id>345600007890</Id>")),
     "from an account in another currency": entry(instructed("100.00", "EUR"), amount="94.10", currency="CHF"),
+    "a text in an entry without details": entry(more="<AddtlNtryInf>Invoice R-1</AddtlNtryInf>"),
+    "a text of the bank": entry(transaction(more="<AddtlTxInf>R-1</AddtlTxInf>")),
+    "an id beside a marker": entry(transaction(end_to_end="R-1", more=MARKER)),
+    "no account": entry(transaction("R-1", account="NOTPROVIDED")),
     "a status of a later version": entry(NAMED, status="<Cd>BOOK</Cd>"),
 }  # fmt: skip
 NOT_PAID = {
@@ -67,7 +74,9 @@ NOT_PAID = {
     "instalments": entry(NAMED, amount="50") * 2,
     "a part in a batch": entry(own_amount("5.00"), own_amount("100", "R-2"), amount="105"),
     "a batch without amounts": entry(NAMED, transaction("R-2"), amount="105"),
-    "less than was instructed": entry(instructed("100.00", "EUR"), amount="85.00"),
+    "a part with fees": entry(instructed("95.00", "EUR"), amount="105.00"),
+    "a part of the account": entry(transaction("R-1", account="3456")),
+    "the bank's text beside the payer's": entry(transaction("Rent"), more="<AddtlNtryInf>R-1</AddtlNtryInf>"),
     "another currency": entry(NAMED, currency="USD"),
     "the other direction": entry(NAMED, direction="CRDT"),
     "another account": entry(transaction("R-1", account="XX12345600007891")),
@@ -155,14 +164,10 @@ def test_the_reader_is_told_which_payments_came_back(site, mailbox):
     page = user.get("/subscriptions/Unpaid after 30 days")
     assert "gets no full payment from us, less 2.5 %" in page
     assert "Each is compared with the whole payment" in page
-    back = entry(RETURNED, direction="CRDT", amount="61.50")
-    user.publish_many("ubl", {number: invoice(number) for number in ("R-1", "R-7", "R-8")})
-    user.publish("camt", "s", statement("s", entry(transaction("R-7")), entry(NAMED), back))
-    rows = csv.DictReader(io.StringIO(user.get("/documents.csv?stream=ubl")))
-    states = {row["Invoice"]: row["Reply status"] for row in rows if row["Reply status"]}
-    assert states == {"R-1": "returned", "R-7": "paid", "R-8": "waiting"}
+    back = entry(RETURNED, direction="CRDT", amount="161.50")
+    user.publish("camt", "s", statement("s", entry(transaction("R-7")), back))
     until(lambda: mailbox.mails)
-    assert all(line in mailbox.mails[0].html for line in ("Returned: 61.50", "Text: R-1", "Reason: AC04"))
+    assert all(line in mailbox.mails[0].html for line in ("Returned: 161.50", "Text: R-1", "Reason: AC04"))
     assert "R-7" not in mailbox.mails[0].html
 
 
@@ -182,3 +187,50 @@ def test_a_rule_over_equal_fields_keeps_its_query_and_offers_the_better_rule(sit
     better.save()
     assert "better rule" not in user.get("/subscriptions/old")
     assert user.get("/v1/subscriptions/old~second-alert")["display_name"] == "Returned payment from us"
+
+
+def test_an_invoice_is_returned_until_it_is_paid_again(site):
+    def states(*entries):
+        name = str(len(user.get("/v1/documents")))
+        user.publish("camt", name, statement(name, *entries))
+        rows = csv.DictReader(io.StringIO(user.get("/documents.csv?stream=ubl")))
+        return [row["Reply status"] for row in sorted(rows, key=lambda row: row["Document id"])]
+
+    def back(amount, account):
+        reason = "<RtrInf><Rsn><Cd>AC04</Cd></Rsn></RtrInf>"
+        return entry(
+            transaction("RETOUR", end_to_end="R-1", account=account, more=reason), amount=amount, direction="CRDT"
+        )
+
+    user = site.start(streams={name: {"profile": name, "clock": "arrival"} for name in ("ubl", "camt")})
+    Form(user, "/alerts/new?stream=ubl&profile=ubl&finished=Unpaid after 30 days").save()
+    user.publish_many("ubl", {account: invoice("R-1", accounts=[account]) for account in ("XX11", "XX22")})
+    first, second = (entry(transaction("R-1", account=account)) for account in ("XX11", "XX22"))
+    assert states(first, back("10", "XX11")) == ["paid", "waiting"]
+    assert states(second, back("100", "XX22")) == ["paid", "returned"]
+    assert states(second) == ["paid", "paid"]
+    assert states(back("100", "XX22")) == ["paid", "returned"]
+
+
+def test_the_form_keeps_direction_and_discount_while_another_stream_is_chosen(site):
+    user = site.start()
+    link = offered(user, {"a.xml": invoice("S-1"), "b.xml": statement("s")})["Not paid by the customer after 30 days"]
+    form = Form(user, link).send(discount="2").send(reply_stream="ubl").send(reply_stream="camt")
+    assert "gets no full payment to us, less 2 %" in form.text()
+
+
+def test_the_finished_rule_reads_the_streams_that_have_statements(site):
+    link = "/alerts/new?stream=books&profile=ubl&finished=Unpaid after 30 days"
+    user = site.start()
+    user.publish_many("books", {"a": invoice("S-1"), "b": statement("s", entry(NAMED))})
+    assert Form(user, link).values["reply_stream"] == ["books"]
+    user = site.start(streams={name: {"profile": "camt"} for name in ("bank_a", "bank_b")})
+    assert (form := Form(user, link)).values["reply_stream"] == [""]
+    assert "bank_a count, not those in bank_b" in form.send(reply_stream="bank_a").text()
+
+
+def test_a_profile_must_have_the_amount_that_it_names(tmp_path):
+    text = Path(UBL.folder, "profile.yaml").read_text(encoding="utf-8")
+    (tmp_path / "profile.yaml").write_text(text.replace("amount: Amount", "amount: Total"), encoding="utf-8")
+    with pytest.raises(SettingsError, match="no number with a unit has the label 'Total'"):
+        Profile.load(tmp_path)

@@ -13,7 +13,7 @@ from pathlib import Path
 from typing import Any
 
 import yaml
-from pydantic import Field
+from pydantic import Field, model_validator
 
 from sardonyx._core import is_json
 from sardonyx.broker import Broker, QuietBroker
@@ -195,6 +195,13 @@ class Profile(Settings, frozen=True):
     )
     default_language: str | None = Field(None, description="The language of documents that state none.")
     folder: str = Field(description="Where it was read from.")
+
+    @model_validator(mode="after")
+    def _names_an_amount(self) -> Profile:
+        amounts = (field.label for field in (*self.display, *self.rule_fields) if field.type == "number" and field.unit)
+        if self.payable is not None and self.payable.amount not in amounts:
+            raise ValueError(f"payable.amount: no number with a unit has the label {self.payable.amount!r}")
+        return self
 
     @classmethod
     def load(cls, name: str | os.PathLike[str]) -> Profile:

@@ -70,12 +70,12 @@ class Payments(Settings, frozen=True):
     """Where a bank message has its payments. Paths and tests are XPath 1.0, and start at a transaction."""
 
     transaction: str = Field(description="The step that selects a transaction.")
-    transaction_or_entry: str = Field(description="The same, but also for a booking without details of transactions.")
     booked: str = Field(description="The test that it is final.")
     outgoing: str = Field(description="The test that money leaves the account.")
     incoming: str = Field(description="The test that money enters the account.")
     returned: str = Field(description="The test that it undoes an earlier payment.")
     texts: XPaths = Field(min_length=1, description="The free texts that may name invoices.")
+    fallback_texts: XPaths = Field((), description="Texts that count only for a return, or if it has no other text.")
     structured: XPaths = Field((), description="The structured references, in which blanks do not count.")
     amounts: XPaths = Field(min_length=1, description="Its amounts; the first in the invoice's currency counts.")
     currency: str = Field(description="The currency, from an amount.")

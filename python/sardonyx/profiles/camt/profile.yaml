@@ -99,8 +99,7 @@ types:
 
 # An entry is one booking. It may have the details of one transaction, of several, or of none.
 payments:
-  transaction: camt:TxDtls
-  transaction_or_entry: "*[self::camt:TxDtls or self::camt:Ntry[not(camt:NtryDtls/camt:TxDtls)]]"
+  transaction: "*[self::camt:TxDtls or self::camt:Ntry[not(camt:NtryDtls/camt:TxDtls)]]"
   booked: ancestor-or-self::camt:Ntry[not(camt:Sts[normalize-space() != 'BOOK'])]
   outgoing: normalize-space((camt:CdtDbtInd | ancestor::camt:Ntry/camt:CdtDbtInd)[last()]) = 'DBIT'
   incoming: normalize-space((camt:CdtDbtInd | ancestor::camt:Ntry/camt:CdtDbtInd)[last()]) = 'CRDT'
@@ -108,25 +107,32 @@ payments:
   returned: >-
     camt:RtrInf or ancestor-or-self::camt:Ntry/camt:RvslInd[normalize-space() = 'true' or . = 1]
     or (. | ancestor::camt:Ntry)/camt:BkTxCd//camt:SubFmlyCd[. = 'RRTN' or . = 'UPDD' or . = 'UPCQ' or . = 'RPCR']
+  # Swiss banks put markers such as ?REJECT?0 among the remittance information.
   texts:
     - camt:RmtInf/camt:Ustrd
-    - camt:RmtInf/camt:Strd/camt:AddtlRmtInf
-    # The payer chooses this id, so it may equal an invoice's number by chance.
-    - self::*[not(camt:RmtInf[normalize-space()])]/camt:Refs/camt:EndToEndId
-  structured: [camt:RmtInf/camt:Strd/camt:CdtrRefInf/camt:Ref, camt:RmtInf/camt:Strd/camt:RfrdDocInf/camt:Nb]
+    - camt:RmtInf/camt:Strd/camt:AddtlRmtInf[not(starts-with(., '?'))]
+  # The payer chooses the id, so it may equal an invoice's number by chance. Some banks have the payer's text only
+  # in their own description of the booking.
+  fallback_texts:
+    - camt:Refs/camt:EndToEndId
+    - camt:AddtlTxInf
+    - ancestor-or-self::camt:Ntry[not(camt:NtryDtls[2] or camt:NtryDtls/camt:TxDtls[2])]/camt:AddtlNtryInf
+  structured:
+    - camt:RmtInf/camt:Strd/camt:CdtrRefInf/camt:Ref
+    - camt:RmtInf/camt:Strd/camt:RfrdDocInf[not(.//camt:Cd = 'CREN')]/camt:Nb
   amounts:
-    - camt:Amt
+    - self::camt:TxDtls/camt:Amt
     - camt:AmtDtls/camt:TxAmt/camt:Amt
-    # The amount of the entry is that of its only transaction.
-    - ancestor::camt:Ntry[not(camt:NtryDtls[2] or camt:NtryDtls/camt:TxDtls[2] or camt:NtryDtls/camt:Btch[1]/camt:NbOfTxs > 1)]/camt:Amt
     - camt:AmtDtls/camt:InstdAmt/camt:Amt
+    # The amount of the entry is that of its only transaction, but it may include fees.
+    - ancestor-or-self::camt:Ntry[not(camt:NtryDtls[2] or camt:NtryDtls/camt:TxDtls[2] or camt:NtryDtls/camt:Btch[1]/camt:NbOfTxs > 1)]/camt:Amt
   currency: "@Ccy"
   payee_accounts: [camt:RltdPties/camt:CdtrAcct/camt:Id/camt:IBAN, camt:RltdPties/camt:CdtrAcct/camt:Id/camt:Othr/camt:Id]
   own_accounts:
-    - ancestor::camt:Ntry/../camt:Acct[1]/camt:Id/camt:IBAN
-    - ancestor::camt:Ntry/../camt:Acct[1]/camt:Id/camt:Othr/camt:Id
+    - ancestor-or-self::camt:Ntry/../camt:Acct[1]/camt:Id/camt:IBAN
+    - ancestor-or-self::camt:Ntry/../camt:Acct[1]/camt:Id/camt:Othr/camt:Id
     # Swiss banks name the QR-IBAN here, which differs from the account's IBAN.
-    - ancestor::camt:Ntry/camt:NtryRef[starts-with(., 'CH') or starts-with(., 'LI')]
+    - ancestor-or-self::camt:Ntry/camt:NtryRef[starts-with(., 'CH') or starts-with(., 'LI')]
   shown:
     Returned: [camt:Amt, camt:AmtDtls/camt:TxAmt/camt:Amt, ancestor::camt:Ntry/camt:Amt]
     Currency: [camt:Amt/@Ccy, camt:AmtDtls/camt:TxAmt/camt:Amt/@Ccy, ancestor::camt:Ntry/camt:Amt/@Ccy]

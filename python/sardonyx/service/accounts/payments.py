@@ -33,7 +33,7 @@ SETTLING_CAVEATS = (
     "The currencies must agree, and so must the payee's accounts if both documents name one. Names are not compared.",
     "One payment may name several invoices. Each is compared with the whole payment. Instalments are not added up.",
 )
-_ACCOUNT = "[normalize-space()] ! upper-case(replace(., '[^0-9A-Za-z]', ''))"
+_ACCOUNT = "[matches(., '[0-9]')] ! upper-case(replace(., '[^0-9A-Za-z]', ''))"
 
 
 def transactions(payments: Payments, direction: str) -> str:
@@ -45,18 +45,16 @@ def transactions(payments: Payments, direction: str) -> str:
 def returns(payments: Payments, direction: str) -> str:
     """The steps below a bank message to each transaction that undoes a payment in a direction."""
     backward = payments.incoming if direction == "outgoing" else payments.outgoing
-    return f"//{payments.transaction_or_entry}[{payments.booked}][{backward}][{payments.returned}]"
+    return f"//{payments.transaction}[{payments.booked}][{backward}][{payments.returned}]"
 
 
-def mention(payable: Payable, payments: Payments) -> str:
-    """The key that holds if the transaction `payment` names `invoice`."""
-    texts, structured = _union("payment", payments.texts), _union("payment", payments.structured)
-    names = _union("invoice", payable.references)
-    return (
-        f"sx:mentions({texts} | {structured}, {names}, {structured})"
-        if structured
-        else f"sx:mentions({texts}, {names})"
-    )
+def mention(payable: Payable, payments: Payments, *, is_returned: bool) -> str:
+    """The key that holds if the transaction `payment` names `invoice`. Banks replace the texts of a return."""
+    stated = (*payments.texts, *payments.structured)
+    if_unstated = "" if is_returned else f"self::*[not(({' | '.join(stated)})[normalize-space()])]/"
+    texts = _union("payment", (*stated, *(if_unstated + path for path in payments.fallback_texts)))
+    arguments = (texts, _union("invoice", payable.references), _union("payment", payments.structured))
+    return f"sx:mentions({', '.join(filter(None, arguments))})"
 
 
 def covers(amount: NamedField, payments: Payments, discount: str) -> str:
@@ -75,7 +73,7 @@ def reaches_payee(payable: Payable, payments: Payments, direction: str) -> str:
     own_accounts = payments.own_accounts if direction == "incoming" else ()
     named = f"invoice/({_sequence(payable.accounts)}{_ACCOUNT})"
     credited = f"payment/({_sequence((*payments.payee_accounts, *own_accounts))}{_ACCOUNT})"
-    agree = "contains($named, $credited) or contains($credited, $named)"  # an IBAN contains the national number
+    agree = "ends-with($named, $credited) or ends-with($credited, $named)"  # an IBAN ends in the national number
     return (
         f"(empty({named}) or empty({credited}) or (some $named in {named}, $credited in {credited} satisfies {agree}))"
     )

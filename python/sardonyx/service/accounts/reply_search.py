@@ -56,6 +56,7 @@ class ReplySearch:
         outline = outline_of(self._index, self._name)
         assert outline is not None
         self.outline, self._reception = outline, Reception(self._settings.joins)
+        self._last_reply_us = 0
 
     def request_time_us(self, document: StoredDocument) -> int | None:
         """The time of a document if it is a request, which opens a deadline; otherwise None."""
@@ -105,12 +106,18 @@ class ReplySearch:
                 break
             with holding(row.size):
                 reply = self._load(row, f"reply {row.number}")
-                position = bisect_left(ordered, (self._time_us(reply), row.number))
+                self._last_reply_us = self._time_us(reply)
+                position = bisect_left(ordered, (self._last_reply_us, row.number))
                 is_complete &= self._join(engine, reply, _START_US + 2 * position - 1)
-            if count.bit_count() == 1 and not unanswered():
+            if (len(requests) == 1 or count.bit_count() == 1) and not unanswered():
                 break
         allowance.cpu_seconds -= time.thread_time() - started
         return opened - unanswered(), is_complete
+
+    def reply_time_us(self, request: StoredDocument, since_us: int, allowance: Allowance) -> int | None:
+        """The time of some reply to a request from `since_us` on; None if none is found."""
+        answered, _ = self.answered({request: since_us - (self.outline.windows_us[0][0] or 0)}, allowance)
+        return self._last_reply_us if answered else None
 
     def keeps_replies(self, request_time_us: int, now: datetime) -> bool:
         """Whether retention cannot have deleted a reply to a request yet."""

@@ -6,7 +6,7 @@ reply has come. A request without such evidence is not watched or unknown, and n
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from datetime import datetime
@@ -122,15 +122,14 @@ def _states(
     noun, words = _terms(rule)
     if rule is not None and rule.direction and answered:
         returns = ReplySearch(account, replace(known.subscription, query=rule.awaiting_payment(is_returned=True)))
-        returned, _ = returns.answered(
-            {it: time_us for it, time_us in closed.items() if it.number in answered}, allowance
-        )
+        paid = {request: time_us for request, time_us in closed.items() if request.number in answered}
+        returned = _returned(search, returns, paid, allowance)
     for request, time_us in requests.items():
         due, is_reported = dues.get(request.document_id), request.number in reported
         is_past = time_us + (outline.window_us or 0) < to_microseconds(now)
         kind: _Kind
         if request.number in returned:
-            kind, reason = "returned", f"It was paid, but a {noun} that names it came back. It may be open again."
+            kind, reason = "returned", f"Its {noun} came back, and no later {noun} was found."
         elif request.number in answered:
             kind, reason = (
                 "answered",
@@ -156,6 +155,20 @@ def _states(
         else:
             kind, reason = "unknown", f"It has no open deadline. Its {noun} may be deleted, or beyond this search."
         yield request.number, RequestState(known, kind, words.get(kind, kind), reason, due)
+
+
+def _returned(
+    payments: ReplySearch, returns: ReplySearch, paid: Mapping[StoredDocument, int], allowance: Allowance
+) -> set[int]:
+    """The numbers of the paid invoices with a returned payment that no later payment has replaced."""
+    with_return, _ = returns.answered(paid, allowance)
+    for invoice in [invoice for invoice in paid if invoice.number in with_return]:
+        paid_us: int | None = paid[invoice] + (payments.outline.windows_us[0][0] or 0)
+        while paid_us is not None and (returned_us := returns.reply_time_us(invoice, paid_us, allowance)) is not None:
+            paid_us = payments.reply_time_us(invoice, returned_us + 1, allowance)
+        if paid_us is not None and allowance.cpu_seconds > 0 and allowance.payload_bytes >= 0:
+            with_return.remove(invoice.number)
+    return with_return
 
 
 def _terms(rule: Rule | None) -> tuple[str, dict[str, str]]:

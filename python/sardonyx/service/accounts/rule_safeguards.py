@@ -70,8 +70,8 @@ def mismatch(account: Account, known: StoredSubscription) -> str | None:
     owner, first_id = _owned(account, first.subscription.subscription_id)
     if (rule := rule_of(owner, owner.subscription(first_id) or first)) is None:
         return "Its first alert has a hand-written query, which this rule cannot follow. Check that it still fits."
-    safeguard, stored = _safeguard_of(owner, rule), (known.subscription.query, known.area)
-    if safeguard is None or (safeguard.rule.query, safeguard.rule.area) != stored:
+    safeguard, stored = _safeguard_of(owner, rule), (without_comment(known.subscription.query), known.area)
+    if safeguard is None or (without_comment(safeguard.rule.query), safeguard.rule.area) != stored:
         return f"This rule no longer fits its first alert. {remedy}"
     return None
 

@@ -14,7 +14,10 @@ from sardonyx.service.accounts.rules import Rule, Selection
 from sardonyx.service.accounts.vocabulary import Vocabulary, vocabularies
 from sardonyx.service.joins.details.rule_comments import NAMED
 
-__all__ = ["can_settle", "named_path", "widened"]
+__all__ = ["PAYMENT_KEYS", "can_settle", "named_path", "widened"]
+
+PAYMENT_KEYS = {"", f"{NAMED}Number", f"{NAMED}Payment reference"}
+"""The keys of the rules for missing payments that release 0.5.0 has saved, and no key."""
 
 
 def widened(account: Account, rule: Rule) -> Rule:
@@ -26,8 +29,9 @@ def widened(account: Account, rule: Rule) -> Rule:
 
 
 def can_settle(rule: Rule) -> bool:
-    """Whether a rule compares a field of invoices with one of bank messages, although it could await full payments."""
-    return rule.replies is not None and not rule.direction and replace(rule, direction="outgoing").payments is not None
+    """Whether a rule compares the references of invoices and bank messages, although it could await full payments."""
+    compares_references = rule.replies is not None and {side.key for side in rule.selections} <= PAYMENT_KEYS
+    return compares_references and not rule.direction and replace(rule, direction="outgoing").payments is not None
 
 
 def named_path(vocabulary: Vocabulary | None, root: str, path: str, namespaces: Namespaces) -> str:

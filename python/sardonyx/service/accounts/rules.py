@@ -396,16 +396,17 @@ class Rule:
         return self._pattern(selection, {}, (path and selection.from_record(path)) or ".")
 
     def awaiting_payment(self, *, is_returned: bool = False) -> str:
-        """The absence of a full payment or, with `is_returned`, of a returned payment that names the invoice."""
+        """The absence of a full payment or, with `is_returned`, of the return of such a payment."""
         invoices, payments = self.documents, self.payments
         payable = invoices.vocabulary.profile.payable if invoices.vocabulary else None
         assert payable
         assert payments
         assert self.replies
-        link = mention(payable, payments)
-        if not is_returned:
-            link += f"\nWHERE {covers(invoices.fields[NAMED + payable.amount], payments, self.discount)}"
-            link += f"\nAND {reaches_payee(payable, payments, self.direction)}"
+        link = (
+            f"{mention(payable, payments, is_returned=is_returned)}\n"
+            f"WHERE {covers(invoices.fields[NAMED + payable.amount], payments, self.discount)}\n"
+            f"AND {reaches_payee(payable, payments, self.direction)}"
+        )
         bank = Rule("filter", self.replies, notation=self.notation)._block(self.replies)
         steps = (returns if is_returned else transactions)(payments, self.direction)
         return f"{self._block(invoices)}->invoice\nNOT FOLLOWED BY{{{link},\n{self._bounds}}}\n{bank}{steps}->payment"

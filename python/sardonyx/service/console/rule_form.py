@@ -10,7 +10,7 @@ from sardonyx.service.accounts.account import Account
 from sardonyx.service.accounts.payments import DIRECTIONS
 from sardonyx.service.accounts.rule_queries import MOST_CONDITIONS
 from sardonyx.service.accounts.rule_records import FEED_ROOTS, likely_record, possible_records
-from sardonyx.service.accounts.rule_widening import named_path
+from sardonyx.service.accounts.rule_widening import PAYMENT_KEYS, named_path
 from sardonyx.service.accounts.rules import (
     AGGREGATES,
     COMPARISONS,
@@ -27,7 +27,15 @@ from sardonyx.service.accounts.rules import (
 from sardonyx.service.accounts.vocabulary import NamedField
 from sardonyx.service.console.picker import Picker, Prefixes
 from sardonyx.service.console.rule_clocks import clock_warnings
-from sardonyx.service.console.rule_inputs import EQUAL_FIELDS, NO_RECORD, ONE_SYNTAX, Naming, RuleFields, Side
+from sardonyx.service.console.rule_inputs import (
+    EQUAL_FIELDS,
+    NO_RECORD,
+    ONE_SYNTAX,
+    Naming,
+    RuleFields,
+    Side,
+    bank_streams,
+)
 from sardonyx.service.console.rule_samples import Sample, Samples
 from sardonyx.service.console.rule_values import notations_of, read_day, read_number
 
@@ -44,8 +52,6 @@ CHOICES = {
 """The options of the form's menus."""
 _VALUE_CHARACTERS = 300
 _AS_NUMBERS = {"is": "equals", "is_not": "differs"}
-_PAYMENT_KEYS = {"", "$Number", "$Payment reference"}
-"""A request without a direction asks for full payments if it has only these keys, as those of release 0.5.0 had."""
 _CURRENCY = re.compile("currency|ccy|unit", re.IGNORECASE)
 
 
@@ -85,12 +91,13 @@ class RuleForm:
             self._take_name(side, sample)
             other_root = side.root
         if self.has_payments and fields.kind == "absence" and not fields.direction:
-            is_usual = {side.key for side in fields.sides} <= _PAYMENT_KEYS
+            is_usual = {side.key for side in fields.sides} <= PAYMENT_KEYS
             fields.direction = "outgoing" if is_usual else EQUAL_FIELDS
         offered = [path for each in self.samples.values() for path in each.values]
         chosen = [path for it in fields.sides for path in (it.root, it.key, *(row.path for row in it.rows))]
         fields.namespaces = self._prefixes.json(prefixes_in([*offered, *chosen, fields.summand]))
         streams = [side.stream for side in fields.sides]
+        self._bank_streams = bank_streams(account)
         self.clock_warnings = [] if fields.kind == "filter" else clock_warnings(account, streams)
 
     @property
@@ -282,6 +289,10 @@ class RuleForm:
         if not self.samples["reply_"].root:
             where = f" in the stream {bank.stream}" if bank.stream else ""
             self._notes.append(f"No bank statement was found{where}. Without statements, every invoice is reported.")
+        if bank.stream and (others := [name for name in self._bank_streams if name != bank.stream]):
+            self._notes.append(
+                f"Only the statements in the stream {bank.stream} count, not those in {', '.join(others)}."
+            )
         return replace(
             rule, documents=replace(invoices, key=""), replies=replace(bank, key=""), direction=self.direction,
             discount=discount if float(discount) else "",

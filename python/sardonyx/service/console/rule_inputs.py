@@ -20,7 +20,7 @@ from sardonyx.service.console.rule_samples import likely_request
 from sardonyx.service.joins.details.rule_comments import NAMED
 from sardonyx.store.scope import NOTICES, prefix_in
 
-__all__ = ["EQUAL_FIELDS", "KINDS", "NO_RECORD", "ONE_SYNTAX", "Naming", "RuleFields", "Side"]
+__all__ = ["EQUAL_FIELDS", "KINDS", "NO_RECORD", "ONE_SYNTAX", "Naming", "RuleFields", "Side", "bank_streams"]
 
 KINDS = {"filter": "Field values", "absence": "Missing reply", "total": "Total"}
 ONE_SYNTAX = "-"
@@ -31,6 +31,8 @@ EQUAL_FIELDS = "-"
 """As the direction of a rule: none, so that a reply needs only an equal field."""
 _LABEL_CHARACTERS = 40
 _MOST_LABELS = 100
+_GLANCED, _GLANCED_BYTES = 30, 256 * 1024
+"""The number and size of the documents among which a bank message is looked for."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -189,13 +191,21 @@ def _label(text: str) -> str:
     return "".join(filter(str.isprintable, " ".join(text[:_LABEL_CHARACTERS].split())))
 
 
+def bank_streams(account: Account) -> list[str]:
+    """The streams whose profiles describe payments."""
+    return [name for name in account.streams if (profile := account.profile(name)) is not None and profile.payments]
+
+
 def _bank_side(account: Account, invoices: str) -> Side:
-    """The first stream of bank messages, or else the stream in which an upload would put them."""
-    for name in account.streams:
-        if (profile := account.profile(name)) is not None and profile.payments:
-            return Side("reply_", name, profile=profile.name)
-    included = next(name for name in Profile.names() if Profile.load(name).payments)
-    return Side("reply_", included if account.tenant_id is None else invoices, profile=included)
+    """The stream that has bank messages, or all sources if there are several. Otherwise where an upload puts them."""
+    streams, is_operator = bank_streams(account), account.tenant_id is None
+    if streams and (profile := account.profile(streams[0])) is not None:
+        return Side("reply_", "" if len(streams) > 1 and is_operator else streams[0], profile=profile.name)
+    bank = next(profile for profile in map(Profile.load, Profile.names()) if profile.payments)
+    newest = account.documents(stream=invoices, limit=_GLANCED, with_samples=True)
+    payloads = account.payloads([document.number for document in newest if document.size <= _GLANCED_BYTES])
+    is_mixed = any(bank.mismatch(payload) is None for payload in payloads.values())
+    return Side("reply_", bank.name if is_operator and not is_mixed else invoices, profile=bank.name)
 
 
 def _reads_numbers(rule: Rule) -> bool:

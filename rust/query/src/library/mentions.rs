@@ -4,7 +4,7 @@
 //! they share a form, so a join needs only look-ups.
 //! ```text
 //! name   R-15                      r-15
-//! text   Re R - 15 of 1.12.2026    re, r, 15, r-15, re r-15, r-15 of, of, 1.12.2026, and so on
+//! text   Re R - 15 of 1.12.2026    re, r, 15, r-15, re r-15, of, 1.12.2026, of 1.12.2026, and so on
 //! ```
 //! Join states store these keys, so they must not change.
 
@@ -12,13 +12,17 @@ use std::ops::Range;
 
 /// A name with more words is found only as a whole text. The keys of a text grow with this number.
 const MAX_WORDS: usize = 8;
+/// The same for the blanks in a name that is no structured reference.
+const MAX_BLANKS: usize = 3;
 /// Begins a key without blanks. No canonical form begins with punctuation.
 const COMPACT_MARK: char = '=';
 /// The least number of digits that makes a number a structured reference in any text, as a Swiss QR reference is.
 const STRUCTURED_DIGITS: usize = 20;
 
 const CURRENCY_SIGNS: &str = "€$£¥₹";
-const CURRENCIES: &str = "aud cad chf cny czk dkk eur euro euros gbp huf inr jpy nok nzd pln ron sek sgd usd zar";
+const CURRENCIES: &str = "aud cad chf cny czk dkk eur euro euros fr gbp huf inr jpy kr nok nzd pln ron sek sgd usd zar";
+/// Words that announce a reference, so that the number after them is no amount or day.
+const LABELS: &str = "fa fact facture fv inv invoice invoices no nr num number re rechnung rechnungen ref rg rn rnr";
 const MONTHS: &str = "january february march april may june july august september october november december \
     jan feb mar apr jun jul aug sep sept oct nov dec januar februar märz maerz mrz mai juni juli oktober okt dezember dez \
     janvier février fevrier mars avril juin juillet août aout septembre octobre novembre décembre decembre";
@@ -37,17 +41,18 @@ pub fn structured_key(reference: &str, keys: &mut Vec<String>) {
     keys.extend((!text.words.is_empty()).then(|| compact(&text.form)));
 }
 
-/// The keys of a free text: the whole text, and each short run of words that has a digit or no blank.
+/// The keys of a free text: the whole text, and each short run of words that looks like a name.
 pub fn text_keys(text: &str, keys: &mut Vec<String>) {
     let text = Canonical::of(text);
     let bounds: Vec<usize> = (0..=text.words.len()).filter(|at| !text.continues_word(*at)).collect();
     for (position, first) in bounds.iter().enumerate() {
         for end in bounds[position + 1..].iter().take(MAX_WORDS).filter(|end| !text.words[**end - 1].is_whole_amount) {
             let run = &text.form[text.words[*first].range.start..text.words[end - 1].range.end];
-            if !run.contains(' ') || run.contains(|letter: char| letter.is_ascii_digit()) {
+            let ends_like_name = |(_, last): (&str, &str)| has_digit(last) || (last.len() == 1 && has_digit(run));
+            if run.rsplit_once(' ').is_none_or(ends_like_name) && run.matches(' ').count() <= MAX_BLANKS {
                 keys.push(run.to_owned());
-                keys.extend(is_structured(run).then(|| compact(run)));
             }
+            keys.extend(is_structured(run).then(|| compact(run)));
         }
     }
     keys.extend((bounds.len() > 2).then_some(text.form));
@@ -131,34 +136,77 @@ impl Canonical {
 
     /// Whether the word at a position belongs to the word before it, as the parts of a number, an amount or a date do.
     fn continues_word(&self, at: usize) -> bool {
-        if at == 0 || at == self.words.len() {
-            return false;
-        }
+        (1..self.words.len()).contains(&at)
+            && (self.continues_code(at) || self.continues_date(at) || self.continues_amount(at))
+    }
+
+    /// As in `R-14`, `2026-118`, `14-A` and `2026/17`, but not in `Invoice-14`, `14-rent` or the list `1002/1003`.
+    fn continues_code(&self, at: usize) -> bool {
         let (before, word) = (self.word(at - 1), self.word(at));
-        match self.between_digits(at) {
-            "." | "-" | ":" | "'" | "’" => true,
-            // Otherwise a comma separates a list, as in `1002,1003`.
-            "," => {
-                let ends_amount = self.between_digits(at + 1) == "." || self.has_currency_after(at);
-                is_number(word) && (word.len() <= 2 || (word.len() == 3 && ends_amount))
-            }
-            "/" => self.is_slashed_date(at - 1) || self.is_slashed_date(at.wrapping_sub(2)) || is_month(before, word),
-            _ if word == "%" => is_number(before),
-            _ if is_number(before) && is_listed(MONTHS, word) => before.len() <= 2 && self.stands_alone(at - 1),
-            _ if is_number(word) && is_listed(MONTHS, before) => word.len() <= 2 || is_year(word),
-            _ if is_year(word) && is_number(before) => {
-                before.len() <= 2 && is_listed(MONTHS, self.word(at.wrapping_sub(2)))
-            }
-            _ => {
-                self.has_currency_after(at - 1)
-                    || (self.is_currency_of_next(at - 1) && !self.has_decimals(at.wrapping_sub(2)))
-            }
+        match self.gap(at) {
+            _ if self.words[at].has_blank_before => false,
+            "-" | "_" if has_digit(before) => has_digit(word) || word.len() <= 2,
+            "-" | "_" => before.len() <= 3 && !is_listed(LABELS, before),
+            "/" => is_number(before) && is_number(word) && is_year(before) != is_year(word),
+            _ => matches!(self.between_digits(at), "." | ":" | "'" | "’"),
         }
     }
 
-    /// Whether no punctuation attaches a word to the word before it, as in `R-15`.
-    fn stands_alone(&self, at: usize) -> bool {
-        at == 0 || self.words[at].has_blank_before
+    /// As in `1/12/26`, `1. 12. 2026`, `12 May 2026` and `May 12, 2026`.
+    fn continues_date(&self, at: usize) -> bool {
+        let (before, word) = (self.word(at - 1), self.word(at));
+        let ends_date = is_year(word) || is_short_number(word);
+        self.begins_numeric_date(at - 1)
+            || self.begins_numeric_date(at.wrapping_sub(2))
+            || (is_short_number(before) && self.may_be_quantity(at - 1) && is_listed(MONTHS, word))
+            || (ends_date && self.may_be_quantity(at) && is_listed(MONTHS, before))
+            || (is_year(word)
+                && self.may_be_quantity(at)
+                && is_short_number(before)
+                && is_listed(MONTHS, self.word(at.wrapping_sub(2))))
+    }
+
+    fn begins_numeric_date(&self, at: usize) -> bool {
+        let [first, second, third] = [0, 1, 2].map(|offset| self.word(at.saturating_add(offset)));
+        let has_slashes = || [1, 2].iter().all(|offset| self.between_digits(at + offset) == "/");
+        let has_points = || [1, 2].iter().all(|offset| self.gap(at + offset) == ".");
+        is_short_number(second)
+            && ((is_short_number(first) && is_year(third) && (has_slashes() || has_points()))
+                || ((is_short_number(first) || is_year(first)) && is_short_number(third) && has_slashes()))
+    }
+
+    /// As in `12,50`, `12,500.00`, `12 500 EUR`, `EUR 12` and `12 %`. Other commas separate a list, as in `1002,1003`.
+    fn continues_amount(&self, at: usize) -> bool {
+        let (before, word) = (self.word(at - 1), self.word(at));
+        let is_thousands = is_number(word)
+            && word.len() == 3
+            && before.len() <= 3
+            && (self.between_digits(at) == "," || (self.gap(at) == " " && is_number(before)))
+            && self.may_be_quantity(at - 1)
+            && (self.is_decimals(at + 1) || self.has_currency_after(at));
+        is_thousands
+            || self.is_decimals(at)
+            || (word == "%" && is_number(before))
+            || self.has_currency_after(at - 1)
+            || (self.is_currency_of_next(at - 1) && !self.is_decimals(at.wrapping_sub(2)))
+    }
+
+    /// Whether a number is neither announced as a reference, nor a part of a code such as `R-15` or `2026/118`.
+    fn may_be_quantity(&self, at: usize) -> bool {
+        let has_prefix = self.gap(at) == "-" && !self.words[at].has_blank_before;
+        !has_prefix
+            && !is_listed(LABELS, self.word(at.wrapping_sub(1)))
+            && !matches!(self.between_digits(at + 1), "-" | "/")
+    }
+
+    /// Whether a word is the decimal places of an amount, and no part of a date.
+    fn is_decimals(&self, at: usize) -> bool {
+        is_short_number(self.word(at))
+            && self.between_digits(at + 1) != "."
+            && match self.between_digits(at) {
+                "," => self.gap(at - 1) != "-",
+                separator => separator == "." && self.between_digits(at - 1) != ".",
+            }
     }
 
     fn is_currency(&self, at: usize) -> bool {
@@ -167,12 +215,10 @@ impl Canonical {
     }
 
     fn is_currency_of_next(&self, at: usize) -> bool {
-        self.is_currency(at) && matches!(self.gap(at + 1), "" | " " | ".") && is_number(self.word(at + 1))
-    }
-
-    /// Whether a word is the decimal places of an amount.
-    fn has_decimals(&self, at: usize) -> bool {
-        matches!(self.between_digits(at), "." | ",") && self.word(at).len() <= 2 && self.between_digits(at - 1) != "."
+        self.is_currency(at)
+            && matches!(self.gap(at + 1), "" | " " | "." | ":")
+            && is_number(self.word(at + 1))
+            && self.may_be_quantity(at + 1)
     }
 
     /// Whether the currency after a number belongs to that number, and not to the next one as in `1002 EUR 50`.
@@ -180,33 +226,26 @@ impl Canonical {
         is_number(self.word(at))
             && self.is_currency(at + 1)
             && matches!(self.gap(at + 1), "" | " ")
-            && (self.has_decimals(at) || (!self.is_currency_of_next(at + 1) && self.gap(at) != "-"))
+            && (self.is_decimals(at) || (self.may_be_quantity(at) && !self.is_currency_of_next(at + 1)))
     }
+}
 
-    /// Whether three words from a position on are a date such as `1/12/26` or `2026/12/01`.
-    fn is_slashed_date(&self, at: usize) -> bool {
-        let is_short = |word: &str| is_number(word) && word.len() <= 2;
-        let [first, second, third] = [0, 1, 2].map(|offset| self.word(at.saturating_add(offset)));
-        is_short(second)
-            && [1, 2].iter().all(|offset| self.between_digits(at + offset) == "/")
-            && ((is_short(first) && (is_short(third) || is_year(third))) || (is_year(first) && is_short(third)))
-    }
+fn has_digit(text: &str) -> bool {
+    text.bytes().any(|byte| byte.is_ascii_digit())
 }
 
 fn is_number(word: &str) -> bool {
     !word.is_empty() && word.bytes().all(|byte| byte.is_ascii_digit())
 }
 
+fn is_short_number(word: &str) -> bool {
+    word.len() <= 2 && is_number(word)
+}
+
 fn is_year(word: &str) -> bool {
     word.len() == 4 && matches!(word.parse(), Ok(1900..2100_u32))
 }
 
-fn is_month(month: &str, year: &str) -> bool {
-    month.len() <= 2 && matches!(month.parse(), Ok(1..=12_u32)) && is_year(year)
-}
-
 fn is_listed(list: &str, word: &str) -> bool {
-    word.len() >= 3
-        && !word.starts_with(|letter: char| letter.is_ascii_digit())
-        && list.split(' ').any(|entry| entry == word)
+    !word.is_empty() && !has_digit(word) && list.split(' ').any(|entry| entry == word)
 }
