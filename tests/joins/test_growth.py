@@ -1,13 +1,13 @@
 """The work for a document grows neither with the documents of its key nor with the number of subscriptions."""
 
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterator
 from functools import cache
 from itertools import product
 
 import pyarrow as pa
 import pytest
 
-from sardonyx import Broker
+from sardonyx import Broker, BrokerSettings, Document, JoinSettings
 from tests.joins.readings import at, broker_with
 from tests.support.drivers.composed import assert_flat_on_busy_key
 from tests.support.generators.composed import compose
@@ -39,8 +39,6 @@ NEVER = {
     "serial": "new lt old or compare(upper-case(old), upper-case(new)) >= #",
 }
 """For each type, a condition that no earlier and later value satisfy. `#` stands for a subscriber's own constant."""
-INDEXED = [kind for kind in VALUES if kind not in ("code", "serial")]
-"""The index of a busy key cannot search texts with many distinct values."""
 WINDOWS = ("1 h", "0 s TO 1 h", "40 s TO 1 h")
 OPERATORS = {"FOLLOWED BY": WINDOWS, "NOT FOLLOWED BY": WINDOWS} | dict.fromkeys(
     ("JOIN", "NEXT", "PRECEDED BY", "NOT PRECEDED BY"), ("1 h",)
@@ -87,16 +85,16 @@ def rules(operator: str, kind: str) -> Iterator[str]:
             yield join(operator, f"not({never})", window) + quiet
 
 
-def combinations(kinds: Iterable[str], *operators: str) -> pytest.MarkDecorator:
+def combinations(*operators: str) -> pytest.MarkDecorator:
     """Every operator with every type. Outside the soak, each type has one operator."""
     cases = [
         pytest.param(operator, kind, marks=() if operator == operators[position % len(operators)] else pytest.mark.soak)
-        for (position, kind), operator in product(enumerate(kinds), operators)
+        for (position, kind), operator in product(enumerate(VALUES), operators)
     ]
     return pytest.mark.parametrize(("operator", "kind"), cases)
 
 
-@combinations(INDEXED, *OPERATORS)
+@combinations(*OPERATORS)
 def test_no_operator_is_quadratic_on_a_busy_key(operator: str, kind: str) -> None:
     for rule in rules(operator, kind):
         assert_flat(kind, rule.replace("#", "1"))
@@ -151,12 +149,54 @@ def test_suppressed_pairs_are_skipped_with_several_keys_and_calculations(rule: s
     assert_flat("text", rule)
 
 
-@pytest.mark.parametrize("band", ["new > old - 0.# and new < old + 0.#", "new - old = 0.#"])
-def test_a_narrow_band_is_searched_in_the_order_of_values(band: str) -> None:
-    assert_flat("scattered", *(join("JOIN", band.replace("#", width), "1 h") for width in "15"))
+@pytest.mark.parametrize(
+    ("kind", "band"),
+    [
+        ("scattered", "new > old - 0.# and new < old + 0.#"),
+        ("scattered", "new - old = 0.# or new = 'void'"),
+        ("code", "abs(number(substring(new, 6)) - number(substring(old, 6))) < 0.#"),
+    ],
+)
+def test_a_narrow_band_is_searched_in_the_order_of_values(kind: str, band: str) -> None:
+    assert_flat(kind, *(join("JOIN", band.replace("#", width), "1 h") for width in "15"))
 
 
-@pytest.mark.parametrize("seed", [28, 79])
+def test_a_narrow_band_leaves_room_in_the_cache_for_other_joins() -> None:
+    broker = Broker(BrokerSettings(joins=JoinSettings(state_bytes=3_000_000)))
+    band = "/t[@k->a][@v->old] FOLLOWED BY{a = b WHERE abs(new - old) < 0.1, 1 h} /t[@k->b][@v->new]"
+    broker.register("band", band, language="xscl")
+    broker.register("texts", join("FOLLOWED BY", "lower-case(old) = lower-case(new)", "1 h"), language="xscl")
+    broker.publish_many(
+        Document(f"t{n}", f"<t k='B' v='{VALUES['scattered'](n)}'/>", timestamp=at(n - 500)) for n in range(500)
+    )
+    early, late = work(broker, "code", 0, 200), work(broker, "code", 200, 500)
+    assert late < 1.5 * early
+
+
+@pytest.mark.parametrize(
+    ("kind", "first", "rest"),
+    [
+        ("code", "FOLLOWED BY", "FOLLOWED BY{a = c WHERE v = 'void', 1 h}"),
+        ("code", "FOLLOWED BY", "FOLLOWED BY{a = c WHERE v = old, 1 h}"),
+        ("code", "FOLLOWED BY", "JOIN{b = c WHERE lower-case(v) = lower-case(new), 1 h}"),
+        ("number", "JOIN", "FOLLOWED BY{a = c WHERE 2 * v < old + new, 1 h}"),
+        ("number", "PRECEDED BY", "PRECEDED BY{a = c WHERE v > new + 5, 1 h}"),
+        ("number", "JOIN", "FOLLOWED BY{a = c, 30 min TO 1 h}"),
+        ("number", "FOLLOWED BY", "FOLLOWED BY{a = c, 0.5 s}"),
+        ("scattered", "FOLLOWED BY", "FOLLOWED BY{a = c WHERE abs(v - old) < 0.1, 1 h}"),
+        ("number", "FOLLOWED BY", "FOLLOWED BY{a = d, 1 h} /r[@k->d] FOLLOWED BY{a = c WHERE v < old, 1 h}"),
+    ],
+)
+def test_a_last_step_that_rejects_its_documents_needs_no_pairs(kind: str, first: str, rest: str) -> None:
+    broker = broker_with(f"{join(first, '', '1 h')} {rest} /l[@k->c][@v->v]")
+    work(broker, kind, 0, 100)
+    units = broker.stats()["join_state_units"]
+    early, late = work(broker, kind, 100, 300), work(broker, kind, 300, 900)
+    assert late < 1.5 * early
+    assert broker.stats()["join_state_units"] <= units + 2 * 800
+
+
+@pytest.mark.parametrize("seed", [28, 58, 70, 78, 79])
 def test_generated_joins_are_flat_on_a_busy_key(seed: int) -> None:
     assert_flat_on_busy_key(compose("xscl", seed))
 
@@ -170,8 +210,6 @@ def test_generated_joins_are_flat_on_a_busy_key(seed: int) -> None:
         (f"SELECT <up>{{$new - $old}}</up> FROM {join('JOIN', '', '1 h')}{QUIET}", "SELECT may fail"),
         (join("FOLLOWED BY", "", "1 h") + " QUIET{old, 1 h}", "more than 8 values"),
         (join("FOLLOWED BY", "", "1 h") + " QUIET{new, 1 h}", None),
-        ("/l[@k->a] JOIN{a = b, 1 h} /l[@k->b] FOLLOWED BY{a = c WHERE v > 5, 1 h} /r[@k->c][@v->v]", "last block"),
-        ("/l[@k->a] NEXT{a = b, 1 h} /l[@k->b] FOLLOWED BY{a = c WHERE v > 5, 1 h} /r[@k->c][@v->v]", None),
     ],
 )
 def test_registration_warns_of_a_join_that_needs_every_pair(rule: str, reason: str | None) -> None:
@@ -189,17 +227,15 @@ def test_suppressed_pairs_are_skipped_after_next() -> None:
     [
         join("NOT FOLLOWED BY", "ends-with(new, old)", "1 h"),
         join("NOT PRECEDED BY", "ends-with(new, old)", "1 h"),
-        join("FOLLOWED BY", "lower-case(new) = lower-case(old)", "1 h"),
         join("JOIN", "contains(new, old) or new > old + 5", "1 h"),
         join("FOLLOWED BY", "", "270 s") + " QUIET{old, 1 h}",
         join("FOLLOWED BY", "", "270 s") + " NOT FOLLOWED BY{a = c, 1 h} /end[@k->c]",
         join("FOLLOWED BY", "", "270 s") + " NEXT{a = c, 1 h} /end[@k->c]",
         join("FOLLOWED BY", "", "270 s") + " FOLLOWED BY{old = c, 1 h} /end[@k->c]",
-        join("FOLLOWED BY", "", "270 s") + " FOLLOWED BY{a = c WHERE v = 'void', 1 h} /l[@k->c][@v->v]",
     ],
 )
 def test_only_the_join_that_is_slow_on_a_busy_key_is_warned_of(rule: str, caplog: pytest.LogCaptureFixture) -> None:
-    indexed = (join(operator, "new < old", "1 h") for operator in ("FOLLOWED BY", "NOT FOLLOWED BY", "NEXT"))
+    indexed = (join(operator, "new = old", "1 h") for operator in ("FOLLOWED BY", "NOT FOLLOWED BY", "NEXT"))
     broker = broker_with(rule, *indexed)
     work(broker, "code", 0, 200)
     assert not [warning for warning in broker.joins.for_owners if warning.kind == "hot_key"]
@@ -215,7 +251,7 @@ def costs(rule: str, kind: str, count: int) -> tuple[float, int]:
     return work(broker, kind, 12, 20), broker.stats()["join_state_bytes"]
 
 
-@combinations(VALUES, "FOLLOWED BY", "NEXT", "NOT FOLLOWED BY")
+@combinations("FOLLOWED BY", "NEXT", "NOT FOLLOWED BY")
 def test_conditions_with_any_constants_are_shared(operator: str, kind: str) -> None:
     rule = join(operator, NEVER[kind], "1 h")
     assert costs(rule, kind, 200)[0] < 3 * costs(rule, kind, 20)[0]
@@ -233,8 +269,7 @@ def test_conditions_with_any_constants_are_shared(operator: str, kind: str) -> N
     ],
 )
 def test_a_suppressed_result_costs_the_same_for_any_number_of_subscribers(rule: str) -> None:
-    (few, small), (many, large) = costs(rule, "number", 2), costs(rule, "number", 200)
-    assert many < 1.05 * few and large == small
+    assert costs(rule, "number", 200) == costs(rule, "number", 2)
 
 
 @pytest.mark.parametrize("operator", OPERATORS)

@@ -110,6 +110,13 @@ def test_a_busy_key_stores_documents_and_not_pairs(tmp_path, text):
     assert 1000 <= both.stored < 1100
 
 
+def test_a_last_step_that_is_rejected_forms_no_pairs(tmp_path):
+    cluster = Cluster(tmp_path, JoinSettings(state_bytes=1_000_000), 3)
+    cluster.change([Subscription("chain", CHAIN.replace("a = c,", "a = c WHERE a != c,"), "xscl")])
+    for start in range(0, 300, 100):
+        assert not cluster.publish(readings([start], "z") + readings(range(start, start + 100)))
+
+
 def test_a_table_with_a_busy_key_fits_in_a_small_state(tmp_path):
     cluster = Cluster(tmp_path, JoinSettings(state_bytes=4_000_000), 3)
     cluster.change([Subscription("chain", CHAIN, "xscl")])

@@ -95,7 +95,7 @@ def test_the_last_step_gets_every_pair_once_and_the_state_shrinks():
 
 
 @pytest.mark.parametrize("arrival", [150, 299], ids=["last step is early", "in order"])
-def test_a_last_step_finds_the_pairs_of_the_documents_that_it_selects(arrival):
+def test_a_last_step_forms_only_the_pairs_of_the_documents_that_it_selects(arrival):
     broker = broker_with(
         "/r[@host->a] FOLLOWED BY{a = b, 1 h} /r[@host->b][@v->x] FOLLOWED BY{a = c WHERE x = y, 1 h} /z[k->c][v->y]",
         lateness=300,
@@ -104,6 +104,7 @@ def test_a_last_step_finds_the_pairs_of_the_documents_that_it_selects(arrival):
     documents.insert(arrival, Document("z", "<z><k>A</k><v>part 200</v></z>", timestamp=at(300)))
     found = Counter(result.documents for result in broker.publish_many(documents))
     assert found == Counter((f"A{n}", "A200", "z") for n in range(200))
+    assert broker.stats()["join_state_units"] < 600
 
 
 def test_short_first_steps_are_not_compared_with_all_that_a_long_last_step_keeps():

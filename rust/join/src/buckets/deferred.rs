@@ -132,7 +132,10 @@ impl Shard {
             let hash = self.plan.names.record_hash(record);
             let Some(id) = self.loaded_hashes.get(&hash).copied().flatten() else { continue };
             let stored = &state.tuples[id];
-            if state.deferred.unstored.as_ref().is_some_and(|unstored| !unstored.was_deferred(stored.serial)) {
+            if let Some(unstored) =
+                state.deferred.unstored.as_mut().filter(|unstored| !unstored.was_deferred(stored.serial))
+            {
+                unstored.without_partners.push(stored.serial);
                 state.deferred.insert(population, stored, Some(id), record::expiry(record), state.last_serial);
             }
         }

@@ -12,7 +12,7 @@ use super::keys::{KeySide, Keyed};
 use super::quiet::quiet_key_positions;
 use super::shard::DEADLINE_ROLE;
 use super::{Map, Set};
-use crate::plan::pairs::chains::determining_operand;
+use crate::plan::pairs::last_steps::determining_operand;
 use crate::plan::pairs::set_trie::SetTrie;
 use crate::plan::parts::{EdgeId, OperandId, Parts, QueryId, SourceId};
 use crate::plan::population::Population;

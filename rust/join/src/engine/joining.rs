@@ -129,7 +129,13 @@ impl Engine {
                 self.fetch(population, tuple, FetchKind::Partners)?;
             }
         }
-        let continued = self.pair_operator().choose_deferred(run, may_defer);
+        let mut continued = self.pair_operator().choose_deferred(run, may_defer);
+        if !continued.is_empty()
+            && self.state.deferred.lacks_partners()
+            && self.fetch_partners_of_deferred(population).is_ok()
+        {
+            continued = self.pair_operator().choose_deferred(run, may_defer);
+        }
         let before = self.state.tuples.count();
         // A tuple that is paired at once needs no room for its continuations.
         let mut deferred = run.waiting.iter().filter(|tuple| run.defers(tuple));
@@ -139,6 +145,25 @@ impl Engine {
             return Ok(continued);
         }
         Ok(self.pair_operator().choose_deferred(run, has_room))
+    }
+
+    /// Loads all tuples that the pairs of the deferred tuples would contain, so that last steps can be tested against
+    /// them. Stops when the state is half full.
+    fn fetch_partners_of_deferred(&mut self, population: &Population) -> Result<(), StateFull> {
+        while !self.is_half_full()
+            && let Some(serial) = self.state.deferred.unstored.as_mut().and_then(|pairs| pairs.without_partners.pop())
+        {
+            let Some(tuple) = self.state.deferred.get(serial).map(|id| self.state.tuples[id].clone()) else { continue };
+            let mut fetched = self.fetch(population, &tuple, FetchKind::Partners);
+            if continues_chain(population, &tuple) {
+                fetched = fetched.and_then(|()| self.fetch(population, &tuple, FetchKind::Deferred));
+            }
+            if fetched.is_err() {
+                self.state.deferred.unstored.iter_mut().for_each(|pairs| pairs.without_partners.push(serial));
+                return fetched;
+            }
+        }
+        Ok(())
     }
 
     /// Loads the deferred tuples of earlier steps, starting from the `needed` serials. Where the key changes along a

@@ -14,7 +14,7 @@ use crate::collections::cache_lines::prefetch;
 use crate::plan::absences::doubts::DOUBT_FILTER_BIT;
 use crate::plan::parts::{MentionPaths, OperandId, PatternNode, PatternNodeId, Reading, SourceKind};
 use crate::plan::patterns::measures::Measure;
-use crate::plan::patterns::paths::CompiledPath;
+use crate::plan::patterns::paths::{CompiledPath, PathId};
 use crate::plan::patterns::thresholds::AncestorMeasures;
 use crate::plan::patterns::verbatim::{ERROR_MARK, append_verbatim, typed_text};
 use crate::plan::patterns::walks::Walk;
@@ -22,7 +22,7 @@ use crate::plan::population::{Population, Worker};
 use crate::plan::scratch::{BufferRanges, RootText, Scratch, SearchBuffers, SearchTarget};
 use crate::plan::variants::index::filter_name;
 use foldhash::fast::FixedState;
-use hashbrown::HashSet;
+use hashbrown::{HashMap, HashSet};
 use sardonyx_document::{Document, NodeId};
 use sardonyx_query::eval::{Evaluator, NodeRef, Value};
 use sardonyx_query::ir::cells::ConstantRef;
@@ -44,7 +44,7 @@ const COPIED_VALUE_COST: u64 = 7;
 /// The fixed cost of evaluating a path.
 const PATH_COST: u64 = 10;
 const COPIED_BYTES_PER_UNIT: usize = 8;
-/// With more targets than this, extraction notes which nodes several of them read.
+/// With at most this many targets, walking a simple path again is cheaper than caching its nodes.
 const FEW_PATTERN_NODES: usize = 16;
 
 /// Extracts the witnesses of a document. `schedule` searches the targets, and chooses their order and allowances. A
@@ -64,7 +64,7 @@ pub(super) fn search<'d>(
         return Witnesses::default();
     }
     let document = published.document;
-    let (read_nodes, roots) = Default::default();
+    let (path_cache, read_nodes, roots, verbatim_cache) = Default::default();
     // Tests have a budget of their own, since the filters may have used up theirs.
     let tests = TestSearch::new(
         population,
@@ -77,8 +77,10 @@ pub(super) fn search<'d>(
         document,
         symbols,
         evaluator: None,
+        path_cache,
         read_nodes,
         roots,
+        verbatim_cache,
         tests,
         has_tests: false,
         buffers,
@@ -163,9 +165,14 @@ pub(super) struct DocumentSearch<'s> {
     symbols: &'s DocumentSymbols,
     /// Created for the first path that cannot be walked.
     evaluator: Option<Evaluator<'s>>,
-    /// With many targets: the nodes that have been bound, and the roots that have been serialised.
+    /// Selected nodes by path and context node, since several pattern nodes may have the same path. Without this cache,
+    /// an order whose 1,000 lines each match one subscriber's product takes nine times the work.
+    path_cache: HashMap<(PathId, NodeId), Vec<NodeId>, FixedState>,
+    /// With many targets: the nodes that have been bound, the roots that have been serialised, and the verbatim
+    /// values by expression and node.
     read_nodes: HashSet<NodeId, FixedState>,
     roots: HashSet<NodeId, FixedState>,
+    verbatim_cache: HashMap<(PathId, NodeId), Range<usize>, FixedState>,
     tests: TestSearch<'s>,
     /// Whether any target has a test.
     has_tests: bool,
@@ -228,6 +235,7 @@ impl<'s> DocumentSearch<'s> {
             buffers.nodes.truncate(nodes);
             buffers.texts.truncate(texts);
             buffers.measures.truncate(measures);
+            // Their text stays, because `verbatim_cache` may refer to it.
             buffers.verbatim_values.truncate(verbatim_values);
         }
         allowance - self.remaining
@@ -275,7 +283,7 @@ impl<'s> DocumentSearch<'s> {
         for (position, from) in (0..).zip(above) {
             self.buffers.selected.clear();
             if let Some(path) = searched {
-                self.select(path, &constants, parent.map_or(0, |_| self.buffers.nodes[from].1))?;
+                self.select(pattern_node, path, &constants, parent.map_or(0, |_| self.buffers.nodes[from].1))?;
             } else {
                 self.buffers.selected.push(document.root_element());
             }
@@ -309,6 +317,7 @@ impl<'s> DocumentSearch<'s> {
                 }
                 for operand in &pattern_node.operands {
                     let value = match population.parts().operands[*operand].reading {
+                        Reading::Verbatim(expression) if is_copy => self.cached_verbatim_value(expression, node)?,
                         Reading::Verbatim(expression) => {
                             self.verbatim_value(population.paths().get(expression), node)?
                         }
@@ -351,6 +360,19 @@ impl<'s> DocumentSearch<'s> {
             }
         }
         Some(ranges)
+    }
+
+    fn cached_verbatim_value(&mut self, expression: PathId, node: NodeId) -> Option<Range<usize>> {
+        let value = match self.verbatim_cache.get(&(expression, node)) {
+            Some(known) => known.clone(),
+            None => {
+                let value = self.verbatim_value(self.population.paths().get(expression), node)?;
+                self.verbatim_cache.insert((expression, node), value.clone());
+                self.charge(VALUE_COST)?;
+                value
+            }
+        };
+        self.charge(1 + (value.len() / COPIED_BYTES_PER_UNIT) as u64).map(|()| value)
     }
 
     #[inline(never)] // keeps the code of the usual search compact
@@ -401,8 +423,33 @@ impl<'s> DocumentSearch<'s> {
     }
 
     /// Fills the buffer `selected` with the nodes that `path` selects from the node `from`.
+    fn select(
+        &mut self,
+        pattern_node: &PatternNode,
+        path: &'s CompiledPath,
+        constants: &[ConstantRef<'s>],
+        from: NodeId,
+    ) -> Option<()> {
+        let key = (pattern_node.key.path, from);
+        // A path with thresholds is not cached, since its pattern nodes may have different bounds. Two targets are
+        // usually a root and its child, which share nothing.
+        let few = if matches!(path.walk, Walk::Steps(_)) { FEW_PATTERN_NODES } else { 2 };
+        let uses_cache = self.len() > few && path.thresholds.is_empty();
+        if uses_cache && let Some(known) = self.path_cache.get(&key) {
+            self.buffers.selected.extend_from_slice(known);
+            return self.charge(NODE_COST + self.buffers.selected.len() as u64);
+        }
+        self.evaluate_path(path, constants, from)?;
+        if uses_cache {
+            self.charge(self.buffers.selected.len() as u64)?;
+            self.path_cache.insert(key, self.buffers.selected.clone());
+        }
+        Some(())
+    }
+
+    /// Like [`Self::select`], without the cache.
     #[inline]
-    fn select(&mut self, path: &'s CompiledPath, constants: &[ConstantRef<'s>], from: NodeId) -> Option<()> {
+    fn evaluate_path(&mut self, path: &'s CompiledPath, constants: &[ConstantRef<'s>], from: NodeId) -> Option<()> {
         let (document, symbols) = (self.document, self.symbols);
         self.charge(PATH_COST)?;
         if let Walk::Steps(steps) = &path.walk {

@@ -90,8 +90,8 @@ pub(crate) struct State {
     /// The number of postings that hot keys also list by operand.
     sorted_posting_count: usize,
     shared_texts: SharedTexts,
-    /// The size of the caches in `hot_keys/value_trees.rs`.
-    value_tree_bytes: Arc<AtomicUsize>,
+    /// The size of the caches in `hot_keys/columns.rs`.
+    column_bytes: Arc<AtomicUsize>,
     /// Which pattern nodes bind several nodes in each tuple. That decides whether a pair needs a proof.
     pub(crate) classes: Classes,
     pub(crate) max_tuple_time: i64,
@@ -164,7 +164,7 @@ impl State {
             hot_keys: HashMap::default(),
             sorted_posting_count: 0,
             shared_texts: SharedTexts::default(),
-            value_tree_bytes: Arc::default(),
+            column_bytes: Arc::default(),
             classes: Classes::default(),
             max_tuple_time: i64::MIN,
             has_hidden_tuples: false,

@@ -45,7 +45,7 @@ impl State {
 
     /// Whether operators find the results of a quiet class by group.
     pub(crate) fn shares_quiet_class(&self, class: &QuietClass) -> bool {
-        self.partition.as_ref().is_none_or(|bucket| bucket.has_one_key(class.id))
+        class.is_worth_sharing() && self.partition.as_ref().is_none_or(|bucket| bucket.has_one_key(class.id))
     }
 }
 

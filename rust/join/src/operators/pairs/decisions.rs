@@ -283,8 +283,18 @@ impl Decision {
     }
 
     /// Returns false only if no pair from the two summaries satisfies a query, or would do so but for equal timestamps.
-    /// The queries in [`Self::quiet`] are not tested.
     pub(super) fn may_hold(
+        &self,
+        population: &Population,
+        pairs: SummaryPair<'_>,
+        budget: &mut ResourceBudget,
+    ) -> bool {
+        self.may_hold_flat(population, pairs, budget)
+            || self.quiet.iter().any(|(_, of_class)| of_class.may_hold_flat(population, pairs, budget))
+    }
+
+    /// Like [`Self::may_hold`], without the queries in [`Self::quiet`].
+    pub(super) fn may_hold_flat(
         &self,
         population: &Population,
         pairs: SummaryPair<'_>,
@@ -503,6 +513,18 @@ impl DecisionCache {
         self.bytes += decision.memory_bytes();
         self.by_key.insert(key, decision.clone());
         decision
+    }
+
+    /// Builds a decision for [`Decision::may_hold`] without some queries. It is not cached.
+    pub(super) fn decide_without(
+        &mut self,
+        population: &Population,
+        set: EdgeSetId,
+        is_left_out: impl Fn(&QueryId) -> bool,
+    ) -> Decision {
+        let mut queries = self.queries(population, set);
+        queries.retain(|query| !is_left_out(query));
+        Decision::new(population, &queries, [&[]; 2])
     }
 
     /// Returns the numbers of cached sets and decisions.

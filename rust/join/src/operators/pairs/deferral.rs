@@ -7,8 +7,9 @@
 use super::decisions::{NO_EDGES, PairScope};
 use super::hot_search::source_of;
 use super::{JoinOutput, JoinRun, PairOperator, RESULT_COST};
+use crate::collections::persistent::Durations;
 use crate::ids::{TupleId, ValueId};
-use crate::plan::budget::{Budget, BudgetLimits, Payer};
+use crate::plan::budget::{Budget, BudgetLimits, Payer, ResourceBudget};
 use crate::plan::pairs::chains::Continuations;
 use crate::plan::parts::{OperandId, SourceId};
 use crate::plan::population::Population;
@@ -28,6 +29,8 @@ const MIN_PAIRS_TO_DEFER: usize = 8;
 const SAMPLE_COST_LIMIT: u64 = 4_000_000;
 /// If checking a document would read more postings than this, its remaining tuples are not deferred.
 const MAX_POSTINGS: usize = 4_000_000;
+/// Nor are they deferred if they need more tests against the stored tuples of last steps.
+const MAX_SEMI_JOINS: usize = 100_000;
 
 impl State {
     /// Returns the postings of a value, or none if the statistics of a hot key summarise them.
@@ -48,14 +51,30 @@ impl State {
         groups.chain(postings.iter().map(|posting| (posting.operand, self.heads[posting.tuple as usize].time)))
     }
 
-    /// Whether a stored tuple with a value is recent enough to be the next step for a pair of a new tuple.
-    fn has_stored_next_step(&self, population: &Population, tuple: &Tuple, value: ValueId) -> bool {
-        self.operands_with(value).any(|(id, time)| {
-            let Some(operand) = population.parts().operands.get(id) else { return false };
-            let Continuations { middle_look_backs, last_look_backs } = &operand.continuations;
-            let longest = middle_look_backs.longest().max(last_look_backs.longest());
-            longest.is_some_and(|look_back| time >= tuple.time.saturating_sub(look_back))
-        })
+    /// Whether a stored tuple has a value as its key in a step that continues a chain without ending it.
+    pub(super) fn has_stored_middle_step(&self, population: &Population, value: ValueId) -> bool {
+        let mut operands = self.operands_with(value).filter_map(|(id, _)| population.parts().operands.get(id));
+        operands.any(|operand| operand.continuations.has_middle_steps())
+    }
+
+    /// Finds the stored tuples with a value that are recent enough to be the next step for a pair of a new tuple.
+    /// Returns the operands of the last steps that semi-joins may still rule out, or `None` if there is another step.
+    fn stored_last_steps(&self, population: &Population, tuple: &Tuple, value: ValueId) -> Option<BTreeSet<OperandId>> {
+        let mut found = BTreeSet::new();
+        for (id, time) in self.operands_with(value) {
+            let Some(operand) = population.parts().operands.get(id) else { continue };
+            let is_recent = |look_backs: &Durations| {
+                look_backs.longest().is_some_and(|look_back| time >= tuple.time.saturating_sub(look_back))
+            };
+            if is_recent(&operand.continuations.middle_look_backs) {
+                return None;
+            }
+            if is_recent(&operand.continuations.last_look_backs) {
+                self.hot_keys.get(&value)?;
+                found.insert(id);
+            }
+        }
+        Some(found)
     }
 }
 
@@ -63,18 +82,27 @@ impl PairOperator<'_> {
     /// Sets `run.deferred` to the sources whose new tuples are deferred. Returns the serials of the earlier deferred
     /// tuples that must be paired before this document can be joined.
     pub(crate) fn choose_deferred(&mut self, run: &mut JoinRun<'_>, may_defer: bool) -> Vec<u64> {
-        self.choose_deferred_sources(run, may_defer);
-        let (population, deferred, mut values) = (run.population, &self.state.deferred, BTreeSet::new());
-        for tuple in run.waiting.iter().filter(|_| !deferred.is_empty()) {
-            values.extend(deferred.continued_by(population, tuple, Continuations::has_last_steps));
+        let (population, mut budget) = (run.population, self.semi_join_budget(run));
+        self.choose_deferred_sources(run, may_defer, &mut budget);
+        let (mut serials, mut values, has_deferred) = (Vec::new(), BTreeSet::new(), !self.state.deferred.is_empty());
+        for tuple in run.waiting.iter().filter(|_| has_deferred) {
+            match self.needed_by_last_step(population, tuple, &mut budget) {
+                Some(needed) => serials.extend(needed),
+                None => {
+                    values.extend(self.state.deferred.continued_by(population, tuple, Continuations::has_last_steps))
+                }
+            }
             if !run.defers(tuple) {
-                values.extend(deferred.continued_by(population, tuple, Continuations::has_middle_steps));
+                values.extend(self.state.deferred.continued_by(population, tuple, Continuations::has_middle_steps));
             }
         }
-        values.into_iter().flat_map(|value| deferred.with_value(value)).collect()
+        self.state.add_work(budget.spent());
+        serials.extend(values.into_iter().flat_map(|value| self.state.deferred.with_value(value)));
+        serials
     }
 
-    fn choose_deferred_sources(&mut self, run: &mut JoinRun<'_>, may_defer: bool) {
+    /// `budget` is for semi-joins.
+    fn choose_deferred_sources(&mut self, run: &mut JoinRun<'_>, may_defer: bool, budget: &mut ResourceBudget) {
         let population = run.population;
         let can_defer = |source| {
             may_defer && population.parts().sources.get(source).is_some_and(|source| source.chain_uses.may_defer())
@@ -83,14 +111,19 @@ impl PairOperator<'_> {
         let (mut samples, mut postings) = (None, 0);
         // The tuples of a document have one timestamp, so a long list is read once for all of them.
         let mut by_value = HashMap::<ValueId, _, FixedState>::default();
+        let mut last_steps = Vec::new();
         for tuple in run.waiting.iter().filter(|tuple| can_defer(tuple.source)) {
             let may_be_continued = compared_values(population, tuple).any(|value| {
                 let length = self.state.uncounted_postings(value).len();
                 let mut read = || {
                     postings += length;
-                    postings > MAX_POSTINGS || self.state.has_stored_next_step(population, tuple, value)
+                    (postings <= MAX_POSTINGS).then(|| self.state.stored_last_steps(population, tuple, value))?
                 };
-                if length < HOT_KEY_POSTINGS { read() } else { *by_value.entry(value).or_insert_with(read) }
+                let found =
+                    if length < HOT_KEY_POSTINGS { read() } else { by_value.entry(value).or_insert_with(read).clone() };
+                let Some(operands) = found.filter(|_| last_steps.len() < MAX_SEMI_JOINS) else { return true };
+                last_steps.extend(operands.into_iter().map(|operand| (tuple, (value, operand))));
+                false
             });
             if postings > MAX_POSTINGS || may_be_continued {
                 refused.push(tuple.source);
@@ -107,6 +140,13 @@ impl PairOperator<'_> {
         }
         to_defer.sort_unstable();
         to_defer.dedup();
+        for (tuple, key) in last_steps {
+            if let Ok(position) = to_defer.binary_search(&tuple.source)
+                && self.may_meet_last_step(population, tuple, key, budget)
+            {
+                to_defer.remove(position);
+            }
+        }
         if let Some(partition) = self.state.partition.as_ref().filter(|_| !to_defer.is_empty()) {
             let unfit = run.waiting.iter().filter(|tuple| !partition.may_defer(tuple, &self.state.values));
             refused.extend(unfit.map(|tuple| tuple.source));

@@ -26,6 +26,7 @@ mod hot_search;
 mod posting_lists;
 mod quiet_classes;
 mod saturation;
+mod semi_joins;
 mod ties;
 mod twins;
 
@@ -323,20 +324,20 @@ impl PairOperator<'_> {
         let (first_pair, first_result, first_waiting) =
             (self.state.counters.pairs, run.output.results.len(), run.waiting.len());
         let first_grouped = run.grouped.matches.len();
-        self.add_skipped_edges(run, &lists, &touched, &payer);
+        self.add_skipped_edges(run, &mut lists, &touched, &payer);
         self.pair_with(run, tuple, is_left, &touched, &payer);
         if let Some(mut search) = lists.search.take() {
             let match_count = |run: &JoinRun<'_>| {
                 run.output.results.len() + run.waiting.len() + run.grouped.matches.len() + run.output.count as usize
             };
             let earlier_matches = match_count(run);
-            while let Some(mut partners) = self.next_round(run, &mut search, tuple) {
+            while let Some(mut partners) = self.next_round(run, &mut search, tuple, is_left) {
                 partners.retain(|id| {
                     let head = &mut self.state.heads[*id as usize];
                     head.edges = NO_EDGES;
                     std::mem::replace(&mut head.search_stamp, *self.search_stamp) != *self.search_stamp
                 });
-                self.add_skipped_edges(run, &lists, &partners, &payer);
+                self.add_skipped_edges(run, &mut lists, &partners, &payer);
                 self.pair_with(run, tuple, is_left, &partners, &payer);
             }
             self.state.slow_searches.check_tests(run.population, search.new_tuple, match_count(run) - earlier_matches);
@@ -576,6 +577,9 @@ impl PairOperator<'_> {
     ) {
         let population = run.population;
         let stored = &self.state.tuples[other];
+        if run.saturation.covers(candidate.query, tuple, stored) {
+            return;
+        }
         let query = &population.queries()[candidate.query];
         let (left, right) = if is_left { (tuple, stored) } else { (stored, tuple) };
         if self.state.is_late_for(left, query.stream_set) || self.state.is_late_for(right, query.stream_set) {
@@ -687,6 +691,9 @@ impl PairOperator<'_> {
                 let mut found = self.state.query_result(id, sides, nodes.clone());
                 if query.key.quiet.is_some() {
                     found.key = self.state.quiet_keys(&query.key, sides, &nodes);
+                    if let Some((partner, is_left)) = other {
+                        self.saturate(run, &found, [tuple, &self.state.tuples[partner]], is_left);
+                    }
                 }
                 run.output.results.push(found);
             }

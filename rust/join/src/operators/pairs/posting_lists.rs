@@ -1,11 +1,13 @@
-//! Chooses which posting lists a new tuple must walk. The long list of a hot key can be avoided in two ways.
+//! Chooses which posting lists a new tuple must walk. The long list of a hot key can be avoided in three ways.
 //!
 //! - It is *skipped* if no query is satisfied by the edges of skipped lists alone. For `country = c and id = i`, only
 //!   the list of the id is walked, and the tuples on it are then checked for the country.
+//! - It is *counted* if the caller wants only the number of results, and all its tuples of one class have the same
+//!   number. At most one list is counted. The paper's workload of feeds takes three times as long without this.
 //! - Its *index* is searched (`hot_search.rs`) if conditions, bounds or quiet periods decide, if the list spans much
 //!   more time than the windows, or if few of its tuples can be partners.
 
-use super::decisions::NO_EDGES;
+use super::decisions::{NO_EDGES, gap_between};
 use super::hot_search::{HotSearch, IndexCursor, source_of};
 use super::{JoinRun, PairOperator};
 use crate::ids::{TupleId, ValueId};
@@ -13,7 +15,7 @@ use crate::plan::budget::Payer;
 use crate::plan::parts::{EdgeId, OperandId};
 use crate::state::hot_keys::statistics::HOT_KEY_POSTINGS;
 use crate::state::hot_keys::summary_pairs::NewTuple;
-use crate::state::tuples::classes::EdgeSetId;
+use crate::state::tuples::classes::{ClassId, EdgeSetId};
 use crate::state::tuples::tuple::{NOT_POSTED, Tuple};
 use foldhash::fast::FixedState;
 use hashbrown::HashMap;
@@ -34,13 +36,22 @@ pub(super) struct PostingList<'p> {
     pub(super) payer: Payer,
 }
 
+/// The tuples of one class on the counted list that are on no walked list.
+struct CountedGroup {
+    class: ClassId,
+    tuples: u64,
+    results_per_tuple: u64,
+}
+
 /// How each posting list of a new tuple is handled.
 #[derive(Default)]
 pub(super) struct ListPlan<'p> {
     pub(super) walked: SmallVec<[PostingList<'p>; 2]>,
     pub(super) search: Option<Box<HotSearch>>,
-    /// All lists that are not walked, including the searched lists.
+    /// All lists that are not walked, including the counted and the searched lists.
     skipped: Vec<PostingList<'p>>,
+    /// The position of the counted list in `skipped`, and its groups.
+    counted: Option<(usize, Vec<CountedGroup>)>,
 }
 
 impl ListPlan<'_> {
@@ -81,7 +92,7 @@ impl PairOperator<'_> {
         }
     }
 
-    /// Greedily skips lists, longest first.
+    /// Greedily skips or counts lists, longest first.
     fn skip_hot_lists<'p>(
         &mut self,
         run: &mut JoinRun<'p>,
@@ -93,7 +104,8 @@ impl PairOperator<'_> {
         let population = run.population;
         lists.sort_by_key(|list| std::cmp::Reverse(list.length));
         let mut chosen = ListPlan::default();
-        let mut skipped_edges = NO_EDGES;
+        // The edges of the skipped lists, those of the counted list, and their union.
+        let (mut skipped_edges, mut counted_edges, mut unwalked_edges) = (NO_EDGES, NO_EDGES, NO_EDGES);
         let is_only_list = lists.len() == 1;
         for mut list in lists {
             if !self.pay_for_decisions(run, payer) {
@@ -106,21 +118,41 @@ impl PairOperator<'_> {
                 chosen.walked.push(list);
                 continue;
             };
-            let with_list = edges.iter().fold(skipped_edges, |set, edge| self.decisions.with_edge(set, *edge));
-            if self.decisions.query_count(population, &self.state.classes, with_list) == 0 {
-                skipped_edges = with_list;
+            let decisions = &mut *self.decisions;
+            let mut with = |set| edges.iter().fold(set, |set, edge| decisions.with_edge(set, *edge));
+            let (list_edges, new_skipped, new_unwalked) = (with(NO_EDGES), with(skipped_edges), with(unwalked_edges));
+            let mut query_count = |set| decisions.query_count(population, &self.state.classes, set);
+            // The skipped edges satisfy no query and the counted edge does, so the two sets are disjoint.
+            let (list_queries, skipped_queries, unwalked_queries, counted_queries) = (
+                query_count(list_edges),
+                query_count(new_skipped),
+                query_count(new_unwalked),
+                query_count(counted_edges),
+            );
+            if skipped_queries == 0 && unwalked_queries == counted_queries {
+                (skipped_edges, unwalked_edges) = (new_skipped, new_unwalked);
+                chosen.skipped.push(list);
+            } else if counted_edges == NO_EDGES
+                && edges.len() == 1
+                && unwalked_queries == list_queries
+                && let Some(counted) = self.count_list(run, tuple, is_left, &list, list_edges)
+            {
+                (counted_edges, unwalked_edges) = (list_edges, new_unwalked);
+                chosen.counted = Some((chosen.skipped.len(), counted));
                 chosen.skipped.push(list);
             } else {
-                list.payer = Payer::Edges(self.decisions.edges(with_list));
+                list.payer = Payer::Edges(self.decisions.edges(new_unwalked));
                 chosen.walked.push(list);
             }
         }
-        self.search_indexes(run, tuple, is_left, skipped_edges, &mut chosen);
+        if chosen.counted.is_none() {
+            self.search_indexes(run, tuple, is_left, unwalked_edges, &mut chosen);
+        }
         let length = |lists: &[PostingList<'_>]| lists.iter().map(|list| list.length).sum::<usize>();
         if length(&chosen.skipped) <= length(&chosen.walked) {
             // Checking the walked tuples for the skipped values would take as long as walking all lists.
             chosen.walked.extend(chosen.skipped.drain(..));
-            chosen.search = None;
+            (chosen.counted, chosen.search) = (None, None);
         }
         chosen
     }
@@ -165,7 +197,7 @@ impl PairOperator<'_> {
                 // Only later tuples can be partners, and most of the list is earlier.
                 || (is_left && decision.two_way.is_empty() && distances[1] < distances[0] / 2)
                 || distances[0].max(distances[1]) / 2 > decision.longest_window();
-            cursors.push(IndexCursor::new((list.value, operand), list.payer.clone(), decision));
+            cursors.push(IndexCursor::new((list.value, operand), list.payer.clone(), edges, decision));
         }
         if !is_selective {
             return;
@@ -176,18 +208,59 @@ impl PairOperator<'_> {
         lists.skipped.extend(searched.into_iter().rev().map(|(position, _)| lists.walked.remove(position)));
     }
 
-    /// Adds the edges of the skipped lists to the `touched` tuples.
+    /// Returns the results of each group of a list through its one edge, or `None` if the results must be built or
+    /// differ between tuples.
+    fn count_list(
+        &mut self,
+        run: &JoinRun<'_>,
+        tuple: &Tuple,
+        is_left: bool,
+        list: &PostingList<'_>,
+        edge: EdgeSetId,
+    ) -> Option<Vec<CountedGroup>> {
+        if !run.output.counts_only || !self.state.hides_nothing(tuple) || self.state.has_stored_namesake(tuple) {
+            return None;
+        }
+        let hot_key = &self.state.hot_keys[&list.value];
+        let version = hot_key.min_version.min(tuple.version);
+        let [from, to] = [hot_key.earliest, hot_key.latest].map(|time| gap_between(tuple.time, is_left, time));
+        let groups = hot_key.groups.as_ref()?.iter().filter(|group| list.partners.contains_key(&group.operand));
+        let mut counted = Vec::new();
+        for group in groups {
+            let (left, right) = if is_left { (tuple.class, group.class) } else { (group.class, tuple.class) };
+            let decision = self.decisions.decide(run.population, &self.state.classes, edge, left, right);
+            let counts = decision.counts_within(from);
+            // On one side of the new tuple's timestamp, the count is monotonic, so equal counts at both ends suffice. A
+            // list that spans both sides must have no forward query, and the same count at the gap 0.
+            let is_uniform = counts == decision.counts_within(to)
+                && ((from > 0) == (to > 0) || (decision.forward.is_empty() && counts == decision.counts_within(0)));
+            if !decision.is_countable || decision.max_since > version || !is_uniform {
+                return None;
+            }
+            counted.push(CountedGroup {
+                class: group.class,
+                tuples: group.tuple_count.into(),
+                results_per_tuple: (counts.0 + counts.1) as u64,
+            });
+        }
+        Some(counted)
+    }
+
+    /// Adds the edges of the skipped lists to the `touched` tuples, and counts the results of the tuples that are only
+    /// on the counted list.
     pub(super) fn add_skipped_edges(
         &mut self,
         run: &mut JoinRun<'_>,
-        lists: &ListPlan<'_>,
+        lists: &mut ListPlan<'_>,
         touched: &[TupleId],
         payer: &Payer,
     ) {
-        let skipped = &lists.skipped;
+        let ListPlan { skipped, counted, .. } = lists;
         if skipped.is_empty() {
             return;
         }
+        let (counted, mut groups) =
+            counted.take().map_or((None, Vec::new()), |(position, groups)| (Some(position), groups));
         let available = run.budget.cost.available_to(payer);
         let mut cost = 0;
         for other in touched {
@@ -197,15 +270,25 @@ impl PairOperator<'_> {
                 break;
             }
             let head = &mut self.state.heads[*other as usize];
+            let mut is_counted = false;
             // A cell without a posting is not in the list's statistics either.
             for cell in cells.iter().filter(|cell| cell.posting != NOT_POSTED) {
-                for list in skipped.iter().filter(|list| list.value == cell.value) {
+                for (position, list) in skipped.iter().enumerate().filter(|(_, list)| list.value == cell.value) {
                     if let Some(edge) = list.partners.get(&cell.operand) {
                         head.edges = self.decisions.with_edge(head.edges, *edge);
+                        is_counted |= counted == Some(position);
                     }
                 }
             }
+            if is_counted && let Some(group) = groups.iter_mut().find(|group| group.class == head.class) {
+                group.tuples -= 1;
+            }
         }
         run.budget.cost.charge(payer.clone(), cost);
+        for group in groups.iter().filter(|group| group.results_per_tuple > 0) {
+            self.state.counters.pairs += group.tuples;
+            run.output.pairs += group.tuples;
+            run.output.count += group.tuples * group.results_per_tuple;
+        }
     }
 }

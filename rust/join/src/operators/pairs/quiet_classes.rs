@@ -26,8 +26,6 @@ use std::sync::Arc;
 const CHOICE_COST: u64 = 20;
 /// Several choices may have the same outputs, so a result is compared with this many before it.
 const COMPARED_RESULTS: usize = 8;
-/// Even a class with fewer queries tries this many combinations of nodes, since only classes skip suppressed pairs.
-const FEW_CHOICES: usize = 64;
 
 /// A new tuple and a stored partner, for the queries of a class.
 #[derive(Clone, Copy)]
@@ -238,5 +236,5 @@ fn nodes_to_choose(population: &Population, pair: ClassPair<'_, '_>) -> Option<S
         nodes.extend((!nodes.contains(&node)).then_some(node));
     }
     let counts = nodes[pair.query.key.outputs.len()..].iter().map(|node| pair.binding_count(node));
-    (counts.fold(1, usize::saturating_mul) <= pair.class.query_count.max(FEW_CHOICES)).then_some(nodes)
+    (counts.fold(1, usize::saturating_mul) <= pair.class.query_count).then_some(nodes)
 }

@@ -49,9 +49,13 @@ impl IndexedConstant {
     }
 }
 
+pub(super) fn hash_of(text: &str) -> i128 {
+    i128::from_le_bytes(Blake2b::<U16>::digest(text.as_bytes()).into())
+}
+
 /// Strings are only tested for equality, so the two halves of a 128-bit BLAKE2b hash serve as ranks.
 fn coordinates_of(text: &str) -> [i64; 4] {
-    let hash = i128::from_le_bytes(Blake2b::<U16>::digest(text.as_bytes()).into());
+    let hash = hash_of(text);
     let (high, low) = ((hash >> 64) as i64, hash as i64);
     [high, !high, low, !low]
 }

@@ -14,13 +14,16 @@ mod expression;
 mod forms;
 mod intervals;
 mod pair_filters;
+mod projections;
 mod pruning;
 mod term_table;
 mod terms;
+mod text_ranges;
 mod typed_comparisons;
 
 pub(crate) use expression::{Conversion, ExpectedTexts, Expression, InputSpec};
 pub(crate) use forms::Forms;
+pub(crate) use projections::{Fingerprint, Fingerprints, ProjectedValues, Projection, ProjectionSummary};
 pub(crate) use pruning::{InputSummaries, ValueSummary};
 pub(crate) use term_table::{PairTest, TermTable, VariantEvaluator};
 
@@ -64,6 +67,7 @@ pub(crate) struct Form {
     other_conjuncts: Box<[ExprId]>,
     /// The inputs that each conjunct reads. Only hot keys need them.
     conjunct_inputs: OnceLock<Box<[Vec<usize>]>>,
+    projections: OnceLock<Box<[Projection]>>,
 }
 
 /// An operand of the outermost `and` of a form.
@@ -259,6 +263,7 @@ impl Condition {
             comparisons: comparisons.into(),
             other_conjuncts: others.into(),
             conjunct_inputs: OnceLock::new(),
+            projections: OnceLock::new(),
         };
         Condition { form: Arc::new(form), constants: constants.into(), split: None }
     }

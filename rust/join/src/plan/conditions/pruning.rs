@@ -1,18 +1,19 @@
 //! Rules out a `WHERE` for many tuples of a hot key at once (`state/hot_keys/key_index.rs`).
 //!
-//! Two tests complement each other. Estimates handle any number of values, but understand only arithmetic and
-//! comparisons of numbers, dates and durations (`estimates.rs`). A conjunct whose inputs have only a few distinct
-//! values, such as a status or a country, is evaluated for each of them, whatever functions it calls.
+//! Two tests complement each other. Estimates handle any number of values (`estimates.rs`), and any functions of one
+//! side (`projections.rs`). A conjunct whose inputs have only a few distinct values is evaluated for each of them, even
+//! if its functions combine both sides.
 
 use super::estimates::IntervalEvaluator;
-use super::intervals::Interval;
-use super::{Conjunct, Coordinates, Form, reach};
+use super::intervals::{Interval, bit};
+use super::{Conjunct, Coordinates, Form, ProjectedValues, reach};
 use crate::ids::ValueId;
+use sardonyx_query::library::AtomicType;
 use smallvec::{SmallVec, smallvec};
 
-const MAX_LISTED_VALUES: usize = 8;
+pub(super) const MAX_LISTED_VALUES: usize = 8;
 /// An evaluation that costs more rules nothing out.
-const EVALUATION_COST_LIMIT: u64 = 5_000;
+pub(super) const EVALUATION_COST_LIMIT: u64 = 5_000;
 
 /// Describes the verbatim values that a set of tuples has under one operand.
 #[derive(Clone, Debug)]
@@ -23,13 +24,15 @@ pub(crate) struct ValueSummary {
 }
 
 impl ValueSummary {
-    /// The smallest and the largest number, date or duration, if there is any.
-    pub(crate) fn range(&self) -> Option<(f64, f64)> {
-        self.interval.has_numbers().then_some((self.interval.min, self.interval.max))
-    }
-
     pub(crate) fn of(id: ValueId, value: &str, is_typed: bool) -> ValueSummary {
         ValueSummary { interval: Interval::of_verbatim(value, is_typed), listed: smallvec![id] }
+    }
+
+    pub(crate) fn unknown() -> ValueSummary {
+        ValueSummary {
+            interval: Interval { types: bit(AtomicType::Untyped), ..Interval::ANY },
+            listed: SmallVec::new(),
+        }
     }
 
     pub(crate) fn add(&mut self, other: &ValueSummary) {
@@ -54,6 +57,9 @@ pub(crate) struct InputSummaries<'s> {
     pub(crate) pair_count: usize,
     /// Whether a possible error prevents ruling a pair out.
     pub(crate) admits_unknown: bool,
+    pub(crate) projected: Option<&'s dyn ProjectedValues>,
+    /// Whether a test has passed that might have failed with `projected`.
+    pub(crate) lacks_projections: bool,
     /// If only the conditions in a box are tested, its largest coordinates.
     pub(crate) max_bounds: Option<&'s [i64]>,
     /// The budget units that the tests have taken.
@@ -73,6 +79,7 @@ impl Form {
         if !IntervalEvaluator::new(self, inputs, bounds).may_be(self.expression.query().root, truth) {
             return false;
         }
+        inputs.lacks_projections |= !self.projections().is_empty();
         // Evaluations are too costly for each box on the way to a condition.
         if inputs.max_bounds.is_some() && bounds.as_chunks().0.iter().any(|[min, max]| *min != !*max) {
             return true;
@@ -89,6 +96,24 @@ impl Form {
                         .is_some_and(|values| self.conjunct_may_be(truth, &conjunct, &values, bounds, inputs))
                 })
         })
+    }
+
+    /// The number of *axes*, by which tuples can be sorted: the projections, followed by the inputs.
+    pub(crate) fn axis_count(&self) -> usize {
+        self.projections().len() + self.inputs.len()
+    }
+
+    /// Returns the smallest and the largest value on an axis, or `None` unless it has ordered values of one side.
+    pub(crate) fn axis_range(&self, inputs: &InputSummaries<'_>, is_left: bool, axis: usize) -> Option<(f64, f64)> {
+        let values = if let Some(projection) = self.projections().get(axis) {
+            let summary =
+                inputs.projected.filter(|_| projection.is_left == Some(is_left))?.summary(self, projection)?;
+            summary.read_as(summary.ordered_type().unwrap_or(AtomicType::Double))?
+        } else {
+            let input = axis - self.projections().len();
+            (self.inputs.get(input)?.is_left == is_left).then(|| inputs.summaries[input].interval)?
+        };
+        values.has_numbers().then_some((values.min, values.max))
     }
 
     fn conjunct_may_be(
@@ -116,12 +141,12 @@ impl Form {
 
 impl<'s> InputSummaries<'s> {
     /// The number of combinations of the listed values at `positions`, or 0 if an input has too many values to list.
-    fn choice_count(&self, positions: &[usize]) -> usize {
+    pub(super) fn choice_count(&self, positions: &[usize]) -> usize {
         positions.iter().map(|position| self.summaries[*position].listed.len()).fold(1, usize::saturating_mul)
     }
 
     /// Returns the combination number `choice` of the listed values at `positions`. The other inputs are empty.
-    fn choose(&self, positions: &[usize], mut choice: usize) -> Option<SmallVec<[&'s str; 4]>> {
+    pub(super) fn choose(&self, positions: &[usize], mut choice: usize) -> Option<SmallVec<[&'s str; 4]>> {
         let mut values: SmallVec<[&str; 4]> = smallvec![""; self.summaries.len()];
         for position in positions {
             let listed = &self.summaries[*position].listed;

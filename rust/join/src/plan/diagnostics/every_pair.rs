@@ -12,8 +12,6 @@ const FALLIBLE_CONSTRUCTOR: &str = "pairs are frequent, because SELECT may fail,
     pairs that QUIET suppresses. Select only nodes and texts, and write number($x) in calculations";
 const UNDETERMINED_KEY: &str = "a key of QUIET that the operator does not compare has more than 8 values there. \
     Use the compared variables as the keys of QUIET";
-const SELECTIVE_LAST_STEP: &str = "a document of the last block has that key too, even if it fails WHERE. Begin the \
-     chain with NEXT, or give its first step a WHERE";
 
 impl Population {
     /// The warning for a subscription whose cost for a document grows with the documents of its key.
@@ -28,9 +26,6 @@ impl Population {
     fn reason_for_every_pair(&self, subscription: &Subscription) -> Option<&'static str> {
         let last = &self.queries()[subscription.last_step()].key;
         let is_pair = last.left.is_some() && !matches!(last.kind, OperatorKind::Next | OperatorKind::Absence);
-        if is_pair && last.condition.is_some() && self.begins_with_all_pairs(subscription) {
-            return Some(SELECTIVE_LAST_STEP);
-        }
         let quiet_keys = last.quiet.as_deref().filter(|_| is_pair)?;
         if self.quiet_groups.get(subscription.quiet_group?)?.may_fail(true) {
             return Some(FALLIBLE_CONSTRUCTOR);
@@ -38,13 +33,6 @@ impl Population {
         // In a chain, earlier equalities usually determine the key.
         let varies = subscription.steps.len() == 1 && quiet_keys.iter().any(|key| self.varies_with_partner(last, key));
         varies.then_some(UNDETERMINED_KEY)
-    }
-
-    /// Whether the first step of a chain pairs all documents of one kind that have the same key.
-    fn begins_with_all_pairs(&self, subscription: &Subscription) -> bool {
-        let [first, _, ..] = subscription.steps[..] else { return false };
-        let first = &self.queries()[first].key;
-        first.left == Some(first.right) && first.condition.is_none() && !first.has_deadlines()
     }
 
     /// Whether a quiet key is in no equality, and on a side whose document can be the earlier of a pair.

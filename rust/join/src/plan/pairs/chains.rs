@@ -4,10 +4,11 @@
 //! (`state/tuples/deferred.rs`). That works only if a single `A` or `B` determines a value that `C` is compared with,
 //! because that value must lead from the `C` to the deferred tuples.
 
+use super::last_steps::{LastStep, determining_operand};
 use crate::collections::persistent::Durations;
-use crate::plan::parts::{OperandId, Parts};
 use crate::plan::population::Population;
 use crate::plan::query::QueryKey;
+use rpds::RedBlackTreeMapSync;
 
 /// Describes the `JOIN` and `FOLLOWED BY` steps that read one source and pass their pairs to a further step.
 #[derive(Clone, Debug, Default)]
@@ -35,6 +36,8 @@ pub(crate) struct Continuations {
     pub(crate) middle_look_backs: Durations,
     /// The same for each last step. Equal timestamps always count, because their tie would not be probed later.
     pub(crate) last_look_backs: Durations,
+    /// The last steps, each with its number of uses.
+    pub(crate) last_steps: RedBlackTreeMapSync<LastStep, u32>,
 }
 
 impl Continuations {
@@ -43,37 +46,22 @@ impl Continuations {
     }
 
     pub(crate) fn has_last_steps(&self) -> bool {
-        !self.last_look_backs.is_empty()
+        !self.last_steps.is_empty()
     }
 
-    /// Adds or removes one use of `step`.
-    fn count(&mut self, step: &QueryKey, is_last: bool, is_added: bool) {
-        if is_last {
-            self.last_look_backs.update(step.look_back().unwrap_or(0), is_added);
-        } else {
-            self.middle_look_backs.update(step.look_back().unwrap_or(-1), is_added);
+    /// Adds or removes one use of `step`. `as_last` is set if it ends its chain.
+    fn count(&mut self, step: &QueryKey, as_last: Option<LastStep>, is_added: bool) {
+        let Some(last) = as_last else {
+            return self.middle_look_backs.update(step.look_back().unwrap_or(-1), is_added);
+        };
+        self.last_look_backs.update(step.look_back().unwrap_or(0), is_added);
+        match self.last_steps.get_mut(&last) {
+            Some(count) if is_added => *count += 1,
+            Some(count) if *count > 1 => *count -= 1,
+            Some(_) => _ = self.last_steps.remove_mut(&last),
+            None => self.last_steps.insert_mut(last, 1),
         }
     }
-}
-
-/// Given an operand of the partial matches of `step`, returns the operand of the left or right tuple that always has
-/// the same value. That is either the original operand, or an operand that `step` equates with it.
-pub(crate) fn determining_operand(
-    parts: &Parts,
-    step: &QueryKey,
-    is_left: bool,
-    operand: OperandId,
-) -> Option<OperandId> {
-    let operand = &parts.operands[operand];
-    let output = step.outputs[parts.pattern_nodes[operand.pattern_node].key.path as usize];
-    let mut candidates = parts.pattern_nodes[output.pattern_node].operands.iter().copied();
-    let original = candidates.find(|candidate| parts.operands[*candidate].reading == operand.reading)?;
-    if output.is_left == is_left {
-        return Some(original);
-    }
-    let edges = step.edges.iter().map(|edge| &parts.edges[*edge]);
-    let mut ends = edges.map(|edge| if is_left { (edge.left, edge.right) } else { (edge.right, edge.left) });
-    ends.find(|(_, other)| *other == original).map(|(near_end, _)| near_end)
 }
 
 impl Population {
@@ -90,7 +78,9 @@ impl Population {
             for (is_left, source) in step.sides() {
                 let mut edges = next.edges.iter().map(|edge| &parts.edges[*edge]).filter(|_| !next.has_deadlines());
                 if let Some(edge) = edges.find(|edge| determining_operand(parts, step, is_left, edge.left).is_some()) {
-                    parts.operands[edge.right].continuations.count(next, is_end, is_added);
+                    let (earlier, operand) = (keys().take(position + 1).collect::<Vec<_>>(), edge.right);
+                    let as_last = is_end.then(|| LastStep::new(parts, &earlier, next, edge.left));
+                    parts.operands[operand].continuations.count(next, as_last, is_added);
                 } else {
                     let feeds = &mut parts.sources[source].chain_uses;
                     feeds.eager_steps = feeds.eager_steps.wrapping_add_signed(change);

@@ -105,10 +105,16 @@ pub(crate) struct QuietClass {
     /// Set if the conditions are a family.
     pub(crate) terms: Option<TermTable>,
     pub(crate) query_count: usize,
+    pub(super) group_count: usize,
     pub(super) members: Members,
 }
 
 impl QuietClass {
+    /// Whether finding results once for each group is cheaper than finding them once for each query.
+    pub(crate) fn is_worth_sharing(&self) -> bool {
+        self.query_count >= 2 * self.group_count
+    }
+
     pub(crate) fn first_condition_axis(&self) -> usize {
         axes::FIRST_BOUND + self.dimensions.len()
     }
@@ -189,6 +195,7 @@ impl Population {
                 dimensions: self.sorted_dimensions(key),
                 terms: key.condition.as_ref().and_then(TermTable::for_family_of),
                 query_count: 0,
+                group_count: 0,
                 members: Members::default(),
             };
             self.quiet_groups.class_ids.insert_mut(class_key, id);

@@ -244,6 +244,7 @@ impl Population {
         let id = self.quiet_groups.new_id();
         self.quiet_groups.ids.insert_mut(key, id);
         self.quiet_groups.groups.insert_mut(id, group);
+        self.quiet_groups.classes.get_mut(&class)?.group_count += 1;
         Some(id)
     }
 
@@ -264,6 +265,7 @@ impl Population {
         group.members.count(number, in_group, is_added);
         class.members.count(number, in_class, is_added);
         let (key, is_empty) = (group.key.clone(), group.member_count() == 0);
+        class.group_count -= usize::from(is_empty);
         self.quiet_groups.count_for_query(id, subscription.last_step(), is_added);
         let query = &self.queries[subscription.last_step()].key;
         if query.is_matched_by_group(&self.parts) {

@@ -31,7 +31,7 @@ impl<'p> QueryMembers<'p> {
 }
 
 /// Returns the members in the bounding box of some queries, or `None` if there obviously are none.
-fn enclosing_audience(tree: &QuietTree, queries: &[QueryMembers<'_>]) -> Option<Audience> {
+pub(crate) fn enclosing_audience(tree: &QuietTree, queries: &[QueryMembers<'_>]) -> Option<Audience> {
     let width = queries.first()?.coordinates.len();
     let mut corners: SmallVec<[i64; 16]> = smallvec![0; 2 * width];
     enclose(&mut corners, queries.iter().map(|query| (query.coordinates, query.coordinates)));

@@ -6,8 +6,8 @@
 //!
 //! Without the index, an alarm on a jump in price costs over 50 times as much after 1,000 quotes of one product.
 
+use super::columns::Columns;
 use super::summaries::TupleSummary;
-use super::value_trees::ValueTrees;
 use crate::ids::{TupleId, ValueId};
 use crate::plan::absences::open_queries::OpenQueries;
 use crate::plan::absences::shapes::Awaited;
@@ -28,12 +28,22 @@ pub(crate) struct IndexNode<'i> {
     pub(crate) summary: &'i TupleSummary,
     /// All leaves of the index.
     pub(super) leaves: &'i [TupleSummary],
-    pub(super) value_trees: &'i ValueTrees,
+    pub(super) columns: &'i Columns,
     pub(super) level: usize,
     pub(super) position: usize,
 }
 
 impl IndexNode<'_> {
+    /// The node of the tuple at any position of the same index.
+    pub(super) fn leaf(&self, position: usize) -> Self {
+        IndexNode { summary: &self.leaves[position], level: 0, position, ..*self }
+    }
+
+    /// Widens the node's positions to the whole index, but keeps its summary.
+    pub(super) fn with_all_positions(&self) -> Self {
+        IndexNode { level: self.leaves.len().ilog(FAN_OUT) as usize + 1, position: 0, ..*self }
+    }
+
     /// The positions of the node's tuples.
     pub(super) fn positions(&self) -> Range<usize> {
         let width = FAN_OUT.pow(self.level as u32);
@@ -72,21 +82,21 @@ pub(crate) struct KeyIndex {
     pub(super) tuples: Vec<(TupleId, u64)>,
     /// Level 0 has a summary for each tuple. Each further level combines [`FAN_OUT`] summaries, up to a single root.
     levels: Vec<Vec<TupleSummary>>,
-    value_trees: ValueTrees,
+    columns: Columns,
     /// The left tuples that have moved out of this index, by the queries that they had open at that time.
     pub(crate) groups: Vec<(OpenQueries, KeyIndex)>,
 }
 
 impl KeyIndex {
     fn new(operand: OperandId, purpose: IndexPurpose, version: u64) -> KeyIndex {
-        let (tuples, value_trees, groups) = Default::default();
-        KeyIndex { operand, purpose, version, tuples, levels: vec![Vec::new()], value_trees, groups }
+        let (tuples, columns, groups) = Default::default();
+        KeyIndex { operand, purpose, version, tuples, levels: vec![Vec::new()], columns, groups }
     }
 
     /// Returns `None` if the node has no tuples.
     fn node(&self, level: usize, position: usize) -> Option<IndexNode<'_>> {
         let summary = self.levels[level].get(position).filter(|summary| summary.count > 0)?;
-        Some(IndexNode { summary, leaves: &self.levels[0], value_trees: &self.value_trees, level, position })
+        Some(IndexNode { summary, leaves: &self.levels[0], columns: &self.columns, level, position })
     }
 
     pub(crate) fn root(&self) -> Option<IndexNode<'_>> {
@@ -157,7 +167,10 @@ impl KeyIndex {
         match relevant_times.map(|(from, until)| (from.max(known.0), until.min(known.1))) {
             Some(relevant_times) if relevant_times == known => return,
             Some(relevant_times) => self.levels[0][position].relevant_times = relevant_times,
-            None => self.levels[0][position] = TupleSummary::empty(),
+            None => {
+                self.levels[0][position] = TupleSummary::empty();
+                self.columns.clear_position(position);
+            }
         }
         for level in 1..self.levels.len() {
             position /= FAN_OUT;

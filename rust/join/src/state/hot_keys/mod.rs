@@ -1,7 +1,9 @@
 //! Statistics and indexes for *hot keys*, the values that so many tuples share that walking their posting lists for
 //! each new tuple would take quadratic time.
 
+mod columns;
 pub(crate) mod key_index;
+pub(crate) mod origin_views;
 pub(crate) mod slow_searches;
 pub(crate) mod statistics;
 pub(crate) mod summaries;

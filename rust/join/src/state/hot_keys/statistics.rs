@@ -1,7 +1,7 @@
 //! Statistics on the posting lists of hot keys.
 //!
 //! They tell the operators which edges a long list can contribute, and which timestamps it spans. With that, a new
-//! tuple can often skip the list, or search its index instead (`operators/pairs/posting_lists.rs`).
+//! tuple can often skip the list or count its results without walking it (`operators/pairs/posting_lists.rs`).
 
 use super::key_index::KeyIndex;
 use crate::ids::{TupleId, ValueId};
@@ -37,7 +37,7 @@ pub(crate) const HOT_KEY_BYTES: usize = size_of::<HotKey>() + 16;
 
 /// The statistics of one hot key, which the state updates with each posting.
 ///
-/// The counts in `groups` are exact. The timestamps are only bounds, because removing a tuple does not
+/// The counts in `groups` are exact. The timestamps and the version are only bounds, because removing a tuple does not
 /// tighten them. Everything is rebuilt once more postings have been removed than remain.
 #[derive(Debug)]
 pub(crate) struct HotKey {
@@ -48,6 +48,7 @@ pub(crate) struct HotKey {
     by_operand: BTreeSet<(OperandId, TupleId)>,
     pub(crate) earliest: i64,
     pub(crate) latest: i64,
+    pub(crate) min_version: u64,
     removed_count: usize,
     /// The length of the list at the last rebuild.
     built_length: usize,
@@ -63,6 +64,7 @@ impl HotKey {
             by_operand: BTreeSet::new(),
             earliest: i64::MAX,
             latest: i64::MIN,
+            min_version: u64::MAX,
             removed_count: 0,
             built_length: postings.len(),
             indexes: Vec::new(),
@@ -83,6 +85,7 @@ impl HotKey {
     fn add(&mut self, operand: OperandId, head: &TupleHead, length: usize) {
         self.earliest = self.earliest.min(head.time);
         self.latest = self.latest.max(head.time);
+        self.min_version = self.min_version.min(head.version);
         let Some(groups) = &mut self.groups else { return };
         match groups.iter().position(|group| (group.operand, group.class) == (operand, head.class)) {
             Some(at) => groups[at].tuple_count += 1,

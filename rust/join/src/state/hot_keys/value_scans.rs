@@ -5,15 +5,11 @@
 //! tuples that may pass, and the search skips every node without such a position.
 
 use super::key_index::{FAN_OUT, IndexNode};
-use super::summaries::TupleSummary;
-use super::summary_pairs::SummaryPair;
-use super::value_trees::{Branch, Subtree, ValueTree};
+use super::summary_pairs::{SummaryPair, TREE_MEMORY_DIVISOR};
+use super::value_trees::{BRANCH_BYTES, Subtree, ValueTree};
 use crate::plan::conditions::{Coordinates, Form, TermTable};
 use crate::plan::patterns::thresholds::rank_of_number;
-use crate::state::State;
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::PoisonError;
-use std::sync::atomic::Ordering::Relaxed;
 
 /// Scans run while the search has entered at least so many more lowest nodes than it has found tuples.
 const MIN_FRUITLESS_NODES: isize = 3;
@@ -22,10 +18,6 @@ const MIN_SELECTIVITY: usize = 16;
 /// After so many unfinished scans in a row, a tree tries the next axis. The number doubles each time.
 const MAX_UNFINISHED_SCANS: u64 = 8;
 const INSERTION_COST: u64 = 20;
-/// One scan spends at most `cost_limit` divided by this on extending its tree. Later scans continue that work.
-const COST_DIVISOR: u64 = 32;
-/// All value trees together take at most `state_bytes` divided by this.
-const MEMORY_DIVISOR: usize = 16;
 
 /// The addresses of a form and its terms, the bounds, and whether errors are admitted.
 type TestKey = (usize, Option<usize>, Coordinates, bool);
@@ -77,45 +69,37 @@ impl SummaryPair<'_> {
         } else if may_hold && self.stored.level == 1 {
             *fruitless_nodes += 1;
             if *fruitless_nodes >= MIN_FRUITLESS_NODES {
-                let mut trees = self.stored.value_trees.lock().unwrap_or_else(PoisonError::into_inner);
+                let (mut trees, column_cost) = (self.stored.columns.value_trees(), self.new.column_cost.get());
                 let tree = trees.entry((address(form), self.new.is_left)).or_default();
-                let scan = by_test
-                    .entry(key())
-                    .or_insert_with(|| self.start_scan(tree, form, &mut cost).unwrap_or(Scan::Abandoned));
+                let scan =
+                    by_test.entry(key()).or_insert_with(|| self.start_scan(tree, form).unwrap_or(Scan::Abandoned));
+                cost += self.new.column_cost.get() - column_cost;
                 cost += self.advance_scan(scan, tree, test);
             }
         }
         (may_hold, cost)
     }
 
-    /// Brings a tree up to date, and adds that work to `cost`. Returns `None` if no input of the stored tuples varies, or
-    /// if a limit on value trees is reached.
-    fn start_scan(&self, tree: &mut ValueTree, form: &Form, cost: &mut u64) -> Option<Scan> {
-        let range = |tuples: &TupleSummary, axis: usize| {
-            let input = form.inputs.get(axis).filter(|input| input.is_left != self.new.is_left)?;
-            tuples.values_of(input.operand)?.range()
-        };
+    /// Brings a tree up to date. Returns `None` if the form has no axis, or the limits on columns are reached.
+    fn start_scan(&self, tree: &mut ValueTree, form: &Form) -> Option<Scan> {
         tree.unfinished_scans += 1;
         if tree.root.is_none() || tree.unfinished_scans > MAX_UNFINISHED_SCANS << tree.generation {
-            let (first, count) = (tree.axis + usize::from(tree.root.is_some()), form.inputs.len());
-            let varies = |axis: &usize| range(self.stored.summary, *axis).is_some_and(|(min, max)| min < max);
+            let (first, count) = (tree.axis + usize::from(tree.root.is_some()), form.axis_count());
+            let varies = |axis: &usize| self.axis_range(form, *axis).is_some_and(|(min, max)| min < max);
             let axis = (first..first + count).map(|axis| axis % count).find(varies)?;
             if axis != tree.axis {
                 let generation = tree.generation + u32::from(tree.root.is_some());
                 *tree = ValueTree { axis, generation, ..ValueTree::default() };
             }
         }
-        let (leaves, State { settings, value_tree_bytes, .. }) = (self.stored.leaves, self.state);
-        for (position, leaf) in leaves.iter().enumerate().skip(tree.end) {
-            if leaf.count > 0 {
-                if *cost > settings.cost_limit / COST_DIVISOR
-                    || value_tree_bytes.load(Relaxed) > settings.state_bytes / MEMORY_DIVISOR
-                {
-                    return None;
-                }
-                tree.insert(leaves, range(leaf, tree.axis).map_or(i64::MAX, |(min, _)| rank_of_number(min)), position);
-                tree.counted.add(size_of::<Branch>(), value_tree_bytes);
-                *cost += INSERTION_COST;
+        for position in tree.end..self.stored.leaves.len() {
+            let leaf = self.stored.leaf(position);
+            if leaf.summary.count > 0 {
+                let range = self.at(leaf, |pairs| pairs.axis_range(form, tree.axis));
+                self.may_extend_cache(TREE_MEMORY_DIVISOR).then_some(())?;
+                tree.insert(leaf.leaves, range.map_or(i64::MAX, |(min, _)| rank_of_number(min)), position);
+                tree.counted.add(BRANCH_BYTES, &self.state.column_bytes);
+                self.new.column_cost.set(self.new.column_cost.get() + INSERTION_COST);
             }
             tree.end = position + 1;
         }
@@ -142,7 +126,7 @@ impl SummaryPair<'_> {
                 Subtree::Branch(number) => &tree.branches[number].summary,
             };
             let node = IndexNode { summary, ..self.stored };
-            let (may_hold, cost) = test(SummaryPair { is_subtree: true, ..self.at(node) });
+            let (may_hold, cost) = self.at(node, |pairs| test(SummaryPair { subtree: Some((tree, subtree)), ..pairs }));
             total += 1 + cost;
             match subtree {
                 _ if !may_hold => {}

@@ -4,40 +4,19 @@
 //! narrow band such as `abs(new - old) < 0.01`. A value tree has the same summaries over neighbouring values, so the
 //! same tests rule out all but a few of its branches (`value_scans.rs`). The order affects only speed.
 //!
-//! The tree is a PATRICIA trie, which needs no rebalancing. It is a cache, and is not saved.
+//! The tree is a PATRICIA trie, which needs no rebalancing. Like a column, it is a cache.
 //!
 //! Without value trees, finding nearly equal amounts among 2,000 payments of one account costs about 20 times as much.
 
+use super::columns::{ColumnKey, CountedBytes};
 use super::summaries::TupleSummary;
-use foldhash::fast::FixedState;
-use hashbrown::HashMap;
-use std::sync::atomic::AtomicUsize;
-use std::sync::atomic::Ordering::Relaxed;
-use std::sync::{Arc, Mutex};
+use crate::plan::conditions::ProjectionSummary;
+use std::cell::RefCell;
 
-/// The trees of one index, by the address of a form and by whether the stored tuples are on its right. Only one thread
-/// uses them, but it does so through shared references.
-pub(super) type ValueTrees = Mutex<HashMap<(usize, bool), ValueTree, FixedState>>;
-
-/// A share of a counter of bytes, which is returned on drop.
-#[derive(Debug, Default)]
-pub(super) struct CountedBytes {
-    bytes: usize,
-    total: Option<Arc<AtomicUsize>>,
-}
-
-impl CountedBytes {
-    pub(super) fn add(&mut self, bytes: usize, total: &Arc<AtomicUsize>) {
-        self.bytes += bytes;
-        self.total.get_or_insert_with(|| total.clone()).fetch_add(bytes, Relaxed);
-    }
-}
-
-impl Drop for CountedBytes {
-    fn drop(&mut self) {
-        self.total.iter().for_each(|total| _ = total.fetch_sub(self.bytes, Relaxed));
-    }
-}
+/// A branch knows nothing about further projections.
+const MAX_PROJECTIONS: usize = 4;
+pub(super) const BRANCH_BYTES: usize =
+    size_of::<Branch>() + MAX_PROJECTIONS * size_of::<(ColumnKey, ProjectionSummary)>();
 
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Subtree {
@@ -54,6 +33,7 @@ pub(super) struct Branch {
     pub(super) children: [Subtree; 2],
     /// It also covers the tuples that have left the index.
     pub(super) summary: TupleSummary,
+    projected: RefCell<Vec<(ColumnKey, ProjectionSummary)>>,
 }
 
 #[derive(Debug, Default)]
@@ -62,7 +42,7 @@ pub(super) struct ValueTree {
     pub(super) branches: Vec<Branch>,
     /// The tuples before this position of the index have been inserted.
     pub(super) end: usize,
-    /// The position of the input that orders the tuples, among the inputs of the form.
+    /// The value that orders the tuples; see `Form::axis_range`.
     pub(super) axis: usize,
     /// The number of earlier choices of the axis.
     pub(super) generation: u32,
@@ -96,16 +76,41 @@ impl ValueTree {
                 break (other_key, branch.summary.clone());
             }
             branch.summary.add(&leaves[position]);
+            branch.projected.get_mut().clear();
             (parent, sibling) = (Some((number, side_after(bits))), branch.children[side_after(bits)]);
         };
         summary.add(&leaves[position]);
         let (bits, mut children) = ((key ^ other_key).leading_zeros(), [sibling; 2]);
         children[side_after(bits)] = leaf;
         let branch = Subtree::Branch(self.branches.len());
-        self.branches.push(Branch { prefix: (key, bits), children, summary });
+        self.branches.push(Branch { prefix: (key, bits), children, summary, projected: RefCell::default() });
         match parent {
             Some((number, side)) => self.branches[number].children[side] = branch,
             None => self.root = Some(branch),
         }
+    }
+
+    /// Summarises a column for a subtree. `of_tuple` reads the column at a position.
+    pub(super) fn projected(
+        &self,
+        subtree: Subtree,
+        column: &ColumnKey,
+        of_tuple: &impl Fn(usize) -> Option<ProjectionSummary>,
+    ) -> Option<ProjectionSummary> {
+        let Branch { children, projected, .. } = match subtree {
+            Subtree::Leaf { position, .. } => return of_tuple(position),
+            Subtree::Branch(number) => &self.branches[number],
+        };
+        let mut known = projected.borrow_mut();
+        if let Some((_, summary)) = known.iter().find(|(key, _)| key == column) {
+            return Some(summary.clone());
+        }
+        if known.len() == MAX_PROJECTIONS {
+            return None;
+        }
+        let summary =
+            self.projected(children[0], column, of_tuple)?.union(&self.projected(children[1], column, of_tuple)?);
+        known.push((column.clone(), summary.clone()));
+        Some(summary)
     }
 }

@@ -4,8 +4,6 @@
 //! often no `C` arrives. So a new tuple is *deferred*: the state keeps it, and the earlier tuples that share a value
 //! with it, instead of their pairs. When a `C` that may continue a pair arrives, `engine/catch_up.rs` pairs the deferred
 //! tuple with the tuples that arrived before it. Each pair is still formed only once, by the later of its two tuples.
-//! Without deferral, 500 events of one account that no closing event follows take 15 times as long, and 160 times the
-//! memory.
 //!
 //! A streaming bucket stores no pairs of deferred tuples, and forms them again in each batch that needs them. It does
 //! not know which stored tuple arrived first, so some pairs repeat stored pairs. Their results are deduplicated.
@@ -61,6 +59,8 @@ pub(crate) struct UnstoredPairs {
     formed: Vec<RangeInclusive<u64>>,
     /// The tuples whose pairs have exceeded a limit for the current document, each with its expiry.
     incomplete: Vec<(TupleId, i64)>,
+    /// The serials of the deferred tuples of earlier batches whose partners may not be loaded.
+    pub(crate) without_partners: Vec<u64>,
 }
 
 impl UnstoredPairs {
@@ -96,7 +96,7 @@ impl DeferredTuples {
 
     /// A deferred tuple forms its pairs with the tuples that precede it in this order. A tuple that a bucket has
     /// loaded, and that was never deferred, precedes all others.
-    fn pairing_order(&self, tuple: &Tuple) -> Option<u64> {
+    pub(crate) fn pairing_order(&self, tuple: &Tuple) -> Option<u64> {
         match &self.unstored {
             Some(unstored) if tuple.serial < FIRST_NEW_SERIAL && !unstored.was_deferred(tuple.serial) => None,
             _ => Some(tuple.serial),
@@ -116,13 +116,18 @@ impl DeferredTuples {
         self.tuples.contains_key(&serial)
     }
 
-    fn has_value(&self, value: ValueId) -> bool {
+    pub(crate) fn has_value(&self, value: ValueId) -> bool {
         self.by_value.contains_key(&value)
     }
 
     /// The serials of the deferred tuples that have a value.
     pub(crate) fn with_value(&self, value: ValueId) -> impl Iterator<Item = u64> {
         self.by_value.get(&value).into_iter().flat_map(|holders| holders.serials.iter().copied())
+    }
+
+    /// Whether a streaming bucket may not have loaded all partners of the deferred tuples.
+    pub(crate) fn lacks_partners(&self) -> bool {
+        self.unstored.as_ref().is_some_and(|unstored| !unstored.without_partners.is_empty())
     }
 
     pub(crate) fn memory_bytes(&self) -> usize {
@@ -267,6 +272,8 @@ impl State {
         let incomplete = self.deferred.unstored.as_mut().map(|unstored| std::mem::take(&mut unstored.incomplete));
         for (id, until) in incomplete.into_iter().flatten() {
             self.deferred.insert(population, &self.tuples[id], Some(id), until, self.last_serial);
+            // The limit may have kept its partners from being loaded.
+            self.deferred.unstored.iter_mut().for_each(|pairs| pairs.without_partners.push(self.tuples[id].serial));
         }
     }
 

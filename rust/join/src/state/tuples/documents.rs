@@ -35,6 +35,17 @@ impl State {
         }
     }
 
+    /// Whether the state has a tuple of any document with the same stream and id as a document of `tuple`.
+    pub(crate) fn has_stored_namesake(&self, tuple: &Tuple) -> bool {
+        tuple.roots.iter().any(|root| {
+            let document = &self.documents[root.document];
+            let is_named = |other: &DocumentEntry| {
+                other.tuple_count > 0 && (&other.stream, &other.id) == (&document.stream, &document.id)
+            };
+            self.documents_by_name.find(root.name_hash, |other| is_named(&self.documents[*other])).is_some()
+        })
+    }
+
     /// Whether two tuples have the same document, or duplicates of it.
     pub(crate) fn shares_document(&self, tuple: &Tuple, other: &Tuple) -> bool {
         let identity = |root: &BlockRoot| {
