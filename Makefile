@@ -90,7 +90,7 @@ DEVELOP = @$(INSTALLING) $(if $(filter quick,$(PROFILE)),$(PLAIN_ZSTD)) \
 $(VENV)/.built: $(VENV)/.tools $(VENV)/.profile-$(PROFILE) pyproject.toml $(RUST_SOURCES)
 	@echo 'Building the matching core with the profile $(PROFILE). The first time, this takes some minutes.'
 	$(DEVELOP) --skip-install
-	@echo $(PROFILE) >$@
+	@touch $@
 
 # The packages of extras are installed without Sardonyx, so they need not wait for the build.
 $(VENV)/.extras: $(VENV)/.tools pyproject.toml

@@ -116,7 +116,8 @@ def main(full: bool, only: tuple[str, ...], against: str | None, size: int | Non
     """
     console = Console()
     about = machine()
-    if about["core"] == "quick":
+    console.print(f"Measuring the {about['core']} build.")
+    if about["core"] != "release":
         console.print("This core is not fully optimised. For figures to publish, run `make release-core` first.")
     figures: list[Figure] = []
     failures: dict[str, str] = {}

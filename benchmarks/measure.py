@@ -6,13 +6,14 @@ import json
 import os
 import platform
 import statistics
-import sys
 import time
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from dataclasses import asdict, dataclass, field
 from pathlib import Path
 from typing import Any
+
+from sardonyx._core import BUILD
 
 __all__ = [
     "Figure",
@@ -151,14 +152,13 @@ def machine() -> dict[str, Any]:
         ),
         platform.processor(),
     )
-    built = Path(sys.prefix, ".built")  # the Makefile writes the Cargo profile there
     return {
         "processor": model,
         "cores": len(os.sched_getaffinity(0)),
         "load_before": os.getloadavg()[0],
         "python": platform.python_version(),
         "system": platform.system(),
-        "core": built.read_text().strip() if built.exists() else "release",
+        "core": BUILD,
         "date": time.strftime("%Y-%m-%d", time.gmtime()),
     }
 

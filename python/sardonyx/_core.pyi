@@ -15,6 +15,7 @@ from _typeshed import SupportsRead
 from sardonyx.model import Namespaces
 
 __all__ = [
+    "BUILD",
     "ConversionChecker",
     "Document",
     "Entities",
@@ -73,6 +74,7 @@ __all__ = [
 ]
 
 __version__: str
+BUILD: Literal["release", "quick", "development"]
 
 Matcher: TypeAlias = Literal["inverted", "xpush", "naive"]
 Strategy: TypeAlias = Literal["naive", "F", "FW", "FWR", "shared"]

@@ -29,6 +29,8 @@ def folder(tmp_path: Path) -> Path:
 def test_version(folder: Path) -> None:
     done = sardonyx("--version", folder=folder)
     assert (done.returncode, done.stdout.decode().strip()) == (0, f"sardonyx, version {__version__}")
+    installed = [stamp.name.removeprefix(".profile-") for stamp in Path(sys.prefix).glob(".profile-*")]  # by `make`
+    assert done.stderr.decode().split()[:2] in [["build:", name] for name in installed or ("release", "quick")]
 
 
 @pytest.mark.parametrize(

@@ -11,6 +11,7 @@ from typing import Any
 import click
 
 from sardonyx import __version__
+from sardonyx._core import BUILD
 from sardonyx.cli import codes, startup
 from sardonyx.cli.help import LazyCommand, SectionedGroup
 from sardonyx.compat.cli import keep_command_attributes
@@ -98,8 +99,17 @@ _SECTIONS = {
 keep_command_attributes(sys.modules[__name__], [command.place for section in _SECTIONS.values() for command in section])
 
 
+def _show_version(context: click.Context, _parameter: click.Parameter, is_given: bool) -> None:
+    if is_given and not context.resilient_parsing:
+        click.echo(f"sardonyx, version {__version__}")
+        # Scripts read the version from the standard output.
+        click.echo(f"build: {BUILD}" + ("" if BUILD == "release" else " (slower than the release build)"), err=True)
+        context.exit()
+
+
 @click.group(cls=Commands, sections=_SECTIONS, context_settings={"help_option_names": ["-h", "--help"]})
-@click.version_option(__version__, prog_name="sardonyx")
+@click.option("--version", is_flag=True, is_eager=True, expose_value=False, callback=_show_version,
+              help="Show the version and the build, and exit.")  # fmt: skip
 def main() -> None:
     """Find the subscriptions that each XML document satisfies, among up to millions.
 

@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
+from sardonyx._core import BUILD
 from sardonyx.cli import common
 from sardonyx.cli.demo_tour import show_tour
 from sardonyx.cli.run import load_spark
@@ -93,10 +94,12 @@ def _show_marketplace() -> None:
     order = min(candidates, key=lambda candidate: len(candidate.payload or b""))
     _show_order(order, [*notifications, *absences], described)
 
-    _heading("Speed")
+    _heading(f"Speed, with the {BUILD} build")
     rate = sum(map(len, days[1:])) / sum(seconds[1:])
     click.echo(f"  {rate:,.0f} documents a second against all filters and transformations; half are tiny shipments.")
     click.echo("  That includes the cost of a Spark job for each day, but not Monday, when the workers started.")
+    if BUILD != "release":
+        click.echo("  The release build is faster, above all for joins. In a checkout: make release-core")
     _heading("Try next (in a checkout, after: source .venv/bin/activate)")
     for step, purpose in _NEXT_STEPS.items():
         click.echo(f"  {step:<24}{purpose}")

@@ -42,6 +42,7 @@ use pyo3::prelude::*;
 #[pymodule]
 fn _core(module: &Bound<'_, PyModule>) -> PyResult<()> {
     module.add("__version__", env!("CARGO_PKG_VERSION"))?;
+    module.add("BUILD", env!("SARDONYX_BUILD"))?;
     module.add_class::<document::Document>()?;
     module.add_class::<entities::Entities>()?;
     module.add_class::<fields::FieldReader>()?;
