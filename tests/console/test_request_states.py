@@ -254,3 +254,27 @@ def test_all_counts_of_open_deadlines_agree(site, monkeypatch):
     monkeypatch.setattr(deadline_counts, "_MOST_VISITS", 1)
     assert user.get("/v1/deadlines")["is_estimate"]
     assert texts(user, "/health", "//a[contains(., 'open deadline')]/strong") == ["about 3"]
+
+
+def test_a_statement_over_the_quota_neither_pays_invoices_nor_suspends_the_alert(site, tmp_path, monkeypatch):
+    statements = {
+        "before": [entry(transaction("R-1"))],
+        "large": [entry(transaction(f"X-{number}")) for number in range(600)],
+        "after": [entry(transaction("R-2"))],
+    }
+    with simulated(tmp_path, monkeypatch, []) as week, site.running:
+        monkeypatch.setattr(timekeeper, "_MIN_DOWNTIME", timedelta(days=1))
+        operator = site.start(
+            week.clock, streams={name: {"profile": name, "clock": "arrival"} for name in ("ubl", "camt")}
+        )
+        user = site.tenant("acme", ["ubl", "camt"], cost_limit=200_000)
+        Form(user, "/alerts/new?stream=ubl&profile=ubl&finished=Unpaid after 30 days").save(window="1", unit="h")
+        operator.publish_many("ubl", {f"R-{number}": invoice(f"R-{number}") for number in range(1, 7)})
+        for name, entries in statements.items():
+            operator.publish("camt", name, statement(name, *entries))
+        assert [word for _, word in sorted(states(user, "ubl").items())] == 2 * ["paid"] + 4 * ["unknown"]
+        site.client.portal.call(week.clock.move, timedelta(hours=2))
+        site.client.portal.call(site.service.fire_deadlines)
+        undecided = {letter["document_id"] for letter in user.get("/v1/dead-letters")}
+        assert undecided == {"large", "R-3", "R-4", "R-5", "R-6"}
+        assert [found["suspended_at"] for found in user.get("/v1/subscriptions")] == [None, None]

@@ -31,7 +31,7 @@ from sardonyx.store.records import StoredDocument
 
 __all__ = ["Allowance", "ReplySearch"]
 
-_START_US = 10**15
+_START_US, _END_US = 10**15, 2**59
 _TIMELESS = {"lateness_us": 2**60, "grace_us": 0, "results": False}
 _STATE_BYTES = 256 * 2**20
 _REFUSALS = frozenset({"cost_limit", "state_limit"})
@@ -98,7 +98,7 @@ class ReplySearch:
         is_complete = len(opened) == len(requests) and not (is_one_stream and shift_us)
         first_number = min(request.number for request in requests)
         rows = history.published_around(self._account.store, reply_stream, self._account.scope, first_number, since)
-        started = time.thread_time()
+        started, was_refused = time.thread_time(), False
         for count, row in enumerate(rows, 1):
             allowance.payload_bytes -= row.size
             if allowance.payload_bytes < 0 or time.thread_time() - started > allowance.cpu_seconds:
@@ -108,11 +108,15 @@ class ReplySearch:
                 reply = self._load(row, f"reply {row.number}")
                 self._last_reply_us = self._time_us(reply)
                 position = bisect_left(ordered, (self._last_reply_us, row.number))
-                is_complete &= self._join(engine, reply, _START_US + 2 * position - 1)
-            if (len(requests) == 1 or count.bit_count() == 1) and not unanswered():
+                was_refused |= not self._join(engine, reply, _START_US + 2 * position - 1)
+            if not was_refused and (len(requests) == 1 or count.bit_count() == 1) and not unanswered():
                 break
+        answered = opened - unanswered()
+        if was_refused:  # a deadline that the refused document may have ended is not pending, but gives a dead letter
+            undecided = engine.advance(_END_US, _END_US).errors["document_id"].to_pylist()
+            answered.difference_update(int(name) for name in undecided if name and name.isdigit())
         allowance.cpu_seconds -= time.thread_time() - started
-        return opened - unanswered(), is_complete
+        return answered, is_complete and not was_refused
 
     def reply_time_us(self, request: StoredDocument, since_us: int, allowance: Allowance) -> int | None:
         """The time of some reply to a request from `since_us` on; None if none is found."""

@@ -32,6 +32,9 @@ from sardonyx.subscriptions import tabular
 
 __all__ = ["Routes", "TenantJoins"]
 
+_UNDECIDED_DEADLINE = "the subscription is undecided at its deadline"
+"""How the core reports a consequence of an earlier document's excess. That document has already had its strike."""
+
 Routes = Mapping[str, Sequence[int]]
 """By owner, the ascending positions of the documents for its joins."""
 
@@ -234,11 +237,11 @@ class TenantJoins(JoinMemory):
             cause = f"your joins exceed quotas.{quota} after a source's backlog or outage"
             letter = replace(letter, message=f"{cause}; {letter.message}")
         elif quota is not None:
-            is_named = letter.subscription_id is not None and letter.kind == "cost_limit"
-            names = [str(letter.subscription_id)] if is_named else engine.largest()
-            to_suspend |= self._tenants.strikes.add(
-                names, letter.document_id, quota, getattr(engine.owner.quotas, quota)
-            )
+            if not letter.message.startswith(_UNDECIDED_DEADLINE):
+                is_named = letter.subscription_id is not None and letter.kind == "cost_limit"
+                names = [str(letter.subscription_id)] if is_named else engine.largest()
+                limit = getattr(engine.owner.quotas, quota)
+                to_suspend |= self._tenants.strikes.add(names, letter.document_id, quota, limit)
             letter = replace(letter, message=f"your joins together exceed quotas.{quota}; {letter.message}")
         return replace(letter, subscription_id=letter.subscription_id or engine.owner.scope.prefix)
 
