@@ -17,6 +17,7 @@ from sardonyx.service.accounts.rules import Rule, Selection
 from sardonyx.service.accounts.vocabulary import Vocabulary
 from tests.console.forms import Form
 from tests.console.ledger import OWN_ACCOUNT, entry, invoice, statement, transaction
+from tests.console.test_records import left_out
 from tests.service.added_feeds.conftest import site, until
 from tests.service.channels.conftest import mailbox
 from tests.support.shared_data import DATA, needs_data
@@ -169,6 +170,7 @@ def test_the_reader_is_told_which_payments_came_back(site, mailbox):
     until(lambda: mailbox.mails)
     assert all(line in mailbox.mails[0].html for line in ("Returned: 161.50", "Text: R-1", "Reason: AC04"))
     assert "R-7" not in mailbox.mails[0].html
+    assert mailbox.mails[0]["Subject"].startswith("Returned payment from us: Bank message s")
 
 
 def test_a_rule_over_equal_fields_keeps_its_query_and_offers_the_better_rule(site):
@@ -206,10 +208,34 @@ def test_an_invoice_is_returned_until_it_is_paid_again(site):
     Form(user, "/alerts/new?stream=ubl&profile=ubl&finished=Unpaid after 30 days").save()
     user.publish_many("ubl", {account: invoice("R-1", accounts=[account]) for account in ("XX11", "XX22")})
     first, second = (entry(transaction("R-1", account=account)) for account in ("XX11", "XX22"))
-    assert states(first, back("10", "XX11")) == ["paid", "waiting"]
+    assert states(first, back("100", "XX33")) == ["paid", "waiting"]
     assert states(second, back("100", "XX22")) == ["paid", "returned"]
     assert states(second) == ["paid", "paid"]
-    assert states(back("100", "XX22")) == ["paid", "returned"]
+    assert states(back("95", "XX22")) == ["paid", "returned"]  # less the bank's fees
+    assert states(back("100", OWN_ACCOUNT)) == ["returned", "returned"]  # with swapped parties
+
+
+def test_an_overdraft_is_found_in_the_last_balance_that_a_bank_states(site):
+    def balances(**amounts):
+        return "".join(
+            f"<Bal><Tp><CdOrPrtry><Cd>{code}</Cd></CdOrPrtry></Tp><Amt Ccy='EUR'>{abs(amount)}</Amt>"
+            f"<CdtDbtInd>{'DBIT' if amount < 0 else 'CRDT'}</CdtDbtInd></Bal>"
+            for code, amount in amounts.items()
+        )
+
+    user = site.start(streams={"camt": {"profile": "camt"}})
+    Form(user, "/alerts/new?stream=camt&profile=camt&finished=Overdrawn account").save()
+    stated = {
+        "booked": balances(CLBD=-1, CLAV=5),
+        "booked credit": balances(OPBD=-1, CLBD=1, CLAV=-5),
+        "available": balances(OPBD=1, CLAV=-7),
+        "interim": balances(ITBD=3) + balances(ITBD=-8),
+        "recovered": balances(ITBD=-8) + balances(ITBD=3),
+        "no balance": entry(NAMED),
+    }
+    user.publish_many("camt", {name: statement(name, content) for name, content in stated.items()})
+    assert user.told("Closing balance is below 0") == ["booked", "available", "interim"]
+    assert left_out(site) == {}
 
 
 def test_the_form_keeps_direction_and_discount_while_another_stream_is_chosen(site):

@@ -72,11 +72,18 @@ record:
       path: [camt:Acct/camt:Id/camt:IBAN, camt:Acct/camt:Id/camt:Othr/camt:Id]
     - label: Owner
       path: camt:Acct/camt:Ownr/camt:Nm
+    # Without a booked closing balance, the last interim or available balance takes its place.
     - label: Closing balance
-      path: camt:Bal[camt:Tp//camt:Cd = 'CLBD'][camt:CdtDbtInd = 'CRDT']/camt:Amt
-      negative: &own_debit camt:Bal[camt:Tp//camt:Cd = 'CLBD'][camt:CdtDbtInd = 'DBIT']/camt:Amt
+      path: >-
+        camt:Bal[camt:Tp//camt:Cd = 'CLBD' or camt:Tp//camt:Cd[. = 'ITBD' or . = 'CLAV']
+        and not(../camt:Bal/camt:Tp//camt:Cd = 'CLBD')][last()][camt:CdtDbtInd = 'CRDT']/camt:Amt
+      negative: &own_debit >-
+        camt:Bal[camt:Tp//camt:Cd = 'CLBD' or camt:Tp//camt:Cd[. = 'ITBD' or . = 'CLAV']
+        and not(../camt:Bal/camt:Tp//camt:Cd = 'CLBD')][last()][camt:CdtDbtInd = 'DBIT']/camt:Amt
       type: number
-      unit: &own_currency camt:Bal[camt:Tp//camt:Cd = 'CLBD']/camt:Amt/@Ccy
+      unit: &own_currency >-
+        camt:Bal[camt:Tp//camt:Cd = 'CLBD' or camt:Tp//camt:Cd[. = 'ITBD' or . = 'CLAV']
+        and not(../camt:Bal/camt:Tp//camt:Cd = 'CLBD')][last()]/camt:Amt/@Ccy
     - {label: Closing balance (debit), path: *own_debit, type: number, unit: *own_currency}
     - label: Payment reference
       path: >-
@@ -143,7 +150,8 @@ payments:
     Reason: [camt:RtrInf/camt:AddtlInf, camt:RtrInf/camt:Rsn/*]
 
 rules:
-  - {title: Overdrawn account, kind: filter, conditions: [[Closing balance, below, "0"]]}
+  # Notifications of bookings (camt.054) have no balance.
+  - {title: Overdrawn account, kind: filter, conditions: [[Closing balance, present, ""], [Closing balance, below, "0"]]}
   - {title: Our payment came back, kind: filter, direction: outgoing}
   - {title: A payment to us was taken back, kind: filter, direction: incoming}
 

@@ -13,7 +13,16 @@ from typing import NamedTuple
 from sardonyx.profiles.rule_terms import Payable, Payments
 from sardonyx.service.accounts.vocabulary import NamedField
 
-__all__ = ["DIRECTIONS", "SETTLING_CAVEATS", "covers", "mention", "reaches_payee", "returns", "transactions"]
+__all__ = [
+    "DIRECTIONS",
+    "SETTLING_CAVEATS",
+    "covers",
+    "mention",
+    "names_own_account",
+    "reaches_payee",
+    "returns",
+    "transactions",
+]
 
 
 class Direction(NamedTuple):
@@ -32,6 +41,7 @@ SETTLING_CAVEATS = (
     "A payment counts if it is booked, names the invoice's number or payment reference, and covers its amount.",
     "The currencies must agree, and so must the payee's accounts if both documents name one. Names are not compared.",
     "One payment may name several invoices. Each is compared with the whole payment. Instalments are not added up.",
+    "Invoices with the same payment reference, such as a customer number, are all settled by one payment.",
 )
 _ACCOUNT = "[matches(., '[0-9]')] ! upper-case(replace(., '[^0-9A-Za-z]', ''))"
 
@@ -77,6 +87,11 @@ def reaches_payee(payable: Payable, payments: Payments, direction: str) -> str:
     return (
         f"(empty({named}) or empty({credited}) or (some $named in {named}, $credited in {credited} satisfies {agree}))"
     )
+
+
+def names_own_account(payments: Payments) -> str:
+    """The condition that `payment` names the account of its own bank message as the payee's."""
+    return f"payment/({_sequence(payments.payee_accounts)} = {_sequence(payments.own_accounts)})"
 
 
 def _sequence(paths: Sequence[str]) -> str:

@@ -22,6 +22,7 @@ from sardonyx.service.accounts.payments import (
     SETTLING_CAVEATS,
     covers,
     mention,
+    names_own_account,
     reaches_payee,
     returns,
     transactions,
@@ -200,7 +201,10 @@ class Selection:
     def __str__(self) -> str:
         """A phrase for people."""
         phrases: dict[object, str] = {}
+        compared = {condition.path for condition in self.conditions if condition.test in COMPARISONS}
         for condition in self.conditions:
+            if condition.test == "present" and condition.path in compared:
+                continue  # the comparison says that too
             test, value = TESTS[condition.test], self._shown_value(condition)
             group = condition[:2] if test.is_exclusive else condition
             start = f"{phrases[group]} or" if group in phrases else f"{self.label(condition.path)} {test.words}"
@@ -396,17 +400,18 @@ class Rule:
         return self._pattern(selection, {}, (path and selection.from_record(path)) or ".")
 
     def awaiting_payment(self, *, is_returned: bool = False) -> str:
-        """The absence of a full payment or, with `is_returned`, of the return of such a payment."""
+        """The absence of a full payment or, with `is_returned`, of any return that names the invoice."""
         invoices, payments = self.documents, self.payments
         payable = invoices.vocabulary.profile.payable if invoices.vocabulary else None
         assert payable
         assert payments
         assert self.replies
-        link = (
-            f"{mention(payable, payments, is_returned=is_returned)}\n"
-            f"WHERE {covers(invoices.fields[NAMED + payable.amount], payments, self.discount)}\n"
-            f"AND {reaches_payee(payable, payments, self.direction)}"
-        )
+        condition = reaches_payee(payable, payments, self.direction)
+        if is_returned:  # banks deduct fees from a return, and some swap its parties
+            condition = f"{condition} or {names_own_account(payments)}"
+        else:
+            condition = f"{covers(invoices.fields[NAMED + payable.amount], payments, self.discount)}\nAND {condition}"
+        link = f"{mention(payable, payments, is_returned=is_returned)}\nWHERE {condition}"
         bank = Rule("filter", self.replies, notation=self.notation)._block(self.replies)
         steps = (returns if is_returned else transactions)(payments, self.direction)
         return f"{self._block(invoices)}->invoice\nNOT FOLLOWED BY{{{link},\n{self._bounds}}}\n{bank}{steps}->payment"

@@ -57,6 +57,7 @@ def item_of(
     if shown.result is None and not searches and (records := context.excerpt_of(tenant, shown)):
         has_more = len(text.splitlines()) > len(records.splitlines())
         text = f"{records}\n\nThe document:\n{text}" if has_more else records
+        title = f"{name}: {title}" if facts.headline else title  # a headline names the document, and not the record
     fields = tuple((one_line(label), one_line(value)) for label, value in facts.fields)
     if (pair := context.pair_of(tenant, shown)) is not None:
         sides = (f"{label}:\n{readable(xml)}" for label, xml in pair.sides)
