@@ -96,7 +96,9 @@ def test_the_stub_and_the_core_name_the_same_things() -> None:
                 checked += 1
     assert checked > 15
     typing_only = {node.name for node in tree.body if isinstance(node, ast.ClassDef | ast.FunctionDef)}
-    missing = {name for name in dir(_core) if not name.startswith("_")} - typing_only
+    constants = {ast.unparse(node.target) for node in tree.body if isinstance(node, ast.AnnAssign) and not node.value}
+    assert all(hasattr(_core, name) for name in constants)
+    missing = {name for name in dir(_core) if not name.startswith("_")} - typing_only - constants
     assert missing == set()
 
 
