@@ -1,10 +1,12 @@
 //! Tells the bindings which profile of the workspace builds them, so that the command line and benchmarks can name it.
 
+use std::env::var;
+
 fn main() {
-    // Cargo does not pass the name of a custom profile, but each of ours gives this crate its own optimisation level.
-    let build = match std::env::var("OPT_LEVEL").as_deref() {
-        Ok("3") => "release",
-        Ok("s") => "quick",
+    // Cargo calls every profile that inherits from `release` by that name, so the optimisation level tells them apart.
+    let build = match (var("PROFILE").as_deref(), var("OPT_LEVEL").as_deref()) {
+        (Ok("release"), Ok("3")) => "release",
+        (Ok("release"), _) => "quick",
         _ => "development",
     };
     println!("cargo::rustc-env=SARDONYX_BUILD={build}");
