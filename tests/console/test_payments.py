@@ -208,7 +208,7 @@ def test_an_invoice_is_returned_until_it_is_paid_again(site):
     Form(user, "/alerts/new?stream=ubl&profile=ubl&finished=Unpaid after 30 days").save()
     user.publish_many("ubl", {account: invoice("R-1", accounts=[account]) for account in ("XX11", "XX22")})
     first, second = (entry(transaction("R-1", account=account)) for account in ("XX11", "XX22"))
-    assert states(first, back("100", "XX33")) == ["paid", "waiting"]
+    assert states(first, back("10", "XX11"), back("100", "XX33")) == ["paid", "waiting"]
     assert states(second, back("100", "XX22")) == ["paid", "returned"]
     assert states(second) == ["paid", "paid"]
     assert states(back("95", "XX22")) == ["paid", "returned"]  # less the bank's fees
@@ -231,10 +231,19 @@ def test_an_overdraft_is_found_in_the_last_balance_that_a_bank_states(site):
         "available": balances(OPBD=1, CLAV=-7),
         "interim": balances(ITBD=3) + balances(ITBD=-8),
         "recovered": balances(ITBD=-8) + balances(ITBD=3),
+        "credit line": balances(ITBD=-500, CLAV=4500),
+        "interim available": balances(ITAV=-5),
         "no balance": entry(NAMED),
     }
     user.publish_many("camt", {name: statement(name, content) for name, content in stated.items()})
-    assert user.told("Closing balance is below 0") == ["booked", "available", "interim"]
+    assert user.told("Closing balance is below 0") == [
+        "booked",
+        "available",
+        "interim",
+        "credit line",
+        "interim available",
+    ]
+    assert dict(CAMT.facts(statement("s", stated["credit line"]).encode()).fields)["Closing balance"] == "-500 EUR"
     assert left_out(site) == {}
 
 

@@ -278,3 +278,24 @@ def test_a_statement_over_the_quota_neither_pays_invoices_nor_suspends_the_alert
         undecided = {letter["document_id"] for letter in user.get("/v1/dead-letters")}
         assert undecided == {"large", "R-3", "R-4", "R-5", "R-6"}
         assert [found["suspended_at"] for found in user.get("/v1/subscriptions")] == [None, None]
+
+
+def test_returns_and_payments_keep_their_order_around_statements_over_the_quota(site):
+    def state(*entries):
+        name = str(len(operator.get("/v1/documents")))
+        operator.publish("camt", name, statement(name, *entries))
+        return states(user, "ubl")["R-1"]
+
+    def back(text):
+        return entry(transaction(text, more="<RtrInf><Rsn><Cd>AC04</Cd></Rsn></RtrInf>"), direction="CRDT")
+
+    operator = site.start(streams={name: {"profile": name, "clock": "arrival"} for name in ("ubl", "camt")})
+    user = site.tenant("acme", ["ubl", "camt"], cost_limit=200_000)
+    Form(user, "/alerts/new?stream=ubl&profile=ubl&finished=Unpaid after 30 days").save()
+    operator.publish("ubl", "R-1", invoice("R-1"))
+    paid, other = entry(transaction("R-1")), entry(transaction("X-1"))
+    assert [state(paid), state(back("R-1"))] == ["paid", "returned"]
+    assert state(*(entry(transaction(f"X-{number}")) for number in range(600))) == "returned"
+    assert [state(paid), state(back("R-1")), state(other), state(paid)] == ["paid", "returned", "returned", "paid"]
+    assert state(*(back(f"X-{number}") for number in range(600))) == "paid"
+    assert "Not all bank messages could be searched" in user.get("/documents/1")

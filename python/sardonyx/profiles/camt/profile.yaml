@@ -34,15 +34,20 @@ display:
     headline: " for {}"
   - label: Owner
     path: (//camt:Acct)[1]/camt:Ownr/camt:Nm
+  # Without a booked closing balance, the last interim booked balance takes its place, or else the last available one.
   - label: Closing balance
-    path: &credit (//camt:Acct)[1]/../camt:Bal[camt:Tp//camt:Cd = 'CLBD'][camt:CdtDbtInd = 'CRDT']/camt:Amt
-    negative: &debit (//camt:Acct)[1]/../camt:Bal[camt:Tp//camt:Cd = 'CLBD'][camt:CdtDbtInd = 'DBIT']/camt:Amt
+    path: >-
+      (//camt:Acct)[1]/../camt:Bal[.//camt:Cd = 'CLBD' or not(../camt:Bal//camt:Cd = 'CLBD') and (.//camt:Cd = 'ITBD'
+      or not(../camt:Bal//camt:Cd = 'ITBD') and .//camt:Cd[. = 'CLAV' or . = 'ITAV'])][last()][camt:CdtDbtInd = 'CRDT']/camt:Amt
+    negative: >-
+      (//camt:Acct)[1]/../camt:Bal[.//camt:Cd = 'CLBD' or not(../camt:Bal//camt:Cd = 'CLBD') and (.//camt:Cd = 'ITBD'
+      or not(../camt:Bal//camt:Cd = 'ITBD') and .//camt:Cd[. = 'CLAV' or . = 'ITAV'])][last()][camt:CdtDbtInd = 'DBIT']/camt:Amt
+    type: number
+    unit: (//camt:Acct)[1]/../camt:Bal[1]/camt:Amt/@Ccy
+  - label: Closing balance (debit)
+    path: (//camt:Acct)[1]/../camt:Bal[camt:Tp//camt:Cd = 'CLBD'][camt:CdtDbtInd = 'DBIT']/camt:Amt
     type: number
     unit: &currency (//camt:Acct)[1]/../camt:Bal[camt:Tp//camt:Cd = 'CLBD']/camt:Amt/@Ccy
-  - label: Closing balance (debit)
-    path: *debit
-    type: number
-    unit: *currency
   - label: Created
     path: //camt:GrpHdr/camt:CreDtTm
     type: date
@@ -50,7 +55,7 @@ display:
 # Saved rules without a record must keep their queries, so these paths stay as they are.
 rule_fields:
   - label: Closing balance
-    path: *credit
+    path: (//camt:Acct)[1]/../camt:Bal[camt:Tp//camt:Cd = 'CLBD'][camt:CdtDbtInd = 'CRDT']/camt:Amt
     type: number
     unit: *currency
     caveat: Closing balance is that of a message's first statement, and an overdraft does not count.
@@ -72,18 +77,15 @@ record:
       path: [camt:Acct/camt:Id/camt:IBAN, camt:Acct/camt:Id/camt:Othr/camt:Id]
     - label: Owner
       path: camt:Acct/camt:Ownr/camt:Nm
-    # Without a booked closing balance, the last interim or available balance takes its place.
     - label: Closing balance
       path: >-
-        camt:Bal[camt:Tp//camt:Cd = 'CLBD' or camt:Tp//camt:Cd[. = 'ITBD' or . = 'CLAV']
-        and not(../camt:Bal/camt:Tp//camt:Cd = 'CLBD')][last()][camt:CdtDbtInd = 'CRDT']/camt:Amt
+        camt:Bal[.//camt:Cd = 'CLBD' or not(../camt:Bal//camt:Cd = 'CLBD') and (.//camt:Cd = 'ITBD'
+        or not(../camt:Bal//camt:Cd = 'ITBD') and .//camt:Cd[. = 'CLAV' or . = 'ITAV'])][last()][camt:CdtDbtInd = 'CRDT']/camt:Amt
       negative: &own_debit >-
-        camt:Bal[camt:Tp//camt:Cd = 'CLBD' or camt:Tp//camt:Cd[. = 'ITBD' or . = 'CLAV']
-        and not(../camt:Bal/camt:Tp//camt:Cd = 'CLBD')][last()][camt:CdtDbtInd = 'DBIT']/camt:Amt
+        camt:Bal[.//camt:Cd = 'CLBD' or not(../camt:Bal//camt:Cd = 'CLBD') and (.//camt:Cd = 'ITBD'
+        or not(../camt:Bal//camt:Cd = 'ITBD') and .//camt:Cd[. = 'CLAV' or . = 'ITAV'])][last()][camt:CdtDbtInd = 'DBIT']/camt:Amt
       type: number
-      unit: &own_currency >-
-        camt:Bal[camt:Tp//camt:Cd = 'CLBD' or camt:Tp//camt:Cd[. = 'ITBD' or . = 'CLAV']
-        and not(../camt:Bal/camt:Tp//camt:Cd = 'CLBD')][last()]/camt:Amt/@Ccy
+      unit: &own_currency camt:Bal[1]/camt:Amt/@Ccy
     - {label: Closing balance (debit), path: *own_debit, type: number, unit: *own_currency}
     - label: Payment reference
       path: >-

@@ -82,12 +82,18 @@ class ReplySearch:
         starts = {
             request: (time_us + shift_us, 0 if counts_ties else request.number) for request, time_us in requests.items()
         }
-        ordered, engine, opened = sorted(starts.values()), self._engine(), set[int]()
-        for request, start in starts.items():
-            with holding(request.size):
-                stamp_us = _START_US + 2 * bisect_left(ordered, start) - shift_us
-                if self._join(engine, self._load(request, str(request.number)), stamp_us):
-                    opened.add(request.number)
+        ordered, opened = sorted(starts.values()), set[int]()
+
+        def with_requests() -> JoinEngine:
+            fresh = self._engine()
+            for request, start in starts.items():
+                with holding(request.size):
+                    stamp_us = _START_US + 2 * bisect_left(ordered, start) - shift_us
+                    if self._join(fresh, self._load(request, str(request.number)), stamp_us):
+                        opened.add(request.number)
+            return fresh
+
+        engine = with_requests()
 
         def unanswered() -> set[int]:
             _, pending = engine.pending(self._name, engine.pending(self._name, 0)[0])
@@ -109,6 +115,8 @@ class ReplySearch:
                 self._last_reply_us = self._time_us(reply)
                 position = bisect_left(ordered, (self._last_reply_us, row.number))
                 was_refused |= not self._join(engine, reply, _START_US + 2 * position - 1)
+            if was_refused and len(requests) == 1:  # `reply_time_us` needs the search to stop at the reply
+                engine, was_refused, is_complete = with_requests(), False, False
             if not was_refused and (len(requests) == 1 or count.bit_count() == 1) and not unanswered():
                 break
         answered = opened - unanswered()
@@ -118,10 +126,10 @@ class ReplySearch:
         allowance.cpu_seconds -= time.thread_time() - started
         return answered, is_complete and not was_refused
 
-    def reply_time_us(self, request: StoredDocument, since_us: int, allowance: Allowance) -> int | None:
-        """The time of some reply to a request from `since_us` on; None if none is found."""
-        answered, _ = self.answered({request: since_us - (self.outline.windows_us[0][0] or 0)}, allowance)
-        return self._last_reply_us if answered else None
+    def reply_time_us(self, request: StoredDocument, since_us: int, allowance: Allowance) -> tuple[int | None, bool]:
+        """The time of some reply to a request from `since_us` on, or None, and whether the search was complete."""
+        answered, is_complete = self.answered({request: since_us - (self.outline.windows_us[0][0] or 0)}, allowance)
+        return self._last_reply_us if answered else None, is_complete
 
     def keeps_replies(self, request_time_us: int, now: datetime) -> bool:
         """Whether retention cannot have deleted a reply to a request yet."""

@@ -73,10 +73,12 @@ class RequestStates(NamedTuple):
 def states_of(account: Account, documents: Sequence[StoredDocument]) -> RequestStates:
     """The states for the account's own absences of two blocks, except look-backs and heartbeats.
 
-    It blocks. Replies are searched within the limits of a backtest, or up to ten times these for an export.
+    It blocks. Replies and returns are each searched within the limits of a backtest, or up to ten times these for an
+    export.
     """
     limits, scale = account.settings.limits, min(max(len(documents) / 100, 1), 10)
     allowance = Allowance(scale * limits.backtest_seconds, scale * limits.backtest_bytes)
+    for_returns = replace(allowance)
     published = [
         document
         for document in documents
@@ -87,7 +89,7 @@ def states_of(account: Account, documents: Sequence[StoredDocument]) -> RequestS
     by_number: dict[int, list[RequestState]] = {}
     for known in filter(None, map(account.subscription, names[:_MOST_ALERTS])):
         with suppress(SubscriptionError):  # a limit may have been lowered; the alert's page says so
-            for number, state in _states(account, known, published, allowance):
+            for number, state in _states(account, known, published, allowance, for_returns):
                 by_number.setdefault(number, []).append(state)
     for states in by_number.values():
         states.sort(key=lambda state: (list(_TONES).index(state.kind), state.due and state.due.timestamp()))
@@ -95,7 +97,11 @@ def states_of(account: Account, documents: Sequence[StoredDocument]) -> RequestS
 
 
 def _states(
-    account: Account, known: StoredSubscription, documents: Sequence[StoredDocument], allowance: Allowance
+    account: Account,
+    known: StoredSubscription,
+    documents: Sequence[StoredDocument],
+    allowance: Allowance,
+    for_returns: Allowance,
 ) -> Iterator[tuple[int, RequestState]]:
     search, name = ReplySearch(account, known.subscription), known.subscription.subscription_id
     outline, publishing, now = search.outline, account.stages.publishing, account.clock.now()
@@ -118,12 +124,12 @@ def _states(
     with account.store.reading() as connection:
         began = join_rebuilds.beginning(connection, account.scope.stored(name)) or known.changed_at
     watched_since = max(began, activity.resumed_at(account, name) or began)
-    rule, returned = rule_of(account, known), set[int]()
+    rule, returned, has_all_returns = rule_of(account, known), set[int](), True
     noun, words = _terms(rule)
     if rule is not None and rule.direction and answered:
         returns = ReplySearch(account, replace(known.subscription, query=rule.awaiting_payment(is_returned=True)))
         paid = {request: time_us for request, time_us in closed.items() if request.number in answered}
-        returned = _returned(search, returns, paid, allowance)
+        returned, has_all_returns = _returned(search, returns, paid, for_returns)
     for request, time_us in requests.items():
         due, is_reported = dues.get(request.document_id), request.number in reported
         is_past = time_us + (outline.window_us or 0) < to_microseconds(now)
@@ -135,6 +141,7 @@ def _states(
                 "answered",
                 f"Its {noun} is stored.{' It had been reported as missing.' if is_reported else ''}",
             )
+            reason += "" if has_all_returns else " Not all bank messages could be searched for its return."
         elif is_reported and (due or has_all_replies):
             kind, reason = "overdue", "It was reported."
         elif is_reported:
@@ -159,16 +166,20 @@ def _states(
 
 def _returned(
     payments: ReplySearch, returns: ReplySearch, paid: Mapping[StoredDocument, int], allowance: Allowance
-) -> set[int]:
-    """The numbers of the paid invoices with a returned payment that no later payment has replaced."""
-    with_return, _ = returns.answered(paid, allowance)
+) -> tuple[set[int], bool]:
+    """The numbers of the paid invoices with a return that no later payment has replaced, and whether these are all."""
+    with_return, is_complete = returns.answered(paid, allowance)
     for invoice in [invoice for invoice in paid if invoice.number in with_return]:
         paid_us: int | None = paid[invoice] + (payments.outline.windows_us[0][0] or 0)
-        while paid_us is not None and (returned_us := returns.reply_time_us(invoice, paid_us, allowance)) is not None:
-            paid_us = payments.reply_time_us(invoice, returned_us + 1, allowance)
+        while paid_us is not None:
+            returned_us, has_read_all = returns.reply_time_us(invoice, paid_us, allowance)
+            if returned_us is None:
+                is_complete &= has_read_all
+                break
+            paid_us, _ = payments.reply_time_us(invoice, returned_us + 1, allowance)
         if paid_us is not None and allowance.cpu_seconds > 0 and allowance.payload_bytes >= 0:
             with_return.remove(invoice.number)
-    return with_return
+    return with_return, is_complete
 
 
 def _terms(rule: Rule | None) -> tuple[str, dict[str, str]]:

@@ -400,18 +400,20 @@ class Rule:
         return self._pattern(selection, {}, (path and selection.from_record(path)) or ".")
 
     def awaiting_payment(self, *, is_returned: bool = False) -> str:
-        """The absence of a full payment or, with `is_returned`, of any return that names the invoice."""
+        """The absence of a full payment or, with `is_returned`, of a return of at least half the amount."""
         invoices, payments = self.documents, self.payments
         payable = invoices.vocabulary.profile.payable if invoices.vocabulary else None
         assert payable
         assert payments
         assert self.replies
-        condition = reaches_payee(payable, payments, self.direction)
+        discount, payee = self.discount, reaches_payee(payable, payments, self.direction)
         if is_returned:  # banks deduct fees from a return, and some swap its parties
-            condition = f"{condition} or {names_own_account(payments)}"
-        else:
-            condition = f"{covers(invoices.fields[NAMED + payable.amount], payments, self.discount)}\nAND {condition}"
-        link = f"{mention(payable, payments, is_returned=is_returned)}\nWHERE {condition}"
+            discount, payee = "50", f"({payee} or {names_own_account(payments)})"
+        link = (
+            f"{mention(payable, payments, is_returned=is_returned)}\n"
+            f"WHERE {covers(invoices.fields[NAMED + payable.amount], payments, discount)}\n"
+            f"AND {payee}"
+        )
         bank = Rule("filter", self.replies, notation=self.notation)._block(self.replies)
         steps = (returns if is_returned else transactions)(payments, self.direction)
         return f"{self._block(invoices)}->invoice\nNOT FOLLOWED BY{{{link},\n{self._bounds}}}\n{bank}{steps}->payment"

@@ -32,8 +32,8 @@ from sardonyx.subscriptions import tabular
 
 __all__ = ["Routes", "TenantJoins"]
 
-_UNDECIDED_DEADLINE = "the subscription is undecided at its deadline"
-"""How the core reports a consequence of an earlier document's excess. That document has already had its strike."""
+_CONSEQUENCES = ("the subscription is undecided at its deadline", "the total that this document takes past")
+"""How the core reports the consequences of an earlier document's excess. That document has already had its strike."""
 
 Routes = Mapping[str, Sequence[int]]
 """By owner, the ascending positions of the documents for its joins."""
@@ -237,7 +237,7 @@ class TenantJoins(JoinMemory):
             cause = f"your joins exceed quotas.{quota} after a source's backlog or outage"
             letter = replace(letter, message=f"{cause}; {letter.message}")
         elif quota is not None:
-            if not letter.message.startswith(_UNDECIDED_DEADLINE):
+            if not letter.message.startswith(_CONSEQUENCES):
                 is_named = letter.subscription_id is not None and letter.kind == "cost_limit"
                 names = [str(letter.subscription_id)] if is_named else engine.largest()
                 limit = getattr(engine.owner.quotas, quota)
