@@ -14,6 +14,7 @@ from sardonyx.service.accounts.rule_queries import rule_in
 from sardonyx.service.accounts.rules import NOTATIONS, TESTS, Condition, Rule, Selection
 from tests.console.forms import Form
 from tests.console.server import publish
+from tests.service.added_feeds.conftest import until
 from tests.service.process import serving
 from tests.service.tenants.conftest import site  # noqa: F401
 from tests.support.feeds import item, rss
@@ -245,5 +246,6 @@ def test_rules_are_made_in_a_browser(browser, tmp_path):
         browser.wait_for("gets no ship whose Order number is its id", "#sentence")
         choose("reply_record", "every <ship>")
         browser.find("#show-matches").click()
-        browser.wait_for("Every <ship> counts, under any root element")
+        caveats = "return document.querySelector('#sentence details')?.textContent ?? ''"  # they are folded away
+        until(lambda: "Every <ship> counts, under any root element" in browser.driver.execute_script(caveats))
         assert browser.errors() == []
