@@ -198,7 +198,8 @@ class Profile(Settings, frozen=True):
 
     @model_validator(mode="after")
     def _names_an_amount(self) -> Profile:
-        amounts = (field.label for field in (*self.display, *self.rule_fields) if field.type == "number" and field.unit)
+        fields: tuple[DisplayField | RuleField, ...] = (*self.display, *self.rule_fields)
+        amounts = (field.label for field in fields if field.type == "number" and field.unit)
         if self.payable is not None and self.payable.amount not in amounts:
             raise ValueError(f"payable.amount: no number with a unit has the label {self.payable.amount!r}")
         return self
