@@ -172,7 +172,8 @@ def test_the_form_says_what_counts_and_what_is_left_out(site):
 
     form = Form(user, "/alerts/new?kind=filter")
     form.send(**click(form.page, "6000.5")).send(use="yes")
-    assert "whose Amount equals the number 6,000.5. Amount counts in any currency" in form.text()
+    assert "whose Amount equals the number 6,000.5." in form.text()
+    assert "Amount counts in any currency" in form.text()
     form.send(**click(form.page, "bills@paper")).send(use="yes", picked_name="Mailbox")
     assert "Only the syntax <Invoice> counts, because Mailbox was picked from it" in form.text()
     assert "2 of the last 4 documents, because it reads only the syntax <Invoice>" in form.text()

@@ -13,11 +13,11 @@ from lxml import html
 from sardonyx import Broker, Document
 from sardonyx.errors import SettingsError
 from sardonyx.profiles import Profile
+from sardonyx.service.accounts import notices
 from sardonyx.service.accounts.rules import Rule, Selection
 from sardonyx.service.accounts.vocabulary import Vocabulary
 from tests.console.forms import Form
 from tests.console.ledger import OWN_ACCOUNT, entry, invoice, statement, transaction
-from tests.console.test_records import left_out
 from tests.service.added_feeds.conftest import site, until
 from tests.service.channels.conftest import mailbox
 from tests.support.shared_data import DATA, needs_data
@@ -244,7 +244,8 @@ def test_an_overdraft_is_found_in_the_last_balance_that_a_bank_states(site):
         "interim available",
     ]
     assert dict(CAMT.facts(statement("s", stated["credit line"]).encode()).fields)["Closing balance"] == "-500 EUR"
-    assert left_out(site) == {}
+    site.client.portal.call(site.service._rule_watch.run)
+    assert not notices.faults(site.service, with_new=True)
 
 
 def test_the_form_keeps_direction_and_discount_while_another_stream_is_chosen(site):
