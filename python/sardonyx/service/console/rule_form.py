@@ -78,7 +78,7 @@ class RuleForm:
         for side in fields.sides:
             sample = samples.of(side.stream, side.document, side.pasted, side.root, other_root)
             # In a stream of several formats, the newest document need not have the format of a finished rule.
-            is_chosen = side.root or side.document or side.pasted
+            is_chosen = bool(side.root or side.document or side.pasted)
             # A separate stream of replies is different: if it has no bank messages, its own documents count.
             is_chosen = is_chosen or side.stream not in ("", fields.documents.stream, *bank_streams(account))
             if side.profile and not is_chosen and sample.root and sample.profile != side.profile:
