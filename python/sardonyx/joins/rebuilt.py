@@ -129,7 +129,7 @@ class RebuiltState(Generic[_E]):
         return _filtered(output._replace(notifications=table), pa.array(is_kept, pa.bool_()), has_error)
 
     def other_part(self, output: JoinOutput) -> JoinOutput:
-        """An output of the main engine without what this state answers for."""
+        """An output of the main engine, without the results of the joins that this state has taken over."""
         if output.is_empty:
             return output
         table = output.notifications

@@ -50,7 +50,7 @@ def request(connection: sa.Connection, names: Sequence[str], *, are_new: bool = 
 
 
 def repeat(connection: sa.Connection, names: Collection[str]) -> None:
-    """Ask for another rebuild of those of some joins that have had one."""
+    """Request another rebuild for each given join that has been rebuilt before."""
     rebuilt = connection.scalars(sa.select(_subscription.subscription_id).where(_IS_OWN))
     request(connection, [name for name in rebuilt if name in names])
 

@@ -39,7 +39,7 @@ _REFUSALS = frozenset({"cost_limit", "state_limit"})
 
 @dataclass(slots=True)
 class Allowance:
-    """What the searches of one page or export may still spend on replies."""
+    """The CPU time and the bytes that remain for the searches of one page or export."""
 
     cpu_seconds: float
     payload_bytes: float

@@ -45,7 +45,7 @@ class RequestState(NamedTuple):
     alert: StoredSubscription
     kind: _Kind
     word: str
-    """What the profile calls the kind, such as "paid"."""
+    """The profile's word for this state, such as "paid"."""
     reason: str
     """A sentence for the document's page."""
     due: datetime | None = None

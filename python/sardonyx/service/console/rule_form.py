@@ -74,13 +74,14 @@ class RuleForm:
         self._prefixes = Prefixes(fields.namespaces, *(account.profile(side.stream) for side in fields.sides))
         self._lost: list[str] = []
         self._numbers: dict[str, str] = {}
+        self._bank_streams = bank_streams(account)
         samples, other_root = Samples(account, self._prefixes), ""
         for side in fields.sides:
             sample = samples.of(side.stream, side.document, side.pasted, side.root, other_root)
             # In a stream of several formats, the newest document need not have the format of a finished rule.
             is_chosen = bool(side.root or side.document or side.pasted)
             # A separate stream of replies is different: if it has no bank messages, its own documents count.
-            is_chosen = is_chosen or side.stream not in ("", fields.documents.stream, *bank_streams(account))
+            is_chosen = is_chosen or side.stream not in ("", fields.documents.stream, *self._bank_streams)
             if side.profile and not is_chosen and sample.root and sample.profile != side.profile:
                 sample = Sample(sample.offered, side.stream, roots=sample.roots)
                 samples.adopt_profile(sample, side.profile)
@@ -99,7 +100,6 @@ class RuleForm:
         chosen = [path for it in fields.sides for path in (it.root, it.key, *(row.path for row in it.rows))]
         fields.namespaces = self._prefixes.json(prefixes_in([*offered, *chosen, fields.summand]))
         streams = [side.stream for side in fields.sides]
-        self._bank_streams = bank_streams(account)
         self.clock_warnings = [] if fields.kind == "filter" else clock_warnings(account, streams)
 
     @property

@@ -1,4 +1,4 @@
-"""Decides which results of a replay are news, by comparing them with those of the former query and with the log."""
+"""Decides which results of a replay are new, by comparing them with the former query's results and with the log."""
 
 from __future__ import annotations
 
