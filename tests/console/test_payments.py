@@ -152,7 +152,7 @@ def test_each_finished_rule_needs_only_an_address(site, mailbox, is_tenant):
     for link in links.values():
         Form(user, link).save(address="ana@example.org")
     saved = {found["subscription_id"]: found["query"] for found in user.get("/v1/subscriptions")}
-    assert len(set(saved.values())) == len(links) + 2  # each rule for missing payments has a second alert
+    assert len(set(saved.values())) == len(links) + 3  # two alerts for returns, and one query for shared references
     for name, query in saved.items():
         assert Form(user, f"/alerts/new?{urlencode({'alert': name})}").query == query
 
@@ -213,6 +213,57 @@ def test_an_invoice_is_returned_until_it_is_paid_again(site):
     assert states(second) == ["paid", "paid"]
     assert states(back("95", "XX22")) == ["paid", "returned"]  # less the bank's fees
     assert states(back("100", OWN_ACCOUNT)) == ["returned", "returned"]  # with swapped parties
+
+
+def test_the_days_of_booking_decide_whether_an_invoice_is_returned(site):
+    def booked(day, details, **options):
+        return entry(details, more=f"<BookgDt><Dt>2026-05-{day:02}</Dt></BookgDt>", **options)
+
+    def paid(day, number):
+        return booked(day, transaction(number, end_to_end=f"id of {number}"))
+
+    def back(day, text="RETOUR", **options):
+        details = transaction(text, more="<RtrInf><Rsn><Cd>AC04</Cd></Rsn></RtrInf>", end_to_end=options.pop("id", "?"))
+        return booked(day, details, direction="CRDT", **options)
+
+    messages = {
+        "only its id": ([paid(1, "R-0")], [back(2, id="id of R-0")]),
+        "its id with another amount": ([paid(1, "R-1")], [back(2, id="id of R-1", amount="7.00")]),
+        "the return comes first": ([back(2, "R-2")], [paid(1, "R-2")]),
+        "the payment is reported again": ([paid(1, "R-3")], [back(2, "R-3")], [paid(1, "R-3")]),
+        "the return is reported again": ([paid(1, "R-4")], [back(2, "R-4"), paid(2, "R-4")], [back(2, "R-4")]),
+        "one of two payments": ([paid(1, "R-5"), paid(2, "R-5")], [back(3, "R-5", id="id of R-5")]),
+    }
+    user = site.start(streams={name: {"profile": name, "clock": "arrival"} for name in ("ubl", "camt")})
+    Form(user, "/alerts/new?stream=ubl&profile=ubl&finished=Unpaid after 30 days").save()
+    user.publish_many("ubl", {case: invoice(f"R-{number}") for number, case in enumerate(messages)})
+    all_entries = (entries for of_case in messages.values() for entries in of_case)
+    user.publish_many("camt", {f"s{at}": statement(f"s{at}", *entries) for at, entries in enumerate(all_entries)})
+    rows = csv.DictReader(io.StringIO(user.get("/documents.csv?stream=ubl")))
+    returned = {"only its id", "the return comes first", "the payment is reported again"}
+    assert {row["Document id"]: row["Reply status"] for row in rows} == {
+        case: "returned" if case in returned else "paid" for case in messages
+    }
+
+
+@pytest.mark.parametrize("syntax", ["ubl", "cii"])
+def test_the_reader_is_told_of_invoices_that_one_payment_would_settle(site, mailbox, syntax):
+    bills = [
+        *({"number": f"M-{month}", "reference": "Tenant 7", "accounts": ["XX11"]} for month in (1, 2, 3)),
+        *({"number": "1001", "supplier": name} for name in ("Mill", "Press")),
+        *({"number": "1002", "reference": "1002", "accounts": [account]} for account in ("XX11", "XX22")),
+        *({"number": number, "reference": " ", "accounts": ["XX11"]} for number in ("1003", "1004")),
+        {"number": "1005", "reference": "1005"},
+    ]
+    user = site.start(channels={"mail": {"url": mailbox.url()}}, broker={"joins": {"grace": 0}})
+    form = Form(user, offered(user, {"a.xml": invoice("S-1")})["Unpaid after 30 days"])
+    form.save(address="ana@example.org", name="unpaid")
+    user.publish_many("ubl", {str(at): invoice(**bill, syntax=syntax) for at, bill in enumerate(bills)})
+    until(lambda: all(any(key in mail.html for mail in mailbox.mails) for key in ("Tenant 7", "1001")))
+    assert len(user.told("unpaid~third-alert")) == 2
+    assert "Same Reference twice: check the payments by hand" in mailbox.mails[0].html
+    user.ok("POST", "/pause-subscription/unpaid")
+    assert [found["paused"] for found in user.get("/v1/subscriptions")] == [True] * 3
 
 
 def test_an_overdraft_is_found_in_the_last_balance_that_a_bank_states(site):

@@ -129,4 +129,5 @@ def test_the_alarms_of_a_year_are_those_of_the_bookkeeper(site, tmp_path, monkey
         assert count / 5 < len(year.overdue) < count / 2
         assert year.told("unpaid") == sorted(year.overdue)
         assert year.told("unpaid~second-alert") == sorted(ledger.returns)
+        assert year.told("unpaid~third-alert") == []
         assert year.user.get("/v1/dead-letters") == []

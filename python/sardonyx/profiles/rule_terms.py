@@ -64,12 +64,18 @@ class Payable(Settings, frozen=True):
     references: XPaths = Field(min_length=1, description="What a payment may name. Messages show the first one.")
     amount: str = Field(description="The label of the field with the amount due, which must have a `unit`.")
     accounts: XPaths = Field(min_length=1, description="The accounts to which it may be paid.")
+    ambiguous: str = Field(
+        "", description="The label of the field with the references that no account tells from another invoice's."
+    )
 
 
 class Payments(Settings, frozen=True):
     """Where a bank message has its payments. Paths and tests are XPath 1.0, and start at a transaction."""
 
+    entry: str = Field(description="The step that selects a booking, which is a transaction or holds several.")
+    day: str = Field(description="The day of booking, as a path that leads down from an entry.")
     transaction: str = Field(description="The step that selects a transaction.")
+    payer_id: str = Field(description="The payer's id of a payment, which its return repeats. It must lead downwards.")
     booked: str = Field(description="The test that it is final.")
     outgoing: str = Field(description="The test that money leaves the account.")
     incoming: str = Field(description="The test that money enters the account.")

@@ -108,13 +108,16 @@ types:
 
 # An entry is one booking. It may have the details of one transaction, of several, or of none.
 payments:
+  entry: camt:Ntry
+  day: camt:BookgDt/*
   transaction: "*[self::camt:TxDtls or self::camt:Ntry[not(camt:NtryDtls/camt:TxDtls)]]"
+  payer_id: camt:Refs/camt:EndToEndId[. != 'NOTPROVIDED']
   booked: ancestor-or-self::camt:Ntry[not(camt:Sts[normalize-space() != 'BOOK'])]
   outgoing: normalize-space((camt:CdtDbtInd | ancestor::camt:Ntry/camt:CdtDbtInd)[last()]) = 'DBIT'
   incoming: normalize-space((camt:CdtDbtInd | ancestor::camt:Ntry/camt:CdtDbtInd)[last()]) = 'CRDT'
   # The codes are those of a returned transfer, an unpaid direct debit or cheque, and a cancelled payment.
   returned: >-
-    camt:RtrInf or ancestor-or-self::camt:Ntry/camt:RvslInd[normalize-space() = 'true' or . = 1]
+    camt:RtrInf or ancestor-or-self::camt:Ntry/camt:RvslInd[normalize-space() = 'true' or normalize-space() = '1']
     or (. | ancestor::camt:Ntry)/camt:BkTxCd//camt:SubFmlyCd[. = 'RRTN' or . = 'UPDD' or . = 'UPCQ' or . = 'RPCR']
   # Swiss banks put markers such as ?REJECT?0 among the remittance information.
   texts:

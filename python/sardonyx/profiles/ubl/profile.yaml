@@ -111,6 +111,14 @@ rule_fields:
     path: [/ubl:*/cac:OrderReference/cbc:ID, /rsm:*/*/*/ram:BuyerOrderReferencedDocument/ram:IssuerAssignedID]
   - label: Payment reference
     path: [/ubl:*/cac:PaymentMeans/cbc:PaymentID, /rsm:*/*/*/ram:PaymentReference]
+  - label: Reference
+    path:
+      - /ubl:*/cac:PaymentMeans/cbc:PaymentID[normalize-space()][. != /*/cbc:ID]
+      - /rsm:*/*/*/ram:PaymentReference[normalize-space()][. != /*/rsm:ExchangedDocument/ram:ID]
+      - /ubl:*[not(cac:PaymentMeans/cac:PayeeFinancialAccount/cbc:ID)]/cbc:ID
+      - /rsm:*[not(*/*/*/ram:PayeePartyCreditorFinancialAccount/*)]/rsm:ExchangedDocument/ram:ID
+    repeats: true
+    caveat: Reference is a payment reference other than the number, or the number of an invoice without an account.
 
 # A credit note states a positive amount, so it must neither raise a total of invoices nor wait for a payment.
 types:
@@ -146,6 +154,7 @@ types:
 payable:
   references: [cbc:ID, cac:PaymentMeans/cbc:PaymentID, rsm:ExchangedDocument/ram:ID, "*/*/ram:PaymentReference"]
   amount: Amount
+  ambiguous: Reference
   accounts:
     - cac:PaymentMeans/cac:PayeeFinancialAccount/cbc:ID
     - "*/*/*/ram:PayeePartyCreditorFinancialAccount/*[self::ram:IBANID or self::ram:ProprietaryID]"

@@ -16,6 +16,7 @@ from sardonyx.service.accounts.vocabulary import NamedField
 __all__ = [
     "DIRECTIONS",
     "SETTLING_CAVEATS",
+    "Settling",
     "covers",
     "mention",
     "names_own_account",
@@ -33,6 +34,19 @@ class Direction(NamedTuple):
     payment: str
 
 
+class Settling(NamedTuple):
+    """The parts of a join of invoices with bank transactions."""
+
+    invoice: str
+    """The left block, which binds `invoice`."""
+    link: str
+    """The key and the condition."""
+    bank: str
+    """The start of the right block, which selects the root of a bank message."""
+    payment: str
+    """The last step of the right block, which binds `payment`."""
+
+
 DIRECTIONS = {
     "outgoing": Direction("We pay these invoices", "Unpaid", "from us"),
     "incoming": Direction("Our customers pay these invoices", "Not paid by the customer", "to us"),
@@ -41,21 +55,21 @@ SETTLING_CAVEATS = (
     "A payment counts if it is booked, names the invoice's number or payment reference, and covers its amount.",
     "The currencies must agree, and so must the payee's accounts if both documents name one. Names are not compared.",
     "One payment may name several invoices. Each is compared with the whole payment. Instalments are not added up.",
-    "Invoices with the same payment reference, such as a customer number, are all settled by one payment.",
+    "One payment settles all invoices that share its reference, such as a customer number.",
 )
 _ACCOUNT = "[matches(., '[0-9]')] ! upper-case(replace(., '[^0-9A-Za-z]', ''))"
 
 
 def transactions(payments: Payments, direction: str) -> str:
-    """The steps below a bank message to each payment in a direction."""
+    """The step that selects each payment in a direction."""
     forward = payments.outgoing if direction == "outgoing" else payments.incoming
-    return f"//{payments.transaction}[{payments.booked}][{forward}][not({payments.returned})]"
+    return f"{payments.transaction}[{payments.booked}][{forward}][not({payments.returned})]"
 
 
 def returns(payments: Payments, direction: str) -> str:
-    """The steps below a bank message to each transaction that undoes a payment in a direction."""
+    """The step that selects each transaction that undoes a payment in a direction."""
     backward = payments.incoming if direction == "outgoing" else payments.outgoing
-    return f"//{payments.transaction}[{payments.booked}][{backward}][{payments.returned}]"
+    return f"{payments.transaction}[{payments.booked}][{backward}][{payments.returned}]"
 
 
 def mention(payable: Payable, payments: Payments, *, is_returned: bool) -> str:

@@ -12,22 +12,25 @@ from __future__ import annotations
 
 import time
 from bisect import bisect_left
-from collections.abc import Mapping
-from dataclasses import dataclass
+from collections.abc import Iterator, Mapping
+from dataclasses import dataclass, replace
 from datetime import datetime, timedelta
-from typing import Any
+from typing import Any, NamedTuple
 
 import pyarrow as pa
 
+from sardonyx import _core
 from sardonyx.joins.engine import JoinEngine
 from sardonyx.joins.extraction import stated_times
 from sardonyx.joins.outline import outline_of
+from sardonyx.joins.output import JoinOutput
 from sardonyx.joins.reception import Reception
 from sardonyx.model import Document, Subscription, from_microseconds, to_microseconds
 from sardonyx.service.accounts.account import Account
 from sardonyx.service.accounts.backtesting import alone, holding
 from sardonyx.store.reading import history
 from sardonyx.store.records import StoredDocument
+from sardonyx.subscriptions import tabular
 
 __all__ = ["Allowance", "ReplySearch"]
 
@@ -44,6 +47,21 @@ class Allowance:
     cpu_seconds: float
     payload_bytes: float
 
+    @property
+    def is_spent(self) -> bool:
+        """Whether a search may have stopped for lack of either."""
+        return self.cpu_seconds < 0 or self.payload_bytes < 0
+
+
+class Result(NamedTuple):
+    """A result of `ReplySearch.results`, with the numbers of its documents."""
+
+    query: str
+    request: int | None
+    """None for a query that reads only replies."""
+    reply: int
+    text: str
+
 
 class ReplySearch:
     """The search for one join. It blocks, and is not thread-safe. Raises `SubscriptionError`."""
@@ -51,12 +69,12 @@ class ReplySearch:
     def __init__(self, account: Account, join: Subscription) -> None:
         running = account.stages.publishing.deadlines.join_broker(account.scope.prefix)
         self._settings = account.owner.budget() if running is None else running.settings
-        self._account, self._name = account, join.subscription_id
+        self._account, self._subscription, self._name = account, join, join.subscription_id
         self._index = alone(account, join, self._settings).index
         outline = outline_of(self._index, self._name)
         assert outline is not None
         self.outline, self._reception = outline, Reception(self._settings.joins)
-        self._last_reply_us = 0
+        self._shift_us = outline.windows_us[0][0] or 0 if outline.windows_us else 0
 
     def request_time_us(self, document: StoredDocument) -> int | None:
         """The time of a document if it is a request, which opens a deadline; otherwise None."""
@@ -73,7 +91,7 @@ class ReplySearch:
         `requests` has the result of `request_time_us` for at least one document.
         """
         (lower_us, upper_us), (request_stream, reply_stream) = self.outline.windows_us[0], self.outline.streams
-        shift_us = lower_us or 0
+        shift_us = self._shift_us
         if (upper_us or 0) - shift_us < 2 * len(requests):
             return set(), False
         # Among equal times, the order of arrival decides, so that a document does not answer itself.
@@ -84,64 +102,84 @@ class ReplySearch:
         }
         ordered, opened = sorted(starts.values()), set[int]()
 
-        def with_requests() -> JoinEngine:
-            fresh = self._engine()
-            for request, start in starts.items():
-                with holding(request.size):
-                    stamp_us = _START_US + 2 * bisect_left(ordered, start) - shift_us
-                    if self._join(fresh, self._load(request, str(request.number)), stamp_us):
-                        opened.add(request.number)
-            return fresh
-
-        engine = with_requests()
+        engine = self._engine()
+        for request, start in starts.items():
+            with holding(request.size):
+                stamp_us = _START_US + 2 * bisect_left(ordered, start) - shift_us
+                if _is_accepted(self._join(engine, self._load(request, str(request.number)), stamp_us)):
+                    opened.add(request.number)
 
         def unanswered() -> set[int]:
             _, pending = engine.pending(self._name, engine.pending(self._name, 0)[0])
             return opened.intersection(int(names[0]) for names, _ in pending if names[0].isdigit())
 
-        since = from_microseconds(min(max(ordered[0][0], 0), to_microseconds(self._account.clock.now())))
         # The new timestamps can change the rule about heartbeats, which only matters within one stream.
-        is_complete = len(opened) == len(requests) and not (is_one_stream and shift_us)
-        first_number = min(request.number for request in requests)
-        rows = history.published_around(self._account.store, reply_stream, self._account.scope, first_number, since)
-        started, was_refused = time.thread_time(), False
-        for count, row in enumerate(rows, 1):
-            allowance.payload_bytes -= row.size
-            if allowance.payload_bytes < 0 or time.thread_time() - started > allowance.cpu_seconds:
-                is_complete = False
-                break
+        is_complete, was_refused = len(opened) == len(requests) and not (is_one_stream and shift_us), False
+        for count, row in enumerate(self._replies(requests, allowance), 1):
             with holding(row.size):
                 reply = self._load(row, f"reply {row.number}")
-                self._last_reply_us = self._time_us(reply)
-                position = bisect_left(ordered, (self._last_reply_us, row.number))
-                was_refused |= not self._join(engine, reply, _START_US + 2 * position - 1)
-            if was_refused and len(requests) == 1:  # `reply_time_us` needs the search to stop at the reply
-                engine, was_refused, is_complete = with_requests(), False, False
-            if not was_refused and (len(requests) == 1 or count.bit_count() == 1) and not unanswered():
+                position = bisect_left(ordered, (self._time_us(reply), row.number))
+                was_refused |= not _is_accepted(self._join(engine, reply, _START_US + 2 * position - 1))
+            if not was_refused and count.bit_count() == 1 and not unanswered():
                 break
         answered = opened - unanswered()
         if was_refused:  # a deadline that the refused document may have ended is not pending, but gives a dead letter
             undecided = engine.advance(_END_US, _END_US).errors["document_id"].to_pylist()
             answered.difference_update(int(name) for name in undecided if name and name.isdigit())
-        allowance.cpu_seconds -= time.thread_time() - started
-        return answered, is_complete and not was_refused
+        return answered, is_complete and not was_refused and not allowance.is_spent
 
-    def reply_time_us(self, request: StoredDocument, since_us: int, allowance: Allowance) -> tuple[int | None, bool]:
-        """The time of some reply to a request from `since_us` on, or None, and whether the search was complete."""
-        answered, is_complete = self.answered({request: since_us - (self.outline.windows_us[0][0] or 0)}, allowance)
-        return self._last_reply_us if answered else None, is_complete
+    def results(
+        self, queries: Mapping[str, str], requests: Mapping[StoredDocument, int], allowance: Allowance
+    ) -> tuple[list[Result], bool]:
+        """Run other joins, by their names, on some requests and on the replies from the start of their windows on.
+
+        The joins have the subscription's namespaces. They get all requests first, and then each reply a microsecond
+        later. Also returns whether every document could be joined.
+        """
+        first, *others = (replace(self._subscription, subscription_id=n, query=query) for n, query in queries.items())
+        index = alone(self._account, first, self._settings).index
+        is_complete = all(index.register_one(**tabular.row_of(other)) is None for other in others)
+        engine, results = self._engine(index, lateness_us=0, results=True), list[Result]()
+        starts_us = {str(request.number): time_us + self._shift_us for request, time_us in requests.items()}
+        for request in requests:
+            with holding(request.size):
+                is_complete &= _is_accepted(self._join(engine, self._load(request, str(request.number)), _START_US))
+        for count, row in enumerate(self._replies(requests, allowance), 1):
+            with holding(row.size):
+                reply = self._load(row, f"reply {row.number}")
+                output, time_us = self._join(engine, reply, _START_US + count), self._time_us(reply)
+            is_complete &= _is_accepted(output)
+            for found in output.objects(time_us).notifications:
+                *left, _ = found.documents
+                if all(starts_us.get(name, _END_US) <= time_us for name in left):
+                    number = int(left[0]) if left else None
+                    results.append(Result(found.subscription_id, number, row.number, found.result or ""))
+        return results, is_complete and not allowance.is_spent
 
     def keeps_replies(self, request_time_us: int, now: datetime) -> bool:
         """Whether retention cannot have deleted a reply to a request yet."""
-        age_us = to_microseconds(now) - request_time_us - (self.outline.windows_us[0][0] or 0)
+        age_us = to_microseconds(now) - request_time_us - self._shift_us
         stream, keep_days = self.outline.streams[1], self._account.stages.publishing.population.keep_days
         limits = (keep_days.get(name) for name in (self._account.streams if stream is None else [stream]))
         return all(days is None or age_us < days * timedelta(days=1).total_seconds() * 1e6 for days in limits)
 
-    def _engine(self) -> JoinEngine:
+    def _replies(self, requests: Mapping[StoredDocument, int], allowance: Allowance) -> Iterator[Any]:
+        """The rows of the possible replies, while the allowance lasts. The caller's work on them uses it too."""
+        earliest_us = min(max(min(requests.values()) + self._shift_us, 0), to_microseconds(self._account.clock.now()))
+        stream, first_number = self.outline.streams[1], min(request.number for request in requests)
+        store, scope, started = self._account.store, self._account.scope, time.thread_time()
+        for row in history.published_around(store, stream, scope, first_number, from_microseconds(earliest_us)):
+            now = time.thread_time()
+            allowance.cpu_seconds, started = allowance.cpu_seconds - (now - started), now
+            allowance.payload_bytes -= row.size
+            if allowance.is_spent:
+                return
+            yield row
+
+    def _engine(self, index: _core.Index | None = None, **options: object) -> JoinEngine:
         joins = self._settings.joins
-        options = joins.for_core() | _TIMELESS | {"state_bytes": min(joins.state_bytes, _STATE_BYTES)}
-        return JoinEngine(self._index, options, self._settings.limits.cost_limit)
+        options = joins.for_core() | _TIMELESS | {"state_bytes": min(joins.state_bytes, _STATE_BYTES)} | options
+        return JoinEngine(self._index if index is None else index, options, self._settings.limits.cost_limit)
 
     def _load(self, row: Any, name: str) -> Document:
         payload = row.payload or history.payload_of(self._account.store, row.number) or b""
@@ -153,8 +191,13 @@ class ReplySearch:
         assert document.arrival is not None
         return stated_times(self._settings, [document]).get(0, to_microseconds(document.arrival))
 
-    def _join(self, engine: JoinEngine, document: Document, stamp_us: int) -> bool:
-        """Join a document with a timestamp that `datetime` may not hold. Returns whether no limit has refused it."""
+    def _join(self, engine: JoinEngine, document: Document, stamp_us: int) -> JoinOutput:
+        """Join a document with a timestamp that `datetime` may not hold."""
         arrived = self._reception.receive([document], self._account.clock.now())
         arrived = arrived._replace(timestamps_us=pa.array([stamp_us], pa.int64()), arrivals_us=None)
-        return _REFUSALS.isdisjoint(engine.join(arrived).errors["kind"].to_pylist())
+        return engine.join(arrived)
+
+
+def _is_accepted(output: JoinOutput) -> bool:
+    """Whether no limit has refused the document."""
+    return _REFUSALS.isdisjoint(output.errors["kind"].to_pylist())

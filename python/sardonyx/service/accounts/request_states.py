@@ -6,7 +6,7 @@ reply has come. A request without such evidence is not watched or unknown, and n
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from datetime import datetime
@@ -16,6 +16,7 @@ from sardonyx.errors import SubscriptionError
 from sardonyx.model import to_microseconds
 from sardonyx.service.accounts.account import Account
 from sardonyx.service.accounts.reply_search import Allowance, ReplySearch
+from sardonyx.service.accounts.returned_payments import returned_invoices
 from sardonyx.service.accounts.rule_queries import rule_of
 from sardonyx.service.accounts.rules import Rule
 from sardonyx.service.joins.time.timekeeper import MOST_LISTED
@@ -127,15 +128,14 @@ def _states(
     rule, returned, has_all_returns = rule_of(account, known), set[int](), True
     noun, words = _terms(rule)
     if rule is not None and rule.direction and answered:
-        returns = ReplySearch(account, replace(known.subscription, query=rule.awaiting_payment(is_returned=True)))
         paid = {request: time_us for request, time_us in closed.items() if request.number in answered}
-        returned, has_all_returns = _returned(search, returns, paid, for_returns)
+        returned, has_all_returns = returned_invoices(search, rule, paid, for_returns)
     for request, time_us in requests.items():
         due, is_reported = dues.get(request.document_id), request.number in reported
         is_past = time_us + (outline.window_us or 0) < to_microseconds(now)
         kind: _Kind
         if request.number in returned:
-            kind, reason = "returned", f"Its {noun} came back, and no later {noun} was found."
+            kind, reason = "returned", f"Its {noun} came back, and no further {noun} was found."
         elif request.number in answered:
             kind, reason = (
                 "answered",
@@ -162,24 +162,6 @@ def _states(
         else:
             kind, reason = "unknown", f"It has no open deadline. Its {noun} may be deleted, or beyond this search."
         yield request.number, RequestState(known, kind, words.get(kind, kind), reason, due)
-
-
-def _returned(
-    payments: ReplySearch, returns: ReplySearch, paid: Mapping[StoredDocument, int], allowance: Allowance
-) -> tuple[set[int], bool]:
-    """The numbers of the paid invoices with a return that no later payment has replaced, and whether these are all."""
-    with_return, is_complete = returns.answered(paid, allowance)
-    for invoice in [invoice for invoice in paid if invoice.number in with_return]:
-        paid_us: int | None = paid[invoice] + (payments.outline.windows_us[0][0] or 0)
-        while paid_us is not None:
-            returned_us, has_read_all = returns.reply_time_us(invoice, paid_us, allowance)
-            if returned_us is None:
-                is_complete &= has_read_all
-                break
-            paid_us, _ = payments.reply_time_us(invoice, returned_us + 1, allowance)
-        if paid_us is not None and allowance.cpu_seconds > 0 and allowance.payload_bytes >= 0:
-            with_return.remove(invoice.number)
-    return with_return, is_complete
 
 
 def _terms(rule: Rule | None) -> tuple[str, dict[str, str]]:

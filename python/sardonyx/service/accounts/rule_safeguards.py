@@ -1,8 +1,9 @@
-"""The second alert that reports the documents for which a total or a missing payment could raise no alarm.
+"""Second alerts, which report the documents for which a total or a missing payment could raise no alarm.
 
-Its id is the first alert's id with a suffix, and its rule and delivery are derived from the stored first alert. The
-console applies its changes to both alerts. The API and the command line change only the subscription that they name,
-and a background job then calls `catch_up`. The synchronous functions that take an account block.
+A second alert's id is the first alert's id with a suffix, and its rule and delivery are derived from the stored first
+alert. The rule for missing payments has two: one for returns, and one for invoices that share a reference. The
+console applies its changes to all these alerts. The API and the command line change only the subscription that they
+name, and a background job then calls `catch_up`. The synchronous functions that take an account block.
 """
 
 from __future__ import annotations
@@ -19,16 +20,16 @@ from sardonyx.service.accounts import alerts, editing
 from sardonyx.service.accounts.account import Account
 from sardonyx.service.accounts.rule_queries import MOST_CONDITIONS, rule_in, rule_of
 from sardonyx.service.accounts.rules import Condition, Rule
-from sardonyx.service.joins.details.rule_comments import without_comment
+from sardonyx.service.joins.details.rule_comments import NAMED, without_comment
 from sardonyx.service.schedules import Schedule
 from sardonyx.store.records import StoredSubscription
 from sardonyx.store.service.activity import resumed_at
 from sardonyx.store.service.delivery import readers
 
-__all__ = ["SUFFIX", "catch_up", "first_of", "follow", "mismatch", "second_of", "with_second"]
+__all__ = ["SUFFIXES", "catch_up", "first_of", "follow", "mismatch", "seconds_of", "with_seconds"]
 
-SUFFIX = "~second-alert"
-"""Part of stored ids, so it must not change."""
+SUFFIXES = ("~second-alert", "~third-alert")
+"""They are part of stored ids, so they must not change."""
 _SECONDS = {"min": 60, "h": 3600, "d": 86_400}
 _DEFAULT_NAME = re.compile(
     r"Left out of the total in \S+|Same .+ twice: check the payments by hand|Returned payment (from|to) us"
@@ -40,20 +41,19 @@ class _Safeguard(NamedTuple):
     rule: Rule
 
 
-def second_of(account: Account, first_id: str) -> StoredSubscription | None:
-    """The second alert of an alert, if it has one."""
-    known = account.subscription(first_id + SUFFIX)
-    return known if known is not None and _is_second(known) else None
+def seconds_of(account: Account, first_id: str) -> list[StoredSubscription]:
+    """The second alerts of an alert."""
+    return list(filter(None, (_second(account, first_id + suffix) for suffix in SUFFIXES)))
 
 
 def first_of(account: Account, known: StoredSubscription) -> StoredSubscription | None:
     """The alert that a second alert follows; None if it is removed, and for any other subscription."""
-    return account.subscription(known.subscription.subscription_id.removesuffix(SUFFIX)) if _is_second(known) else None
+    return account.subscription(_split(known)[0]) if _is_second(known) else None
 
 
-def with_second(account: Account, first_id: str) -> list[str]:
-    """The id of an alert, followed by the id of its second alert if it has one."""
-    return [first_id] if second_of(account, first_id) is None else [first_id, first_id + SUFFIX]
+def with_seconds(account: Account, first_id: str) -> list[str]:
+    """The id of an alert, followed by the ids of its second alerts."""
+    return [first_id, *(second.subscription.subscription_id for second in seconds_of(account, first_id))]
 
 
 def mismatch(account: Account, known: StoredSubscription) -> str | None:
@@ -70,21 +70,23 @@ def mismatch(account: Account, known: StoredSubscription) -> str | None:
     owner, first_id = _owned(account, first.subscription.subscription_id)
     if (rule := rule_of(owner, owner.subscription(first_id) or first)) is None:
         return "Its first alert has a hand-written query, which this rule cannot follow. Check that it still fits."
-    safeguard, stored = _safeguard_of(owner, rule), (without_comment(known.subscription.query), known.area)
+    safeguard = _safeguard_of(owner, rule, _split(known)[1])
+    stored = (without_comment(known.subscription.query), known.area)
     if safeguard is None or (without_comment(safeguard.rule.query), safeguard.rule.area) != stored:
         return f"This rule no longer fits its first alert. {remedy}"
     return None
 
 
 async def follow(account: Account, first_id: str, *, is_wanted: bool | None = None, is_new: bool = False) -> None:
-    """Create, update or remove the second alert of an alert that has just been saved.
+    """Create, update or remove the second alerts of an alert that has just been saved.
 
-    If `is_wanted` is None, only an existing second alert is updated. `is_new` says that the first alert was saved as a
+    If `is_wanted` is None, only existing second alerts are updated. `is_new` says that the first alert was saved as a
     new alert. Raises `InvalidFieldError`.
     """
     try:
         owner, first_id = await asyncio.to_thread(_owned, account, first_id)
-        await _follow(owner, first_id, is_wanted=is_wanted, is_new=is_new)
+        for suffix in SUFFIXES:
+            await _follow(owner, first_id, suffix, is_wanted=is_wanted, is_new=is_new)
     except SardonyxError as error:
         raise InvalidFieldError(f"the second alert ({error}). The first alert is saved.") from error
 
@@ -106,18 +108,18 @@ async def catch_up(account: Account, second_id: str) -> None:
             await asyncio.to_thread(editing.resume, owner, second_id, may_publish=False)
             second = await asyncio.to_thread(editing.require, owner, second_id)
     if await asyncio.to_thread(mismatch, owner, second):
-        await _follow(owner, first_id, is_wanted=None, is_new=False)
-        if first.paused and await asyncio.to_thread(second_of, owner, first_id) is not None:
+        await _follow(owner, first_id, _split(second)[1], is_wanted=None, is_new=False)
+        if first.paused and await asyncio.to_thread(_second, owner, second_id) is not None:
             await asyncio.to_thread(editing.pause, owner, second_id)
 
 
-async def _follow(account: Account, first_id: str, *, is_wanted: bool | None, is_new: bool) -> None:
-    second_id, second = first_id + SUFFIX, await asyncio.to_thread(second_of, account, first_id)
+async def _follow(account: Account, first_id: str, suffix: str, *, is_wanted: bool | None, is_new: bool) -> None:
+    second = await asyncio.to_thread(_second, account, second_id := first_id + suffix)
     if second is None and not is_wanted:
         return
     first = await asyncio.to_thread(editing.require, account, first_id)
     rule = await asyncio.to_thread(rule_of, account, first)
-    safeguard = None if rule is None or is_wanted is False else _safeguard_of(account, rule)
+    safeguard = None if rule is None or is_wanted is False else _safeguard_of(account, rule, suffix)
     if second is not None:
         # The waiting matches of a removed alert with the same id must not move to the new alert's recipient.
         is_left_over = is_new and second.number < first.number
@@ -140,10 +142,21 @@ async def _follow(account: Account, first_id: str, *, is_wanted: bool | None, is
         await asyncio.to_thread(editing.pause, account, second_id)
 
 
+def _second(account: Account, second_id: str) -> StoredSubscription | None:
+    known = account.subscription(second_id)
+    return known if known is not None and _is_second(known) else None
+
+
+def _split(second: StoredSubscription) -> tuple[str, str]:
+    """The id of the first alert, and the suffix."""
+    first_id, mark, rest = second.subscription.subscription_id.rpartition("~")
+    return first_id, mark + rest
+
+
 def _is_second(known: StoredSubscription) -> bool:
     """A user's own query is no rule of the form, even if its id has the suffix."""
     name, query = known.subscription.subscription_id, known.subscription.query
-    return name.endswith(SUFFIX) and (without_comment(query) != query or rule_in(query) is not None)
+    return name.endswith(SUFFIXES) and (without_comment(query) != query or rule_in(query) is not None)
 
 
 def _owned(account: Account, subscription_id: str) -> tuple[Account, str]:
@@ -152,15 +165,19 @@ def _owned(account: Account, subscription_id: str) -> tuple[Account, str]:
     return owner, owner.scope.shown(stored_id)
 
 
-def _safeguard_of(account: Account, rule: Rule) -> _Safeguard | None:
+def _safeguard_of(account: Account, rule: Rule, suffix: str) -> _Safeguard | None:
     if rule.kind == "filter":
         return None
+    if suffix != SUFFIXES[0]:
+        vocabulary = rule.documents.vocabulary
+        payable = vocabulary.profile.payable if vocabulary and rule.direction else None
+        return _repeated_keys(account, rule, NAMED + payable.ambiguous) if payable and payable.ambiguous else None
     if rule.direction and rule.replies is not None:
         returned = Rule(
             "filter", rule.replies, notation=rule.notation, namespaces=rule.namespaces, direction=rule.direction
         )
         return _Safeguard(returned.words, returned)
-    return _repeated_keys(account, rule) if rule.kind == "absence" else _other_currencies(rule)
+    return _repeated_keys(account, rule, rule.documents.key) if rule.kind == "absence" else _other_currencies(rule)
 
 
 def _other_currencies(total: Rule) -> _Safeguard | None:
@@ -174,9 +191,9 @@ def _other_currencies(total: Rule) -> _Safeguard | None:
     return _Safeguard(f"Left out of the total in {documents.currency}", rule)
 
 
-def _repeated_keys(account: Account, absence: Rule) -> _Safeguard:
+def _repeated_keys(account: Account, absence: Rule, key: str) -> _Safeguard:
     """It has no conditions, because the payment for an invoice that the rule ignores also ends a deadline."""
-    requests = replace(absence.documents, conditions=(), currency="")
+    requests = replace(absence.documents, conditions=(), currency="", key=key)
     window, unit = Decimal(absence.window) + Decimal(absence.earlier or 0), absence.unit
     longest = None if account.quotas is None else account.quotas.join_window_seconds
     if longest is not None and window * _SECONDS[unit] > longest:

@@ -20,6 +20,7 @@ from sardonyx.service.accounts.account import Account
 from sardonyx.service.accounts.payments import (
     DIRECTIONS,
     SETTLING_CAVEATS,
+    Settling,
     covers,
     mention,
     names_own_account,
@@ -396,11 +397,11 @@ class Rule:
     def selecting(self, selection: Selection, path: str = "") -> str:
         """For a filter, the XPath of the records that satisfy a selection, or of a clicked field in these records."""
         if (payments := self.payments) is not None:
-            return self._pattern(selection, {}, ".") + returns(payments, self.direction)
+            return f"{self._pattern(selection, {}, '.')}//{returns(payments, self.direction)}"
         return self._pattern(selection, {}, (path and selection.from_record(path)) or ".")
 
-    def awaiting_payment(self, *, is_returned: bool = False) -> str:
-        """The absence of a full payment or, with `is_returned`, of a return of at least half the amount."""
+    def settling(self, *, is_returned: bool = False) -> Settling:
+        """The parts of a join of invoices with their full payments, or with returns of at least half the amount."""
         invoices, payments = self.documents, self.payments
         payable = invoices.vocabulary.profile.payable if invoices.vocabulary else None
         assert payable
@@ -415,8 +416,8 @@ class Rule:
             f"AND {payee}"
         )
         bank = Rule("filter", self.replies, notation=self.notation)._block(self.replies)
-        steps = (returns if is_returned else transactions)(payments, self.direction)
-        return f"{self._block(invoices)}->invoice\nNOT FOLLOWED BY{{{link},\n{self._bounds}}}\n{bank}{steps}->payment"
+        step = (returns if is_returned else transactions)(payments, self.direction)
+        return Settling(f"{self._block(invoices)}->invoice", link, bank, f"{step}->payment")
 
     @property
     def _bounds(self) -> str:
@@ -428,7 +429,8 @@ class Rule:
         if self.kind == "filter":
             return self.selecting(own) if self.direction else self._pattern(own, {})
         if self.direction:
-            return self.awaiting_payment()
+            invoice, link, bank, payment = self.settling()
+            return f"{invoice}\nNOT FOLLOWED BY{{{link},\n{self._bounds}}}\n{bank}//{payment}"
         if self.replies is not None:
             link = f"NOT FOLLOWED BY{{normalize-space(request) = normalize-space(reply), {self._bounds}}}"
             return "\n".join(

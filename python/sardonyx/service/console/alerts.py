@@ -27,7 +27,7 @@ from sardonyx.service.accounts.names import is_named_after, name_of_words
 from sardonyx.service.accounts.plain_words import is_always_true, words_of
 from sardonyx.service.accounts.rule_coverage import Gap, gaps_of
 from sardonyx.service.accounts.rule_queries import rule_of
-from sardonyx.service.accounts.rule_safeguards import follow, second_of
+from sardonyx.service.accounts.rule_safeguards import follow, seconds_of
 from sardonyx.service.accounts.rule_widening import widened
 from sardonyx.service.accounts.rules import Rule
 from sardonyx.service.accounts.searches import Formats, read_words, surprises
@@ -211,7 +211,7 @@ class Form:
             once="on" if alert.is_once else "",
             name="" if is_named_after(known.shown_name, alert.words) else known.shown_name,
             changes=name,
-            safeguard="on" if widen or second_of(self._account, name) else "",
+            safeguard="on" if widen or seconds_of(self._account, name) else "",
             rule=RuleFields.saved(proposed, widen=widen) if isinstance(proposed, Rule) else None,
         )
         endpoint = None if known.endpoint is None else self._account.endpoint(known.endpoint)

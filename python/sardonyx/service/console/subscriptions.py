@@ -19,7 +19,7 @@ from sardonyx.service.accounts.backtesting import alone, cautions
 from sardonyx.service.accounts.matches import match_page
 from sardonyx.service.accounts.rule_coverage import coverage_of
 from sardonyx.service.accounts.rule_queries import rule_of
-from sardonyx.service.accounts.rule_safeguards import first_of, second_of, with_second
+from sardonyx.service.accounts.rule_safeguards import first_of, seconds_of, with_seconds
 from sardonyx.service.api.keys import make_feed_url
 from sardonyx.service.console import joins
 from sardonyx.service.console.alert_list import rows_of
@@ -106,7 +106,7 @@ def router(service: Service, pages: Pages) -> APIRouter:
             alert=alert_of(account, known),
             rule=rule_of(account, known),
             first_alert=first_of(account, known),
-            second_alert=second_of(account, subscription_id),
+            second_alerts=seconds_of(account, subscription_id),
             coverage=coverage_of(account, known),
             offer=offer_of(known.subscription, has_matches),
             endpoint=None if known.endpoint is None else account.endpoint(known.endpoint),
@@ -131,7 +131,7 @@ def router(service: Service, pages: Pages) -> APIRouter:
     @routes.post("/subscriptions/{subscription_id:text}")
     def resume(account: Caller, request: Request, subscription_id: str) -> Response:
         _known(account, subscription_id)
-        for name in with_second(account, subscription_id):
+        for name in with_seconds(account, subscription_id):
             try:
                 editing.resume(account, name, may_publish=request.state.key.allows("publish"))
             except SardonyxError as error:
@@ -141,7 +141,7 @@ def router(service: Service, pages: Pages) -> APIRouter:
     @routes.post("/pause-subscription/{subscription_id:text}")
     def pause(account: Caller, request: Request, subscription_id: str) -> Response:
         _known(account, subscription_id)
-        for name in with_second(account, subscription_id):
+        for name in with_seconds(account, subscription_id):
             try:
                 editing.pause(account, name)
             except SardonyxError as error:
@@ -166,7 +166,7 @@ def router(service: Service, pages: Pages) -> APIRouter:
     @routes.post("/remove-subscription/{subscription_id:text}")
     def remove(account: Caller, subscription_id: str) -> Response:
         try:
-            for name in with_second(account, subscription_id):
+            for name in with_seconds(account, subscription_id):
                 account.unregister(name)
         except UnknownSubscriptionError as error:
             raise HTTPException(404, str(error)) from None
