@@ -12,7 +12,7 @@ from __future__ import annotations
 
 import time
 from bisect import bisect_left
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from datetime import datetime, timedelta
 from typing import Any, NamedTuple
@@ -36,7 +36,7 @@ __all__ = ["Allowance", "ReplySearch"]
 
 _START_US, _END_US = 10**15, 2**59
 _TIMELESS = {"lateness_us": 2**60, "grace_us": 0, "results": False}
-_STATE_BYTES = 256 * 2**20
+_STATE_BYTES, _KEPT_BYTES = 256 * 2**20, 32 * 2**20
 _REFUSALS = frozenset({"cost_limit", "state_limit"})
 
 
@@ -74,21 +74,26 @@ class ReplySearch:
         outline = outline_of(self._index, self._name)
         assert outline is not None
         self.outline, self._reception = outline, Reception(self._settings.joins)
-        self._shift_us = outline.windows_us[0][0] or 0 if outline.windows_us else 0
+        self._shift_us = (outline.windows_us[0][0] or 0) if outline.windows_us else 0
+        self._payloads: dict[int, bytes] = {}
 
-    def request_time_us(self, document: StoredDocument) -> int | None:
-        """The time of a document if it is a request, which opens a deadline; otherwise None."""
-        if self.outline.streams[0] not in (None, document.stream):
-            return None
-        with holding(document.size):
-            engine, loaded = self._engine(), self._load(document, str(document.number))
-            self._join(engine, loaded, _START_US)
-            return self._time_us(loaded) if engine.open_deadlines else None
+    def requests_among(self, documents: Sequence[StoredDocument]) -> dict[StoredDocument, int]:
+        """The documents that open a deadline, with their times. Small payloads are kept for the searches."""
+        candidates = [document for document in documents if self.outline.streams[0] in (None, document.stream)]
+        small = [document.number for document in candidates if document.size * len(candidates) <= _KEPT_BYTES]
+        self._payloads, times_us = self._account.payloads(small), {}
+        for document in candidates:
+            with holding(document.size):
+                engine, loaded = self._engine(), self._load(document, str(document.number))
+                self._join(engine, loaded, _START_US)
+                if engine.open_deadlines:
+                    times_us[document] = self._time_us(loaded)
+        return times_us
 
     def answered(self, requests: Mapping[StoredDocument, int], allowance: Allowance) -> tuple[set[int], bool]:
         """The numbers of the answered requests, and whether the others certainly have no reply.
 
-        `requests` has the result of `request_time_us` for at least one document.
+        `requests` has at least one item of `requests_among`.
         """
         (lower_us, upper_us), (request_stream, reply_stream) = self.outline.windows_us[0], self.outline.streams
         shift_us = self._shift_us
@@ -182,10 +187,10 @@ class ReplySearch:
         return JoinEngine(self._index if index is None else index, options, self._settings.limits.cost_limit)
 
     def _load(self, row: Any, name: str) -> Document:
-        payload = row.payload or history.payload_of(self._account.store, row.number) or b""
+        payload = row.payload or self._payloads.get(row.number) or history.payload_of(self._account.store, row.number)
         by_arrival = row.stream in self._account.references.streams.by_arrival
         timestamp = row.received_at if by_arrival else row.timestamp
-        return Document(name, payload, row.stream or None, timestamp, arrival=row.received_at)
+        return Document(name, payload or b"", row.stream or None, timestamp, arrival=row.received_at)
 
     def _time_us(self, document: Document) -> int:
         assert document.arrival is not None

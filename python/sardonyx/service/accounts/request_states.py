@@ -108,8 +108,7 @@ def _states(
     outline, publishing, now = search.outline, account.stages.publishing, account.clock.now()
     if outline.operators != ("absence",) or outline.look_back_us or outline.is_reflexive:
         return
-    times_us = {document: search.request_time_us(document) for document in documents}
-    if not (requests := {document: time_us for document, time_us in times_us.items() if time_us is not None}):
+    if not (requests := search.requests_among(documents)):
         return
     # The deadlines are read before the notifications, so that one that fires meanwhile is not missed in both.
     is_rebuilding = account.is_rebuilding(name)
