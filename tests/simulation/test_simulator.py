@@ -8,8 +8,11 @@ from sardonyx import Broker, Document
 from sardonyx.joins.engine import JoinEngine
 from tests.support.simulator import delivery, scenario
 from tests.support.simulator.checking import PropertyError, check
+from tests.support.simulator.excuses import Excuses
 from tests.support.simulator.model import CLOCK_SKEW, Event, Input, Query, World
 from tests.support.simulator.oracle import Oracle
+from tests.support.simulator.outcome import Outcome
+from tests.support.simulator.properties import violations
 from tests.support.simulator.runners.engine import EngineRunner
 
 
@@ -62,6 +65,28 @@ def test_a_failure_names_its_seed_and_a_small_case():
     small = str(raised.value).partition("A small case on faulty")[2]
     assert 1 <= small.count("written to") <= 3
     assert "Restart" not in small
+
+
+class RefusesOneEventAndLosesShipments(LosesShipments):
+    def run(self, made):
+        outcome = super().run(made)
+        outcome.dead_letters.append(("state_limit", "bill0"))
+        return outcome
+
+
+def test_a_dead_letter_excuses_only_the_answers_of_its_document():
+    found = violations(scenario.generate(3, {"tight_state"}, 20), RefusesOneEventAndLosesShipments())
+    assert any(rule == "silent loss" and detail.startswith("near:") for rule, detail in found)
+
+
+def test_the_warning_of_a_full_state_excuses_only_later_ties():
+    made = scenario.generate(3, {"ties", "marked_ties"})
+    ties = sorted(
+        (tie for tie in Oracle(made.world).decided_by_ties() if tie.query == "unshipped"), key=lambda tie: tie.due
+    )
+    warning = f"such as at the document {ties[-1].documents[0]!r}. Until it shrinks"
+    excuses = Excuses(made, Outcome(), [warning])
+    assert [excuses.explains_unmarked_tie(tie) for tie in (ties[0], ties[-1])] == [False, True]
 
 
 def ignore_progress(patch):

@@ -95,7 +95,16 @@ class Oracle:
         first = min(each.second for each in self._world.events if each.stream in streams or not is_direct)
         return answer.due * _US - last.window_us + (last.lower_us or 0) < first * _US
 
+    def in_full(self):
+        """Each answer of a join, paired with the same answer that names all its documents."""
+        answers = (answer for registered in self._definition.registered for answer in self._named(registered, None))
+        return [(_as_notified(answer), answer) for answer in answers]
+
     def _joined(self, registered, lower_bound):
+        answers = list(map(_as_notified, self._named(registered, lower_bound)))
+        return Counter(set(answers) if registered.subscription.id.startswith("silent") else answers)
+
+    def _named(self, registered, lower_bound):
         name = registered.subscription.id
         if _looks_back(registered.subscription.query):
             notifications = _LookBackReading(self._definition, registered).notifications()
@@ -103,12 +112,10 @@ class Oracle:
             notifications = [each for each in self._plain if each.subscription_id == name]
         else:
             notifications = _BoundedReading(self._definition, registered, lower_bound * _US).notifications()
-        answers = [
+        return [
             Answer(name, each.kind, *each.signature[1:], None if each.kind == "match" else each.timestamp_us // _US)
             for each in notifications
         ]
-        answers = [each._replace(documents=()) if names_no_documents(name) else each for each in answers]
-        return Counter(set(answers) if name.startswith("silent") else answers)
 
     def _matches(self):
         """Filters, and transformations that copy the nodes of a path."""
@@ -127,6 +134,10 @@ def names_no_documents(query_id):
     One pause or burst then notifies once. A hash decides which of the tied documents it names, so answers name none.
     """
     return query_id.startswith(("silent", "quiet"))
+
+
+def _as_notified(answer):
+    return answer._replace(documents=()) if names_no_documents(answer.query) else answer
 
 
 def _looks_back(query):

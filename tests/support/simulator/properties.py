@@ -1,7 +1,6 @@
 """What every runner promises about time. Each check yields the violations that it finds."""
 
 import logging
-import re
 from collections import Counter
 from contextlib import contextmanager
 from dataclasses import replace
@@ -9,6 +8,7 @@ from typing import NamedTuple
 
 from tests.support.simulator import delivery
 from tests.support.simulator.disturbances import HOLD_TIMEOUT, Outage
+from tests.support.simulator.excuses import Excuses
 from tests.support.simulator.model import CLOCK_SKEW
 from tests.support.simulator.oracle import Oracle
 
@@ -109,25 +109,21 @@ def _is_independent(run):
 def _admits_uncertainty(run):
     """Where the runner could know that a partner may be missing, it says so."""
     tied = set(map(run.shown, run.oracle.decided_by_ties())) if "marked_ties" in run.scenario.switches else ()
-    # A state that is nearly full forgets ties, and must then warn that their marks may be missing.
-    is_warned = run.may_overflow and any("may not be marked as uncertain" in message for message in run.warnings)
+    excuses = Excuses(run.scenario, run.outcome, run.warnings)
     for each, answer in run.found:
-        if not each.is_uncertain and answer in tied and not is_warned:
+        # A state that is nearly full forgets ties, and must then warn from which document on.
+        is_unmarked_tie = not each.is_uncertain and answer in tied
+        if is_unmarked_tie and not (run.may_overflow and excuses.explains_unmarked_tie(answer)):
             yield Violation("silent tie", str(answer))
         if not each.is_uncertain and answer not in run.expected and answer.query not in run.exact:
             yield Violation("certain past a failing input", str(answer))
         if each.kind == "absence" and not each.uncertainty and run.oracle.starts_before_first_event(answer):
             yield Violation("certain about the time before its join", str(answer))
     lost = run.expected - Counter(answer for _, answer in run.found)
-    if run.hold_has_ended and not run.outcome.dead_letters:
-        # A total notifies once for a key and a time. Past a failing input, it may have named fewer documents.
-        marked = {_crossing(answer) for each, answer in run.found if each.is_uncertain and answer.kind == "total"}
-        silent = (answer for answer in lost if answer.query not in run.exact and _crossing(answer) not in marked)
-        yield from (Violation("silent loss", str(answer)) for answer in silent)
-
-
-def _crossing(answer):
-    return answer.query, answer.kind, answer.due, *re.findall("<key .*?</key>", answer.result or "")
+    if any(answer.query not in run.exact for answer in lost):
+        in_full = ((run.shown(answer), full) for answer, full in run.oracle.in_full())
+        lost -= Counter(answer for answer, full in in_full if answer in lost and excuses.explains_loss(full))
+    yield from (Violation("silent loss", str(answer)) for answer in lost if answer.query not in run.exact)
 
 
 def _drains(run):
