@@ -24,7 +24,9 @@ _DECLARATION = 200
 """Characters in which an XML declaration ends."""
 BEFORE_DECLARATION = re.compile(rf"(?:\s|\xef\xbb\xbf)*+(?={_START})".encode())
 """White space and byte order marks that a declaration follows."""
-PLAIN_UTF8 = re.compile(rb"""<[A-Za-z]|<\?xml version=["']1\.0["'](?:\?>| encoding=["'](?i:utf-8)["'])""")
+PLAIN_UTF8 = re.compile(
+    rb"""[ \t\r\n]*<[A-Za-z_!]|<\?xml +version=["']1\.0["'] *(?:\?>|standalone=|encoding=["'](?i:utf-8)["'])"""
+)
 """The usual starts of a text whose bytes in UTF-8 are read as the same document."""
 XML_START = re.compile(rf"(?:\xef\xbb\xbf)?(?:{_WHOLE})?(?=\s*<)(?!\s*{_START}|<\0)".encode())
 """The optional byte order mark and declaration before the first markup, in an encoding that extends ASCII."""

@@ -48,8 +48,10 @@ def subscribe(user):
 
 
 def ordinary(operator):
+    prologs = ("\r\n\t ", "<!-- é -->", "<!DOCTYPE o>", "<?xml version='1.0' standalone='yes' ?>")
+    with_prologs = {f"n{n}": {"payload": f"{prolog}<o n='{n}'>é</o>"} for n, prolog in enumerate(prologs, 19)}
     return [
-        operator.ok("POST", PATH, lines(0, 700), headers=LINES),
+        operator.ok("POST", PATH, lines(0, 700, **with_prologs), headers=LINES),
         operator.ok("POST", f"{PATH}?record=o&timestamp=2026-01-02T00:00:00Z", dump(0, 100)),
         operator.ok("POST", f"{PATH}?record=o", zipped({"a.xml": dump(100, 70), "é.xml": dump(200, 3)})),
     ]
